@@ -201,6 +201,8 @@ impl std::fmt::Debug for Key {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlotTable {
     shards: Vec<ShardId>,
+    /// The same as ranges, which are asked for often.
+    ranges: Vec<(u16, u16, ShardId)>,
 }
 
 impl SlotTable {
@@ -219,12 +221,23 @@ impl SlotTable {
             None => u32::from(slot) * spread / u32::from(shared),
             Some(resting) => spread + u32::from(resting),
         };
-        Self { shards: (0..SLOTS).map(|slot| ShardId(shard(slot))).collect() }
+        Self::of((0..SLOTS).map(|slot| ShardId(shard(slot))).collect())
+    }
+
+    fn of(shards: Vec<ShardId>) -> Self {
+        let mut ranges: Vec<(u16, u16, ShardId)> = Vec::new();
+        for (slot, &shard) in (0..SLOTS).zip(&shards) {
+            match ranges.last_mut() {
+                Some((_, last, same)) if *same == shard => *last = slot,
+                Some(_) | None => ranges.push((slot, slot, shard)),
+            }
+        }
+        Self { shards, ranges }
     }
 
     /// The table with these shards, one for each of the [`SLOTS`] slots; `None` if the number differs.
     pub fn from_shards(shards: Vec<ShardId>) -> Option<Self> {
-        (shards.len() == usize::from(SLOTS)).then_some(Self { shards })
+        (shards.len() == usize::from(SLOTS)).then(|| Self::of(shards))
     }
 
     /// The shard of `slot`.
@@ -234,7 +247,8 @@ impl SlotTable {
 
     /// The number of slots of a shard.
     pub fn count(&self, shard: ShardId) -> u32 {
-        self.shards.iter().map(|other| u32::from(*other == shard)).sum()
+        let own = self.ranges.iter().filter(|(_, _, other)| *other == shard);
+        own.map(|(first, last, _)| u32::from(last - first) + 1).sum()
     }
 
     /// The shard of each slot, in order.
@@ -244,14 +258,7 @@ impl SlotTable {
 
     /// Ranges `(first, last, shard)` of neighbouring slots on the same shard, in order.
     pub fn ranges(&self) -> Vec<(u16, u16, ShardId)> {
-        let mut ranges: Vec<(u16, u16, ShardId)> = Vec::new();
-        for (slot, &shard) in (0..SLOTS).zip(&self.shards) {
-            match ranges.last_mut() {
-                Some((_, last, same)) if *same == shard => *last = slot,
-                Some(_) | None => ranges.push((slot, slot, shard)),
-            }
-        }
-        ranges
+        self.ranges.clone()
     }
 }
 

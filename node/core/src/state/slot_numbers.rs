@@ -32,7 +32,11 @@ impl SlotNumbers {
 
     /// Those of these slots that are not 0, in order.
     pub(super) fn range(&self, slots: RangeInclusive<u16>) -> impl Iterator<Item = (Slot, u64)> {
-        slots.filter_map(Slot::new).map(move |slot| (slot, self.get(slot))).filter(|(_, number)| *number > 0)
+        let (first, last) = (usize::from(*slots.start()), usize::from(*slots.end()));
+        let parts = self.parts.iter().enumerate().take(last / PART + 1).skip(first / PART);
+        let numbers = parts.filter_map(|(at, part)| Some((at * PART..).zip(part.as_deref()?))).flatten();
+        let wanted = numbers.filter(move |(at, number)| **number > 0 && (first..=last).contains(at));
+        wanted.filter_map(|(at, number)| Some((Slot::new(u16::try_from(at).ok()?)?, *number)))
     }
 }
 
