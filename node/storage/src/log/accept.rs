@@ -80,7 +80,8 @@ impl State {
         if record.payload.len() <= STATE_VALUE_BYTES_MAX && self.replace_committed(&record) {
             return;
         }
-        let floor_bytes = options.reserve_bytes() + promised_bytes;
+        // Raft's own entries come without a reservation, so hints leave as much again for them.
+        let floor_bytes = 2 * options.reserve_bytes() + promised_bytes;
         if let Ok(overhead) = self.check_small(record.payload.len(), floor_bytes, options) {
             self.push(record, 0, overhead, None);
             self.note_committed(group);

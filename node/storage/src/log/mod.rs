@@ -83,6 +83,8 @@ struct Shared {
     counts: Counts,
     /// Space promised to holders of a [`Reservation`].
     promised_bytes: AtomicU64,
+    /// How much of it takes no room in the queue.
+    promised_lost_bytes: AtomicU64,
     writer_wake: Notify,
     steward_wake: Notify,
     /// How many of the [`TASKS`] have ended.
@@ -124,6 +126,7 @@ impl Log {
             state: Mutex::new(opened.state),
             counts: Counts::default(),
             promised_bytes: AtomicU64::new(0),
+            promised_lost_bytes: AtomicU64::new(0),
             writer_wake: Notify::new(),
             steward_wake: Notify::new(),
             ended: watch::Sender::new(0),
@@ -160,7 +163,8 @@ impl Log {
     /// is never split. Zero while the log has failed.
     pub fn room_bytes(&self) -> u64 {
         let shared = &self.handle.shared;
-        shared.room_bytes(&shared.state.lock())
+        let (on_disk, in_queue) = shared.rooms(&shared.state.lock());
+        on_disk.min(in_queue)
     }
 
     /// Whether the log accepts operations: it has neither failed nor been closed.
@@ -211,13 +215,15 @@ impl Log {
 }
 
 impl Shared {
-    fn room_bytes(&self, state: &State) -> u64 {
+    /// The bytes that are neither taken nor promised: in the segments, and in the queue.
+    fn rooms(&self, state: &State) -> (u64, u64) {
         if state.usable().is_err() {
-            return 0;
+            return (0, 0);
         }
-        let reserved = state.room(0).saturating_sub(self.options.reserve_bytes());
-        let room = reserved.min((self.options.queue_bytes_max as u64).saturating_sub(state.queue_bytes));
-        room.saturating_sub(self.promised_bytes.load(Ordering::Relaxed))
+        let promised = self.promised_bytes.load(Ordering::Relaxed);
+        let to_queue = promised.saturating_sub(self.promised_lost_bytes.load(Ordering::Relaxed));
+        let on_disk = state.room(0).saturating_sub(self.options.reserve_bytes() + promised);
+        (on_disk, (self.options.queue_bytes_max as u64).saturating_sub(state.queue_bytes + to_queue))
     }
 
     fn start_closing(&self) {

@@ -18,11 +18,14 @@ pub struct Reservation {
 struct Promise {
     shared: Arc<Shared>,
     bytes: u64,
+    /// Those of them that may be left unused at the ends of segments.
+    lost_bytes: u64,
 }
 
 impl Drop for Promise {
     fn drop(&mut self) {
         self.shared.promised_bytes.fetch_sub(self.bytes, Relaxed);
+        self.shared.promised_lost_bytes.fetch_sub(self.lost_bytes, Relaxed);
     }
 }
 
@@ -48,20 +51,26 @@ impl Reservation {
 
 impl Log {
     /// Reserves space for one append of entries with these lengths in bytes. `None` if less than `spare_bytes` would
-    /// be left.
+    /// be left, or if an entry is larger than the log takes.
     pub fn reserve(&self, entries: &[u64], spare_bytes: u64) -> Option<Reservation> {
         let shared = self.handle.shared.clone();
+        let largest = entries.iter().max().unwrap_or(&0) + RECORD_HEADER_BYTES;
         let bytes = entries.iter().map(|length| length + RECORD_HEADER_BYTES).sum();
-        // The rest of a segment is wasted if the next entry does not fit into it.
-        let lost = entries.iter().max().unwrap_or(&0) * shared.options.segments_ahead as u64;
-        let bytes = bytes + frame_overhead(bytes, &shared.options) + lost;
+        let queued_bytes = bytes + frame_overhead(bytes, &shared.options);
         // Under the lock, so that two concurrent calls cannot get the same space.
         let state = shared.state.lock();
-        if shared.room_bytes(&state) < bytes + spare_bytes {
+        // The rest of a segment is wasted if the next entry does not fit into it.
+        let lost_bytes = largest * state.ahead.len() as u64;
+        let (bytes, (on_disk, in_queue)) = (queued_bytes + lost_bytes, shared.rooms(&state));
+        if largest > shared.options.segment_bytes / 2
+            || on_disk < bytes + spare_bytes
+            || in_queue < queued_bytes + spare_bytes
+        {
             return None;
         }
         shared.promised_bytes.fetch_add(bytes, Relaxed);
+        shared.promised_lost_bytes.fetch_add(lost_bytes, Relaxed);
         drop(state);
-        Some(Reservation { _promise: Arc::new(Promise { shared, bytes }) })
+        Some(Reservation { _promise: Arc::new(Promise { shared, bytes, lost_bytes }) })
     }
 }

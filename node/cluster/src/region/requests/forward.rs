@@ -34,6 +34,9 @@ use sojourn_proto::wire::{Wire, decode_all, encode, encode_in};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
+/// The most that is written in one step. It becomes one entry, for which a log with the usual segments always has room.
+const WRITTEN_AT_ONCE_MIB_MAX: usize = 24;
+
 /// How long another node may answer nothing at all before this node looks for the leader again.
 const TRY_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -48,7 +51,7 @@ const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// When callers should retry if no leader answered.
-const RETRY_AFTER_MS: u64 = 500;
+pub(super) const RETRY_AFTER_MS: u64 = 500;
 
 impl Inner {
     /// Who leads a shard, as far as this node knows.
@@ -329,6 +332,12 @@ impl Inner {
         age: &RequestAge,
     ) -> Result<Vec<Outcome>, Unavailable> {
         let bundle = WriteBatch::new(commands);
+        if bundle.bytes().len() > WRITTEN_AT_ONCE_MIB_MAX << 20 {
+            let text = format!(
+                "more than {WRITTEN_AT_ONCE_MIB_MAX} MiB cannot be written to a shard at once; split the write"
+            );
+            return Err(Unavailable::Refused(text));
+        }
         let pace = self.backpressure.of(shard);
         let Some(_room) = waiting(Reason::Room, pace.room(bundle.count(), bundle.bytes().len())).await else {
             return Err(Unavailable::Overloaded { requests_max: COMMANDS_UNDER_WAY_MAX.into() });

@@ -154,6 +154,18 @@ async fn what_was_promised_room_is_taken_however_much_comes_at_once() {
 }
 
 #[tokio::test]
+async fn a_large_entry_takes_its_size_of_the_queue_and_one_that_fits_no_segment_gets_no_room() {
+    let mut machine = Machine::new(1);
+    (machine.options.segments_ahead, machine.options.queue_bytes_max) = (2, 100 << 10);
+    let log = machine.open().await;
+    settle().await;
+    assert!(log.reserve(&[65 << 10], 0).is_none());
+    let _large = log.reserve(&[48 << 10], 0).expect("room");
+    assert!(log.reserve(&[1_000], 0).is_some(), "others go on meanwhile");
+    log.group(1).appending(vec![entry(1, 48 << 10)]).await.unwrap().unwrap();
+}
+
+#[tokio::test]
 async fn a_full_disk_at_first_start_is_a_clear_error() {
     let machine = Machine::new(1);
     machine.disk.set_capacity_bytes(1000);
