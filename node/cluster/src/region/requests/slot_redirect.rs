@@ -5,7 +5,7 @@
 //! The shards know better: a shard that does not serve a slot changes nothing, and names the other shard as long as
 //! it can.
 
-use super::request_age::RequestAge;
+use super::{forward::RETRY_AFTER_MS, request_age::RequestAge};
 use crate::region::{
     RegionNode,
     backend::{Backend, REQUEST_TIMEOUT, Unavailable},
@@ -56,6 +56,16 @@ enum Redirect {
     Apart,
 }
 
+/// What `commands` are answered if a part of them is refused. Others may be written, so it must not say that none is.
+fn of_part(shard: ShardId, commands: &[Command]) -> impl Fn(Unavailable) -> Unavailable {
+    move |error| match error {
+        Unavailable::DiskFull | Unavailable::Overloaded { .. } if commands.len() > 1 => {
+            Unavailable::NoLeader { shard: shard.0, retry_after_ms: RETRY_AFTER_MS }
+        }
+        error => error,
+    }
+}
+
 impl Inner {
     /// Writes commands under the request ids that they have, in order. Those whose sessions are in several shards never
     /// reach one of them: it would take sessions of the others for missing, and write to its own under their ids.
@@ -74,10 +84,10 @@ impl Inner {
             let one = std::slice::from_ref(command);
             if self.is_apart(command) {
                 let mut outcome = [Outcome::Refused(Refusal::SlotMoved { to: None })];
-                self.redirect_write((shard, reach), one, age, &mut outcome).await?;
+                self.redirect_write((shard, reach), one, age, &mut outcome).await.map_err(of_part(shard, commands))?;
                 outcomes.extend(outcome);
             } else {
-                outcomes.extend(self.write_named(shard, reach, one, age).await?);
+                outcomes.extend(self.write_named(shard, reach, one, age).await.map_err(of_part(shard, commands))?);
             }
         }
         Ok(outcomes)
@@ -124,7 +134,7 @@ impl Inner {
             patience.wait(shard).await?;
             for (shard, positions) in parts {
                 let part: Vec<Command> = positions.iter().map(|at| commands[*at].clone()).collect();
-                let written = self.write_named(shard, reach, &part, age).await?;
+                let written = self.write_named(shard, reach, &part, age).await.map_err(of_part(shard, commands))?;
                 for (at, outcome) in positions.into_iter().zip(written) {
                     outcomes[at] = outcome;
                 }
