@@ -59,6 +59,9 @@ pub struct CheckpointOptions {
 /// How long to wait before retrying a write that failed because the disk was full.
 pub(super) const NO_ROOM_PAUSE: Duration = Duration::from_secs(1);
 
+/// The longest pause before a snapshot is installed again. Each try takes what room there is from everybody else for a while.
+const INSTALL_PAUSE_MAX: Duration = Duration::from_secs(16);
+
 /// Before each write, a replica draws at random what share of the limits (in thousandths) it waits for. All replicas
 /// of a group have the same changes, so otherwise they would all write at the same time and no quorum would have an
 /// idle disk.
@@ -114,6 +117,7 @@ pub(super) struct Checkpointer<M> {
     /// Signals that a write has ended, successfully or not.
     written: Notify,
     failing: AtomicBool,
+    stopping: AtomicBool,
 }
 
 /// What [`Checkpointer::open`] needs.
@@ -168,6 +172,7 @@ impl<M: Machine> Checkpointer<M> {
             wake: Arc::default(),
             written: Notify::new(),
             failing: false.into(),
+            stopping: false.into(),
         })
     }
 
@@ -361,10 +366,36 @@ impl<M: Machine> Checkpointer<M> {
         self.log.fail(doing, error);
     }
 
-    /// Replaces the state machine and the engine's rows with a received snapshot.
+    /// Gives up a snapshot that waits for room, because the replica stops.
+    pub fn stop(&self) {
+        self.stopping.store(true, Relaxed);
+    }
+
+    /// Replaces the state machine and the engine's rows with a received snapshot. Waits while the disk is full: Raft cannot do
+    /// without a snapshot that it has accepted.
     pub async fn install(&self, meta: &SnapshotMetaOf<Types>, snapshot: Snapshot) -> io::Result<()> {
         let Snapshot::Arrived(file) = snapshot else { return Err(malformed("a snapshot that never arrived")) };
-        let installed = self.install_file(meta, &file).await;
+        let mut pause = NO_ROOM_PAUSE;
+        let installed = loop {
+            match self.install_file(meta, &file).await {
+                Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                    if pause == NO_ROOM_PAUSE {
+                        tracing::warn!(
+                            group = self.group,
+                            "no room on the disk for a snapshot; trying again until there is"
+                        );
+                    }
+                    tokio::time::sleep(pause).await;
+                    pause = INSTALL_PAUSE_MAX.min(pause * 2);
+                }
+                installed => break installed,
+            }
+        };
+        let is_of_disk =
+            |error: &&io::Error| !matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::BrokenPipe);
+        if let Some(error) = installed.as_ref().err().filter(is_of_disk) {
+            self.fail("install a snapshot beside", error);
+        }
         blocking(&self.env, "snapshot-remove", async move { file.remove() }).await?;
         installed
     }
@@ -374,6 +405,9 @@ impl<M: Machine> Checkpointer<M> {
             (self.engine.clone(), self.group, self.machine.loading(), file.clone());
         let past = encode_past(&self.tombstone())?;
         let _writing = self.writing.lock().await;
+        if self.stopping.load(Relaxed) {
+            return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the replica has stopped"));
+        }
         let read = blocking(&self.env, "engine-install", async move {
             let mut rows = SnapshotReader::open(&source)?;
             let meta = rows.meta().clone();

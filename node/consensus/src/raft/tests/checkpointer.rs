@@ -43,15 +43,19 @@ async fn open(env: Env, engine: Arc<dyn Engine>, directory: &Path) -> io::Result
     Ok((Checkpointer::open(parts, Arc::new(Lines::default())).await?, log))
 }
 
-async fn open_simulated(disk: &SimulatedDisk) -> io::Result<(Checkpointer<Lines>, Log)> {
+fn env_on(disk: &SimulatedDisk) -> Env {
     let seams = Arc::new(VirtualEnv::start());
-    let env = Env {
+    Env {
         clock: seams.clone(),
         disk: Arc::new(disk.clone()),
         spawn: seams.clone(),
         random: seams,
         planted_bugs: PlantedBugs::default(),
-    };
+    }
+}
+
+async fn open_simulated(disk: &SimulatedDisk) -> io::Result<(Checkpointer<Lines>, Log)> {
+    let env = env_on(disk);
     let engine = Arc::new(FileEngine::open(env.disk.clone(), "/engine".as_ref())?);
     open(env, engine, "/".as_ref()).await
 }
@@ -151,6 +155,33 @@ async fn transfer(
 }
 
 type Meta = openraft::alias::SnapshotMetaOf<Types>;
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_waits_for_room_until_there_is_some_or_the_replica_stops() {
+    for stops in [false, true] {
+        simulate(1);
+        let (keeper, _log) = open_simulated(&SimulatedDisk::new(1)).await.expect("a keeper");
+        keeper.apply(entry(1)).await.expect("applied");
+        keeper.save().await.expect("saved");
+        let Snapshot::Promised(outgoing) = keeper.snapshot().expect("a snapshot").snapshot else {
+            panic!("no promise")
+        };
+        let (meta, file) = outgoing.file(None).await.expect("a file");
+        let disk = SimulatedDisk::new(2);
+        let (follower, log) = open_simulated(&disk).await.expect("a keeper");
+        let mut incoming = SnapshotReceiver::new(env_on(&disk), "/snapshots".into());
+        let (_, whole) = transfer(&file, &meta, &mut incoming, u64::MAX).await;
+        disk.set_capacity_bytes(disk.used_bytes());
+        let mut installing = Box::pin(follower.install(&meta, Snapshot::Arrived(whole.expect("a whole snapshot"))));
+        assert!(tokio::time::timeout(Duration::from_secs(600), &mut installing).await.is_err(), "it waits");
+        if stops {
+            follower.stop();
+        }
+        disk.set_capacity_bytes(u64::MAX);
+        assert_eq!(installing.await.is_ok(), !stops);
+        assert_eq!((follower.applied().index(), log.is_open()), (u64::from(!stops), true));
+    }
+}
 
 /// Bytes that cannot be compressed.
 fn noise(number: u64) -> Vec<u8> {
