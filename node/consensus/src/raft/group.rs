@@ -285,6 +285,7 @@ impl<M: Machine> RunningGroup<M> {
     /// The group panicked, or the disk returned an error.
     pub async fn shut_down(&self) -> io::Result<()> {
         calls::shut_down(&self.raft).await?;
+        self.checkpointer.stop();
         self.checkpointer.save().await.map(drop)
     }
 
@@ -295,6 +296,7 @@ impl<M: Machine> RunningGroup<M> {
     /// The error of the disk.
     pub async fn erase(&self) -> io::Result<()> {
         calls::shut_down(&self.raft).await?;
+        self.checkpointer.stop();
         let (mut store, before) = (LogStore::new(self.log.group(self.group)), self.checkpointer.tombstone());
         let last = last_id(&store, &self.checkpointer)?.max(before.last);
         self.checkpointer.remember(ReplicaTombstone { vote: store.read_vote().await?, last }).await?;

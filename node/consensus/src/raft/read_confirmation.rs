@@ -21,12 +21,14 @@
 use super::{
     Machine, RunningGroup, Vote, calls,
     network::{decode, encode, service},
-    types::LeaderId,
+    types::{LeaderId, Types},
 };
 use crate::peers::Lane;
 use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
-use openraft::{ServerState, async_runtime::watch::WatchReceiver, errors::RaftError, vote::RaftLeaderId};
+use openraft::{
+    ServerState, async_runtime::watch::WatchReceiver, errors::RaftError, metrics::RaftMetrics, vote::RaftLeaderId,
+};
 use parking_lot::Mutex;
 use sojourn_core::NodeId;
 use std::{collections::BTreeSet, io, time::Duration};
@@ -93,6 +95,19 @@ impl<M: Machine> RunningGroup<M> {
     /// takes too long.
     pub async fn has_applied_what_is_shown(&self) -> bool {
         self.has_applied(self.checkpointer.pace.told()).await
+    }
+
+    /// Waits until this leader has applied all entries of earlier leaders; `false` if this node does not lead, or no longer.
+    pub async fn has_applied_earlier_terms(&self) -> bool {
+        let Some(term) = self.leading_term() else { return false };
+        let has_applied = || self.checkpointer.applied_id().is_some_and(|id| id.leader_id.term >= term);
+        if !has_applied() {
+            let is_over = |metrics: &RaftMetrics<Types>| {
+                has_applied() || (metrics.current_leader, metrics.current_term) != (Some(metrics.id), term)
+            };
+            let _stopped = self.raft().wait(None).metrics(is_over, "the entries of earlier terms").await;
+        }
+        has_applied() && self.leading_term() == Some(term)
     }
 
     async fn has_applied(&self, shown: u64) -> bool {

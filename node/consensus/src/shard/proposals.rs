@@ -74,8 +74,13 @@ impl Proposals {
             }
             while self.may_propose(&held, in_flight.len(), gathering.as_ref()) {
                 gathering = None;
+                // Which deadlines are logged before a write follows from the state, so that has to be complete.
+                let leads = self.group.has_applied_earlier_terms().await;
                 let (bundles, waiters) = self.take_entry(&mut held);
-                if !bundles.is_empty() {
+                if !leads {
+                    self.waiting.fetch_sub(waiters.iter().map(|waiter| waiter.count as u64).sum(), Ordering::Relaxed);
+                    refuse_all(waiters, WriteError::NotLeader);
+                } else if !bundles.is_empty() {
                     in_flight.extend(self.propose(&bundles, waiters).await);
                 }
             }
