@@ -1,24 +1,21 @@
 //! When a tombstone may be dropped, and what keeps the session destroyed after that.
 //!
 //! An older copy of the session may still arrive: from a region that is cut off, or among the changes of its previous
-//! home region. So a tombstone is dropped only when no region can bring back a live copy any more:
+//! home region. So a tombstone is dropped only when a [`TombstoneCollection`] has shown that every region has it and has
+//! received everything that any region sent before; [`Collectable`] says which tombstones these are.
 //!
-//! - either a [`TombstoneCollection`] has shown that every region has the tombstone and has received everything that
-//!   any region sent before; [`Collectable`] says which tombstones these are;
-//! - or the session's absolute deadline has passed everywhere. Then every region refuses a live copy
-//!   ([`is_admissible`]). Minted ids contain that deadline. The deadline of a foreign id is extended by each write,
-//!   so a region that wrote alone for longer than tombstones of foreign ids are kept has to start over with a copy
-//!   ([`plan_return`]).
+//! No time that has passed proves as much. Each write extends the absolute deadline of a foreign id, so a region that has
+//! not heard of the destroy keeps its session alive for as long as it is used.
 //!
-//! A region that is away would keep the first from ever being shown. So the world agrees at some point that it returns
+//! A region that is away would keep that from ever being shown. So the world agrees at some point that it returns
 //! with a copy of what the others have: see [`WayBack`](crate::control::WayBack).
 //!
 //! The end of a session by its own deadline needs a tombstone for as long. The deadline says nothing about earlier copies:
 //! an earlier version may have had a later one, and so may an earlier session under the same id, whose tombstone this
 //! one has replaced.
 //!
-//! The tombstone of a foreign id therefore carries an absolute deadline counted from the destroy. How long a region
-//! was away, or how old a tombstone is, proves nothing by itself.
+//! Regions that write format 7 or an earlier one also drop tombstones that are overdue ([`is_overdue`]). So a region that
+//! was replaced for longer than those of foreign ids stand starts over with a copy ([`plan_return`]).
 
 use crate::{
     ids::{RegionId, ShardId, Stamp},
@@ -45,14 +42,15 @@ pub(crate) fn replaces(newer: &Record, older: &Record) -> bool {
 }
 
 /// Whether a tombstone may be dropped at `now`. `swept` says that a collection which began after the tombstone was
-/// made has finished; `in_touch` says that the region knows that no other region acts for it.
-///
-/// If others may act for a region, it keeps its tombstones: they may have continued a session that was destroyed
-/// here, and extended its deadline.
-pub fn may_collect(record: &Record, swept: bool, in_touch: bool, now: Stamp) -> bool {
-    let Life::Dead { collect_at, .. } = record.life.get() else { return false };
-    let refused_everywhere = now >= record.absolute_deadline.saturating_add(CLOCK_SLACK_MS);
-    now >= collect_at && (swept || (in_touch && refused_everywhere))
+/// made has finished.
+pub fn may_collect(record: &Record, swept: bool, now: Stamp) -> bool {
+    swept && matches!(record.life.get(), Life::Dead { collect_at, .. } if now >= collect_at)
+}
+
+/// Whether the absolute deadline of a tombstone has passed in every region. For a foreign id it is counted from the
+/// destroy.
+pub fn is_overdue(record: &Record, now: Stamp) -> bool {
+    now >= record.absolute_deadline.saturating_add(CLOCK_SLACK_MS)
 }
 
 /// How a region that was away returns.

@@ -151,6 +151,7 @@ impl Entry {
         match self.version {
             ..4 => Edition::Release,
             4..7 => Edition::Revised,
+            7 => Edition::SecondRelease,
             _ => Edition::Current,
         }
     }

@@ -21,6 +21,7 @@ impl Planted {
             page_drops_beyond_its_span: self.env.planted_bugs.page_drops_beyond_its_span,
             turned_slots_stand: self.env.planted_bugs.turned_slots_stand,
             tombstones_by_window: self.env.planted_bugs.tombstones_by_window,
+            tombstones_by_deadline: self.env.planted_bugs.tombstones_by_deadline,
             fences_by_term_alone: self.env.planted_bugs.fences_by_term_alone,
             epoch_lowered_by_travel: self.env.planted_bugs.epoch_lowered_by_travel,
             other_ways_revive: self.env.planted_bugs.other_ways_revive,

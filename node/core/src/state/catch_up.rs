@@ -8,7 +8,7 @@
 //! region's changes than any region that did: what it has beyond the cut are orphans of the lost region, including
 //! sessions that have moved to this home region, and it acknowledges nothing before they are settled.
 
-use super::{HomeEpochs, State, apply_context::ApplyContext, streams::covers, write_rights::RecordSender};
+use super::{Edition, HomeEpochs, State, apply_context::ApplyContext, streams::covers, write_rights::RecordSender};
 use crate::{
     change_feed::FeedBounds,
     change_stream::{HeldPage, Span},
@@ -79,7 +79,8 @@ impl State {
 
 impl ApplyContext<'_> {
     /// Applies another region's records of a home region, if no later epoch was promised. Records of other home
-    /// regions that may not be accepted from this sender are skipped: they come with those home regions.
+    /// regions that may not be accepted from this sender are skipped: they come with those home regions. But not
+    /// if they have replaced a session of this one, which would otherwise be served as if it had never ended.
     pub(super) fn take_in_held(
         &mut self,
         region: RegionId,
@@ -96,7 +97,12 @@ impl ApplyContext<'_> {
         for (key, record) in records {
             let known = self.state.records.get(&key).map(|known| &**known);
             let teller = RecordSender { region, believed: &believed };
-            if self.state.refusal_for_record(teller, &key, known, &record).is_none() {
+            let is_replaced = |known: &Record| {
+                (known.home, self.state.written_for(&key, known)) == (home, home)
+                    && known.incarnation < record.incarnation
+            };
+            let replaces = self.state.edition == Edition::Current && known.is_some_and(is_replaced);
+            if replaces || self.state.refusal_for_record(teller, &key, known, &record).is_none() {
                 changed += i64::from(self.take_in_one(&key, record));
             }
         }

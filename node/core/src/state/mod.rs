@@ -143,6 +143,8 @@ pub enum Edition {
     Release,
     /// Those of the formats 4 to 6.
     Revised,
+    /// Those of format 7.
+    SecondRelease,
     /// Those of this build.
     #[default]
     Current,
@@ -165,6 +167,8 @@ pub struct PlantedBugs {
     pub turned_slots_stand: bool,
     /// Tombstones are dropped after half a second.
     pub tombstones_by_window: bool,
+    /// Tombstones are dropped after their absolute deadline, whether all regions have them or not.
+    pub tombstones_by_deadline: bool,
     /// Records of other regions are neither refused for an old epoch, nor do they lose a conflict because of it.
     pub fences_by_term_alone: bool,
     /// A session that moves to another home region gets that region's epoch, even if it is lower.

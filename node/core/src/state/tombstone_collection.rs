@@ -4,17 +4,17 @@
 //! result. From that entry on, the shard accepts no data that was requested earlier: it may be older than the
 //! tombstones that are dropped now.
 //!
-//! Tombstones are searched in two orders, so that those that have to stay do not hide the others: by the time from
-//! which they may be dropped if they are known everywhere, and by the time from which every region refuses a live
-//! copy anyway. A shard that follows no region and is followed by none does not have to ask whether they are known
-//! everywhere.
+//! A shard that follows no region and is followed by none does not have to ask whether they are known everywhere.
+//!
+//! Entries up to format 7 also drop tombstones whose absolute deadline has passed. For them, tombstones are searched in
+//! that order, too.
 
 use super::{Edition, State, apply_context::ApplyContext, index::List};
 use crate::{
     command::Outcome,
     ids::{Key, Stamp},
     session::{Life, Record},
-    tombstones::{CLOCK_SLACK_MS, Collectable, may_collect},
+    tombstones::{CLOCK_SLACK_MS, Collectable, is_overdue, may_collect},
 };
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -63,9 +63,10 @@ impl State {
     }
 
     fn may_go(&self, record: &Record, stamp: Stamp) -> bool {
-        let in_touch = self.acts_for(self.region).is_some();
         let swept = self.plants.tombstones_by_window || self.is_alone() || self.swept.covers(record);
-        may_collect(record, swept, in_touch, stamp)
+        let goes_by_deadline = self.edition < Edition::Current || self.plants.tombstones_by_deadline;
+        let overdue = goes_by_deadline && self.acts_for(self.region).is_some() && is_overdue(record, stamp);
+        may_collect(record, swept || overdue, stamp)
     }
 
     /// The state of the shard's tombstones at `now`.
@@ -96,7 +97,7 @@ impl State {
     pub(super) fn may_predate_a_sweep(&self, asked: Stamp) -> bool {
         match self.edition {
             Edition::Release => asked < self.swept_at,
-            Edition::Revised | Edition::Current => asked <= self.swept_at,
+            Edition::Revised | Edition::SecondRelease | Edition::Current => asked <= self.swept_at,
         }
     }
 }

@@ -16,7 +16,7 @@ impl ApplyContext<'_> {
                 return Outcome::Nothing;
             }
         }
-        let (mut room, is_bounded) = (AnswerRoom::default(), self.state.edition == Edition::Current);
+        let (mut room, is_bounded) = (AnswerRoom::default(), self.state.edition >= Edition::SecondRelease);
         let run = steps.into_iter().map(|(key, op)| {
             let checked = if is_bounded { room.check(&op) } else { Ok(()) };
             let outcome = checked.and_then(|()| match op {

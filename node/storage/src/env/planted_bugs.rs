@@ -44,6 +44,12 @@ pub struct PlantedBugs {
     pub turned_slots_stand: bool,
     /// A tombstone is deleted after a fixed time, although older copies of the session may still arrive.
     pub tombstones_by_window: bool,
+    /// Tombstones are dropped after their absolute deadline, whether all regions have them or not.
+    pub tombstones_by_deadline: bool,
+    /// Copies count as fresh although others wrote for their home region while this region was away.
+    pub missed_failbacks_unnoticed: bool,
+    /// Of two clocks the earlier one wins at once, and time jumps when most agree on another.
+    pub time_jumps_ahead: bool,
     /// Session versions are counted by log index instead of by slot.
     pub raft_index_as_version: bool,
     /// A session that this region does not know is reported as missing without asking other regions.

@@ -313,11 +313,7 @@ fn the_same_where_the_other_home_has_changed_hands_too() {
         run(&mut na, T + 9, "any", Op::Promise { home, epoch: 9, holders: BTreeSet::new() });
     }
     let pull = |na: &mut State, home, believed| tell(na, AP, believed, held(&ap, home, 9, T));
-    // Neither home region's page changes the session: each of them depends on the other home region, for which the
-    // sender is not accepted yet.
-    for home in [NA, EU] {
-        assert_eq!(pull(&mut na, home, HomeEpochs::new()), Outcome::Count(0));
-    }
+    assert_eq!(pull(&mut na, EU, HomeEpochs::new()), Outcome::Count(0), "what it wrote itself is not settled yet");
     assert_eq!(pull(&mut na, EU, HomeEpochs::from([(NA, 9)])), Outcome::Count(1), "what it wrote itself is settled");
     assert_eq!(value(&na, T + 9, "s"), Some("another".to_owned()));
 }

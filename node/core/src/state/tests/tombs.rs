@@ -34,8 +34,14 @@ fn stands(state: &mut State, stamp: u64) -> bool {
 }
 
 #[test]
-fn one_that_nobody_has_swept_stands_until_everybody_refuses_what_it_ended() {
+fn one_that_nobody_has_swept_stands_however_long_it_takes() {
     let mut state = ended();
+    assert!(stands(&mut state, T + 9_000 * DAY_MS), "a region that has not heard of it may go on using the session");
+}
+
+#[test]
+fn entries_of_format_7_drop_it_after_its_deadline() {
+    let mut state = State { edition: Edition::SecondRelease, ..ended() };
     let deadline = state.record(&key("s")).expect("a tombstone").absolute_deadline;
     assert_eq!(deadline, T + 10 + rules().absolute_ms, "counted from the destroy");
     assert!(deadline > T + 300 * DAY_MS);
@@ -60,7 +66,7 @@ fn one_that_is_known_everywhere_goes_when_nobody_asks_again() {
 
 #[test]
 fn a_region_that_others_act_for_keeps_what_is_not_swept() {
-    let mut state = ended();
+    let mut state = State { edition: Edition::SecondRelease, ..ended() };
     let deadline = state.record(&key("s")).expect("a tombstone").absolute_deadline;
     run(&mut state, T + 20, "any", Op::Promise { home: HERE, epoch: 9, holders: [HERE].into() });
     let later = deadline + 10 * CLOCK_SLACK_MS;
@@ -71,7 +77,7 @@ fn a_region_that_others_act_for_keeps_what_is_not_swept() {
 
 #[test]
 fn those_that_must_stay_keep_none_from_going() {
-    let mut state = ended();
+    let mut state = State { edition: Edition::SecondRelease, ..ended() };
     let count = 10 * crate::state::COLLECTED_PER_APPLY_MAX;
     for number in 0..count {
         run(&mut state, T + 20, &format!("id{number}"), set("v", Expiry::Default));

@@ -9,7 +9,7 @@ use crate::{
     Body, Record,
     change_stream::Span,
     reconciliation::{Orphaned, Tally},
-    state::{Conflict, HomeEpochs, JOURNAL},
+    state::{Conflict, Edition, HomeEpochs, JOURNAL},
     tombstones::Return,
 };
 use std::collections::BTreeSet;
@@ -335,4 +335,24 @@ fn a_session_that_was_in_use_meanwhile_does_not_end_because_of_a_write_from_long
     assert_eq!((tally.fast_forwarded, tally.total()), (1, 1));
     assert_eq!(value(&eu, T + 100 * minute, "s"), Some("alone".to_owned()), "last used 20 minutes ago");
     assert_eq!(value(&eu, T + 110 * minute, "s"), None);
+}
+
+#[test]
+fn who_catches_up_for_a_home_learns_that_its_session_was_replaced_by_one_of_a_home_that_changes_hands() {
+    for (edition, left) in [(Edition::Current, "another"), (Edition::SecondRelease, "first")] {
+        let (mut na, mut eu, mut ap) = (State::new(NA, 1), State::new(EU, 2), State::new(AP, 3));
+        does(&mut na, T, "s", set("first", Expiry::Default));
+        for state in [&mut eu, &mut ap] {
+            copy(&na, state, false);
+        }
+        // EU acts for NA, and begins another session under the id. Then both change hands.
+        run(&mut eu, T + 1, "any", Op::Assume { home: NA, epoch: 5 });
+        does(&mut eu, T + 2, "s", Op::Destroy);
+        does(&mut eu, T + 3, "s", set("another", Expiry::Default));
+        run(&mut ap, T + 4, "any", Op::Promise { home: NA, epoch: 6, holders: [EU].into() });
+        run(&mut ap, T + 4, "any", promise(EU, 7));
+        ap.edition = edition;
+        tell(&mut ap, EU, HomeEpochs::new(), held(&eu, NA, 6, T + 2));
+        assert_eq!(value(&ap, T + 9, "s").as_deref(), Some(left));
+    }
 }

@@ -54,6 +54,7 @@ proptest! {
     #[test]
     fn nothing_destroyed_ever_lives_again(acts in any_acts()) {
         prop_assert_eq!(run(Plant::None, &acts).err(), None);
+        prop_assert_eq!(run(Plant::EarlierFormats, &acts).err(), None);
     }
 }
 
@@ -62,7 +63,7 @@ fn the_histories_are_eventful() {
     let (mut runner, mut swept, mut overdue) = (TestRunner::deterministic(), 0, 0);
     for _ in 0..300 {
         let acts = any_acts().new_tree(&mut runner).expect("acts").current();
-        let (more, late) = run(Plant::None, &acts).expect("nothing revived");
+        let (more, late) = run(Plant::EarlierFormats, &acts).expect("nothing revived");
         (swept, overdue) = (swept + more, overdue + late);
     }
     assert!(swept > 20 && overdue > 20, "{swept} tombstones were swept away, {overdue} had passed their deadline");
@@ -70,7 +71,7 @@ fn the_histories_are_eventful() {
 
 /// Checks that the history only fails if this rule is left out.
 fn proves(plant: Plant, acts: &[Act]) {
-    assert_eq!(run(Plant::None, acts).err(), None);
+    assert_eq!([Plant::None, Plant::EarlierFormats].map(|rules| run(rules, acts).err()), [None, None]);
     assert!(run(plant, acts).is_err(), "{plant:?} was not noticed");
 }
 

@@ -18,6 +18,8 @@ pub(super) const KEYS: u8 = 4;
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Plant {
     None,
+    /// No bug, but the rules up to format 7, on which all bugs are planted.
+    EarlierFormats,
     /// Tombstones are dropped after a fixed time.
     WindowOnly,
     /// Tombstones are dropped as soon as all regions have them, without waiting for older changes.
@@ -411,7 +413,8 @@ impl World {
             let swept = known.covers(record);
             let due = match plant {
                 Plant::WindowOnly => matches!(record.life.get(), Life::Dead { collect_at, .. } if now >= collect_at),
-                _rules => may_collect(record, swept, in_touch, now),
+                Plant::None => may_collect(record, swept, now),
+                _earlier_formats => may_collect(record, swept || (in_touch && is_overdue(record, now)), now),
             };
             swept_away += usize::from(due && swept);
             overdue += usize::from(due && !swept);
