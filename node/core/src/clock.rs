@@ -51,8 +51,8 @@ pub struct Reading {
     pub wall_ms: u64,
     /// The time that the node would stamp entries with. It follows the wall clock slowly.
     pub time_ms: u64,
-    /// Whether the node's clock was right when it was last compared. Else this time has just been taken from the wall
-    /// clock, or from others.
+    /// Whether this time is the region's, so that entries may have been stamped with it. Else it has just been taken from
+    /// the wall clock.
     pub is_steady: bool,
 }
 
@@ -74,31 +74,42 @@ pub fn is_off(ahead_ms: i64) -> bool {
     ahead_ms.unsigned_abs() > CLOCKS_APART_MS_MAX
 }
 
-/// What the clocks of a region show, from what those of its nodes show at the same moment.
+/// A clock that is further behind the last stamp of a log is wrong, in ms. Leaders stamp up to a second or two ahead of it.
+const BEHIND_LOG_MS_MAX: u64 = 5_000;
+
+/// What the clocks of a region show, from what those of its nodes show at the same moment. `logged` is the latest stamp
+/// in this node's logs. The result is not steady if it is a guess.
 ///
 /// It is the middle value, so a majority that agrees outvotes the others. Where half of the nodes say one thing and half
-/// another, those count whose clocks were right before. If that is no help either, the earlier time does: sessions that
-/// end late do less harm than sessions that end early.
+/// another, those count that are nearer to the time by which the region has gone so far. After a start of all nodes there
+/// is none: then a clock is wrong that is behind the log. If that is no help either, the guess is the earlier time, since
+/// sessions that end late do less harm than sessions that end early.
 ///
-/// The time by which entries are stamped is that of the nodes whose clocks were right all along, if there are any. When
-/// all clocks have been set to another time, the running nodes follow slowly, and those that are restarted must not be
-/// ahead of them.
-pub fn region_clocks(own: Reading, others: impl IntoIterator<Item = Reading>) -> Reading {
+/// The time by which entries are stamped never jumps ahead while a node runs that has gone by it, even if it came from a
+/// wrong clock: that would end all sessions that were written meanwhile. It approaches the right clocks slowly.
+pub fn region_clocks(own: Reading, others: impl IntoIterator<Item = Reading>, logged: Stamp) -> Reading {
     let all: Vec<Reading> = others.into_iter().chain([own]).collect();
-    let wall_ms = middle(all.iter().map(|reading| reading.wall_ms).collect(), |wall_ms| {
-        all.iter().any(|reading| reading.is_steady && reading.wall_ms.abs_diff(wall_ms) <= CLOCKS_APART_MS_MAX)
-    });
-    let mut region = Reading { wall_ms: wall_ms.unwrap_or(own.wall_ms), ..own };
-    let steady = all.iter().filter(|reading| reading.is_steady && !is_off(reading.ahead_ms(&region)));
-    region.time_ms = middle(steady.map(|reading| reading.time_ms).collect(), |_| true).unwrap_or(region.wall_ms);
-    region
+    let steady = || all.iter().filter(|reading| reading.is_steady);
+    let so_far = middle(steady().map(|reading| reading.time_ms)).map(|(lower, _)| lower);
+    let (earlier, later) = middle(all.iter().map(|reading| reading.wall_ms)).unwrap_or((own.wall_ms, own.wall_ms));
+    let is_refuted = |wall_ms: u64| wall_ms.saturating_add(BEHIND_LOG_MS_MAX) < logged;
+    let (wall_ms, is_steady) = match so_far {
+        _ if later - earlier <= CLOCKS_APART_MS_MAX => (earlier, true),
+        Some(time_ms) if later.abs_diff(time_ms) < earlier.abs_diff(time_ms) => (later, true),
+        Some(_) => (earlier, true),
+        None if is_refuted(earlier) && !is_refuted(later) => (later, true),
+        None => (earlier, false),
+    };
+    let region = Reading { wall_ms, time_ms: so_far.map_or(wall_ms, |time_ms| time_ms.min(wall_ms)), is_steady };
+    let right = steady().filter(|reading| !is_off(reading.ahead_ms(&region))).map(|reading| reading.time_ms);
+    middle(right).map_or(region, |(time_ms, _)| Reading { time_ms, ..region })
 }
 
-/// The middle one of these values. Of two in the middle, the lower one, unless only the other is vouched for.
-fn middle(mut values: Vec<u64>, is_vouched_for: impl Fn(u64) -> bool) -> Option<u64> {
+/// The two values in the middle, the lower one first. They are the same one if the number of values is odd.
+fn middle(values: impl Iterator<Item = u64>) -> Option<(u64, u64)> {
+    let mut values: Vec<u64> = values.collect();
     values.sort_unstable();
-    let (lower, upper) = (*values.get(values.len().saturating_sub(1) / 2)?, *values.get(values.len() / 2)?);
-    Some(if is_vouched_for(upper) && !is_vouched_for(lower) { upper } else { lower })
+    Some((*values.get(values.len().saturating_sub(1) / 2)?, *values.get(values.len() / 2)?))
 }
 
 #[cfg(test)]

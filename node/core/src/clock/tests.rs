@@ -53,7 +53,7 @@ fn the_clock_that_differs_from_most_is_wrong() {
     for wrong in [T - 2 * HOUR_MS, T + 2 * HOUR_MS] {
         let nodes = [fresh(T), fresh(T + 900), fresh(wrong)];
         for own in nodes {
-            let region = region_clocks(own, nodes.into_iter().filter(|other| *other != own));
+            let region = region_clocks(own, nodes.into_iter().filter(|other| *other != own), 0);
             assert_eq!(is_off(own.ahead_ms(&region)), own.wall_ms == wrong);
             assert!((T..=T + 900).contains(&region.time_ms));
         }
@@ -61,29 +61,48 @@ fn the_clock_that_differs_from_most_is_wrong() {
 }
 
 #[test]
-fn of_two_clocks_the_earlier_one_counts_and_one_alone_is_right() {
+fn of_two_clocks_the_earlier_one_is_a_guess_and_one_alone_is_right() {
     let (early, late) = (fresh(T), fresh(T + HOUR_MS));
-    assert_eq!(early.ahead_ms(&region_clocks(early, [late])), 0);
-    assert_eq!(late.ahead_ms(&region_clocks(late, [early])), HOUR_MS as i64);
-    assert_eq!(late.ahead_ms(&region_clocks(late, [])), 0);
-    let runs = running(T + HOUR_MS, T + HOUR_MS);
-    assert_eq!(early.ahead_ms(&region_clocks(early, [runs])), -(HOUR_MS as i64), "the other was right before");
-    let all_wrong = [fresh(T + HOUR_MS), fresh(T + HOUR_MS)];
-    assert_eq!(late.ahead_ms(&region_clocks(late, all_wrong)), 0, "there is nothing to compare with");
+    for (own, other) in [(early, late), (late, early)] {
+        assert_eq!(region_clocks(own, [other], T - HOUR_MS), early);
+    }
+    assert_eq!(region_clocks(late, [], 0), running(T + HOUR_MS, T + HOUR_MS));
+    assert_eq!(late.ahead_ms(&region_clocks(late, [late, late], 0)), 0, "there is nothing to compare with");
 }
 
 #[test]
-fn a_time_that_a_wrong_clock_had_set_is_given_up_when_most_agree_on_another() {
+fn of_two_clocks_the_one_behind_the_log_is_wrong() {
+    let (behind, right) = (fresh(T - 2 * HOUR_MS), fresh(T));
+    for (own, other) in [(behind, right), (right, behind)] {
+        assert_eq!(region_clocks(own, [other], T - 60_000), running(T, T));
+    }
+    let ahead = fresh(T + 2 * HOUR_MS);
+    assert_eq!(region_clocks(right, [ahead], T + 1_500), right, "the last leader's clock was a little ahead");
+    assert_eq!(region_clocks(right, [ahead], T + 9 * HOUR_MS), right, "the log is ahead of both");
+}
+
+#[test]
+fn of_two_clocks_the_one_counts_that_fits_the_time_so_far() {
+    for wrong in [T - HOUR_MS, T + HOUR_MS] {
+        assert_eq!(region_clocks(fresh(wrong), [running(T, T)], 0), running(T, T));
+        assert_eq!(region_clocks(fresh(T), [running(wrong, T)], 0), running(T, T), "it was found wrong before");
+    }
+}
+
+#[test]
+fn a_time_that_a_wrong_clock_had_set_does_not_jump_ahead_when_most_agree_on_another() {
     // The first two nodes of three have taken the earlier time. Now there is a majority against it.
-    let (early, follows) = (running(T, T), Reading { is_steady: false, ..running(T + HOUR_MS, T) });
-    let region = region_clocks(fresh(T + HOUR_MS), [early, follows]);
-    assert_eq!((region.wall_ms, region.time_ms), (T + HOUR_MS, T + HOUR_MS));
+    let (early, follows, late) = (running(T, T), running(T + HOUR_MS, T), fresh(T + HOUR_MS));
+    assert_eq!(region_clocks(late, [early, follows], 0), running(T + HOUR_MS, T));
+    assert_eq!(region_clocks(late, [early, late], 0), running(T + HOUR_MS, T), "only the wrong one has run on");
+    let ahead = running(T + HOUR_MS, T + HOUR_MS);
+    assert_eq!(region_clocks(fresh(T), [fresh(T), ahead], 0), running(T, T), "going back ends no session");
 }
 
 #[test]
 fn who_starts_goes_by_the_time_of_those_that_run() {
     // All machines were set an hour ahead; one node has followed by a minute, two have been restarted.
     let (now, runs) = (T + HOUR_MS, running(T + HOUR_MS, T + 60_000));
-    let region = region_clocks(fresh(now), [fresh(now), runs]);
+    let region = region_clocks(fresh(now), [fresh(now), runs], 0);
     assert_eq!((region.time_ms, is_off(fresh(now).ahead_ms(&region))), (T + 60_000, false));
 }

@@ -39,6 +39,7 @@ pub struct SlewedClock {
 struct Anchor {
     boot_ms: u64,
     slewed_ms: u64,
+    follows_wall: bool,
 }
 
 /// With this divisor, the clock has caught up with a jump of one minute after ten minutes.
@@ -47,13 +48,18 @@ const SLEW_DIVISOR: u64 = 10;
 impl SlewedClock {
     /// Starts at the current wall time of `clock`.
     pub fn start(clock: &dyn Clock) -> Self {
-        Self { anchor: Mutex::new(Anchor { boot_ms: boot_ms(clock), slewed_ms: clock.wall_ms() }) }
+        Self { anchor: Mutex::new(Anchor { boot_ms: boot_ms(clock), slewed_ms: clock.wall_ms(), follows_wall: true }) }
     }
 
-    /// Goes on from `now_ms`, and from there approaches the machine's wall clock again. For a node that finds out that
-    /// the time of its region is another one.
+    /// Goes on from `now_ms`. For a node that finds out that the time of its region is another one.
     pub fn set_ms(&self, clock: &dyn Clock, now_ms: u64) {
-        *self.anchor.lock() = Anchor { boot_ms: boot_ms(clock), slewed_ms: now_ms };
+        let mut anchor = self.anchor.lock();
+        (anchor.boot_ms, anchor.slewed_ms) = (boot_ms(clock), now_ms);
+    }
+
+    /// Says whether to approach the machine's wall clock. One that is known to be wrong is not followed.
+    pub fn follow_wall(&self, follows: bool) {
+        self.anchor.lock().follows_wall = follows;
     }
 
     /// The slewed wall time in milliseconds since the Unix epoch.
@@ -65,9 +71,9 @@ impl SlewedClock {
         if elapsed_ms < SLEW_DIVISOR {
             return expected_ms;
         }
-        let step_ms = elapsed_ms / SLEW_DIVISOR;
+        let step_ms = if anchor.follows_wall { elapsed_ms / SLEW_DIVISOR } else { 0 };
         let slewed_ms = wall_ms.clamp(expected_ms - step_ms, expected_ms + step_ms);
-        *anchor = Anchor { boot_ms, slewed_ms };
+        (anchor.boot_ms, anchor.slewed_ms) = (boot_ms, slewed_ms);
         slewed_ms
     }
 }
@@ -113,6 +119,9 @@ mod tests {
         slewed.set_ms(&hands, 50_000_000);
         hands.pass(1_000);
         assert_eq!(slewed.read_ms(&hands), 50_001_100);
+        slewed.follow_wall(false);
+        hands.pass(1_000);
+        assert_eq!(slewed.read_ms(&hands), 50_002_100);
     }
 
     #[test]

@@ -8,6 +8,9 @@
 //! Such a node goes by the time of the others. So what it answers to clients is right. And it does no harm if it has to
 //! lead after all, because the others lack entries that only it has.
 //!
+//! Where two nodes differ and nothing says which is right, they lead nothing for a few seconds, in which a third one may
+//! answer. Then they go by the earlier clock: see [`region_clocks`].
+//!
 //! If all nodes are wrong together, or if there is only one, nothing shows it. What an earlier leader has logged does not
 //! say much either: a region may have been off for days. Only a log that is ahead of the clocks is a sign, and
 //! [`sojourn_core::clock::LogClock`] says what happens then.
@@ -20,10 +23,10 @@ use sojourn_consensus::{
     raft::{Machine, RunningGroup},
 };
 use sojourn_core::{
-    NodeId,
+    NodeId, Stamp,
     clock::{CLOCKS_APART_MS_MAX, Reading, is_off, region_clocks},
 };
-use sojourn_proto::wire::decode_all;
+use sojourn_proto::wire::{WrittenFormat, decode_all};
 use sojourn_storage::env::{Clock, SlewedClock};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -44,6 +47,12 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
 /// two if any other replica can win them.
 const LEADERLESS_MAX: Duration = Duration::from_secs(5);
 
+/// How long a node that has just started waits for more clocks or logs before it goes by a guess.
+const GUESS_AFTER: Duration = Duration::from_secs(5);
+
+/// From which format on a node with a wrong clock says that its time is steady. Earlier builds would believe its clock.
+const STEADY_WHEN_OFF_SINCE: u8 = 8;
+
 /// A comparison that is older than this is not recent. Unless the machine stood still, there always is a recent one.
 const RECENT: Duration = Duration::from_millis(1_500);
 
@@ -55,12 +64,15 @@ pub(crate) struct Clocks {
     machine: Arc<dyn Clock>,
     /// The time by which this node stamps entries and answers clients.
     time: Arc<SlewedClock>,
+    written: WrittenFormat,
     known: Mutex<Known>,
 }
 
 #[derive(Default)]
 struct Known {
     has_tried: bool,
+    /// When a comparison first came to no more than a guess, on the boot clock.
+    guessed: Option<Duration>,
     /// How far this node's clock is ahead of the region's.
     ahead_ms: Option<i64>,
     /// When that was found out, on the boot clock.
@@ -74,14 +86,15 @@ struct Known {
 
 impl Clocks {
     /// The clocks of a node that has not compared them yet.
-    pub fn new(machine: Arc<dyn Clock>, time: Arc<SlewedClock>) -> Self {
-        Self { machine, time, known: Mutex::default() }
+    pub fn new(machine: Arc<dyn Clock>, time: Arc<SlewedClock>, written: WrittenFormat) -> Self {
+        Self { machine, time, written, known: Mutex::default() }
     }
 
     /// What they show now.
     pub fn read(&self) -> Reading {
         let (wall_ms, time_ms) = (self.machine.wall_ms(), self.time.read_ms(&*self.machine));
-        Reading { wall_ms, time_ms, is_steady: self.ahead_ms().is_some_and(|ahead_ms| !is_off(ahead_ms)) }
+        let may_say = |ahead_ms| !is_off(ahead_ms) || self.written.now() >= STEADY_WHEN_OFF_SINCE;
+        Reading { wall_ms, time_ms, is_steady: self.ahead_ms().is_some_and(may_say) }
     }
 
     /// How far this node's clock is ahead of the region's, in ms; negative if it is behind, `None` before the first
@@ -102,19 +115,28 @@ impl Clocks {
         self.known.lock().wrong.get(&node).copied()
     }
 
-    /// Takes in what the clocks of the other nodes show now.
-    fn compare(&self, this: NodeId, others: &BTreeMap<NodeId, Reading>) {
-        let own = self.read();
-        let region = region_clocks(own, others.values().copied());
+    /// A planted bug: see [`PlantedBugs::time_jumps_ahead`](sojourn_storage::env::PlantedBugs).
+    fn jump_to_most(&self, others: &BTreeMap<NodeId, Reading>) {
+        let anew = |reading: &Reading| Reading { is_steady: false, ..*reading };
+        self.time.set_ms(&*self.machine, region_clocks(anew(&self.read()), others.values().map(anew), 0).wall_ms);
+    }
+
+    /// Takes in what the clocks of the other nodes show now. `logged` is the latest stamp in this node's logs.
+    fn compare(&self, this: NodeId, others: &BTreeMap<NodeId, Reading>, logged: Stamp) {
+        let (own, now) = (self.read(), self.machine.boot());
+        let region = region_clocks(own, others.values().copied(), logged);
+        if !region.is_steady && now < *self.known.lock().guessed.get_or_insert(now) + GUESS_AFTER {
+            return;
+        }
         let ahead_ms = own.ahead_ms(&region);
         if is_off(ahead_ms) || own.time_ms.abs_diff(region.time_ms) > CLOCKS_APART_MS_MAX {
             self.time.set_ms(&*self.machine, region.time_ms);
         }
+        self.time.follow_wall(!is_off(ahead_ms));
         let all = others.iter().map(|(node, reading)| (*node, reading.ahead_ms(&region))).chain([(this, ahead_ms)]);
         let wrong = all.filter(|(_, ahead_ms)| is_off(*ahead_ms));
         let mut known = self.known.lock();
         known.wrong = wrong.map(|(node, ahead_ms)| (node, ahead_ms.unsigned_abs())).collect();
-        let now = self.machine.boot();
         (known.ahead_ms, known.compared) = (Some(ahead_ms), now);
         if !is_off(ahead_ms) {
             if known.said.take().is_some() {
@@ -190,7 +212,11 @@ impl Inner {
         let is_first = answers.iter().any(|answer| matches!(answer, ClockAnswer::Unknown));
         // If nobody answers, what was found out before still holds: this node's time goes on by the boot clock.
         if is_alone || is_first || !others.is_empty() {
-            self.clocks.compare(this, &others);
+            let logged = self.shards.all().iter().map(|(_, shard)| shard.group.machine().last_stamp()).max();
+            self.clocks.compare(this, &others, logged.unwrap_or(0));
+            if self.env.planted_bugs.time_jumps_ahead {
+                self.clocks.jump_to_most(&others);
+            }
         }
         self.clocks.known.lock().has_tried = true;
         self.let_lead(&self.system);

@@ -112,6 +112,44 @@ async fn a_node_with_a_wrong_clock_leads_by_the_time_of_the_others_if_only_it_ha
     assert_eq!(logged_in(world.node(2)).await, 100);
 }
 
+/// All nodes are down for a while. Two come back, one of them with a wrong clock, users log in, and then the third one comes.
+/// Returns how far the time of the first two was behind, in ms.
+async fn two_come_back(down: Duration, ahead_ms: i64) -> u64 {
+    let mut world = World::founded(15, 3).await;
+    log_in(world.node(1)).await;
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    for number in 1..=3 {
+        world.crash(number).await;
+    }
+    tokio::time::sleep(down).await;
+    world.set_clock(1, ahead_ms);
+    world.restart(1).await;
+    world.restart(2).await;
+    world.until("ready", World::all_ready).await;
+    log_in(world.node(2)).await;
+    let behind_ms = world.seams.wall_ms().abs_diff(world.node(2).now_ms());
+    world.restart(3).await;
+    world.until("the wrong clock is found", |world| world.node(3).inner.clocks.apart_ms(NodeId(1)).is_some()).await;
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert_eq!(logged_in(world.node(3)).await, 100);
+    behind_ms
+}
+
+#[tokio::test(start_paused = true)]
+async fn of_two_nodes_that_come_back_one_whose_clock_is_behind_the_log_is_not_believed() {
+    assert!(two_come_back(Duration::from_secs(60), -TWO_HOURS_MS).await < 1_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn of_two_nodes_that_come_back_one_whose_clock_is_ahead_is_not_believed() {
+    assert!(two_come_back(Duration::from_secs(60), TWO_HOURS_MS).await < 1_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn nobody_is_logged_out_when_the_third_node_shows_that_two_have_guessed_wrong() {
+    assert!(two_come_back(Duration::from_secs(3 * 3_600), -TWO_HOURS_MS).await > 7_000_000);
+}
+
 async fn log_in_at_wrong_clocks(nodes: u64) {
     let mut world = World::new(14, nodes);
     (1..=nodes).for_each(|number| world.set_clock(number, TWO_HOURS_MS));
