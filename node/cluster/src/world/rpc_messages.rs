@@ -23,6 +23,10 @@ pub(crate) const COPY: u8 = 31;
 pub(crate) const TICK: u8 = 32;
 /// Changes for a follower: the stream's number in eight bytes and a packed [`Batch`], without an answer.
 pub(crate) const BATCH: u8 = 33;
+/// The same, with eight more bytes before the batch: how many bytes those before it have.
+pub(crate) const BATCH_AT: u8 = 55;
+/// From which format on that is sent instead.
+pub(crate) const BATCH_AT_SINCE: u8 = 8;
 /// A stream has ended at its source: the stream's number, without an answer.
 pub(crate) const OVER: u8 = 34;
 /// Writes to sessions that the called region orders: commands, answered by their outcomes.

@@ -2,7 +2,8 @@
 //!
 //! Large single messages are compressed by themselves. The batches of a stream form one compressed stream that is
 //! flushed at the end of each batch: the sessions of an application look alike, so a batch can refer to what an
-//! earlier one contained. This works because the batches of a stream arrive in order, or the stream ends.
+//! earlier one contained. A batch that is unpacked after another one was lost may therefore be wrong without a sign,
+//! so the follower has to know that none is missing.
 
 use sojourn_proto::wire::{FORMAT_VERSION, Reader, Wire, WireError, Writer, decode_all, decode_in, encode, put_varint};
 use std::io;
@@ -123,7 +124,11 @@ impl Packer {
 }
 
 /// Reads what a [`Packer`] wrote, in order and from the first batch on.
-pub struct Unpacker(Decoder<'static>);
+pub struct Unpacker {
+    decoder: Decoder<'static>,
+    /// The size of the batches so far, packed.
+    read_bytes: u64,
+}
 
 impl Unpacker {
     /// The unpacker of a new stream.
@@ -131,7 +136,12 @@ impl Unpacker {
     /// # Errors
     /// There is no memory for it.
     pub fn new() -> io::Result<Self> {
-        Ok(Self(Decoder::new()?))
+        Ok(Self { decoder: Decoder::new()?, read_bytes: 0 })
+    }
+
+    /// Whether the batch is the next one that has so many packed bytes before it.
+    pub fn is_next(&self, offset: u64) -> bool {
+        offset == self.read_bytes
     }
 
     /// Reads the next batch.
@@ -139,6 +149,7 @@ impl Unpacker {
     /// # Errors
     /// The bytes are not the packer's next batch. The stream cannot continue then.
     pub fn unpack<T: Wire>(&mut self, bytes: &[u8]) -> Result<T, WireError> {
+        self.read_bytes += bytes.len() as u64;
         let (length, packed) = split_length(bytes)?;
         // Reserve memory in proportion to the bytes that came, whatever length they claim.
         let mut plain = Vec::with_capacity(length.min(packed.len().saturating_mul(8)));
@@ -150,7 +161,7 @@ impl Unpacker {
             }
             let written = plain.len();
             let mut output = OutBuffer::around_pos(&mut plain, written);
-            self.0.run(&mut input, &mut output).map_err(|_| MALFORMED)?;
+            self.decoder.run(&mut input, &mut output).map_err(|_| MALFORMED)?;
             if plain.len() > length {
                 return Err(MALFORMED);
             }
@@ -222,5 +233,16 @@ mod tests {
             let _outcome = unpack::<Box<[u8]>>(&noise);
             let _outcome = Unpacker::new().expect("memory").unpack::<Box<[u8]>>(&noise);
         }
+    }
+
+    #[test]
+    fn a_batch_after_a_lost_one_would_be_read_wrongly_and_is_not_the_next() {
+        let value = |of: u8| (0..200).map(|at| format!("{}", u32::from(of) * 1_000 + at)).collect::<String>();
+        let (mut packer, mut unpacker) = (Packer::new().expect("memory"), Unpacker::new().expect("memory"));
+        let [first, lost, third] = [1, 2, 2].map(|of| packer.pack(&value(of)).expect("memory"));
+        assert!(unpacker.is_next(0));
+        assert_eq!(unpacker.unpack(&first), Ok(value(1)));
+        assert!(unpacker.is_next(first.len() as u64) && !unpacker.is_next((first.len() + lost.len()) as u64));
+        assert_eq!(unpacker.unpack(&third), Ok(value(1)), "another session's value, and zstd does not notice");
     }
 }

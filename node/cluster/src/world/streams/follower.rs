@@ -130,7 +130,7 @@ struct TakenIn {
     is_awaited: bool,
     /// The last index of the source's feed when it sent the batch.
     end_index: u64,
-    /// The home regions that the source acted for at that time.
+    /// See [`Follower::vouched_homes`].
     homes: BTreeSet<RegionId>,
 }
 
@@ -323,6 +323,18 @@ impl Follower {
         Ok(acts)
     }
 
+    /// The home regions for which this stream says how fresh the copies are. If others acted for one before, that is so only
+    /// once this shard has promised the source's epoch: from then on it knows whether it lacks what they wrote.
+    fn vouched_homes(&self, acts: &HomeEpochs) -> BTreeSet<RegionId> {
+        let Some(directory) = self.directory.upgrade() else { return BTreeSet::new() };
+        let is_vouched = |home: RegionId, epoch: u32| {
+            directory.has_always_acted(home, epoch)
+                || self.led.sessions().audit(|state| state.promised(home) >= epoch)
+                || self.node.env().planted_bugs.missed_failbacks_unnoticed
+        };
+        acts.iter().filter(|(home, epoch)| is_vouched(**home, **epoch)).map(|(home, _)| *home).collect()
+    }
+
     /// Applies batches as they come, and reports progress to the source.
     async fn listen(
         &self,
@@ -393,7 +405,7 @@ impl Follower {
                     tick(taken_bytes, logged_index, Some(ping_ms));
                 }
                 event = timeout_at(silent_at, arrivals.recv()) => {
-                    let Event::Batch(body) = event.map_err(|_| Ended::Silent)?.ok_or(Ended::Over)? else {
+                    let Event::Batch { offset, body } = event.map_err(|_| Ended::Silent)?.ok_or(Ended::Over)? else {
                         while let Some(taken) = taking.next().await {
                             taken?;
                         }
@@ -407,6 +419,10 @@ impl Follower {
                         return Err(Ended::Over);
                     };
                     silent_at = Instant::now() + SILENCE_MAX;
+                    // Before it is unpacked: it may refer to bytes of the batch that is missing, and would be given others.
+                    if offset.is_some_and(|offset| !unpacker.is_next(offset)) {
+                        return Err(Ended::Gap);
+                    }
                     let batch = unpacker.unpack(&body)?;
                     let Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, turned } = batch;
                     let acts = self.accepted_homes(acts)?;
@@ -414,7 +430,7 @@ impl Follower {
                         return Err(Ended::Gap);
                     }
                     told = next;
-                    let (bytes, index, homes) = (body.len() as u64, next.index, acts.keys().copied().collect());
+                    let (bytes, index, homes) = (body.len() as u64, next.index, self.vouched_homes(&acts));
                     let taken = TakenIn { bytes, index, echo_ms, is_awaited, end_index, homes };
                     if records.is_empty() && turned.is_empty() && next.index < logged.index + IDLE_ENTRIES_MAX {
                         taking.push_back(Box::pin(std::future::ready(Ok(taken))));

@@ -40,16 +40,20 @@ pub(crate) struct Followers {
 
 /// What a source sends on a stream.
 pub(crate) enum Event {
-    Batch(Bytes),
+    Batch {
+        /// How many bytes the batches before it have. Regions that write an earlier format than 8 do not say.
+        offset: Option<u64>,
+        body: Bytes,
+    },
     Over,
 }
 
 impl Followers {
-    /// Queues a batch for its stream.
-    pub fn take(&self, from: NodeId, mut body: Bytes) {
-        if body.len() >= size_of::<u64>() {
-            let stream = body.get_u64_le();
-            self.tell(from, stream, Event::Batch(body));
+    /// Queues a batch for its stream: [`BATCH_AT`](crate::world::rpc_messages::BATCH_AT) if it `has_offset`.
+    pub fn take(&self, from: NodeId, mut body: Bytes, has_offset: bool) {
+        if let (Ok(stream), Ok(offset)) = (body.try_get_u64_le(), has_offset.then(|| body.try_get_u64_le()).transpose())
+        {
+            self.tell(from, stream, Event::Batch { offset, body });
         }
     }
 

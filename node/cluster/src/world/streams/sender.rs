@@ -25,7 +25,7 @@ use sojourn_core::{
     change_feed::{EntryChanges, FeedAnswer as Fed, FeedBounds, FeedCursor},
     change_stream::Span,
 };
-use sojourn_proto::wire::encode;
+use sojourn_proto::wire::{WrittenFormat, encode};
 use sojourn_storage::env::spawn;
 use std::{
     collections::BTreeMap,
@@ -169,7 +169,7 @@ impl StreamSender {
                 packer,
                 due,
             };
-            sending.run(Arc::downgrade(&sources), sources.rpc.clone()).await;
+            sending.run(Arc::downgrade(&sources), sources.rpc.clone(), sources.node.written()).await;
             sources.streams.lock().remove(&key);
             acks.lose(key);
             sources.rpc.notify(key.0, Lane::Bulk, rpc_messages::OVER, &[&encode(&key.1)]);
@@ -327,7 +327,7 @@ struct Sending {
 }
 
 impl Sending {
-    async fn run(mut self, sources: Weak<StreamSender>, rpc: Rpc) {
+    async fn run(mut self, sources: Weak<StreamSender>, rpc: Rpc, written: &WrittenFormat) {
         let mut silent_at = Instant::now() + SILENCE_MAX;
         while sources.strong_count() > 0 && Instant::now() < silent_at {
             let led = self.led.clone();
@@ -342,8 +342,13 @@ impl Sending {
             match batch {
                 Some(batch) => {
                     let Ok(bytes) = self.packer.pack(&batch) else { return };
+                    let (stream, offset) = (self.follow.stream.to_le_bytes(), self.sent_bytes.to_le_bytes());
+                    if written.now() >= rpc_messages::BATCH_AT_SINCE {
+                        rpc.notify(self.to, Lane::Bulk, rpc_messages::BATCH_AT, &[&stream, &offset, &bytes]);
+                    } else {
+                        rpc.notify(self.to, Lane::Bulk, rpc_messages::BATCH, &[&stream, &bytes]);
+                    }
                     self.sent_bytes += bytes.len() as u64;
-                    rpc.notify(self.to, Lane::Bulk, rpc_messages::BATCH, &[&self.follow.stream.to_le_bytes(), &bytes]);
                     sleep(BATCH_PAUSE).await;
                 }
                 None => tokio::select! {
