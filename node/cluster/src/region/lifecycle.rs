@@ -56,7 +56,7 @@ impl RegionNode {
     async fn start_here(env: Env, log: Log, rpc: Rpc, options: NodeOptions) -> io::Result<Self> {
         let clock = Arc::new(SlewedClock::start(&*env.clock));
         let storage = Storage::open(&env, &options.storage)?;
-        let clocks = Arc::new(Clocks::new(env.clock.clone(), clock.clone()));
+        let clocks = Arc::new(Clocks::new(env.clock.clone(), clock.clone(), options.proposer.written.clone()));
         let door = Arc::new(RpcServer { inbox: RaftServer::default(), clocks: clocks.clone(), node: Mutex::default() });
         rpc.serve(door.clone());
         let (notices, _) = broadcast::channel(NOTICES_BEHIND_MAX);

@@ -23,6 +23,7 @@ use std::{
     sync::{Arc, Weak},
     time::Duration,
 };
+use tokio::time::Instant;
 
 /// How often each region is asked.
 const ASK_EVERY: Duration = Duration::from_secs(2);
@@ -40,6 +41,8 @@ pub struct RegionDirectory {
     regions: Mutex<Arc<[Region]>>,
     /// When each region last answered, by this node's boot clock.
     heard: Mutex<BTreeMap<RegionId, Duration>>,
+    /// Since when each region has answered none of this node's questions and calls.
+    unanswered: Mutex<BTreeMap<RegionId, Instant>>,
     /// Regions that do not write for themselves now or are being drained: they take no new sessions.
     closed: Mutex<BTreeSet<RegionId>>,
     /// The latest state of the control group that this node knows.
@@ -53,8 +56,8 @@ impl RegionDirectory {
         let regions = Mutex::new(regions(&own, &neighbours, &BTreeMap::new(), &BTreeSet::new()));
         let (known, heard, closed, complaints) =
             (Mutex::default(), Mutex::default(), Mutex::default(), Mutex::default());
-        let agreed = Mutex::default();
-        Self { own, neighbours, roster, known, regions, heard, closed, agreed, complaints }
+        let (agreed, unanswered) = (Mutex::default(), Mutex::default());
+        Self { own, neighbours, roster, known, regions, heard, unanswered, closed, agreed, complaints }
     }
 
     /// All other regions.
@@ -88,6 +91,21 @@ impl RegionDirectory {
     /// When a region last answered, by this node's boot clock.
     pub(crate) fn heard(&self, region: RegionId) -> Option<Duration> {
         self.heard.lock().get(&region).copied()
+    }
+
+    /// Notes whether any node of a region has answered a question or a call.
+    pub(crate) fn note_asked(&self, region: RegionId, has_answered: bool) {
+        let mut unanswered = self.unanswered.lock();
+        if has_answered {
+            unanswered.remove(&region);
+        } else {
+            unanswered.entry(region).or_insert_with(Instant::now);
+        }
+    }
+
+    /// For how long this node has asked a region in vain. A time in which it did not ask says nothing about that region.
+    pub(crate) fn unanswered_for(&self, region: RegionId) -> Duration {
+        self.unanswered.lock().get(&region).map_or(Duration::ZERO, Instant::elapsed)
     }
 
     /// The number of the node that votes for a region in the control group, if the region has named one.
@@ -207,6 +225,14 @@ impl RegionDirectory {
         home.is_some_and(|home| home.may_take_in(self.own.id, teller, epoch))
     }
 
+    /// Whether a home region is known to have written all of its sessions itself, up to `epoch`.
+    pub(crate) fn has_always_acted(&self, home: RegionId, epoch: u32) -> bool {
+        let has_always = |world: &Arc<ControlState>| {
+            world.regions.get(&home).is_some_and(|home| home.epoch >= epoch && !world.may_have_changed_hands(home))
+        };
+        epoch == control::EPOCH_ALONE || self.agreed.lock().as_ref().is_some_and(has_always)
+    }
+
     fn note(&self, known: &BTreeMap<RegionId, Arc<RegionLocation>>, closed: &BTreeSet<RegionId>) {
         let now = regions(&self.own, &self.neighbours, known, closed);
         let mut regions = self.regions.lock();
@@ -269,7 +295,9 @@ pub(crate) async fn run_contact(
     enquiry: Arc<dyn Enquiry>,
 ) {
     while let Some(directory) = directory.upgrade() {
-        if directory.ask(region, &*enquiry, &node.region()).await {
+        let has_answered = directory.ask(region, &*enquiry, &node.region()).await;
+        directory.note_asked(region, has_answered);
+        if has_answered {
             directory.heard.lock().insert(region, node.env().clock.boot());
         }
         let has_met = directory.location(region).is_some();

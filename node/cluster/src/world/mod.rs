@@ -25,7 +25,7 @@ pub(crate) mod tombstone_collection;
 pub use directory::RegionDirectory;
 pub use streams::sender::StreamBounds;
 
-use crate::region::RegionNode;
+use crate::region::{RegionNode, membership::join::NotJoinedYet};
 use control::{Agreement, Control, ControlOptions};
 use directory::run_contact;
 use futures::future::BoxFuture;
@@ -181,6 +181,7 @@ async fn join_world(
     let followers = Arc::new(Followers::default());
     let sources = StreamSender::new(node.clone(), rpc.clone(), bounds);
     rpc.serve(Arc::new(RpcServer::new(node.clone(), sources, followers.clone(), control.remote_control())));
+    let serving = Serving(rpc.clone());
     node.connect_regions(
         Arc::new(RemoteClient::new(rpc.clone(), directory.clone(), node.env().clone(), node.written().clone())),
         control.watch(),
@@ -207,5 +208,18 @@ async fn join_world(
         env.spawn("world-contact", run_contact(node.clone(), directory.clone(), region, enquiry.clone()));
     }
     let (streams, how) = ((rpc, followers), (bounds, compare_every));
-    env.spawn("world-followers", run_followers(node, directory, streams, how));
+    env.spawn("world-followers", async move {
+        run_followers(node, directory, streams, how).await;
+        drop(serving);
+    });
+}
+
+/// Ends the service for other regions when it is dropped. The service has the node, and the node has the connections that lead to
+/// the service, so neither would ever be freed.
+struct Serving(Rpc);
+
+impl Drop for Serving {
+    fn drop(&mut self) {
+        self.0.serve(Arc::new(NotJoinedYet));
+    }
 }

@@ -87,6 +87,7 @@ impl RemoteClient {
             // A node of an earlier build refuses what it does not know, which is an answer, too.
             if matches!(answer, Ok(_) | Err(CallError::Refused(_))) {
                 self.silence.end(region, Instant::now());
+                self.directory.note_asked(region, true);
             }
             match answer.map(|bytes| decode_in(version, &bytes)) {
                 Ok(Ok(value)) => return Ok(value),
@@ -97,6 +98,7 @@ impl RemoteClient {
             }
         }
         self.silence.note(region, began, Instant::now());
+        self.directory.note_asked(region, false);
         Err(away(region))
     }
 }
@@ -234,6 +236,10 @@ impl RemoteRegions for RemoteClient {
             let question = (rpc_messages::ACTIVITY, homes.written.now(), &[][..]);
             homes.ask_soon((region, Slot::default()), question).await
         })
+    }
+
+    fn unanswered_for(&self, region: RegionId) -> Duration {
+        self.directory.unanswered_for(region)
     }
 
     fn regions(&self) -> Vec<RegionId> {

@@ -168,7 +168,8 @@ impl Service for RpcServer {
             rpc_messages::DIGESTS => take(written, &body, reply, |of, reply| self.sources.digests(of, reply)),
             rpc_messages::SURVEY => take(written, &body, reply, |past, reply| self.survey(past, reply)),
             rpc_messages::TICK => take(written, &body, reply, |tick, _| self.sources.tick(from, &tick)),
-            rpc_messages::BATCH => self.followers.take(from, body),
+            rpc_messages::BATCH => self.followers.take(from, body, false),
+            rpc_messages::BATCH_AT => self.followers.take(from, body, true),
             rpc_messages::OVER => take(written, &body, reply, |stream, _| self.followers.end(from, stream)),
             other => reply.refuse(&format!("call {other} between regions is unknown to this version")),
         }

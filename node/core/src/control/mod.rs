@@ -297,6 +297,12 @@ impl ControlState {
         self.regions.get_mut(&id).ok_or(ControlRefusal::UnknownRegion(id))
     }
 
+    /// Whether others may have acted for a home region at some time. Each region draws one epoch when it joins, so a higher
+    /// one than these follows a change of hands. So does a return, which is remembered unless the region was fenced again.
+    pub fn may_have_changed_hands(&self, home: &Region) -> bool {
+        u64::from(home.epoch) > u64::from(EPOCH_ALONE) + self.regions.len() as u64 || home.orphans.is_some()
+    }
+
     /// An epoch that no region has had before.
     fn draw(&mut self) -> Result<u32, ControlRefusal> {
         self.last_epoch = self.last_epoch.checked_add(1).ok_or(ControlRefusal::EpochsExhausted)?;

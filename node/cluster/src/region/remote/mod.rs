@@ -37,11 +37,12 @@ use sojourn_core::{
     Answer, Command, Key, Outcome, Projection, RegionId, ShardId, Slot,
     control::ControlState,
     minted_ids::Provenance,
+    policy::Reads,
     query::{RevocationPage, RevocationsOf},
     region_drain::takes_in,
 };
 use sojourn_storage::env::{PlantedBugs, WatchReceiver};
-use staleness::Staleness;
+use staleness::{LOST_AFTER, Staleness};
 use std::{sync::Arc, time::Duration};
 
 /// How long a request waits for a session that is moving to another home region.
@@ -117,6 +118,11 @@ pub trait RemoteRegions: Send + Sync + 'static {
     /// What another region does.
     fn activity(&self, _region: RegionId) -> BoxFuture<'static, Result<RegionActivity, Unavailable>> {
         Box::pin(std::future::ready(Err(Unavailable::Loading)))
+    }
+
+    /// For how long no node of a region has answered, although it was asked.
+    fn unanswered_for(&self, _region: RegionId) -> Duration {
+        Duration::ZERO
     }
 
     /// All other regions.
@@ -233,7 +239,7 @@ impl SessionRouter {
         world.regions.get(&self.here).is_some_and(|region| region.draining).then_some(world)
     }
 
-    /// Whether a region was silent for so long that it counts as lost. In a world that writes under leases, no region
+    /// Whether a region's streams were silent for so long that it counts as lost. In a world that writes under leases, no region
     /// does if half of all regions or more are silent. Then it is this region that was cut off: the others go on
     /// without it, and may know more than it does.
     fn is_lost(&self, copies: &Staleness, region: RegionId, slot: Slot) -> bool {
@@ -243,6 +249,16 @@ impl SessionRouter {
                 let silent = others.filter(|other| copies.has_lost(other.id, slot)).count();
                 !world.is_leased(self.here) || 2 * silent < world.members().count()
             })
+    }
+
+    /// Whether an id may count as missing although a region has not said so. Otherwise no new visitor could get a session
+    /// anywhere while one region is down and nobody takes over. But the region has to be lost and answer nothing at all, and
+    /// the namespace has to allow reads from copies.
+    fn goes_without(&self, copies: &Staleness, region: RegionId, key: &Key) -> bool {
+        let agreed = self.agreed.machine().now();
+        let reads_copies =
+            agreed.namespaces.get(&key.namespace()).is_some_and(|known| known.policy.reads != Reads::Home);
+        reads_copies && self.is_lost(copies, region, key.slot()) && self.regions.unanswered_for(region) > LOST_AFTER
     }
 
     /// The other regions that act for some home region. One that acts for none orders no sessions.

@@ -35,7 +35,8 @@ enum CopyFreshness {
 
 impl SessionRouter {
     /// Asks all other regions which of them orders the latest session with this id. A session that has ended counts
-    /// too, because the next one with its id is ordered where it was.
+    /// too, because the next one with its id is ordered where it was. If the caller `has_seen` a session, every region
+    /// has to answer, however long it was silent.
     ///
     /// # Errors
     /// No region orders it, but one that might does not answer, or the session may belong to a home region for which
@@ -45,6 +46,7 @@ impl SessionRouter {
         held: &Shard,
         key: &Key,
         projection: &Projection,
+        has_seen: bool,
     ) -> Result<Option<(RegionId, Answer)>, WriteError> {
         let regions = self.acting_regions();
         let asked = regions.iter().map(|region| self.regions.read(*region, key.clone(), projection.clone()));
@@ -58,7 +60,8 @@ impl SessionRouter {
                     let found = token_of(&answer).map(|token| (token.incarnation, *region, answer));
                     latest = latest.into_iter().chain(found).max_by_key(|(incarnation, ..)| *incarnation);
                 }
-                Err(_) if copies.as_ref().is_some_and(|copies| self.is_lost(copies, *region, key.slot())) => {}
+                Err(_)
+                    if !has_seen && copies.as_ref().is_some_and(|copies| self.goes_without(copies, *region, key)) => {}
                 Err(error) => silent = Some(not_proposed(*region, &error)),
             }
         }
@@ -114,7 +117,7 @@ impl SessionRouter {
             _of_many => return Ok(HERE),
         };
         let answer = match self.place(held, key) {
-            OrderedBy::Here if is_replaced(held, key, token) => match self.find(held, key, projection).await? {
+            OrderedBy::Here if is_replaced(held, key, token) => match self.find(held, key, projection, true).await? {
                 Some((_, answer)) if is_replaced(held, key, token_of(&answer)) => answer,
                 Some(_) | None => return Ok(HERE),
             },
@@ -144,7 +147,7 @@ impl SessionRouter {
             }
             OrderedBy::Unknown if self.plants.miss_without_asking => return Ok(HERE),
             OrderedBy::Unknown => {
-                let found = self.find(held, key, projection).await?;
+                let found = self.find(held, key, projection, token.is_some_and(|token| !token.ended)).await?;
                 found.map_or(Answer::Record(None), |(_, answer)| answer)
             }
         };

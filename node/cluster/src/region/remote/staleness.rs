@@ -16,9 +16,8 @@ use std::{
 /// How old a copy may be and still answer.
 pub const STALE_MAX: Duration = Duration::from_secs(1);
 
-/// A region that was silent for this long counts as lost. A session that no other region knows is then taken for
-/// missing.
-const LOST_AFTER: Duration = Duration::from_secs(10);
+/// A region that was silent for this long counts as lost.
+pub const LOST_AFTER: Duration = Duration::from_secs(10);
 
 /// How many sessions that were written elsewhere a leader remembers. With more, no copy answers until it is updated.
 const TOUCHED_MAX: usize = 65_536;

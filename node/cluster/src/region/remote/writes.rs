@@ -96,7 +96,7 @@ impl SessionRouter {
                     }
                 }
                 OrderedBy::Unknown => {
-                    if let Some((home, _)) = self.find(held, key, &Projection::Summary).await? {
+                    if let Some((home, _)) = self.find(held, key, &Projection::Summary, false).await? {
                         return Ok(home);
                     }
                 }
@@ -145,7 +145,7 @@ impl SessionRouter {
         if self.acting_regions().into_iter().all(is_heard) {
             return None;
         }
-        let found = timeout(FIND_TIMEOUT, self.find(held, key, &Projection::Summary)).await;
+        let found = timeout(FIND_TIMEOUT, self.find(held, key, &Projection::Summary, false)).await;
         found.ok()?.ok()?.map(|(home, _)| home)
     }
 }

@@ -1,13 +1,13 @@
-//! Ids of sessions that have ended, and that some regions have forgotten earlier than others.
+//! Ids of sessions that have ended, and that some regions have forgotten earlier than others; and ids of regions that are silent.
 
 use super::*;
 use crate::region::{
     backend::Unavailable,
-    remote::{ForwardScope, RemoteRegions},
+    remote::{ForwardScope, RemoteRegions, staleness::Staleness},
 };
 use futures::future::BoxFuture;
 use sojourn_core::{
-    Body, Fields, Incarnation, Kind, Life, Record, Version,
+    Body, Fields, Incarnation, Kind, Life, Record, Token, Version,
     change_stream::{Absorbed, Piece, Source},
     ids::NEVER,
     session::Used,
@@ -85,4 +85,45 @@ async fn who_has_a_copy_of_another_region_s_session_says_whether_it_has_ended() 
         let query = Query::GetAtHome { key: key(7), projection: Projection::Whole };
         assert_eq!(ask(&world, query).await, Ok(answer));
     }
+}
+
+/// A region that has no answer to any read, and none of whose nodes has said anything for so long.
+struct Silent(Duration);
+
+impl RemoteRegions for Silent {
+    fn write(&self, _: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>> {
+        Box::pin(async move { vec![Err(Unavailable::Loading); commands.len()] })
+    }
+    fn read(&self, _: RegionId, _: Key, _: Projection) -> BoxFuture<'static, Result<Answer, Unavailable>> {
+        Box::pin(async { Err(Unavailable::Loading) })
+    }
+    fn unanswered_for(&self, _: RegionId) -> Duration {
+        self.0
+    }
+    fn regions(&self) -> Vec<RegionId> {
+        vec![HOME]
+    }
+}
+
+/// A region that has had no stream from the other one for a minute.
+async fn without_streams(unanswered: Duration) -> World {
+    let world = World::founded(72, 1).await;
+    let node = world.node(1);
+    node.connect_regions(Arc::new(Silent(unanswered)), WatchSender::new(None).subscribe());
+    node.led().iter().for_each(|led| led.set_staleness(Arc::new(Staleness::new(led.term, node.env().clock.clone()))));
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    world
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_id_is_missing_without_a_region_only_if_that_answers_nothing_and_nobody_has_seen_the_session() {
+    let (key, projection) = (key(7), Projection::Whole);
+    let get = Query::Get { key: key.clone(), projection: projection.clone() };
+    assert!(ask(&without_streams(Duration::ZERO).await, get.clone()).await.is_err(), "it has no leader, say");
+    let world = without_streams(Duration::from_secs(60)).await;
+    assert_eq!(ask(&world, get).await, Ok(Answer::Record(None)));
+    let (incarnation, version) =
+        (Incarnation { stamp: 1, region: HOME }, Version { epoch: 1, home_epoch: 0, sequence: 1 });
+    let token = Some(Token { incarnation, version, ended: false });
+    assert!(ask(&world, Query::GetSince { key, projection, token }).await.is_err());
 }

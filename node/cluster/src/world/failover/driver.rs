@@ -148,7 +148,12 @@ impl Driver {
     async fn round(&self, world: &ControlState) -> Result<Round, Undone> {
         let (here, ..) = self.node.identity();
         let shards = self.node.shard_reports().await?;
-        let (chores, brief): (Vec<_>, Vec<_>) = plan(world, here, &shards).into_iter().partition(Duty::takes_long);
+        let mut duties = plan(world, here, &shards);
+        if self.node.env().planted_bugs.missed_failbacks_unnoticed {
+            let is_missed = |home: &RegionId| world.regions.get(home).is_some_and(Region::is_at_rest);
+            duties.retain(|duty| !matches!(duty, Duty::Promise { home, .. } if is_missed(home)));
+        }
+        let (chores, brief): (Vec<_>, Vec<_>) = duties.into_iter().partition(Duty::takes_long);
         let mut done = Ok(!brief.is_empty());
         for duty in brief {
             // A failed duty for one home region must not delay the others.

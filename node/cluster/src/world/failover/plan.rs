@@ -65,7 +65,7 @@ pub(crate) fn plan(world: &ControlState, here: RegionId, shards: &BTreeMap<Shard
     if shards.is_empty() || !world.regions.contains_key(&here) {
         return Vec::new();
     }
-    let mut of_homes: Vec<Duty> = world.regions.values().filter_map(|home| next(home, here, shards)).collect();
+    let mut of_homes: Vec<Duty> = world.regions.values().filter_map(|home| next(world, home, here, shards)).collect();
     // Unsettled writes here must not be overwritten by what others hold for another home region.
     let unsettled: Vec<RegionId> =
         world.regions.values().filter(|home| home.is_unsettled(here)).map(|home| home.id).collect();
@@ -95,7 +95,7 @@ fn adoption(world: &ControlState, here: RegionId, shards: &BTreeMap<ShardId, Sha
     (mode_version > 0 && !(logged && told)).then_some(Duty::Adopt { mode_version })
 }
 
-fn next(home: &Region, here: RegionId, shards: &BTreeMap<ShardId, ShardReport>) -> Option<Duty> {
+fn next(world: &ControlState, home: &Region, here: RegionId, shards: &BTreeMap<ShardId, ShardReport>) -> Option<Duty> {
     let Region { id, epoch, .. } = *home;
     let all = |holds: &dyn Fn(&Right) -> bool| {
         shards.values().all(|shard| holds(shard.rights.get(&id).unwrap_or(&Right::default())))
@@ -143,7 +143,8 @@ fn next(home: &Region, here: RegionId, shards: &BTreeMap<ShardId, ShardReport>) 
         {
             promise(BTreeSet::new())
         }
-        // Without a promise this region has rejected no writes, so it misses none.
+        // This region may have been away for all the time that others acted. What they wrote is not in the home region's stream.
+        Phase::Serving if !has_promised && world.may_have_changed_hands(home) => promise(BTreeSet::new()),
         Phase::Serving if !has_promised => None,
         Phase::Open(_) | Phase::Returning(_) if !has_promised => promise(BTreeSet::new()),
         Phase::Open(_) if id == here => (!home.is_forgotten()).then_some(Duty::Return { epoch }),

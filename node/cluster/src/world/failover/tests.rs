@@ -236,7 +236,23 @@ fn a_region_that_acted_and_missed_that_the_home_took_over_again_gives_the_right_
     let promise = Duty::Promise { home: NA, epoch: na.epoch, holders: BTreeSet::new() };
     let duties = plan(&world.state, EU, &world.shards[&EU]);
     assert!(duties.contains(&promise), "{duties:?}");
-    assert!(plan(&world.state, APAC, &world.shards[&APAC]).is_empty(), "it never acted");
+}
+
+#[test]
+fn a_region_that_was_down_from_a_failover_to_its_failback_copies_what_was_written_meanwhile() {
+    let mut world = World::new(FailoverMode::Operator);
+    world.down.insert(APAC);
+    world.apply(ControlCommand::Fence { region: NA, cause: Cause::Operator { force: false }, at: 9 });
+    world.settle();
+    world.apply(ControlCommand::Failback { region: NA, at: 10 });
+    world.settle();
+    assert!(world.acts(NA, NA));
+    (world.down, world.done) = (BTreeSet::new(), Vec::new());
+    world.settle();
+    let epoch = world.state.regions[&NA].epoch;
+    let duties =
+        [Duty::Promise { home: NA, epoch, holders: BTreeSet::new() }, Duty::Level { home: NA, epoch, acting: NA }];
+    assert_eq!(world.done, duties.map(|duty| (APAC, duty)));
 }
 
 #[test]
