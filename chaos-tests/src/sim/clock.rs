@@ -3,6 +3,7 @@
 use parking_lot::Mutex;
 use sojourn_storage::env::Clock;
 use std::{
+    cell::Cell,
     sync::{
         Arc,
         atomic::{AtomicI64, AtomicU64, Ordering::Relaxed},
@@ -64,6 +65,7 @@ impl MachineClock {
     /// A clock of a machine that drifts by `drift_ppm` and is `offset_ms` wrong from the start.
     pub fn new(drift_ppm: i64, offset_ms: i64, suspended: Suspended, is_checked: bool) -> Self {
         let (offset_ms, bounds) = (offset_ms.into(), Mutex::new(None));
+        CLOCKS.set(CLOCKS.get() + 1);
         Self { start: Instant::now(), drift_ppm, offset_ms, suspended, is_checked, bounds }
     }
 
@@ -71,28 +73,33 @@ impl MachineClock {
     pub fn jump(&self, by_ms: i64) {
         self.bounds();
         self.offset_ms.fetch_add(by_ms, Relaxed);
-        let wall_ms = self.believed_ms();
+        let (low_ms, high_ms) = self.believed_ms();
         if let Some(bounds) = self.bounds.lock().as_mut().filter(|bounds| bounds.starting) {
-            bounds.low_ms = bounds.low_ms.min(wall_ms);
-            bounds.high_ms = bounds.high_ms.max(wall_ms);
+            bounds.low_ms = bounds.low_ms.min(low_ms);
+            bounds.high_ms = bounds.high_ms.max(high_ms);
         }
     }
 
-    /// What a node that starts now may stamp entries with: the wall clock as it is, unless that is far from the right time. Then
-    /// others have to lead.
-    fn believed_ms(&self) -> u64 {
-        let right_ms = EPOCH_MS + self.boot_ms();
-        match self.is_checked {
-            true => self.wall_ms().clamp(right_ms - APART_MS_MAX, right_ms + APART_MS_MAX),
-            false => self.wall_ms(),
-        }
+    /// The earliest and the latest time that a node which starts now may stamp entries with: the wall clock as it is. One that is
+    /// far ahead must not be believed. One that is far behind may be, since of two clocks the earlier one is taken in doubt.
+    fn believed_ms(&self) -> (u64, u64) {
+        let (right_ms, wall_ms) = (EPOCH_MS + self.boot_ms(), self.wall_ms());
+        let checked_ms = wall_ms.clamp(right_ms - APART_MS_MAX, right_ms + APART_MS_MAX);
+        let high_ms = if self.is_checked { checked_ms } else { wall_ms };
+        (wall_ms.min(high_ms), high_ms)
     }
 
     /// A node starts.
     pub fn node_starts(&self) {
-        let wall_ms = self.believed_ms();
-        let bounds = Bounds { starting: true, boot_ms: self.boot_ms(), low_ms: wall_ms, high_ms: wall_ms };
-        *self.bounds.lock() = Some(bounds);
+        let (low_ms, high_ms) = self.believed_ms();
+        *self.bounds.lock() = Some(Bounds { starting: true, boot_ms: self.boot_ms(), low_ms, high_ms });
+    }
+
+    /// The node may take over the time of others, which is between these, and go on with it when they are gone.
+    pub fn hears_of(&self, low_ms: u64, high_ms: u64) {
+        if let Some(bounds) = self.bounds.lock().as_mut() {
+            (bounds.low_ms, bounds.high_ms) = (bounds.low_ms.min(low_ms), bounds.high_ms.max(high_ms));
+        }
     }
 
     /// The node is up: a jump from now on is one that it follows slowly.
@@ -109,7 +116,7 @@ impl MachineClock {
 
     /// What the node on this machine may take for the time, if one runs.
     ///
-    /// DESIGN §5: a jump is followed by at most a tenth of the time that passes.
+    /// A jump is followed by at most a tenth of the time that passes.
     pub fn bounds(&self) -> Option<Bounds> {
         let (boot_ms, wall_ms) = (self.boot_ms(), self.wall_ms());
         let mut bounds = self.bounds.lock();
@@ -128,6 +135,21 @@ impl MachineClock {
 
     fn boot_ms(&self) -> u64 {
         u64::try_from(self.boot().as_millis()).unwrap_or(u64::MAX)
+    }
+}
+
+thread_local! {
+    static CLOCKS: Cell<usize> = const { Cell::new(0) };
+}
+
+/// How many clocks were made on this thread and not dropped.
+pub fn left_on_this_thread() -> usize {
+    CLOCKS.get()
+}
+
+impl Drop for MachineClock {
+    fn drop(&mut self) {
+        CLOCKS.set(CLOCKS.get().saturating_sub(1));
     }
 }
 

@@ -116,6 +116,8 @@ pub struct Book {
     pub entries: BTreeMap<GroupId, BTreeMap<u64, Seen>>,
     /// The next index that each node's replica of a group has to apply.
     next: BTreeMap<(usize, GroupId), u64>,
+    /// When nodes ended, in virtual time.
+    pub ends: Vec<Duration>,
     /// Broken promises.
     pub violations: Vec<Violation>,
     /// What happened how often.
@@ -148,6 +150,7 @@ impl Ledger {
             gone: Vec::new(),
             entries: BTreeMap::new(),
             next: BTreeMap::new(),
+            ends: Vec::new(),
             violations: Vec::new(),
             coverage: Coverage::default(),
             earliest_ms: 0,

@@ -1,11 +1,10 @@
-//! Seeds that once noticed a planted bug, pinned so that every change shows in a minute or two that the oracles still see, where
-//! `--prove` takes a quarter of an hour.
+//! Seeds that once noticed a planted bug, pinned so that every change shows that the oracles still see, without the search of
+//! `--prove`.
 //!
 //! A change of the schedule may make a seed miss its bug. Then the following seeds are tried, which takes longer until a better
 //! one is pinned; `--prove` names one for each bug.
 
 use super::{
-    plan::MENDED,
     prove::is_noticed,
     runner::{SimArgs, one},
 };
@@ -26,8 +25,8 @@ const WORLD: World = (3, false, 3);
 const LOSSES: World = (3, true, 3);
 
 /// For every bug that can be planted, the seed that is tried first.
-const PINS: [(World, &str, u64); 29] = [
-    (REGION, "acknowledge-before-sync", 8),
+const PINS: [(World, &str, u64); 46] = [
+    (REGION, "acknowledge-before-sync", 9),
     (REGION, "go-on-after-failed-sync", 3),
     (REGION, "keep-torn-tail", 30),
     (REGION, "applied-apart-from-data", 31),
@@ -40,7 +39,7 @@ const PINS: [(World, &str, u64); 29] = [
     (REGION, "rename-keeps-both", 1),
     (REGION, "rename-is-not-resumed", 1),
     (REGION, "feed-denies-gaps", 4),
-    (REGION, "both-owners-after-adopt", 6),
+    (REGION, "both-owners-after-adopt", 8),
     (WORLD, "cursor-apart-from-data", 5),
     (WORLD, "page-drops-beyond-its-span", 2),
     (WORLD, "turned-slots-stand", 1),
@@ -56,22 +55,23 @@ const PINS: [(World, &str, u64); 29] = [
     (LOSSES, "fences-by-term-alone", 2),
     (LOSSES, "drops-orphans", 4),
     (LOSSES, "geo-opens-without-quorum", 7),
-];
-
-/// The same for bugs that have a scene of their own, which are planted once their faults are mended.
-const STAGED: [(World, &str, u64); 12] = [
     (REGION, "stamps-run-ahead", 1),
     (REGION, "wrong-clock-leads", 2),
     (REGION, "tries-outlive-suspends", 1),
     (REGION, "writes-end-grace", 1),
     (REGION, "other-ways-revive", 1),
     (REGION, "destroy-misses-departures", 1),
-    (REGION, "answers-share-room", 5),
+    (REGION, "answers-share-room", 7),
     (REGION, "reads-confirmed-by-position", 4),
     (WORLD, "revocations-reach-present-regions", 1),
     (WORLD, "late-pages-drop", 1),
+    (WORLD, "pieces-in-any-order", 26),
+    (WORLD, "answers-when-deposed", 1),
     (LOSSES, "heirs-give-no-grace", 1),
     (LOSSES, "releases-hide-orphans", 1),
+    (REGION, "time-jumps-ahead", 31),
+    (WORLD, "tombstones-by-deadline", 2),
+    (LOSSES, "missed-failbacks-unnoticed", 1),
 ];
 
 /// Runs all pins.
@@ -80,18 +80,16 @@ const STAGED: [(World, &str, u64); 12] = [
 /// Nobody noticed one of the bugs.
 #[allow(clippy::print_stdout)]
 pub fn run(args: &SimArgs) -> anyhow::Result<()> {
-    let staged = STAGED.iter().filter(|(_, plant, _)| MENDED.contains(&(plant, true)));
-    let pins: Vec<_> = PINS.iter().chain(staged).collect();
     let next = AtomicUsize::new(0);
     let missed = thread::scope(|scope| {
         let take = || -> anyhow::Result<Vec<String>> {
             let mut missed = Vec::new();
-            while let Some(((regions, losses, seconds), plant, pinned)) = pins.get(next.fetch_add(1, Ordering::Relaxed))
+            while let Some(((regions, losses, seconds), plant, pinned)) = PINS.get(next.fetch_add(1, Ordering::Relaxed))
             {
                 let args = args.of_world(*regions, *losses).lasting(*seconds);
                 let mut noticed = None;
                 for seed in *pinned..pinned + TRIES {
-                    if is_noticed(plant, &one(args.plan(seed, Some(plant), Some(plant)))?) {
+                    if is_noticed(plant, &one(&args, args.plan(seed, Some(plant), Some(plant)))?) {
                         noticed = Some(seed);
                         break;
                     }
@@ -110,4 +108,18 @@ pub fn run(args: &SimArgs) -> anyhow::Result<()> {
     })?;
     let missed = missed.concat();
     if missed.is_empty() { Ok(()) } else { bail!("{}", missed.join("; ")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sim::{plan, scene::SCENES};
+
+    #[test]
+    fn every_bug_that_can_be_planted_is_pinned() {
+        let staged = SCENES.into_iter().map(|(fault, ..)| fault).filter(|fault| plan::plant(fault).is_some());
+        for bug in plan::PLANTS.into_iter().chain(plan::WORLD_PLANTS).chain(plan::LOSS_PLANTS).chain(staged) {
+            assert!(PINS.iter().any(|(_, pinned, _)| *pinned == bug), "{bug}");
+        }
+    }
 }

@@ -7,27 +7,6 @@ use super::{
 use sojourn_storage::env::PlantedBugs;
 use std::{fmt, time::Duration};
 
-/// Faults that have a scene of their own (see `scene`), and whether they are mended. Everyday runs meet the circumstances of
-/// those that are; `--prove` and `--pinned` then plant the bug, too. The others are looked for only where `--stress` or `--plant`
-/// names them.
-pub const MENDED: [(&str, bool); 15] = [
-    ("stamps-run-ahead", true),
-    ("wrong-clock-leads", true),
-    ("tries-outlive-suspends", true),
-    ("writes-end-grace", true),
-    ("other-ways-revive", true),
-    ("destroy-misses-departures", true),
-    ("answers-share-room", true),
-    ("reads-confirmed-by-position", true),
-    ("revocations-reach-present-regions", true),
-    ("late-pages-drop", true),
-    ("far-ways", true),
-    ("weeks-away", true),
-    ("heirs-give-no-grace", true),
-    ("releases-hide-orphans", false),
-    ("two-regions", true),
-];
-
 /// Who has others act for a region that is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Losses {
@@ -81,23 +60,20 @@ impl Plan {
         }
     }
 
-    /// Whether the run has to show that a fault with a scene of its own is mended.
+    /// Whether the run has to show that a fault with a scene of its own is mended: all have to, unless they look for another one.
     pub fn expects(&self, fault: &str) -> bool {
-        match self.stress {
-            Some(stress) => stress == fault,
-            None => MENDED.contains(&(fault, true)),
-        }
+        self.stress.is_none_or(|stress| stress == fault)
     }
 
     /// Whether all machines are suspended now and then, for minutes or longer.
     pub fn leaps(&self) -> bool {
-        use Scene::{LateUsers, LateUsersOfLostRegions, Suspend, WeeksAway};
-        matches!(self.scene(), Some(Suspend | LateUsers | LateUsersOfLostRegions | WeeksAway))
+        use Scene::{LateUsers, LateUsersOfLostRegions, LongCut, Suspend, WeeksAway};
+        matches!(self.scene(), Some(Suspend | LateUsers | LateUsersOfLostRegions | LongCut | WeeksAway))
     }
 
     /// Whether wall clocks jump by themselves. What somebody was told by a clock that is wrong need not hold.
     pub fn has_clock_jumps(&self) -> bool {
-        !self.leaps() && !matches!(self.scene(), Some(Scene::Rush | Scene::WrongClock))
+        !self.leaps() && !matches!(self.scene(), Some(Scene::Rush | Scene::WrongClock | Scene::TwoComeBack))
     }
 
     /// Whether an operator changes who is in the region while all goes on.
@@ -143,7 +119,7 @@ impl Plan {
     pub fn losses(&self) -> Losses {
         match self.stress {
             _ if self.regions < 2 || self.is_long() => Losses::Unmet,
-            _ if self.scene() == Some(Scene::TwoRegions) => Losses::Person,
+            _ if matches!(self.scene(), Some(Scene::TwoRegions | Scene::MissedFailback)) => Losses::Person,
             _ if self.losses && self.scene().is_some() => Losses::Automatic,
             Some(bug) if LOSS_PLANTS.contains(&bug) => Losses::Automatic,
             Some(_) => Losses::Unmet,
@@ -192,7 +168,7 @@ impl fmt::Display for Plan {
     /// The command that repeats the run.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { seed, nodes, regions, faults, losses, plant, stress, print: _ } = self;
-        write!(f, "cargo run -p sojourn-chaos-tests -- sim --seed {seed} ")?;
+        write!(f, "cargo sim --seed {seed} ")?;
         match regions {
             1 => write!(f, "--nodes {nodes}")?,
             _ => write!(f, "--regions {regions}")?,
@@ -223,8 +199,9 @@ pub const PLANTS: [&str; 14] = [
 ];
 
 /// Every bug that can be planted in a world of several regions, by name.
-pub const WORLD_PLANTS: [&str; 10] = [
+pub const WORLD_PLANTS: [&str; 11] = [
     "cursor-apart-from-data",
+    "pieces-in-any-order",
     "page-drops-beyond-its-span",
     "turned-slots-stand",
     "tombstones-by-window",
@@ -239,9 +216,6 @@ pub const WORLD_PLANTS: [&str; 10] = [
 /// Bugs that need regions for which others act.
 pub const LOSS_PLANTS: [&str; 5] =
     ["lease-from-receipt", "skips-old-lease", "fences-by-term-alone", "drops-orphans", "geo-opens-without-quorum"];
-
-/// Bugs that can be planted and are not proven to be noticed: they have to be brought out more often.
-pub const RARE_PLANTS: [&str; 2] = ["pieces-in-any-order", "answers-when-deposed"];
 
 /// Whether what is to be brought out happens in worlds of five regions only: where three regions have lost one, all others have
 /// answered.
@@ -296,6 +270,9 @@ pub fn plant(name: &str) -> Option<PlantedBugs> {
         "answers-share-room" => &mut plants.answers_share_room,
         "reads-confirmed-by-position" => &mut plants.reads_confirmed_by_position,
         "late-pages-drop" => &mut plants.late_pages_drop,
+        "time-jumps-ahead" => &mut plants.time_jumps_ahead,
+        "tombstones-by-deadline" => &mut plants.tombstones_by_deadline,
+        "missed-failbacks-unnoticed" => &mut plants.missed_failbacks_unnoticed,
         _ => return None,
     };
     *switch = true;

@@ -13,11 +13,12 @@ const SEEDS_MAX: u64 = 60;
 
 /// Bugs that make replicas look different, which some oracles see at once, and the oracles that see what they do to clients:
 /// one of these has to notice.
-const HARM: [(&str, &[&str]); 14] = [
+const HARM: [(&str, &[&str]); 18] = [
     ("forget-requests-at-snapshot", &["retries", "search"]),
     ("acknowledge-before-sync", &["acknowledged"]),
     ("cursor-apart-from-data", &["converged"]),
     ("page-drops-beyond-its-span", &["converged"]),
+    ("pieces-in-any-order", &["converged", "counters"]),
     ("turned-slots-stand", &["converged"]),
     ("tombstones-by-window", &["converged", "destroyed"]),
     ("revokes-by-wall-clock", &["revoked"]),
@@ -28,6 +29,9 @@ const HARM: [(&str, &[&str]); 14] = [
     ("other-ways-revive", &["ended"]),
     ("destroy-misses-departures", &["ended"]),
     ("answers-share-room", &["retries", "search"]),
+    ("time-jumps-ahead", &["jumps"]),
+    ("tombstones-by-deadline", &["destroyed"]),
+    ("missed-failbacks-unnoticed", &["seen"]),
 ];
 
 /// Plants each bug in turn and prints which oracles noticed it, and after how many seeds.
@@ -48,7 +52,7 @@ pub fn run(args: &SimArgs) -> anyhow::Result<()> {
         let mut oracles = BTreeSet::new();
         let mut found = None;
         each(
-            args.threads(),
+            args,
             |seed| seed <= SEEDS_MAX,
             |seed| args.plan(seed, Some(plant), Some(plant)),
             |report| {
@@ -67,7 +71,7 @@ pub fn run(args: &SimArgs) -> anyhow::Result<()> {
             continue;
         };
         println!("{plant:<30}{seeds:>6}  {names} (seed {seed})");
-        let without = one(args.plan(seed, None, Some(plant)))?;
+        let without = one(args, args.plan(seed, None, Some(plant)))?;
         if !without.violations.is_empty() {
             wrong.push(format!("without the bug, too, {:?} noticed it: {}", noticed_by(&without), without.plan));
         }

@@ -1,6 +1,6 @@
 //! Circumstances that everyday faults do not bring about. Each has a scene of its own, which is played beside those faults.
 
-use super::plan::{MENDED, Plan};
+use super::plan::Plan;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 /// What happens beside the usual faults.
@@ -36,6 +36,14 @@ pub enum Scene {
     LostGifts,
     /// There are two regions only, one is lost, and a person decides.
     TwoRegions,
+    /// All nodes are down. Two come back, one of them with a wrong clock, and later the others.
+    TwoComeBack,
+    /// A session is destroyed on one side of a cut and used on the other, for longer than its absolute timeout.
+    LongCut,
+    /// A region is down while others act for another one and give its sessions back.
+    MissedFailback,
+    /// A leader is deposed while a write that it has forwarded to another region is on its way.
+    DeposedForwarder,
 }
 
 /// The worlds in which a scene can be played.
@@ -50,7 +58,7 @@ pub enum Stage {
 }
 
 /// Every scene with the fault that it brings out, by name, and where it is played.
-const SCENES: [(&str, Scene, Stage); 15] = [
+pub const SCENES: [(&str, Scene, Stage); 19] = [
     ("stamps-run-ahead", Scene::Rush, Stage::Region),
     ("wrong-clock-leads", Scene::WrongClock, Stage::Region),
     ("tries-outlive-suspends", Scene::Suspend, Stage::Region),
@@ -66,6 +74,10 @@ const SCENES: [(&str, Scene, Stage); 15] = [
     ("heirs-give-no-grace", Scene::LateUsersOfLostRegions, Stage::Losses),
     ("releases-hide-orphans", Scene::LostGifts, Stage::Losses),
     ("two-regions", Scene::TwoRegions, Stage::Losses),
+    ("time-jumps-ahead", Scene::TwoComeBack, Stage::Region),
+    ("tombstones-by-deadline", Scene::LongCut, Stage::World),
+    ("missed-failbacks-unnoticed", Scene::MissedFailback, Stage::Losses),
+    ("answers-when-deposed", Scene::DeposedForwarder, Stage::World),
 ];
 
 /// Keeps what is drawn here apart from everything else that follows from a seed.
@@ -79,24 +91,12 @@ pub fn of(name: &str) -> Option<(Scene, Stage)> {
 /// One in so many runs in which no bug is looked for has a scene.
 const DRAWN_ONE_IN: u32 = 3;
 
-/// The scene of a run in which no bug is looked for: sometimes one of those whose fault is mended.
+/// The scene of a run in which no bug is looked for, if it has one.
 pub fn drawn(plan: &Plan, stage: Stage) -> Option<Scene> {
-    let mended = MENDED.into_iter().filter(|(_, is_mended)| *is_mended).filter_map(|(fault, _)| of(fault));
     // It takes a gigabyte and several seconds.
     let is_heavy = |scene: Scene| scene == Scene::LargeAnswers;
-    let fitting = mended.filter(|(scene, of)| *of == stage && !is_heavy(*scene));
-    let fitting: Vec<Scene> = fitting.map(|(scene, _)| scene).collect();
+    let fitting = SCENES.into_iter().filter(|(_, scene, of)| *of == stage && !is_heavy(*scene));
+    let fitting: Vec<Scene> = fitting.map(|(_, scene, _)| scene).collect();
     let mut rng = StdRng::seed_from_u64(plan.seed ^ OWN_SEED);
     fitting.choose(&mut rng).copied().filter(|_| rng.random_ratio(1, DRAWN_ONE_IN))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_fault_has_a_scene_and_says_whether_it_is_mended() {
-        let named: Vec<&str> = MENDED.into_iter().map(|(fault, _)| fault).collect();
-        assert_eq!(named, SCENES.map(|(fault, ..)| fault));
-    }
 }

@@ -1,5 +1,6 @@
 //! Which region a simulated one is: alone, or one of several that a simulated wide-area network joins.
 
+use super::regions::contacts::Contacts;
 use sojourn_cluster::{
     region::RegionNode,
     world::{
@@ -46,6 +47,8 @@ pub struct Seat {
 pub struct Abroad {
     /// The network between regions: nodes are known there by [`RemoteRoster::number`].
     pub network: SimulatedNetwork,
+    /// What went over it when.
+    pub contacts: Contacts,
     /// What the configuration tells of them.
     pub neighbours: BTreeMap<RegionId, Neighbour>,
     /// How much streams carry at a time.
@@ -104,7 +107,12 @@ impl Seat {
         let network = abroad.network.node(number);
         let gate = WorldConnector::over(env, abroad.neighbours.clone(), abroad.bounds, |_| Arc::new(network));
         let gate = gate.sweeping_every(SWEEP_EVERY).comparing_every(COMPARE_EVERY);
-        let receiver = Arc::new(Porch { frames: gate.receiver(), questions });
+        let receiver = Arc::new(Porch {
+            frames: gate.receiver(),
+            questions,
+            region: self.region,
+            contacts: abroad.contacts.clone(),
+        });
         abroad.network.attach(number, Some(Arc::new(Living { life: life.clone(), receiver })));
         Some(gate)
     }
@@ -133,10 +141,17 @@ impl Seat {
 struct Porch {
     frames: Arc<dyn Receiver>,
     questions: Arc<dyn Receiver>,
+    region: RegionId,
+    contacts: Contacts,
 }
 
 impl Receiver for Porch {
     fn receive(&self, inbound: Inbound) {
+        if let Inbound::Frame { from, .. } = &inbound
+            && let Some(from) = RemoteRoster::region_of(*from)
+        {
+            self.contacts.note(from, self.region);
+        }
         self.frames.receive(inbound);
     }
 

@@ -224,8 +224,17 @@ impl World {
         drop(state);
         drop(node);
         machine.clock.node_ends();
+        let now = self.ledger.now();
+        self.ledger.with(|book| book.ends.push(now));
         self.ledger.note(format_args!("node {number} ends: {how:?}"));
         true
+    }
+
+    /// Ends all nodes when a run is over. They and their networks keep each other alive until then.
+    pub fn shut_down(&self) {
+        for number in 0..self.machines.len() {
+            self.end(number, End::Process);
+        }
     }
 
     /// Ends the process of a node that says it cannot go on, as `sojourn serve` does.
@@ -370,6 +379,9 @@ impl World {
         let bounds: Vec<_> = self.machines.iter().filter_map(|machine| machine.clock.bounds()).collect();
         let latest_ms = bounds.iter().map(|bounds| bounds.high_ms).max();
         let earliest_ms = bounds.iter().map(|bounds| bounds.low_ms).min();
+        if let Some((low_ms, high_ms)) = earliest_ms.zip(latest_ms) {
+            self.machines.iter().for_each(|machine| machine.clock.hears_of(low_ms, high_ms));
+        }
         let now = self.ledger.now();
         self.ledger.with(|book| {
             let passed = now.saturating_sub(std::mem::replace(&mut book.clocks_seen, now));
@@ -458,7 +470,12 @@ impl World {
                 confirm_timeout: Duration::from_millis(200),
                 commit_news_delay: GroupOptions::default().commit_news_delay,
             },
-            proposer: ProposerOptions { log_room_bytes_min: 144 << 10, ..ProposerOptions::default() },
+            // Entries have to fit into the small segments.
+            proposer: ProposerOptions {
+                log_room_bytes_min: 144 << 10,
+                entry_bytes_max: 64 << 10,
+                ..ProposerOptions::default()
+            },
         };
         let options = match self.plan.scene() {
             Some(Scene::Rush) => NodeOptions { proposer: scenes::proposer_options(options.proposer), ..options },

@@ -1,4 +1,7 @@
 //! Absolute deadlines hold, and nobody is ended before the region could believe that it is time.
+//!
+//! Sessions may end late by a clock that was behind when its node started. Two nodes that cannot tell which of their clocks is right
+//! go by the earlier one, and catch up slowly.
 
 use super::{Evidence, Findings};
 use crate::sim::ledger::Asked;

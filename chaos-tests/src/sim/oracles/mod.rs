@@ -8,6 +8,7 @@ mod deadlines;
 mod destroyed;
 mod ended;
 mod feed;
+mod jumps;
 mod linearizable;
 mod memory;
 mod owners;
@@ -127,7 +128,7 @@ impl Findings {
 
 type Oracle = fn(&Evidence<'_>, &mut Findings);
 
-const ALL: [(&str, Oracle); 14] = [
+const ALL: [(&str, Oracle); 15] = [
     ("linearizable", linearizable::check),
     ("search", search::check),
     ("acknowledged", acknowledged::check),
@@ -141,6 +142,7 @@ const ALL: [(&str, Oracle); 14] = [
     ("owners", owners::check),
     ("ended", ended::check),
     ("stamps", stamps::check),
+    ("jumps", jumps::check),
     ("told", told::check),
 ];
 

@@ -2,7 +2,8 @@
 //! under both, never under none, and with its fields.
 //!
 //! Sessions of a moving cell bear a mark from their creation on. What may end one is known (a destroy, another session that
-//! takes its id), so every other mark that somebody was told of must be found under exactly one id in the end.
+//! takes its id), so every other mark that somebody was told of must be found under exactly one id in the end. An id is
+//! followed through all shards that served its slot, since a rename may begin in one and end in another.
 
 use super::{Evidence, Findings};
 use crate::sim::{
@@ -21,8 +22,9 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     let keys: Vec<&Key> = cells.flat_map(|cell| &cell.keys).collect();
     one_at_a_time(evidence, &keys, findings);
     let mut ended = BTreeSet::new();
-    for shard in evidence.shards.values() {
-        for (number, step) in shard.steps.iter().enumerate().filter(|(_, step)| keys.contains(&&step.command.key)) {
+    for key in &keys {
+        let Some(shard) = evidence.right(evidence.place_of(key)) else { continue };
+        for (number, step) in shard.steps.iter().enumerate().filter(|(_, step)| step.command.key == **key) {
             let before = || record(shard, &step.command.key, number);
             let after = || record(shard, &step.command.key, number + 1);
             match (&step.command.op, &step.outcome) {
@@ -50,6 +52,8 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
                 _ => {}
             }
         }
+    }
+    for shard in evidence.shards.values() {
         for (from, departure) in &shard.state.meta().moves.departures {
             findings.report(format!("{from:?} is still on its way to {:?} after the heal", departure.to));
         }

@@ -1,4 +1,6 @@
 //! No session ends before the deadline that its user was told last, whoever told it.
+//!
+//! What was promised to a session does not hold for the next one under its id, nor after a write that gives it another lifetime.
 
 use super::{Evidence, Findings};
 use crate::sim::{
@@ -22,7 +24,10 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let records = shard.records(key, 0, shard.steps.len());
         let mut promised = 0;
         for pair in records.windows(2) {
-            let [(_, Some(before)), (state, Some(after))] = pair else { continue };
+            let [(_, Some(before)), (state, Some(after))] = pair else {
+                promised = 0;
+                continue;
+            };
             if before.life != Life::Live {
                 promised = 0;
                 continue;

@@ -43,6 +43,8 @@ pub struct Reconciled {
     pub epoch: u32,
     /// What became of it, as it is reported.
     pub orphans: Tally,
+    /// When that was agreed on, in virtual time.
+    pub at: Duration,
     /// The cut that it went by.
     pub cut: BTreeMap<(RegionId, ShardId), Gap>,
 }
@@ -98,7 +100,7 @@ impl Hands {
         })
     }
 
-    fn take(&mut self, command: ControlCommand) {
+    fn take(&mut self, at: Duration, command: ControlCommand) {
         let before = self.world.clone();
         let fence = match &command {
             ControlCommand::Fence { cause, .. } => Some(name(*cause)),
@@ -126,7 +128,7 @@ impl Hands {
         if let (Some((by, home, epoch, orphans)), Some(region)) =
             (settled, settled.and_then(|(_, home, ..)| before.regions.get(&home)))
         {
-            self.reconciled.push(Reconciled { by, home, epoch, orphans, cut: region.cut.clone() });
+            self.reconciled.push(Reconciled { by, home, epoch, orphans, at, cut: region.cut.clone() });
         }
         for (home, now) in &self.world.regions {
             if now.handover().is_some() {
@@ -182,7 +184,7 @@ impl By {
 /// A hole in its log, two regions that applied different entries, or one that cannot be read.
 pub fn replay(regions: &Regions) -> Result<Hands, String> {
     let mut hands = Hands::default();
-    commands(regions)?.into_iter().for_each(|(_, command)| hands.take(command));
+    commands(regions)?.into_iter().for_each(|(at, command)| hands.take(at, command));
     Ok(hands)
 }
 

@@ -2,10 +2,13 @@
 //!
 //! Each region is a [`World`](super::world::World) of its own with real nodes; their streams, contacts and calls between regions are
 //! the real ones too. `workload` says which sessions there are, `client` asks for them in every region, `faults` part regions and
-//! lose them whole, `losses` does so until others act for them, `person` decides over regions, `travels` gives sessions other homes, `shifts` gives slots other shards, `scenes` plays what everyday faults do not bring about, `history` writes down what clients were told, `settling` waits until all copies are equal, `reference` replays
-//! what every region ordered, `oracles` judge, and `story` is what a failing run is read by. Start at [`play`].
+//! lose them whole, `losses` does so until others act for them, `person` decides over regions, `travels` gives sessions other homes,
+//! `shifts` gives slots other shards, `scenes` plays what everyday faults do not bring about, `history` writes down what clients were
+//! told and `contacts` who could reach whom, `settling` waits until all copies are equal, `reference` replays what every region
+//! ordered, `oracles` judge, and `story` is what a failing run is read by. Start at [`play`].
 
 mod client;
+pub mod contacts;
 mod faults;
 mod hands;
 mod history;
@@ -32,6 +35,7 @@ use super::{
     world::World,
 };
 use client::Client;
+use contacts::Contacts;
 use history::History;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sojourn_cluster::world::{Neighbour, StreamBounds, control::ControlOptions};
@@ -55,6 +59,8 @@ pub struct Regions {
     pub all: Vec<Arc<World>>,
     /// The network between them.
     pub wan: SimulatedNetwork,
+    /// What went over it when.
+    pub contacts: Contacts,
     /// What clients asked and were told.
     pub history: History,
     /// The sessions.
@@ -67,7 +73,7 @@ impl Regions {
     /// Regions whose machines are off. Processes of theirs that end by themselves are started again.
     fn new(plan: &Plan, rng: &mut StdRng) -> Self {
         let (wan, suspended) = (SimulatedNetwork::far(), Suspended::default());
-        let mint_key = MintKey::new([7; 32]);
+        let (mint_key, contacts) = (MintKey::new([7; 32]), Contacts::start());
         let page = FeedBounds { entries_max: rng.random_range(2..12), bytes_max: 20_000 };
         let batch = FeedBounds { entries_max: rng.random_range(1..40), bytes_max: 40_000 };
         let bounds = StreamBounds { batch, page, page_reach: rng.random_range(4..24) };
@@ -85,7 +91,14 @@ impl Regions {
         let has_two_shards = plan.scene() == Some(Scene::OvertakenPages);
         let regions = (0..plan.regions).zip(sizes.iter().copied()).map(|(region, nodes)| {
             let neighbours = (0..plan.regions).filter(|other| *other != region).map(neighbour).collect();
-            let abroad = Abroad { network: wan.clone(), neighbours, bounds, mint_key: mint_key.clone(), founding };
+            let abroad = Abroad {
+                network: wan.clone(),
+                neighbours,
+                bounds,
+                mint_key: mint_key.clone(),
+                founding,
+                contacts: contacts.clone(),
+            };
             let shards = rng.random_range(1..=2);
             let seat = Seat {
                 region: RegionId(region),
@@ -103,7 +116,7 @@ impl Regions {
         let all = regions.collect();
         let catalog = Catalog::new(plan.regions, mint_key, plan.logs_in_slowly());
         let history = History::new(plan.print);
-        Self { plan: plan.clone(), all, wan, history, catalog, lease_ms: founding.lease_ms }
+        Self { plan: plan.clone(), all, wan, contacts, history, catalog, lease_ms: founding.lease_ms }
     }
 
     /// For how long all machines were suspended so far.
@@ -219,7 +232,9 @@ pub async fn play(plan: &Plan) -> Report {
     settling::converge(&regions).await;
     // What was decided before the heal may be agreed on after it: somebody sees to that to the end.
     decided.send_replace(true);
-    report(&regions, healed)
+    let report = report(&regions, healed);
+    regions.all.iter().for_each(|world| world.shut_down());
+    report
 }
 
 /// What all ledgers say together.

@@ -44,6 +44,11 @@ pub fn is_content(regions: &Regions) -> bool {
     discontent(regions).is_none()
 }
 
+/// The latest version of the world's state that any node knows.
+pub fn version(regions: &Regions) -> Option<u64> {
+    nodes(regions).filter_map(|(.., known)| Some(known?.version)).max()
+}
+
 /// What a node knows of a region that does not act for itself, or lacks.
 pub fn discontent(regions: &Regions) -> Option<String> {
     nodes(regions).find_map(|(name, machine, known)| {

@@ -88,8 +88,8 @@ pub struct Applied {
 pub struct Assumed {
     /// Which region and shard, for which home, under which epoch, and when.
     pub by: By,
-    /// The places of all sessions that it held then.
-    pub held: BTreeMap<Key, Rank>,
+    /// The places of all sessions that it held then, and their homes.
+    pub held: BTreeMap<Key, (Rank, RegionId)>,
     /// The slots that it served.
     pub served: SlotSet,
 }
@@ -105,6 +105,8 @@ pub struct Settlement {
     pub epoch: u32,
     /// Names it: asked again it is answered the same.
     pub request: (u64, u64),
+    /// When a replica applied it first, in virtual time.
+    pub at: Duration,
     /// The sessions as their region had left them.
     pub mine: Vec<(Key, Rank)>,
     /// What became of them.
@@ -145,6 +147,8 @@ pub struct Reference {
     pub pieces: (u64, u64),
     /// In no order.
     pub dropped: Vec<Dropped>,
+    /// Tombstones that a region has dropped because all had them.
+    pub collected: BTreeSet<(RegionId, Key, Rank)>,
     /// How often shards were told which tombstones are known everywhere.
     pub sweeps: u64,
     /// The place of each session after the last change that its shard saw of it.
@@ -211,6 +215,10 @@ impl Reference {
                 done.apply(stamp, command.clone(), &mut dropping);
             }
             let outcome = state.apply(stamp, command, &mut effects);
+            for key in state.collected() {
+                self.collected
+                    .extend(self.last.get(&(region, shard, key.clone())).map(|rank| (id, key.clone(), *rank)));
+            }
             let places = effects.iter().map(|effect| (effect.key.clone(), rank_of(&effect.record)));
             let places: Vec<(Key, Rank)> = places.collect();
             let mut bases = Vec::with_capacity(places.len());
@@ -242,8 +250,8 @@ impl Reference {
             }
             match (about, &outcome) {
                 (About::Assumption(home, epoch), Outcome::Done) => {
-                    let rank = |record: &Record| (record.incarnation, record.version);
-                    let held = state.records(None).map(|(key, record)| (key.clone(), rank(record))).collect();
+                    let place = |record: &Record| ((record.incarnation, record.version), record.home);
+                    let held = state.records(None).map(|(key, record)| (key.clone(), place(record))).collect();
                     let served = state.served(table, shard);
                     self.assumed.push(Assumed { by: by(home, epoch), held, served });
                 }
@@ -257,6 +265,7 @@ impl Reference {
                         home,
                         epoch: state.acts_for(home).unwrap_or(0),
                         request,
+                        at: seen.at,
                         mine,
                         tally: *tally,
                     });

@@ -28,8 +28,12 @@ const BEGIN_WITHIN: Duration = Duration::from_secs(40);
 /// How long after the heal and the last write copies may differ, in virtual time.
 const CONVERGED_WITHIN: Duration = Duration::from_secs(30);
 
-/// How long after the heal regions may be away that others act for, in virtual time.
-const HOMES_SETTLED_WITHIN: Duration = Duration::from_secs(60);
+/// How long the world may agree on nothing while others act for a region, in virtual time. All steps together may take longer: pages
+/// have as few as two sessions here, and each takes a round trip.
+const NEXT_STEP_WITHIN: Duration = Duration::from_secs(60);
+
+/// How long they may take all the same.
+const HOMES_SETTLED_WITHIN: Duration = Duration::from_secs(300);
 
 /// How often copies are compared.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -132,15 +136,20 @@ pub async fn heal(regions: &Arc<Regions>, rng: &mut StdRng) {
 
 /// Waits until every region acts for itself again.
 pub async fn settle_homes(regions: &Arc<Regions>) {
-    let settling = async {
-        while !person::is_content(regions) {
-            tokio::time::sleep(LOOK_EVERY).await;
+    let ledger = &regions.history.ledger;
+    let healed = ledger.now();
+    let (mut agreed, mut since) = (person::version(regions), healed);
+    while !person::is_content(regions) {
+        tokio::time::sleep(LOOK_EVERY).await;
+        let (version, now) = (person::version(regions), ledger.now());
+        if version != agreed {
+            (agreed, since) = (version, now);
         }
-    };
-    if tokio::time::timeout(HOMES_SETTLED_WITHIN, settling).await.is_err() {
-        let what = person::discontent(regions).unwrap_or_default();
-        let text = format!("not every region acts for itself {HOMES_SETTLED_WITHIN:?} after the heal: {what}");
-        regions.history.ledger.violation("progress", text);
+        if now > since + NEXT_STEP_WITHIN || now > healed + HOMES_SETTLED_WITHIN {
+            let (took, what) = (now - healed, person::discontent(regions).unwrap_or_default());
+            return ledger
+                .violation("progress", format!("not every region acts for itself {took:?} after the heal: {what}"));
+        }
     }
 }
 

@@ -43,6 +43,7 @@ pub async fn play(scene: Scene, world: Arc<World>, cells: Vec<Cell>) {
     match scene {
         Scene::Rush => rush::play(player).await,
         Scene::WrongClock => wrong_clock::play(player).await,
+        Scene::TwoComeBack => wrong_clock::play_return(player).await,
         Scene::Suspend => suspend::play(player, &cells).await,
         Scene::LateUsers => late_users::play(player).await,
         Scene::UsedIds => used_ids::play(player).await,
@@ -56,6 +57,9 @@ pub async fn play(scene: Scene, world: Arc<World>, cells: Vec<Cell>) {
         | Scene::WeeksAway
         | Scene::LateUsersOfLostRegions
         | Scene::LostGifts
+        | Scene::DeposedForwarder
+        | Scene::LongCut
+        | Scene::MissedFailback
         | Scene::TwoRegions => {}
     }
 }

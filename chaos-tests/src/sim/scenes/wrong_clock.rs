@@ -30,6 +30,30 @@ pub async fn play(mut player: Player) {
     }
 }
 
+/// All nodes are down. The one with the wrong clock comes back with as few others as it takes to serve, and the rest later.
+pub async fn play_return(mut player: Player) {
+    let (world, nodes) = (player.world.clone(), player.world.seat.nodes as usize);
+    let victim = player.rng.random_range(0..nodes);
+    // Without entries, no log tells which clock is wrong.
+    if player.rng.random() {
+        player.pause(2_000).await;
+    }
+    for machine in 0..world.machines.len() {
+        world.end(machine, End::Process);
+    }
+    let by_ms = *WRONG_BY_MS.choose(&mut player.rng).unwrap_or(&30_000);
+    world.machines[victim].clock.jump(by_ms);
+    world.ledger.note(format_args!("the clock of node {victim} is {by_ms} ms off when all start"));
+    for turn in 0..world.machines.len() {
+        if turn == nodes / 2 + 1 {
+            tokio::time::sleep(Duration::from_millis(player.rng.random_range(1_000..16_000))).await;
+        }
+        world.start(if turn < nodes { (victim + turn) % nodes } else { turn }).await;
+    }
+    world.ledger.count("regions that came back with a wrong clock");
+    player.pause(3_000).await;
+}
+
 /// Has whoever leads asked to hand over to a machine.
 fn ask_to_lead(player: &Player, machine: usize) {
     let (world, target) = (&player.world, player.world.machines[machine].id);

@@ -1,7 +1,10 @@
 //! After the heal all regions have the same records, fields and versions included: what each says its home ordered last.
+//!
+//! Of a session that has ended, regions may have different tombstones or none: each drops them by itself, and a later one may go before
+//! an earlier one arrives.
 
-use super::{Evidence, Findings};
-use sojourn_core::{Key, Record};
+use super::{Evidence, Findings, reference::Change};
+use sojourn_core::{Key, Life, Record};
 use std::collections::BTreeMap;
 
 /// Compares what the logs of all regions make of every session; that replicas are as their logs say is for `replicas`.
@@ -14,6 +17,15 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     for session in evidence.sessions.values() {
         let records: Vec<Option<&Record>> = all.iter().map(|records| records.get(&session.key).copied()).collect();
         let Some(first) = records.first().copied().flatten() else { continue };
+        let history = evidence.reference.histories.get(&session.key);
+        let last = history.and_then(|history| history.last());
+        let is_dropped = |last: &Change| {
+            let mut regions = evidence.regions.all.iter().map(|world| world.seat.region);
+            regions.any(|region| evidence.reference.collected.contains(&(region, session.key.clone(), last.rank())))
+        };
+        if last.is_some_and(is_dropped) && records.iter().flatten().all(|record| record.life != Life::Live) {
+            continue;
+        }
         let other = records.iter().position(|record| record.is_some_and(|record| record != first));
         if let Some(region) = other {
             findings.report(format!(
@@ -23,8 +35,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         }
         findings.coverage.count("sessions equal in all regions");
         // The latest that its home made of it, and nothing older.
-        let history = evidence.reference.histories.get(&session.key);
-        let last = history.and_then(|history| history.last()).map(super::reference::Change::rank);
+        let last = last.map(Change::rank);
         if last.is_some_and(|last| last != (first.incarnation, first.version)) {
             findings.report(format!("{:?} is {first:?} in the end, but {last:?} was ordered last", session.key));
         }

@@ -1,5 +1,9 @@
 //! The cut that is reported when others begin to act covers all that is missing: whatever a region had ordered up to there, those who
 //! act next hold. Nothing is missing of those that answered.
+//!
+//! A session that has changed its home may also be missing by the cut of the other home: a region that acted for both may have answered
+//! for one of them only. And it may come later if what is held of it has a home that another region acts for: requests go there, and
+//! that region says where the session has gone.
 
 use super::{Evidence, Findings};
 use crate::sim::regions::{
@@ -30,7 +34,13 @@ fn check_shard(evidence: &Evidence<'_>, findings: &mut Findings, opening: &Openi
         });
         let mut reported: BTreeMap<_, &Change> = BTreeMap::new();
         for change in theirs {
-            if is_beyond(opening, change) {
+            let is_cut_elsewhere = |other: &Change| {
+                let is_theirs = other.by.region == change.by.region && other.by.home != opening.home;
+                is_theirs && other.rank() < change.rank() && evidence.reference.hands.is_cut(&other.by)
+            };
+            if is_beyond(opening, change)
+                || (change.record.version.home_epoch > 0 && history.iter().any(is_cut_elsewhere))
+            {
                 missing += u64::from(lacks(assumed, key, change));
             } else {
                 reported.insert(change.by.region, change);
@@ -60,12 +70,13 @@ fn is_beyond(opening: &Opening, change: &Change) -> bool {
 }
 
 fn lacks(assumed: &Assumed, key: &Key, change: &Change) -> bool {
-    assumed.held.get(key).is_none_or(|held| *held < change.rank())
+    assumed.held.get(key).is_none_or(|(held, _)| *held < change.rank())
 }
 
 /// Whether the change need not be there: the session had ended, and its tombstone may have gone by then; or its absolute deadline has
-/// passed, and it is not taken in any more.
+/// passed, and it is not taken in any more; or it is held as a session of another home.
 fn may_be_gone(assumed: &Assumed, key: &Key, change: &Change) -> bool {
     let is_forgotten = !assumed.held.contains_key(key) && change.record.life != Life::Live;
-    is_forgotten || change.record.absolute_deadline <= assumed.by.stamp
+    let is_foreign = |(_, home): &(_, _)| *home != assumed.by.home && *home != assumed.by.region;
+    is_forgotten || assumed.held.get(key).is_some_and(is_foreign) || change.record.absolute_deadline <= assumed.by.stamp
 }

@@ -1,4 +1,7 @@
 //! An id is missing only when no region that can be asked has it: "not copied yet" is never answered as "no session".
+//!
+//! A region that has answered nothing for ten seconds cannot be asked, or no new visitor would get a session while it is down. That
+//! excuses ids that clients chose, unless the reader shows a token. A minted id names its home.
 
 use super::{Evidence, Findings, Nature};
 use crate::sim::{
@@ -19,9 +22,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let once = match evidence.nature(&command.key) {
             // Until its region comes back.
             _ if evidence.may_be_lost(request) => false,
-            Some(Nature::Minted | Nature::Owned) => true,
-            // A region that is away for long counts as lost, and what only it knows as missing.
-            Some(Nature::Fresh) => !evidence.regions.plan.is_long() && !evidence.regions.plan.leaps(),
+            Some(Nature::Minted | Nature::Owned | Nature::Fresh) => true,
             _ => false,
         };
         if once && matches!(command.op, Op::Create { .. }) && matches!(outcomes.first(), Some(Outcome::Written { .. }))
@@ -35,7 +36,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let history = evidence.reference.histories.get(key);
         let ended = history.is_some_and(|history| history.iter().any(|change| !change.lives()));
         let revoked = evidence.nature(key) == Some(Nature::Owned);
-        if !ended && !revoked {
+        if !ended && !revoked && !evidence.is_out_of_reach(call, key) {
             findings.report(format!(
                 "call {number} in region {}: no session {key:?}, which was created at {since} and never ended",
                 call.region

@@ -54,6 +54,15 @@ impl Evidence<'_> {
         !self.regions.plan.waits_for_others() && self.reference.is_cut(request)
     }
 
+    /// Whether a read of an id that a client chose was answered while a region that ordered the session could not be asked.
+    pub fn is_out_of_reach(&self, call: &Call, key: &Key) -> bool {
+        let (Some(answered), Some(Nature::Fresh) | None) = (call.ended, self.nature(key)) else { return false };
+        let here = self.regions.all[call.region].seat.region;
+        let changes = self.reference.histories.get(key).into_iter().flatten();
+        let mut regions = changes.flat_map(|change| [change.by.region, change.record.home]);
+        regions.any(|there| there != here && self.regions.contacts.were_apart(here, there, answered.at))
+    }
+
     /// What happens to a session.
     pub fn nature(&self, key: &Key) -> Option<Nature> {
         self.sessions.get(key).map(|session| session.nature)

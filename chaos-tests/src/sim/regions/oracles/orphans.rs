@@ -1,6 +1,10 @@
 //! What a region had acknowledged and others did not have is not dropped silently, whether the sessions were its own or of a home that
 //! it acted for: when it comes back, each session that it changed after the cut is settled once, the counts that are reported add up,
 //! and where both sides wrote both values are in the journal.
+//!
+//! The cut is a bound, so not all that lies beyond it has to be settled. Not a tombstone that the region has dropped, which all regions
+//! had. Nor a session that it gave away, if another region went on from there, or if it was settled for its new home. And a region that
+//! has not heard yet that its report was agreed on settles once more; what has come to it meanwhile is not in the report.
 
 use super::{Evidence, Findings};
 use crate::sim::regions::{
@@ -8,7 +12,7 @@ use crate::sim::regions::{
     reference::{Change, Rank, Settlement},
 };
 use sojourn_core::{
-    Body, Key, State,
+    Body, Key, RegionId, State,
     reconciliation::Tally,
     state::{Conflict, JOURNAL},
 };
@@ -35,6 +39,7 @@ fn check_return(
     let settlements = evidence.reference.settlements.iter();
     let settled: BTreeMap<(u64, u64), &Settlement> = settlements
         .filter(|settlement| (settlement.by, settlement.home, settlement.epoch) == (*by, *home, *epoch))
+        .filter(|settlement| settlement.at <= reconciled.at)
         .map(|settlement| (settlement.request, settlement))
         .collect();
     let sum = settled.values().fold(Tally::default(), |sum, settlement| add(sum, settlement.tally));
@@ -57,6 +62,8 @@ fn check_return(
     for (key, change) in &cut {
         // What it gave away may have come back before it was lost. Then that is settled, and has the earlier writes in it.
         let looked_at = looked_at.get(key).into_iter().flatten().copied();
+        let looked_at =
+            looked_at.chain(change.releases().then(|| taken_over(evidence, key, *by)).into_iter().flatten());
         if !evidence.reference.leading_to(key, looked_at).contains(&change.rank()) {
             findings.report(format!(
                 "{key:?}: {:?} wrote {:?}, which others did not have when they began to act, and nobody settled it",
@@ -79,6 +86,15 @@ fn check_return(
     findings.coverage.add("orphans that went on", fast_forwarded);
     findings.coverage.add("orphans in the journal", journaled);
     findings.coverage.add("sessions changed beyond a cut", cut.len() as u64);
+}
+
+/// The places of a session that others than `by` have written, or that it has settled for any home.
+fn taken_over(evidence: &Evidence<'_>, key: &Key, by: RegionId) -> Vec<Rank> {
+    let history = evidence.reference.histories.get(key).into_iter().flatten();
+    let written = history.filter(|change| change.by.region != by).map(Change::rank);
+    let settled = evidence.reference.settlements.iter().filter(|settlement| settlement.by == by);
+    let settled = settled.flat_map(|settlement| &settlement.mine).filter(|(of, _)| of == key);
+    written.chain(settled.map(|(_, rank)| *rank)).collect()
 }
 
 /// The last of what a region changed of each session after the cut and before it heard of it.
@@ -108,6 +124,8 @@ fn written_after<'a>(evidence: &'a Evidence<'_>, reconciled: &Reconciled) -> BTr
         // What it gave away may have been settled by where it went.
         let follows_gifts = evidence.regions.plan.expects("releases-hide-orphans");
         let last_own = own.max_by_key(|change| change.rank());
+        let last_own =
+            last_own.filter(|change| !evidence.reference.collected.contains(&(by, key.clone(), change.rank())));
         if let Some(change) = last_own.filter(|change| follows_gifts || !change.releases()) {
             last.insert(key, change);
         }

@@ -1,5 +1,7 @@
 //! What clients of a region see goes forward: what the region has written through whatever region, what it has read before, and what
 //! anybody was told before a copy may be too old. At home, what anybody was told.
+//!
+//! A session that only a region out of reach has may seem to be missing: see `missing`.
 
 use super::{
     super::{
@@ -75,8 +77,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             None => ("nothing".to_owned(), evidence.reference.first_end(key, floor.rank)),
         };
         let revoked = evidence.nature(key) == Some(Nature::Owned) && answer.is_none();
-        // A region that is away for long counts as lost, and what only it knows as missing.
-        let is_away = evidence.nature(key) == Some(Nature::Fresh) && evidence.regions.plan.leaps() && answer.is_none();
+        let is_away = answer.is_none() && evidence.is_out_of_reach(call, key);
         if seen.is_none_or(|seen| seen < floor.rank) && !revoked && !is_away {
             let how = if floor.read { "seen" } else { "written" };
             findings.report(format!(

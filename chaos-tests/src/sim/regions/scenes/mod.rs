@@ -1,8 +1,11 @@
 //! Scenes of several regions: each brings about what everyday faults do not. Oracles judge them as everything else.
 
+mod deposed_forwarder;
 mod far_ways;
 mod late_users;
+mod long_cut;
 mod lost_gifts;
+mod missed_failback;
 mod overtaken_pages;
 mod revocations;
 mod two_regions;
@@ -17,7 +20,8 @@ use crate::sim::{
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use sojourn_cluster::region::backend::{Backend, Read};
 use sojourn_core::{
-    Answer, Command, Condition, Expiry, Key, NamespaceId, Op, Outcome, Projection, Query, Request, View, policy::Policy,
+    Answer, Command, Condition, Expiry, Key, Life, NamespaceId, Op, Outcome, Projection, Query, Request, Rules, View,
+    policy::Policy,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -32,14 +36,14 @@ const CHANGED_HANDS_WITHIN: Duration = Duration::from_secs(40);
 
 /// Whether the usual faults would keep the scene from being played.
 pub fn is_alone(scene: Scene) -> bool {
-    use Scene::{FarWays, LateUsersOfLostRegions, LostGifts, OvertakenPages, TwoRegions};
-    matches!(scene, FarWays | LateUsersOfLostRegions | LostGifts | OvertakenPages | TwoRegions)
+    !matches!(scene, Scene::RevocationsAmidCuts | Scene::WeeksAway)
 }
 
 /// Plays a scene until `over`.
 pub async fn play(scene: Scene, regions: Arc<Regions>, over: Duration) {
     let rng = StdRng::seed_from_u64(!regions.plan.seed);
-    let player = Player { regions, rng, over, client: FIRST_CLIENT, sequence: 0 };
+    let player =
+        Player { regions, rng, over, client: FIRST_CLIENT, sequence: 0, rules: Policy::default().rules(false) };
     match scene {
         Scene::RevocationsAmidCuts => revocations::play(player).await,
         Scene::OvertakenPages => overtaken_pages::play(player).await,
@@ -48,9 +52,13 @@ pub async fn play(scene: Scene, regions: Arc<Regions>, over: Duration) {
         Scene::LateUsersOfLostRegions => late_users::play(player).await,
         Scene::LostGifts => lost_gifts::play(player).await,
         Scene::TwoRegions => two_regions::play(player).await,
+        Scene::DeposedForwarder => deposed_forwarder::play(player).await,
+        Scene::LongCut => long_cut::play(player).await,
+        Scene::MissedFailback => missed_failback::play(player).await,
         // Those of a region that is alone.
         Scene::Rush
         | Scene::WrongClock
+        | Scene::TwoComeBack
         | Scene::Suspend
         | Scene::LateUsers
         | Scene::UsedIds
@@ -67,6 +75,8 @@ struct Player {
     over: Duration,
     client: u64,
     sequence: u64,
+    /// Those of what it writes.
+    rules: Rules,
 }
 
 impl Player {
@@ -96,8 +106,7 @@ impl Player {
     /// Writes through a region, once, and writes that down. The node that is asked names the request.
     async fn write_at(&mut self, region: usize, key: &Key, op: Op) -> Option<Outcome> {
         let running = self.node(region)?;
-        let (request, rules) = (Request::default(), Policy::default().rules(false));
-        let command = Command { request, key: key.clone(), rules, touched: None, op };
+        let command = Command { request: Request::default(), key: key.clone(), rules: self.rules, touched: None, op };
         self.regions.history.ledger.note(format_args!("region {region} is asked for {command:?}"));
         let node = running.node.clone();
         let written = running.life.spawn(async move { node.write(vec![command]).await });
@@ -139,6 +148,13 @@ impl Player {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         None
+    }
+
+    /// Whether a region has a living copy of a session.
+    fn has_living(&self, region: usize, key: &Key) -> bool {
+        let world = &self.regions.all[region];
+        let sessions = world.running(0).and_then(|running| running.node.sessions(world.slots().shard(key.slot())));
+        sessions.and_then(|sessions| sessions.record(key)).is_some_and(|record| record.life == Life::Live)
     }
 
     /// The next session of this scene.
