@@ -1,7 +1,8 @@
 //! Counts what a thread allocates while it reads an input: a length that is only claimed must not reserve memory.
 
+use mimalloc::MiMalloc;
 use std::{
-    alloc::{GlobalAlloc, Layout, System},
+    alloc::{GlobalAlloc, Layout},
     cell::Cell,
     sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     thread,
@@ -14,7 +15,7 @@ const REQUEST_BYTES_MAX: usize = 1 << 30;
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// The system's allocator. Counts nothing until a thread wants to be counted.
+/// The allocator of `sojourn`. Counts nothing until a thread wants to be counted.
 struct Counting;
 
 static IS_COUNTING: AtomicBool = AtomicBool::new(false);
@@ -72,26 +73,26 @@ fn change(taken: usize, given: usize) {
     });
 }
 
-// SAFETY: the system's allocator does everything, and gets exactly what the callers promise.
+// SAFETY: mimalloc does everything, and gets exactly what the callers promise.
 #[allow(unsafe_code)]
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         change(layout.size(), 0);
-        unsafe { System.alloc(layout) }
+        unsafe { MiMalloc.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         change(layout.size(), 0);
-        unsafe { System.alloc_zeroed(layout) }
+        unsafe { MiMalloc.alloc_zeroed(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         change(0, layout.size());
-        unsafe { System.dealloc(pointer, layout) }
+        unsafe { MiMalloc.dealloc(pointer, layout) }
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         change(size, layout.size());
-        unsafe { System.realloc(pointer, layout, size) }
+        unsafe { MiMalloc.realloc(pointer, layout, size) }
     }
 }

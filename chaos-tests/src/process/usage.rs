@@ -103,7 +103,9 @@ mod tests {
     fn a_peak_that_was_forgotten_is_gone() {
         const BYTES: usize = 256 << 20;
         let own = std::process::id();
-        drop(std::hint::black_box(vec![1_u8; BYTES]));
+        // On a stack, because the allocator keeps for a while what it is given back.
+        let fill = || _ = std::hint::black_box(&mut [1_u8; BYTES]);
+        std::thread::Builder::new().stack_size(4 * BYTES).spawn(fill).expect("a thread").join().expect("no panic");
         let peak = || usage(own).expect("it runs").resident_bytes_peak;
         let before = peak();
         forget_peak(own).expect("it is ours");

@@ -3,37 +3,40 @@
 
 use super::{
     prove,
-    runner::{Seeds, SimArgs, run_seeds},
+    runner::{Seeds, SimArgs, each, run_seeds},
 };
 use anyhow::bail;
 use std::time::{Duration, Instant};
 
 /// One kind of world under simulation.
-struct Kind {
-    name: &'static str,
+pub struct Kind {
+    /// What it is called in reports and records.
+    pub name: &'static str,
     regions: u16,
     losses: bool,
-    /// How long faults go on in each run, in seconds of virtual time.
-    seconds: u64,
-    /// How many seeds, from 1 on, every change has to pass: as many as it takes to play the scenes.
+    /// How many seeds, from 1 on, every change has to pass: at least as many as it takes to play the scenes.
     gate: u64,
-    /// Its part of the time for other seeds, in percent.
-    share: u32,
+    /// How many new seeds a release has to pass. Other runs play the kinds in the same proportions.
+    release: u64,
 }
 
 const KINDS: [Kind; 5] = [
-    Kind { name: "a region", regions: 1, losses: false, seconds: 4, gate: 38, share: 25 },
-    Kind { name: "three regions", regions: 3, losses: false, seconds: 3, gate: 20, share: 25 },
-    Kind { name: "three regions, some lost", regions: 3, losses: true, seconds: 3, gate: 14, share: 25 },
-    Kind { name: "five regions", regions: 5, losses: false, seconds: 3, gate: 4, share: 10 },
-    Kind { name: "five regions, some lost", regions: 5, losses: true, seconds: 3, gate: 6, share: 15 },
+    Kind { name: "a region", regions: 1, losses: false, gate: 100, release: 20_000 },
+    Kind { name: "three regions", regions: 3, losses: false, gate: 40, release: 5_000 },
+    Kind { name: "three regions, some lost", regions: 3, losses: true, gate: 60, release: 2_000 },
+    Kind { name: "five regions", regions: 5, losses: false, gate: 4, release: 250 },
+    Kind { name: "five regions, some lost", regions: 5, losses: true, gate: 6, release: 250 },
 ];
 
-/// Seeds of each kind that a release has to pass.
-const RELEASE_SEEDS: u64 = 200;
-
-/// How many seeds a kind may run in a quick run: never reached, the time ends it.
-const QUICK_SEEDS_MAX: u64 = 100_000;
+/// The kind of the run with this number where all are played in turns, and how many of that kind came before it.
+pub fn in_turn(number: u64) -> (&'static Kind, u64) {
+    let fewest = KINDS.iter().map(|kind| kind.release).min().unwrap_or(1);
+    let round = KINDS.iter().flat_map(|kind| (0..kind.release / fewest).map(move |place| (kind, place)));
+    let round: Vec<(&Kind, u64)> = round.collect();
+    let (rounds, at) = (number / round.len() as u64, number as usize % round.len());
+    let (kind, place) = round[at];
+    (kind, rounds * (kind.release / fewest) + place)
+}
 
 /// Runs the seeds that every change has to pass, and, for as much of `total` as is left, others from `first` on. What those find is
 /// shown and is no error: a rare fault that was there before says nothing against the change at hand.
@@ -50,29 +53,40 @@ pub fn quick(args: &SimArgs, first: u64, total: Duration) -> anyhow::Result<()> 
             failed.push(format!("{}: {error}", kind.name));
         }
     }
-    let left = end.saturating_duration_since(Instant::now());
-    for kind in KINDS {
-        println!("-- {}: new seeds", kind.name);
-        let seeds = Seeds { first, count: QUICK_SEEDS_MAX, until: Some(Instant::now() + left * kind.share / 100) };
-        if let Err(error) = run_seeds(&kind.of(args), &seeds) {
-            println!("FOUND: {error}; please mend it, whatever this change is about");
-        }
-    }
+    println!("-- new seeds of every kind, from {first} on");
+    let (mut runs, mut found) = (0, 0);
+    let plan = |number: u64| {
+        let (kind, before) = in_turn(number - 1);
+        kind.of(args).plan(first + before, None, None)
+    };
+    each(
+        args,
+        |_| Instant::now() < end,
+        plan,
+        |report| {
+            runs += 1;
+            if !report.violations.is_empty() {
+                found += 1;
+                print!("FOUND, please mend it whatever this change is about: {report}");
+            }
+            true
+        },
+    )?;
+    println!("{found} of {runs} new seeds broke a promise");
     if failed.is_empty() { Ok(()) } else { bail!("{}", failed.join("; ")) }
 }
 
-/// Runs hundreds of seeds of each kind, demands that they reach what they are for, and has every planted bug noticed. Takes about
-/// two hours on two cores.
+/// Runs thousands of seeds of each kind from `first` on, demands that they reach what they are for, and has every planted bug noticed.
 ///
 /// # Errors
 /// A promise was broken, a fault never came about, or nobody noticed a planted bug.
 #[allow(clippy::print_stdout)]
-pub fn release(args: &SimArgs) -> anyhow::Result<()> {
+pub fn release(args: &SimArgs, first: u64) -> anyhow::Result<()> {
     let mut failed = Vec::new();
     for kind in KINDS {
         println!("-- {}", kind.name);
         let args = kind.of(args);
-        if let Err(error) = run_seeds(&args, &Seeds { first: 1, count: RELEASE_SEEDS, until: None }) {
+        if let Err(error) = run_seeds(&args, &Seeds { first, count: kind.release, until: None }) {
             failed.push(format!("{}: {error}", kind.name));
         }
         // Worlds of five regions have no bugs of their own.
@@ -87,8 +101,9 @@ pub fn release(args: &SimArgs) -> anyhow::Result<()> {
 }
 
 impl Kind {
-    fn of(&self, args: &SimArgs) -> SimArgs {
-        args.of_world(self.regions, self.losses).lasting(self.seconds)
+    /// The same options for worlds of this kind.
+    pub fn of(&self, args: &SimArgs) -> SimArgs {
+        args.of_world(self.regions, self.losses)
     }
 }
 
@@ -96,24 +111,32 @@ impl Kind {
 mod tests {
     use super::*;
     use crate::sim::{
-        plan::{MENDED, Plan},
-        scene::{self, Scene},
+        plan::Plan,
+        scene::{SCENES, Scene},
     };
 
     /// Those that everyday runs do not play, or so rarely that they are left to longer ones.
     const LEFT_OUT: [Scene; 2] = [Scene::LargeAnswers, Scene::TwoRegions];
 
     #[test]
+    fn turns_play_each_seed_of_each_kind_once_and_as_many_as_a_release() {
+        let all: Vec<_> = (0..KINDS.iter().map(|kind| kind.release).sum()).map(in_turn).collect();
+        for kind in &KINDS {
+            let seeds = all.iter().filter(|(of, _)| of.name == kind.name).map(|(_, before)| *before);
+            assert!(seeds.eq(0..kind.release), "{}", kind.name);
+        }
+    }
+
+    #[test]
     fn seeds_that_every_change_has_to_pass_play_the_scenes() {
         let played_in = |kind: &Kind, seed| {
-            let (faults, nodes, print) = (Duration::from_secs(kind.seconds), 3, false);
+            let (faults, nodes, print) = (Duration::from_secs(8), 3, false);
             let (regions, losses, plant, stress) = (kind.regions, kind.losses, None, None);
             Plan { seed, nodes, regions, faults, losses, plant, stress, print }.scene()
         };
         let played: Vec<Scene> =
             KINDS.iter().flat_map(|kind| (1..=kind.gate).filter_map(move |seed| played_in(kind, seed))).collect();
-        for (fault, _) in MENDED.into_iter().filter(|(_, is_mended)| *is_mended) {
-            let (scene, _) = scene::of(fault).expect("a scene");
+        for (_, scene, _) in SCENES {
             assert!(played.contains(&scene) || LEFT_OUT.contains(&scene), "{scene:?} is not played");
         }
     }

@@ -4,8 +4,9 @@
 //! clocks and the order of their tasks are simulated, so that one seed is one run. `plan` says what a run is made of, `world`
 //! keeps the machines, `boot` brings up what runs on them, `workload` and `client` ask, `operator` changes who is in the region,
 //! `follower` copies it from outside, `faults` do harm, `ledger` writes down what happened, `settling` waits until all is quiet,
-//! `reference` and `oracles` judge it. What everyday faults do not bring about is played in `scenes`; `scene` says in which runs. `regions` runs several of them as one world, `seat` says which one a region is. Start at
-//! [`run_seed`].
+//! `reference` and `oracles` judge it. What everyday faults do not bring about is played in `scenes`; `scene` says in which runs.
+//! `regions` runs several of them as one world, `seat` says which one a region is. `runner` plays many seeds, `every_kind` and `soak`
+//! those of all kinds of worlds. Start at [`run_seed`].
 
 mod boot;
 mod client;
@@ -27,6 +28,7 @@ mod scene;
 mod scenes;
 mod seat;
 mod settling;
+mod soak;
 mod trace;
 mod workload;
 mod world;
@@ -41,7 +43,7 @@ use ledger::Violation;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use seat::Seat;
 use sojourn_storage::env::tasks;
-use std::{cell::RefCell, sync::Arc, time::Duration};
+use std::{cell::RefCell, fmt, sync::Arc, time::Duration};
 use tokio::sync::{mpsc, watch};
 use world::{Death, End, World};
 
@@ -63,6 +65,21 @@ pub struct Report {
     pub lasted: Duration,
 }
 
+impl fmt::Display for Report {
+    /// The trace, each broken promise, and the command that repeats the run.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { plan, violations, coverage: _, trace: (hash, events), lasted } = self;
+        writeln!(f, "seed {}: trace {hash:016x}, {events} events in {:.1} s", plan.seed, lasted.as_secs_f64())?;
+        for (number, violation) in violations.iter().enumerate() {
+            // A node that does not start is tried again and again.
+            if !violations[..number].contains(violation) {
+                writeln!(f, "  BROKEN {}: {}", violation.oracle, violation.what)?;
+            }
+        }
+        if violations.is_empty() { Ok(()) } else { writeln!(f, "  repeat with: {plan}") }
+    }
+}
+
 thread_local! {
     static PANICS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
@@ -82,6 +99,13 @@ pub fn run_seed(plan: &Plan) -> std::io::Result<Report> {
     let mut report =
         runtime.block_on(async { if plan.regions > 1 { regions::play(plan).await } else { play(plan).await } });
     drop(runtime);
+    // Whatever is left of a node has its machine's clock.
+    let left = clock::left_on_this_thread();
+    if left > 0 {
+        report
+            .violations
+            .push(Violation { oracle: "freed", what: format!("{left} machines are not freed after the run") });
+    }
     let panics = PANICS.with(|panics| std::mem::take(&mut *panics.borrow_mut()));
     report.violations.extend(panics.into_iter().map(|what| Violation { oracle: "panics", what }));
     Ok(report)
@@ -139,13 +163,15 @@ async fn play(plan: &Plan) -> Report {
         world.count_disks(&mut book.coverage);
     });
     let lasted = world.ledger.now();
-    world.ledger.with(|book| Report {
+    let report = world.ledger.with(|book| Report {
         plan: plan.clone(),
         violations: std::mem::take(&mut book.violations),
         coverage: std::mem::take(&mut book.coverage),
         trace: book.trace.sum(),
         lasted,
-    })
+    });
+    world.shut_down();
+    report
 }
 
 /// Starts processes again that ended by themselves, as an init system does.

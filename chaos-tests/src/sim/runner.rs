@@ -3,13 +3,14 @@
 use super::{
     Plan, Report, catch_panics,
     coverage::Coverage,
-    every_kind, faults, pinned,
-    plan::{self, MENDED},
-    prove, run_seed,
-    scene::{self, Scene, Stage},
+    every_kind, faults, pinned, plan, prove, run_seed,
+    scene::{SCENES, Scene, Stage},
+    soak,
 };
 use anyhow::{Context, bail};
+use sojourn_storage::env::memory_bytes;
 use std::{
+    path::PathBuf,
     sync::{
         atomic::{AtomicU64, Ordering},
         mpsc,
@@ -42,9 +43,18 @@ pub struct SimArgs {
     /// Prefers the faults that could bring out this bug, without planting it.
     #[arg(long)]
     stress: Option<String>,
-    /// Goes on with new seeds for this long.
+    /// Plays new seeds of every kind of world at low priority, and keeps in `--directory` what was played and what broke.
     #[arg(long)]
-    hours: Option<f64>,
+    soak: bool,
+    /// For how long a soak goes on.
+    #[arg(long, default_value_t = 8.0, requires = "soak")]
+    hours: f64,
+    /// Where a soak keeps its records.
+    #[arg(long, default_value = ".data/soak", requires = "soak")]
+    directory: PathBuf,
+    /// Ends as soon as the process has more memory, and names the seeds that were played then.
+    #[arg(long, default_value_t = 4_096)]
+    memory_mib_max: u64,
     /// Begins nothing new after so many seconds of real time, and says what was left out.
     #[arg(long)]
     budget_seconds: Option<u64>,
@@ -70,7 +80,7 @@ pub struct SimArgs {
     /// `--budget-seconds` (600 unless said) are over.
     #[arg(long)]
     quick_run: bool,
-    /// Runs hundreds of seeds of every kind of world, and has every planted bug noticed: two hours that a release has to pass.
+    /// Runs thousands of seeds of every kind of world from `--first-seed` on, and has every planted bug noticed.
     #[arg(long)]
     release_run: bool,
     /// Runs the pinned seeds: each bug has to be noticed by its oracle, in the seed that is pinned for it or one of the next.
@@ -104,16 +114,15 @@ impl SimArgs {
         self.plant.as_deref()
     }
 
-    /// The bugs that can be planted in what is run: those with a scene of their own if their faults are mended, or if one is asked for.
+    /// The bugs that can be planted in what is run.
     pub(super) fn plants(&self) -> Vec<&'static str> {
         let (stage, usual) = match self.regions {
             1 => (Stage::Region, &plan::PLANTS[..]),
             _several if self.losses => (Stage::Losses, &plan::LOSS_PLANTS[..]),
             _several => (Stage::World, &plan::WORLD_PLANTS[..]),
         };
-        let is_played = |fault: &str| scene::of(fault).is_some_and(|(_, of)| of == stage);
-        let wanted = MENDED.into_iter().filter(|(fault, is_mended)| *is_mended || self.plant() == Some(*fault));
-        let staged = wanted.map(|(fault, _)| fault).filter(|fault| is_played(fault) && plan::plant(fault).is_some());
+        let staged = SCENES.into_iter().filter(|(fault, _, of)| *of == stage && plan::plant(fault).is_some());
+        let staged = staged.map(|(fault, ..)| fault);
         usual.iter().copied().chain(staged).collect()
     }
 
@@ -153,22 +162,23 @@ pub fn run(args: &SimArgs) -> anyhow::Result<()> {
     }
     if let Some(seed) = args.seed {
         let (plant, stress) = args.bugs()?;
-        let report = one(args.plan(seed, plant, stress))?;
-        show(&report);
+        let report = one(args, args.plan(seed, plant, stress))?;
+        print!("{report}");
         return if report.violations.is_empty() { Ok(()) } else { bail!("seed {seed} broke a promise") };
     }
     if args.release_run {
-        return every_kind::release(args);
+        return every_kind::release(args, args.first_seed);
+    }
+    if args.soak {
+        let lasts = Duration::try_from_secs_f64(args.hours * 3_600.0).context("--hours is no time")?;
+        return soak::run(args, &args.directory, lasts);
     }
     if args.quick_run {
         let budget = Duration::from_secs(args.budget_seconds.unwrap_or(QUICK_SECONDS));
         return every_kind::quick(args, args.first_seed, budget);
     }
-    let started = Instant::now();
-    let hours = args.hours.map(|hours| started + Duration::from_secs_f64(hours * 3_600.0));
-    let until = hours.or_else(|| args.budget_seconds.map(|seconds| started + Duration::from_secs(seconds)));
-    let count = if args.hours.is_some() { u64::MAX } else { args.seeds };
-    run_seeds(args, &Seeds { first: args.first_seed, count, until })
+    let until = args.budget_seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds));
+    run_seeds(args, &Seeds { first: args.first_seed, count: args.seeds, until })
 }
 
 /// Seeds that are run one after the other.
@@ -192,7 +202,7 @@ pub(super) fn run_seeds(args: &SimArgs, seeds: &Seeds) -> anyhow::Result<()> {
     let (mut coverage, mut runs, mut failed, mut virtual_time) = (Coverage::default(), 0, 0, Duration::ZERO);
     let more = |number: u64| number <= seeds.count && seeds.until.is_none_or(|until| Instant::now() < until);
     each(
-        args.threads(),
+        args,
         more,
         |number| args.plan(seeds.first + number - 1, plant, stress),
         |report| {
@@ -201,7 +211,7 @@ pub(super) fn run_seeds(args: &SimArgs, seeds: &Seeds) -> anyhow::Result<()> {
             virtual_time += report.lasted;
             if !report.violations.is_empty() {
                 failed += 1;
-                show(&report);
+                print!("{report}");
             }
             true
         },
@@ -220,19 +230,19 @@ pub(super) fn run_seeds(args: &SimArgs, seeds: &Seeds) -> anyhow::Result<()> {
 
 /// The bug called `name`.
 fn known(name: &str) -> anyhow::Result<&'static str> {
-    let staged = || MENDED.into_iter().map(|(fault, _)| fault);
+    let staged = || SCENES.into_iter().map(|(fault, ..)| fault);
     let usual = || plan::PLANTS.into_iter().chain(plan::WORLD_PLANTS).chain(plan::LOSS_PLANTS);
-    let all = || usual().chain(plan::RARE_PLANTS).chain(staged());
+    let all = || usual().chain(staged());
     let bug = all().find(|known| *known == name);
     bug.with_context(|| {
         format!("no bug called {name} can be planted; there are: {}", all().collect::<Vec<_>>().join(", "))
     })
 }
 
-/// Runs plans for seeds from 1 on, each on a thread of its own, `threads` at a time, while `more` says so and `take`
+/// Runs plans for seeds from 1 on, each on a thread of its own, several at a time, while `more` says so and `take`
 /// wants more reports.
 pub(super) fn each(
-    threads: usize,
+    args: &SimArgs,
     more: impl Fn(u64) -> bool + Sync,
     plan: impl Fn(u64) -> Plan + Sync,
     mut take: impl FnMut(Report) -> bool,
@@ -240,12 +250,12 @@ pub(super) fn each(
     let next = AtomicU64::new(1);
     thread::scope(|scope| {
         let (sender, reports) = mpsc::sync_channel(0);
-        for _ in 0..threads {
+        for _ in 0..args.threads() {
             let (sender, next, more, plan) = (sender.clone(), &next, &more, &plan);
             scope.spawn(move || {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if !more(seed) || sender.send(one(plan(seed))).is_err() {
+                    if !more(seed) || sender.send(one(args, plan(seed))).is_err() {
                         return;
                     }
                 }
@@ -264,34 +274,27 @@ pub(super) fn each(
 /// How long a run may take in real time, beside others that go first: a task that never waits would keep virtual time from passing.
 const RUN_TIMEOUT: Duration = Duration::from_secs(1_200);
 
+/// How often the memory of the process is looked at.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
 /// Runs one plan on a new thread: randomness of a thread must not go from one run to the next.
-pub(super) fn one(plan: Plan) -> anyhow::Result<Report> {
+pub(super) fn one(args: &SimArgs, plan: Plan) -> anyhow::Result<Report> {
     let repeat = plan.to_string();
     let (sender, report) = mpsc::sync_channel(1);
     let run = thread::Builder::new().name(format!("seed {}", plan.seed)).stack_size(16 << 20);
     // Nobody listens any more when this took too long.
     let run = run.spawn(move || drop(sender.send(run_seed(&plan))));
     run.context("cannot start a thread")?;
-    match report.recv_timeout(RUN_TIMEOUT) {
-        Ok(report) => Ok(report?),
-        Err(mpsc::RecvTimeoutError::Timeout) => bail!("virtual time stands still; repeat with: {repeat}"),
-        Err(mpsc::RecvTimeoutError::Disconnected) => bail!("the simulation itself panicked; repeat with: {repeat}"),
-    }
-}
-
-#[allow(clippy::print_stdout)]
-fn show(report: &Report) {
-    let (hash, events) = report.trace;
-    let Plan { seed, .. } = report.plan;
-    println!("seed {seed}: trace {hash:016x}, {events} events in {:.1} s", report.lasted.as_secs_f64());
-    for (number, violation) in report.violations.iter().enumerate() {
-        // A node that does not start is tried again and again.
-        if !report.violations[..number].contains(violation) {
-            println!("  BROKEN {}: {}", violation.oracle, violation.what);
-        }
-    }
-    if !report.violations.is_empty() {
-        println!("  repeat with: {}", report.plan);
+    let (started, mib_max) = (Instant::now(), args.memory_mib_max);
+    loop {
+        let wrong = match report.recv_timeout(LOOK_EVERY) {
+            Ok(report) => return Ok(report?),
+            Err(mpsc::RecvTimeoutError::Disconnected) => "the simulation itself panicked".to_owned(),
+            Err(_) if started.elapsed() > RUN_TIMEOUT => "virtual time stands still".to_owned(),
+            Err(_) if memory_bytes() >> 20 > mib_max => format!("more than {mib_max} MiB are in use"),
+            Err(_) => continue,
+        };
+        bail!("{wrong}; repeat with: {repeat}");
     }
 }
 
