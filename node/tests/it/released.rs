@@ -221,7 +221,12 @@ async fn look(connection: &mut MultiplexedConnection, kind: &str, key: &str) -> 
     let Some(bytes) = bytes else { return Ok(Value::Null) };
     Ok(match kind {
         "hex" => json!(bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()),
-        "json" => serde_json::from_slice(&bytes).expect("JSON"),
+        "json" => {
+            let mut fields: serde_json::Map<String, Value> = serde_json::from_slice(&bytes).expect("JSON");
+            // Where saves are merged, each read says what it has seen.
+            fields.remove("sojourn.read");
+            Value::Object(fields)
+        }
         _ => json!(String::from_utf8(bytes).expect("text")),
     })
 }
