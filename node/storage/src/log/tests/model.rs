@@ -138,7 +138,8 @@ impl Run {
             }
             75..82 => {
                 let committed = noise_of(random, 20);
-                if log.room_bytes() < 16 << 10 {
+                // With less room, a hint is not written.
+                if log.room_bytes() < log.handle.shared.options.reserve_bytes() + (16 << 10) {
                     return Ok(());
                 }
                 next.committed = Some(committed.clone());
