@@ -28,6 +28,8 @@ pub async fn play(mut player: Player) {
             }
         }
         tokio::time::sleep(COPIED_WITHIN).await;
+        // A region that has not heard of one begins another under its id, and of those the later one wins.
+        sessions.retain(|(key, ..)| others.iter().all(|region| player.has_living(*region, key)));
         player.cut_off(home, true);
         for (key, ..) in &sessions {
             acknowledge(&mut player, &[home], key, "alone", Duration::from_millis(50)).await;
