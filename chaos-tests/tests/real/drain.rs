@@ -9,6 +9,7 @@ use sojourn_chaos_tests::{
     resp::{self, Reply, is_for_now},
 };
 use sojourn_client::{Client, Error, NewSession, Put, Session, SessionId};
+use sojourn_core::Slot;
 use sojourn_gateway::http::api::{
     DrainRegion, DrainWhatIf, Draining, List, Page, RegionStatus, Regions, Session as Shown, Which,
 };
@@ -45,8 +46,7 @@ fn drained(world: &mut World) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let clients: Vec<Client> =
         world.regions().iter().map(|region| runtime.block_on(connect(region))).collect::<Result<_, _>>()?;
-    let create = || runtime.block_on(clients[NA].create(NewSession::new().field("visits", "0")));
-    let ids: Vec<SessionId> = (0..VISITED).map(|_| create().map(|it| it.id)).collect::<Result<_, _>>()?;
+    let ids: Vec<SessionId> = (0..VISITED).map(|_| runtime.block_on(create(&clients[NA]))).collect::<Result<_, _>>()?;
     // Not the one that is killed: what it asked for may be asked again for minutes, as far as anybody knows.
     let mut na = world.regions()[NA].nodes()[1].connect()?;
     for number in 0..IDLE {
@@ -91,6 +91,17 @@ fn written(na: &mut resp::Client, command: &str) -> anyhow::Result<()> {
 async fn connect(region: &Region) -> Result<Client, Error> {
     let addresses: Vec<String> = region.nodes().iter().map(|node| node.grpc.to_string()).collect();
     Client::builder(addresses).deadline(PROGRESS_TIMEOUT).connect().await
+}
+
+/// A session to be visited. It shares its slot with no idle one, which could only leave together with it.
+async fn create(client: &Client) -> Result<SessionId, Error> {
+    loop {
+        let id = client.create(NewSession::new().field("visits", "0")).await?.id;
+        if (0..IDLE).all(|number| Slot::of(format!("idle:{number}").as_bytes()) != Slot::of(id.expose())) {
+            return Ok(id);
+        }
+        client.destroy(&id).await?;
+    }
 }
 
 fn counters() -> Vec<AtomicU64> {
