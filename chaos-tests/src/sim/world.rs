@@ -442,7 +442,8 @@ impl World {
             region_name: self.seat.name.clone(),
             coordinates: None,
             has_neighbours: self.seat.abroad.is_some(),
-            is_followed: self.seat.abroad.is_some(),
+            // A region that is alone keeps no feed, so `follower` could only ever copy it.
+            is_followed: self.seat.abroad.is_some() || self.plan.seed % 2 == 1,
             node: machine.id,
             disk: u128::from(machine.id.0),
             addresses: self.seat.addresses(machine.id),
