@@ -73,6 +73,9 @@ pub struct SimArgs {
     /// Prints every event of the run.
     #[arg(long)]
     trace: bool,
+    /// Prints what the nodes log among these events, such as `info` or `openraft=debug`.
+    #[arg(long, requires_all = ["seed", "trace"])]
+    log: Option<String>,
     /// Plants every bug in turn, or the one given, and shows which oracle notices it.
     #[arg(long)]
     prove: bool,
@@ -162,6 +165,10 @@ pub fn run(args: &SimArgs) -> anyhow::Result<()> {
     }
     if let Some(seed) = args.seed {
         let (plant, stress) = args.bugs()?;
+        if let Some(filter) = &args.log {
+            // Without times: the lines stand between the events of the trace, which have the virtual time.
+            tracing_subscriber::fmt().with_env_filter(filter).without_time().with_writer(std::io::stderr).init();
+        }
         let report = one(args, args.plan(seed, plant, stress))?;
         print!("{report}");
         return if report.violations.is_empty() { Ok(()) } else { bail!("seed {seed} broke a promise") };
