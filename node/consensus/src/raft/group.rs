@@ -116,7 +116,8 @@ impl<M: Machine> RunningGroup<M> {
         };
         let keeper = Arc::new(Checkpointer::open(keeper, machine).await?);
         check_whole(group, keeper.applied().index(), &log)?;
-        let (mut store, adapter) = (LogStore::new(log.group(group)), Adapter::new(keeper.clone()));
+        let mut store = LogStore::new(log.group(group)).for_followers_with(options.log_room_bytes_min);
+        let adapter = Adapter::new(keeper.clone());
         let past = keeper.tombstone();
         if let Some(vote) = past.vote.filter(|_| log.group(group).vote().is_none()) {
             store.save_vote(&vote).await?;

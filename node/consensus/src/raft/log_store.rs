@@ -18,7 +18,7 @@ use std::{
 };
 use tokio::sync::oneshot;
 
-/// The most bytes of entries that are read for one message to a follower, unless a single entry is larger.
+/// The most bytes of entries that are read at a time, unless a single entry is larger.
 const READ_BYTES_MAX: usize = 1 << 20;
 
 /// The log of one Raft group.
@@ -26,12 +26,19 @@ const READ_BYTES_MAX: usize = 1 << 20;
 pub struct LogStore {
     log: GroupLog,
     times: Arc<LogTimes>,
+    append_bytes_max: usize,
 }
 
 impl LogStore {
     /// Stores the entries of `log`'s group.
     pub fn new(log: GroupLog) -> Self {
-        Self { log, times: Arc::default() }
+        Self { log, times: Arc::default(), append_bytes_max: READ_BYTES_MAX }
+    }
+
+    /// The same for followers that keep so many bytes of their log free. They refuse an append as a whole, and would be sent the same
+    /// one again for ever, so an append is a fraction of that.
+    pub(super) fn for_followers_with(self, room_bytes: u64) -> Self {
+        Self { append_bytes_max: READ_BYTES_MAX.min(usize::try_from(room_bytes / 4).unwrap_or(usize::MAX)), ..self }
     }
 
     /// When the latest entries were logged.
@@ -99,7 +106,7 @@ impl RaftLogReader<Types> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<LogEntry>, io::Error> {
-        self.read(start, end, READ_BYTES_MAX)
+        self.read(start, end, self.append_bytes_max)
     }
 }
 
