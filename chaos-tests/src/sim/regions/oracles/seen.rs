@@ -1,16 +1,18 @@
 //! What clients of a region see goes forward: what the region has written through whatever region, what it has read before, and what
 //! anybody was told before a copy may be too old. At home, what anybody was told.
 //!
-//! A session that only a region out of reach has may seem to be missing: see `missing`.
+//! A session that only a region out of reach has may seem to be missing: see `missing`. And a region without a lease that a person has given
+//! up goes on answering until it hears of that, which is why `--force` is for regions that are down.
 
 use super::{
     super::{
+        hands::Opening,
         history::{Asked, Moment},
         reference::{Change, Rank},
     },
     Evidence, Findings, Nature,
 };
-use crate::sim::ledger::Told;
+use crate::sim::{ledger::Told, plan::Losses};
 use sojourn_cluster::region::remote::staleness::STALE_MAX;
 use sojourn_core::{Key, Outcome};
 use std::{collections::BTreeMap, time::Duration};
@@ -78,7 +80,8 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         };
         let revoked = evidence.nature(key) == Some(Nature::Owned) && answer.is_none();
         let is_away = answer.is_none() && evidence.is_out_of_reach(call, key);
-        if seen.is_none_or(|seen| seen < floor.rank) && !revoked && !is_away {
+        let is_behind = seen.is_none_or(|seen| seen < floor.rank);
+        if is_behind && !revoked && !is_away && !is_unaware(evidence, key, floor.rank, call.invoked.at) {
             let how = if floor.read { "seen" } else { "written" };
             findings.report(format!(
                 "call {number} in region {} at {:?}: read {what} of {key:?} (home {home:?}) after {:?} was {how} through \
@@ -88,4 +91,20 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         }
         findings.coverage.count(if home == Some(call.region) { "reads at home judged" } else { "reads abroad judged" });
     }
+}
+
+/// Whether a region that acted for a session before `rank` was written did not know yet at `at`, or when a copy was made that may
+/// answer then, that it had been given up.
+fn is_unaware(evidence: &Evidence<'_>, key: &Key, rank: Rank, at: Duration) -> bool {
+    let reference = &evidence.reference;
+    let is_home = |home| reference.histories.get(key).into_iter().flatten().any(|change| change.by.home == home);
+    let openings = reference.hands.openings.iter();
+    let mut openings = openings.filter(|opening| opening.epoch <= rank.1.epoch && is_home(opening.home));
+    evidence.regions.plan.losses() == Losses::Person
+        && openings.any(|Opening { home, epoch, former, answered, .. }| {
+            former.difference(answered).any(|given_up| {
+                let heard = reference.promised.range((*given_up, *home, *epoch)..=(*given_up, *home, u32::MAX)).next();
+                heard.is_none_or(|(_, heard)| at < *heard + STALE_MAX + SLACK)
+            })
+        })
 }
