@@ -152,6 +152,7 @@ impl Entry {
             ..4 => Edition::Release,
             4..7 => Edition::Revised,
             7 => Edition::SecondRelease,
+            8 => Edition::ThirdRelease,
             _ => Edition::Current,
         }
     }

@@ -80,7 +80,8 @@ impl State {
 impl ApplyContext<'_> {
     /// Applies another region's records of a home region, if no later epoch was promised. Records of other home
     /// regions that may not be accepted from this sender are skipped: they come with those home regions. But not
-    /// if they have replaced a session of this one, which would otherwise be served as if it had never ended.
+    /// if they have replaced a session of this one, which would otherwise be served as if it had never ended. What this
+    /// shard may have written for another home region stays, because it may have to be settled.
     pub(super) fn take_in_held(
         &mut self,
         region: RegionId,
@@ -101,7 +102,15 @@ impl ApplyContext<'_> {
                 (known.home, self.state.written_for(&key, known)) == (home, home)
                     && known.incarnation < record.incarnation
             };
-            let replaces = self.state.edition == Edition::Current && known.is_some_and(is_replaced);
+            let replaces = self.state.edition >= Edition::ThirdRelease && known.is_some_and(is_replaced);
+            let is_own = |known: &Record| {
+                known.home == record.home
+                    && !self.state.accepts_for(&believed, known.home)
+                    && self.state.may_have_written(known)
+            };
+            if self.state.edition > Edition::ThirdRelease && known.is_some_and(is_own) {
+                continue;
+            }
             if replaces || self.state.refusal_for_record(teller, &key, known, &record).is_none() {
                 changed += i64::from(self.take_in_one(&key, record));
             }

@@ -145,6 +145,8 @@ pub enum Edition {
     Revised,
     /// Those of format 7.
     SecondRelease,
+    /// Those of format 8.
+    ThirdRelease,
     /// Those of this build.
     #[default]
     Current,

@@ -64,7 +64,7 @@ impl State {
 
     fn may_go(&self, record: &Record, stamp: Stamp) -> bool {
         let swept = self.plants.tombstones_by_window || self.is_alone() || self.swept.covers(record);
-        let goes_by_deadline = self.edition < Edition::Current || self.plants.tombstones_by_deadline;
+        let goes_by_deadline = self.edition < Edition::ThirdRelease || self.plants.tombstones_by_deadline;
         let overdue = goes_by_deadline && self.acts_for(self.region).is_some() && is_overdue(record, stamp);
         may_collect(record, swept || overdue, stamp)
     }
@@ -97,7 +97,7 @@ impl State {
     pub(super) fn may_predate_a_sweep(&self, asked: Stamp) -> bool {
         match self.edition {
             Edition::Release => asked < self.swept_at,
-            Edition::Revised | Edition::SecondRelease | Edition::Current => asked <= self.swept_at,
+            Edition::Revised | Edition::SecondRelease | Edition::ThirdRelease | Edition::Current => asked <= self.swept_at,
         }
     }
 }

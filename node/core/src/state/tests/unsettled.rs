@@ -356,3 +356,21 @@ fn who_catches_up_for_a_home_learns_that_its_session_was_replaced_by_one_of_a_ho
         assert_eq!(value(&ap, T + 9, "s").as_deref(), Some(left));
     }
 }
+
+#[test]
+fn who_catches_up_for_one_home_keeps_what_it_wrote_for_another() {
+    for (edition, left) in [(Edition::Current, "alone"), (Edition::ThirdRelease, "later")] {
+        let (_, mut eu, mut ap, _) = parted_acting();
+        does(&mut eu, T + 4, "s", set("alone", Expiry::Default));
+        // EU is lost, and AP acts for NA without that write.
+        for state in [&mut eu, &mut ap] {
+            run(state, T + 5, "any", Op::Promise { home: NA, epoch: 7, holders: [EU].into() });
+        }
+        run(&mut ap, T + 5, "any", Op::Assume { home: NA, epoch: 7 });
+        does(&mut ap, T + 6, "s", set("later", Expiry::Default));
+        run(&mut eu, T + 7, "any", Op::Promise { home: EU, epoch: 8, holders: [AP].into() });
+        eu.edition = edition;
+        tell(&mut eu, AP, HomeEpochs::new(), held(&ap, EU, 8, T));
+        assert_eq!(value(&eu, T + 9, "s").as_deref(), Some(left));
+    }
+}
