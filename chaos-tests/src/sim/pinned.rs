@@ -25,7 +25,7 @@ const WORLD: World = (3, false, 3);
 const LOSSES: World = (3, true, 3);
 
 /// For every bug that can be planted, the seed that is tried first.
-const PINS: [(World, &str, u64); 46] = [
+const PINS: [(World, &str, u64); 48] = [
     (REGION, "acknowledge-before-sync", 9),
     (REGION, "go-on-after-failed-sync", 3),
     (REGION, "keep-torn-tail", 30),
@@ -72,6 +72,8 @@ const PINS: [(World, &str, u64); 46] = [
     (REGION, "time-jumps-ahead", 31),
     (WORLD, "tombstones-by-deadline", 2),
     (LOSSES, "missed-failbacks-unnoticed", 1),
+    (LOSSES, "no-detours", 1),
+    (LOSSES, "failbacks-refuse", 1),
 ];
 
 /// Runs all pins.

@@ -42,7 +42,14 @@ pub struct Plan {
 impl Plan {
     /// The bugs that are planted.
     pub fn plants(&self) -> PlantedBugs {
-        self.plant.and_then(plant).unwrap_or_default()
+        let planted = self.plant.and_then(plant).unwrap_or_default();
+        PlantedBugs { no_detours: planted.no_detours || !self.has_detours(), ..planted }
+    }
+
+    /// Whether regions pass frames on for each other. Earlier builds do not, and two cuts leave no detour, so regions have to be safe
+    /// without.
+    fn has_detours(&self) -> bool {
+        self.scene() == Some(Scene::OneLink) || (self.stress.is_none() && self.seed % 5 < 3)
     }
 
     /// What is played beside the usual faults.
@@ -273,6 +280,8 @@ pub fn plant(name: &str) -> Option<PlantedBugs> {
         "time-jumps-ahead" => &mut plants.time_jumps_ahead,
         "tombstones-by-deadline" => &mut plants.tombstones_by_deadline,
         "missed-failbacks-unnoticed" => &mut plants.missed_failbacks_unnoticed,
+        "no-detours" => &mut plants.no_detours,
+        "failbacks-refuse" => &mut plants.failbacks_refuse,
         _ => return None,
     };
     *switch = true;

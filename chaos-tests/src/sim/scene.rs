@@ -44,6 +44,10 @@ pub enum Scene {
     MissedFailback,
     /// A leader is deposed while a write that it has forwarded to another region is on its way.
     DeposedForwarder,
+    /// One link between two regions is cut for longer than a lease, and nothing else happens.
+    OneLink,
+    /// A region gets its sessions back while they are used, and nothing else happens.
+    Failback,
 }
 
 /// The worlds in which a scene can be played.
@@ -58,7 +62,7 @@ pub enum Stage {
 }
 
 /// Every scene with the fault that it brings out, by name, and where it is played.
-pub const SCENES: [(&str, Scene, Stage); 19] = [
+pub const SCENES: [(&str, Scene, Stage); 21] = [
     ("stamps-run-ahead", Scene::Rush, Stage::Region),
     ("wrong-clock-leads", Scene::WrongClock, Stage::Region),
     ("tries-outlive-suspends", Scene::Suspend, Stage::Region),
@@ -78,6 +82,8 @@ pub const SCENES: [(&str, Scene, Stage); 19] = [
     ("tombstones-by-deadline", Scene::LongCut, Stage::World),
     ("missed-failbacks-unnoticed", Scene::MissedFailback, Stage::Losses),
     ("answers-when-deposed", Scene::DeposedForwarder, Stage::World),
+    ("no-detours", Scene::OneLink, Stage::Losses),
+    ("failbacks-refuse", Scene::Failback, Stage::Losses),
 ];
 
 /// Keeps what is drawn here apart from everything else that follows from a seed.

@@ -26,6 +26,7 @@ struct Operation {
     what: What,
 }
 
+#[derive(Debug)]
 enum What {
     Write { command: Command, told: Option<Outcome> },
     Read { query: Query, answer: Option<View> },
@@ -36,13 +37,15 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     for cell in evidence.cells.iter().filter(|cell| matches!(cell.nature, Nature::Steady | Nature::Counter)) {
         let mut operations = operations(evidence, cell);
         operations.sort_by_key(|operation| operation.invoked);
-        match Search::new(&operations).run() {
+        let mut search = Search::new(&operations);
+        match search.run() {
             Some(true) => findings.coverage.count("cells explained"),
             None => findings.coverage.count("searches given up"),
             Some(false) => findings.report(format!(
-                "no order of the {} operations on the cell of {:?} explains what clients were told",
+                "no order of the {} operations on the cell of {:?} explains what clients were told; none gets past {:?}",
                 operations.len(),
-                cell.keys.first()
+                cell.keys.first(),
+                operations.iter().find(|operation| operation.ended == search.furthest).map(|operation| &operation.what),
             )),
         }
     }
@@ -85,11 +88,13 @@ struct Search<'a> {
     done: Vec<bool>,
     tried: HashSet<(u64, u64)>,
     steps: usize,
+    /// The latest end of an operation that was the next to be explained.
+    furthest: u64,
 }
 
 impl<'a> Search<'a> {
     fn new(operations: &'a [Operation]) -> Self {
-        Self { operations, done: vec![false; operations.len()], tried: HashSet::new(), steps: 0 }
+        Self { operations, done: vec![false; operations.len()], tried: HashSet::new(), steps: 0, furthest: 0 }
     }
 
     /// Whether an order exists; `None` if the search gave up.
@@ -126,11 +131,12 @@ impl<'a> Search<'a> {
     }
 
     /// Operations that began before every open one ended; those that ended are tried first, earliest first.
-    fn candidates(&self) -> Vec<usize> {
+    fn candidates(&mut self) -> Vec<usize> {
         let open = || (0..self.operations.len()).filter(|position| !self.done[*position]);
         let first_end = open().map(|position| self.operations[position].ended).min().unwrap_or(u64::MAX);
         let mut next: Vec<usize> =
             open().take_while(|position| self.operations[*position].invoked < first_end).collect();
+        self.furthest = self.furthest.max(first_end);
         next.sort_by_key(|position| std::cmp::Reverse(self.operations[*position].ended));
         next
     }

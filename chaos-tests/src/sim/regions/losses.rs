@@ -11,7 +11,7 @@ use crate::sim::{
     world::{End, World},
 };
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
-use sojourn_core::lease::{LEASE_MS_MIN, assumed_ms};
+use sojourn_core::lease::{LEASE_MS_DEFAULT, LEASE_MS_MIN, assumed_ms};
 use std::{sync::Arc, time::Duration};
 
 /// How a region is lost.
@@ -78,6 +78,10 @@ pub fn lease_ms(plan: &Plan, rng: &mut StdRng) -> u64 {
     if plan.stress == Some("skips-old-lease") {
         // So long that others could take over before the lease is over.
         return LEASE_LONG_MS;
+    }
+    if matches!(plan.scene(), Some(Scene::OneLink | Scene::Failback)) {
+        // What users have.
+        return LEASE_MS_DEFAULT;
     }
     if plan.scene() == Some(Scene::LostGifts) {
         // So long that a region that is cut off can still give sessions away.

@@ -44,7 +44,14 @@ use sojourn_core::{
     NodeId, RegionId, change_feed::FeedBounds, control::FailoverMode, lease::LEASE_MS_DEFAULT, minted_ids::MintKey,
 };
 use sojourn_storage::env::tasks;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 use tokio::sync::{mpsc, watch};
 use workload::Catalog;
 
@@ -67,6 +74,8 @@ pub struct Regions {
     pub catalog: Catalog,
     /// How long leases last, in ms, where there are some.
     pub lease_ms: u64,
+    /// Whether a scene keeps the person from deciding.
+    person_waits: AtomicBool,
 }
 
 impl Regions {
@@ -116,7 +125,13 @@ impl Regions {
         let all = regions.collect();
         let catalog = Catalog::new(plan.regions, mint_key, plan.logs_in_slowly());
         let history = History::new(plan.print);
-        Self { plan: plan.clone(), all, wan, contacts, history, catalog, lease_ms: founding.lease_ms }
+        let (lease_ms, person_waits) = (founding.lease_ms, AtomicBool::new(false));
+        Self { plan: plan.clone(), all, wan, contacts, history, catalog, lease_ms, person_waits }
+    }
+
+    /// Keeps the person from deciding, or lets them again.
+    fn person_waits(&self, waits: bool) {
+        self.person_waits.store(waits, Ordering::Relaxed);
     }
 
     /// For how long all machines were suspended so far.

@@ -12,7 +12,10 @@ use sojourn_core::{
     RegionId,
     control::{Cause, ControlCommand, ControlState, Phase, Region},
 };
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 use tokio::sync::watch;
 
 /// How often the person looks at most, in ms.
@@ -22,7 +25,8 @@ const LOOK_MS_MAX: u64 = 400;
 pub async fn run(regions: Arc<Regions>, mut rng: StdRng, over: Duration, end: watch::Receiver<bool>) {
     while !*end.borrow() {
         tokio::time::sleep(Duration::from_millis(rng.random_range(20..LOOK_MS_MAX))).await;
-        let Some((running, known)) = look(&regions, &mut rng) else { continue };
+        let waits = regions.person_waits.load(Ordering::Relaxed);
+        let Some((running, known)) = look(&regions, &mut rng).filter(|_| !waits) else { continue };
         if let Some(region) = known.regions.values().find(|region| is_settled(&known, region.id))
             && rng.random()
         {

@@ -122,6 +122,8 @@ pub struct Dropped {
     pub key: Key,
     /// The same.
     pub incarnation: Incarnation,
+    /// Whether its absolute deadline had passed.
+    pub is_overdue: bool,
     /// When a replica applied the page first, in virtual time.
     pub at: Duration,
 }
@@ -236,7 +238,8 @@ impl Reference {
                 let dropping = if done.is_some() { &dropping } else { &effects };
                 self.dropped.extend(dropping.iter().filter(|effect| was_unknown(effect)).map(|effect| {
                     let Effect { key, record, .. } = effect;
-                    Dropped { region, key: key.clone(), incarnation: record.incarnation, at: seen.at }
+                    let is_overdue = matches!(record.life.get(), Life::Dead { at, .. } if record.absolute_deadline <= at);
+                    Dropped { region, key: key.clone(), incarnation: record.incarnation, is_overdue, at: seen.at }
                 }));
                 let (taken, left) = &mut self.pieces;
                 *if outcome == Outcome::Nothing { left } else { taken } += 1;

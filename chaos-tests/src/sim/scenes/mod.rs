@@ -60,6 +60,8 @@ pub async fn play(scene: Scene, world: Arc<World>, cells: Vec<Cell>) {
         | Scene::DeposedForwarder
         | Scene::LongCut
         | Scene::MissedFailback
+        | Scene::OneLink
+        | Scene::Failback
         | Scene::TwoRegions => {}
     }
 }

@@ -1,14 +1,10 @@
-//! The nodes of the other regions and the leaders of their shards. Each region is asked for both again and again.
+//! The nodes of the other regions and the leaders of their shards.
 
 use super::{
     Neighbour,
     routing::home_choice::{Region, Regions},
 };
-use crate::region::{
-    RegionNode,
-    backend::Backend,
-    membership::join::{JoinAnswer, JoinQuestion, RegionLocation},
-};
+use crate::region::membership::join::{JoinAnswer, JoinQuestion, RegionLocation};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use sojourn_consensus::peers::{Enquiry, RemoteRoster};
@@ -20,16 +16,10 @@ use sojourn_core::{
 use sojourn_proto::wire::{decode_all, encode};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Weak},
+    sync::Arc,
     time::Duration,
 };
 use tokio::time::Instant;
-
-/// How often each region is asked.
-const ASK_EVERY: Duration = Duration::from_secs(2);
-
-/// How soon a region is asked again that has not answered yet.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 /// What a node knows of the other regions.
 pub struct RegionDirectory {
@@ -93,6 +83,12 @@ impl RegionDirectory {
         self.heard.lock().get(&region).copied()
     }
 
+    /// Notes that a region has said where its nodes are, at this time of the boot clock.
+    pub(super) fn note_heard(&self, region: RegionId, now: Duration) {
+        self.heard.lock().insert(region, now);
+        self.note_asked(region, true);
+    }
+
     /// Notes whether any node of a region has answered a question or a call.
     pub(crate) fn note_asked(&self, region: RegionId, has_answered: bool) {
         let mut unanswered = self.unanswered.lock();
@@ -123,7 +119,7 @@ impl RegionDirectory {
 
     /// Asks the known nodes of a region, then its configured addresses, one after the other. Returns whether one gave
     /// a valid answer.
-    async fn ask(&self, region: RegionId, enquiry: &dyn Enquiry, ours: &RegionState) -> bool {
+    pub(super) async fn ask(&self, region: RegionId, enquiry: &dyn Enquiry, ours: &RegionState) -> bool {
         let Some(neighbour) = self.neighbours.get(&region) else { return false };
         let known = self.location(region);
         let nodes = known.iter().flat_map(|known| known.nodes.values());
@@ -132,19 +128,24 @@ impl RegionDirectory {
         for address in addresses {
             let Ok(bytes) = enquiry.ask(address.clone(), question.clone()).await else { continue };
             match decode_all(&bytes) {
-                Ok(JoinAnswer::Whereabouts(whereabouts)) => match self.check(region, neighbour, &whereabouts, ours) {
-                    Ok(()) => {
-                        self.learn(region, *whereabouts);
+                Ok(JoinAnswer::Whereabouts(told)) => {
+                    if self.believe(region, address, *told, ours) {
                         return true;
                     }
-                    Err(complaint) => self.complain(region, address, complaint),
-                },
+                }
                 // The node has not joined its region yet.
                 Ok(_) => {}
                 Err(error) => self.complain(region, address, format!("it does not answer as a node does ({error})")),
             }
         }
         false
+    }
+
+    /// Takes in what `teller` says of a region, if that fits this one. Returns whether it does.
+    pub(super) fn believe(&self, region: RegionId, teller: &str, told: RegionLocation, ours: &RegionState) -> bool {
+        let Some(neighbour) = self.neighbours.get(&region) else { return false };
+        let checked = self.check(region, neighbour, &told, ours);
+        checked.map(|()| self.learn(region, told)).map_err(|complaint| self.complain(region, teller, complaint)).is_ok()
     }
 
     fn check(
@@ -283,25 +284,5 @@ impl RegionLocation {
     pub fn shard(&self, slot: Slot) -> Option<ShardId> {
         let range = self.slots.iter().find(|((first, last), _)| (*first..=*last).contains(&slot));
         range.map(|(_, shard)| *shard)
-    }
-}
-
-/// Asks one region again and again until the node is gone. Each region has its own task, so one that does not answer
-/// delays no other.
-pub(crate) async fn run_contact(
-    node: RegionNode,
-    directory: Weak<RegionDirectory>,
-    region: RegionId,
-    enquiry: Arc<dyn Enquiry>,
-) {
-    while let Some(directory) = directory.upgrade() {
-        let has_answered = directory.ask(region, &*enquiry, &node.region()).await;
-        directory.note_asked(region, has_answered);
-        if has_answered {
-            directory.heard.lock().insert(region, node.env().clock.boot());
-        }
-        let has_met = directory.location(region).is_some();
-        drop(directory);
-        tokio::time::sleep(if has_met { ASK_EVERY } else { ASK_AGAIN_AFTER }).await;
     }
 }

@@ -1,6 +1,6 @@
 //! The world: how this region works with the other regions.
 //!
-//! - `directory`: every node knows the nodes of the other regions and which of them lead shards.
+//! - `directory`: every node knows the nodes of the other regions and which of them lead shards; `contacts` asks for that.
 //! - `streams`: the leader of a shard follows the change streams of shards in other regions, whose leaders send what
 //!   changes.
 //! - `remote_sessions`: requests for sessions whose writes another region orders go to that region.
@@ -10,6 +10,7 @@
 //! - `tombstone_collection`: finds out which tombstones every region has, so that they can be deleted.
 //! - `routing`: chooses the home region of a new session.
 
+pub(crate) mod contacts;
 pub mod control;
 pub(crate) mod directory;
 pub(crate) mod failover;
@@ -26,8 +27,8 @@ pub use directory::RegionDirectory;
 pub use streams::sender::StreamBounds;
 
 use crate::region::{RegionNode, membership::join::NotJoinedYet};
+use contacts::Contacts;
 use control::{Agreement, Control, ControlOptions};
-use directory::run_contact;
 use futures::future::BoxFuture;
 use namespaces::run_namespaces;
 use remote_sessions::RemoteClient;
@@ -37,7 +38,7 @@ use rpc_server::RpcServer;
 use sojourn_consensus::{
     peers::{
         ConnectOptions, Enquiry, Inbound, Network, Receiver, RemoteIdentity, RemoteNetwork, RemoteRoster, Rpc,
-        RpcOptions, Traffic,
+        RpcOptions, Traffic, detours::Detours,
     },
     trace::Tracer,
 };
@@ -64,6 +65,7 @@ pub struct WorldConnector {
     neighbours: BTreeMap<RegionId, Neighbour>,
     roster: Arc<RemoteRoster>,
     rpc: Rpc,
+    receiver: Arc<dyn Receiver>,
     bounds: StreamBounds,
     compare_every: Duration,
     sweep_every: Duration,
@@ -91,8 +93,13 @@ impl WorldConnector {
     ) -> Self {
         let names = neighbours.iter().map(|(id, neighbour)| (*id, neighbour.name.clone())).collect();
         let roster = Arc::new(RemoteRoster::new(names));
-        let rpc = Rpc::new(env.clone(), network(roster.clone()), RpcOptions::default());
-        Self { neighbours, roster, rpc, bounds, compare_every: COMPARE_EVERY, sweep_every: SWEEP_EVERY }
+        let direct = network(roster.clone());
+        let detours = (neighbours.len() > 1 && !env.planted_bugs.no_detours)
+            .then(|| Detours::new(env.clone(), direct.clone(), roster.clone()));
+        let network = detours.clone().map_or(direct, |detours| Arc::new(detours));
+        let rpc = Rpc::new(env.clone(), network, RpcOptions::default());
+        let receiver = detours.map_or(rpc.receiver(), |detours| detours.receiver(rpc.receiver()));
+        Self { neighbours, roster, rpc, receiver, bounds, compare_every: COMPARE_EVERY, sweep_every: SWEEP_EVERY }
     }
 
     /// Compares every replica with its source region once per `compare_every`.
@@ -131,7 +138,7 @@ impl WorldConnector {
 
     /// Receives the frames that nodes of other regions send.
     pub fn receiver(&self) -> Arc<dyn Receiver> {
-        Arc::new(Counted { roster: self.roster.clone(), receiver: self.rpc.receiver() })
+        Arc::new(Counted { roster: self.roster.clone(), receiver: self.receiver.clone() })
     }
 }
 
@@ -174,13 +181,15 @@ async fn join_world(
     control: Control,
     enquiry: Arc<dyn Enquiry>,
 ) {
-    let WorldConnector { neighbours: _, roster, rpc, bounds, compare_every, sweep_every } = gate;
+    let WorldConnector { neighbours: _, roster, rpc, receiver: _, bounds, compare_every, sweep_every } = gate;
     let world = node.founded().await;
     let (region, region_name, number) = node.identity();
     roster.introduce(RemoteIdentity { world, region: region.0, region_name, node: number.0 });
     let followers = Arc::new(Followers::default());
     let sources = StreamSender::new(node.clone(), rpc.clone(), bounds);
-    rpc.serve(Arc::new(RpcServer::new(node.clone(), sources, followers.clone(), control.remote_control())));
+    let contacts = Contacts { node: node.clone(), directory: Arc::downgrade(&directory), enquiry, rpc: rpc.clone() };
+    let (remote_control, told) = (control.remote_control(), followers.clone());
+    rpc.serve(Arc::new(RpcServer::new(node.clone(), sources, told, remote_control, contacts.clone())));
     let serving = Serving(rpc.clone());
     node.connect_regions(
         Arc::new(RemoteClient::new(rpc.clone(), directory.clone(), node.env().clone(), node.written().clone())),
@@ -205,7 +214,7 @@ async fn join_world(
     env.spawn("world-revocations", run_revocations(node.clone(), move || known.strong_count() > 0));
     env.spawn("world-namespaces", run_namespaces(node.clone(), directory.clone(), agreement));
     for region in others {
-        env.spawn("world-contact", run_contact(node.clone(), directory.clone(), region, enquiry.clone()));
+        env.spawn("world-contact", contacts.clone().keep(region));
     }
     let (streams, how) = ((rpc, followers), (bounds, compare_every));
     env.spawn("world-followers", async move {

@@ -44,7 +44,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(4);
 const _: () = assert!(ASK_TIMEOUT.as_millis() < REQUEST_TIMEOUT.as_millis());
 
 /// How often one request may test whether a silent region answers again.
-const FIND_OUT_EVERY: Duration = Duration::from_secs(1);
+const FIND_OUT_EVERY: Duration = Duration::from_millis(250);
 
 /// From which format on regions answer [`rpc_messages::SESSION_TRACE`].
 const TRACE_FORMAT_MIN: u8 = 7;

@@ -77,6 +77,10 @@ pub(crate) const ACTIVITY: u8 = 53;
 /// Asks for the marks of the keys whose ids the called region takes.
 pub(crate) const MINT_KEYS: u8 = 54;
 
+/// Has the called node ask a third region for its [`RegionLocation`](crate::region::membership::join::RegionLocation): that region,
+/// answered by the location if it gave one.
+pub(crate) const LOCATION: u8 = 56;
+
 /// Asks to follow the change stream of a shard.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Follow {

@@ -1,6 +1,7 @@
 //! Handles requests and messages from nodes of other regions.
 
 use super::{
+    contacts::Contacts,
     control::RemoteControl,
     rpc_messages::{self, WireResult},
     streams::{compression, followers::Followers, sender::StreamSender},
@@ -15,8 +16,8 @@ use crate::region::{
 };
 use bytes::Bytes;
 use sojourn_consensus::peers::{RemoteRoster, Reply, Service};
-use sojourn_core::{Command, Key, NodeId, Outcome, Projection, Query, Stamp, query::RevocationsOf};
-use sojourn_proto::wire::{Wire, WrittenFormat, decode_in};
+use sojourn_core::{Command, Key, NodeId, Outcome, Projection, Query, RegionId, Stamp, query::RevocationsOf};
+use sojourn_proto::wire::{Wire, WrittenFormat, decode_in, encode};
 use sojourn_storage::env::spawn;
 use std::sync::Arc;
 
@@ -26,6 +27,7 @@ pub(crate) struct RpcServer {
     sources: Arc<StreamSender>,
     followers: Arc<Followers>,
     control: RemoteControl,
+    contacts: Contacts,
 }
 
 impl RpcServer {
@@ -34,8 +36,9 @@ impl RpcServer {
         sources: Arc<StreamSender>,
         followers: Arc<Followers>,
         control: RemoteControl,
+        contacts: Contacts,
     ) -> Self {
-        Self { node, sources, followers, control }
+        Self { node, sources, followers, control, contacts }
     }
 
     fn write(&self, from: NodeId, commands: Vec<Command>, reply: Reply) {
@@ -96,6 +99,11 @@ impl RpcServer {
         drop(spawn(async move { reply.answer(node.written(), &WireResult(node.revocations(of).await)) }));
     }
 
+    fn location(&self, region: RegionId, reply: Reply) {
+        let contacts = self.contacts.clone();
+        drop(spawn(async move { reply.send(&[&encode(&contacts.ask_for_another(region).await)]) }));
+    }
+
     fn formats(&self, reply: Reply) {
         let node = self.node.clone();
         drop(spawn(async move { reply.answer(node.written(), &WireResult(Ok(node.own_formats().await))) }));
@@ -146,6 +154,7 @@ impl Service for RpcServer {
             rpc_messages::READ => take(written, &body, reply, |asked, reply| self.read(from, asked, reply)),
             rpc_messages::SWEEP => take(written, &body, reply, |sweep, reply| self.sweep(sweep, reply)),
             rpc_messages::REVOCATIONS => take(written, &body, reply, |of, reply| self.revocations(of, reply)),
+            rpc_messages::LOCATION => take(written, &body, reply, |region, reply| self.location(region, reply)),
             rpc_messages::FORMATS => self.formats(reply),
             rpc_messages::SEALING_KEYS => self.sealing_keys(reply),
             rpc_messages::SESSION_TRACE => take(written, &body, reply, |key, reply| self.trace(key, reply)),

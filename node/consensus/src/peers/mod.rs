@@ -9,6 +9,7 @@
 //! in production. Frames go over plain TCP instead of gRPC streams, because an ordered stream of opaque frames needs
 //! nothing from HTTP/2, which costs much CPU per write.
 
+pub mod detours;
 pub mod frame;
 mod handshake;
 mod peer_clocks;

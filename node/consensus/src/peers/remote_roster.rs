@@ -27,6 +27,8 @@ pub struct RemoteRoster {
     known: Mutex<RosterState>,
     /// Bytes sent and received, by region.
     traffic: Mutex<BTreeMap<RegionId, Traffic>>,
+    /// The nodes that are reached through others, see [`super::detours`].
+    detours: Mutex<BTreeMap<NodeId, NodeId>>,
 }
 
 /// Bytes exchanged between this node and the nodes of one region.
@@ -148,6 +150,35 @@ impl RemoteRoster {
     /// The traffic with each region since this node started.
     pub fn traffic(&self) -> BTreeMap<RegionId, Traffic> {
         self.traffic.lock().clone()
+    }
+
+    /// Notes through which node a peer is reached, if not directly, and logs what that changes for its region.
+    pub(super) fn note_detour(&self, peer: NodeId, through: Option<NodeId>) {
+        let mut detours = self.detours.lock();
+        let Some(region) = Self::region_of(peer) else { return };
+        let has_any =
+            |detours: &BTreeMap<NodeId, NodeId>| detours.keys().any(|peer| Self::region_of(*peer) == Some(region));
+        let had_any = has_any(&detours);
+        match through {
+            Some(through) => detours.insert(peer, through),
+            None => detours.remove(&peer),
+        };
+        let name = |region| self.known.lock().names.get(&region).cloned();
+        match (had_any, has_any(&detours)) {
+            (false, true) => tracing::warn!(
+                region = name(region),
+                through = through.and_then(Self::region_of).and_then(name),
+                "a region cannot be reached directly, and is reached through another: check the network between them"
+            ),
+            (true, false) => tracing::info!(region = name(region), "a region is not reached through another any more"),
+            (false, false) | (true, true) => {}
+        }
+    }
+
+    /// The regions that have nodes which are not reached directly, each with the region through which they are.
+    pub fn detours(&self) -> BTreeMap<RegionId, RegionId> {
+        let regions = |(peer, through): (&NodeId, &NodeId)| Self::region_of(*peer).zip(Self::region_of(*through));
+        self.detours.lock().iter().filter_map(regions).collect()
     }
 
     /// Checks a caller and returns its number.

@@ -38,6 +38,11 @@ enum FenceEffect {
 }
 
 impl ControlState {
+    /// Whether some home region is being given back to itself.
+    pub fn is_failing_back(&self) -> bool {
+        self.regions.values().filter_map(Region::handover).any(|handover| handover.cause == Cause::Failback)
+    }
+
     pub(super) fn fence(&mut self, lost: RegionId, cause: Cause, at: Stamp) -> Result<ControlOutcome, ControlRefusal> {
         self.region(lost)?;
         if cause == Cause::Failback || (cause == Cause::Lost && !self.is_automatic(lost)) {

@@ -33,7 +33,9 @@ pub(super) fn sum(left: f64, right: f64, edition: Edition) -> Result<Box<[u8]>, 
     }
     let decimals = match edition {
         Edition::Release | Edition::Revised => DECIMALS_MAX,
-        Edition::SecondRelease | Edition::ThirdRelease | Edition::Current => decimals(left).max(decimals(right)).min(DECIMALS_MAX),
+        Edition::SecondRelease | Edition::ThirdRelease | Edition::Current => {
+            decimals(left).max(decimals(right)).min(DECIMALS_MAX)
+        }
     };
     let (shortest, rounded) = (format!("{sum}"), format!("{sum:.decimals$}"));
     let text = if shortest.len() <= rounded.len() { shortest } else { rounded };

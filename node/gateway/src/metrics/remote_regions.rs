@@ -30,6 +30,7 @@ pub(super) struct RemoteGauges {
     abroad: RemoteSources,
     lag_seconds: GaugeVec,
     lag_entries: IntGaugeVec,
+    detours: IntGaugeVec,
     tombstones: IntGaugeVec,
     known_until: GaugeVec,
     sweeps: GenericCounterVec<AtomicU64>,
@@ -50,6 +51,12 @@ impl RemoteGauges {
             "Log entries of a region's shards that a led shard knows of and has not taken in.",
         );
         let lag_entries = IntGaugeVec::new(opts, &labels)?;
+        let detours = Opts::new(
+            "abroad_detour",
+            "1 while nodes of a region cannot be reached directly, and are through another.",
+        );
+        let detours = IntGaugeVec::new(detours, &["region", "through"])?;
+        registry.register(Box::new(detours.clone()))?;
         let bytes = |name, help| GenericCounterVec::new(Opts::new(name, help), &["region"]);
         let sent = bytes("abroad_sent_bytes_total", "Bytes sent to a region's nodes.")?;
         let received = bytes("abroad_received_bytes_total", "Bytes received from a region's nodes.")?;
@@ -74,7 +81,7 @@ impl RemoteGauges {
         registry.register(Box::new(lag_entries.clone()))?;
         registry.register(Box::new(sent.clone()))?;
         registry.register(Box::new(received.clone()))?;
-        Ok(Self { abroad, lag_seconds, lag_entries, tombstones, known_until, sweeps, sent, received })
+        Ok(Self { abroad, lag_seconds, lag_entries, detours, tombstones, known_until, sweeps, sent, received })
     }
 
     pub fn take(&self, node: &RegionNode) {
@@ -93,6 +100,10 @@ impl RemoteGauges {
             let labels = [labels[0].as_str(), labels[1].as_str()];
             lag_seconds.with_label_values(&labels).set(age.as_secs_f64());
             lag_entries.with_label_values(&labels).set(i64::try_from(entries).unwrap_or(i64::MAX));
+        }
+        self.detours.reset();
+        for (region, through) in roster.detours() {
+            self.detours.with_label_values(&[name(region).as_str(), name(through).as_str()]).set(1);
         }
         for (region, Traffic { sent_bytes, received_bytes }) in roster.traffic() {
             let region = name(region);

@@ -105,4 +105,8 @@ pub struct PlantedBugs {
     pub reads_confirmed_by_position: bool,
     /// A page of a copy that a moved slot has overtaken drops sessions that the slot's new shard has told of.
     pub late_pages_drop: bool,
+    /// Regions pass nothing on for each other.
+    pub no_detours: bool,
+    /// Requests are refused while a region gets its sessions back.
+    pub failbacks_refuse: bool,
 }

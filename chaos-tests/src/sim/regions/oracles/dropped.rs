@@ -1,4 +1,5 @@
-//! A page of a copy drops no session that lives: whoever made the page may not know it yet, but others have told of it.
+//! A page of a copy drops no session that lives: whoever made the page may not know it yet, but others have told of it. One that
+//! reached its absolute deadline on its way to another home is over although nobody has ended it.
 
 use super::{Evidence, Findings};
 
@@ -10,7 +11,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     for dropped in &evidence.reference.dropped {
         let history = evidence.reference.histories.get(&dropped.key).into_iter().flatten();
         let mut ends = history.filter(|change| change.record.incarnation >= dropped.incarnation && !change.lives());
-        if !ends.any(|change| change.by.at <= dropped.at) {
+        if !dropped.is_overdue && !ends.any(|change| change.by.at <= dropped.at) {
             findings.report(format!(
                 "region {} has dropped {:?} ({:?}) at {:?}, which had not ended",
                 dropped.region, dropped.key, dropped.incarnation, dropped.at

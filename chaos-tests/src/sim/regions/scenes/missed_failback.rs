@@ -38,7 +38,7 @@ pub async fn play(mut player: Player) {
 }
 
 /// Has another region act for one that runs, and says which.
-async fn replace(player: &mut Player, home: usize) -> Option<usize> {
+pub async fn replace(player: &mut Player, home: usize) -> Option<usize> {
     let running = player.node(home)?;
     let (control, region, at) = (running.control.clone()?, RegionId(u16::try_from(home).ok()?), running.node.now_ms());
     let fence = ControlCommand::Fence { region, cause: Cause::Operator { force: false }, at };
@@ -60,7 +60,7 @@ async fn replace(player: &mut Player, home: usize) -> Option<usize> {
 }
 
 /// The region that acts for a home region, as far as that one knows.
-fn acting(player: &Player, home: usize) -> Option<usize> {
+pub fn acting(player: &Player, home: usize) -> Option<usize> {
     let world = &player.regions.all[home];
     let known = world.running(0)?.control?.watch().borrow().clone()?;
     known.regions.get(&world.seat.region)?.holders().first().map(|region| usize::from(region.0))

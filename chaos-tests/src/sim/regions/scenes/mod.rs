@@ -9,6 +9,7 @@ mod missed_failback;
 mod overtaken_pages;
 mod revocations;
 mod two_regions;
+mod unnoticed;
 mod weeks_away;
 
 use super::{Regions, faults, history::Asked, person};
@@ -55,6 +56,8 @@ pub async fn play(scene: Scene, regions: Arc<Regions>, over: Duration) {
         Scene::DeposedForwarder => deposed_forwarder::play(player).await,
         Scene::LongCut => long_cut::play(player).await,
         Scene::MissedFailback => missed_failback::play(player).await,
+        Scene::OneLink => unnoticed::cut_one_link(player).await,
+        Scene::Failback => unnoticed::fail_back(player).await,
         // Those of a region that is alone.
         Scene::Rush
         | Scene::WrongClock

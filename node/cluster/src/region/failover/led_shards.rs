@@ -105,6 +105,7 @@ impl RegionNode {
             world,
             leases,
             in_transit: InTransit::default(),
+            failback_heard: None.into(),
             plants,
         }));
     }

@@ -1,10 +1,11 @@
 //! Routes requests for sessions that another region may order.
 //!
 //! A shard's leader decides for all nodes of its region. Requests go to the region that acts for the session's home
-//! region, and are refused while that role changes hands. A read is answered from the local copy instead, if that is
+//! region, and are refused while that role changes hands, unless that is planned (`failbacks`). A read is answered from the local copy instead, if that is
 //! fresh enough. A session that is unknown here counts as missing only after the other regions were asked, because it
 //! may be so new that its copy has not arrived yet.
 
+mod failbacks;
 pub mod geo_acks;
 pub(crate) mod in_transit;
 pub(crate) mod reads;
@@ -29,6 +30,7 @@ use super::{
 use crate::edge::KeyMark;
 use futures::future::BoxFuture;
 use in_transit::InTransit;
+use parking_lot::Mutex;
 use sojourn_consensus::{
     raft::RunningGroup,
     shard::{Leases, WriteError},
@@ -44,6 +46,7 @@ use sojourn_core::{
 use sojourn_storage::env::{PlantedBugs, WatchReceiver};
 use staleness::{LOST_AFTER, Staleness};
 use std::{sync::Arc, time::Duration};
+use tokio::time::Instant;
 
 /// How long a request waits for a session that is moving to another home region.
 const ARRIVE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -153,6 +156,8 @@ pub struct SessionRouter {
     pub(crate) leases: Arc<Leases>,
     /// Sessions that moved to another home region and were seen there.
     pub(crate) in_transit: InTransit,
+    /// When this node last heard of a failback.
+    pub(crate) failback_heard: Mutex<Option<Instant>>,
     /// Bugs that a simulation plants.
     pub(crate) plants: PlantedBugs,
 }

@@ -2,7 +2,7 @@
 
 use super::{ARRIVE_TIMEOUT, ForwardScope, OrderedBy, SessionRouter, not_proposed};
 use crate::region::{node::Inner, requests::request_age::RequestAge, shards::Shard};
-use futures::future::Either;
+use futures::future::{Either, ready};
 use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{Command, Condition, Key, Op, Outcome, Projection, Refusal, RegionId};
 use std::{sync::Arc, time::Duration};
@@ -17,10 +17,14 @@ const FIND_TIMEOUT: Duration = Duration::from_secs(1);
 impl SessionRouter {
     /// Writes commands, in order, at the regions that order their sessions.
     async fn write(&self, held: &Shard, commands: Vec<Command>, age: &RequestAge) -> Result<Vec<Outcome>, WriteError> {
-        let mut homes = Vec::with_capacity(commands.len());
-        for command in &commands {
-            homes.push(self.target_of(held, command).await?);
-        }
+        let targets = || async {
+            let mut homes = Vec::with_capacity(commands.len());
+            for command in &commands {
+                homes.push(self.target_of(held, command).await?);
+            }
+            Ok(homes)
+        };
+        let homes = self.patiently(Instant::now(), targets).await?;
         let mut outcomes = Vec::with_capacity(commands.len());
         let mut left = commands.into_iter();
         for run in homes.chunk_by(|one, next| one == next) {
@@ -45,25 +49,29 @@ impl SessionRouter {
         command: Command,
         age: &RequestAge,
     ) -> Result<Outcome, WriteError> {
-        let mut last = self.here;
-        for _hop in 0..HOPS_MAX {
+        let (began, mut hops) = (Instant::now(), 0);
+        loop {
             let (home, region) = match refusal {
                 Refusal::Elsewhere { home } => {
                     // The session may still be moving there, and that region does not know it before it arrives.
-                    (home, self.wait_for_arrival(held, home, &command.key, Instant::now() + ARRIVE_TIMEOUT).await?)
+                    let arrival = || self.wait_for_arrival(held, home, &command.key, Instant::now() + ARRIVE_TIMEOUT);
+                    (home, self.patiently(began, arrival).await?)
                 }
-                Refusal::Fenced { home, .. } => (home, self.target(held, home, &command.key)?),
+                Refusal::Fenced { home, .. } => {
+                    (home, self.patiently(began, || ready(self.target(held, home, &command.key))).await?)
+                }
                 refusal => return Ok(Outcome::Refused(refusal)),
             };
             match self.write_at(held, region, std::slice::from_ref(&command), age).await?.pop() {
-                Some(Outcome::Refused(other)) => (refusal, last) = (other, home),
+                Some(Outcome::Refused(other)) => refusal = other,
                 Some(outcome) => return Ok(outcome),
                 None => return Err(WriteError::Stopped),
             }
-        }
-        match refusal {
-            Refusal::Elsewhere { .. } | Refusal::Fenced { .. } => Err(WriteError::HomeAway(last)),
-            refusal => Ok(Outcome::Refused(refusal)),
+            hops += 1;
+            let is_astray = matches!(refusal, Refusal::Elsewhere { .. } | Refusal::Fenced { .. });
+            if is_astray && hops >= HOPS_MAX && !self.waits_for(home, began).await {
+                return Err(WriteError::HomeAway(home));
+            }
         }
     }
 
@@ -113,12 +121,17 @@ impl SessionRouter {
         age: &RequestAge,
     ) -> Result<Vec<Outcome>, WriteError> {
         if home == self.here {
-            return held.write(&self.agreed.machine().now(), WriteBatch::new(commands)).await;
+            let batch = WriteBatch::new(commands);
+            self.until_in_time(held, &batch).await;
+            return held.write(&self.agreed.machine().now(), batch).await;
         }
         // If this region stood still for longer than its lease, the clients of these requests gave up long ago, and
         // have asked other regions since. So the requests must not be sent on.
-        if !held.group.machine().vouches(&self.leases) {
-            return Err(WriteError::NotActing(self.here));
+        let began = Instant::now();
+        while !held.group.machine().vouches(&self.leases) {
+            if !self.is_failing_back() || !self.waits_for(self.here, began).await {
+                return Err(WriteError::NotActing(self.here));
+            }
         }
         if !age.may_be_sent() {
             return Err(WriteError::NotLeader);
@@ -152,8 +165,24 @@ impl SessionRouter {
 
 impl Inner {
     /// Writes here what this region orders, and forwards the rest to other regions, if `reach` allows that. A batch
-    /// that belongs here as a whole is queued before this function returns its future.
+    /// that belongs here as a whole is queued before this function returns its future, except during a failback.
     pub fn write_here(
+        self: &Arc<Self>,
+        held: &Arc<Shard>,
+        reach: ForwardScope,
+        bundle: WriteBatch,
+    ) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
+        let Some(router) = self.router.get().filter(|router| router.is_too_early(held, &bundle)) else {
+            return Either::Left(self.write_now(held, reach, bundle));
+        };
+        let (inner, router, held) = (self.clone(), router.clone(), held.clone());
+        Either::Right(Box::pin(async move {
+            router.until_in_time(&held, &bundle).await;
+            inner.write_now(&held, reach, bundle).await
+        }))
+    }
+
+    fn write_now(
         self: &Arc<Self>,
         held: &Arc<Shard>,
         reach: ForwardScope,
@@ -209,12 +238,13 @@ impl Inner {
             outcomes = held.write(&self.system.machine().now(), bundle.clone()).await?;
         }
         let Some(router) = self.router.get().filter(|_| reach == ForwardScope::World) else { return Ok(outcomes) };
-        let is_elsewhere = |outcome: &Outcome| matches!(outcome, Outcome::Refused(Refusal::Elsewhere { .. }));
+        let is_elsewhere =
+            |outcome: &Outcome| matches!(outcome, Outcome::Refused(Refusal::Elsewhere { .. } | Refusal::Fenced { .. }));
         if !outcomes.iter().any(is_elsewhere) {
             return Ok(outcomes);
         }
         for (outcome, command) in outcomes.iter_mut().zip(bundle.commands()) {
-            if let Outcome::Refused(refusal @ Refusal::Elsewhere { .. }) = outcome {
+            if let Outcome::Refused(refusal @ (Refusal::Elsewhere { .. } | Refusal::Fenced { .. })) = outcome {
                 *outcome = router.follow_up(held, refusal.clone(), command, age).await?;
             }
         }

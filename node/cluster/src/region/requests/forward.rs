@@ -15,7 +15,7 @@ use crate::region::{
 };
 use bytes::Bytes;
 use futures::{
-    future::{BoxFuture, FutureExt, join_all},
+    future::{BoxFuture, Either, FutureExt, join_all, ready},
     stream::{FuturesUnordered, StreamExt},
 };
 use sojourn_consensus::{
@@ -25,13 +25,20 @@ use sojourn_consensus::{
     trace::{Reason, waiting},
 };
 use sojourn_core::{
-    Answer, Command, NodeId, Outcome, Query, Refusal, ShardId, Stamp,
+    Answer, Command, NodeId, Outcome, Query, Refusal, RegionId, ShardId, Stamp,
     placement::GroupName,
     region::{RegionCommand, RegionOutcome},
     state::JOURNAL,
 };
 use sojourn_proto::wire::{Wire, decode_all, encode, encode_in};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 use tokio::time::Instant;
 
 /// The most that is written in one step. It becomes one entry, for which a log with the usual segments always has room.
@@ -230,6 +237,7 @@ impl Inner {
     {
         let began = Instant::now();
         let mut doubt = false;
+        let is_failing_back = || self.router.get().is_some_and(|router| router.is_failing_back());
         loop {
             let number = pace.ask();
             let left =
@@ -243,10 +251,17 @@ impl Inner {
                 None => Err(WriteError::NotLeader),
                 Some(lead) => {
                     let patience = if lead.node == self.options.node { left() } else { left().min(TRY_TIMEOUT) };
+                    let silent = async {
+                        pace.until_silent(number, Instant::now(), patience).await;
+                        // The leader may be holding the request back.
+                        if is_failing_back() {
+                            tokio::time::sleep(left()).await;
+                        }
+                    };
                     tokio::select! {
                         biased;
                         tried = once(lead) => tried,
-                        () = pace.until_silent(number, Instant::now(), patience) => {
+                        () = silent => {
                             self.leaders.refute(shard, lead);
                             doubt = true;
                             Err(WriteError::NotLeader)
@@ -290,7 +305,17 @@ impl Inner {
         queries: &Vec<Query>,
     ) -> Result<Vec<Answer>, Unavailable> {
         let pace = self.backpressure.of(shard);
-        self.retry_at_leader(shard, &pace, None, |lead| self.read_once(shard, lead, queries)).await
+        // What another region has sent here waits there.
+        let is_own = !queries.iter().any(|query| matches!(query, Query::GetAtHome { .. }));
+        let (router, began) = (self.router.get().filter(|_| is_own), Instant::now());
+        loop {
+            let read = self.retry_at_leader(shard, &pace, None, |lead| self.read_once(shard, lead, queries)).await;
+            match (&read, router) {
+                (Err(Unavailable::NotActing { region, .. }), Some(router))
+                    if router.waits_for(RegionId(*region), began).await => {}
+                _ => return read,
+            }
+        }
     }
 
     /// As [`Self::read_shard`]. Queries for slots that this shard does not serve are answered by the shards that do.
@@ -342,7 +367,16 @@ impl Inner {
         let Some(_room) = waiting(Reason::Room, pace.room(bundle.count(), bundle.bytes().len())).await else {
             return Err(Unavailable::Overloaded { requests_max: COMMANDS_UNDER_WAY_MAX.into() });
         };
-        self.retry_at_leader(shard, &pace, Some(age), |lead| self.write_once(shard, lead, (reach, &bundle))).await
+        // An attempt that may have been applied must not be followed by one that waits for the next region to act.
+        let attempts = AtomicUsize::new(0);
+        let once = |lead| {
+            let is_again = attempts.fetch_add(1, Ordering::Relaxed) > 0 && reach == ForwardScope::World;
+            match self.router.get().filter(|router| is_again && router.is_failing_back()) {
+                Some(router) => Either::Left(ready(Err(WriteError::NotActing(router.here)))),
+                None => Either::Right(self.write_once(shard, lead, (reach, &bundle))),
+            }
+        };
+        self.retry_at_leader(shard, &pace, Some(age), once).await
     }
 
     pub async fn change(&self, command: RegionCommand) -> Result<RegionOutcome, Unavailable> {

@@ -71,9 +71,11 @@ pub(crate) fn memory_of_term(led: &mut Option<LeaderTerm>, term: u64, now_ms: u6
 /// Acts as leader whenever this node leads the control group, until the node is gone.
 pub(crate) async fn run_leader(control: Weak<Inner>) {
     while let Some(inner) = control.upgrade().filter(|inner| !inner.is_stopping()) {
+        let (heard, seen) = (inner.known.heard(), inner.known.version());
         inner.lead().await;
         drop(inner);
-        tokio::time::sleep(LOOK_EVERY).await;
+        // The next step of a handover follows from the last one, and users wait for it.
+        let _news = tokio::time::timeout(LOOK_EVERY, heard.later_than(seen)).await;
     }
 }
 

@@ -7,7 +7,7 @@ mod founding_anew;
 use super::{Answer, Question, *};
 use crate::{
     region::{NodeOptions, admin::Admin},
-    world::{Neighbour, directory::run_contact, routing::home_choice},
+    world::{Neighbour, contacts::Contacts, routing::home_choice},
 };
 use sojourn_consensus::{
     peers::{RemoteIdentity, RpcOptions, Service, simulated::SimulatedNetwork},
@@ -130,7 +130,9 @@ impl World {
         rpc.serve(Arc::new(Door(control.remote_control())));
         for other in directory.others() {
             let enquiry = Arc::new(self.wan.node(NodeId(number)));
-            drop(spawn(run_contact(node.clone(), Arc::downgrade(&directory), other, enquiry)));
+            let contacts =
+                Contacts { node: node.clone(), directory: Arc::downgrade(&directory), enquiry, rpc: rpc.clone() };
+            drop(spawn(contacts.keep(other)));
         }
         let (founded, starting) = (node.clone(), control.clone());
         drop(spawn(async move {

@@ -20,7 +20,10 @@ use crate::{
         streams::{compression, followers::sources},
     },
 };
-use futures::future::BoxFuture;
+use futures::{
+    future::BoxFuture,
+    stream::{self, StreamExt, TryStreamExt},
+};
 use sojourn_consensus::{
     peers::{CallError, Lane, Rpc},
     shard::WriteError,
@@ -54,6 +57,9 @@ const IDLE_EVERY: Duration = Duration::from_secs(5);
 
 /// How long another region may take to send a page.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How many shards copy from another region at the same time.
+const SHARDS_AT_ONCE: usize = 32;
 
 /// Why a duty is postponed to the next round.
 #[derive(Debug, thiserror::Error)]
@@ -259,12 +265,13 @@ impl Driver {
         shards: &BTreeMap<ShardId, ShardReport>,
     ) -> Result<(), Undone> {
         let (here, ..) = self.node.identity();
-        for (shard, standing) in shards {
+        for_each(shards, |shard, standing| async move {
             for (from, since) in missing(here, standing, handover) {
-                self.pull(home, from, (*shard, standing.stamp), since, &HomeEpochs::new()).await?;
+                self.pull(home, from, (shard, standing.stamp), since, &HomeEpochs::new()).await?;
             }
-        }
-        Ok(())
+            Ok(())
+        })
+        .await
     }
 
     /// Copies from the acting region what may be missing here.
@@ -275,14 +282,12 @@ impl Driver {
         shards: &BTreeMap<ShardId, ShardReport>,
         believed: &HomeEpochs,
     ) -> Result<(), Undone> {
-        for (shard, standing) in shards {
-            let missing = standing.rights.get(&home).and_then(|right| right.missing_since);
-            if let Some(since) = missing {
-                self.pull((home, epoch), acting, (*shard, standing.stamp), since, believed).await?;
-                self.write(*shard, Op::CaughtUp { home, epoch }).await?;
-            }
-        }
-        Ok(())
+        for_each(shards, |shard, standing| async move {
+            let Some(since) = standing.rights.get(&home).and_then(|right| right.missing_since) else { return Ok(()) };
+            self.pull((home, epoch), acting, (shard, standing.stamp), since, believed).await?;
+            self.write(shard, Op::CaughtUp { home, epoch }).await
+        })
+        .await
     }
 
     /// Copies what region `from` holds for a home region, as far as it was written at `since` or later, into one of
@@ -372,6 +377,18 @@ impl Driver {
             proposed => proposed.map(|_| ()).map_err(Undone::from),
         }
     }
+}
+
+/// Does the same for many shards at once: each waits for another region most of the time, and users may wait for all of them.
+async fn for_each<'a, F>(
+    shards: &'a BTreeMap<ShardId, ShardReport>,
+    work: impl Fn(ShardId, &'a ShardReport) -> F,
+) -> Result<(), Undone>
+where
+    F: Future<Output = Result<(), Undone>>,
+{
+    let all: Vec<F> = shards.iter().map(|(shard, standing)| work(*shard, standing)).collect();
+    stream::iter(all).buffer_unordered(SHARDS_AT_ONCE).try_collect().await
 }
 
 /// A command of the region to one of its own shards. The key only selects the shard.

@@ -37,17 +37,26 @@ pub(crate) fn start(node: &RegionNode, directory: &Arc<RegionDirectory>, rpc: &R
     let wanted = directory.clone();
     let renewals = run_renewals(node.clone(), agreement.clone(), move || wanted.strong_count() > 0);
     env.spawn("world-renewals", renewals);
-    env.spawn("world-openings", run_openings(directory.clone(), agreement.watch()));
+    env.spawn("world-openings", run_openings(node.clone(), directory.clone(), agreement.watch()));
     let driver = Driver { node: node.clone(), directory, rpc: rpc.clone(), agreement: agreement.clone() };
     env.spawn("world-handovers", driver.run());
 }
 
-/// Tells the region directory of every new control state, so that it knows which regions take new sessions.
-async fn run_openings(directory: Weak<RegionDirectory>, mut world: WatchReceiver<Option<Arc<ControlState>>>) {
+/// Tells the region directory of every new control state, so that it knows which regions take new sessions, and the
+/// node of failbacks.
+async fn run_openings(
+    node: RegionNode,
+    directory: Weak<RegionDirectory>,
+    mut world: WatchReceiver<Option<Arc<ControlState>>>,
+) {
+    let mut was_failing_back = false;
     loop {
         let known = world.borrow_and_update().clone();
         let Some(directory) = directory.upgrade() else { return };
         if let Some(known) = known {
+            if std::mem::replace(&mut was_failing_back, known.is_failing_back()) || was_failing_back {
+                node.note_failback();
+            }
             directory.update_control_state(known);
         }
         drop(directory);
