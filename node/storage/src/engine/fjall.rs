@@ -68,6 +68,9 @@ struct Generation {
 /// The row that is written last and marks a generation as complete.
 const MARK: &[u8] = &[KEY_FIRST_BYTE_MAX];
 
+/// The keyspace that belongs to no group: see [`delete`].
+const LASTING: &str = "lasting";
+
 /// Size of fjall's block cache. It is small because most cold sessions are read once and then stay in memory.
 const CACHE_BYTES: u64 = 16 << 20;
 
@@ -146,7 +149,7 @@ impl Open {
             };
             leftovers.extend(loser);
         }
-        leftovers.into_iter().try_for_each(|keyspace| database.delete_keyspace(keyspace)).map_err(io_error)?;
+        leftovers.into_iter().try_for_each(|keyspace| delete(&database, keyspace))?;
         Ok(Self { database, groups, users: Arc::default() })
     }
 
@@ -217,6 +220,17 @@ fn create(database: &Database, group: GroupId, number: u64) -> io::Result<Genera
     Ok(Generation { number, keyspace })
 }
 
+/// Deletes a keyspace, and then writes a row to one that stays.
+///
+/// When fjall opens a database, it goes on from the highest sequence number in its keyspaces without looking at its own table of
+/// them, and uses the ids of deleted keyspaces again. If a deletion was the last thing written, its tombstone is later than the
+/// entry of the next keyspace with that id and hides it, and the start after that deletes its files.
+fn delete(database: &Database, keyspace: Keyspace) -> io::Result<()> {
+    let lasting = database.keyspace(LASTING, KeyspaceCreateOptions::default).map_err(io_error)?;
+    database.delete_keyspace(keyspace).map_err(io_error)?;
+    ingest(&lasting, [(MARK.to_vec(), Some(Vec::new()))])
+}
+
 /// Writes sorted rows atomically.
 fn ingest(keyspace: &Keyspace, rows: impl IntoIterator<Item = Row>) -> io::Result<()> {
     let mut ingestion = keyspace.start_ingestion().map_err(io_error)?;
@@ -258,7 +272,7 @@ impl Engine for FjallEngine {
         let number = used.generation.as_ref().map_or(0, |generation| generation.number) + 1;
         let leftover = create(&used.database, group, number)?;
         // An abandoned replacement may have left rows under this number.
-        used.database.delete_keyspace(leftover.keyspace).map_err(io_error)?;
+        delete(&used.database, leftover.keyspace)?;
         let generation = Some(create(&used.database, group, number)?);
         let inner = self.inner.clone();
         Ok(Box::new(FjallReplacement { inner, used, group, generation, rows: Vec::new(), bytes: 0 }))
@@ -307,7 +321,7 @@ impl FjallReplacement {
         self.flush()?;
         let Some(generation) = self.generation.take() else { return Ok(()) };
         let old = self.inner.take_over(self.group, generation);
-        old.map_or(Ok(()), |old| self.used.database.delete_keyspace(old.keyspace)).map_err(io_error)
+        old.map_or(Ok(()), |old| delete(&self.used.database, old.keyspace))
     }
 }
 
@@ -326,7 +340,7 @@ impl Replacement for FjallReplacement {
 impl Drop for FjallReplacement {
     fn drop(&mut self) {
         if let Some(given_up) = self.generation.take()
-            && let Err(error) = self.used.database.delete_keyspace(given_up.keyspace)
+            && let Err(error) = delete(&self.used.database, given_up.keyspace)
         {
             tracing::warn!(%error, "cannot remove a replacement that was given up; the next start does");
         }
@@ -394,6 +408,27 @@ mod tests {
         until("tables are merged", || tables(&engine) < 10);
         let read = engine.read(GROUP, &[7_u32.to_be_bytes().to_vec()]).expect("read");
         assert_eq!(read, [Some(59_u32.to_be_bytes().to_vec())]);
+    }
+
+    #[test]
+    fn a_replacement_outlasts_restarts_after_one_was_given_up() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let run = |work: &dyn Fn(&FjallEngine)| {
+            let engine = FjallEngine::open(directory.path()).expect("an engine");
+            work(&engine);
+            engine.close();
+        };
+        let begin = |engine: &FjallEngine| {
+            let mut replacement = engine.replace(GROUP).expect("a replacement");
+            replacement.put(b"key", b"installed").expect("written");
+            replacement
+        };
+        run(&|engine| {
+            write(engine, 1);
+            (0..3).for_each(|_attempt| drop(begin(engine)));
+        });
+        run(&|engine| block_on(begin(engine).commit()).expect("committed"));
+        run(&|engine| assert_eq!(engine.read(GROUP, &[b"key".to_vec()]).expect("read"), [Some(b"installed".to_vec())]));
     }
 
     #[test]
