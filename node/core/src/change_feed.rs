@@ -80,7 +80,14 @@ pub struct Feed {
     turned: u64,
     /// Slots that the shard has removed or added, each with the last entry that did so.
     turns: BTreeMap<Slot, u64>,
+    /// For each follower: after which index it needs the changes, and the stamp of the last entry when it said so.
+    needed: BTreeMap<u64, (u64, Stamp)>,
+    /// How many bytes are kept for them at most.
+    needed_bytes_max: u64,
 }
+
+/// For how long changes are kept for a follower that does not ask again.
+const NEEDED_MS: u64 = 10_000;
 
 /// The estimated size of an effect without the session's fields.
 const EFFECT_OVERHEAD_BYTES: u64 = 256;
@@ -89,7 +96,16 @@ impl Feed {
     /// The feed of a shard without entries. It keeps at most `bytes_max` bytes, or only the last entry if that is
     /// larger.
     pub fn new(id: FeedId, bytes_max: u64) -> Self {
-        Self { id, bytes_max, bytes: 0, entries: VecDeque::new(), after: 0, last: 0, turned: 0, turns: BTreeMap::new() }
+        let (entries, turns, needed) = Default::default();
+        Self { id, bytes_max, bytes: 0, entries, after: 0, last: 0, turned: 0, turns, needed, needed_bytes_max: 0 }
+    }
+
+    /// Keeps the changes after `index` for a follower, up to `bytes_max` in all. Without them it has to copy the whole shard, and
+    /// begins that anew whenever more has changed meanwhile than is kept.
+    pub fn keep_for(&mut self, follower: u64, index: u64, bytes_max: u64) {
+        let now = self.entries.back().map_or(0, |(_, entry)| entry.stamp);
+        self.needed.insert(follower, (index, now));
+        self.needed_bytes_max = bytes_max;
     }
 
     /// Sets the id of the feed.
@@ -106,8 +122,19 @@ impl Feed {
         }
         let bytes = effects.iter().map(bytes_of).sum();
         self.bytes += bytes;
+        // Only time in which the shard is written counts against a follower.
+        let paused_ms = stamp.saturating_sub(self.entries.back().map_or(0, |(_, entry)| entry.stamp));
         self.entries.push_back((bytes, EntryChanges { index, stamp, effects }));
+        self.needed.retain(|_, (_, asked)| {
+            *asked += paused_ms.saturating_sub(NEEDED_MS / 10);
+            stamp < *asked + NEEDED_MS
+        });
+        let needed = self.needed.values().map(|(index, _)| *index);
+        let needed_after = needed.filter(|index| *index >= self.after).min().unwrap_or(u64::MAX);
         while self.bytes > self.bytes_max && self.entries.len() > 1 {
+            if self.bytes <= self.needed_bytes_max && (self.after..self.entries[0].1.index).contains(&needed_after) {
+                return;
+            }
             let Some((bytes, oldest)) = self.entries.pop_front() else { return };
             self.bytes -= bytes;
             self.after = oldest.index;
@@ -215,6 +242,24 @@ mod tests {
             feed.push(index, index, effects);
         }
         feed
+    }
+
+    #[test]
+    fn changes_are_kept_for_a_follower_that_is_behind_within_bounds_of_memory_and_time() {
+        let reach_after = |bytes_max, entries: u64, asks_again: bool| {
+            let (mut feed, mut state) = (feed(3_000), State::new(RegionId(0), 1));
+            for index in 21..21 + entries {
+                if index == 21 || asks_again {
+                    feed.keep_for(1, 20, bytes_max);
+                }
+                feed.push(index, index * 100, effects(&mut state, 1_000));
+            }
+            feed.after
+        };
+        assert_eq!(reach_after(1 << 20, 50, false), 20, "and no more than it needs");
+        assert_eq!(reach_after(1 << 20, 500, true), 20);
+        assert_eq!(reach_after(1 << 20, 500, false), 518, "it is gone");
+        assert_eq!(reach_after(20_000, 50, true), 68, "it has to copy the shard anyway");
     }
 
     #[test]

@@ -50,6 +50,11 @@ impl Sessions {
         Ok(followed)
     }
 
+    /// See [`Feed::keep_for`].
+    pub fn keep_changes_for(&self, follower: u64, index: u64, bytes_max: u64) {
+        self.feed.lock().keep_for(follower, index, bytes_max);
+    }
+
     /// Whether the feed still has all changes after `cursor`.
     pub fn reaches(&self, cursor: FeedCursor) -> bool {
         let nothing = FeedBounds { entries_max: 0, bytes_max: 0 };

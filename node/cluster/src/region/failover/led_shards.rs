@@ -159,6 +159,11 @@ impl RegionNode {
         self.led().into_iter().map(|led| (led.shard, led.sessions().audit(|state| state.tombs(0)))).collect()
     }
 
+    /// How much memory the fields of sessions may take.
+    pub fn memory_bytes_max(&self) -> u64 {
+        self.inner.options.storage.memory_bytes_max
+    }
+
     /// The clock, disk, randomness and task spawner that this node uses.
     pub fn env(&self) -> &Env {
         &self.inner.env

@@ -384,7 +384,8 @@ impl Follower {
                     taken_bytes += bytes;
                     logged_index = index;
                     self.copies.hold(self.source, FeedCursor { index, ..begin });
-                    if is_awaited {
+                    // The source waits for room in the window whenever it has much to send.
+                    if is_awaited || bytes >= WINDOW_BYTES / 64 {
                         tick(taken_bytes, logged_index, None);
                     }
                     self.copies.fall_behind(self.source, end_index.max(told.index).saturating_sub(index));

@@ -81,6 +81,7 @@ pub(crate) struct StreamSender {
 #[derive(Default)]
 struct FollowerProgress {
     taken_bytes: u64,
+    logged_index: u64,
     /// The latest ping, until the sending task takes it.
     ping_ms: Option<u64>,
     ended: bool,
@@ -110,6 +111,11 @@ impl StreamSender {
         self.node.led().into_iter().find(|led| led.shard == shard)
     }
 
+    /// How many bytes of changes each shard keeps for followers that are behind: together a quarter of what sessions may take.
+    fn backlog_bytes_max(&self) -> u64 {
+        self.node.memory_bytes_max() / 4 / self.node.led().len().max(1) as u64
+    }
+
     /// Starts a stream, if this node leads the shard and the shard's feed reaches back to the follower's cursor.
     pub fn follow(self: &Arc<Self>, from: NodeId, follow: Follow, reply: Reply) {
         let Some(led) = self.led(follow.shard) else {
@@ -126,7 +132,9 @@ impl StreamSender {
             let (served, turned) = led.sessions().served(&sources.node.region().slots);
             let slots = served.common(&follow.slots);
             let reaches = |cursor: &FeedCursor| led.sessions().reaches(*cursor);
+            let backlog_bytes_max = sources.backlog_bytes_max();
             let Some(cursor) = follow.cursor.filter(reaches) else {
+                led.sessions().keep_changes_for(begin.index, begin.index, backlog_bytes_max);
                 return reply.send(&[&encode(&FollowReply::CopyFirst { begin, slots })]);
             };
             // If the shard's slots changed after the cursor, the follower is first sent the changes up to that point.
@@ -138,7 +146,9 @@ impl StreamSender {
             };
             let Ok(packer) = Packer::new() else { return reply.refuse("no memory for another stream") };
             let slots = follow.cursor_slots.clone();
-            let (heard, told) = (Mutex::default(), Notify::new());
+            led.sessions().keep_changes_for(follow.stream, cursor.index, backlog_bytes_max);
+            let heard = Mutex::new(FollowerProgress { logged_index: cursor.index, ..FollowerProgress::default() });
+            let told = Notify::new();
             let stream = Arc::new(Stream { heard, told, to, slots, acks: acks.clone() });
             let key = (from, follow.stream);
             {
@@ -162,6 +172,7 @@ impl StreamSender {
                 leases,
                 stream,
                 bounds,
+                backlog_bytes_max,
                 cursor,
                 turned,
                 told,
@@ -179,6 +190,9 @@ impl StreamSender {
     /// Answers a request for a page of a full copy.
     pub fn copy(self: &Arc<Self>, copy: CopyRequest, reply: Reply) {
         let (led, bounds, node) = (self.led(copy.shard), self.bounds.page, self.node.clone());
+        if let Some(led) = &led {
+            led.sessions().keep_changes_for(copy.begin.index, copy.begin.index, self.backlog_bytes_max());
+        }
         drop(spawn(async move {
             let copied = match led {
                 Some(led) if led.confirm().await => page(&node, &led, copy, bounds).await,
@@ -221,9 +235,12 @@ impl StreamSender {
         if let Some(stream) = streams.get(&key) {
             stream.acks.hear(key, stream.to, &stream.slots, tick.logged_index);
             stream.hear(|heard| {
-                heard.taken_bytes = tick.taken_bytes;
+                (heard.taken_bytes, heard.logged_index) = (tick.taken_bytes, tick.logged_index);
                 heard.ping_ms = tick.ping_ms.or(heard.ping_ms);
             });
+        } else {
+            // The news of its end was lost with the connection that ended it.
+            self.rpc.notify(from, Lane::Bulk, rpc_messages::OVER, &[&encode(&tick.stream)]);
         }
     }
 
@@ -314,6 +331,7 @@ struct Sending {
     leases: Arc<Leases>,
     stream: Arc<Stream>,
     bounds: FeedBounds,
+    backlog_bytes_max: u64,
     /// Everything up to here was sent, or does not concern the follower.
     cursor: FeedCursor,
     /// The index of the last entry that changed which slots the shard serves; 0 if that came after the cursor.
@@ -322,7 +340,7 @@ struct Sending {
     told: FeedCursor,
     sent_bytes: u64,
     packer: Packer,
-    /// A ping that is not echoed yet, and the index up to which everything must be sent before it is.
+    /// The first ping that is not echoed yet, and the index up to which everything must be sent before it is.
     due: Option<(u64, u64)>,
 }
 
@@ -364,12 +382,12 @@ impl Sending {
     /// Processes what the follower has reported. Returns how many bytes may be sent now, and whether the follower has
     /// sent a ping; none if the stream is over.
     async fn process_progress(&mut self) -> Option<(u64, bool)> {
-        let (ping, taken_bytes) = {
+        let (ping, taken_bytes, logged_index) = {
             let mut heard = self.stream.heard.lock();
             if heard.ended {
                 return None;
             }
-            (heard.ping_ms.take(), heard.taken_bytes)
+            (heard.ping_ms.take(), heard.taken_bytes, heard.logged_index)
         };
         if let Some(ping) = ping {
             if !self.led.confirm().await {
@@ -379,7 +397,9 @@ impl Sending {
             // of these slots now.
             let sessions = self.led.sessions();
             let vouches = sessions.turned() == self.turned && sessions.vouches(&self.leases);
-            self.due = vouches.then(|| (ping, self.led.sessions().feed_end().index));
+            // An earlier ping stays due. Otherwise a follower that is behind would hear of none until it has caught up.
+            self.due = vouches.then(|| self.due.unwrap_or((ping, sessions.feed_end().index)));
+            sessions.keep_changes_for(self.follow.stream, logged_index, self.backlog_bytes_max);
         }
         let window = self.follow.window_bytes.saturating_sub(self.sent_bytes.saturating_sub(taken_bytes));
         Some((window, ping.is_some()))

@@ -72,6 +72,7 @@ fn sending(world: &World, shard: ShardId, slots: SlotSet, bounds: FeedBounds) ->
         leases: node.leases().clone(),
         stream,
         bounds,
+        backlog_bytes_max: 0,
         cursor,
         told: cursor,
         sent_bytes: 0,
