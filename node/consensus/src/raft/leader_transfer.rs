@@ -1,13 +1,18 @@
 //! Transferring the leadership of a group to another replica.
 
-use super::{Machine, RunningGroup};
-use openraft::async_runtime::watch::WatchReceiver;
+use super::{
+    Machine, RunningGroup,
+    calls::{self, Core},
+    types::{LeaderId, LogId, Vote},
+};
+use openraft::{async_runtime::watch::WatchReceiver, raft::VoteRequest, vote::RaftLeaderId};
 use sojourn_core::NodeId;
 use sojourn_proto::wire_enum;
+use sojourn_storage::env::spawn;
 use std::time::Duration;
 
 /// How long a transfer may take if the target is near. The old leader accepts no proposals meanwhile; after that, the
-/// other replicas elect a leader.
+/// group elects a leader.
 const TAKE_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often the request is repeated: the target refuses while it still lacks entries that are on their way.
@@ -99,6 +104,11 @@ impl<M: Machine> RunningGroup<M> {
             return Ok(());
         }
         self.check_transfer_target(to)?;
+        let term = self.leading_term().ok_or(NotTransferred::NotLeader)?;
+        // The target is asked, elected and heard of: as many round trips as `confirm_timeout` allows for.
+        let patience = TAKE_OVER_TIMEOUT.max(self.confirm_timeout);
+        // A task of its own, since whoever asks may not wait for that long.
+        drop(spawn(step_down(self.raft().clone(), term, to, patience)));
         let mut metrics = self.raft().metrics();
         let taken_over = async {
             loop {
@@ -117,8 +127,21 @@ impl<M: Machine> RunningGroup<M> {
                 }
             }
         };
-        // The target is asked, elected and heard of: as many round trips as `confirm_timeout` allows for.
-        let patience = TAKE_OVER_TIMEOUT.max(self.confirm_timeout);
         tokio::time::timeout(patience, taken_over).await.unwrap_or(Err(NotTransferred::TimedOut { node: to }))
+    }
+}
+
+/// Ends the lead of `term`, if it has not ended after a while.
+///
+/// A leader of openraft that has begun to hand over sends nothing any more, and never stands for election. If no other voter can be
+/// elected, because it is down, lacks entries or has a wrong clock, the group would be without a leader for good. A vote for the heir in
+/// the next term makes a follower of it. That elects nobody: the heir has to ask for the vote itself, with the log that it has.
+async fn step_down(raft: Core, term: u64, heir: NodeId, after: Duration) {
+    tokio::time::sleep(after).await;
+    let still_leads = raft.is_leader() && raft.metrics().borrow_watched().current_term == term;
+    if still_leads {
+        let last_log_id = Some(LogId::new(LeaderId::new(term + 1, heir.0), u64::MAX));
+        let request = VoteRequest { vote: Vote::new(term + 1, heir.0), last_log_id, leadership_transfer: true };
+        let _stopping = calls::vote(&raft, request).await;
     }
 }

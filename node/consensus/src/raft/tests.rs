@@ -220,6 +220,18 @@ async fn a_single_voter_that_takes_its_leader_for_dead_replaces_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_that_finds_no_heir_leads_again() {
+    let (_network, _disks, nodes) = three(11, 1000).await;
+    let leader = write(&nodes, 0).await;
+    all_have(&nodes, 0).await;
+    let [heir, other] = [1, 2].map(|further| &nodes[(leader + further) % 3]);
+    [heir, other].iter().for_each(|node| node.group.let_lead(false));
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    assert_eq!(nodes[leader].group.transfer_to(heir.id).await, Err(super::NotTransferred::TimedOut { node: heir.id }));
+    assert_eq!(write(&nodes, 1).await, leader);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_replica_that_was_away_for_long_is_caught_up_by_snapshot() {
     let (network, disks, mut nodes) = three(2, 20).await;
     write(&nodes, 0).await;
