@@ -251,6 +251,8 @@ impl Ledger {
         self.with(|book| {
             let call = &mut book.calls[number];
             call.ended = Some(tick);
+            // A node that has started meanwhile may have answered, by a clock that is behind all that ran before.
+            call.earliest_ms = call.earliest_ms.min(book.earliest_ms);
             if let Asked::Read { answer, .. } = &mut call.asked {
                 *answer = Some(given);
             }

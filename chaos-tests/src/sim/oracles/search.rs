@@ -2,14 +2,17 @@
 //!
 //! The search of Wing and Gong with Lowe's memory: operations that could come next are tried one by one on the core's own
 //! state, and what was tried is remembered as (operations done, state). Steady cells have no deadlines, so that no outcome
-//! depends on the time. The search is bounded; one that gives up is counted and accuses nobody.
+//! depends on the time. The search is bounded; one that gives up is counted and accuses nobody. Versions are counted by
+//! slot, so a cell is left out if a session of a scene happens to lie in its slot.
 
 use super::{Evidence, Findings};
 use crate::sim::{
-    ledger::{Asked, Told},
+    ledger::{Asked, Call, Told},
     workload::{Cell, Nature},
 };
-use sojourn_core::{Answer, Command, Incarnation, Outcome, Query, Record, Refusal, RegionId, Request, State, View};
+use sojourn_core::{
+    Answer, Command, Incarnation, Key, Outcome, Query, Record, Refusal, RegionId, Request, State, View,
+};
 use std::{
     collections::HashSet,
     hash::{DefaultHasher, Hash, Hasher},
@@ -35,6 +38,15 @@ enum What {
 /// Searches every steady cell.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     for cell in evidence.cells.iter().filter(|cell| matches!(cell.nature, Nature::Steady | Nature::Counter)) {
+        let is_stranger = |key: &Key| !cell.keys.contains(key) && cell.keys.iter().any(|own| own.slot() == key.slot());
+        let meets_stranger = |call: &Call| match &call.asked {
+            Asked::Read { query, .. } => query.key().is_some_and(is_stranger),
+            Asked::Write { commands, .. } => commands.iter().any(|command| is_stranger(&command.key)),
+            Asked::Rename { .. } => false,
+        };
+        if evidence.calls.iter().any(meets_stranger) {
+            continue;
+        }
         let mut operations = operations(evidence, cell);
         operations.sort_by_key(|operation| operation.invoked);
         let mut search = Search::new(&operations);

@@ -238,7 +238,8 @@ impl Reference {
                 let dropping = if done.is_some() { &dropping } else { &effects };
                 self.dropped.extend(dropping.iter().filter(|effect| was_unknown(effect)).map(|effect| {
                     let Effect { key, record, .. } = effect;
-                    let is_overdue = matches!(record.life.get(), Life::Dead { at, .. } if record.absolute_deadline <= at);
+                    let is_overdue =
+                        matches!(record.life.get(), Life::Dead { at, .. } if record.absolute_deadline <= at);
                     Dropped { region, key: key.clone(), incarnation: record.incarnation, is_overdue, at: seen.at }
                 }));
                 let (taken, left) = &mut self.pieces;

@@ -46,8 +46,9 @@ fn check_shard(evidence: &Evidence<'_>, findings: &mut Findings, opening: &Openi
                 reported.insert(change.by.region, change);
             }
         }
-        let lacking =
-            reported.values().find(|change| lacks(assumed, key, change) && !may_be_gone(assumed, (key, history), change));
+        let lacking = reported
+            .values()
+            .find(|change| lacks(assumed, key, change) && !may_be_gone(assumed, (key, history), change));
         if let Some(change) = lacking {
             findings.report(format!(
                 "{key:?}: {:?} began to act with {:?} and without {:?} ({:?}) of {:?}, which is no more than the cut {:?}",
@@ -76,7 +77,8 @@ fn lacks(assumed: &Assumed, key: &Key, change: &Change) -> bool {
 /// Whether the change need not be there: the session had ended, and its tombstone may have gone by then; or its absolute deadline has
 /// passed, and it is not taken in any more; or it is held as a session of another home.
 fn may_be_gone(assumed: &Assumed, (key, history): (&Key, &[Change]), change: &Change) -> bool {
-    let ends = |end: &Change| end.rank() >= change.rank() && end.record.life != Life::Live && end.by.at <= assumed.by.at;
+    let ends =
+        |end: &Change| end.rank() >= change.rank() && end.record.life != Life::Live && end.by.at <= assumed.by.at;
     let is_forgotten = !assumed.held.contains_key(key) && history.iter().any(ends);
     let is_foreign = |(_, home): &(_, _)| *home != assumed.by.home && *home != assumed.by.region;
     is_forgotten || assumed.held.get(key).is_some_and(is_foreign) || change.record.absolute_deadline <= assumed.by.stamp

@@ -44,7 +44,9 @@ fn what_is_known(evidence: &Evidence<'_>, key: &Key) -> BTreeSet<Rank> {
     let settled = settled.filter(|(of, _)| of == key).map(|(_, rank)| *rank);
     let overdue = evidence.reference.dropped.iter().filter(|dropped| dropped.is_overdue && dropped.key == *key);
     let overdue: Vec<_> = overdue.map(|dropped| dropped.incarnation).collect();
-    let ended = history.filter(|change| !change.lives() || overdue.contains(&change.record.incarnation)).map(|change| change.rank());
+    let ended = history
+        .filter(|change| !change.lives() || overdue.contains(&change.record.incarnation))
+        .map(|change| change.rank());
     let last = evidence.records.iter().filter_map(|records| records.get(key));
     let last = last.map(|record| (record.incarnation, record.version));
     evidence.reference.leading_to(key, settled.chain(ended).chain(last))

@@ -43,7 +43,8 @@ pub async fn cut_one_link(mut player: Player) {
         let mut oldest = oldest_copy_within(&regions, CUT_FOR).await;
         faults::cut(&regions, &ways, is_silent, false);
         oldest = oldest.max(oldest_copy_within(&regions, AGE_MAX).await);
-        if oldest > AGE_MAX {
+        // A move of slots starts their streams anew, which takes several round trips of the detour.
+        if oldest > AGE_MAX && !regions.plan.shifts_slots() {
             regions.history.ledger.violation("unnoticed", format!("one cut link made copies {oldest:?} old"));
         }
     };
