@@ -31,7 +31,7 @@ use std::{
 pub struct BackupArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// The file
+    /// The file; `-` for the standard output
     #[arg(required = true)]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -94,8 +94,7 @@ async fn back_up(client: &Client, path: &Path, quiet: QuietArgs) -> anyhow::Resu
         request = page.next.map(|next| ListRevocations { from: Some(next) });
     }
     let (file, Totals { sessions, .. }) = archive.end()?;
-    file.finish()?;
-    let bytes = about_bytes(std::fs::metadata(path)?.len());
+    let bytes = about_bytes(file.finish()?);
     let took = progress.finish();
     quiet.say(&format!(
         "Backed up {sessions} sessions of {} namespaces {took}: {bytes} in {}.\n",

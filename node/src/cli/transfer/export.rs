@@ -48,7 +48,7 @@ pub async fn run(args: ExportArgs) -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
-    file.map_or(Ok(()), PrivateFile::finish)?;
+    file.map(PrivateFile::finish).transpose()?;
     quiet.say(&format!("Exported {exported} sessions of {namespace} {}.\n", progress.finish()));
     Ok(())
 }
