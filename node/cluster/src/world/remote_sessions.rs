@@ -30,7 +30,7 @@ use sojourn_core::{
 use sojourn_proto::wire::{Wire, WrittenFormat, decode_in, encode, encode_in};
 use sojourn_storage::env::Env;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 /// The delay that callers are advised to wait when a region does not answer.
 const RETRY_AFTER_MS: u64 = 1_000;
@@ -42,6 +42,13 @@ const TRY_TIMEOUT: Duration = Duration::from_secs(2);
 /// out.
 const ASK_TIMEOUT: Duration = Duration::from_secs(4);
 const _: () = assert!(ASK_TIMEOUT.as_millis() < REQUEST_TIMEOUT.as_millis());
+
+/// For how long a request goes on when no node can be reached. All connections of a link may break at once, and a node that
+/// has just started has none yet.
+const REOPENED_WITHIN: Duration = Duration::from_secs(1);
+
+/// The pause before all nodes are asked again.
+const ROUND_PAUSE: Duration = Duration::from_millis(50);
 
 /// How often one request may test whether a silent region answers again.
 const FIND_OUT_EVERY: Duration = Duration::from_millis(250);
@@ -78,24 +85,34 @@ impl RemoteClient {
     ) -> Result<T, Unavailable> {
         let (began, age) = (Instant::now(), RequestAge::new(&self.env));
         let rpc = self.rpc.writing(version);
-        for node in self.directory.nodes_for(region, slot) {
-            let left = (began + ASK_TIMEOUT).saturating_duration_since(Instant::now()).min(TRY_TIMEOUT);
-            if left.is_zero() || !age.may_be_sent() {
+        let mut has_answered = false;
+        'rounds: loop {
+            for node in self.directory.nodes_for(region, slot) {
+                let left = (began + ASK_TIMEOUT).saturating_duration_since(Instant::now()).min(TRY_TIMEOUT);
+                if left.is_zero() || !age.may_be_sent() {
+                    break 'rounds;
+                }
+                let answer: Result<Bytes, CallError> = rpc.call(node, Lane::Fast, service, &[body], left).await;
+                // A node of an earlier build refuses what it does not know, which is an answer, too.
+                if matches!(answer, Ok(_) | Err(CallError::Refused(_))) {
+                    has_answered = true;
+                    self.silence.end(region, Instant::now());
+                    self.directory.note_asked(region, true);
+                }
+                match answer.map(|bytes| decode_in(version, &bytes)) {
+                    Ok(Ok(value)) => return Ok(value),
+                    Ok(Err(error)) => {
+                        tracing::warn!(region = region.0, %error, "a node of another region answers strangely");
+                    }
+                    Err(error) => {
+                        tracing::debug!(region = region.0, %error, "a node of another region does not answer")
+                    }
+                }
+            }
+            if has_answered || began.elapsed() >= REOPENED_WITHIN || self.silence.has(region) {
                 break;
             }
-            let answer: Result<Bytes, CallError> = rpc.call(node, Lane::Fast, service, &[body], left).await;
-            // A node of an earlier build refuses what it does not know, which is an answer, too.
-            if matches!(answer, Ok(_) | Err(CallError::Refused(_))) {
-                self.silence.end(region, Instant::now());
-                self.directory.note_asked(region, true);
-            }
-            match answer.map(|bytes| decode_in(version, &bytes)) {
-                Ok(Ok(value)) => return Ok(value),
-                Ok(Err(error)) => {
-                    tracing::warn!(region = region.0, %error, "a node of another region answers strangely");
-                }
-                Err(error) => tracing::debug!(region = region.0, %error, "a node of another region does not answer"),
-            }
+            sleep(ROUND_PAUSE).await;
         }
         self.silence.note(region, began, Instant::now());
         self.directory.note_asked(region, false);
@@ -273,6 +290,11 @@ impl SilentRegions {
             }
             None => true,
         }
+    }
+
+    /// Whether a region was found silent, and has not answered since.
+    fn has(&self, region: RegionId) -> bool {
+        self.0.lock().get(&region).is_some_and(|heard| heard.awaited.is_some())
     }
 
     /// A request has called all nodes of a region since `began` and has no answer at `now`. The region counts as

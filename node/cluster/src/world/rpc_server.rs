@@ -58,7 +58,11 @@ impl RpcServer {
         };
         let (format, served) = (self.node.written().clone(), reply.served("write"));
         drop(spawn(served.run(async move {
-            let told: Vec<_> = written.await.into_iter().map(WireResult).collect();
+            let written = written.await;
+            if !written.is_empty() && written.iter().all(is_for_another_node) {
+                return reply.refuse(STARTS_OR_STOPS);
+            }
+            let told: Vec<_> = written.into_iter().map(WireResult).collect();
             reply.answer(&format, &told);
         })));
     }
@@ -72,6 +76,9 @@ impl RpcServer {
         let (format, served) = (self.node.written().clone(), reply.served("read"));
         drop(spawn(served.run(async move {
             let answer = read.await.pop().unwrap_or(Err(Unavailable::Loading));
+            if is_for_another_node(&answer) {
+                return reply.refuse(STARTS_OR_STOPS);
+            }
             reply.answer(&format, &WireResult(answer));
         })));
     }
@@ -189,4 +196,11 @@ impl Service for RpcServer {
         self.followers.lose(peer);
         self.control.lost(peer);
     }
+}
+
+const STARTS_OR_STOPS: &str = "this node is starting or stopping";
+
+/// Whether another node of this region may know better. Whoever is refused asks the next one, but takes an error for the region's word.
+fn is_for_another_node<T>(result: &Result<T, Unavailable>) -> bool {
+    matches!(result, Err(Unavailable::Loading | Unavailable::NoLeader { .. }))
 }

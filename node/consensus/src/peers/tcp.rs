@@ -174,6 +174,13 @@ impl PeerConnection {
 
     async fn connect(&self) -> io::Result<Connection> {
         let unknown = || io::Error::new(io::ErrorKind::NotFound, "its address is not known");
+        // A node that has just started is asked by other regions before it knows where they are. Its answers wait for that.
+        let until = tokio::time::Instant::now() + CONNECT_TIMEOUT;
+        while matches!(&self.directory, Directory::World(roster) if roster.address(self.peer).is_none())
+            && tokio::time::Instant::now() < until
+        {
+            tokio::time::sleep(RETRY_MIN).await;
+        }
         let address = self.directory.address(self.peer).ok_or_else(unknown)?;
         let purpose = self.directory.purpose(self.lane).ok_or_else(unknown)?;
         match greet((&self.calling, &address), purpose, self.directory.timeout()).await? {

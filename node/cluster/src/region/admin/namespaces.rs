@@ -34,7 +34,9 @@ impl Inner {
             Some(wish) => (self.have_agreed(wish).await?, HEAR_WORLD_TIMEOUT),
             None => (self.change(command.clone()).await?, HEAR_TIMEOUT),
         };
-        if !matches!(outcome, RegionOutcome::Refused(_)) {
+        // A namespace that another node or region has just created is about to be used here.
+        let exists = matches!(outcome, RegionOutcome::Refused(RegionRefusal::NamespaceExists(_)));
+        if exists || !matches!(outcome, RegionOutcome::Refused(_)) {
             self.wait_applied(&command, patience).await;
         }
         Ok(outcome)

@@ -36,7 +36,7 @@ enum CopyFreshness {
 impl SessionRouter {
     /// Asks all other regions which of them orders the latest session with this id. A session that has ended counts
     /// too, because the next one with its id is ordered where it was. If the caller `has_seen` a session, every region
-    /// has to answer, however long it was silent.
+    /// has to answer, however long it was silent. If the session has moved here meanwhile, the answer only says so.
     ///
     /// # Errors
     /// No region orders it, but one that might does not answer, or the session may belong to a home region for which
@@ -73,6 +73,9 @@ impl SessionRouter {
             // A region knows the session but does not order it: the session is moving to a region that has not
             // received it yet.
             let region = self.wait_for_arrival(held, home, key, Instant::now() + ARRIVE_TIMEOUT).await?;
+            if region == self.here {
+                return Ok(Some((region, Answer::Elsewhere(region))));
+            }
             let answer = self.regions.read(region, key.clone(), projection.clone()).await;
             let answer = answer.map_err(|error| not_proposed(region, &error))?;
             copies.iter().for_each(|copies| copies.note_remote_session(key, region));
@@ -148,7 +151,11 @@ impl SessionRouter {
             OrderedBy::Unknown if self.plants.miss_without_asking => return Ok(HERE),
             OrderedBy::Unknown => {
                 let found = self.find(held, key, projection, token.is_some_and(|token| !token.ended)).await?;
-                found.map_or(Answer::Record(None), |(_, answer)| answer)
+                match found {
+                    Some((region, _)) if region == self.here => return Ok(HERE),
+                    Some((_, answer)) => answer,
+                    None => Answer::Record(None),
+                }
             }
         };
         as_asked(query, answer).map(AnswerSource::Elsewhere)
