@@ -47,7 +47,8 @@ impl Source<'_> {
     /// This node among the members: by its name, by its number, or because there is no other.
     fn own<'a>(&self, members: &'a [Member], joins: bool) -> Option<&'a Member> {
         let (name, id) = (self.given("node.name"), self.given("node.id").and_then(|id| forms::number(id)).map(NodeId));
-        let named = members.iter().find(|member| Some(&member.name) == name);
+        let named = members.iter().filter(|member| Some(&member.name) == name);
+        let named = named.min_by_key(|member| Some(member.id) != id);
         let numbered = members.iter().find(|member| Some(member.id) == id);
         let only = members.first().filter(|_| members.len() == 1 && name.is_none() && !joins);
         named.or(numbered).or(only)

@@ -81,7 +81,8 @@ pub(super) fn members(text: &str) -> Result<Vec<Listed>, String> {
     let names: BTreeSet<&String> = listed.iter().map(|one| &one.name).collect();
     let numbers: BTreeSet<NodeId> = listed.iter().filter_map(|one| one.id).collect();
     let numbered = listed.iter().filter(|one| one.id.is_some()).count();
-    if names.len() < listed.len() || numbers.len() < numbered {
+    // Where all have numbers, those tell them apart.
+    if numbers.len() < listed.len() && (names.len() < listed.len() || numbers.len() < numbered) {
         return Err("give each node a name of its own, and a number of its own if it has one".to_owned());
     }
     Ok(listed)

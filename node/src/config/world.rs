@@ -72,7 +72,10 @@ impl Source<'_> {
         }
         let regions = self.listed_regions()?;
         let listed = regions.iter().find(|(_, region)| region.name == name).map(|(id, _)| *id);
-        let usual = || usual_number(&name).filter(|id| !regions.contains_key(id));
+        // To the first release names said nothing: it had all others listed with their numbers, and this one was 0.
+        let has_number = |one: &str| region(one).is_some_and(|(id, _)| id.is_some_and(|id| id.0 > 0));
+        let is_first = self.text("world.regions").is_some_and(|text| text.split(',').map(str::trim).all(has_number));
+        let usual = || usual_number(&name).filter(|id| !regions.contains_key(id) && !is_first);
         Ok((listed.or_else(usual).unwrap_or_default(), name))
     }
 
@@ -242,6 +245,10 @@ mod tests {
         let other =
             with(&[("world.regions", "1:na=h"), SECRET, WORLD, ("region.name", "eu")]).expect("a configuration");
         assert_eq!(other.region.0.0, 0, "the first number, as long as nothing is said");
+        for (others, number) in [("1:eu=h,3:us=i", 0), ("eu=h,3:us=i", 2), ("0:na=h,1:eu=i", 2)] {
+            let unlisted = with(&[("world.regions", others), SECRET, WORLD, ("region.name", "apac")]);
+            assert_eq!(unlisted.expect("a configuration").region.0.0, number, "{others}");
+        }
         for (name, number) in [("apac", 2), ("asia", 0)] {
             assert_eq!(with(&[("region.name", name)]).expect("a region alone").region.0.0, number);
         }

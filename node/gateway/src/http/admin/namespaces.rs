@@ -7,17 +7,20 @@ use crate::{
         api::{Change, Create, Created, Done, Namespace, Namespaces},
     },
     notation,
+    resp::numbered_name,
 };
 use axum::{
     Json,
     extract::{Path, State},
     http::StatusCode,
 };
+use sojourn_cluster::region::requests::quota::of_all_shards;
 use sojourn_core::{
-    Command, Key, Op, Outcome, Request, Slot,
+    Answer, Command, Key, Op, Outcome, Query, Request, Slot,
     ids::NEVER,
     minted_ids::id_in,
     policy::{self, Policy},
+    query::Filter,
     region::{RegionCommand, RegionOutcome, RegionRefusal},
 };
 use std::{collections::BTreeMap, time::Duration};
@@ -36,6 +39,7 @@ pub async fn create(State(node): State<Node>, body: Body<Create>) -> Result<Json
     let Json(Create { namespace: name, settings, password_hash }) = body?;
     tracing::info!(target: "audit", namespace = name, "a namespace is created");
     let policy = changed(Policy::default(), &settings, password_hash)?;
+    free_database(&node, &name, &policy).await?;
     match agree(&node, RegionCommand::CreateNamespace { name, policy }).await? {
         RegionOutcome::Namespace(id) => Ok(Json(Created { id: id.0 })),
         RegionOutcome::Done | RegionOutcome::Node(_) | RegionOutcome::SlotMove(_) | RegionOutcome::Refused(_) => {
@@ -53,8 +57,26 @@ pub async fn set(
     let old = find(&node, &name)?;
     tracing::info!(target: "audit", namespace = name, settings = ?settings.keys(), "a namespace is changed");
     let policy = changed(old.policy, &settings, password_hash)?;
+    free_database(&node, &name, &policy).await?;
     agree(&node, RegionCommand::SetNamespace { name: name.clone(), policy: policy.clone() }).await?;
     Ok(Json(Namespace::from(&policy::Namespace { policy, ..old })))
+}
+
+/// Drops the namespace that has the database which `name` is to get, if nothing but a `SELECT` has made it and it has no sessions.
+async fn free_database(node: &Node, name: &str, policy: &Policy) -> Result<(), HttpError> {
+    let Some(unnamed) = policy.database.map(numbered_name).filter(|unnamed| unnamed != name) else { return Ok(()) };
+    let Some(owner) = find(node, &unnamed).ok().filter(|owner| owner.policy.database == policy.database) else {
+        return Ok(());
+    };
+    let count = Query::Count { namespace: owner.id, filter: Filter::default() };
+    for answer in node.backend.read(of_all_shards(&node.backend, &count)).await {
+        if !matches!(answer?, Answer::Total { sessions: 0, .. }) {
+            let error = format!("clients use that database already: the namespace {unnamed} has their sessions");
+            let mend = format!("use {unnamed}, or take the number from it: sojourn namespace set {unnamed} --db none");
+            return Err(HttpError::new(StatusCode::CONFLICT, &error, &mend));
+        }
+    }
+    agree(node, RegionCommand::DropNamespace { name: unnamed }).await.map(drop)
 }
 
 pub async fn forget(State(node): State<Node>, Path(name): Path<String>) -> Result<Json<Done>, HttpError> {
