@@ -2,22 +2,18 @@
 
 use anyhow::{Context, ensure};
 use sojourn_cluster::edge::{KeyRing, Keys};
-use sojourn_storage::env::{Env, FileMark};
+use sojourn_storage::env::{Env, WatchedFiles};
 use std::{
     fs,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::{Arc, Weak},
-    time::Duration,
 };
-
-/// How often the file is checked for changes, as certificates are.
-const LOOK_EVERY: Duration = Duration::from_secs(3);
 
 /// A file with keys, as it was read at the start.
 pub struct KeyRingFile {
     path: PathBuf,
-    seen: Option<FileMark>,
+    watched: WatchedFiles,
     keys: Keys,
 }
 
@@ -27,16 +23,15 @@ impl KeyRingFile {
     /// # Errors
     /// It cannot be read, others may read it, or it is no key ring.
     pub fn open(env: &Env, path: &Path) -> anyhow::Result<Self> {
-        // Marked first, so that a file that changes while it is read is read again.
-        let seen = env.disk.mark(path).ok();
-        Ok(Self { path: path.to_owned(), seen, keys: read(path)? })
+        let watched = WatchedFiles::new(env, [path.to_owned()]);
+        Ok(Self { path: path.to_owned(), watched, keys: read(path)? })
     }
 
     /// Uses its keys, and those that it has later, for as long as the ring is in use.
     pub fn follow(self, env: &Env, ring: &Arc<KeyRing>) {
-        let Self { path, seen, keys } = self;
+        let Self { path, watched, keys } = self;
         ring.replace(keys);
-        env.spawn("key-ring", watch(env.clone(), Arc::downgrade(ring), path, seen));
+        env.spawn("key-ring", watch(Arc::downgrade(ring), path, watched));
     }
 }
 
@@ -49,15 +44,9 @@ fn read(path: &Path) -> anyhow::Result<Keys> {
     Keys::parse(&text).with_context(|| format!("`sealing.keys` ({file}) cannot be used"))
 }
 
-async fn watch(env: Env, ring: Weak<KeyRing>, path: PathBuf, mut seen: Option<FileMark>) {
-    loop {
-        tokio::time::sleep(LOOK_EVERY).await;
-        let now = env.disk.mark(&path).ok();
-        let Some(ring) = ring.upgrade() else { return };
-        if now == seen {
-            continue;
-        }
-        seen = now;
+async fn watch(ring: Weak<KeyRing>, path: PathBuf, mut watched: WatchedFiles) {
+    while ring.strong_count() > 0 {
+        let Some(ring) = watched.look().await.then(|| ring.upgrade()).flatten() else { continue };
         match read(&path) {
             Ok(keys) => {
                 let names: Vec<String> = keys.marks().into_iter().map(|key| key.name).collect();

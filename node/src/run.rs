@@ -7,7 +7,7 @@ use crate::{
     identity::{ConnectedNode, identify_and_connect, remember_world},
     key_ring_file::KeyRingFile,
     node_options::node_options,
-    secret_reload,
+    reload,
     telemetry::{Sender, TraceSender, notify},
 };
 use anyhow::Context;
@@ -46,23 +46,37 @@ use sojourn_gateway::{
 use sojourn_migrate::{Migrations, SessionMover};
 use sojourn_proto::wire::WrittenFormat;
 use sojourn_storage::{
-    env::{Env, RealEnv, copies_on_write, memory_bytes, raise_open_files},
+    env::{Env, RealEnv, WatchedFiles, copies_on_write, memory_bytes, raise_open_files, read_watched_files},
     log::{Log, LogFailure, LogOptions},
 };
 use std::{net::SocketAddr, sync::Arc};
-use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
+use tokio::{
+    net::TcpListener,
+    signal::unix::{SignalKind, signal},
+    sync::watch,
+    task::JoinHandle,
+};
 
 /// What a starting node is reported to wait for at first.
 const READING: &str = "it is reading its log and its state";
 
-/// Runs a node until SIGTERM or SIGINT. `given` is what its configuration was made of: some of that may change while it runs.
+/// Runs a node until SIGTERM or SIGINT. `given` is what its configuration was made of: that is read anew on SIGHUP, as
+/// certificates and keys are.
 ///
 /// # Errors
 /// What keeps it from starting, and what to do about it.
 pub async fn serve(env: Env, config: NodeConfig, given: Given) -> anyhow::Result<()> {
+    // Before the start, which may take long.
+    let mut hang_up = signal(SignalKind::hangup())?;
+    tokio::spawn(async move {
+        while hang_up.recv().await.is_some() {
+            read_watched_files();
+        }
+    });
+    let watched = WatchedFiles::new(&env, given.path().map(Into::into));
     let listeners = Listeners::bind(&config.listen).await?;
     let Listen { grpc, resp, http, .. } = config.listen;
-    let mut running = Running::start_in(env.clone(), config, listeners).await?;
+    let mut running = Running::start_in(env, config, listeners).await?;
     let ConnectionLimits { resp: redis_clients_max, grpc: grpc_connections_max, http: _ } = running.shares;
     let (node, number) = (&running.name, running.number);
     tracing::info!(%node, number, %grpc, %resp, %http, redis_clients_max, grpc_connections_max, "serving");
@@ -72,7 +86,7 @@ pub async fn serve(env: Env, config: NodeConfig, given: Given) -> anyhow::Result
         tracing::info!("ready");
         notify::tell(notify::READY);
     });
-    tokio::spawn(secret_reload::follow(env, running.node.clone(), given));
+    tokio::spawn(reload::follow(running.node.clone(), given, watched));
     tokio::select! {
         told = told_to_stop() => told?,
         error = running.failed() => return Err(error),
@@ -379,7 +393,6 @@ async fn is_set(mut flag: watch::Receiver<bool>) {
 }
 
 async fn told_to_stop() -> anyhow::Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
         _ = terminate.recv() => {}

@@ -31,7 +31,7 @@ use rustls::{
     },
     version::TLS13,
 };
-use sojourn_storage::env::{Env, FileMark};
+use sojourn_storage::env::{Env, WatchedFiles};
 use std::{
     fmt, io,
     path::{Path, PathBuf},
@@ -42,9 +42,6 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// The host name for which all nodes' certificates are issued.
 pub const NODE_NAME: &str = "node.sojourn";
-
-/// How often the files are checked for changes. They are polled because not all file systems report changes.
-const LOOK_EVERY: Duration = Duration::from_secs(3);
 
 /// The largest file in bytes; enough for a chain of certificates.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -130,16 +127,15 @@ impl Certificates {
     /// # Errors
     /// The files cannot be used.
     pub fn open(env: &Env, files: &Files) -> Result<Arc<Self>, BadFiles> {
-        // The marks are taken first, so that a file that changes while it is read is read again.
-        let paths = [files.certificate.clone(), files.key.clone(), files.authority.clone()];
-        let seen = marks(env, &paths);
+        let watched = WatchedFiles::new(env, [&files.certificate, &files.key, &files.authority].map(Clone::clone));
+        let file = files.certificate.clone();
         let certificates = Arc::new(Self { current: RwLock::new(load(env, files)?) });
         let (reloading, files) = (env.clone(), files.clone());
         let reload = move |certificates: &Self| {
             *certificates.current.write() = load(&reloading, &files)?;
             Ok(())
         };
-        env.spawn("certificates", watch(env.clone(), Arc::downgrade(&certificates), paths, seen, reload));
+        env.spawn("certificates", watch(Arc::downgrade(&certificates), file, watched, reload));
         Ok(certificates)
     }
 
@@ -240,30 +236,17 @@ fn explain(error: &rustls::Error) -> String {
     }
 }
 
-type Marks = [Option<FileMark>; 3];
-
-fn marks(env: &Env, files: &[PathBuf; 3]) -> Marks {
-    files.each_ref().map(|file| env.disk.mark(file).ok())
-}
-
-/// Has the files read again whenever one of them changes. Ends when what was made of them is no longer in use.
+/// Reads the files again whenever they change, for as long as what was made of them is in use. `file` has the certificate.
 async fn watch<T>(
-    env: Env,
     made: Weak<T>,
-    files: [PathBuf; 3],
-    mut seen: Marks,
+    file: PathBuf,
+    mut watched: WatchedFiles,
     reload: impl Fn(&T) -> Result<(), BadFiles>,
 ) {
-    loop {
-        tokio::time::sleep(LOOK_EVERY).await;
-        let now = marks(&env, &files);
-        let Some(made) = made.upgrade() else { return };
-        if now == seen {
-            continue;
-        }
-        seen = now;
+    while made.strong_count() > 0 {
+        let Some(made) = watched.look().await.then(|| made.upgrade()).flatten() else { continue };
         match reload(&made) {
-            Ok(()) => tracing::info!(file = %files[0].display(), "the certificate of this node is read anew"),
+            Ok(()) => tracing::info!(file = %file.display(), "the certificate of this node is read anew"),
             Err(error) => tracing::error!(%error, "the certificate in memory goes on"),
         }
     }

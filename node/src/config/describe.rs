@@ -50,6 +50,11 @@ pub fn describe_as_json(given: &Given, derived: Option<&Texts>) -> serde_json::V
     serde_json::Value::Object(KEYS.iter().filter_map(entry).collect())
 }
 
+/// The keys whose values differ.
+pub fn changed_keys(before: &Given, now: &Given) -> impl Iterator<Item = &'static str> {
+    KEYS.iter().filter(|key| text(before, None, key) != text(now, None, key)).map(|key| key.name)
+}
+
 /// All keys, those of a section together. Those without one come first: in a file they would belong to the section before them.
 fn by_section() -> Vec<&'static Key> {
     let section = |key: &Key| key.name.split_once('.').map(|(section, _)| section.to_owned());

@@ -21,7 +21,7 @@ mod tests;
 mod traces;
 mod world;
 
-pub use describe::{describe, describe_as_json};
+pub use describe::{changed_keys, describe, describe_as_json};
 pub use errors::{ConfigError, Fault, Faults};
 pub use file::ConfigFile;
 pub use forms::Form;

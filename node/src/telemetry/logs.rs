@@ -1,9 +1,11 @@
 //! Writes log lines to standard error.
 
-use std::io::IsTerminal;
+use std::{io::IsTerminal, sync::OnceLock};
 use tracing_subscriber::{
-    EnvFilter,
+    EnvFilter, Registry,
     filter::{LevelFilter, ParseError},
+    layer::SubscriberExt,
+    reload,
     util::SubscriberInitExt,
 };
 
@@ -48,16 +50,28 @@ fn filter(levels: &str) -> Result<EnvFilter, ParseError> {
 /// # Errors
 /// The level is not valid.
 pub fn init_logs(options: &LogOptions) -> anyhow::Result<()> {
-    let filter = filter(&options.level)?;
+    let (filter, levels) = reload::Layer::new(filter(&options.level)?);
     // If standard error is full or closed, log lines are lost. Reporting that on standard error would fail too, and
     // end the node.
-    let lines =
-        tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).log_internal_errors(false);
+    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).log_internal_errors(false);
+    let filtered = tracing_subscriber::registry().with(filter);
     match options.format {
-        LogFormat::Text => lines.with_ansi(std::io::stderr().is_terminal()).finish().try_init()?,
-        LogFormat::Json => lines.json().flatten_event(true).finish().try_init()?,
+        LogFormat::Text => filtered.with(lines.with_ansi(std::io::stderr().is_terminal())).try_init()?,
+        LogFormat::Json => filtered.with(lines.json().flatten_event(true)).try_init()?,
     }
+    LEVELS.get_or_init(|| levels);
     Ok(())
+}
+
+/// Changes what the process logs.
+static LEVELS: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
+
+/// Logs by these levels from now on, if they are valid and logging is initialised.
+pub fn set_levels(levels: &str) {
+    if let (Some(handle), Ok(filter)) = (LEVELS.get(), filter(levels)) {
+        // The subscriber lives as long as the process.
+        let _gone = handle.reload(filter);
+    }
 }
 
 /// Where modules are that the first release had in one crate: levels may be asked for by their names of then.

@@ -1,6 +1,6 @@
 //! TLS for applications and operators: the certificate that a node shows them, and whether they need one, too.
 
-use super::{BadFiles, Marks, certificates_in, explain, marks, read, strange, watch};
+use super::{BadFiles, certificates_in, explain, read, strange, watch};
 use parking_lot::RwLock;
 use rustls::{
     RootCertStore, ServerConfig,
@@ -9,7 +9,7 @@ use rustls::{
     server::WebPkiClientVerifier,
     version::{TLS12, TLS13},
 };
-use sojourn_storage::env::Env;
+use sojourn_storage::env::{Env, WatchedFiles};
 use std::{fmt, path::PathBuf, sync::Arc};
 use tokio_rustls::TlsAcceptor;
 
@@ -53,16 +53,14 @@ impl ClientTls {
     /// The files cannot be used.
     pub fn open(env: &Env, options: &ClientTlsOptions) -> Result<Arc<Self>, BadFiles> {
         let files = [&options.certificate, &options.key, options.authority.as_ref().unwrap_or(&options.key)];
-        // The marks are taken first, so that a file that changes while it is read is read again.
-        let files = files.map(Clone::clone);
-        let seen: Marks = marks(env, &files);
+        let (watched, file) = (WatchedFiles::new(env, files.map(Clone::clone)), options.certificate.clone());
         let tls = Arc::new(Self(RwLock::new(load(env, options)?)));
         let (reloading, options) = (env.clone(), options.clone());
         let reload = move |tls: &Self| {
             *tls.0.write() = load(&reloading, &options)?;
             Ok(())
         };
-        env.spawn("client-certificates", watch(env.clone(), Arc::downgrade(&tls), files, seen, reload));
+        env.spawn("client-certificates", watch(Arc::downgrade(&tls), file, watched, reload));
         Ok(tls)
     }
 

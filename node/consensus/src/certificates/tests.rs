@@ -46,12 +46,12 @@ async fn a_new_certificate_is_read_without_a_restart_and_a_bad_one_is_not_used()
     let config = |certificates: &Certificates| Arc::as_ptr(certificates.acceptor().config());
     let first = config(&certificates);
     std::fs::write(&files.key, "no key").expect("written");
-    tokio::time::sleep(LOOK_EVERY * 2).await;
+    tokio::time::sleep(Duration::from_secs(6)).await;
     assert_eq!(config(&certificates), first, "the old one goes on");
     authority.certify(directory.path(), &Says::default());
     let began = Instant::now();
     while config(&certificates) == first {
-        assert!(began.elapsed() < LOOK_EVERY * 40, "it is read in time");
+        assert!(began.elapsed() < Duration::from_secs(120), "it is read in time");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

@@ -18,7 +18,7 @@ use crate::{
 use admin::BrowserLogins;
 use axum::{Extension, Router, extract::Request, response::Response, routing::get};
 use dashboard::Watcher;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt};
 use parking_lot::Mutex;
 use sojourn_cluster::{
     region::{RegionNode, admin::Admin, backend::Backend, requests::quota::Quota},
@@ -30,9 +30,13 @@ use std::{
     convert::Infallible,
     path::PathBuf,
     sync::{Arc, OnceLock},
+    time::{Duration, Instant},
 };
 use tokio::net::TcpListener;
 use tower_service::Service;
+
+/// How long requests may take to finish when the node stops.
+const STOP_WITHIN: Duration = Duration::from_secs(2);
 
 /// What the handlers work with.
 #[derive(Clone)]
@@ -57,6 +61,8 @@ struct Node {
     /// What is done is recorded there first.
     audit: Audit,
     slow: Arc<SlowOperations>,
+    /// When the node had read its state.
+    started: Instant,
 }
 
 /// Options of the HTTP endpoint.
@@ -116,6 +122,7 @@ impl Endpoint {
             open: options.open,
             audit,
             slow: options.slow,
+            started: Instant::now(),
         };
         let watcher = Watcher::start(node.clone(), region, self.certificates.clone());
         let router = Router::new()
@@ -156,7 +163,14 @@ impl Endpoint {
         let routes = Router::new().fallback(async move |request| self.answer(&starting, request).await);
         let service = routes.into_make_service_with_connect_info::<Peer>();
         let connections = Connections::new(listener, port);
-        Box::pin(async move { axum::serve(connections, service).with_graceful_shutdown(stop).await })
+        let stop = stop.shared();
+        let serving = axum::serve(connections, service).with_graceful_shutdown(stop.clone());
+        Box::pin(async move {
+            tokio::select! {
+                served = serving => served,
+                () = stop.then(|()| tokio::time::sleep(STOP_WITHIN)) => Ok(()),
+            }
+        })
     }
 
     async fn answer(&self, starting: &Router, request: Request) -> Result<Response, Infallible> {

@@ -12,6 +12,7 @@ mod real;
 pub mod simulated;
 pub mod tasks;
 mod watch;
+mod watched_files;
 
 pub use clock::{Clock, SlewedClock};
 pub use disk::{Disk, DiskFile, DiskLock, FileMark, SyncFuture};
@@ -20,6 +21,7 @@ pub use planted_bugs::PlantedBugs;
 pub use real::{RealClock, RealDisk, RealEnv};
 pub use tasks::{EntryId, Life, Observer, halt, simulate, simulated_u64, spawn};
 pub use watch::{SenderGone, WatchReceiver, WatchSender};
+pub use watched_files::{WatchedFiles, read_watched_files};
 
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
