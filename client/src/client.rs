@@ -321,7 +321,7 @@ impl Client {
     /// # Errors
     /// [`Error::Unavailable`] if not every shard of the region has acknowledged before the deadline: call it again.
     pub async fn revoke(&self, user: impl AsRef<[u8]>) -> Result<Revoked, Error> {
-        let message = v1::RevokeRequest { user: Bytes::copy_from_slice(user.as_ref()), wait_ms: None };
+        let message = v1::RevokeRequest { user: Bytes::copy_from_slice(user.as_ref()), wait_ms: Some(2_000) };
         Ok(self.end_many(message).await?.into())
     }
 

@@ -119,6 +119,11 @@ pub enum Failure {
         /// The maximum number of requests.
         requests_max: u64,
     },
+    /// A user is logged out here, but a region that may still answer for the user's sessions has not heard of it.
+    #[error(
+        "the user is logged out except in a region that does not answer, which follows when it is reached; ask again to know when"
+    )]
+    NotEverywhere,
     /// The node is starting and has not caught up.
     #[error("the node is starting; ask another one or try again shortly")]
     Loading,
@@ -149,7 +154,7 @@ impl Failure {
             Self::NoLeader { .. } | Self::HomeAway { .. } | Self::NotCopied { .. } | Self::NotActing { .. } => {
                 Code::Unavailable
             }
-            Self::Loading | Self::Stopping => Code::Unavailable,
+            Self::NotEverywhere | Self::Loading | Self::Stopping => Code::Unavailable,
             Self::Deadline => Code::DeadlineExceeded,
             Self::Refused(refusal) => match refusal {
                 Refusal::Exists | Refusal::Busy => Code::AlreadyExists,
@@ -199,6 +204,7 @@ impl Failure {
             | Self::HomeAway { retry_after_ms, .. }
             | Self::NotActing { retry_after_ms, .. } => later(Reason::NoLeader, *retry_after_ms),
             Self::NotCopied { retry_after_ms, .. } => later(Reason::NotCopied, *retry_after_ms),
+            Self::NotEverywhere => later(Reason::NotCopied, LOADING_RETRY_MS),
             Self::DiskFull => later(Reason::DiskFull, FULL_RETRY_MS),
             Self::Overloaded { .. } => later(Reason::Overloaded, OVERLOADED_RETRY_MS),
             Self::Loading | Self::Stopping => later(Reason::NotServing, LOADING_RETRY_MS),

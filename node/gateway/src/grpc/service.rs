@@ -123,7 +123,15 @@ impl Sessions for SessionsService {
         let left = request.extensions().get().map_or(Duration::ZERO, Authenticated::time_left);
         let in_time = move |call: Revoke| Revoke { wait: call.wait.min(left * 4 / 5), ..call };
         let ending = self.ending(&request, "session.revoke", Some(&request.get_ref().user));
-        noted(ending, self.answer(request, move |api, scope, call| Box::pin(api.revoke(scope, in_time(call)))).await)
+        // Who does not say how long to wait may not know `pending`, and takes an answer to mean everywhere.
+        let takes_pending = request.get_ref().wait_ms.is_some();
+        let revoking = self.answer(request, move |api, scope, call| {
+            Box::pin(async move {
+                let revoked = api.revoke(scope, in_time(call)).await?;
+                if takes_pending || revoked.bound_ms == Some(0) { Ok(revoked) } else { Err(Failure::NotEverywhere) }
+            })
+        });
+        noted(ending, revoking.await)
     }
 
     async fn count(&self, request: Request<v1::CountRequest>) -> Answer<v1::CountResponse> {

@@ -545,6 +545,7 @@ pub struct RevokeRequest {
     pub user: ::prost::bytes::Bytes,
     /// For how many ms to wait for regions that do not answer, within the deadline of the call: at most 60 000; absent for 2000.
     /// Once all regions have acknowledged, the response comes at once.
+    /// If it is absent, the call fails with `UNAVAILABLE` as long as a region that has not acknowledged may answer for the user.
     #[prost(uint32, optional, tag = "2")]
     pub wait_ms: ::core::option::Option<u32>,
 }
@@ -566,7 +567,7 @@ pub struct RevokeResponse {
     #[prost(string, repeated, tag = "5")]
     pub pending: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// How many ms after this response no region answers for the sessions any more, whether it can be reached or not: a pending
-    /// region loses its lease by then or knows of the revocation. 0 if none is pending. Absent if there is no bound: without leases a
+    /// region loses its lease by then or knows of the revocation. 0 if none can answer. Absent if there is no bound: without leases a
     /// region that is cut off goes on for as long as nobody takes over from it.
     #[prost(uint64, optional, tag = "6")]
     pub bound_ms: ::core::option::Option<u64>,

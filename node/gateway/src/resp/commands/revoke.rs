@@ -7,6 +7,7 @@ use crate::resp::{
     error::Error,
 };
 use sojourn_cluster::api::revocations::revoke;
+use sojourn_proto::sessions::Failure;
 use std::{sync::Arc, time::Duration};
 
 /// How long to wait for regions that do not answer. They learn of the revocation later.
@@ -24,6 +25,9 @@ fn revoke_user(call: &mut Call<'_>) -> Planned {
     }
     Ok(Plan::task(async move {
         let revoked = revoke(&*server.backend, (namespace.id, namespace.policy.rules(true)), &user, WAIT).await?;
+        if revoked.bound_ms != Some(0) {
+            return Err(format!("NOREPLICAS {}", Failure::NotEverywhere).into());
+        }
         let finish: Finish = Box::new(move |_session, reply| {
             reply.count(revoked.destroyed);
             Ok(())
