@@ -32,7 +32,7 @@ const PASSWORD: &str = "pbkdf2-sha256$1$73616c74$55ac046e56e3089fec1691c22544b60
 static TOPOLOGY: LazyLock<Arc<Topology>> = LazyLock::new(|| {
     let place = ShardPlace { leader: Some(NODE), term: 1, voters: vec![NODE], learners: Vec::new(), applied: Some(1) };
     let (region, shards) = (Arc::new(region()), [(SHARD, place)].into());
-    Arc::new(Topology { region, this_node: NODE, shards, elsewhere: Default::default() })
+    Arc::new(Topology { region, this_node: NODE, coordinator: Some(NODE), shards, elsewhere: Default::default() })
 });
 
 /// A region with a namespace of opaque values, one of JSON, and one with a password.

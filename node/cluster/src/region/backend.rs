@@ -101,6 +101,8 @@ pub struct Topology {
     pub region: Arc<RegionState>,
     /// The node that answers.
     pub this_node: NodeId,
+    /// The leader of the region's system group, if one is known.
+    pub coordinator: Option<NodeId>,
     /// The leader of each shard, where one is known, and the nodes that hold it.
     pub shards: BTreeMap<ShardId, ShardPlace>,
     /// Where gRPC clients reach the other regions of the world, by the regions' names.

@@ -10,7 +10,7 @@ pub struct ClusterView(pub (Arc<Topology>, Stamp));
 
 impl From<ClusterView> for v1::TopologyResponse {
     fn from(ClusterView((topology, now)): ClusterView) -> Self {
-        let Topology { region, this_node, shards, elsewhere } = &*topology;
+        let Topology { region, this_node, coordinator: _, shards, elsewhere } = &*topology;
         let range = |(first, last, shard): (u16, u16, ShardId)| v1::SlotRange {
             first: first.into(),
             last: last.into(),

@@ -9,6 +9,7 @@ use axum::{
     routing::get,
 };
 use sojourn_cluster::region::backend::Topology;
+use std::time::Duration;
 
 /// The routes that need only the process, not its node.
 pub(super) fn of_the_process<S: Clone + Send + Sync + 'static>() -> Router<S> {
@@ -62,7 +63,22 @@ Users, regions, migrations, keys, backups and the audit log have paths of their 
 ";
 
 async fn ready(State(node): State<Node>) -> (StatusCode, String) {
-    readiness(&missing(&node.backend.topology()))
+    judged(&node.backend.topology(), node.started.elapsed())
+}
+
+/// How long a node that starts waits for the leaders of all shards.
+const LEADERS_PATIENCE: Duration = Duration::from_secs(10);
+
+/// A shard without a leader is missing at every node, so it is no reason to send clients elsewhere, and they need the others.
+fn judged(topology: &Topology, up_for: Duration) -> (StatusCode, String) {
+    let missing = missing(topology);
+    let serves_some = topology.shards.values().any(|place| place.leader.is_some()) && up_for >= LEADERS_PATIENCE;
+    match readiness(&missing) {
+        (StatusCode::SERVICE_UNAVAILABLE, text) if serves_some => {
+            (StatusCode::OK, text.replacen("not ready", "ready for other shards", 1))
+        }
+        judged => judged,
+    }
 }
 
 /// The answer of the readiness probe: ready if nothing is missing.
@@ -99,11 +115,18 @@ mod tests {
         let topology = |world, second: &ShardPlace| Topology {
             region: Arc::new(RegionState { world, ..RegionState::default() }),
             this_node: NodeId(1),
+            coordinator: None,
             shards: BTreeMap::from([(ShardId(0), led.clone()), (ShardId(1), second.clone())]),
             elsewhere: BTreeMap::new(),
         };
         assert!(missing(&topology(7, &led)).is_empty());
         assert_eq!(missing(&topology(7, &ShardPlace::default())), ["shard 1 has no leader that this node knows"]);
+        let mut leaderless = topology(7, &ShardPlace::default());
+        assert_eq!(judged(&leaderless, Duration::ZERO).0, StatusCode::SERVICE_UNAVAILABLE, "it has just started");
+        let partly = "ready for other shards:\n  shard 1 has no leader that this node knows\n";
+        assert_eq!(judged(&leaderless, LEADERS_PATIENCE), (StatusCode::OK, partly.to_owned()));
+        leaderless.shards.remove(&ShardId(0));
+        assert_eq!(judged(&leaderless, LEADERS_PATIENCE).0, StatusCode::SERVICE_UNAVAILABLE);
         assert!(missing(&topology(0, &led))[0].contains("not founded"));
     }
 }

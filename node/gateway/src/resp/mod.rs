@@ -35,6 +35,7 @@ mod monitor;
 mod namespace_policy;
 mod patience;
 mod pauses;
+mod primary;
 mod proxy_protocol;
 mod pushes;
 pub mod rdb;
@@ -55,4 +56,5 @@ mod writer;
 
 pub use connection::REPLY_BYTES_MAX;
 pub use server::{Permissions, RespOptions, Server, serve};
+pub(crate) use session::numbered_name;
 use sojourn_cluster::region::requests::quota;

@@ -6,6 +6,7 @@ use super::{
     connection::Connection,
     metrics,
     pauses::{self, Pauses},
+    primary::Primary,
     proxy_protocol,
     quota::Quota,
     saves::Saves,
@@ -22,9 +23,9 @@ use crate::{
 };
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use sojourn_cluster::region::backend::{Backend, Topology};
+use sojourn_cluster::region::backend::{Backend, Read, Topology};
 use sojourn_consensus::certificates::Protocol;
-use sojourn_core::policy::Namespace;
+use sojourn_core::{Query, ShardId, policy::Namespace};
 use std::{
     collections::BTreeMap,
     hash::{BuildHasher, RandomState},
@@ -49,7 +50,7 @@ pub struct RespOptions {
     pub cluster: bool,
     /// Whether each connection begins with a PROXY protocol header of version 2 that has the client's address.
     pub proxied: bool,
-    /// The names of this node for clients that ask a Sentinel for all primaries.
+    /// The names of the primary for clients that ask a Sentinel for all primaries.
     pub primaries: Vec<String>,
     /// The certificate for clients, if there is one.
     pub tls: Option<PortTls>,
@@ -130,6 +131,8 @@ pub struct Server {
     pub saves: Saves,
     /// Detects pauses of the process.
     pub pauses: Pauses,
+    /// What Sentinel clients are told.
+    pub primary: Primary,
     /// The address that the endpoint listens on.
     pub address: SocketAddr,
     hashing: RandomState,
@@ -155,6 +158,7 @@ impl Server {
             turns: Turns::default(),
             saves: Saves::default(),
             pauses: Pauses::default(),
+            primary: Primary::default(),
             address,
             hashing: RandomState::new(),
         })
@@ -210,6 +214,19 @@ impl Server {
     /// The topology of the region, as this node knows it.
     pub fn topology(&self) -> Arc<Topology> {
         self.backend.topology()
+    }
+
+    /// Whether commands on a whole namespace, such as `SCAN`, see the sessions of a shard here. Clients of a cluster send them to
+    /// every node and add up the answers.
+    pub fn speaks_for(&self, topology: &Topology, shard: ShardId) -> bool {
+        !self.options.cluster || topology.leader(shard).is_some_and(|leader| leader.id == topology.this_node)
+    }
+
+    /// A read of `query` from each shard that this node speaks for.
+    pub fn of_own_shards(&self, query: &Query) -> Vec<Read> {
+        let (topology, mut reads) = (self.topology(), super::quota::of_all_shards(&self.backend, query));
+        reads.retain(|read| read.shard.is_none_or(|shard| self.speaks_for(&topology, shard)));
+        reads
     }
 }
 
@@ -283,7 +300,10 @@ async fn accept_all(
         tokio::select! {
             biased;
             () = &mut shutdown => break,
-            _ = looks.tick() => server.pauses.look(),
+            _ = looks.tick() => {
+                server.pauses.look();
+                server.primary.look(&server);
+            }
             Some(_) = connections.join_next(), if !connections.is_empty() => {}
             accepted = listener.accept() => match accepted {
                 Ok((stream, peer)) => accept(&server, &mut connections, stream, peer),
@@ -296,6 +316,8 @@ async fn accept_all(
         }
     }
     drop(listener);
+    // This node has just handed over what it led.
+    server.primary.look(&server);
     stop(&server, connections).await;
 }
 

@@ -179,7 +179,8 @@ impl Hub {
         }
     }
 
-    fn deliver(&self, namespace: NamespaceId, channel: &Bytes, message: &Bytes) {
+    /// Gives a message to the subscribers of this node.
+    pub fn deliver(&self, namespace: NamespaceId, channel: &Bytes, message: &Bytes) {
         let subscriptions = self.subscriptions.lock();
         if let Some(subscribers) = subscriptions.channels.get(&(namespace, channel.clone())) {
             let push = Arc::new(Push::Message { channel: channel.clone(), message: message.clone() });

@@ -299,7 +299,7 @@ mod tests {
         let topology = |places: [ShardPlace; 2]| {
             let shards = (1..).map(ShardId).zip(places).collect();
             let region = Arc::new(RegionState::default());
-            Topology { region, this_node: NodeId(1), shards, elsewhere: BTreeMap::new() }
+            Topology { region, this_node: NodeId(1), coordinator: None, shards, elsewhere: BTreeMap::new() }
         };
         let leaderless = ShardPlace { applied: Some(7), ..ShardPlace::default() };
         let elsewhere = ShardPlace { leader: Some(NodeId(2)), ..ShardPlace::default() };

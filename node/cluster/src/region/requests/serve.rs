@@ -129,6 +129,15 @@ impl Backend for RegionNode {
         let router = self.inner.router.get()?;
         let world = router.world.borrow();
         let world = world.as_ref()?;
+        // Who was replaced under a lease has stopped, and learns of revocations before it gets another one.
+        let has_stopped = |region: &RegionId| {
+            let acts = world.regions.values().any(|home| home.holders().contains(region));
+            let is_replaced = world.regions.get(region).is_some_and(|own| own.away && own.handover().is_none());
+            world.is_leased(*region) && is_replaced && !acts
+        };
+        if regions.iter().all(has_stopped) {
+            return Some(0);
+        }
         // A region renews its lease only as long as it hears half of the others at least, and so one that knows.
         let is_known_to_most = 2 * regions.len() < world.regions.len();
         let is_bounded = is_known_to_most && regions.iter().all(|region| world.is_leased(*region));
@@ -214,7 +223,13 @@ impl Inner {
         };
         let shards = region.placement.iter().filter_map(place).collect();
         let elsewhere = self.client_addresses_elsewhere();
-        let topology = Arc::new(Topology { region, this_node: self.options.node, shards, elsewhere });
+        let topology = Arc::new(Topology {
+            region,
+            this_node: self.options.node,
+            coordinator: self.system.leader(),
+            shards,
+            elsewhere,
+        });
         *last = Some((now, topology.clone()));
         topology
     }

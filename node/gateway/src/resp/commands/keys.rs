@@ -262,7 +262,7 @@ fn randomkey(call: &mut Call<'_>) -> Planned {
     let (server, namespace) = (Arc::clone(call.server), call.namespace()?.id);
     Ok(Plan::task(async move {
         let seed = server.backend.random_u64();
-        let mut reads = crate::resp::quota::of_all_shards(&server.backend, &Query::Random { namespace, seed });
+        let mut reads = server.of_own_shards(&Query::Random { namespace, seed });
         let count = reads.len().max(1);
         // The key comes from the first shard that has one, so start with a random shard.
         reads.rotate_left(usize::try_from(seed % count as u64).unwrap_or(0));
@@ -282,7 +282,11 @@ fn randomkey(call: &mut Call<'_>) -> Planned {
 
 fn dbsize(call: &mut Call<'_>) -> Planned {
     let query = Query::Count { namespace: call.namespace()?.id, filter: Filter::default() };
-    let reads = crate::resp::quota::of_all_shards(&call.server.backend, &query);
+    let reads = call.server.of_own_shards(&query);
+    if reads.is_empty() {
+        call.reply.count(0);
+        return Ok(Plan::Done);
+    }
     Ok(Plan::reads(reads, |reply, results| {
         reply.count(results.total()?.0);
         Ok(())

@@ -42,6 +42,7 @@ mod watching;
 
 pub use super::scripting::Loaded;
 pub use acl::no_permission;
+pub use cluster::place;
 pub use databases::check_queued_select;
 pub use info::REDIS_VERSION;
 pub use recorded::carry_out;

@@ -1,5 +1,6 @@
 //! Presents the region as a Redis primary with replicas: `ROLE`, `WAIT`, and the requests of clients that are
-//! configured with Sentinels. Every node serves every session, so every node calls itself the primary.
+//! configured with Sentinels. Every node serves every session, so `ROLE` says that it is the primary; Sentinel clients all get
+//! [the same one](crate::resp::primary).
 
 use super::{
     cluster::{name_of, place},
@@ -13,7 +14,7 @@ use crate::resp::{
     reply::Reply,
 };
 use sojourn_cluster::region::backend::Topology;
-use sojourn_core::region::Member;
+use sojourn_core::{NodeId, region::Member};
 
 const FLAGS: u32 = NOSCRIPT | LOADING | STALE;
 
@@ -35,10 +36,10 @@ const SENTINEL: &[Spec] = &[
         "server",
         "2.8.0",
         "name",
-        "Returns this node's address, whatever the name.",
+        "Returns the address of the node to use, whatever the name.",
     ),
-    command("sentinel|masters", 2, masters).flags(FLAGS).docs("server", "2.8.0", "", "Describes this node."),
-    command("sentinel|master", 3, master).flags(FLAGS).docs("server", "2.8.0", "name", "Describes this node."),
+    command("sentinel|masters", 2, masters).flags(FLAGS).docs("server", "2.8.0", "", "Describes the node to use."),
+    command("sentinel|master", 3, master).flags(FLAGS).docs("server", "2.8.0", "name", "Describes the node to use."),
     command("sentinel|sentinels", 3, sentinels).flags(FLAGS).docs(
         "server",
         "2.8.0",
@@ -94,19 +95,22 @@ fn wait(call: &mut Call<'_>) -> Planned {
     Ok(Plan::Done)
 }
 
-/// This node's address as registered in the region, or else the one at which the client connected.
-fn own_address(call: &Call<'_>, topology: &Topology) -> (String, u16) {
-    match topology.region.members.get(&topology.this_node) {
+/// The address and the number of the primary. A node that does not know the region yet names the address at which it was asked.
+fn primary(call: &Call<'_>, name: &[u8]) -> ((String, u16), NodeId) {
+    match call.server.primary.named(call.server, name) {
         Some(member) => {
             let (host, port) = place(&member.addresses.resp);
-            (host.to_owned(), port)
+            ((host.to_owned(), port), member.id)
         }
-        None => (call.session.client.local.ip().to_string(), call.session.client.local.port()),
+        None => {
+            let local = call.session.client.local;
+            ((local.ip().to_string(), local.port()), call.server.topology().this_node)
+        }
     }
 }
 
 fn master_address(call: &mut Call<'_>) -> Planned {
-    let (host, port) = own_address(call, &call.server.topology());
+    let ((host, port), _) = primary(call, call.args.at(2));
     call.reply.array(2);
     call.reply.bulk(host.as_bytes());
     call.reply.bulk(port.to_string().as_bytes());
@@ -126,14 +130,14 @@ fn master(call: &mut Call<'_>) -> Planned {
     Ok(Plan::Done)
 }
 
-/// Describes this node with all fields that a Sentinel tells of a primary. The node speaks for itself, so it has just answered.
+/// Describes the primary with all fields that a Sentinel tells of one.
 fn tell_master(call: &mut Call<'_>, name: &[u8]) {
     let topology = call.server.topology();
-    let (host, port) = own_address(call, &topology);
+    let ((host, port), primary) = primary(call, name);
     let (nodes, others) = (topology.region.members.len(), others(&topology).len());
     let term = topology.shards.values().map(|place| place.term).max();
     let uptime_ms = call.server.stats.started.elapsed().as_millis();
-    let id = name_of(&topology, topology.this_node);
+    let id = name_of(&topology, primary);
     let more = [
         ("link-pending-commands", "0".to_owned()),
         ("link-refcount", "1".to_owned()),

@@ -152,7 +152,14 @@ async fn page(
         if left == 0 {
             break;
         }
-        let (shard, last) = run_of(server.topology().slots(), from.slot);
+        let topology = server.topology();
+        let (shard, last) = run_of(topology.slots(), from.slot);
+        let after = (last + 1 < SLOTS).then_some(Cursor { slot: last + 1, ..Cursor::default() });
+        // A scan that has begun here goes on to the end of the range, although another node may lead the shard by now.
+        if !server.speaks_for(&topology, shard) && from == (Cursor { slot: from.slot, ..Cursor::default() }) {
+            next = after;
+            continue;
+        }
         let until = Slot::new(last);
         let query = Query::Scan { namespace, filter: filter.clone(), from: Some(from), count: left, until };
         let answer = server.backend.read(vec![Read { shard: Some(shard), query }]).await.pop();
@@ -170,7 +177,7 @@ async fn page(
         // there.
         lines.extend(found.into_iter().filter(|line| Slot::of(&line.id).number() <= last));
         let within = shard_next.filter(|cursor| cursor.slot <= last);
-        next = within.or((last + 1 < SLOTS).then_some(Cursor { slot: last + 1, ..Cursor::default() }));
+        next = within.or(after);
         // The shard has looked at many sessions that do not match. Those that do are a page, if there are any.
         if within.is_some() && is_short && !lines.is_empty() {
             break;
