@@ -89,9 +89,20 @@ for at in 0 1 2; do eventually 240 probes $at; done
 eventually 60 says OK redis 0 SET cart apples EX 600
 eventually 60 says apples redis 2 GET cart
 
-echo "loses a volume"
+echo "keeps its majority"
+before_stop() {
+    local arguments
+    mapfile -t arguments <"$work/sojourn-na-$1/before-stop"
+    in_pod "sojourn-na-$1" "${arguments[@]}"
+}
+(before_stop 1) >"$work/may-stop" || fail "a pod cannot find out whether it may stop"
 kill -TERM "${running[1]}"
 wait "${running[1]}" || fail "a pod does not stop in order: $(tail "$work/sojourn-na-1/log")"
+before_stop 2 >"$work/may-stop" &
+stopping=$!
+eventually 60 grep -q "until sojourn-na-1 is back" "$work/may-stop"
+
+echo "loses a volume"
 rm -r "$work/sojourn-na-1/data"
 render --set "$region,regions[0].founders=0" >"$work/founded.yaml"
 pods lay "$work/founded.yaml" "$work"
@@ -103,4 +114,5 @@ eventually 240 forget
 start 1
 eventually 240 probes 1
 eventually 60 says apples redis 1 GET cart
+wait $stopping || fail "the pod that waited may not stop: $(cat "$work/may-stop")"
 echo passed

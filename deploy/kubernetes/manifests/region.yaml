@@ -174,7 +174,8 @@ metadata:
 spec:
   serviceName: sojourn-na-nodes
   replicas: 3
-  # The founders wait for each other, so they start together. Updates go one by one all the same.
+  # The founders wait for each other, so they start together. An update then asks a pod to stop although another one is down, and
+  # may ignore `minReadySeconds`. So each pod waits by itself, in `preStop`.
   podManagementPolicy: Parallel
   # After a restart, the replicas of a pod need a moment to catch up.
   minReadySeconds: 10
@@ -195,7 +196,7 @@ spec:
       automountServiceAccountToken: false
       # Variables such as SOJOURN_PORT would be taken for keys of the configuration.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: 604800
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -243,6 +244,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 30
           # The node can serve sessions.
           readinessProbe:
             httpGet: {path: /readyz, port: http, scheme: HTTPS}
@@ -250,10 +252,11 @@ spec:
             timeoutSeconds: 3
             failureThreshold: 2
           lifecycle:
-            # Until no new clients are sent here. Then SIGTERM has the node hand over what it leads.
+            # Until the others have a majority without it, and no new clients are sent here. Then SIGTERM has the node hand over what
+            # it leads.
             preStop:
-              sleep:
-                seconds: 5
+              exec:
+                command: [/usr/bin/sojourn, cluster, ok-to-stop, --wait, --then, 5s]
           resources:
             limits:
               memory: 2Gi

@@ -483,7 +483,8 @@ metadata:
 spec:
   serviceName: sojourn-na-nodes
   replicas: 3
-  # The founders wait for each other, so they start together. Updates go one by one all the same.
+  # The founders wait for each other, so they start together. An update then asks a pod to stop although another one is down, and
+  # may ignore `minReadySeconds`. So each pod waits by itself, in `preStop`.
   podManagementPolicy: Parallel
   # After a restart, the replicas of a pod need a moment to catch up.
   minReadySeconds: 10
@@ -504,7 +505,7 @@ spec:
       automountServiceAccountToken: false
       # Variables such as SOJOURN_PORT would be taken for keys of the configuration.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: 604800
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -563,6 +564,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 30
           # The node can serve sessions.
           readinessProbe:
             httpGet: {path: /readyz, port: http, scheme: HTTPS}
@@ -570,10 +572,11 @@ spec:
             timeoutSeconds: 3
             failureThreshold: 2
           lifecycle:
-            # Until no new clients are sent here. Then SIGTERM has the node hand over what it leads.
+            # Until the others have a majority without it, and no new clients are sent here. Then SIGTERM has the node hand over what
+            # it leads.
             preStop:
-              sleep:
-                seconds: 5
+              exec:
+                command: [/usr/bin/sojourn, cluster, ok-to-stop, --wait, --then, 5s]
           resources:
             limits:
               memory: 2Gi
@@ -622,7 +625,8 @@ metadata:
 spec:
   serviceName: sojourn-eu-nodes
   replicas: 3
-  # The founders wait for each other, so they start together. Updates go one by one all the same.
+  # The founders wait for each other, so they start together. An update then asks a pod to stop although another one is down, and
+  # may ignore `minReadySeconds`. So each pod waits by itself, in `preStop`.
   podManagementPolicy: Parallel
   # After a restart, the replicas of a pod need a moment to catch up.
   minReadySeconds: 10
@@ -643,7 +647,7 @@ spec:
       automountServiceAccountToken: false
       # Variables such as SOJOURN_PORT would be taken for keys of the configuration.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: 604800
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -702,6 +706,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 30
           # The node can serve sessions.
           readinessProbe:
             httpGet: {path: /readyz, port: http, scheme: HTTPS}
@@ -709,10 +714,11 @@ spec:
             timeoutSeconds: 3
             failureThreshold: 2
           lifecycle:
-            # Until no new clients are sent here. Then SIGTERM has the node hand over what it leads.
+            # Until the others have a majority without it, and no new clients are sent here. Then SIGTERM has the node hand over what
+            # it leads.
             preStop:
-              sleep:
-                seconds: 5
+              exec:
+                command: [/usr/bin/sojourn, cluster, ok-to-stop, --wait, --then, 5s]
           resources:
             limits:
               memory: 2Gi
@@ -761,7 +767,8 @@ metadata:
 spec:
   serviceName: sojourn-apac-nodes
   replicas: 3
-  # The founders wait for each other, so they start together. Updates go one by one all the same.
+  # The founders wait for each other, so they start together. An update then asks a pod to stop although another one is down, and
+  # may ignore `minReadySeconds`. So each pod waits by itself, in `preStop`.
   podManagementPolicy: Parallel
   # After a restart, the replicas of a pod need a moment to catch up.
   minReadySeconds: 10
@@ -782,7 +789,7 @@ spec:
       automountServiceAccountToken: false
       # Variables such as SOJOURN_PORT would be taken for keys of the configuration.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: 604800
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -841,6 +848,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 30
           # The node can serve sessions.
           readinessProbe:
             httpGet: {path: /readyz, port: http, scheme: HTTPS}
@@ -848,10 +856,11 @@ spec:
             timeoutSeconds: 3
             failureThreshold: 2
           lifecycle:
-            # Until no new clients are sent here. Then SIGTERM has the node hand over what it leads.
+            # Until the others have a majority without it, and no new clients are sent here. Then SIGTERM has the node hand over what
+            # it leads.
             preStop:
-              sleep:
-                seconds: 5
+              exec:
+                command: [/usr/bin/sojourn, cluster, ok-to-stop, --wait, --then, 5s]
           resources:
             limits:
               memory: 2Gi

@@ -77,8 +77,8 @@ tolerations: []
 priorityClassName: ""
 podAnnotations: {}
 
-# Time for a pod to hand over what it leads, and for its clients to finish.
-terminationGracePeriodSeconds: 60
+# How long a pod goes on that is to stop while the others have no majority without it: a week. Otherwise it stops within seconds.
+terminationGracePeriodSeconds: 604800
 
 networkPolicy:
   enabled: true

@@ -1,6 +1,7 @@
 //! `sojourn cluster`: shows and changes the region's nodes and Raft groups.
 
 mod drain;
+mod ok_to_stop;
 mod remains;
 
 use super::{
@@ -69,6 +70,8 @@ enum Act {
     Advice(Shown),
     /// Say in which order to restart the nodes
     RestartPlan(Shown),
+    /// Say whether the node that is asked can be stopped now, without taking a majority away
+    OkToStop(ok_to_stop::OkToStopArgs),
     /// Look at an upgrade to another build, or end it
     Upgrade(UpgradeArgs),
     /// Forget a node for good, after it was drained
@@ -110,6 +113,7 @@ pub async fn run(args: ClusterArgs) -> anyhow::Result<()> {
         Act::Spread(args) => slots::spread(&client, args).await,
         Act::Advice(shown) => rebalance::advise(&client, shown).await,
         Act::RestartPlan(shown) => upgrade::plan(&client, shown).await,
+        Act::OkToStop(args) => ok_to_stop::run(&client, args).await,
         Act::Upgrade(args) => upgrade::run(&client, args).await,
         Act::RemoveNode(args) => drain::remove(&client, args).await,
         Act::TransferLeader { group, to } => {

@@ -116,7 +116,7 @@ impl<'a> World<'a> {
     }
 
     /// The processes of its nodes.
-    fn pids(&self) -> Vec<i32> {
+    pub fn pids(&self) -> Vec<i32> {
         let status = self.dev(&["status", "-o", "json"]);
         let nodes: Value = serde_json::from_str(&status.out).expect("JSON");
         let pids = nodes.as_array().expect("nodes").iter().filter_map(|node| node["pid"].as_i64());

@@ -5,6 +5,7 @@
 #![allow(clippy::print_stderr)]
 
 mod ack;
+mod around;
 mod audit;
 mod configuration;
 mod control;

@@ -17,7 +17,8 @@ metadata:
 spec:
   serviceName: {{ .service }}-nodes
   replicas: {{ $replicas }}
-  # The founders wait for each other, so they start together. Updates go one by one all the same.
+  # The founders wait for each other, so they start together. An update then asks a pod to stop although another one is down, and
+  # may ignore `minReadySeconds`. So each pod waits by itself, in `preStop`.
   podManagementPolicy: Parallel
   # After a restart, the replicas of a pod need a moment to catch up.
   minReadySeconds: 10
@@ -110,6 +111,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 30
           # The node can serve sessions.
           readinessProbe:
             httpGet: {path: /readyz, port: http, scheme: {{ $scheme }}}
@@ -117,10 +119,11 @@ spec:
             timeoutSeconds: 3
             failureThreshold: 2
           lifecycle:
-            # Until no new clients are sent here. Then SIGTERM has the node hand over what it leads.
+            # Until the others have a majority without it, and no new clients are sent here. Then SIGTERM has the node hand over what
+            # it leads.
             preStop:
-              sleep:
-                seconds: 5
+              exec:
+                command: [/usr/bin/sojourn, cluster, ok-to-stop, --wait, --then, 5s]
           resources: {{- toYaml $.Values.resources | nindent 12 }}
           securityContext:
             allowPrivilegeEscalation: false

@@ -37,7 +37,7 @@ mod watch;
 pub use agreed_state::{Agreed, AgreedState, LoadingState, Watcher, encode_change};
 pub use checkpointer::CheckpointOptions;
 pub use group::{Group, GroupParts, RunningGroup};
-pub use group_status::{FollowerFigures, GroupFigures, Role};
+pub use group_status::{BEHIND_ENTRIES_MAX, FollowerFigures, GroupFigures, Role, SILENT_MS_MAX};
 pub use leader_transfer::NotTransferred;
 pub use log_times::Logged;
 pub use logged_state::LogPosition;

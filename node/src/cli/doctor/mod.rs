@@ -26,6 +26,7 @@ pub use report::problems;
 use seen::{Backup, Seen};
 use std::{path::PathBuf, time::Duration};
 use thresholds::Thresholds;
+pub use thresholds::duration;
 
 const EXIT_CODES: &str = "\
 Exit codes:

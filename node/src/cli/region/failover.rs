@@ -166,8 +166,14 @@ mod tests {
         let warning_of = |view: &View| warning(&Regions::new("eu", here, Some(view)));
         let text = warning_of(&view).expect("na may be writing");
         assert!(text.contains("the regions that eu can reach go on without the others"), "{text}");
-        let figures =
-            Figures { leader: NodeId(1), term: 3, voters: [].into(), learners: [].into(), silent_ms: [].into() };
+        let figures = Figures {
+            leader: NodeId(1),
+            term: 3,
+            voters: [].into(),
+            learners: [].into(),
+            silent_ms: [].into(),
+            silent_voters: [].into(),
+        };
         assert_eq!(warning_of(&View { figures: Some(figures), ..view }), None);
         assert_eq!(warning(&Regions::new("eu", here, None)), None, "there is no other region");
     }

@@ -240,6 +240,7 @@ mod tests {
             term: 4,
             voters: [0, 1, 2].map(number).into(),
             learners: [].into(),
+            silent_voters: [].into(),
             silent_ms: BTreeMap::from([(RegionId(0), 60_000), (RegionId(2), 0)]),
         };
         let text = regions(&Regions::new("eu", RegionId(1), Some(&View { figures: Some(figures), ..view(false) })));

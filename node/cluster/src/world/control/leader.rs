@@ -270,8 +270,10 @@ impl Inner {
         let (figures, now_ms) = (group.figures(), self.now_ms());
         let heard = self.heard_ms(group, &group.machine().now(), now_ms).into_iter();
         let silent_ms = heard.map(|(region, at_ms)| (region, now_ms.saturating_sub(at_ms))).collect();
-        let GroupFigures { node, term, voters, learners, .. } = figures;
-        Figures { leader: node, term, voters, learners, silent_ms }
+        let GroupFigures { node, term, voters, learners, followers, .. } = figures;
+        let is_silent = |voter: &NodeId| followers.get(voter).is_some_and(|follower| !follower.lives());
+        let silent_voters = voters.iter().copied().filter(is_silent).collect();
+        Figures { leader: node, term, voters, learners, silent_ms, silent_voters }
     }
 }
 

@@ -123,6 +123,8 @@ pub struct Figures {
     pub learners: BTreeSet<NodeId>,
     /// How long ago each region gave a sign of life, in ms. Regions that never did are missing.
     pub silent_ms: BTreeMap<RegionId, u64>,
+    /// The voters that do not answer the leader.
+    pub silent_voters: BTreeSet<NodeId>,
 }
 
 wire_enum!(Question {
@@ -149,7 +151,7 @@ wire_enum!(Answer {
     10 => HasQuorum,
 });
 wire_struct!(Logged { last, state });
-wire_struct!(Figures { leader, term, voters, learners, silent_ms });
+wire_struct!(Figures { leader, term, voters, learners, silent_ms, @9 silent_voters });
 
 #[cfg(test)]
 mod tests {

@@ -60,6 +60,9 @@ pub struct Voter {
     pub region: String,
     /// The node's number in that region.
     pub node: u64,
+    /// Whether it does not answer the leader.
+    #[serde(default)]
+    pub silent: bool,
 }
 
 /// The name of a failover mode: `automatic` or `operator`.
@@ -128,6 +131,7 @@ impl ControlGroup {
         let voter = |number: &NodeId| Voter {
             region: RemoteRoster::region_of(*number).map_or_else(String::new, |region| name_of(state, region)),
             node: RemoteRoster::node_of(*number).0,
+            silent: figures.silent_voters.contains(number),
         };
         let voters = figures.voters.iter().map(voter).collect();
         Self { leader: voter(&figures.leader), term: figures.term, voters }

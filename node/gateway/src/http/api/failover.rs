@@ -124,6 +124,7 @@ mod tests {
             term: 3,
             voters: [].into(),
             learners: [].into(),
+            silent_voters: [].into(),
             silent_ms: silent_ms.iter().map(|(region, ms)| (RegionId(*region), *ms)).collect(),
         };
         let sessions = BTreeMap::from([(RegionId(0), BTreeMap::from([(NamespaceId(0), 40)]))]);

@@ -1,0 +1,105 @@
+//! `sojourn cluster ok-to-stop`: whether every Raft group keeps its majority without the node that is asked.
+
+use super::group_label;
+use crate::cli::{client::Client, doctor::duration, output};
+use anyhow::bail;
+use clap::Args;
+use sojourn_consensus::raft::{BEHIND_ENTRIES_MAX, SILENT_MS_MAX};
+use sojourn_gateway::http::api::{Regions, Replica, Status};
+use std::time::{Duration, SystemTime};
+use tokio::time::sleep;
+
+/// The pause before the node is asked again.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Voters of the control group that wait take turns by the clock, for so many seconds each. Else those of all regions would see each
+/// other and stop together.
+const TURN_SECONDS: u64 = 20;
+
+/// The part of a turn in which one may go. In the rest it stops, and is missed.
+const GOING_SECONDS: u64 = 5;
+
+#[derive(Debug, Args)]
+pub struct OkToStopArgs {
+    /// Wait until it is
+    #[arg(long)]
+    wait: bool,
+    /// Then wait so much longer, such as 5s, for load balancers to send no more clients
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "wait")]
+    then: Option<u64>,
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// The node is needed, or does not answer.
+pub async fn run(client: &Client, OkToStopArgs { wait, then }: OkToStopArgs) -> anyhow::Result<()> {
+    let mut said = None;
+    loop {
+        let (status, world): (Status, Regions) = (client.get("/v1/status").await?, client.get("/v1/regions").await?);
+        let (node, now) = (&status.answered_by, SystemTime::UNIX_EPOCH.elapsed()?.as_secs());
+        let Some(need) = need_of_region(&status).or_else(|| need_of_world(&status, &world, wait.then_some(now))) else {
+            output::print(&format!("{node} can be stopped.\n"))?;
+            sleep(Duration::from_millis(then.unwrap_or(0))).await;
+            return Ok(());
+        };
+        if !wait {
+            bail!("{node} is needed: {need}. `--wait` waits until it is not");
+        }
+        if said.as_ref() != Some(&need) {
+            output::print(&format!("Waiting: {need}.\n"))?;
+        }
+        said = Some(need);
+        sleep(PAUSE).await;
+    }
+}
+
+/// Whether a group has a majority now, would have none without one of its voters, and could have one.
+fn is_decisive(voters: usize, missing: usize) -> bool {
+    missing > 0 && voters.saturating_sub(missing) == voters / 2 + 1
+}
+
+fn need_of_region(status: &Status) -> Option<String> {
+    let is_ready = |node: &str| status.members.iter().any(|member| member.node == node && member.state == "ready");
+    let is_missing = |replica: &&Replica| {
+        let is_late = replica.behind_entries > Some(BEHIND_ENTRIES_MAX) || replica.silent_ms > Some(SILENT_MS_MAX);
+        replica.node != status.answered_by && (is_late || !is_ready(&replica.node))
+    };
+    status.groups.iter().find_map(|group| {
+        let voters = || group.replicas.iter().filter(|replica| replica.votes);
+        let missing: Vec<&str> = voters().filter(is_missing).map(|replica| &*replica.node).collect();
+        let votes = voters().any(|replica| replica.node == status.answered_by);
+        (votes && is_decisive(voters().count(), missing.len())).then(|| {
+            format!("{} has no majority without it, until {} is back", group_label(&group.group), missing.join(" or "))
+        })
+    })
+}
+
+/// `now` is the Unix time, if the node takes turns with others.
+fn need_of_world(status: &Status, world: &Regions, now: Option<u64>) -> Option<String> {
+    let id = status.members.iter().find(|member| member.node == status.answered_by)?.id;
+    let voters = &world.control.as_ref()?.voters;
+    let place = voters.iter().position(|voter| voter.region == world.here && voter.node == id)?;
+    let missing = voters.iter().filter(|voter| voter.silent && voter.region != world.here);
+    let missing: Vec<&str> = missing.map(|voter| &*voter.region).collect();
+    if is_decisive(voters.len(), missing.len()) {
+        return Some(format!(
+            "the regions have no majority without it, until the voter of {} is back",
+            missing.join(" or ")
+        ));
+    }
+    let in_round = now.filter(|_| voters.len() > 2)? % (TURN_SECONDS * voters.len() as u64);
+    let has_turn = in_round / TURN_SECONDS == place as u64 && in_round % TURN_SECONDS < GOING_SECONDS;
+    (!has_turn).then(|| "it votes for its region, and the voters of all regions take turns".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_who_makes_the_majority_is_needed() {
+        let needed = |voters| (0..voters).filter(|missing| is_decisive(voters, *missing)).collect::<Vec<_>>();
+        assert_eq!([1, 2, 3, 4, 5].map(needed), [vec![], vec![], vec![1], vec![1], vec![2]]);
+    }
+}

@@ -1,0 +1,99 @@
+//! What goes on around a node: signals, supervisors, Sentinel and cluster clients.
+
+use crate::{
+    dev::{World, until, until_seen},
+    ports::free_ports,
+};
+use rustix::process::{Pid, Signal, kill_process};
+use std::{
+    collections::BTreeSet,
+    io::{BufRead, BufReader, Write},
+    net::TcpStream,
+    process::Command,
+    time::{Duration, Instant},
+};
+
+const NODES: [u16; 3] = [0, 1, 2];
+
+/// Half of the time for which an unfinished HTTP request is waited for while a node runs.
+const ENDED_WITHIN: Duration = Duration::from_secs(30);
+
+#[test]
+fn a_region_gets_along_with_what_is_around_it() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let world = World::start_with(free_ports(100), directory.path(), &["--regions", "na"]);
+    a_selected_database_can_be_given_to_a_namespace(&world);
+    all_sentinels_name_one_primary_and_tell_of_the_next(&world);
+    sighup_ends_nobody_and_sigterm_waits_for_no_half_request(&world);
+    no_second_node_may_stop(&world);
+}
+
+fn a_selected_database_can_be_given_to_a_namespace(world: &World<'_>) {
+    assert_eq!(world.answer_at(1, "SELECT 5"), "+OK");
+    world.done(&["namespace", "create", "basket", "--db", "5"]);
+}
+
+/// Sends a command to a node; the lines of what it says from then on.
+fn listen(world: &World<'_>, node: u16, command: &str) -> impl Iterator<Item = String> + use<> {
+    let mut stream = TcpStream::connect(("127.0.0.1", world.base_port + 10 * node + 1)).expect("connected");
+    stream.set_read_timeout(Some(Duration::from_secs(120))).expect("a timeout");
+    stream.write_all(format!("{command}\r\n").as_bytes()).expect("written");
+    BufReader::new(stream).lines().map(|line| line.expect("it goes on"))
+}
+
+fn all_sentinels_name_one_primary_and_tell_of_the_next(world: &World<'_>) {
+    let port = |node| listen(world, node, "SENTINEL GET-MASTER-ADDR-BY-NAME cache").nth(4).expect("a port");
+    let mut named = BTreeSet::new();
+    until("all nodes name the same primary", || {
+        named = NODES.map(port).into();
+        named.len() == 1
+    });
+    let port_of = |node: &u16| (world.base_port + 10 * node + 1).to_string();
+    let next = NODES.into_iter().find(|node| !named.contains(&port_of(node))).expect("another node");
+    let mut news = listen(world, 0, "SUBSCRIBE +switch-master");
+    assert_eq!(news.nth(5).as_deref(), Some(":1"));
+    until("another node leads", || {
+        world.run(&["cluster", "transfer-leader", "system", &format!("na-{next}")]).code == 0
+    });
+    assert!(news.any(|line| line.starts_with("cache 127.0.0.1 ") && line.ends_with(&port_of(&next))));
+}
+
+fn sighup_ends_nobody_and_sigterm_waits_for_no_half_request(world: &World<'_>) {
+    let pid = Pid::from_raw(world.pids()[2]).expect("a pid");
+    let mut half = TcpStream::connect(("127.0.0.1", world.base_port + 22)).expect("connected");
+    half.write_all(b"GET /readyz HTTP/1.1\r\nHo").expect("written");
+    kill_process(pid, Signal::HUP).expect("signalled");
+    assert_eq!(world.answer_at(21, "SET after:hup 1"), "+OK");
+    let asked = Instant::now();
+    kill_process(pid, Signal::TERM).expect("it is still there");
+    until("the node has ended", || !world.pids().contains(&pid.as_raw_pid()));
+    assert!(asked.elapsed() < ENDED_WITHIN);
+}
+
+fn no_second_node_may_stop(world: &World<'_>) {
+    until_seen("a node says that it is needed", || {
+        let said = world.run(&["cluster", "ok-to-stop"]);
+        (said.code == 1 && said.err.contains("until na-2 is back")).then_some(()).ok_or(format!("{said:?}"))
+    });
+    assert_eq!(world.dev(&["start", "na-2"]).code, 0);
+    assert!(world.done(&["cluster", "ok-to-stop", "--wait"]).out.ends_with("can be stopped.\n"));
+}
+
+#[test]
+fn in_cluster_mode_each_key_counts_at_one_node() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut dev = Command::new(env!("CARGO_BIN_EXE_sojourn"));
+    dev.env("SOJOURN_RESP_CLUSTER", "true");
+    let world = World::start_in(dev, free_ports(100), directory.path(), &["--regions", "na"]);
+    for key in 0..20 {
+        let is_taken = |node: &u16| world.redis_at(10 * node + 1, &format!("SET key:{key} 1")) == "+OK";
+        until("its leader takes the key", || NODES.iter().any(is_taken));
+    }
+    for command in ["DBSIZE", "KEYS *"] {
+        until_seen("the nodes have all keys together", || {
+            let said = NODES.map(|node| listen(&world, node, command).next().expect("an answer"));
+            let sum: u32 = said.iter().filter_map(|said| said[1..].parse::<u32>().ok()).sum();
+            (sum == 20).then_some(()).ok_or(format!("{command}: {said:?}"))
+        });
+    }
+}
