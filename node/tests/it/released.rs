@@ -241,6 +241,7 @@ async fn worlds_of_earlier_builds_open_whole() {
     opens("format-6-stopped").await;
     opens("format-7-stopped").await;
     opens("format-8-stopped").await;
+    opens("format-9-stopped").await;
 }
 
 /// `tests/released/client.rs` is the source of the program.
