@@ -2,6 +2,7 @@
 
 pub mod compare;
 pub mod examples;
+pub mod faults;
 pub mod fuzz;
 pub mod load;
 pub mod migration;

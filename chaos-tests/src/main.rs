@@ -13,6 +13,8 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Commands {
+    /// Brings about one fault at a time in three regions while users visit, and says what they noticed.
+    Faults(sojourn_chaos_tests::faults::FaultsArgs),
     /// Feeds every parser with broken input, of which none may panic.
     Fuzz(sojourn_chaos_tests::fuzz::FuzzArgs),
     /// Runs a region, or a world of several, in virtual time through faults drawn from seeds.
@@ -30,6 +32,7 @@ enum Commands {
 #[allow(clippy::print_stderr)]
 fn main() -> ExitCode {
     let done = match Arguments::parse().command {
+        Commands::Faults(args) => sojourn_chaos_tests::faults::run(&args).map_err(|error| format!("{error:#}")),
         Commands::Fuzz(args) => sojourn_chaos_tests::fuzz::run(&args).map_err(|error| format!("{error:#}")),
         Commands::Sim(args) => sojourn_chaos_tests::sim::run(&args).map_err(|error| error.to_string()),
         Commands::Migrate(args) => sojourn_chaos_tests::migration::run(&args).map_err(|error| format!("{error:#}")),

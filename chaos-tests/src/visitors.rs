@@ -48,7 +48,7 @@ const PREFIX: &str = "sess:";
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// Where a node answers users, and where operators.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 struct Addresses {
     resp: SocketAddr,
     http: SocketAddr,
@@ -106,6 +106,8 @@ struct User {
     done: Mutex<Vec<Done>>,
     /// What failed right after another failure, and what ended the visits.
     errors: Mutex<Vec<String>>,
+    /// Why requests have failed.
+    failures: Mutex<BTreeSet<String>>,
     /// When the visit began that is to be written, with its first question.
     visits_since: Mutex<Option<Instant>>,
     /// The present session with the last count that was acknowledged, and the sessions that were ended.
@@ -127,7 +129,16 @@ impl Visitors {
     /// # Errors
     /// No thread can be started.
     pub fn start(numbers: Range<usize>, nodes: &[Node], ways: &'static [LogoutWay]) -> anyhow::Result<Self> {
-        let nodes: Vec<Addresses> = nodes.iter().map(|node| Addresses { resp: node.resp, http: node.http }).collect();
+        Self::travelling(numbers, [nodes, nodes], ways)
+    }
+
+    /// The same for users who log in at the first nodes, and then visit the others.
+    ///
+    /// # Errors
+    /// No thread can be started.
+    pub fn travelling(numbers: Range<usize>, nodes: [&[Node]; 2], ways: &'static [LogoutWay]) -> anyhow::Result<Self> {
+        let nodes: [Vec<Addresses>; 2] =
+            nodes.map(|nodes| nodes.iter().map(|node| Addresses { resp: node.resp, http: node.http }).collect());
         let (stop, waits) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
         let users: Vec<Arc<User>> = numbers.clone().map(|_| Arc::default()).collect();
         let start = |(number, user): (usize, &Arc<User>)| {
@@ -153,9 +164,14 @@ impl Visitors {
 
     /// The same for several groups of users, who are all waited for at the same time.
     pub fn all_go_on(all: &[Self]) -> anyhow::Result<()> {
+        Self::all_visit(all, VISITS_A_SESSION)
+    }
+
+    /// Waits until every user of these groups has made so many more visits.
+    pub fn all_visit(all: &[Self], visits: u64) -> anyhow::Result<()> {
         let users = || all.iter().flat_map(|visitors| visitors.users.iter());
         let told = |user: &Arc<User>| user.visits.load(Ordering::Relaxed);
-        let wanted: Vec<u64> = users().map(|user| told(user) + VISITS_A_SESSION).collect();
+        let wanted: Vec<u64> = users().map(|user| told(user) + visits).collect();
         let has_stopped = || all.iter().any(|visitors| visitors.stop.load(Ordering::Relaxed));
         let reached = || users().zip(&wanted).all(|(user, wanted)| told(user) >= *wanted);
         wait_until("all users to be answered", PROGRESS_TIMEOUT, || has_stopped() || reached())?;
@@ -173,6 +189,21 @@ impl Visitors {
     /// The errors of all requests that failed right after another one, and what ended the visits, each once.
     pub fn errors(&self) -> BTreeSet<String> {
         self.users.iter().flat_map(|user| user.errors.lock().clone()).collect()
+    }
+
+    /// Why requests have failed since the last call.
+    pub fn take_failures(&self) -> BTreeSet<String> {
+        self.users.iter().flat_map(|user| std::mem::take(&mut *user.failures.lock())).collect()
+    }
+
+    /// The sessions that are in use.
+    pub fn sessions(&self) -> Vec<String> {
+        let memories = self.users.iter().map(|user| user.memory.lock());
+        memories
+            .filter(|memory| memory.acknowledged > 0)
+            .map(|memory| memory.session.clone())
+            .filter(|id| !id.is_empty())
+            .collect()
     }
 
     /// What was seen since the last call.
@@ -225,15 +256,26 @@ impl User {
     fn visit_all(
         &self,
         (number, ways): (usize, &[LogoutWay]),
-        nodes: &[Addresses],
+        [at_login, later]: &[Vec<Addresses>; 2],
         stop: &AtomicBool,
         waits: &AtomicBool,
     ) -> anyhow::Result<()> {
         let (mut at, mut logins) = (number, 0);
-        let mut connected: Option<Client> = None;
+        let (mut connected, mut nodes): (Option<Client>, _) = (None, at_login);
         let (mut unknown, mut has_failed, mut leaderless_since) = (0, false, None);
         while !stop.load(Ordering::Relaxed) {
             std::thread::sleep(if waits.load(Ordering::Relaxed) { 20 * PAUSE } else { PAUSE });
+            if self.memory.lock().session.is_empty() {
+                logins += 1;
+                unknown = 0;
+                let mut memory = self.memory.lock();
+                memory.session = format!("{PREFIX}{number}-{logins}");
+                (memory.acknowledged, memory.is_ending) = (0, false);
+            }
+            let wanted = if self.memory.lock().acknowledged == 0 { at_login } else { later };
+            if std::mem::replace(&mut nodes, wanted) != wanted {
+                connected = None;
+            }
             let client = match connected
                 .take()
                 .map_or_else(|| Client::connect(nodes[at % nodes.len()].resp, ANSWER_TIMEOUT), Ok)
@@ -244,14 +286,12 @@ impl User {
                     continue;
                 }
             };
-            if self.memory.lock().session.is_empty() {
-                logins += 1;
-                unknown = 0;
-                let mut memory = self.memory.lock();
-                memory.session = format!("{PREFIX}{number}-{logins}");
-                (memory.acknowledged, memory.is_ending) = (0, false);
+            let visited =
+                self.visit(client, (number, ways[logins % ways.len()], nodes[at % nodes.len()].http), &mut unknown);
+            if let Err(Failed::NoAnswer(error) | Failed::NoLeader(error)) = &visited {
+                self.failures.lock().insert(error.clone());
             }
-            match self.visit(client, (number, ways[logins % ways.len()], nodes[at % nodes.len()].http), &mut unknown) {
+            match visited {
                 Ok(()) => (has_failed, leaderless_since) = (false, None),
                 Err(Failed::Strange(error)) => return Err(error),
                 // The next node is asked, over a new connection: an answer to this one may still come.

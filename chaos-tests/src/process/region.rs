@@ -27,6 +27,9 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often it is looked whether the sessions are spread.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
+/// The file that says how wrong a node's clock is.
+const CLOCK: &str = "clock";
+
 /// What region to start.
 #[derive(Clone, Debug)]
 pub struct RegionOptions {
@@ -88,6 +91,24 @@ impl Node {
         self.child.as_ref().with_context(|| format!("node {} is down", self.id))
     }
 
+    /// Its name, by which operators know it.
+    pub fn name(&self, region: &Region) -> String {
+        format!("{}-{}", region.name(), self.id - 1)
+    }
+
+    /// Where its data is.
+    pub fn data_dir(&self) -> PathBuf {
+        self.launch.directory.join("data")
+    }
+
+    /// Sets its clock so many ms ahead, or behind. See [`Region::allow_wrong_clock`].
+    ///
+    /// # Errors
+    /// The disk is full.
+    pub fn set_clock(&self, ahead_ms: i64) -> anyhow::Result<()> {
+        Ok(fs::write(self.launch.directory.join(CLOCK), ahead_ms.to_string())?)
+    }
+
     /// Whether it says that it can answer for every slot.
     pub fn is_ready(&self) -> bool {
         self.child.is_some() && http_get(self.http, "/readyz").is_ok_and(|(status, _)| status == 200)
@@ -106,7 +127,7 @@ impl Node {
     /// # Errors
     /// It has none.
     pub fn stored_bytes(&self) -> anyhow::Result<u64> {
-        let mut ahead = vec![self.launch.directory.join("data/engine")];
+        let mut ahead = vec![self.data_dir().join("engine")];
         let mut bytes = 0;
         while let Some(directory) = ahead.pop() {
             for entry in fs::read_dir(&directory)? {
@@ -286,6 +307,11 @@ impl Region {
     /// Has a node run another binary from its next start on.
     pub fn set_program(&mut self, position: usize, program: &Path) {
         self.nodes[position].launch.program = program.to_owned();
+    }
+
+    /// Has a node heed [`Node::set_clock`] from its next start on.
+    pub fn allow_wrong_clock(&mut self, position: usize) {
+        self.nodes[position].launch.arguments.extend(["--clock".into(), CLOCK.into()]);
     }
 
     /// Whether a node that was started has not ended.

@@ -1,4 +1,4 @@
-//! The binary of the first release.
+//! The binaries of earlier releases.
 
 use crate::process::workspace;
 use anyhow::Context;
@@ -8,15 +8,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Where it is, compressed.
-const RELEASED: &str = "node/tests/released/sojourn-bc39559.zst";
+/// The commit of the first release.
+pub const FIRST_RELEASE: &str = "bc39559";
 
-/// Unpacks it into a directory.
+/// That of the second one.
+pub const SECOND_RELEASE: &str = "6f0fccf";
+
+/// Unpacks the binary of a release into a directory.
 ///
 /// # Errors
 /// It is missing, or the disk is full.
-pub fn unpack(directory: &Path) -> anyhow::Result<PathBuf> {
-    let (packed, program) = (workspace().join(RELEASED), directory.join("sojourn-released"));
+pub fn unpack(release: &str, directory: &Path) -> anyhow::Result<PathBuf> {
+    let packed = workspace().join(format!("node/tests/released/sojourn-{release}.zst"));
+    let program = directory.join(format!("sojourn-{release}"));
     let packed = File::open(&packed).with_context(|| format!("cannot read {}", packed.display()))?;
     zstd::stream::copy_decode(packed, File::create(&program)?)?;
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755))?;

@@ -3,7 +3,7 @@
 //! The region begins with an earlier build, by default that of the first release. Its nodes get this build, go back to the
 //! earlier one, and get this one again, one at a time. Then the upgrade is finalized, and the earlier build has to refuse.
 
-mod earlier;
+pub mod earlier;
 
 use crate::{
     process::{
@@ -208,7 +208,8 @@ struct Builds {
 impl Builds {
     fn find(from: Option<&Path>) -> anyhow::Result<Self> {
         let unpacked = tempfile::tempdir()?;
-        let old = from.map_or_else(|| earlier::unpack(unpacked.path()), |from| Ok(from.to_owned()))?;
+        let old =
+            from.map_or_else(|| earlier::unpack(earlier::FIRST_RELEASE, unpacked.path()), |from| Ok(from.to_owned()))?;
         Ok(Self { old, new: sojourn_binary(Profile::own())?, _unpacked: unpacked })
     }
 
@@ -263,7 +264,7 @@ fn revokes(nodes: &[Node]) -> anyhow::Result<()> {
 }
 
 /// Finalizes the upgrade through the first of `asked`, and waits until all of `nodes` say so.
-fn finalize(asked: &[Node], nodes: &[Node]) -> anyhow::Result<()> {
+pub(crate) fn finalize(asked: &[Node], nodes: &[Node]) -> anyhow::Result<()> {
     let request = Request { method: "POST", json: "{}", timeout: ASK_TIMEOUT, ..Request::get("/v1/upgrade/finalize") };
     // It is refused while a node does not say which format it knows.
     until_done("the upgrade to be finalized", AGREED_MAX, || {

@@ -14,20 +14,21 @@ use sojourn_cluster::region::rpc_messages::{
 };
 use sojourn_consensus::{
     peers::{
-        Greeting,
+        Greeting, detours,
         frame::{self, Kind, Message},
         read_message, take_frame,
     },
     raft::{LogEntry, LogId, PieceHead, Types, Vote, decode_append, decode_entry, encode_entry, service},
     shard::WriteBatch,
 };
-use sojourn_core::{Answer, Command, Query};
+use sojourn_core::{Answer, Command, NodeId, Query};
 use sojourn_proto::wire::{FORMAT_VERSION, decode_all, encode};
 
 pub const TARGETS: &[Target] = &[
     Target::new("greeting", "the first message on a connection between nodes", greetings, greet),
     Target::new("frames", "frames between nodes, and the calls of Raft, writes and reads in them", frames, receive)
         .taking(8 << 20),
+    Target::new("detours", "what regions tell each other to go around a cut link", detours, take_detour),
 ];
 
 fn written<T: Serialize>(value: &T) -> Vec<u8> {
@@ -69,6 +70,24 @@ fn greet(mut input: &[u8]) -> bool {
 const CALLS_MAX: usize = 16;
 
 /// Frames with an answer and a call.
+fn detours() -> Corpus {
+    let frame = detours::Message::Frame { number: 7, frame: Bytes::from_static(b"more") }.to_frame();
+    let messages = [
+        detours::Message::Probe { sent_ms: 5 },
+        detours::Message::Answer { sent_ms: 5, received: [1, 2] },
+        detours::Message::PassOn { to: NodeId(3), frame: frame.clone() },
+        detours::Message::Passed { from: NodeId(3), frame: frame.clone() },
+    ];
+    let frames = messages.iter().map(detours::Message::to_frame).chain([frame]);
+    Corpus { inputs: frames.map(Vec::from).collect(), words: &[] }
+}
+
+fn take_detour(input: &[u8]) -> bool {
+    let Some(message) = detours::Message::of(&Bytes::copy_from_slice(input)) else { return false };
+    assert!(detours::Message::of(&message.to_frame()) == Some(message), "a message is not read as it was written");
+    true
+}
+
 fn frames() -> Corpus {
     let answer = encode_answer(&Ok(grown::<Answer>().into_iter().take(2).collect::<Vec<_>>()));
     let inputs = calls().into_iter().map(|(number, body)| {

@@ -1,0 +1,187 @@
+//! One fault at a time in a world of real nodes while users visit, and what they notice: `chaos-tests faults`.
+//!
+//! The world begins with the build of the second release and is upgraded node by node. Then each kind of fault happens once in a round, at
+//! places that a seed chooses. The run fails if a visit is lost, a session comes back or ends early, or a user is not served while a fault
+//! lasts. How long users wait is measured and not judged.
+
+mod copies;
+mod kinds;
+mod report;
+mod small_disk;
+
+use crate::{
+    process::{Profile, RegionOptions, World, WorldOptions, sojourn_binary},
+    upgrade::{earlier, finalize, look},
+    visitors::{Counts, LogoutWay, Visitors},
+};
+use anyhow::Context;
+use clap::Parser;
+use copies::Copies;
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
+use report::Report;
+use small_disk::SmallDisk;
+use std::{
+    collections::BTreeSet,
+    io::{Write, stderr, stdout},
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+const REGIONS: usize = 3;
+const NODES: usize = 3;
+
+/// Users ask the first nodes of a region. The last one may be frozen, which those who ask it would notice for as long as that lasts.
+const ASKED: usize = 2;
+
+/// Of each region, so many users stay at home, and so many travel to the next region.
+const USERS: usize = 2;
+
+const WAYS: &[LogoutWay] = &[LogoutWay::Del, LogoutWay::Transaction, LogoutWay::Operator];
+
+/// Brings about one fault at a time in three regions while users visit.
+#[derive(Debug, Parser)]
+pub struct FaultsArgs {
+    /// Begin rounds for so long. With 0, each fault happens once.
+    #[arg(long, default_value_t = 60)]
+    minutes: u64,
+    /// How long the way from one region to another takes.
+    #[arg(long, default_value_t = 40)]
+    delay_ms: u64,
+    /// Chooses order and places [default: any]
+    #[arg(long)]
+    seed: Option<u64>,
+    /// Only faults whose line in the table has this text.
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    only: String,
+}
+
+/// A world in use.
+struct Stage {
+    // Before the world: they end first.
+    visitors: Vec<Visitors>,
+    copies: Copies,
+    world: World,
+    /// That of the last node of the last region.
+    small_disk: Option<SmallDisk>,
+    report: Report,
+}
+
+/// Runs it and prints the table.
+///
+/// # Errors
+/// A node does not start, a user is not served, or a promise was broken.
+pub fn run(args: &FaultsArgs) -> anyhow::Result<()> {
+    // Before any process is started, so that all of them see it.
+    let small_disk = SmallDisk::mount().inspect_err(|error| tell(&format!("No disk gets full: {error:#}"))).ok();
+    let unpacked = tempfile::tempdir()?;
+    let program = Some(earlier::unpack(earlier::SECOND_RELEASE, unpacked.path())?);
+    let region = RegionOptions { program, nodes: NODES, ..RegionOptions::default() };
+    let world =
+        World::start(&WorldOptions { region, delay: Duration::from_millis(args.delay_ms), ..WorldOptions::default() })?;
+    let mut stage = Stage::set(world, small_disk)?;
+    let played = stage.upgrade().and_then(|()| stage.play(args)).and_then(|()| stage.look_at_all());
+    writeln!(stdout(), "{}", stage.report)?;
+    played.and_then(|()| stage.report.check()).inspect_err(|_| tell(&stage.world.tails()))
+}
+
+fn tell(line: &str) {
+    // Nobody may be reading.
+    let _unread = writeln!(stderr(), "{line}");
+}
+
+impl Stage {
+    fn set(world: World, small_disk: Option<SmallDisk>) -> anyhow::Result<Self> {
+        world.wait_leased()?;
+        let asked = |region: usize| &world.regions()[region % REGIONS].nodes()[..ASKED];
+        let routes = (0..REGIONS).flat_map(|home| [[asked(home), asked(home)], [asked(home), asked(home + 1)]]);
+        let visit = |(route, first)| Visitors::travelling(first..first + USERS, route, WAYS);
+        let visitors = routes.zip((0..).step_by(USERS)).map(visit).collect::<anyhow::Result<_>>()?;
+        let copies = Copies::watch(&(0..REGIONS).map(asked).collect::<Vec<_>>());
+        Ok(Self { visitors, copies, world, small_disk, report: Report::default() })
+    }
+
+    fn upgrade(&mut self) -> anyhow::Result<()> {
+        let program = sojourn_binary(Profile::own())?;
+        self.serves()?;
+        self.noticed();
+        for (region, node) in (0..REGIONS).flat_map(|region| (0..NODES).map(move |node| (region, node))) {
+            self.step("a node is upgraded", |stage| {
+                let nodes = &mut stage.world.regions_mut()[region];
+                nodes.shut_down(node)?;
+                if let Some(disk) = stage.small_disk.as_ref().filter(|_| (region, node) == (REGIONS - 1, NODES - 1)) {
+                    disk.take(&nodes.nodes()[node].data_dir())?;
+                }
+                nodes.set_program(node, &program);
+                nodes.allow_wrong_clock(node);
+                nodes.start_node(node)
+            })?;
+        }
+        self.step("the upgrade is finalized", |stage| {
+            let regions = stage.world.regions();
+            regions.iter().try_for_each(|region| finalize(regions[0].nodes(), region.nodes()))
+        })
+    }
+
+    fn play(&mut self, args: &FaultsArgs) -> anyhow::Result<()> {
+        let (seed, began) = (args.seed.unwrap_or_else(|| rand::rng().random_range(0..1_000_000)), Instant::now());
+        tell(&format!("seed {seed}"));
+        let mut random = StdRng::seed_from_u64(seed);
+        let mut faults: Vec<_> = kinds::ALL.iter().filter(|(name, _)| name.contains(&args.only)).collect();
+        loop {
+            for (name, happens) in &faults {
+                let place = kinds::Place::draw(&mut random);
+                tell(&format!("{name}: {place:?}"));
+                happens(self, name, place)?;
+            }
+            if began.elapsed().as_secs() >= args.minutes * 60 {
+                return Ok(());
+            }
+            faults.shuffle(&mut random);
+        }
+    }
+
+    /// Does something, waits until all is well again, and notes what users noticed meanwhile.
+    fn step(&mut self, name: &'static str, act: impl FnOnce(&mut Self) -> anyhow::Result<()>) -> anyhow::Result<()> {
+        act(self).context(name)?;
+        for region in self.world.regions_mut() {
+            region.wait_ready().context(name)?;
+        }
+        self.lasts(1).context(name)?;
+        let (counts, seen_ms) = self.noticed();
+        tell(&format!(
+            "  {name}: {} failed, longest visit {} ms, seen after {seen_ms} ms",
+            counts.failures, counts.longest_ms
+        ));
+        let failures: BTreeSet<String> = self.visitors.iter().flat_map(Visitors::take_failures).collect();
+        failures.iter().for_each(|failure| tell(&format!("    {failure}")));
+        self.report.add(name, counts, seen_ms);
+        Ok(())
+    }
+
+    /// Leaves things as they are for so many seconds, and until every user was served after that.
+    fn lasts(&self, seconds: u64) -> anyhow::Result<()> {
+        sleep(Duration::from_secs(seconds));
+        self.serves()
+    }
+
+    fn serves(&self) -> anyhow::Result<()> {
+        Visitors::all_visit(&self.visitors, 2)?;
+        self.copies.wait_seen()
+    }
+
+    /// What users saw since the last call, and how many ms it took at most until a write was seen in another region.
+    fn noticed(&self) -> (Counts, u64) {
+        let counts = self.visitors.iter().map(Visitors::take_counts).fold(Counts::default(), Counts::plus);
+        (counts, self.copies.take_longest_ms())
+    }
+
+    /// Ends all visits, and looks for every session that was used.
+    fn look_at_all(&mut self) -> anyhow::Result<()> {
+        for (number, visitors) in std::mem::take(&mut self.visitors).into_iter().enumerate() {
+            // Where they have visited: another region may show what was a second ago.
+            let region = &self.world.regions()[number.div_ceil(2) % REGIONS];
+            self.report.add_broken(visitors.stop(look(region.nodes())?)?);
+        }
+        Ok(())
+    }
+}
