@@ -23,7 +23,7 @@ pub struct Kind {
 const KINDS: [Kind; 5] = [
     Kind { name: "a region", regions: 1, losses: false, gate: 100, release: 20_000 },
     Kind { name: "three regions", regions: 3, losses: false, gate: 40, release: 5_000 },
-    Kind { name: "three regions, some lost", regions: 3, losses: true, gate: 60, release: 2_000 },
+    Kind { name: "three regions, some lost", regions: 3, losses: true, gate: 90, release: 2_000 },
     Kind { name: "five regions", regions: 5, losses: false, gate: 4, release: 250 },
     Kind { name: "five regions, some lost", regions: 5, losses: true, gate: 6, release: 250 },
 ];

@@ -94,7 +94,9 @@ async fn calls_go_around_a_cut_and_directly_again_after_it() {
         cut(&network, na.id, eu.id, true);
         cut(&network, eu.id, na.id, true);
         let began = Instant::now();
-        while call(&na, &eu).await.is_err() {}
+        while call(&na, &eu).await.is_err() {
+            sleep(Duration::from_millis(10)).await;
+        }
         assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
         for _call in 0..100 {
             assert_eq!(call(&na, &eu).await.map(|took| (took.as_millis() + 20) / 40), Ok(4));
