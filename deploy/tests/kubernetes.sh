@@ -92,7 +92,7 @@ eventually 60 says apples redis 2 GET cart
 echo "keeps its majority"
 before_stop() {
     local arguments
-    mapfile -t arguments <"$work/sojourn-na-$1/before-stop"
+    mapfile -t arguments <"$work/sojourn-na-$1/pre-stop"
     in_pod "sojourn-na-$1" "${arguments[@]}"
 }
 (before_stop 1) >"$work/may-stop" || fail "a pod cannot find out whether it may stop"

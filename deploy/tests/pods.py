@@ -77,7 +77,7 @@ def lay_pod(name, pod, maps, directory):
 
     lines = {
         "arguments": [filled(argument) for argument in container["args"]],
-        "before-stop": container["lifecycle"]["preStop"]["exec"]["command"][1:],
+        "pre-stop": container["lifecycle"]["preStop"]["exec"]["command"][1:],
         "environment": [f"{variable}={text}" for variable, text in environment.items()],
         "mounts": [f"{sources[mount['name']]} {mount['mountPath']}" for mount in container["volumeMounts"]],
         "user": [f"{context['runAsUser']}:{context['runAsGroup']}"],
