@@ -189,7 +189,7 @@ pub(crate) struct Inner {
 
 impl RegionNode {
     /// Whether this node can answer clients: the region is founded, other regions (if any) can be reached, and the
-    /// node holds all of its shards and knows their leaders.
+    /// node has waited for its first lease, holds all of its shards and knows their leaders.
     pub fn is_ready(&self) -> bool {
         self.inner.is_ready()
     }
@@ -300,7 +300,9 @@ impl Inner {
     pub fn is_ready(&self) -> bool {
         let region = self.system.machine().now();
         let led = |shard: &ShardId| self.shards.get(*shard).is_some_and(|shard| shard.group.leader().is_some());
-        region.world != 0 && self.router().is_ok() && !self.is_stopping() && self.placed_here(&region).iter().all(led)
+        // Who is ready is given shards to lead, and would refuse their requests without a lease.
+        let may_answer = self.router().is_ok() && !self.leases.is_first_awaited();
+        region.world != 0 && may_answer && !self.is_stopping() && self.placed_here(&region).iter().all(led)
     }
 
     /// Whether this node is stopping: it hands over its leaderships and takes no new ones.

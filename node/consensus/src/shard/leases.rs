@@ -67,6 +67,11 @@ impl Leases {
         until_ms > 0 && self.now_ms() < until_ms
     }
 
+    /// Whether the node has just started, and waits for its first lease or to hear that it needs none.
+    pub fn is_first_awaited(&self) -> bool {
+        self.is_in_doubt() && self.held.read().is_empty()
+    }
+
     /// For how long writes for `home` may be acknowledged if its lease is not renewed, in ms.
     pub fn remaining_ms(&self, home: RegionId) -> u64 {
         self.held.read().get(&home).map_or(0, |lease| lease.until_ms().saturating_sub(self.now_ms()))
