@@ -2,7 +2,8 @@
 //!
 //! Which node should lead a shard follows from the placement and from which nodes are ready, so all nodes come to the
 //! same answer. A leader transfers a shard only after two checks in a row had the same result, one shard at a time,
-//! and then leaves that shard alone for a while. A shard that another node is copying keeps its leader.
+//! and then leaves that shard alone for a while. A shard that another node is copying keeps its leader, and so does one whose
+//! copies stand in for a silent region: only that leader knows how old they are.
 
 use crate::region::{admin::status::NodeStatus, node::Inner};
 use sojourn_consensus::raft::FollowerFigures;
@@ -14,6 +15,7 @@ use sojourn_core::{
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::Range,
     time::Duration,
 };
 use tokio::time::Instant;
@@ -26,6 +28,9 @@ const REST: Duration = Duration::from_secs(10);
 
 /// For how long a node that copies a shard may be silent until the shard no longer keeps its leader for it.
 const SILENT_MAX: Duration = Duration::from_secs(60);
+
+/// How old the copies of a silent region are while their shard keeps its leader: for as long as degraded sessions use them.
+const STANDING_IN: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(15 * 60);
 
 /// What a node remembers between checks.
 #[derive(Default)]
@@ -80,7 +85,11 @@ impl Balance {
     }
 
     async fn wish(&mut self, inner: &Inner, region: &RegionState) -> Option<(ShardId, NodeId)> {
-        let led = self.movable(inner);
+        let mut led = self.movable(inner);
+        led.retain(|shard| {
+            let copies = inner.shards.get(*shard).and_then(|shard| shard.current_staleness());
+            copies.is_none_or(|copies| !copies.lags().iter().any(|lag| STANDING_IN.contains(&lag.age)))
+        });
         let is_right = |member: &Member| inner.clocks.apart_ms(member.id).is_none();
         let members = || {
             let stays = |member: &&Member| member.disk.is_some() && !member.draining && is_right(member);
