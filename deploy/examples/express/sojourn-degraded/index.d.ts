@@ -9,7 +9,7 @@ export interface Degraded {
    * wait until a handler calls `mergeKept` or `dropKept`. The default is `merge`.
    */
   onRecovery?: "merge" | "drop" | "ask";
-  /** How long each call of the store may take before a request goes on without it, in milliseconds. The default is 1000. */
+  /** How long each call of the store may take before a request goes on without it, in milliseconds. The default is 3000. */
   patienceMs?: number;
   /**
    * Encrypts what browsers keep: at least 32 random bytes, the same on all servers. Of several the first encrypts, and all decrypt.
@@ -36,10 +36,10 @@ export function isDegraded(request: Request): boolean;
 /** What visitors should read while their sessions are temporary, as HTML; nothing while all is well. */
 export function banner(request: Request): string;
 
-/** With `onRecovery: "ask"`: what the visitor changed without the store, with `null` for what was removed. `null` if that is nothing. */
+/** What the visitor changed without the store and is not in the session, with `null` for what was removed; `null` if nothing. */
 export function kept(request: Request): Record<string, unknown> | null;
 
-/** Takes that into the session. */
+/** Takes that into the session. Members of objects and arrays are united; where both have a value, the kept one wins. */
 export function mergeKept(request: Request): void;
 
 /** Forgets it. */

@@ -55,7 +55,7 @@ function storeFor(visit, store) {
 
 /** Middleware like `session(options)`, where `session` is what `express-session` exports. */
 function degradable(session, options, going = {}) {
-  const { identity = ["passport", "user", "userId"], onRecovery = "merge", patienceMs = 1_000, secret = options.secret } = going;
+  const { identity = ["passport", "user", "userId"], onRecovery = "merge", patienceMs = 3_000, secret = options.secret } = going;
   const { warning = RECOVERIES[onRecovery], warnInJson = true } = going;
   if (!Object.hasOwn(RECOVERIES, onRecovery)) throw new TypeError(`onRecovery is merge, drop or ask, not ${onRecovery}`);
   const { key = "connect.sid", name = key, resave = true, saveUninitialized = true, unset } = options;
@@ -108,13 +108,13 @@ function banner(request) {
   return isDegraded(request) ? `<p class="session-degraded" role="status">${text}</p>` : "";
 }
 
-/** With `onRecovery: "ask"`: what the visitor changed while the store was away, `null` for what was removed. */
+/** What the visitor changed while the store was away, as far as it is not in the session; `null` for what was removed. */
 function kept(request) {
   const changes = visits.get(request)?.waiting;
-  return changes && Object.fromEntries([...changes].map(([key, json]) => [key, JSON.parse(json)]));
+  return changes && Object.fromEntries([...changes].map(([key, { json }]) => [key, JSON.parse(json)]));
 }
 
-/** Takes that into the session. */
+/** Takes that into the session. Where both have a value, the kept one wins. */
 const mergeKept = (request) => visits.get(request)?.decide(true);
 
 /** Forgets it. */

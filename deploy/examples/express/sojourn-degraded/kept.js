@@ -28,14 +28,6 @@ function difference(before, after) {
   return new Map([...set, ...gone.map((key) => [key, null])]);
 }
 
-/** Changes a session. */
-function apply(changes, session) {
-  for (const [key, json] of changes) {
-    if (json === null) delete session[key];
-    else session[key] = JSON.parse(json);
-  }
-}
-
 /** Encrypts changes, bound to the session that they belong to, so that nobody reads, alters or moves them. */
 class Seal {
   #keys;
@@ -50,9 +42,10 @@ class Seal {
 
   /** The text of a cookie; `null` if the changes are too large for one. */
   seal(changes, session) {
+    const rows = [...changes].map(([key, { json, over, hasLost }]) => [key, json, over, hasLost]);
     const nonce = randomBytes(NONCE_BYTES);
     const cipher = createCipheriv(CIPHER, this.#keys[0], nonce, { authTagLength: TAG_BYTES }).setAAD(Buffer.from(session));
-    const sealed = [cipher.update(JSON.stringify([Date.now(), [...changes]])), cipher.final()];
+    const sealed = [cipher.update(JSON.stringify([Date.now(), rows])), cipher.final()];
     const text = Buffer.concat([nonce, ...sealed, cipher.getAuthTag()]).toString("base64url");
     return text.length <= COOKIE_BYTES_MAX ? text : null;
   }
@@ -65,7 +58,9 @@ class Seal {
     for (const key of this.#keys) {
       try {
         const cipher = createDecipheriv(CIPHER, key, nonce, { authTagLength: TAG_BYTES }).setAAD(Buffer.from(session)).setAuthTag(tag);
-        const [keptAt, changes] = JSON.parse(Buffer.concat([cipher.update(sealed), cipher.final()]));
+        const [keptAt, rows] = JSON.parse(Buffer.concat([cipher.update(sealed), cipher.final()]));
+        // Rows of earlier versions end after the JSON.
+        const changes = rows.map(([key, json, over = null, hasLost = false]) => [key, { json, over, hasLost }]);
         return new Map(Date.now() - keptAt <= KEPT_FOR_MS ? changes : []);
       } catch {
         // Another key may have sealed it.
@@ -75,4 +70,4 @@ class Seal {
   }
 }
 
-module.exports = { KEPT_FOR_MS, Seal, apply, difference, valuesOf };
+module.exports = { KEPT_FOR_MS, Seal, difference, valuesOf };

@@ -2,7 +2,8 @@
 
 "use strict";
 
-const { KEPT_FOR_MS, apply, difference, valuesOf } = require("./kept.js");
+const { KEPT_FOR_MS, difference, valuesOf } = require("./kept.js");
+const { mark, merge } = require("./merge.js");
 const { StoreAway } = require("./reach.js");
 
 const TOO_MUCH = "the session store cannot be reached, and more was changed than a browser can keep";
@@ -23,8 +24,10 @@ function cookieIn(header, name) {
 class Visit {
   /** Why the store cannot be reached, if the request goes on without it. */
   outage = null;
-  /** What earlier requests have changed without the store, as far as it is not in the session: JSON by key. */
+  /** What earlier requests have changed without the store, as far as it is not in the stored session, by key. */
   #kept = new Map();
+  /** Whether that is less than the browser has. */
+  #hasMerged = false;
   #site;
   #request;
   #cookies;
@@ -50,14 +53,14 @@ class Visit {
     return this.#site.warning;
   }
 
-  /** What was changed in an earlier outage, if the application decides what becomes of it. */
+  /** What was changed in an earlier outage, if it has lost or the application decides what becomes of it. */
   get waiting() {
     return this.#kept.size && !this.outage ? this.#kept : null;
   }
 
   /** Takes what waits into the session, or forgets it. */
   decide(isTaken) {
-    if (isTaken) apply(this.waiting ?? [], this.#request.session);
+    if (isTaken) merge(this.waiting ?? [], this.#request.session, true);
     if (!this.outage) this.#kept = new Map();
   }
 
@@ -80,9 +83,19 @@ class Visit {
       this.outage = await reach.ask("get", request.sessionID).then(() => null, outageOf);
     }
     this.#cookie = request.session.cookie;
-    if (this.outage || onRecovery === "merge") apply(kept, request.session);
-    if (this.outage) this.#known = valuesOf(request.session);
-    if (this.outage || onRecovery === "ask") this.#kept = kept;
+    if (this.outage) {
+      const unsaved = [...kept].filter(([, change]) => !change.hasLost);
+      merge(unsaved, request.session, true);
+      this.#known = valuesOf(request.session);
+      this.#kept = kept;
+      return;
+    }
+    // What was read from a session ends with it.
+    const left = new Map([...kept].filter(([, change]) => this.#isStored || change.over === null));
+    if (onRecovery === "ask") this.#kept = left;
+    if (onRecovery !== "merge") return;
+    this.#kept = merge(left, request.session, false);
+    this.#hasMerged = [...left.values()].some((change) => !change.hasLost);
   }
 
   /** Saves a session. Without the store, checks that the browser can keep what was changed. */
@@ -146,8 +159,9 @@ class Visit {
   keptCookie() {
     const { session } = this.#request;
     if (this.outage) return session && this.#setCookie(this.#sealed(session), KEPT_FOR_MS);
-    const isOver = this.#cookies.kept && this.#isSettled && !this.#kept.size;
-    return isOver ? this.#setCookie("", 0) : undefined;
+    if (!this.#cookies.kept || !this.#isSettled) return undefined;
+    if (!this.#kept.size) return this.#setCookie("", 0);
+    return this.#hasMerged ? this.#setCookie(this.#site.seal.seal(this.#kept, this.#cookies.session), KEPT_FOR_MS) : undefined;
   }
 
   /** The cookie of what waits for a decision, if `headers` give the session another cookie than the one that it is bound to. */
@@ -165,7 +179,12 @@ class Visit {
     const isOther = (key) => (this.#known.get(key) ?? "null") !== (values.get(key) ?? "null");
     // A browser can send an old cookie again: it would log in somebody who has logged out since.
     if (this.#hasNewId || identity.some(isOther)) throw new StoreAway(NOT_NOW, { cause: this.outage });
-    const changes = new Map([...this.#kept, ...difference(this.#known, values)]);
+    const changes = new Map(this.#kept);
+    for (const [key, json] of difference(this.#known, values)) {
+      const before = changes.get(key);
+      const unread = before?.hasLost ? null : (before?.over ?? null);
+      changes.set(key, { json, over: this.#isStored ? mark(this.#known.get(key)) : unread, hasLost: false });
+    }
     const text = changes.size ? seal.seal(changes, this.#cookies.session) : "";
     if (text === null) throw new StoreAway(TOO_MUCH, { cause: this.outage });
     return text;

@@ -39,6 +39,12 @@ async function serve(degraded = {}, options = {}) {
     request.session.cart = request.params.article;
     request.session.save((error) => (error ? next(error) : response.redirect("/read")));
   });
+  app.get("/add/:article", (request, response) => {
+    request.session.basket = { ...request.session.basket, [request.params.article]: 1 };
+    request.session.seen = [...(request.session.seen ?? []), request.params.article];
+    response.json({});
+  });
+  app.get("/basket", (request, response) => response.json([Object.keys(request.session.basket ?? {}), request.session.seen ?? []]));
   app.get("/empty", (request, response) => {
     delete request.session.cart;
     response.json({});
@@ -116,6 +122,7 @@ test("a site goes on without its store, and what was changed is merged, dropped 
     assert.deepEqual(await browser.get("/put/apple"), { status: 200, body: { cart: "apple" }, isDegraded: false });
   }
   await merges.get("/login/ada");
+  for (const browser of [merges, asks]) await browser.get("/add/book");
 
   await redis.kill();
   for (const browser of [merges, drops, asks, newcomer, undecided]) {
@@ -134,6 +141,7 @@ test("a site goes on without its store, and what was changed is merged, dropped 
       assert.match(refused.body.error, /^(nobody|the session store) can/, "the site's own page says it");
     }
   }
+  for (const browser of [merges, asks]) await browser.get("/add/pen");
   assert.match((await merges.get("/page")).body, /<p class="session-degraded" role="status">Your session/);
   assert.deepEqual((await merges.get("/list")).body, ["apple"]);
   const thief = merging();
@@ -141,14 +149,19 @@ test("a site goes on without its store, and what was changed is merged, dropped 
   assert.equal((await thief.get("/read")).body.cart, null, "it is bound to its session");
 
   await redis.start();
+  assert.deepEqual(await untilBack(merges, "/basket"), [["book", "pen"], ["book", "pen"]]);
+  assert.deepEqual(await untilBack(merges, "/read"), { cart: "apple", user: "ada" }, "what was not read is not replaced");
+  assert.deepEqual((await merges.get("/kept")).body.kept, { cart: "plum" });
+  await merges.get("/merge");
   assert.deepEqual(await untilBack(merges, "/read"), { cart: "plum", user: "ada" });
   assert.deepEqual(await untilBack(newcomer, "/read"), { cart: "plum", user: null });
   assert.deepEqual(await untilBack(drops, "/read"), { cart: "apple", user: null });
   assert.deepEqual(await untilBack(asks, "/read"), { cart: "apple", user: null });
-  assert.deepEqual(await untilBack(asks, "/kept"), { kept: { cart: "plum" }, isDegraded: false });
+  assert.deepEqual(await untilBack(asks, "/kept"), { kept: { cart: "plum", basket: { pen: 1 }, seen: ["pen"] }, isDegraded: false });
   const hasKept = [merges, newcomer, drops, asks].map((browser) => browser.cookies.has("connect.sid-kept"));
   assert.deepEqual(hasKept, [false, false, false, true]);
   await asks.get("/merge");
+  assert.deepEqual((await asks.get("/basket")).body, [["book", "pen"], ["book", "pen"]]);
   assert.deepEqual((await asks.get("/read")).body, { cart: "plum", user: null });
   assert.equal(asks.cookies.has("connect.sid-kept"), false);
   for (const path of ["/put/fig", "/login/eve", "/read"]) await untilBack(undecided, path);
@@ -188,7 +201,7 @@ test("a store that says nothing holds nobody up", async () => {
   }
   assert.ok(waited < visitors.length / 2, `few of them wait, not ${waited}`);
   redis.release();
-  assert.equal((await untilBack(visitors[0], "/read")).cart, "pear");
+  assert.deepEqual((await untilBack(visitors[0], "/kept")).kept, { cart: "pear" });
   assert.equal((await untilBack(visitors[1], "/read")).cart, "apple");
 });
 
