@@ -5,7 +5,9 @@ use super::{
     v1,
 };
 use bytes::Bytes;
-use sojourn_core::{Incarnation, Owner, Stamp, Token, Version, View, query::Line};
+use sojourn_core::{
+    Event, Incarnation, Key, Owner, Record, Stamp, Token, Version, View, query::Line, routing::Country,
+};
 
 /// The answer to creating a session.
 #[derive(Clone, PartialEq, Eq)]
@@ -65,9 +67,16 @@ pub struct Destroyed {
     pub token: Option<Token>,
 }
 
-/// A user's revocation epoch.
+/// What a login needs to know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct UserEpoch(pub u64);
+pub struct UserEpoch {
+    /// The user's revocation epoch.
+    pub epoch: u64,
+    /// How long ago the latest revocation of the user began, if that is known.
+    pub revoked_ms_ago: Option<u64>,
+    /// Where the user is.
+    pub country: Option<Country>,
+}
 
 /// The answer to revoking a user.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -142,6 +151,29 @@ pub struct Change {
     pub owner: Option<Box<Owner>>,
 }
 
+impl Change {
+    /// What watchers are told of an event that has left this record.
+    pub fn of(key: &Key, event: Event, record: &Record) -> Self {
+        let kind = match event {
+            Event::Set | Event::SetExpiring | Event::Changed(_) => ChangeKind::Written,
+            Event::Expire | Event::Touched | Event::Persist => ChangeKind::Touched,
+            Event::Del | Event::Emptied(_) => ChangeKind::Destroyed,
+            Event::Expired => ChangeKind::Expired,
+            Event::RenameFrom => ChangeKind::RenamedAway,
+            Event::RenameTo => ChangeKind::RenamedTo,
+        };
+        let Record { incarnation, version, .. } = *record;
+        Self {
+            id: key.id().into(),
+            kind,
+            incarnation,
+            version,
+            deadline: record.deadline(),
+            owner: record.owner.clone(),
+        }
+    }
+}
+
 /// One message to a watcher.
 #[derive(Clone, PartialEq, Eq)]
 pub struct News {
@@ -197,8 +229,9 @@ fn text(token: Option<Token>) -> String {
 }
 
 impl From<UserEpoch> for v1::ReadUserResponse {
-    fn from(UserEpoch(revocation_epoch): UserEpoch) -> Self {
-        Self { revocation_epoch }
+    fn from(UserEpoch { epoch, revoked_ms_ago, country }: UserEpoch) -> Self {
+        let country = country.map(|country| country.to_string()).unwrap_or_default();
+        Self { revocation_epoch: epoch, revoked_ms_ago, country }
     }
 }
 

@@ -36,7 +36,8 @@ pub enum Failure {
     /// The caller has no access to a namespace with this name.
     #[error(
         "no namespace of that name is open to this caller: send its name as `sojourn-namespace` and its password as \
-         `sojourn-password`; one without a password is open to the node's own machine only"
+         `sojourn-password`; one without a password is open to the node's own machine only, and \
+         `sojourn namespace create NAME` makes one"
     )]
     Locked,
     /// The operation was refused.

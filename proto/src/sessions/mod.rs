@@ -36,6 +36,12 @@ pub const PASSWORD_METADATA: &str = "sojourn-password";
 /// absent.
 pub const CLIENT_ADDRESS_METADATA: &str = "sojourn-client-address";
 
+/// The label of a session whose user acts as another one, whom it names; empty once that is over.
+pub const IMPERSONATES_LABEL: &str = "sojourn.impersonates";
+
+/// How the other ports of a node begin what they tell a gRPC client.
+pub const WRONG_PORT: &str = "this is no port for gRPC";
+
 /// The largest message in either direction, in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
 

@@ -1,7 +1,7 @@
 //! Determines the revocation epoch with which a session's owner is stored.
 
-use super::{Api, NamespaceScope};
-use sojourn_core::{Answer, Key, Owner, Projection, Query, Slot};
+use super::{Api, NamespaceScope, revocations::COUNTS_SINCE};
+use sojourn_core::{Answer, Key, Owner, Projection, Query, Slot, query::RevocationsOf};
 use sojourn_proto::sessions::{
     Failure,
     answers::UserEpoch,
@@ -9,27 +9,36 @@ use sojourn_proto::sessions::{
 };
 
 impl Api {
-    /// The present revocation epoch of a user. A login should read it at its beginning.
+    /// What a login of a user needs to know. It should read that at its beginning.
     ///
     /// # Errors
     /// The region does not answer.
     pub async fn read_user(&self, scope: &NamespaceScope<'_>, call: User) -> Result<UserEpoch, Failure> {
         let User { user } = call;
-        // Once a revocation is acknowledged, every shard has its epoch. So one shard is asked, always the same one
-        // for a user.
-        let shard = self.backend.region().slots.shard(Slot::of(&user));
-        match self.read(Some(shard), Query::RevocationEpoch { namespace: scope.id(), user }).await? {
-            Answer::Epoch(epoch) => Ok(UserEpoch(epoch)),
-            Answer::Record(_)
-            | Answer::Seen { .. }
-            | Answer::Elsewhere(_)
-            | Answer::EndedElsewhere(_)
-            | Answer::Page { .. }
-            | Answer::Total { .. }
-            | Answer::Revocations(_)
-            | Answer::SlotMoved { .. }
-            | Answer::Slots(_) => Err(Failure::Loading),
+        let epoch = self.login_epoch(scope, &user).await?;
+        let country = scope.address().and_then(|address| self.home_chooser.country(address));
+        let mut revoked_ms_ago = None;
+        if epoch > 0 && self.backend.written_format() >= COUNTS_SINCE {
+            let of = RevocationsOf::User { namespace: scope.id(), user: user.clone() };
+            let Answer::Revocations(page) = self.read_of(&user, Query::Revocations { of }).await? else {
+                return Err(Failure::Loading);
+            };
+            let (rules, now) = (scope.rules(true), self.backend.now_ms());
+            revoked_ms_ago = page.known.first().and_then(|known| known.revocation.age_ms(&rules, now));
         }
+        Ok(UserEpoch { epoch, revoked_ms_ago, country })
+    }
+
+    async fn login_epoch(&self, scope: &NamespaceScope<'_>, user: &[u8]) -> Result<u64, Failure> {
+        let query = Query::RevocationEpoch { namespace: scope.id(), user: user.into() };
+        let Answer::Epoch(epoch) = self.read_of(user, query).await? else { return Err(Failure::Loading) };
+        Ok(epoch)
+    }
+
+    /// Once a revocation is acknowledged, every shard has it. So one shard is asked, always the same one for a user.
+    async fn read_of(&self, user: &[u8], query: Query) -> Result<Answer, Failure> {
+        let shard = self.backend.region().slots.shard(Slot::of(user));
+        self.read(Some(shard), query).await
     }
 
     /// The owner of a new session.
@@ -42,7 +51,7 @@ impl Api {
         let epoch = match given.revocation_epoch {
             Some(epoch) => epoch,
             None if given.user.is_empty() => 0,
-            None => self.read_user(scope, User { user: given.user.clone() }).await?.0,
+            None => self.login_epoch(scope, &given.user).await?,
         };
         Ok(Some(Box::new(given.at_epoch(epoch))))
     }

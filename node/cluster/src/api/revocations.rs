@@ -12,7 +12,7 @@ use crate::region::{
 use futures::future::join_all;
 use sojourn_core::{
     NamespaceId, Op, RegionId, Rules,
-    state::{ENDED_PER_APPLY_MAX, Revocation, UserRevocation, revocations::REVOCATION_MS_MIN},
+    state::{ENDED_PER_APPLY_MAX, Revocation, UserRevocation},
 };
 use sojourn_proto::sessions::{Failure, answers, calls};
 use std::time::Duration;
@@ -51,7 +51,7 @@ pub async fn revoke(
     wait: Duration,
 ) -> Result<Revoked, Unavailable> {
     let (here, deadline) = (backend.region().region, Instant::now() + wait);
-    let until = backend.now_ms().saturating_add(rules.absolute_ms.max(REVOCATION_MS_MIN));
+    let until = backend.now_ms().saturating_add(Revocation::remembered_ms(&rules));
     let mut destroyed = backend.log_out_elsewhere(namespace, user).await?;
     // Nodes of the first release know only the sum of all counts.
     let is_released = backend.written_format() < COUNTS_SINCE;

@@ -9,11 +9,11 @@ use super::{
 use crate::region::backend::Backend;
 use parking_lot::Mutex;
 use sojourn_consensus::shard::Notice;
-use sojourn_core::{Event, NamespaceId, ShardId};
+use sojourn_core::{NamespaceId, ShardId};
 use sojourn_proto::{
     sessions::{
         Failure,
-        answers::{Change, ChangeKind, News},
+        answers::{Change, News},
         calls::Watch,
     },
     wire::{decode_all, encode},
@@ -175,14 +175,7 @@ impl ListenerEvent {
     fn of(notice: &Notice) -> Option<Self> {
         match notice {
             Notice::Changed { key, event, shard, index, ordinal, record, created: _ } => {
-                let change = Change {
-                    id: key.id().into(),
-                    kind: kind_of(*event),
-                    incarnation: record.incarnation,
-                    version: record.version,
-                    deadline: record.deadline(),
-                    owner: record.owner.clone(),
-                };
+                let change = Change::of(key, *event, record);
                 let position = Position { index: *index, ordinal: *ordinal };
                 Some(Self::Change(Box::new(RecordedChange {
                     shard: *shard,
@@ -194,17 +187,6 @@ impl ListenerEvent {
             Notice::Skipped { shard } => Some(Self::Skipped(Some(*shard))),
             Notice::Published { .. } => None,
         }
-    }
-}
-
-fn kind_of(event: Event) -> ChangeKind {
-    match event {
-        Event::Set | Event::SetExpiring | Event::Changed(_) => ChangeKind::Written,
-        Event::Expire | Event::Touched | Event::Persist => ChangeKind::Touched,
-        Event::Del | Event::Emptied(_) => ChangeKind::Destroyed,
-        Event::Expired => ChangeKind::Expired,
-        Event::RenameFrom => ChangeKind::RenamedAway,
-        Event::RenameTo => ChangeKind::RenamedTo,
     }
 }
 
@@ -324,6 +306,7 @@ mod tests {
     use super::*;
     use crate::region::tests::World;
     use sojourn_core::{Incarnation, Version};
+    use sojourn_proto::sessions::answers::ChangeKind;
 
     /// A watcher of the namespace 0 that has had its first message.
     async fn watching(watches: &Arc<Watches>) -> Watcher {

@@ -20,7 +20,8 @@ use super::{
     bulk::{bounded, count},
 };
 use crate::{
-    command::{Outcome, Refusal},
+    clock::CLOCKS_APART_MS_MAX,
+    command::{Outcome, Refusal, Rules},
     digest,
     ids::{Key, NEVER, NamespaceId, RegionId, Stamp},
     query::{RevocationPage, RevocationsOf},
@@ -85,6 +86,19 @@ impl Revocation {
         let count = self.counts.entry(region).or_default();
         *count = count.saturating_add(1);
         Self { until: self.until.max(until), is_settled: false, ..self }
+    }
+
+    /// For how long a namespace with these rules remembers a revocation, in ms: for as long as its sessions live.
+    pub fn remembered_ms(rules: &Rules) -> u64 {
+        rules.absolute_ms.max(REVOCATION_MS_MIN)
+    }
+
+    /// How long before `now` the latest revocation began. [`Revocation::until`] was counted from then, so this is not known of
+    /// one that was made while sessions lived longer than by these rules.
+    pub fn age_ms(&self, rules: &Rules, now: Stamp) -> Option<u64> {
+        let began = self.until.checked_sub(Self::remembered_ms(rules))?;
+        // The node that began it may have a clock that is a little ahead.
+        (began <= now.saturating_add(CLOCKS_APART_MS_MAX)).then(|| now.saturating_sub(began))
     }
 
     /// The same with at least this epoch.

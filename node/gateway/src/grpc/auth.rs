@@ -206,8 +206,8 @@ impl Authenticated {
         region.users.get(&**user).is_some_and(|user| user.right(&namespace.name).is_some())
     }
 
-    /// What the audit log says when the caller begins an action, which may concern the sessions of one user.
-    pub fn entry(&self, action: &'static str, user: Option<&[u8]>) -> Entry {
+    /// What the audit log says when the caller begins an action, and which of the application's users that concerns in what role.
+    pub fn entry(&self, action: &'static str, users: &[(&'static str, &[u8])]) -> Entry {
         let namespace = self.region.namespaces.get(&self.namespace).map_or("?", |namespace| &namespace.name);
         let (name, role) = match &self.user {
             Some(user) => (&**user, self.region.users.get(&**user).map_or(Role::Application, |user| user.role)),
@@ -220,7 +220,7 @@ impl Authenticated {
         // The hash under which sessions are listed.
         let hash = |user| format!("#{:016x}", self.region.mint_key.stand_in(self.namespace, user));
         let same = [(PORT, "grpc".to_owned()), ("namespace", namespace.to_owned())];
-        let target = same.into_iter().chain(user.map(|user| ("user", hash(user))));
+        let target = same.into_iter().chain(users.iter().map(|(role, user)| (*role, hash(user))));
         let target: Target = target.map(|(kind, name)| (kind.to_owned(), name)).collect();
         Entry { who, action, target, outcome: Outcome::Begun, reason: String::new() }
     }

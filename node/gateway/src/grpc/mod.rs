@@ -19,9 +19,9 @@ use crate::{
 use auth::AuthLayer;
 use futures::future::BoxFuture;
 use service::SessionsService;
-use sojourn_cluster::api::Api;
+use sojourn_cluster::{api::Api, region::backend::Backend};
 use sojourn_consensus::certificates::Protocol;
-use sojourn_proto::sessions::{MESSAGE_BYTES_MAX, v1::sessions_server::SessionsServer};
+use sojourn_proto::sessions::{MESSAGE_BYTES_MAX, WRONG_PORT, v1::sessions_server::SessionsServer};
 use std::{sync::Arc, time::Duration};
 use tokio::{net::TcpListener, sync::watch};
 use tonic::transport::Server;
@@ -111,6 +111,14 @@ async fn serve_until(
     }
     // Calls that take longer are cut off with their connections.
     tokio::time::timeout(stop_within, server).await.unwrap_or(Ok(()))
+}
+
+/// What another port of the node tells a gRPC client: `clients` says whom that one is for.
+pub(crate) fn wrong_port(backend: &dyn Backend, clients: &str) -> String {
+    let topology = backend.topology();
+    let address = topology.region.members.get(&topology.this_node).map_or("", |member| &member.addresses.grpc);
+    let port = address.rsplit(':').next().unwrap_or_default();
+    format!("{WRONG_PORT}, but for {clients}: this node takes gRPC at port {port}")
 }
 
 /// Completes when the flag is set, or when its sender is gone.

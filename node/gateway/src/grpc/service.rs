@@ -12,7 +12,7 @@ use futures::{
 };
 use sojourn_cluster::api::{Api, NamespaceScope};
 use sojourn_proto::sessions::{
-    Failure, Malformed,
+    Failure, IMPERSONATES_LABEL, Malformed,
     calls::{List, Nothing, Revoke, Watch},
     v1::{self, sessions_server::Sessions},
 };
@@ -36,10 +36,21 @@ impl SessionsService {
         Self { api, audit, closing }
     }
 
-    /// Has the audit log say how a call ends that ends all sessions of a user, or of the namespace.
-    fn ending<Q>(&self, request: &Request<Q>, action: &'static str, user: Option<&[u8]>) -> Option<Ending> {
+    /// Has the audit log say how a call ends that concerns others than the user of one session.
+    fn ending<Q>(&self, request: &Request<Q>, action: &'static str, users: &[(&'static str, &[u8])]) -> Option<Ending> {
         let (audit, entered) = self.audit.clone().zip(request.extensions().get::<Authenticated>())?;
-        Some(Ending::new(audit, entered.entry(action, user)))
+        Some(Ending::new(audit, entered.entry(action, users)))
+    }
+
+    /// The same for a new id with which a user begins or ceases to act as another one.
+    fn impersonation(&self, request: &Request<v1::RenameRequest>) -> Option<Ending> {
+        let owner = request.get_ref().owner.as_ref()?;
+        let other = &owner.labels.iter().find(|label| label.name == IMPERSONATES_LABEL)?.value;
+        let by = ("by", &*owner.user);
+        if other.is_empty() {
+            return self.ending(request, "session.impersonate-end", &[by]);
+        }
+        self.ending(request, "session.impersonate", &[by, ("user", other)])
     }
 
     /// Handles a unary call: decodes it, passes it to the API within the caller's deadline, encodes the answer.
@@ -107,7 +118,8 @@ impl Sessions for SessionsService {
     }
 
     async fn rename(&self, request: Request<v1::RenameRequest>) -> Answer<v1::RenameResponse> {
-        self.answer(request, |api, scope, call| Box::pin(api.rename(scope, call))).await
+        let ending = self.impersonation(&request);
+        noted(ending, self.answer(request, |api, scope, call| Box::pin(api.rename(scope, call))).await)
     }
 
     async fn destroy(&self, request: Request<v1::DestroyRequest>) -> Answer<v1::DestroyResponse> {
@@ -122,7 +134,7 @@ impl Sessions for SessionsService {
         // The caller is answered in time although a region is away.
         let left = request.extensions().get().map_or(Duration::ZERO, Authenticated::time_left);
         let in_time = move |call: Revoke| Revoke { wait: call.wait.min(left * 4 / 5), ..call };
-        let ending = self.ending(&request, "session.revoke", Some(&request.get_ref().user));
+        let ending = self.ending(&request, "session.revoke", &[("user", &request.get_ref().user)]);
         // Who does not say how long to wait may not know `pending`, and takes an answer to mean everywhere.
         let takes_pending = request.get_ref().wait_ms.is_some();
         let revoking = self.answer(request, move |api, scope, call| {
@@ -139,7 +151,7 @@ impl Sessions for SessionsService {
     }
 
     async fn clear(&self, request: Request<v1::ClearRequest>) -> Answer<v1::ClearResponse> {
-        let ending = self.ending(&request, "namespace.clear", None);
+        let ending = self.ending(&request, "namespace.clear", &[]);
         noted(ending, self.answer(request, |api, scope, call| Box::pin(api.clear(scope, call))).await)
     }
 

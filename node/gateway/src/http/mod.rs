@@ -16,7 +16,12 @@ use crate::{
     slow_operations::SlowOperations,
 };
 use admin::BrowserLogins;
-use axum::{Extension, Router, extract::Request, response::Response, routing::get};
+use axum::{
+    Extension, Router,
+    extract::{Request, State},
+    response::Response,
+    routing::{get, post},
+};
 use dashboard::Watcher;
 use futures::future::{BoxFuture, FutureExt};
 use parking_lot::Mutex;
@@ -131,6 +136,7 @@ impl Endpoint {
             .merge(metrics::routes())
             .merge(dashboard::routes())
             .route("/dashboard", get(dashboard::page))
+            .route("/sojourn.sessions.v1.Sessions/{call}", post(wrong_port))
             .nest("/v1", admin::routes(&node))
             .with_state(node)
             .layer(Extension(watcher))
@@ -181,4 +187,9 @@ impl Endpoint {
     fn missing(&self) -> String {
         self.missing.lock().clone()
     }
+}
+
+/// Answers in gRPC, whose clients make nothing of other answers.
+async fn wrong_port(State(node): State<Node>) -> Response {
+    tonic::Status::unavailable(crate::grpc::wrong_port(&*node.backend, "HTTP")).into_http()
 }

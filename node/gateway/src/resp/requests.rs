@@ -37,6 +37,11 @@ impl Run<'_> {
     pub async fn request(&mut self, args: Args<'_>, now: Option<Instant>) {
         let (index, spec) = match call::find(args) {
             Ok(found) => found,
+            // The first line of HTTP/2.
+            Err(_) if args.at(0) == b"PRI" => {
+                return self
+                    .refuse(format!("ERR {}", crate::grpc::wrong_port(&*self.server.backend, "Redis clients")).into());
+            }
             Err(error) => {
                 if let Some((_, spec)) = commands::find(args.at(0)) {
                     self.server.stats.per_command.count_rejected(spec);

@@ -487,6 +487,7 @@ pub struct RenameRequest {
     #[prost(uint64, optional, tag = "4")]
     pub made_at_ms: ::core::option::Option<u64>,
     /// What is changed in the same step, as by `Patch`: all that a login needs, or nothing of it. See `changed` in the response.
+    /// An owner with the label `sojourn.impersonates` acts as the user that it names, or no longer if it is empty: the audit log has it.
     #[prost(message, repeated, tag = "5")]
     pub set: ::prost::alloc::vec::Vec<Field>,
     #[prost(bytes = "bytes", repeated, tag = "6")]
@@ -534,10 +535,17 @@ pub struct ReadUserRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub user: ::prost::bytes::Bytes,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadUserResponse {
     #[prost(uint64, tag = "1")]
     pub revocation_epoch: u64,
+    /// How long ago the latest revocation of the user began, by the clocks of the nodes: for callers that learn who logs in only
+    /// after the password was checked. Absent if none is remembered.
+    #[prost(uint64, optional, tag = "2")]
+    pub revoked_ms_ago: ::core::option::Option<u64>,
+    /// Where `sojourn-client-address` is, as two letters of ISO 3166: to name the device. Empty if that is not known.
+    #[prost(string, tag = "3")]
+    pub country: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RevokeRequest {
@@ -1098,7 +1106,7 @@ pub mod sessions_client {
                 .insert(GrpcMethod::new("sojourn.sessions.v1.Sessions", "Destroy"));
             self.inner.unary(req, path, codec).await
         }
-        /// Reads a user's revocation epoch: at the beginning of a login, before the password is checked.
+        /// Reads what a login needs, above all the user's revocation epoch: best before the password is checked.
         pub async fn read_user(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadUserRequest>,
@@ -1341,7 +1349,7 @@ pub mod sessions_server {
             &self,
             request: tonic::Request<super::DestroyRequest>,
         ) -> std::result::Result<tonic::Response<super::DestroyResponse>, tonic::Status>;
-        /// Reads a user's revocation epoch: at the beginning of a login, before the password is checked.
+        /// Reads what a login needs, above all the user's revocation epoch: best before the password is checked.
         async fn read_user(
             &self,
             request: tonic::Request<super::ReadUserRequest>,

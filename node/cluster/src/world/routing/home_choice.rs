@@ -11,7 +11,9 @@ use super::geo_ip::Geo;
 use parking_lot::Mutex;
 use sojourn_core::{
     RegionId,
-    routing::{Atlas, Coordinates, Countries, Decision, Fallback, Homeless, Newcomer, Origin, Placeless, locatable},
+    routing::{
+        Atlas, Coordinates, Countries, Country, Decision, Fallback, Homeless, Newcomer, Origin, Placeless, locatable,
+    },
 };
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
@@ -116,6 +118,11 @@ impl HomeChooser {
         };
         let HomeRequest { residency, chosen } = wish;
         self.atlas().decide(&Newcomer { asked: self.regions.own(), origin, residency, chosen })
+    }
+
+    /// The country in which an address is, if that is known.
+    pub fn country(&self, address: IpAddr) -> Option<Country> {
+        self.geo.place(locatable(address).ok()?).country
     }
 
     /// The name of a region, if there is one of this number.

@@ -239,3 +239,15 @@ fn replicas_go_on_alike_after_the_first_release_whether_they_were_started_meanwh
     }
     assert_eq!(all(&started), all(&stayed));
 }
+
+#[test]
+fn a_revocation_tells_its_age_as_long_as_sessions_live_as_long_as_they_did() {
+    let rules =
+        |days: u64| crate::Rules { absolute_ms: days * 86_400_000, ..crate::policy::Policy::default().rules(true) };
+    let (began, never) = (1_800_000_000_000, Revocation::default());
+    let revoked = never.clone().revoked_by(RegionId(0), began + Revocation::remembered_ms(&rules(30)));
+    assert_eq!(revoked.age_ms(&rules(30), began + 80), Some(80));
+    assert_eq!(revoked.age_ms(&rules(30), began - 80), Some(0), "the clock of its node was ahead");
+    assert_eq!(revoked.age_ms(&rules(2), began + 80), None, "no login is refused for weeks");
+    assert_eq!(never.age_ms(&rules(30), began), None);
+}
