@@ -6,17 +6,15 @@
 
 use axum::{
     Form, Router,
-    extract::State,
-    http::{HeaderMap, header::USER_AGENT},
     response::{Html, Redirect},
     routing::{get, post},
 };
 use serde::Deserialize;
 use sojourn_client::{
-    Client, Owner,
+    Client,
     web::{Session, SessionError, SojournLayer},
 };
-use std::{collections::BTreeMap, fmt::Write};
+use std::{collections::BTreeMap, fmt::Write, time::Duration};
 
 /// How many of each article.
 type Cart = BTreeMap<String, u32>;
@@ -30,7 +28,6 @@ async fn main() -> anyhow::Result<()> {
         .route("/login", post(login))
         .route("/logout", post(logout))
         .route("/logout-everywhere", post(logout_everywhere))
-        .with_state(client.clone())
         // Leave `without_https` out where the site has https, as all sites should that are not on your own machine.
         .layer(SojournLayer::new(client).without_https());
     let port = std::env::var("PORT").map_or(Ok(3_000), |port| port.parse::<u16>())?;
@@ -41,64 +38,71 @@ async fn main() -> anyhow::Result<()> {
 
 async fn shop(session: Session) -> Result<Html<String>, SessionError> {
     let cart: Cart = session.get("cart").await?.unwrap_or_default();
-    let mut page = "<!doctype html><title>Shop</title><h1>Shop</h1><ul>".to_owned();
+    let form = format!("<form method=post><input type=hidden name=token value={}>", session.csrf_token().await?);
+    let mut page = "<!doctype html><title>Shop</title><h1>Shop</h1>".to_owned();
+    for message in session.take_flashes::<String>().await? {
+        let _written = write!(page, "<p role=status>{}", escaped(&message));
+    }
+    page += "<ul>";
     for (article, count) in &cart {
         let _written = write!(page, "<li>{count} × {}", escaped(article));
     }
-    page += "</ul><form method=post action=/cart><button name=article value=apple>Add an apple</button>
-        <button name=article value=pear>Add a pear</button></form>";
+    page += &format!(
+        "</ul>{form}<button formaction=/cart name=article value=apple>Add an apple</button>
+        <button formaction=/cart name=article value=pear>Add a pear</button></form>"
+    );
     let Some(user) = session.user().await? else {
-        page +=
-            "<form method=post action=/login><input name=user placeholder=Name required><button>Log in</button></form>";
+        page += &format!(
+            "{form}<input name=user placeholder=Name required><label><input type=checkbox name=remember>Remember me</label>
+            <button formaction=/login>Log in</button></form>"
+        );
         return Ok(Html(page));
     };
     let _written = write!(page, "<p>{} is logged in on:<ul>", escaped(&user));
     for device in session.devices().await? {
-        let name = device.labels.get("device").map_or("an unknown device", String::as_str);
-        let _written = write!(page, "<li>{}{}", escaped(name), if device.is_this { " (this one)" } else { "" });
+        let _written = write!(page, "<li>{}{}", device.name(), if device.is_this { " (this one)" } else { "" });
     }
-    page += "</ul><form method=post><button formaction=/logout>Log out</button>
-        <button formaction=/logout-everywhere>Log out everywhere</button></form>";
+    page += &format!(
+        "</ul>{form}<button formaction=/logout>Log out</button>
+        <button formaction=/logout-everywhere>Log out everywhere</button></form>"
+    );
     Ok(Html(page))
 }
 
-#[derive(Deserialize)]
-struct Order {
+/// What any of the forms has.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Sent {
+    token: String,
     article: String,
-}
-
-async fn add_to_cart(session: Session, Form(order): Form<Order>) -> Result<Redirect, SessionError> {
-    session.update("cart", |cart: &mut Cart| *cart.entry(order.article.clone()).or_default() += 1).await?;
-    Ok(Redirect::to("/"))
-}
-
-#[derive(Deserialize)]
-struct Credentials {
     user: String,
+    remember: Option<String>,
 }
 
-async fn login(
-    State(client): State<Client>,
-    session: Session,
-    headers: HeaderMap,
-    Form(credentials): Form<Credentials>,
-) -> Result<Redirect, SessionError> {
-    // Begun before the password is checked, so that "log out everywhere" holds for this login too. This shop has no
-    // passwords.
-    let login = client.begin_login(&credentials.user).await?;
-    let browser = headers.get(USER_AGENT).and_then(|name| name.to_str().ok()).unwrap_or("a browser without a name");
-    let browser: String = browser.chars().take(100).collect();
-    session.login(Owner::from(login).label("device", browser)).await?;
+async fn add_to_cart(session: Session, Form(sent): Form<Sent>) -> Result<Redirect, SessionError> {
+    session.check_csrf_token(&sent.token).await?;
+    session.update("cart", |cart: &mut Cart| *cart.entry(sent.article.clone()).or_default() += 1).await?;
     Ok(Redirect::to("/"))
 }
 
-async fn logout(session: Session) -> Result<Redirect, SessionError> {
+async fn login(session: Session, Form(sent): Form<Sent>) -> Result<Redirect, SessionError> {
+    session.check_csrf_token(&sent.token).await?;
+    // Check a password here.
+    session.remember(sent.remember.map(|_| Duration::from_secs(14 * 86_400))).await?;
+    session.login(sent.user).await?;
+    Ok(Redirect::to("/"))
+}
+
+async fn logout(session: Session, Form(sent): Form<Sent>) -> Result<Redirect, SessionError> {
+    session.check_csrf_token(&sent.token).await?;
     session.destroy().await?;
     Ok(Redirect::to("/"))
 }
 
-async fn logout_everywhere(session: Session) -> Result<Redirect, SessionError> {
-    session.log_out_everywhere().await?;
+async fn logout_everywhere(session: Session, Form(sent): Form<Sent>) -> Result<Redirect, SessionError> {
+    session.check_csrf_token(&sent.token).await?;
+    let ended = session.log_out_everywhere().await?;
+    session.flash(format!("Sessions that have ended: {ended}")).await?;
     Ok(Redirect::to("/"))
 }
 

@@ -1,10 +1,11 @@
 //! Options for connecting.
 
 use crate::{
-    Call, Client, Error, Reason, Seal,
+    Call, Client, Error, MemoryStore, Reason, Seal,
     address::parsed,
     client::Inner,
     clock::NodeClock,
+    memory,
     near::{Cache, Near},
     nodes::Nodes,
     observe::Observer,
@@ -49,6 +50,7 @@ pub struct Builder {
     pub(crate) retry: RetryPolicy,
     pub(crate) seal: Option<Seal>,
     pub(crate) observer: Observer,
+    pub(crate) memory: Option<MemoryStore>,
     tls: Option<ClientTlsConfig>,
     near: Option<(usize, Duration)>,
     stays: bool,
@@ -67,6 +69,7 @@ impl Builder {
             retry,
             seal: None,
             observer: Observer::default(),
+            memory: None,
             tls: None,
             near: None,
             stays: false,
@@ -196,27 +199,59 @@ impl Builder {
     /// Connects: asks node after node for its region's topology until one answers.
     ///
     /// # Errors
-    /// [`Error::Refused`] at once if an address is none. No node answers before the deadline, or the namespace does not exist or
-    /// does not accept the password.
+    /// [`Error::Refused`] at once if an address is none, or if all are ports for something else. No node answers before the deadline,
+    /// or the namespace does not exist or does not accept the password.
     pub async fn connect(self) -> Result<Client, Error> {
         let given = self.addresses.iter().map(|address| parsed(address, self.tls.is_some()));
         let given = given.collect::<Result<Vec<String>, Error>>()?;
-        let near = self.near;
-        let client = Client::new(Inner {
+        let client = self.client(given.clone());
+        tokio::select! {
+            met = client.meet() => met.map_err(|error| client.inner().options.explained(error))?,
+            Some(wrong) = client.wrong_ports(&given) => return Err(wrong),
+        }
+        Ok(Self::finished(client))
+    }
+
+    /// Uses a store in memory instead of the nodes, with all other options as they are: for tests of an application that has
+    /// options of its own, such as a [`Seal`].
+    #[inline]
+    pub fn in_memory(self, store: &MemoryStore) -> Client {
+        let client = Self { memory: Some(store.clone()), ..self }.client(vec![memory::ADDRESS.to_owned()]);
+        client.nodes().link(memory::ADDRESS, store.link());
+        client.learn(&store.topology(), Some((memory::ADDRESS, Duration::ZERO)));
+        Self::finished(client)
+    }
+
+    fn client(self, given: Vec<String>) -> Client {
+        Client::new(Inner {
             nodes: Nodes::new(given, self.tls.clone(), !self.stays),
             options: self,
             requests: Requests::new(rand::random()),
             clock: NodeClock::new(0),
             tokens: Tokens::default(),
-        });
-        client.meet().await?;
-        Ok(match near {
-            Some((bytes_max, age_max)) => {
-                let near = Near::start(Cache::new(bytes_max, age_max), client.watch());
-                client.with_near(Arc::new(near))
-            }
-            None => client,
         })
+    }
+
+    /// The client with what needs a node.
+    fn finished(client: Client) -> Client {
+        let Some((bytes_max, age_max)) = client.inner().options.near else { return client };
+        let near = Near::start(Cache::new(bytes_max, age_max), client.watch());
+        client.with_near(Arc::new(near))
+    }
+
+    /// Nodes do not tell strangers whether a namespace exists, and speak of metadata.
+    fn explained(&self, error: Error) -> Error {
+        let Error::Locked(_) = error else { return error };
+        let name = self.namespace.as_ref().and_then(|name| name.to_str().ok()).unwrap_or("default");
+        let password = match self.password {
+            Some(_) => "has another password",
+            None => {
+                "wants a login: `Builder::password`. One without a password is open to the nodes' own machines only"
+            }
+        };
+        Error::Locked(format!(
+            "the namespace {name} does not exist (`sojourn namespace create {name}` makes it), or {password}"
+        ))
     }
 }
 

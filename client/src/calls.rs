@@ -6,18 +6,19 @@ use crate::{
     client::Inner,
     clock::boot_time,
     error::{Meaning, Tried},
+    link::Link,
     nodes::Nodes,
     requests::Ticket,
     retry::{RetryPolicy, Step, Trouble},
 };
-use futures::future::BoxFuture;
+use futures_util::future::BoxFuture;
 use sojourn_core::Slot;
 use sojourn_proto::sessions::{
     CLIENT_ADDRESS_METADATA, NAMESPACE_METADATA, PASSWORD_METADATA, USER_METADATA, v1,
     v1::sessions_client::SessionsClient,
 };
 use std::time::Duration;
-use tonic::{Request, Response, Status, transport::Channel};
+use tonic::{Request, Response, Status};
 use tracing::{Instrument, field};
 
 /// How much longer the client waits for a try than the timeout it sends to the node, so that the node's answer can
@@ -41,7 +42,7 @@ pub(crate) trait Ask: Clone {
     const NAME: &'static str;
 
     /// Makes the call on its own.
-    fn ask(client: SessionsClient<Channel>, request: Request<Self>) -> Answered<Self::Answer>;
+    fn ask(client: SessionsClient<Link>, request: Request<Self>) -> Answered<Self::Answer>;
 
     /// The request as one of many on a stream; `None` for what is always asked on its own, because it is rare and may take long.
     fn pipelined(self) -> Option<v1::call::Request> {
@@ -61,7 +62,7 @@ macro_rules! ask {
 
             const NAME: &'static str = stringify!($name);
 
-            fn ask(mut client: SessionsClient<Channel>, request: Request<Self>) -> Answered<v1::$answer> {
+            fn ask(mut client: SessionsClient<Link>, request: Request<Self>) -> Answered<v1::$answer> {
                 Box::pin(async move { client.$name(request).await })
             }
 
@@ -187,7 +188,7 @@ impl Client {
         made: &mut u32,
     ) -> Result<Q::Answer, (Error, Meaning)> {
         let Inner { nodes, options, .. } = self.inner();
-        let (mut last, mut patience) = (String::new(), Patience::default());
+        let (mut last, mut patience) = (String::new(), Patience { left: self.asked_last.clone(), put_off: None });
         for tries in 1_u32.. {
             self.refresh_if_old();
             let left = deadline.saturating_sub(boot_time());
@@ -232,7 +233,7 @@ impl Client {
         Err((unavailable(options.deadline, 0, last), Meaning::Plain))
     }
 
-    async fn try_at<Q: Ask>(&self, address: &str, message: &Q, time: Duration) -> Result<Q::Answer, Tried> {
+    pub(crate) async fn try_at<Q: Ask>(&self, address: &str, message: &Q, time: Duration) -> Result<Q::Answer, Tried> {
         let unreachable = |text| Tried::Trouble(Trouble::Unreachable, text);
         let mut awaited = Awaited { nodes: self.nodes(), address, since: boot_time(), is_over: false };
         let answer = tokio::time::timeout(time + ANSWER_MARGIN, self.ask_node(address, message, time)).await;
@@ -324,7 +325,7 @@ impl Client {
         }
     }
 
-    fn learn(&self, topology: &v1::TopologyResponse, from: Option<(&str, Duration)>) {
+    pub(crate) fn learn(&self, topology: &v1::TopologyResponse, from: Option<(&str, Duration)>) {
         self.inner().clock.set(topology.now_ms);
         self.nodes().learn(topology, from);
     }

@@ -1,8 +1,8 @@
 //! The client: one method a call.
 
 use crate::{
-    Builder, Call, Created, Error, Filter, Listing, Login, NewSession, Patch, Put, Read, Revoked, RevokedEverywhere,
-    Session, SessionId, Total, Written,
+    Builder, Call, Created, Error, Filter, Listing, Login, MemoryStore, NewSession, Patch, Put, Read, Revoked,
+    RevokedEverywhere, Session, SessionId, Total, Written,
     calls::{Ask, plain},
     clock::NodeClock,
     error::Meaning,
@@ -54,6 +54,8 @@ pub struct Client {
     on_behalf_of: Option<AsciiMetadataValue>,
     /// How old a copy may be that answers a read, if the application allows more than the nodes do.
     pub(crate) stale: Option<Duration>,
+    /// Regions that are asked after all others.
+    pub(crate) asked_last: Vec<String>,
     near: Option<Arc<Near>>,
 }
 
@@ -73,6 +75,12 @@ impl Client {
     /// [`Error::Refused`] at once if an address is none. No node answers within 10 s.
     pub async fn connect<A: Into<String>>(addresses: impl IntoIterator<Item = A>) -> Result<Self, Error> {
         Self::builder(addresses).connect().await
+    }
+
+    /// A client of a new [`MemoryStore`], for tests without a server.
+    #[inline]
+    pub fn in_memory() -> Self {
+        MemoryStore::new().client()
     }
 
     /// Starts a [`Builder`], to connect with other options than the defaults.
@@ -269,8 +277,7 @@ impl Client {
     /// Only those that every call can return.
     pub async fn begin_login(&self, user: impl AsRef<[u8]>) -> Result<Login, Error> {
         let user = Bytes::copy_from_slice(user.as_ref());
-        let answer = self.call(None, v1::ReadUserRequest { user: user.clone() }).await?;
-        Ok(Login { user, revocation_epoch: answer.revocation_epoch })
+        Ok(Login { revocation_epoch: self.read_user(&user).await?.revocation_epoch, user })
     }
 
     /// Logs a user into a visitor's session: gives it a new minted id and applies `changes`, which name the user, in one step. If
@@ -321,8 +328,7 @@ impl Client {
     /// # Errors
     /// [`Error::Unavailable`] if not every shard of the region has acknowledged before the deadline: call it again.
     pub async fn revoke(&self, user: impl AsRef<[u8]>) -> Result<Revoked, Error> {
-        let message = v1::RevokeRequest { user: Bytes::copy_from_slice(user.as_ref()), wait_ms: Some(2_000) };
-        Ok(self.end_many(message).await?.into())
+        Ok(self.revoke_everywhere(user, Duration::from_secs(2)).await?.revoked)
     }
 
     /// The same, and waits up to `wait` for regions that do not answer, at most a minute and within the client's deadline.
@@ -331,8 +337,11 @@ impl Client {
     /// As [`Client::revoke`].
     pub async fn revoke_everywhere(&self, user: impl AsRef<[u8]>, wait: Duration) -> Result<RevokedEverywhere, Error> {
         let wait_ms = Some(u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).min(60_000));
-        let message = v1::RevokeRequest { user: Bytes::copy_from_slice(user.as_ref()), wait_ms };
-        Ok(self.end_many(message).await?.into())
+        let user = Bytes::copy_from_slice(user.as_ref());
+        let answer = self.end_many(v1::RevokeRequest { user: user.clone(), wait_ms }).await?;
+        #[cfg(feature = "axum")]
+        crate::web::note_revocation(user, answer.revocation_epoch);
+        Ok(answer.into())
     }
 
     /// Lists the sessions that pass a filter, without their fields, page by page.
@@ -376,7 +385,7 @@ impl Client {
     }
 
     pub(crate) fn new(inner: Inner) -> Self {
-        Self { inner: Arc::new(inner), on_behalf_of: None, stale: None, near: None }
+        Self { inner: Arc::new(inner), on_behalf_of: None, stale: None, asked_last: Vec::new(), near: None }
     }
 
     /// The same client with a near cache.
@@ -390,7 +399,7 @@ impl Client {
 
     /// The nodes' time as this client knows it, in ms since the Unix epoch.
     pub(crate) fn now_ms(&self) -> u64 {
-        self.inner.clock.now_ms()
+        self.inner.options.memory.as_ref().map_or_else(|| self.inner.clock.now_ms(), MemoryStore::now_ms)
     }
 
     pub(crate) fn inner(&self) -> &Inner {

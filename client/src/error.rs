@@ -35,9 +35,7 @@ pub enum Error {
     #[error("a session with this id lives; use another id")]
     Exists,
     /// Store less in the session; `largest` names its largest fields.
-    #[error(
-        "the session would have {bytes} bytes, the namespace allows {bytes_max}: shrink or move its largest fields"
-    )]
+    #[error("the session would have {bytes} bytes, the namespace allows {bytes_max}: shrink or move {}", sizes(.largest))]
     TooLarge {
         /// The size that the session would have had.
         bytes: u64,
@@ -78,6 +76,11 @@ pub enum Error {
     },
 }
 
+fn sizes(fields: &[(Bytes, u64)]) -> String {
+    let named = fields.iter().map(|(name, bytes)| format!("{:?} ({bytes} bytes)", String::from_utf8_lossy(name)));
+    named.reduce(|all, next| format!("{all}, {next}")).unwrap_or_else(|| "its largest fields".to_owned())
+}
+
 /// Why a node refused a call that must be corrected before it can succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -98,6 +101,8 @@ pub enum Reason {
     NamespaceFull,
     /// The page or resume token did not come from a node.
     BadToken,
+    /// A form came without the token that this site has given its visitor.
+    ForgedForm,
     /// A reason that this version of the crate does not know.
     Other,
 }

@@ -1,17 +1,18 @@
 //! Session ids. They are bearer credentials, so they are never printed.
 
 use bytes::Bytes;
+use ring::digest::{Context, SHA256};
 use std::fmt;
 
-/// A session's id. Anyone who has it can act as the user, so it belongs in the cookie and never in a log. `Debug` and
-/// `Display` hide it; [`SessionId::expose`] and [`SessionId::expose_text`] return it.
+/// A session's id. Anyone who has it can act as the user, so it belongs in the cookie and never in a log. `Debug`
+/// hides it, `Display` shows its [handle](SessionId::handle); [`SessionId::expose`] and [`SessionId::expose_text`] return it.
 ///
 /// ```
 /// use sojourn_client::SessionId;
 ///
 /// let id = SessionId::new("from-a-cookie");
 /// assert_eq!(id.expose_text(), Some("from-a-cookie"));
-/// assert_eq!(id.to_string(), "(a session id)");
+/// assert_eq!(id.to_string(), id.handle());
 /// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(Bytes);
@@ -29,6 +30,16 @@ impl SessionId {
 
     pub(crate) fn to_wire(&self) -> Bytes {
         self.0.clone()
+    }
+
+    /// A name for the session that opens nothing, so it may stand in a page, a link or a log: 32 hex digits of a hash.
+    /// [`Listing::find`](crate::Listing::find) finds the session by it.
+    pub fn handle(&self) -> String {
+        let mut digest = Context::new(&SHA256);
+        digest.update(b"sojourn device\0");
+        digest.update(&self.0);
+        let first = digest.finish().as_ref().first_chunk().copied().unwrap_or_default();
+        format!("{:032x}", u128::from_be_bytes(first))
     }
 
     /// The bytes of the id.
@@ -51,7 +62,7 @@ impl fmt::Debug for SessionId {
 
 impl fmt::Display for SessionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("(a session id)")
+        f.pad(&self.handle())
     }
 }
 
@@ -66,9 +77,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_prints_as_nothing() {
+    fn an_id_is_never_printed() {
         let id = SessionId::from("secret");
         assert!(!format!("{id} {id:?}").contains("secret"));
+        assert_eq!(
+            id.to_string(),
+            "0ccec4c2d004e7f25fd71006f149b4a0",
+            "pages of earlier versions have it in their links"
+        );
         assert_eq!((id.expose(), id.expose_text()), (b"secret".as_slice(), Some("secret")));
     }
 

@@ -29,9 +29,11 @@ mod client;
 mod clock;
 mod error;
 mod id;
+mod link;
 mod listing;
 mod login;
 mod map;
+mod memory;
 mod near;
 mod nodes;
 mod observe;
@@ -50,12 +52,14 @@ mod watch;
 #[cfg(feature = "axum")]
 pub mod web;
 mod write;
+mod wrong_ports;
 
 pub use builder::Builder;
 pub use client::Client;
 pub use error::{Error, Reason};
 pub use id::SessionId;
 pub use listing::{Filter, Listing};
+pub use memory::MemoryStore;
 pub use observe::Call;
 pub use reads::Read;
 pub use seal::Seal;

@@ -153,6 +153,19 @@ impl Listing {
         Ok(sessions)
     }
 
+    /// Goes on until the session with this [handle](crate::SessionId::handle). A filter by user or label spares it the others.
+    ///
+    /// # Errors
+    /// As [`Listing::next`].
+    pub async fn find(mut self, handle: &str) -> Result<Option<Session>, Error> {
+        while let Some(session) = self.next().await.transpose()? {
+            if session.id.handle() == handle {
+                return Ok(Some(session));
+            }
+        }
+        Ok(None)
+    }
+
     async fn fetch(&mut self) -> Result<(), Error> {
         let deadline = Instant::now() + self.client.deadline();
         for tries in 1.. {

@@ -5,6 +5,11 @@ use bytes::Bytes;
 use sojourn_proto::sessions::v1;
 
 impl Client {
+    /// What a login of the user needs to know.
+    pub(crate) async fn read_user(&self, user: &Bytes) -> Result<v1::ReadUserResponse, Error> {
+        self.call(None, v1::ReadUserRequest { user: user.clone() }).await
+    }
+
     /// Gives a session another id, a minted one if `new_id` is empty.
     pub(crate) async fn renamed(&self, id: &SessionId, new_id: Bytes) -> Result<Created, Error> {
         let _writing = self.near_cache().map(|cache| cache.writing(id));

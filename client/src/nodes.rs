@@ -2,6 +2,7 @@
 
 use crate::{
     answering::Answering,
+    link::Link,
     map::order,
     pipeline::Pipeline,
     region::{Contact, MAP_AGE_MAX, Region},
@@ -17,7 +18,7 @@ use std::{
 };
 use tonic::{
     Request,
-    transport::{Channel, ClientTlsConfig, Endpoint},
+    transport::{ClientTlsConfig, Endpoint},
 };
 
 /// How long a region is put last after another one did what it did not do.
@@ -44,7 +45,7 @@ struct State {
     regions: Vec<Region>,
     /// Configured addresses of which it is not known yet to which region they belong.
     strangers: BTreeMap<String, Contact>,
-    channels: HashMap<String, Channel>,
+    channels: HashMap<String, Link>,
     pipelines: HashMap<String, Arc<Pipeline>>,
     answering: Answering,
     turn: usize,
@@ -100,6 +101,16 @@ impl Nodes {
         Self { given, tls, follows_told, state: Mutex::new(State { strangers, ..State::default() }) }
     }
 
+    /// Whether connections are encrypted.
+    pub fn has_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// Has calls to a given address go this way.
+    pub fn link(&self, address: &str, link: Link) {
+        self.state.lock().channels.insert(address.to_owned(), link);
+    }
+
     /// Lets the addresses be asked that have not said yet to which region they belong.
     pub fn has_connected(&self) {
         self.state.lock().strangers.values_mut().for_each(|contact| *contact = Contact::default());
@@ -150,6 +161,13 @@ impl Nodes {
         state.ranked().first().and_then(|at| state.regions.get(*at)).map(|region| region.name.clone())
     }
 
+    /// The names of the regions in which any node answers.
+    pub fn answering_regions(&self) -> Vec<String> {
+        let state = self.state.lock();
+        let answers = |region: &&Region| region.addresses(0).iter().any(|node| state.answering.is_heard(node));
+        state.regions.iter().filter(answers).map(|region| region.name.clone()).collect()
+    }
+
     /// The name of the region that a node belongs to, if that is known.
     pub fn region_of(&self, address: &str) -> Option<String> {
         let state = self.state.lock();
@@ -157,11 +175,11 @@ impl Nodes {
     }
 
     /// The gRPC client for a node. It connects on first use; an invalid address fails like a node that is down.
-    pub fn client(&self, address: &str) -> Result<SessionsClient<Channel>, String> {
+    pub fn client(&self, address: &str) -> Result<SessionsClient<Link>, String> {
         self.client_of(&mut self.state.lock(), address)
     }
 
-    fn client_of(&self, state: &mut State, address: &str) -> Result<SessionsClient<Channel>, String> {
+    fn client_of(&self, state: &mut State, address: &str) -> Result<SessionsClient<Link>, String> {
         let channel = match state.channels.get(address) {
             Some(channel) => channel.clone(),
             None => {
@@ -178,6 +196,7 @@ impl Nodes {
                     .http2_keep_alive_interval(PING_EVERY)
                     .keep_alive_timeout(PING_TIMEOUT)
                     .connect_lazy();
+                let channel = Link::Node(channel);
                 state.channels.insert(address.to_owned(), channel.clone());
                 channel
             }

@@ -1,7 +1,7 @@
 //! One stream for most calls to a node: gRPC's work for a call of its own costs more than the call.
 
-use crate::clock::NodeClock;
-use futures::{Stream, stream};
+use crate::{clock::NodeClock, link::Link};
+use futures_util::{Stream, stream};
 use parking_lot::Mutex;
 use sojourn_proto::sessions::{
     pipeline::{is_large, response},
@@ -9,7 +9,7 @@ use sojourn_proto::sessions::{
 };
 use std::{collections::HashMap, mem, sync::Arc, time::Duration};
 use tokio::sync::{mpsc, oneshot};
-use tonic::{Request, Status, metadata::AsciiMetadataValue, transport::Channel};
+use tonic::{Request, Status, metadata::AsciiMetadataValue};
 
 /// The most calls in one message. None of them is large, so that no message is too large to be sent.
 const CALLS_MAX: usize = 128;
@@ -39,7 +39,7 @@ enum State {
 
 impl Pipeline {
     /// Begins a stream with the metadata of `request`.
-    pub fn begin(client: SessionsClient<Channel>, request: Request<()>) -> Self {
+    pub fn begin(client: SessionsClient<Link>, request: Request<()>) -> Self {
         let (calls, made) = mpsc::unbounded_channel();
         let state = Arc::new(Mutex::new(State::Closed));
         tokio::spawn(run(client, request.map(|()| messages(made)), state.clone()));
@@ -88,7 +88,7 @@ fn messages(calls: mpsc::UnboundedReceiver<v1::Call>) -> impl Stream<Item = v1::
 
 /// Hands answers to those who wait for them, until the stream ends.
 async fn run(
-    mut client: SessionsClient<Channel>,
+    mut client: SessionsClient<Link>,
     messages: Request<impl Stream<Item = v1::PipelineRequest> + Send + 'static>,
     state: Arc<Mutex<State>>,
 ) {
@@ -144,8 +144,9 @@ mod tests {
         let address = listener.local_addr().expect("bound");
         let server = Server::builder().add_routes(Routes::default());
         tokio::spawn(server.serve_with_incoming(TcpIncoming::from(listener)));
-        let client =
-            SessionsClient::new(Endpoint::from_shared(format!("http://{address}")).expect("valid").connect_lazy());
+        let client = SessionsClient::new(Link::Node(
+            Endpoint::from_shared(format!("http://{address}")).expect("valid").connect_lazy(),
+        ));
         let refused = client.clone().pipeline(stream::empty()).await.expect_err("it knows no calls");
         assert_eq!(refused.code(), tonic::Code::Unimplemented);
         tokio::time::pause();

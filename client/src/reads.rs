@@ -37,6 +37,22 @@ impl Client {
         Ok((session, token.parse().ok()))
     }
 
+    /// Reads a session from whichever region answers first, with a copy that is not older than `max_age`.
+    #[cfg(feature = "axum")]
+    pub(crate) async fn get_anywhere(&self, id: &SessionId, max_age: Duration) -> Result<Option<Session>, Error> {
+        let regions = self.nodes().answering_regions();
+        if regions.is_empty() {
+            return Err(crate::calls::unavailable(Duration::ZERO, 0, "no region answers".to_owned()));
+        }
+        let asked = regions.iter().map(|region| {
+            let mut client = self.reads(Read::Stale { max_age });
+            client.asked_last = regions.iter().filter(|other| *other != region).cloned().collect();
+            Box::pin(async move { client.read(id, Vec::new(), false).await })
+        });
+        let ((session, _), _slower) = futures_util::future::select_ok(asked).await?;
+        Ok(session)
+    }
+
     /// The session with values as the application has written them.
     fn opened(&self, mut session: Session) -> Result<Session, Error> {
         if let Some(seal) = &self.inner().options.seal {

@@ -51,6 +51,12 @@ impl From<&str> for Owner {
     }
 }
 
+impl From<&String> for Owner {
+    fn from(user: &String) -> Self {
+        user.clone().into()
+    }
+}
+
 impl From<String> for Owner {
     fn from(user: String) -> Self {
         Self { user: user.into(), ..Self::default() }

@@ -51,10 +51,10 @@ const steps = {
   },
 
   async "whoever logs out everywhere is logged out everywhere"() {
-    const [laptop, phone] = [await visit(SHOP), await visit(SHOP, { userAgent: "A phone" })];
+    const [laptop, phone] = [await visit(SHOP), await visit(SHOP, { userAgent: "Mozilla/5.0 (iPhone) Safari/604.1" })];
     await logIn(laptop, "grace");
     await logIn(phone, "grace");
-    await phone.getByText("A phone (this one)").waitFor();
+    await phone.getByText("Safari on iPhone (this one)").waitFor();
     assert.equal(await phone.getByRole("listitem").count(), 2);
     await press(phone, "Log out everywhere");
     for (const page of [phone, laptop]) {

@@ -100,6 +100,36 @@ fn a_project_outside_follows_the_first_page_to_a_working_login() -> anyhow::Resu
     Ok(())
 }
 
+/// The workspace builds and tests the client with the versions that its manifest names; so these have to be what people get.
+#[test]
+fn the_client_fits_the_versions_that_cargo_add_takes_today() -> anyhow::Result<()> {
+    let (outside, nowhere) = (tempfile::tempdir()?, SocketAddr::from(([127, 0, 0, 1], 0)));
+    let project = Project { directory: outside.path().to_owned(), target: outside.path().join("target") };
+    let client = format!(
+        "path = {:?}, features = [\"actix-session\", \"axum\", \"tower-sessions\"]",
+        workspace().join("client")
+    );
+    project.write("src/lib.rs", "")?;
+    project.manifest("latest", &format!("[dependencies]\nsojourn-client = {{ {client} }}\n"))?;
+    project.cargo(&["add", "--quiet", "actix-session", "axum", "tower-sessions"], nowhere)?;
+    let tree = |package: &str| project.cargo(&["tree", "--prefix=none", "--depth=1", "--package", package], nowhere);
+    let fitting = tree("sojourn-client")?;
+    for (added, needed) in
+        [("actix-session", "actix-session"), ("axum", "axum-core"), ("tower-sessions", "tower-sessions-core")]
+    {
+        let taken = tree(if added == needed { "latest" } else { added })?;
+        let taken = taken
+            .lines()
+            .find(|line| line.starts_with(&format!("{needed} v")))
+            .with_context(|| format!("no {needed}"))?;
+        ensure!(
+            fitting.lines().any(|line| line == taken),
+            "`cargo add {added}` brings {taken}, the client has\n{fitting}"
+        );
+    }
+    Ok(())
+}
+
 /// The first block of the page in a language.
 fn block(language: &str) -> anyhow::Result<String> {
     let after = PAGE.split_once(&format!("```{language}")).with_context(|| format!("no {language} on the page"))?.1;

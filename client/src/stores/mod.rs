@@ -25,7 +25,7 @@ type Values = BTreeMap<String, String>;
 
 /// The store for the middlewares of `tower-sessions` (feature `tower-sessions`) and `actix-session` (feature
 /// `actix-session`). Values become fields of a session. Requests that change different values at the same time both
-/// take effect, and a session that was ended is not brought back by a slow request: that one's save fails.
+/// take effect, and a session that was ended is not brought back by a slow request: what that one changed is dropped.
 ///
 /// ```no_run
 /// # fn example(client: sojourn_client::Client, key: actix_web::cookie::Key) {
@@ -79,8 +79,11 @@ impl SojournStore {
             }
         };
         match written {
-            // Emptying what has ended is done.
-            Err(Error::Gone) if values.is_empty() => Ok(()),
+            // As if the save had come just before the end. These middlewares make an empty 500 of any error.
+            Err(Error::Gone) => {
+                tracing::info!(session = %id, "a request has changed a session that ended meanwhile; nothing is saved");
+                Ok(())
+            }
             written => written.map(drop),
         }
     }

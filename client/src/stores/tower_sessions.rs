@@ -18,6 +18,10 @@ const NANOS_PER_MS: i128 = 1_000_000;
 impl SessionStore for SojournStore {
     async fn create(&self, record: &mut Record) -> Result<()> {
         let (_, values) = taken_apart(&record.data);
+        // After `flush` the record still has the id that has just ended, which must not open anything again.
+        if self.client.token(&key(&record.id)).is_some() {
+            record.id = Id::default();
+        }
         loop {
             let new = new_session(&values, expiry(record)).id(key(&record.id));
             match self.client.create(new).await {

@@ -1,44 +1,41 @@
-//! Logging in and out, and the devices on which a user is logged in.
+//! Logging in and out.
 
 use super::{
     Session, SessionError,
-    session::Shared,
+    devices::{BROWSER, COUNTRY, browser},
+    shared::Shared,
     state::{Live, State},
 };
-use crate::{Filter, Owner, Session as Record, SessionId};
+use crate::{Error, Filter, Owner, Reason, Session as Record, SessionId, clock::boot_time};
 use bytes::Bytes;
-use ring::digest::{Context, SHA256};
-use std::{cmp::Reverse, collections::BTreeMap, fmt::Write};
+use sojourn_proto::sessions::{IMPERSONATES_LABEL, LABELS_MAX, v1};
+use std::{sync::Arc, time::Duration};
 
-/// How many bytes of a hash name a device.
-const HANDLE_BYTES: usize = 16;
+/// The label with the handle that a session had before its login.
+pub(super) const FROM: &str = "sojourn.from";
 
-/// A session of the user, without anything by which one could use it.
-///
-/// ```no_run
-/// # async fn example(session: sojourn_client::web::Session) -> Result<(), sojourn_client::web::SessionError> {
-/// for device in session.devices().await?.iter().filter(|device| !device.is_this) {
-///     session.log_out_device(&device.handle).await?;
-/// }
-/// # Ok(())
-/// # }
-/// ```
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Device {
-    /// Names it for [`Session::log_out_device`]. It is no credential and may be shown.
-    pub handle: String,
-    /// Whether it is the session of this request.
-    pub is_this: bool,
-    /// When the user logged in there, in ms since the Unix epoch.
-    pub since_ms: u64,
-    /// When it was last used, give or take a minute.
-    pub used_at_ms: u64,
-    /// The labels that it got at login.
-    pub labels: BTreeMap<String, String>,
+/// For how long a second login with the same cookie finds the session of the first, in ms.
+const REPEATED_WITHIN_MS: u64 = 60_000;
+
+/// How long the copy of a session takes from another region, as a rule.
+const COPIED_WITHIN: Duration = Duration::from_millis(300);
+
+/// How often it is asked how long ago a user was revoked. An answer that was slow makes it seem to be less.
+const ASKED_MAX: usize = 3;
+
+tokio::task_local! {
+    /// The session of the request that this task handles.
+    pub(super) static HANDLED: Arc<Shared>;
+}
+
+/// Notes that the request of this task, if there is one, has logged a user out everywhere. It may log the user in again, as after a
+/// change of the password.
+pub(crate) fn note_revocation(user: Bytes, epoch: u64) {
+    let _no_request = HANDLED.try_with(|shared| shared.revoked.lock().insert(user, epoch));
 }
 
 impl Session {
-    /// The user who is logged in, if any.
+    /// The user who is logged in, if any; or the one who is [impersonated](Session::impersonate).
     ///
     /// # Errors
     /// The store cannot be reached.
@@ -48,34 +45,91 @@ impl Session {
 
     /// Logs a user in. The session gets a new id, so that one that somebody planted before is worth nothing; it keeps
     /// what the visitor has collected, unless that belongs to another user. All that this request has changed is saved
-    /// along with the user, in one step: if it fails, the visitor's session is as it was.
+    /// along with the user, in one step: if it fails, the visitor's session is as it was. If the form was sent twice, both requests
+    /// end with the same session.
     ///
-    /// The user may come with labels, and with the [`Login`](crate::Login) that was begun before the password was
-    /// checked:
+    /// The user may come with labels:
     ///
     /// ```no_run
-    /// # use sojourn_client::{Client, Owner, web::{Session, SessionError}};
-    /// # async fn example(client: Client, session: Session) -> Result<(), SessionError> {
-    /// let login = client.begin_login("user-7").await?;
+    /// # use sojourn_client::{Owner, web::{Session, SessionError}};
+    /// # async fn example(session: Session) -> Result<(), SessionError> {
     /// // Check the password here.
-    /// session.login(Owner::from(login).label("device", "Firefox on Linux")).await?;
+    /// session.login(Owner::from("user-7").label("by", "password")).await?;
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// The store cannot be reached; or [`Error::Revoked`](crate::Error::Revoked) if the user was logged out everywhere since the
-    /// login began.
+    /// The store cannot be reached; or [`Error::Revoked`] if another request has logged the user out everywhere since this one came.
+    /// For a login that takes several requests, pass the [`Login`](crate::Login) that the first one has begun.
     pub async fn login(&self, user: impl Into<Owner>) -> Result<(), SessionError> {
-        let (shared, owner): (_, Owner) = (&*self.shared, user.into());
-        let mut state = shared.read().await?;
-        if let Some(outage) = &state.outage {
-            return Err(outage.clone().into());
-        }
-        if state.user().is_some_and(|before| before != owner.user) {
+        let shared = &*self.shared;
+        let mut state = shared.read_at_home().await?;
+        let owner = shared.completed(user.into()).await?;
+        if state.owner().is_some_and(|before| before.user != owner.user) {
             shared.end(&mut state).await?;
         }
-        shared.log_in(&mut state, owner).await
+        let before = shared.request.id.as_ref().filter(|_| !state.has_ended);
+        let owner = labelled(owner, FROM, before.map(SessionId::handle));
+        if state.live.is_some() {
+            match shared.rename(&mut state, Some(owner.clone())).await {
+                Err(SessionError::Store(Error::Gone)) => state.live = None,
+                renamed => return renamed,
+            }
+        }
+        if let Some(before) = before {
+            state.live = shared.heir(before, &owner.user).await?.map(|heir| Live::read(heir, shared.client.now_ms()));
+        }
+        shared.write(&mut state, None, Some(owner)).await
+    }
+
+    /// Gives the session another id, as before a purchase: whoever has got hold of the one before has nothing. So have requests that
+    /// the browser sends before it has this one's response.
+    ///
+    /// # Errors
+    /// The store cannot be reached, or the session has ended meanwhile.
+    pub async fn renew_id(&self) -> Result<(), SessionError> {
+        let mut state = self.shared.read_at_home().await?;
+        match state.live {
+            _ if state.is_answered => Err(SessionError::TooLate),
+            Some(_) => self.shared.rename(&mut state, None).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Lets the user who is logged in act as another one: [`Session::user`] names that one until [`Session::stop_impersonating`].
+    /// Whether that is allowed is for the application to decide. The nodes' audit log has both users.
+    ///
+    /// The session gets a new id and keeps its values. It stays the impersonator's: it ends when that one is logged out everywhere,
+    /// and is none of the other user's devices.
+    ///
+    /// # Errors
+    /// The store cannot be reached, or nobody is logged in.
+    pub async fn impersonate(&self, user: impl AsRef<[u8]>) -> Result<(), SessionError> {
+        let mut state = self.shared.read_at_home().await?;
+        let text = "only a user who is logged in can act as another one".to_owned();
+        let owner = state.owner().cloned().ok_or(Error::Refused { reason: Reason::Malformed, text })?;
+        if state.is_answered {
+            return Err(SessionError::TooLate);
+        }
+        self.shared.rename(&mut state, Some(owner.label(IMPERSONATES_LABEL, user))).await
+    }
+
+    /// The user who is really logged in, while [`Session::user`] is somebody else.
+    ///
+    /// # Errors
+    /// The store cannot be reached.
+    pub async fn impersonator(&self) -> Result<Option<String>, SessionError> {
+        let state = self.shared.read().await?;
+        Ok(state.owner().filter(|owner| impersonated(owner).is_some()).map(|owner| text(&owner.user)))
+    }
+
+    /// Makes the [impersonator](Session::impersonator) the session's user again, if there is one.
+    ///
+    /// # Errors
+    /// The store cannot be reached.
+    pub async fn stop_impersonating(&self) -> Result<(), SessionError> {
+        if self.impersonator().await?.is_some() { self.impersonate("").await } else { Ok(()) }
     }
 
     /// Ends the session for good: logs the user out here. A request that is still under way cannot bring it back.
@@ -83,10 +137,7 @@ impl Session {
     /// # Errors
     /// The store cannot be reached: the session may still live.
     pub async fn destroy(&self) -> Result<(), SessionError> {
-        let mut state = self.shared.read().await?;
-        if let Some(outage) = &state.outage {
-            return Err(outage.clone().into());
-        }
+        let mut state = self.shared.read_at_home().await?;
         self.shared.end(&mut state).await?;
         state.changes.clear();
         Ok(())
@@ -103,63 +154,28 @@ impl Session {
             self.destroy().await?;
             return Ok(0);
         };
-        let revoked = self.shared.client.revoke(user).await?;
+        let revoked = self.shared.client.revoke(&user).await?;
+        self.shared.revoked.lock().insert(user.clone(), revoked.revocation_epoch);
+        let mut state = self.shared.read().await?;
+        if state.outage.is_some() && state.owner().is_some_and(|owner| owner.user == user) {
+            // The revocation has ended it, also for a home that hears of that later.
+            (state.live, state.outage) = (None, None);
+        }
+        drop(state);
         self.destroy().await?;
         Ok(revoked.destroyed)
-    }
-
-    /// Ends the user's other sessions. Returns how many there were. One that began in another region within the last
-    /// second may be missed.
-    ///
-    /// # Errors
-    /// The store cannot be reached: some may still live.
-    pub async fn log_out_others(&self) -> Result<u64, SessionError> {
-        let mut ended = 0;
-        for other in self.shared.others().await?.1 {
-            ended += u64::from(self.shared.client.destroy(&other.id).await?);
-        }
-        Ok(ended)
-    }
-
-    /// Where the user is logged in: this session first, then those that were used last.
-    ///
-    /// # Errors
-    /// The store cannot be reached.
-    pub async fn devices(&self) -> Result<Vec<Device>, SessionError> {
-        let (this, others) = self.shared.others().await?;
-        let this = this.map(|this| device(this, true));
-        let mut others: Vec<Device> = others.into_iter().map(|other| device(other, false)).collect();
-        others.sort_by_key(|device| Reverse(device.used_at_ms));
-        Ok(this.into_iter().chain(others).collect())
-    }
-
-    /// Ends the session of one of the user's [`devices`](Session::devices). Returns whether there was one.
-    ///
-    /// # Errors
-    /// The store cannot be reached.
-    pub async fn log_out_device(&self, handle: &str) -> Result<bool, SessionError> {
-        let (this, others) = self.shared.others().await?;
-        if this.is_some_and(|this| device_handle(&this.id) == handle) {
-            self.destroy().await?;
-            return Ok(true);
-        }
-        match others.into_iter().find(|other| device_handle(&other.id) == handle) {
-            Some(other) => Ok(self.shared.client.destroy(&other.id).await?),
-            None => Ok(false),
-        }
     }
 }
 
 impl State {
-    /// The user who is logged in.
-    fn user(&self) -> Option<Bytes> {
-        self.live.as_ref().and_then(Live::user)
+    /// The user as whom the request acts.
+    pub(super) fn user(&self) -> Option<Bytes> {
+        self.owner().map(|owner| impersonated(owner).unwrap_or(&owner.user).clone())
     }
-}
 
-impl Live {
-    fn user(&self) -> Option<Bytes> {
-        self.owner.as_ref().map(|owner| owner.user.clone()).filter(|user| !user.is_empty())
+    /// Who is logged in.
+    fn owner(&self) -> Option<&Owner> {
+        self.live.as_ref()?.owner.as_ref().filter(|owner| !owner.user.is_empty())
     }
 }
 
@@ -174,45 +190,75 @@ impl Shared {
         Ok(())
     }
 
-    /// The user's sessions: that of this request, and all others.
-    async fn others(&self) -> Result<(Option<Record>, Vec<Record>), SessionError> {
-        let state = self.read().await?;
-        if let Some(outage) = &state.outage {
-            return Err(outage.clone().into());
+    /// The owner with the revocation epoch from when the request came, and with what names the device.
+    async fn completed(&self, mut owner: Owner) -> Result<Owner, Error> {
+        if owner.user.is_empty() {
+            return Ok(owner);
         }
-        let (Some(user), Some(live)) = (state.user(), &state.live) else { return Ok((None, Vec::new())) };
-        let id = live.id.clone();
-        drop(state);
-        let all = self.client.list(Filter::all().user(user)).collect().await?;
-        let (this, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|session| session.id == id);
-        Ok((this.into_iter().next(), others))
+        let own = self.revoked.lock().get(&owner.user).copied();
+        let (epoch, country) = match owner.revocation_epoch.or(own) {
+            Some(epoch) if self.client.end_user().is_none() => (epoch, String::new()),
+            Some(epoch) => (epoch, self.client.read_user(&owner.user).await?.country),
+            None => self.unrevoked(&owner.user).await.map(|user| (user.revocation_epoch, user.country))?,
+        };
+        owner.revocation_epoch = Some(epoch);
+        let owner =
+            labelled(owner, BROWSER, self.request.user_agent.as_ref().and_then(|agent| browser(agent.as_bytes())));
+        Ok(labelled(owner, COUNTRY, (!country.is_empty()).then_some(country)))
+    }
+
+    /// Reads a user who was not logged out everywhere since the request came. Who logs in is known only now, after the password was
+    /// checked; so two spans of time are compared, for which this machine's clock need not agree with those of the nodes.
+    async fn unrevoked(&self, user: &Bytes) -> Result<v1::ReadUserResponse, Error> {
+        let mut revocation_epoch = 0;
+        for _ in 0..ASKED_MAX {
+            let read = self.client.read_user(user).await?;
+            let came_ms_ago = boot_time().saturating_sub(self.request.at).as_millis();
+            if read.revoked_ms_ago.is_none_or(|revoked_ms_ago| u128::from(revoked_ms_ago) >= came_ms_ago) {
+                return Ok(read);
+            }
+            revocation_epoch = read.revocation_epoch;
+        }
+        Err(Error::Revoked { revocation_epoch })
+    }
+
+    /// The session that a login of the same user has just made of the one that this request came with. Only who has the user's
+    /// password, too, comes here.
+    async fn heir(&self, before: &SessionId, user: &Bytes) -> Result<Option<Record>, Error> {
+        let handle = before.handle();
+        let is_heir = |session: &Record| {
+            let from = session.owner.as_ref().and_then(|owner| owner.labels.get(FROM.as_bytes()));
+            from.is_some_and(|from| *from == handle)
+                && session.created_at_ms + REPEATED_WITHIN_MS > self.client.now_ms()
+        };
+        let find = async || {
+            Ok::<_, Error>(self.client.list(Filter::all().user(user)).collect().await?.into_iter().find(is_heir))
+        };
+        let mut heir = find().await?;
+        // Lists show what a region has copied so far. Of a session that ended long ago, nothing is known any more.
+        if heir.is_none() && self.client.token(before).is_some() && self.client.inner().options.memory.is_none() {
+            tokio::time::sleep(COPIED_WITHIN).await;
+            heir = find().await?;
+        }
+        match heir {
+            Some(heir) => self.client.get(&heir.id).await,
+            None => Ok(None),
+        }
     }
 }
 
-fn device(session: Record, is_this: bool) -> Device {
-    let labels = session.owner.unwrap_or_default().labels;
-    Device {
-        handle: device_handle(&session.id),
-        is_this,
-        since_ms: session.created_at_ms,
-        used_at_ms: session.written_at_ms,
-        labels: labels.into_iter().map(|(name, value)| (text(&name), text(&value))).collect(),
+fn impersonated(owner: &Owner) -> Option<&Bytes> {
+    owner.labels.get(IMPERSONATES_LABEL.as_bytes()).filter(|user| !user.is_empty())
+}
+
+/// With a label of the layer, as far as those of the application leave room.
+fn labelled(owner: Owner, name: &str, value: Option<String>) -> Owner {
+    match value {
+        Some(value) if owner.labels.len() < LABELS_MAX => owner.label(name, value),
+        _ => owner,
     }
 }
 
-/// A name for a session from which its id cannot be found out: ids are random.
-pub(super) fn device_handle(id: &SessionId) -> String {
-    let mut digest = Context::new(&SHA256);
-    digest.update(b"sojourn device\0");
-    digest.update(id.expose());
-    let mut handle = String::new();
-    for byte in &digest.finish().as_ref()[..HANDLE_BYTES] {
-        // Writing to a text cannot fail.
-        let _written = write!(handle, "{byte:02x}");
-    }
-    handle
-}
-
-fn text(bytes: &[u8]) -> String {
+pub(super) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }

@@ -86,8 +86,10 @@ impl CookieStyle {
     /// The values that a request brings under the cookie's name. There may be several where hosts share a domain.
     pub fn values<'a>(&self, addition: &str, headers: &'a HeaderMap) -> Vec<&'a str> {
         let name = self.name(addition);
-        let texts = headers.get_all(COOKIE).into_iter().filter_map(|header| header.to_str().ok());
-        let pairs = texts.flat_map(|text| text.split(';')).filter_map(|pair| pair.trim().split_once('='));
+        // Pair by pair: other cookies of the site may have any bytes.
+        let pairs =
+            headers.get_all(COOKIE).into_iter().flat_map(|header| header.as_bytes().split(|byte| *byte == b';'));
+        let pairs = pairs.filter_map(|pair| str::from_utf8(pair).ok()?.trim().split_once('='));
         pairs.filter(|(key, _)| *key == name).map(|(_, value)| value).collect()
     }
 }
@@ -128,8 +130,8 @@ mod tests {
     fn the_cookie_is_found_among_others() {
         let style = CookieStyle { is_secure: false, ..CookieStyle::default() };
         let mut headers = HeaderMap::new();
-        for cookies in ["a=1; session=x;session-seen=y", "session=z; sessions=q; nonsense"] {
-            headers.append(COOKIE, cookies.parse().expect("a value"));
+        for cookies in ["city=Zürich; session=x;session-seen=y".as_bytes(), b"session=z; sessions=\xfc; nonsense"] {
+            headers.append(COOKIE, HeaderValue::from_bytes(cookies).expect("a value"));
         }
         assert_eq!(style.values("", &headers), ["x", "z"]);
         assert_eq!(style.values("-seen", &headers), ["y"]);

@@ -1,12 +1,13 @@
-//! What a site does while its sessions cannot be reached: it goes on with temporary ones. What requests change is kept
-//! in the browser, in a sealed cookie, and comes into the session once that can be reached again.
+//! What a site does while a session's home does not answer: it reads the copy of any region, or else goes on with a temporary
+//! session. What requests change is kept in the browser, in a sealed cookie, and comes into the session once its home is back.
 //!
 //! The cookie is encrypted and bound to the session's id, so that nobody reads, alters or moves it. A browser can send
 //! an earlier one again for an hour.
 
-use super::state::Changes;
-use crate::{Error, Reason, SessionId, calls::unavailable};
+use super::kept::{self, Kept};
+use crate::{Client, Error, Reason, Session as Record, SessionId, calls::unavailable};
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
+use futures_util::future::{Either, select};
 use parking_lot::Mutex;
 use ring::{
     aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
@@ -15,8 +16,10 @@ use ring::{
 use sojourn_core::{RegionId, minted_ids::stated};
 use std::{
     collections::BTreeMap,
+    pin::pin,
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
+use tokio::time::{sleep, timeout};
 
 /// How long changes are kept in the browser.
 pub(super) const KEPT_FOR: Duration = Duration::from_secs(3_600);
@@ -24,8 +27,14 @@ pub(super) const KEPT_FOR: Duration = Duration::from_secs(3_600);
 /// The most that browsers take as a cookie's value, less what its name needs.
 const COOKIE_BYTES_MAX: usize = 3_900;
 
-/// How long the store may take before a request goes on without it. A region chooses new leaders in half of that.
-const PATIENCE_DEFAULT: Duration = Duration::from_secs(1);
+/// How long the store may take before a request goes on without it. A region replaces a silent leader in half of that.
+const PATIENCE_DEFAULT: Duration = Duration::from_secs(3);
+
+/// How old a copy may be. Long enough for an operator to give a lost region's sessions to the others.
+const COPY_AGE_MAX_DEFAULT: Duration = Duration::from_secs(15 * 60);
+
+/// Up to this age, copies answer all reads: their home has just been heard.
+const FRESH_MS_MAX: u64 = 1_000;
 
 /// How often it is tried whether the store is back.
 const TRY_EVERY: Duration = Duration::from_secs(1);
@@ -35,7 +44,8 @@ const SECRET_BYTES_MIN: usize = 32;
 /// What becomes of changes that were made while the store could not be reached, once it can be.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Recovery {
-    /// They are saved into the session. What others have changed under the same keys meanwhile is overwritten.
+    /// They are saved into the session. A saved value is replaced only by what was made from it. Otherwise members of maps and
+    /// lists are united; where both have a value, the saved one stays, and [`Session::kept`](super::Session::kept) has the other.
     #[default]
     Merge,
     /// They are forgotten.
@@ -59,6 +69,7 @@ pub struct Degraded {
     key: LessSafeKey,
     pub(super) recovery: Recovery,
     patience: Duration,
+    copy_age_max: Duration,
     /// When each home region was last tried, of those that do not answer; `None` for that of new sessions.
     silent: Mutex<BTreeMap<Option<RegionId>, Instant>>,
 }
@@ -79,7 +90,7 @@ impl Degraded {
         digest.update(secret.as_ref());
         let key = UnboundKey::new(&AES_256_GCM, digest.finish().as_ref()).map_err(|_| refused)?;
         let (recovery, patience, silent) = (Recovery::default(), PATIENCE_DEFAULT, Mutex::default());
-        Ok(Self { key: LessSafeKey::new(key), recovery, patience, silent })
+        Ok(Self { key: LessSafeKey::new(key), recovery, patience, copy_age_max: COPY_AGE_MAX_DEFAULT, silent })
     }
 
     /// Sets what becomes of the changes. By default they are merged.
@@ -89,11 +100,48 @@ impl Degraded {
         self
     }
 
-    /// Sets how long the store may take before a request goes on without it. The default is one second.
+    /// Sets how long the store may take before a request goes on without it. After a third of that, all regions are asked for
+    /// their copies. The default is three seconds.
     #[must_use]
     pub fn patience(mut self, patience: Duration) -> Self {
         self.patience = patience;
         self
+    }
+
+    /// Sets how old a copy may be that stands in for a session while its home does not answer. Somebody who has logged out there
+    /// meanwhile may seem to be logged in for that long. The default is 15 minutes.
+    #[must_use]
+    pub fn copy_age_max(mut self, age: Duration) -> Self {
+        self.copy_age_max = age;
+        self
+    }
+
+    /// Reads a session from its home, or else from any region. With a copy comes why the home has not answered.
+    pub(super) async fn read(&self, client: &Client, id: &SessionId) -> Result<(Option<Record>, Option<Error>), Error> {
+        let (home, head_start) = (home_of(Some(id)), self.patience / 3);
+        let copy = async {
+            let copy = client.get_anywhere(id, self.copy_age_max).await?;
+            let is_old = copy.as_ref().is_some_and(|copy| copy.age_ms > FRESH_MS_MAX);
+            Ok((copy, is_old.then(|| self.silence(1, "the session's home does not answer"))))
+        };
+        if !self.may_try(home) {
+            return timeout(head_start, copy).await.unwrap_or_else(|_| Err(self.silence(1, "no region has a copy")));
+        }
+        let fresh = pin!(async { Ok((client.get(id).await?, None)) });
+        let copy = pin!(async {
+            sleep(head_start).await;
+            copy.await
+        });
+        let found = self.patiently(async {
+            match select(fresh, copy).await {
+                Either::Left((Err(Error::Unavailable { .. }), copy)) => copy.await,
+                Either::Right((Err(_), fresh)) => fresh.await,
+                Either::Left((found, _)) | Either::Right((found, _)) => found,
+            }
+        });
+        let found = found.await;
+        self.note(home, matches!(found, Ok((_, Some(_))) | Err(Error::Unavailable { .. })));
+        found
     }
 
     /// Makes a call about a session, or for a new one, and waits for as long as requests may. While the session's home
@@ -103,20 +151,30 @@ impl Degraded {
         id: Option<&SessionId>,
         call: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
-        let home = id.and_then(|id| stated(id.expose())).map(|minted| minted.region);
+        let home = home_of(id);
         if !self.may_try(home) {
-            return Err(unavailable(self.patience, 0, "the store did not answer a moment ago".to_owned()));
+            return Err(self.silence(0, "the store did not answer a moment ago"));
         }
-        let late = |_| Err(unavailable(self.patience, 1, "the store did not answer in time".to_owned()));
-        let answer = tokio::time::timeout(self.patience, call).await.unwrap_or_else(late);
-        let mut silent = self.silent.lock();
-        if matches!(answer, Err(Error::Unavailable { .. })) {
-            silent.insert(home, Instant::now());
-        } else {
-            silent.remove(&home);
-        }
-        drop(silent);
+        let answer = self.patiently(call).await;
+        self.note(home, matches!(answer, Err(Error::Unavailable { .. })));
         answer
+    }
+
+    async fn patiently<T>(&self, call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        timeout(self.patience, call).await.unwrap_or_else(|_| Err(self.silence(1, "the store did not answer in time")))
+    }
+
+    fn silence(&self, tries: u32, text: &str) -> Error {
+        unavailable(self.patience, tries, text.to_owned())
+    }
+
+    fn note(&self, home: Option<RegionId>, is_silent: bool) {
+        let mut silent = self.silent.lock();
+        if is_silent {
+            silent.insert(home, Instant::now())
+        } else {
+            silent.remove(&home)
+        };
     }
 
     fn may_try(&self, home: Option<RegionId>) -> bool {
@@ -131,10 +189,8 @@ impl Degraded {
     }
 
     /// Seals changes for the cookie. `None` if they are too large for one.
-    pub(super) fn seal(&self, changes: &Changes, id: Option<&SessionId>) -> Option<String> {
-        let texts = changes.iter().map(|(key, value)| (key, value.as_deref().map(String::from_utf8_lossy)));
-        let changes: BTreeMap<_, _> = texts.collect();
-        let mut sealed = serde_json::to_vec(&(now_s(), changes)).ok()?;
+    pub(super) fn seal(&self, kept: &Kept, id: Option<&SessionId>) -> Option<String> {
+        let mut sealed = kept::written(kept, now_s())?;
         let nonce: [u8; NONCE_LEN] = rand::random();
         self.key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), bound_to(id), &mut sealed).ok()?;
         let cookie = BASE64_URL_SAFE_NO_PAD.encode([nonce.as_slice(), &sealed].concat());
@@ -142,15 +198,18 @@ impl Degraded {
     }
 
     /// Opens what a browser kept. `None` for what is altered, too old, or of another session.
-    pub(super) fn open(&self, cookie: &str, id: Option<&SessionId>) -> Option<Changes> {
+    pub(super) fn open(&self, cookie: &str, id: Option<&SessionId>) -> Option<Kept> {
         let bytes = BASE64_URL_SAFE_NO_PAD.decode(cookie).ok()?;
         let (nonce, sealed) = bytes.split_first_chunk::<NONCE_LEN>()?;
         let mut sealed = sealed.to_vec();
         let plain = self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), bound_to(id), &mut sealed).ok()?;
-        let (kept_at_s, changes): (u64, BTreeMap<String, Option<String>>) = serde_json::from_slice(plain).ok()?;
-        let is_fresh = now_s().saturating_sub(kept_at_s) <= KEPT_FOR.as_secs();
-        is_fresh.then(|| changes.into_iter().map(|(key, value)| (key, value.map(Into::into))).collect())
+        let (kept, at_s) = kept::read(plain)?;
+        (now_s().saturating_sub(at_s) <= KEPT_FOR.as_secs()).then_some(kept)
     }
+}
+
+fn home_of(id: Option<&SessionId>) -> Option<RegionId> {
+    stated(id?.expose()).map(|minted| minted.region)
 }
 
 fn bound_to(id: Option<&SessionId>) -> Aad<&[u8]> {
@@ -173,7 +232,9 @@ mod tests {
     #[test]
     fn what_the_browser_keeps_is_opened_by_its_own_session_only() {
         let (ours, id) = (degraded(1), SessionId::from("s"));
-        let changes = Changes::from([("a".to_owned(), Some(Bytes::from("\"ä\""))), ("b".to_owned(), None)]);
+        let change = |value| kept::Change { value, over: Some(u64::MAX), has_lost: true };
+        let changes =
+            Kept::from([("a".to_owned(), change(Some(Bytes::from("\"ä\"")))), ("b".to_owned(), change(None))]);
         let cookie = ours.seal(&changes, Some(&id)).expect("small");
         assert_eq!(ours.open(&cookie, Some(&id)), Some(changes.clone()));
         assert_eq!(ours.open(&cookie, None), None);
@@ -182,7 +243,7 @@ mod tests {
         for bad in [altered.as_str(), "", "AAAA", "ä"] {
             assert_eq!(ours.open(bad, Some(&id)), None);
         }
-        let large = Changes::from([("a".to_owned(), Some(Bytes::from(vec![b'1'; 3_000])))]);
+        let large = Kept::from([("a".to_owned(), change(Some(Bytes::from(vec![b'1'; 3_000]))))]);
         assert_eq!(ours.seal(&large, None), None);
         assert!(Degraded::new("short").is_err());
     }

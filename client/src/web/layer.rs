@@ -1,17 +1,16 @@
 //! The middleware: gives each request its session, and each response what the browser must know of it.
 
 use super::{
-    Degraded, SameSite, Session, SessionError,
-    account::device_handle,
+    Degraded, SameSite, Session,
+    account::HANDLED,
     cookie::CookieStyle,
-    degraded::KEPT_FOR,
-    session::{Received, Shared},
-    state::State,
+    farewell::{FORMS, KEPT, SEEN, mark},
+    shared::Received,
     turns::Turns,
 };
-use crate::{Client, Error, SessionId};
-use futures::future::BoxFuture;
-use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Request, Response, header::SET_COOKIE};
+use crate::{Client, Error, SessionId, clock::boot_time};
+use futures_util::future::BoxFuture;
+use http::{Extensions, HeaderMap, Request, Response, header::USER_AGENT};
 use sojourn_core::minted_ids::stated;
 use std::{
     mem,
@@ -20,24 +19,8 @@ use std::{
     task::{Context, Poll},
     time::Duration,
 };
-use tokio::sync::Mutex;
 use tower_layer::Layer;
 use tower_service::Service;
-
-/// For how long browsers keep the cookie of a session that outlives them: the longest that they do. The store decides
-/// when the session ends.
-const COOKIE_FOR: Duration = Duration::from_secs(400 * 86_400);
-
-/// Beside the session's cookie: what the last response showed, so that the next request sees no less in whatever
-/// region. After this time all regions have it.
-const SEEN: &str = "-seen";
-const SEEN_FOR: Duration = Duration::from_secs(10);
-
-/// Beside the session's cookie: what was changed while the store could not be reached.
-const KEPT: &str = "-kept";
-
-/// The header of responses that were made without the store.
-const DEGRADED: HeaderName = HeaderName::from_static("x-session-degraded");
 
 /// Gives the handlers of a router or a tower service the visitor's [`Session`].
 ///
@@ -63,7 +46,7 @@ type FindAddress = dyn Fn(&HeaderMap, &Extensions) -> Option<IpAddr> + Send + Sy
 
 #[derive(Clone, Default)]
 pub(super) struct Options {
-    cookie: CookieStyle,
+    pub cookie: CookieStyle,
     pub lifetime: Option<Duration>,
     address: Option<Arc<FindAddress>>,
     pub degraded: Option<Arc<Degraded>>,
@@ -146,14 +129,23 @@ impl SojournLayer {
         self
     }
 
-    /// Goes on with temporary sessions while no region answers. They begin empty, so everybody seems to be logged out;
-    /// logging in and out fails. Responses then have the header `X-Session-Degraded: true`. What is changed is kept in
-    /// the browser for up to an hour, as far as it fits into a cookie, and treated as [`Recovery`](super::Recovery)
-    /// says once the store is back.
+    /// Goes on while a session's home does not answer: with the copy of any region, and if none answers, with a temporary session.
+    /// That begins empty, so its visitor seems to be logged out. Logging in and out fails meanwhile. What is changed is kept in the
+    /// browser for up to an hour, as far as it fits into a cookie, and treated as [`Recovery`](super::Recovery) says once the home is
+    /// back. Responses with a temporary session or with such changes have the header `X-Session-Degraded: true`.
     #[must_use]
     pub fn degraded(mut self, degraded: Degraded) -> Self {
         self.options.degraded = Some(Arc::new(degraded));
         self
+    }
+
+    /// The session of a request without cookies, for tests: see [`Session::cookie`].
+    pub fn first_visit(&self) -> Session {
+        Session::of(
+            self.client.clone(),
+            Arc::new(self.options.clone()),
+            Received { at: boot_time(), ..Received::default() },
+        )
     }
 }
 
@@ -170,7 +162,7 @@ where
     S: Service<Request<B>, Response = Response<R>> + Clone + Send + 'static,
     S::Future: Send,
     B: Send + 'static,
-    R: Default + Send,
+    R: Default + Send + 'static,
 {
     type Response = S::Response;
     type Error = S::Error;
@@ -187,7 +179,7 @@ where
         let clone = self.inner.clone();
         let mut inner = mem::replace(&mut self.inner, clone);
         Box::pin(async move {
-            let response = inner.call(request).await?;
+            let response = HANDLED.scope(session.shared.clone(), inner.call(request)).await?;
             Ok(session.shared.finish().await.tell(response))
         })
     }
@@ -203,112 +195,15 @@ impl<S> WithSessions<S> {
             let mark = mark(id);
             cookie.values(SEEN, headers).into_iter().find_map(|seen| seen.strip_prefix(&mark)?.parse().ok())
         });
-        let kept = cookie.values(KEPT, headers).first().map(|kept| (*kept).to_owned());
+        let [kept, forms_secret] = [KEPT, FORMS]
+            .map(|name| Some(cookie.values(name, headers).into_iter().find(|value| !value.is_empty())?.to_owned()));
         let address = address.as_ref().and_then(|find| find(headers, extensions));
         let client = address.map_or_else(|| self.client.clone(), |address| self.client.on_behalf_of(address));
-        let (options, cookies) = (Arc::clone(&self.options), Received { id, seen, kept });
-        Session { shared: Arc::new(Shared { client, options, cookies, state: Mutex::default() }) }
-    }
-}
-
-/// Tells whether what was seen was seen of this session, and not of one that the browser had before.
-fn mark(id: &SessionId) -> String {
-    format!("{:.8}.", device_handle(id))
-}
-
-/// What a response must say of the session.
-#[derive(Default)]
-struct Farewell {
-    cookies: Vec<HeaderValue>,
-    error: Option<SessionError>,
-    is_degraded: bool,
-}
-
-impl Shared {
-    /// Saves what the request has changed, and decides what the browser is told.
-    async fn finish(&self) -> Farewell {
-        let mut state = self.state.lock().await;
-        let is_due = state.outage.is_none() && !state.changes.is_empty();
-        let mut error = if is_due { self.save(&mut state, None).await.err() } else { None };
-        state.is_answered = true;
-        if !state.is_read {
-            return Farewell::default();
-        }
-        if let Some(live) = state.live.as_ref().filter(|live| live.needs_touch && state.outage.is_none()) {
-            let (client, id) = (self.client.clone(), live.id.clone());
-            // Nobody waits for it: if it fails, the next request touches the session.
-            tokio::spawn(async move { client.touch(&id).await.ok() });
-        }
-        let mut cookies: Vec<_> = self.session_cookies(&state).into_iter().flatten().collect();
-        match self.kept_cookie(&state) {
-            Ok(cookie) => cookies.extend(cookie),
-            Err(outage) => error = Some(outage.into()),
-        }
-        if let Some(error) = &error {
-            tracing::warn!(%error, "a request's changes to its session are not saved");
-        }
-        Farewell { cookies, error, is_degraded: state.outage.is_some() }
-    }
-
-    /// The cookies of the session: only where something is new to the browser.
-    fn session_cookies(&self, state: &State) -> [Option<HeaderValue>; 2] {
-        let Options { cookie, lifetime, .. } = &*self.options;
-        let Some(live) = &state.live else {
-            let is_over = state.has_ended && self.cookies.id.is_some();
-            return [is_over.then(|| cookie.remove("")).flatten(), None];
-        };
-        let is_new = self.cookies.id.as_ref() != Some(&live.id);
-        let id = live.id.expose_text().filter(|_| is_new);
-        let seen = self.client.token(&live.id).filter(|_| state.has_written);
-        [
-            id.and_then(|id| cookie.set("", id, lifetime.map(|_| COOKIE_FOR))),
-            seen.and_then(|seen| cookie.set(SEEN, &format!("{}{seen}", mark(&live.id)), Some(SEEN_FOR))),
-        ]
-    }
-
-    /// The cookie of what could not be saved. An error if it does not fit.
-    fn kept_cookie(&self, state: &State) -> Result<Option<HeaderValue>, Error> {
-        let Options { cookie, degraded, .. } = &*self.options;
-        let Some(degraded) = degraded else { return Ok(None) };
-        let received = self.cookies.id.as_ref();
-        let id = state.live.as_ref().map(|live| &live.id).or(received.filter(|_| !state.has_ended));
-        let waiting = state.kept.as_ref().filter(|_| !state.has_ended);
-        match (&state.outage, waiting) {
-            (Some(outage), _) => {
-                let mut kept = state.kept.clone().unwrap_or_default();
-                kept.extend(state.changes.clone());
-                if kept.is_empty() {
-                    return Ok(None);
-                }
-                let sealed = degraded.seal(&kept, id).ok_or_else(|| outage.clone())?;
-                Ok(cookie.set(KEPT, &sealed, Some(KEPT_FOR)))
-            }
-            // The application has not decided yet, and the session has another id than the one that the cookie is bound to.
-            (None, Some(kept)) if id != received => {
-                Ok(degraded.seal(kept, id).and_then(|sealed| cookie.set(KEPT, &sealed, Some(KEPT_FOR))))
-            }
-            // It was dealt with.
-            (None, None) if self.cookies.kept.is_some() => Ok(cookie.remove(KEPT)),
-            (None, _) => Ok(None),
-        }
-    }
-}
-
-impl Farewell {
-    /// Tells the browser. A response that claims success although something was not saved is replaced.
-    fn tell<B: Default>(self, mut response: Response<B>) -> Response<B> {
-        let Self { cookies, error, is_degraded } = self;
-        match error {
-            Some(error) if response.status().as_u16() < 400 => response = error.response(),
-            Some(error) => drop(response.extensions_mut().insert(error)),
-            None => {}
-        }
-        for cookie in cookies {
-            response.headers_mut().append(SET_COOKIE, cookie);
-        }
-        if is_degraded {
-            response.headers_mut().insert(DEGRADED, HeaderValue::from_static("true"));
-        }
-        response
+        let user_agent = headers.get(USER_AGENT).cloned();
+        Session::of(
+            client,
+            Arc::clone(&self.options),
+            Received { at: boot_time(), user_agent, id, seen, kept, forms_secret },
+        )
     }
 }

@@ -25,7 +25,7 @@
 //! - A response gets a `Set-Cookie` only if the browser must learn something: after the session has begun, at login and
 //!   logout. After a write it also gets a mark of what was written, for ten seconds, by which the next request sees it
 //!   in whatever region.
-//! - What cannot be saved is not passed over. If the handler's response claims success, it is replaced by an empty one:
+//! - What cannot be saved is not passed over. If the handler's response claims success, it is replaced by one with a line of text:
 //!   503 if the store cannot be reached or the namespace is full, 409 if the user logged in or out while the request was
 //!   under way, 401 if the user was logged out everywhere while logging in, 500 if a value is too large or another mistake
 //!   of the application. A response that already is an error stays. Both carry the [`SessionError`] in their extensions,
@@ -37,15 +37,23 @@ mod account;
 mod cookie;
 mod debug;
 mod degraded;
+mod devices;
 mod error;
+mod farewell;
+mod flash;
+mod forms;
+mod kept;
 mod layer;
 mod session;
+mod shared;
 mod state;
+mod testing;
 mod turns;
 
-pub use account::Device;
+pub(crate) use account::note_revocation;
 pub use cookie::SameSite;
 pub use degraded::{Degraded, Recovery};
+pub use devices::Device;
 pub use error::SessionError;
 pub use layer::{SojournLayer, WithSessions};
 pub use session::Session;

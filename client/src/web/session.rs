@@ -1,16 +1,17 @@
 //! The handle that handlers have of the visitor's session.
 
 use super::{
-    Recovery, SessionError, debug,
+    SessionError,
+    kept::Winner,
     layer::Options,
-    state::{Changes, Live, State, json},
+    shared::{Received, Shared},
+    state::{Live, OWN, REMEMBERED, json, parsed},
 };
-use crate::{Client, Error, Owner, Reason, SessionId, Token, Version, clock::boot_time};
+use crate::{Client, Error, clock::boot_time};
 use axum_core::extract::FromRequestParts;
 use http::{StatusCode, request::Parts};
 use serde::{Serialize, de::DeserializeOwned};
-use std::{sync::Arc, time::Duration};
-use tokio::sync::{Mutex, MutexGuard};
+use std::{mem, sync::Arc, time::Duration};
 
 /// The longest pause after a conflict, as pauses grow.
 const CONFLICT_PAUSE_MS_MAX: u64 = 10;
@@ -34,24 +35,12 @@ pub struct Session {
     pub(super) shared: Arc<Shared>,
 }
 
-pub(super) struct Shared {
-    pub client: Client,
-    pub options: Arc<Options>,
-    pub cookies: Received,
-    pub state: Mutex<State>,
-}
-
-/// What the request's cookies say.
-#[derive(Default)]
-pub(super) struct Received {
-    pub id: Option<SessionId>,
-    /// What the browser's last response showed of the session.
-    pub seen: Option<Token>,
-    /// What was changed while the store could not be reached, sealed.
-    pub kept: Option<String>,
-}
-
 impl Session {
+    pub(super) fn of(client: Client, options: Arc<Options>, request: Received) -> Self {
+        let (state, revoked) = Default::default();
+        Self { shared: Arc::new(Shared { client, options, request, state, revoked }) }
+    }
+
     /// Reads a value. `None` if there is none, or no session.
     ///
     /// # Errors
@@ -81,6 +70,37 @@ impl Session {
         Ok(was_there)
     }
 
+    /// The keys of all values, in order.
+    ///
+    /// # Errors
+    /// The store cannot be reached.
+    pub async fn keys(&self) -> Result<Vec<String>, SessionError> {
+        Ok(self.shared.read().await?.keys().into_iter().filter(|key| !key.starts_with(OWN)).collect())
+    }
+
+    /// Removes all values. The user stays logged in.
+    ///
+    /// # Errors
+    /// The store cannot be reached.
+    pub async fn clear(&self) -> Result<(), SessionError> {
+        let keys = self.keys().await?;
+        let mut state = self.shared.read().await?;
+        keys.iter().for_each(|key| state.change(key, None));
+        Ok(())
+    }
+
+    /// "Remember me": keeps this session for so long after its last use, also when the browser was closed meanwhile. With `None`
+    /// it is as the layer's other sessions again. No session outlives its namespace's `absolute_timeout`, 30 days by default.
+    ///
+    /// # Errors
+    /// The store cannot be reached.
+    pub async fn remember(&self, time: impl Into<Option<Duration>>) -> Result<(), SessionError> {
+        let time_ms = time.into().map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
+        let value = time_ms.map(|time_ms| json(REMEMBERED, &time_ms)).transpose()?;
+        self.shared.read().await?.change(REMEMBERED, value);
+        Ok(())
+    }
+
     /// Changes a value that other requests may be changing too, such as a cart, and saves it at once. If another
     /// request was faster, `change` is called again with what that one has left. Without a value it begins with the
     /// default one.
@@ -105,7 +125,7 @@ impl Session {
     {
         let shared = &*self.shared;
         let mut state = shared.read().await?;
-        let before = state.changes.get(key).cloned();
+        let before = state.changes.clone();
         let deadline = boot_time() + shared.client.deadline();
         let (mut pause_ms_max, mut turn) = (0, None);
         loop {
@@ -119,14 +139,14 @@ impl Session {
             match shared.save(&mut state, version).await {
                 Ok(()) => return Ok(answer),
                 Err(SessionError::Store(Error::Conflict { current })) if boot_time() < deadline => {
-                    state.restore(key, before.clone());
+                    state.changes.clone_from(&before);
                     if turn.is_none() {
                         turn = Some(shared.options.turns.of(&current.id).await);
                     }
                     state.live = Some(Live::read(*current, shared.client.now_ms()));
                 }
                 Err(error) => {
-                    state.restore(key, before);
+                    state.changes = before;
                     return Err(error);
                 }
             }
@@ -149,171 +169,39 @@ impl Session {
         }
     }
 
-    /// Whether the store cannot be reached and the session is a temporary one; see [`super::SojournLayer::degraded`].
+    /// Whether the session is a temporary one, or has changes that only the browser keeps; see
+    /// [`SojournLayer::degraded`](super::SojournLayer::degraded).
     pub async fn is_degraded(&self) -> bool {
-        self.shared.read().await.is_ok_and(|state| state.outage.is_some())
+        self.shared.read().await.is_ok_and(|state| state.is_degraded())
     }
 
-    /// A value that was set while the store could not be reached, if the application decides itself what becomes of it
-    /// ([`Recovery::Ask`]).
+    /// A value that was set while the store could not be reached, and is not in the session: because the saved one has won, or
+    /// because the application decides itself ([`Recovery::Ask`](super::Recovery::Ask)). The browser keeps it for an hour.
     ///
     /// # Errors
     /// As [`Session::get`].
     pub async fn kept<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, SessionError> {
-        let changes = self.shared.read().await?.kept.clone().unwrap_or_default();
-        State { changes, ..State::default() }.typed(key)
+        parsed(key, self.shared.read().await?.waiting.get(key).and_then(|change| change.value.as_ref()))
     }
 
-    /// Takes what was changed while the store could not be reached into the session.
+    /// Takes those values into the session. Members of maps and lists are united; where both have a value, the kept one wins.
     ///
     /// # Errors
     /// The store cannot be reached.
     pub async fn merge_kept(&self) -> Result<(), SessionError> {
         let mut state = self.shared.read().await?;
-        let kept = state.kept.take().unwrap_or_default();
-        kept.into_iter().for_each(|(key, value)| state.change(&key, value));
+        let waiting = mem::take(&mut state.waiting);
+        state.merge(waiting, Winner::Kept);
         Ok(())
     }
 
-    /// Forgets what was changed while the store could not be reached.
+    /// Forgets them.
     ///
     /// # Errors
     /// The store cannot be reached.
     pub async fn drop_kept(&self) -> Result<(), SessionError> {
-        self.shared.read().await?.kept = None;
+        self.shared.read().await?.waiting.clear();
         Ok(())
-    }
-}
-
-impl Shared {
-    /// The state, after asking the store if that has not been done.
-    pub async fn read(&self) -> Result<MutexGuard<'_, State>, SessionError> {
-        let mut state = self.state.lock().await;
-        if state.is_read {
-            return Ok(state);
-        }
-        let kept = self.open_kept();
-        let found = match &self.cookies.id {
-            Some(id) => {
-                if let Some(seen) = self.cookies.seen {
-                    self.client.resume(id, seen);
-                }
-                self.in_time(Some(id), self.client.get(id)).await
-            }
-            // Whether what was kept can be saved shows by asking for anything.
-            None if kept.is_some() => self.in_time(None, self.client.begin_login("nobody")).await.map(|_| None),
-            None => Ok(None),
-        };
-        match found {
-            Ok(record) => state.live = record.map(|record| Live::read(record, self.client.now_ms())),
-            Err(Error::ForgedId | Error::Refused { reason: Reason::BadId, .. }) => {}
-            Err(error @ Error::Unavailable { .. }) if self.options.degraded.is_some() => state.outage = Some(error),
-            Err(error) => return Err(error.into()),
-        }
-        match (kept, self.options.degraded.as_ref().map(|degraded| degraded.recovery)) {
-            (Some(kept), Some(Recovery::Ask)) if state.outage.is_none() => state.kept = Some(kept),
-            (Some(_), Some(Recovery::Drop)) if state.outage.is_none() => {}
-            (kept, _) => kept.into_iter().flatten().for_each(|(key, value)| state.change(&key, value)),
-        }
-        state.is_read = true;
-        Ok(state)
-    }
-
-    fn open_kept(&self) -> Option<Changes> {
-        self.options.degraded.as_ref()?.open(self.cookies.kept.as_ref()?, self.cookies.id.as_ref())
-    }
-
-    /// Makes a call within the time that a request may wait for the store.
-    async fn in_time<T>(
-        &self,
-        id: Option<&SessionId>,
-        call: impl Future<Output = Result<T, Error>>,
-    ) -> Result<T, Error> {
-        match &self.options.degraded {
-            Some(degraded) => degraded.in_time(id, call).await,
-            None => call.await,
-        }
-    }
-
-    /// Saves what was changed. If the store cannot be reached and the site goes on without it, the changes stay for the
-    /// cookie.
-    pub async fn save(&self, state: &mut State, over: Option<Version>) -> Result<(), SessionError> {
-        match self.write(state, over, None).await {
-            Err(SessionError::Store(error @ Error::Unavailable { .. })) if self.options.degraded.is_some() => {
-                state.outage = Some(error);
-                Ok(())
-            }
-            written => written,
-        }
-    }
-
-    /// Writes what was changed to the session, or begins one with it.
-    pub async fn write(
-        &self,
-        state: &mut State,
-        over: Option<Version>,
-        owner: Option<Owner>,
-    ) -> Result<(), SessionError> {
-        let mut patch = state.patch();
-        match &mut state.live {
-            Some(live) => {
-                if let Some(version) = over {
-                    patch = patch.if_version(version);
-                }
-                if let Some(owner) = &owner {
-                    patch = patch.owner(owner.clone());
-                }
-                let written = self.in_time(Some(&live.id), self.client.patch(&live.id, patch)).await?;
-                // Without a condition others may have written in between, what is not known here.
-                if over.is_some() {
-                    live.version = written.version;
-                }
-                live.owner = owner.or(live.owner.take());
-            }
-            None if state.is_answered => return Err(SessionError::TooLate),
-            None => {
-                let mut new = state.new_session();
-                if let Some(lifetime) = self.options.lifetime {
-                    new = new.idle_timeout(lifetime);
-                }
-                if let Some(owner) = &owner {
-                    new = new.owner(owner.clone());
-                }
-                let created = self.in_time(None, self.client.create(new)).await?;
-                let (id, version) = (created.id, created.version);
-                state.live = Some(Live { id, version, owner, fields: Default::default(), needs_touch: false });
-            }
-        }
-        self.saved(state);
-        Ok(())
-    }
-
-    /// Logs a user in: the session gets another id, the user and what was changed, in one step.
-    pub async fn log_in(&self, state: &mut State, owner: Owner) -> Result<(), SessionError> {
-        let patch = state.patch().owner(owner.clone());
-        if let Some(live) = &mut state.live {
-            match self.client.renamed_with(&live.id, patch).await {
-                Ok((created, changed)) => {
-                    live.id = created.id;
-                    if changed {
-                        live.owner = Some(owner);
-                        self.saved(state);
-                        return Ok(());
-                    }
-                }
-                // It has ended meanwhile.
-                Err(Error::Gone) => state.live = None,
-                Err(error) => return Err(error.into()),
-            }
-        }
-        self.write(state, None, Some(owner)).await
-    }
-
-    fn saved(&self, state: &mut State) {
-        if let Some(live) = state.live.as_ref().filter(|_| self.options.tells_saves) {
-            debug::tell(&live.fields, &state.changes);
-        }
-        state.saved();
     }
 }
 

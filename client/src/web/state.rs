@@ -1,13 +1,29 @@
 //! What a request knows of its session, and what it has changed. Pure, without IO.
 
-use super::SessionError;
-use crate::{Error, NewSession, Owner, Patch, Session as Record, SessionId, Version};
+use super::{
+    SessionError,
+    kept::{Change, Kept, Merged, Winner, mark},
+};
+use crate::{Error, Expiry, NewSession, Owner, Patch, Session as Record, SessionId, Version};
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// How long after its last known use a session is touched, at most.
 const TOUCH_AFTER_MAX: Duration = Duration::from_secs(60);
+
+/// How the keys of values and the names of labels begin that are not the application's.
+pub(super) const OWN: &str = "sojourn.";
+
+/// For how long the session is kept after its last use, in ms, if its visitor wants to be remembered.
+pub(super) const REMEMBERED: &str = "sojourn.remembered";
+
+/// Before a key: the saved value from before a merge, until the application writes the value again. JSON does not tell a list from a
+/// tuple, or a map from an enum, so what was united may be of no type that the application knows.
+const UNMERGED: &str = "sojourn.unmerged.";
 
 /// Values to set, and with `None` to remove, by key. Values are JSON.
 pub(super) type Changes = BTreeMap<String, Option<Bytes>>;
@@ -26,10 +42,16 @@ pub(super) struct State {
     pub has_written: bool,
     /// Whether the response is on its way.
     pub is_answered: bool,
-    /// Why the store could not be reached, if the request goes on without it.
+    /// Whether the browser has to keep the session's cookie for another time than before.
+    pub has_new_lifetime: bool,
+    /// Why nothing can be saved, if the request goes on nevertheless: with a copy as `live`, or without.
     pub outage: Option<Error>,
-    /// What was changed in an earlier outage, if the application wants to be asked about it.
-    pub kept: Option<Changes>,
+    /// What the browser has brought along from an outage.
+    pub brought: Kept,
+    /// What of that is not in `changes`, but waits for a handler.
+    pub waiting: Kept,
+    /// What a visitor without a session is to get for the tokens of forms.
+    pub forms_secret: Option<String>,
 }
 
 /// A session in the store.
@@ -64,45 +86,124 @@ impl State {
 
     /// The same as a value of the application.
     pub fn typed<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, SessionError> {
-        self.value(key).map(|json| serde_json::from_slice(json)).transpose().map_err(|cause| unfit(key, &cause))
+        parsed(key, self.value(key)).or_else(|unfit| match self.value(&format!("{UNMERGED}{key}")) {
+            Some(unmerged) => parsed(key, Some(unmerged)),
+            None => Err(unfit),
+        })
     }
 
-    /// Changes a value. What is stored like that already, as far as that is known, is not written again.
+    /// The keys of all values as this request has left them, in order.
+    pub fn keys(&self) -> Vec<String> {
+        let saved = self.live.iter().flat_map(|live| live.fields.keys()).filter_map(|key| str::from_utf8(key).ok());
+        let all: BTreeSet<&str> = saved.chain(self.changes.keys().map(String::as_str)).collect();
+        all.into_iter().filter(|key| self.value(key).is_some()).map(str::to_owned).collect()
+    }
+
+    /// Whether nothing is known of the session, not even whether there is one.
+    pub fn is_blind(&self) -> bool {
+        self.live.is_none() && self.outage.is_some()
+    }
+
+    /// Whether the request goes on without the session, or with changes that only the browser has.
+    pub fn is_degraded(&self) -> bool {
+        self.is_blind() || self.outage.is_some() && !self.changes.is_empty()
+    }
+
+    /// Changes a value.
     pub fn change(&mut self, key: &str, value: Option<Bytes>) {
-        let stored = self.live.as_ref().and_then(|live| live.fields.get(key.as_bytes()));
-        let is_known = self.live.is_some() || self.outage.is_none();
-        if is_known && stored == value.as_ref() {
+        self.set(key, value);
+        let unmerged = format!("{UNMERGED}{key}");
+        if self.value(&unmerged).is_some() {
+            self.set(&unmerged, None);
+        }
+    }
+
+    /// What is stored like that already, as far as that is known, is not written again.
+    fn set(&mut self, key: &str, value: Option<Bytes>) {
+        if !self.is_blind() && self.saved_value(key) == value.as_ref() {
             self.changes.remove(key);
         } else {
             self.changes.insert(key.to_owned(), value);
         }
     }
 
-    /// Changes a value back to what was to be saved before.
-    pub fn restore(&mut self, key: &str, before: Option<Option<Bytes>>) {
-        match before {
-            Some(change) => self.changes.insert(key.to_owned(), change),
-            None => self.changes.remove(key),
-        };
+    fn saved_value(&self, key: &str) -> Option<&Bytes> {
+        self.live.as_ref()?.fields.get(key.as_bytes())
+    }
+
+    /// Takes what a browser has kept into the changes. What loses, or has lost before, goes on waiting.
+    pub fn merge(&mut self, kept: Kept, winner: Winner) {
+        for (key, change) in kept {
+            if change.has_lost && winner == Winner::Saved {
+                self.waiting.insert(key, change);
+            } else if self.is_blind() {
+                self.changes.insert(key, change.value);
+            } else {
+                let before = self.value(&key).cloned();
+                let Merged { value, is_united, has_lost } = change.merged(before.as_ref(), winner);
+                let unmerged = format!("{UNMERGED}{key}");
+                if !is_united && value != before {
+                    self.change(&key, value);
+                } else if value != before {
+                    // That of an earlier merge is the last one that is known to fit.
+                    self.set(&unmerged, self.value(&unmerged).cloned().or(before));
+                    self.set(&key, value);
+                }
+                if has_lost {
+                    self.waiting.insert(key, Change { has_lost, ..change });
+                }
+            }
+        }
+    }
+
+    /// What the browser has to keep after this request.
+    pub fn to_keep(&self) -> Kept {
+        let mut kept = if self.has_ended { Kept::new() } else { self.waiting.clone() };
+        let unsaved = self.changes.iter().filter(|(key, _)| self.outage.is_some() && !key.starts_with(UNMERGED));
+        kept.extend(unsaved.map(|(key, value)| {
+            let brought = self.brought.get(key).filter(|brought| !brought.has_lost);
+            let is_only_merged = self.changes.get(&format!("{UNMERGED}{key}")).is_some_and(Option::is_some);
+            let over = if self.is_blind() {
+                brought.and_then(|brought| brought.over)
+            } else {
+                self.saved_value(key).map(mark)
+            };
+            let change = brought.filter(|_| is_only_merged).cloned();
+            (key.clone(), change.unwrap_or(Change { value: value.clone(), over, has_lost: false }))
+        }));
+        kept
+    }
+
+    /// The lifetime that the changes give the session, if they do. `usual` is that of the layer.
+    fn expiry(&self, usual: Option<Duration>) -> Option<Expiry> {
+        let remembered = parsed(REMEMBERED, self.changes.get(REMEMBERED)?.as_ref()).ok()?.map(Duration::from_millis);
+        Some(remembered.or(usual).map_or(Expiry::NamespaceDefault, Expiry::After))
     }
 
     /// The changes as a write to the session.
-    pub fn patch(&self) -> Patch {
-        self.changes.iter().fold(Patch::new(), |patch, (key, value)| match value {
+    pub fn patch(&self, lifetime: Option<Duration>) -> Patch {
+        let patch = self.expiry(lifetime).into_iter().fold(Patch::new(), Patch::expiry);
+        self.changes.iter().fold(patch, |patch, (key, value)| match value {
             Some(value) => patch.set(key, value),
             None => patch.remove(key),
         })
     }
 
     /// The changes as a new session.
-    pub fn new_session(&self) -> NewSession {
+    pub fn new_session(&self, lifetime: Option<Duration>) -> NewSession {
+        let new = self
+            .expiry(lifetime)
+            .or(lifetime.map(Expiry::After))
+            .into_iter()
+            .fold(NewSession::new(), NewSession::expiry);
         let set = self.changes.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
-        set.fold(NewSession::new(), |new, (key, value)| new.field(key, value))
+        set.fold(new, |new, (key, value)| new.field(key, value))
     }
 
     /// Notes that the changes were saved.
     pub fn saved(&mut self) {
         self.has_written = true;
+        self.has_new_lifetime |= self.changes.contains_key(REMEMBERED);
         let changes = std::mem::take(&mut self.changes);
         let Some(live) = &mut self.live else { return };
         live.needs_touch = false;
@@ -118,6 +219,11 @@ impl State {
 /// A value of the application as JSON.
 pub(super) fn json(key: &str, value: &impl Serialize) -> Result<Bytes, SessionError> {
     serde_json::to_vec(value).map(Bytes::from).map_err(|cause| unfit(key, &cause))
+}
+
+/// JSON as a value of the application.
+pub(super) fn parsed<T: DeserializeOwned>(key: &str, json: Option<&Bytes>) -> Result<Option<T>, SessionError> {
+    json.map(|json| serde_json::from_slice(json)).transpose().map_err(|cause| unfit(key, &cause))
 }
 
 fn unfit(key: &str, cause: &serde_json::Error) -> SessionError {
@@ -145,10 +251,9 @@ mod tests {
         state.change("b", None);
         assert_eq!((state.typed::<u8>("a"), state.typed::<u8>("b")), (Ok(Some(3)), Ok(None)));
         assert!(matches!(state.typed::<String>("a"), Err(SessionError::Value { .. })));
-        let before = state.changes.get("a").cloned();
         state.change("a", Some("1".into()));
         assert_eq!(state.changes.len(), 1, "changed back");
-        state.restore("a", before);
+        state.change("a", Some("3".into()));
         state.saved();
         assert!(state.changes.is_empty() && state.has_written);
         assert_eq!((state.typed::<u8>("a"), state.typed::<u8>("b")), (Ok(Some(3)), Ok(None)));
@@ -162,6 +267,19 @@ mod tests {
         state.outage = None;
         state.change("a", None);
         assert!(state.changes.is_empty(), "there is no session");
+    }
+
+    #[test]
+    fn a_union_that_the_application_cannot_read_does_not_count() {
+        let mut state = State { outage: Some(Error::Gone), ..stored(&[("place", "[1,2]")]) };
+        state.brought =
+            Kept::from([("place".to_owned(), Change { value: Some("[3,4]".into()), over: None, has_lost: false })]);
+        state.merge(state.brought.clone(), Winner::Saved);
+        assert_eq!(state.to_keep(), state.brought, "it was merged with a copy");
+        state.saved();
+        assert_eq!((state.typed("place"), state.typed("place")), (Ok(Some(vec![1, 2, 3, 4])), Ok(Some((1, 2)))));
+        state.change("place", Some("[5,6]".into()));
+        assert_eq!(state.keys(), ["place"]);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use axum::{
     body::Body,
     http::{
         Request, Response, StatusCode,
-        header::{COOKIE, SET_COOKIE},
+        header::{COOKIE, SET_COOKIE, USER_AGENT},
     },
 };
 use http_body_util::BodyExt;
@@ -41,7 +41,8 @@ impl Browser {
 
     pub async fn get(&mut self, path: &str) -> Answer {
         let cookies: Vec<String> = self.cookies.iter().map(|(name, value)| format!("{name}={value}")).collect();
-        let mut request = Request::get(path);
+        let mut request = Request::get(path)
+            .header(USER_AGENT, "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0");
         if !cookies.is_empty() {
             request = request.header(COOKIE, cookies.join("; "));
         }

@@ -6,6 +6,7 @@ mod calls;
 mod failover;
 mod logins;
 mod many;
+mod memory;
 mod namespaces;
 mod near;
 mod outage;
@@ -21,6 +22,8 @@ mod tokens;
 mod travel;
 #[path = "../../../node/tests/it/unsynced.rs"]
 mod unsynced;
+mod visits;
 mod watching;
 mod web;
 mod world;
+mod wrong_ports;

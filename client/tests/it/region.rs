@@ -315,6 +315,12 @@ impl Region {
         self.nodes[node].config.listen.grpc.to_string()
     }
 
+    /// Where it listens for Redis clients, and for HTTP.
+    pub fn other_addresses(&self, node: usize) -> [String; 2] {
+        let listen = &self.nodes[node].config.listen;
+        [listen.resp.to_string(), listen.http.to_string()]
+    }
+
     /// Where all do.
     pub fn addresses(&self) -> Vec<String> {
         (0..NODES).map(|node| self.address(node)).collect()
@@ -341,6 +347,20 @@ impl Region {
         while !self.alive().all(|(_, running)| holds(&running.node().region())) {
             assert!(Instant::now() < deadline, "never known to all nodes");
             tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+
+    /// Waits until the audit log of some node has such a line.
+    pub async fn until_audited(&self, is_it: impl Fn(&str) -> bool) {
+        let deadline = Instant::now() + SOON;
+        loop {
+            let files =
+                self.nodes.iter().flat_map(|node| std::fs::read_dir(node.config.data_dir.join("audit"))).flatten();
+            if files.flat_map(|file| std::fs::read_to_string(file?.path())).any(|text| text.lines().any(&is_it)) {
+                return;
+            }
+            assert!(Instant::now() < deadline, "no node has recorded it");
+            tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
 

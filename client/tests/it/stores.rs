@@ -37,6 +37,17 @@ async fn there_and_back(session: Session, Path(key): Path<String>) -> Result<(),
     session.save().await.map_err(failed)
 }
 
+/// Another request logs the user out meanwhile.
+async fn too_late(session: Session) -> Result<(), StatusCode> {
+    session.insert("key3", 9).await.map_err(failed)?;
+    session.delete().await.map_err(failed)
+}
+
+async fn says_goodbye(session: Session) -> Result<(), StatusCode> {
+    session.flush().await.map_err(failed)?;
+    session.insert("goodbye", 1).await.map_err(failed)
+}
+
 async fn renew(session: Session) -> Result<(), StatusCode> {
     session.cycle_id().await.map_err(failed)
 }
@@ -57,6 +68,8 @@ async fn tower_sessions_merges_what_requests_change_at_the_same_time() {
         .route("/read/{key}", get(read))
         .route("/remove/{key}", get(remove))
         .route("/back/{key}", get(there_and_back))
+        .route("/late", get(too_late))
+        .route("/goodbye", get(says_goodbye))
         .route("/renew", get(renew))
         .route("/end", get(end))
         .layer(SessionManagerLayer::new(SojournStore::new(client.clone())));
@@ -88,6 +101,12 @@ async fn tower_sessions_merges_what_requests_change_at_the_same_time() {
     assert_eq!(fields(browser.cookies["id"].clone()).await.len(), 40);
     browser.text("/end").await;
     assert_eq!(browser.text("/read/key3").await, "None");
+
+    browser.text("/set/key3/3").await;
+    let before = browser.cookies["id"].clone();
+    browser.text("/goodbye").await;
+    assert_ne!(browser.cookies["id"], before, "an id that has ended stays so");
+    assert_eq!(browser.text("/late").await + &browser.text("/read/key3").await, "None");
 }
 
 fn add(request: HttpRequest, path: web::Path<String>) -> Ready<HttpResponse> {
@@ -137,4 +156,21 @@ async fn actix(client: Client) {
     assert_eq!(ask("/keys", cookie).await.1, "41");
     ask("/purge", cookie).await;
     assert_eq!(ask("/keys", cookie).await.1, "0");
+}
+
+#[test]
+fn both_versions_of_actix_session_read_what_the_other_has_saved() {
+    use actix_session::storage::SessionStore as Now;
+    use actix_session_0_11::storage::SessionStore as Before;
+    actix_web::rt::System::new().block_on(async {
+        let (store, hour) = (SojournStore::new(Client::in_memory()), actix_web::cookie::time::Duration::hours(1));
+        let key =
+            Before::save(&store, [("cart".to_owned(), r#"["apple"]"#.to_owned())].into(), &hour).await.expect("saved");
+        let same = String::from(key.as_ref()).try_into().expect("a key");
+        let mut state = Now::load(&store, &same).await.expect("read").expect("it lives");
+        assert_eq!(state["cart"][0], "apple");
+        state.insert("user".to_owned(), "ada".into());
+        Now::update(&store, same, state, &hour).await.expect("saved");
+        assert_eq!(Before::load(&store, &key).await.expect("read").expect("it lives")["user"], r#""ada""#);
+    });
 }

@@ -15,7 +15,10 @@ use sojourn_client::{
     web::{Device, Session, SessionError, SojournLayer},
 };
 use sojourn_core::policy::Policy;
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 const COOKIE: &str = "__Host-session";
 const SEEN: &str = "__Host-session-seen";
@@ -36,6 +39,18 @@ async fn count(session: Session, Path(key): Path<String>) -> Said {
         *count
     };
     Ok(session.update(&key, add).await?.to_string())
+}
+
+async fn add(session: Session, Path(article): Path<String>) -> Result<(), SessionError> {
+    session.update("articles", |all: &mut BTreeSet<String>| _ = all.insert(article.clone())).await
+}
+
+async fn drop_article(session: Session, Path(article): Path<String>) -> Result<(), SessionError> {
+    session.update("articles", |all: &mut BTreeSet<String>| _ = all.remove(&article)).await
+}
+
+async fn articles(session: Session) -> Said {
+    Ok(session.get::<Vec<String>>("articles").await?.unwrap_or_default().join(" "))
 }
 
 async fn login(session: Session, Path((user, device)): Path<(String, String)>) -> Result<(), SessionError> {
@@ -84,6 +99,9 @@ pub fn app(sessions: SojournLayer) -> Router {
         .route("/set/{key}/{value}", get(set))
         .route("/remove/{key}", get(remove))
         .route("/count/{key}", get(count))
+        .route("/add/{article}", get(add))
+        .route("/drop/{article}", get(drop_article))
+        .route("/articles", get(articles))
         .route("/login/{user}/{device}", get(login))
         .route("/user", get(user))
         .route("/devices", get(devices))
@@ -122,6 +140,8 @@ async fn a_session_begins_with_its_first_value_and_the_browser_is_told_only_news
     browser.text("/set/b/2").await;
     assert_eq!((browser.text("/remove/a").await, browser.text("/read/a").await), ("true".into(), "-".into()));
     assert_eq!((browser.text("/read/b").await, &browser.cookies[COOKIE]), ("2".into(), &id));
+
+    assert_eq!(browser.with("city", "Zürich").text("/read/b").await, "2");
 
     // What is no session's cookie is the same as none, and no way to anything else in the namespace.
     client.create(NewSession::new().id("settings".into()).field("b", "\"secret\"")).await.expect("created");
@@ -225,7 +245,10 @@ async fn what_was_not_saved_is_not_passed_off_as_done() {
     let mut browser = Browser::new(&app);
     browser.text("/set/a/1").await;
     let too_large = browser.get(&format!("/set/b/{}", "x".repeat(3_000))).await;
-    assert_eq!((too_large.status, &*too_large.text), (StatusCode::INTERNAL_SERVER_ERROR, ""));
+    assert_eq!(
+        (too_large.status, &*too_large.text),
+        (StatusCode::INTERNAL_SERVER_ERROR, "This is more than your session can hold.\n")
+    );
     let error = too_large.response.extensions().get::<SessionError>();
     assert!(matches!(error, Some(SessionError::Store(Error::TooLarge { .. }))), "{error:?}");
 
