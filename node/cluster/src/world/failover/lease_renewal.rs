@@ -32,6 +32,9 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 /// How long a node that has just started and needs no leases waits to be told whether its region still acts.
 const PATIENCE: Duration = Duration::from_secs(3);
 
+/// How long one that needs leases waits for its first before it says that it is ready: it asks for revocations before.
+const FIRST_LEASE_WITHIN: Duration = Duration::from_secs(6);
+
 /// How often a node that needs no leases checks whether it has come to need them.
 const IDLE: Duration = Duration::from_secs(1);
 
@@ -41,12 +44,15 @@ pub(crate) async fn run_renewals(node: RegionNode, agreement: Arc<dyn Agreement>
     if node.may_be_fenced() {
         leases.doubt(PATIENCE);
     }
+    let mut has_started = leases.is_in_doubt();
     while is_wanted() {
         let known = world.borrow_and_update().clone();
+        let needs_leases = known.as_ref().is_some_and(|known| known.failover.mode == FailoverMode::Automatic);
+        if known.is_some() && std::mem::take(&mut has_started) && needs_leases {
+            leases.doubt(FIRST_LEASE_WITHIN);
+        }
         let pause = match known {
-            Some(known) if known.failover.mode == FailoverMode::Automatic || leases.is_in_doubt() => {
-                renew(&*agreement, &node, &known).await
-            }
+            Some(known) if needs_leases || leases.is_in_doubt() => renew(&*agreement, &node, &known).await,
             Some(_) | None => IDLE,
         };
         // A new control state wakes this early, since another region may act for a home region then. Its sender lives
@@ -85,6 +91,9 @@ async fn renew(agreement: &dyn Agreement, node: &RegionNode, world: &ControlStat
             Ok(Ok(Grant::Lease { ms })) => {
                 let since_ms = if plants.lease_from_receipt { leases.now_ms() } else { sent_ms };
                 leases.renewed(home.id, home.epoch, since_ms, ms);
+                if home.id == here {
+                    leases.trust();
+                }
             }
             Ok(Ok(Grant::NoneNeeded)) if home.id == here => leases.trust(),
             Ok(Ok(Grant::NoneNeeded)) => {}
