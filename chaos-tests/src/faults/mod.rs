@@ -175,12 +175,20 @@ impl Stage {
         (counts, self.copies.take_longest_ms())
     }
 
-    /// Ends all visits, and looks for every session that was used.
+    /// Ends all visits, and looks for every session that was used. For one that has ended, all regions are asked, so that takes long.
     fn look_at_all(&mut self) -> anyhow::Result<()> {
-        for (number, visitors) in std::mem::take(&mut self.visitors).into_iter().enumerate() {
-            // Where they have visited: another region may show what was a second ago.
-            let region = &self.world.regions()[number.div_ceil(2) % REGIONS];
-            self.report.add_broken(visitors.stop(look(region.nodes())?)?);
+        tell("looking for every session that was used");
+        let (all, regions) = (std::mem::take(&mut self.visitors), self.world.regions());
+        let looked = std::thread::scope(|scope| {
+            let looking = all.into_iter().enumerate().map(|(number, visitors)| {
+                // Where they have visited: another region may show what was a second ago.
+                let nodes = regions[number.div_ceil(2) % REGIONS].nodes();
+                scope.spawn(move || visitors.stop(look(nodes)?))
+            });
+            looking.collect::<Vec<_>>().into_iter().map(|looking| looking.join()).collect::<Vec<_>>()
+        });
+        for counts in looked {
+            self.report.add_broken(counts.ok().context("a look panicked")??);
         }
         Ok(())
     }
