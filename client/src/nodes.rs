@@ -162,6 +162,7 @@ impl Nodes {
     }
 
     /// The names of the regions in which any node answers.
+    #[cfg(feature = "axum")]
     pub fn answering_regions(&self) -> Vec<String> {
         let state = self.state.lock();
         let answers = |region: &&Region| region.addresses(0).iter().any(|node| state.answering.is_heard(node));
