@@ -109,7 +109,8 @@ impl State {
         if !self.is_still(session) {
             return;
         }
-        let Some(record) = self.records.get_mut(&session.key) else { return };
+        let record = self.records.get_mut(&session.key).or_else(|| self.slots.aside.get_mut(&session.key));
+        let Some(record) = record else { return };
         self.warmth.leave(record);
         let hot = Arc::make_mut(record);
         hot.body = Body::Hot(fields);
@@ -119,8 +120,7 @@ impl State {
 
     /// Whether a session's fields are still on disk only and its version has not changed.
     pub fn is_still(&self, session: &ColdSession) -> bool {
-        let record = self.record_or_aside(&session.key);
-        record.and_then(|record| cold_as(&session.key, record)).as_ref() == Some(session)
+        self.cold(&session.key).as_ref() == Some(session)
     }
 
     /// The sessions whose fields have to be loaded for `commands`.
@@ -153,7 +153,8 @@ impl State {
             | Query::Random { .. }
             | Query::Slots { .. } => None,
         });
-        let cold: BTreeMap<&Key, ColdSession> = keys.filter_map(|key| Some((key, self.cold(key)?))).collect();
+        let cold: BTreeMap<&Key, ColdSession> =
+            keys.filter_map(|key| Some((key, cold_as(key, self.records.get(key)?)?))).collect();
         cold.into_values().collect()
     }
 
@@ -167,7 +168,10 @@ impl State {
         }
         if let Op::Absorb { absorbed } = op {
             // What another region takes away from this one may go to the journal.
-            let taken = absorbed.piece.records().iter().filter(|(key, record)| self.taken_away(key, record).is_some());
+            let taken =
+                absorbed.piece.records().iter().filter(|(key, record)| {
+                    self.slots.aside.contains_key(key) || self.taken_away(key, record).is_some()
+                });
             found.extend(taken.filter_map(|(key, _)| self.cold(key)).map(|cold| (cold.key.clone(), cold)));
         }
         if let Op::ListMove { to, .. } = op {
@@ -178,9 +182,9 @@ impl State {
         }
     }
 
+    /// Also what is kept aside while its slot moves: an earlier command of the same entry may begin to serve it.
     fn cold(&self, key: &Key) -> Option<ColdSession> {
-        // Only records that are served; those kept aside during a slot move are not read.
-        self.records.get(key).and_then(|record| cold_as(key, record))
+        self.record_or_aside(key).and_then(|record| cold_as(key, record))
     }
 }
 

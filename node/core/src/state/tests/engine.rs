@@ -146,3 +146,23 @@ fn what_is_held_stays_however_little_memory_there_is() {
     chill(&mut state);
     assert_eq!(state.cold_count(), 2);
 }
+
+#[test]
+fn fields_are_loaded_for_a_slot_that_the_same_entry_begins_to_serve() {
+    let (mut state, mut shelf, key) = (State::new(RegionId(0), 1), Shelf::default(), key("a"));
+    let rules = Policy::default().rules(false);
+    let count = Command {
+        request: Request::default(),
+        key: key.clone(),
+        rules,
+        touched: None,
+        op: crate::Op::Increment { by: 1 },
+    };
+    state.apply(T, count.clone(), &mut Vec::new());
+    shelf.save(&mut state);
+    chill(&mut state);
+    let record = state.records.remove(&key).filter(|record| record.is_cold()).expect("it is on disk only");
+    state.slots.aside.insert(key.clone(), record);
+    shelf.warm(&mut state, &count);
+    assert!(!state.slots.aside[&key].is_cold());
+}
