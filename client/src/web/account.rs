@@ -63,24 +63,13 @@ impl Session {
     /// The store cannot be reached; or [`Error::Revoked`] if another request has logged the user out everywhere since this one came.
     /// For a login that takes several requests, pass the [`Login`](crate::Login) that the first one has begun.
     pub async fn login(&self, user: impl Into<Owner>) -> Result<(), SessionError> {
-        let shared = &*self.shared;
-        let mut state = shared.read_at_home().await?;
-        let owner = shared.completed(user.into()).await?;
-        if state.owner().is_some_and(|before| before.user != owner.user) {
-            shared.end(&mut state).await?;
+        let mut state = self.shared.read().await?;
+        let logged_in = self.shared.log_in(&mut state, user.into()).await;
+        if logged_in.is_err() {
+            // They may say who is logged in, or what that user may do.
+            state.drop_changes();
         }
-        let before = shared.request.id.as_ref().filter(|_| !state.has_ended);
-        let owner = labelled(owner, FROM, before.map(SessionId::handle));
-        if state.live.is_some() {
-            match shared.rename(&mut state, Some(owner.clone())).await {
-                Err(SessionError::Store(Error::Gone)) => state.live = None,
-                renamed => return renamed,
-            }
-        }
-        if let Some(before) = before {
-            state.live = shared.heir(before, &owner.user).await?.map(|heir| Live::read(heir, shared.client.now_ms()));
-        }
-        shared.write(&mut state, None, Some(owner)).await
+        logged_in
     }
 
     /// Gives the session another id, as before a purchase: whoever has got hold of the one before has nothing. So have requests that
@@ -180,6 +169,28 @@ impl State {
 }
 
 impl Shared {
+    async fn log_in(&self, state: &mut State, owner: Owner) -> Result<(), SessionError> {
+        if let Some(outage) = &state.outage {
+            return Err(outage.clone().into());
+        }
+        let owner = self.completed(owner).await?;
+        if state.owner().is_some_and(|before| before.user != owner.user) {
+            self.end(state).await?;
+        }
+        let before = self.request.id.as_ref().filter(|_| !state.has_ended);
+        let owner = labelled(owner, FROM, before.map(SessionId::handle));
+        if state.live.is_some() {
+            match self.rename(state, Some(owner.clone())).await {
+                Err(SessionError::Store(Error::Gone)) => state.live = None,
+                renamed => return renamed,
+            }
+        }
+        if let Some(before) = before {
+            state.live = self.heir(before, &owner.user).await?.map(|heir| Live::read(heir, self.client.now_ms()));
+        }
+        self.write(state, None, Some(owner)).await
+    }
+
     /// Ends the session that the request came with or has begun.
     async fn end(&self, state: &mut State) -> Result<(), SessionError> {
         if let Some(live) = &state.live {

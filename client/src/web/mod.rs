@@ -25,7 +25,7 @@
 //! - A response gets a `Set-Cookie` only if the browser must learn something: after the session has begun, at login and
 //!   logout. After a write it also gets a mark of what was written, for ten seconds, by which the next request sees it
 //!   in whatever region.
-//! - What cannot be saved is not passed over. If the handler's response claims success, it is replaced by one with a line of text:
+//! - What cannot be saved is not passed over. If the handler's response claims success, it is replaced by a line of text:
 //!   503 if the store cannot be reached or the namespace is full, 409 if the user logged in or out while the request was
 //!   under way, 401 if the user was logged out everywhere while logging in, 500 if a value is too large or another mistake
 //!   of the application. A response that already is an error stays. Both carry the [`SessionError`] in their extensions,

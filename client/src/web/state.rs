@@ -156,6 +156,14 @@ impl State {
         }
     }
 
+    /// Forgets what this request has changed, but not what the browser keeps for earlier ones.
+    pub fn drop_changes(&mut self) {
+        self.changes.clear();
+        if self.outage.is_some() {
+            self.merge(self.brought.clone(), Winner::Saved);
+        }
+    }
+
     /// What the browser has to keep after this request.
     pub fn to_keep(&self) -> Kept {
         let mut kept = if self.has_ended { Kept::new() } else { self.waiting.clone() };

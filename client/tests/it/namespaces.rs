@@ -44,7 +44,9 @@ async fn refusal(region: &Region, wish: RegionCommand) -> Unavailable {
     let began = Instant::now();
     loop {
         match region.wish(wish.clone()).await {
-            Err(Unavailable::NoLeader { .. }) => assert!(began.elapsed() < SOON, "its nodes find a leader in time"),
+            Err(Unavailable::NoLeader { .. } | Unavailable::Loading) => {
+                assert!(began.elapsed() < SOON, "its nodes find a leader in time")
+            }
             Err(refusal) => return refusal,
             Ok(outcome) => panic!("decided without the others: {outcome:?}"),
         }

@@ -84,6 +84,7 @@ async fn without_a_store_an_application_says_so_or_goes_on() {
     assert_eq!(until_back(merges, "/choose").await, "Some(\"pear\") Some(\"apple\")");
     assert_eq!(until_back(merges, "/articles").await, "book", "it is merged once");
     assert_eq!(until_back(&mut newcomer, "/read/cart").await, "pear");
+    assert_eq!(until_back(&mut newcomer, "/read/at").await, "-", "nothing of a login that failed is kept");
     assert_eq!(until_back(drops, "/read/cart").await, "apple");
     assert_eq!(until_back(asks, "/read/cart").await, "apple");
     assert!(!merges.cookies.contains_key(KEPT) && !drops.cookies.contains_key(KEPT) && asks.cookies.contains_key(KEPT));

@@ -40,8 +40,10 @@ async fn a_login_does_not_outlive_a_logout_that_came_while_the_password_was_chec
         other.login("ada").await?;
         tokio::time::sleep(Duration::from_millis(20)).await;
         other.log_out_everywhere().await?;
+        slow.insert("role", "admin").await?;
         let refused = slow.login("ada").await;
         assert!(matches!(refused, Err(SessionError::Store(Error::Revoked { .. }))), "{refused:?}");
+        assert_eq!(slow.next_request().await?.keys().await?, [""; 0], "nothing of the login is saved");
         slow.login(&"bob".to_owned()).await?;
 
         // Whoever has logged the user out may log in again, and so may all who come later.
