@@ -12,7 +12,7 @@ use crate::{
     merge::merge,
     session::{Body, Fields, Kind, Life, Record},
     slot_set::SlotSet,
-    tombstones::is_admissible,
+    tombstones::{is_admissible, may_collect},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -57,20 +57,27 @@ impl State {
         self.records.get(key).filter(|record| !self.orders(record)).map(|record| record.home)
     }
 
-    /// Why a piece would be refused if it were applied now. Worth checking before the piece is logged.
-    pub fn refusal_for_piece(&self, absorbed: &Absorbed) -> Option<Refusal> {
-        let Absorbed { source, believed, piece, .. } = absorbed;
+    /// A piece as it is worth logging, or why it would be refused if it were applied now.
+    ///
+    /// Tombstones that this shard has dropped already are no reason to refuse one, and are left out. Their source keeps
+    /// them until this shard has followed it further, so both would wait for ever.
+    pub fn admit(&self, mut absorbed: Absorbed) -> Result<Absorbed, Refusal> {
+        let Absorbed { source, believed, piece, .. } = &mut absorbed;
         let teller = RecordSender { region: source.region, believed };
         match piece {
             Piece::Changes { records, .. } | Piece::Page { records, .. } => {
-                self.check(self.last_stamp, records, teller).err()
+                if self.check(self.last_stamp, records, teller).is_err() {
+                    let is_due = |record: &Record| may_collect(record, true, self.last_stamp);
+                    records.retain(|(key, record)| !is_due(record) || self.records.contains_key(key));
+                    self.check(self.last_stamp, records, teller)?;
+                }
             }
-            Piece::Held { home, epoch, .. } => {
-                let promised = self.promised(*home);
-                (*epoch != promised).then_some(Refusal::Fenced { home: *home, epoch: promised })
+            Piece::Held { home, epoch, .. } if *epoch != self.promised(*home) => {
+                return Err(Refusal::Fenced { home: *home, epoch: self.promised(*home) });
             }
-            Piece::Bounded { .. } => None,
+            Piece::Held { .. } | Piece::Bounded { .. } => {}
         }
+        Ok(absorbed)
     }
 
     /// Checks that these records change nothing that must not be changed by this sender.

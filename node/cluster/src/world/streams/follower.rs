@@ -273,10 +273,10 @@ impl Follower {
         is_awaited: bool,
     ) -> BoxFuture<'static, Result<u64, Ended>> {
         let absorbed = Absorbed { source: self.source, as_of, believed: believed.clone(), piece };
-        if let Some(refusal) = self.led.sessions().audit(|state| state.refusal_for_piece(&absorbed)) {
-            return Box::pin(std::future::ready(Err(Ended::Barred(refusal))));
-        }
-        let Absorbed { piece, .. } = absorbed;
+        let piece = match self.led.sessions().audit(|state| state.admit(absorbed)) {
+            Ok(Absorbed { piece, .. }) => piece,
+            Err(refusal) => return Box::pin(std::future::ready(Err(Ended::Barred(refusal)))),
+        };
         let (piece, rest) = if self.splits_cursor { apart(piece) } else { (piece, None) };
         let (led, source) = (self.led.clone(), self.source);
         let absorbing = led.absorb(Absorbed { source, as_of, believed: believed.clone(), piece }, is_awaited);

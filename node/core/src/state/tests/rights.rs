@@ -32,7 +32,7 @@ pub(super) fn tell(state: &mut State, from: RegionId, believed: HomeEpochs, piec
 fn tell_as_of(state: &mut State, as_of: u64, (from, believed): (RegionId, HomeEpochs), piece: Piece) -> Outcome {
     let source = Source { region: from, shard: ShardId(0) };
     let absorbed = Box::new(Absorbed { source, as_of, believed, piece });
-    let bars = state.refusal_for_piece(&absorbed).map(Outcome::Refused);
+    let bars = state.admit((*absorbed).clone()).err().map(Outcome::Refused);
     let outcome = run(state, T, "absorb", Op::Absorb { absorbed });
     assert!(bars.is_none_or(|bars| bars == outcome));
     outcome
@@ -458,4 +458,18 @@ fn sessions_of_a_home_are_due_with_whoever_acts_for_it() {
         assert_eq!(run(&mut eu, T, "any", Op::Adopt { mode_version: version }), Outcome::Done);
         assert_eq!(eu.adopted(), Some(adopted));
     }
+}
+
+#[test]
+fn a_tombstone_that_was_dropped_here_holds_up_no_stream() {
+    let (mut na, mut eu, _, _) = parted();
+    let ended = [set("one", Expiry::Default), Op::Destroy].map(|op| does(&mut na, T + 4, "gone", op));
+    let Life::Dead { collect_at, .. } = ended[1][0].record.life.get() else { panic!("it lives") };
+    let source = Source { region: NA, shard: ShardId(0) };
+    let told = |effects| Absorbed { source, as_of: T + 4, believed: na.acts(), piece: changes(2, effects) };
+    assert_eq!(eu.admit(told(&ended[1])).err(), Some(Refusal::Fenced { home: NA, epoch: 5 }));
+
+    run(&mut eu, collect_at, "any", promise(NA, 5));
+    let admitted = eu.admit(told(&ended[1])).expect("nothing that counts").piece;
+    assert!(matches!(admitted, Piece::Changes { records, next, .. } if records.is_empty() && next == cursor(3)));
 }
