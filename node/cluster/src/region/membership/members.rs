@@ -26,6 +26,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// more.
 const ASK_EVERY: Duration = Duration::from_secs(5);
 
+/// The same for the leader, which may have been replaced and removed while it was cut off.
+const LEADER_ASKS_EVERY: Duration = Duration::from_secs(30);
+
 /// How long one membership change may take. Voters that cannot be reached must not block the next step forever.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -72,8 +75,8 @@ impl Inner {
     /// the region's log knows of no members, and asks the founders in its options.
     fn ask_whether_removed(self: &Arc<Self>, region: &RegionState, asked: &mut Asked) {
         let (this, now) = (self.options.node, self.env.clock.boot());
-        let is_due = asked.at.is_none_or(|at| now.saturating_sub(at) >= ASK_EVERY);
-        if !is_due || self.system.raft().is_leader() {
+        let every = if self.system.raft().is_leader() { LEADER_ASKS_EVERY } else { ASK_EVERY };
+        if asked.at.is_some_and(|at| now.saturating_sub(at) < every) {
             return;
         }
         let (world, known): (u128, BTreeSet<NodeId>) = match region.world {

@@ -60,6 +60,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// When callers should retry if no leader answered.
 pub(super) const RETRY_AFTER_MS: u64 = 500;
 
+/// How long the leader of the system group waits for a change of its own.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(20);
+
 impl Inner {
     /// Who leads a shard, as far as this node knows.
     pub fn leader(&self, shard: ShardId) -> Option<NodeId> {
@@ -399,10 +402,11 @@ impl Inner {
         let version = self.written().now();
         if leader == self.options.node {
             let change = agreed_state::encode(version, command).map_err(|_| WriteError::NotYet)?;
-            return match self.system.propose(change).await {
-                Ok(Some(Applied::Region(outcome))) => Ok(*outcome),
-                Ok(_) => Err(WriteError::NotLeader),
-                Err(_) => Err(WriteError::Stopped),
+            // A leader that was replaced and removed while it was cut off never hears what has become of its entry.
+            return match tokio::time::timeout(PROPOSAL_TIMEOUT, self.system.propose(change)).await {
+                Ok(Ok(Some(Applied::Region(outcome)))) => Ok(*outcome),
+                Ok(Ok(_)) | Err(_) => Err(WriteError::NotLeader),
+                Ok(Err(_)) => Err(WriteError::Stopped),
             };
         }
         let change = encode_in(version, command).map_err(|_| WriteError::NotYet)?;
