@@ -1,11 +1,11 @@
-//! What replicas remember of answers is bounded by what clients have under way.
+//! What replicas remember of answers is bounded by what senders have under way.
+//!
+//! A client waits for each call, so that is the writes of one. A node sends more while one of its requests is stuck, and the
+//! answers to all that follow that one are kept: only those before it must be gone.
 
 use super::{Evidence, Findings};
-use crate::sim::{ledger::Asked, scene::Scene, scenes::RUSH_ENTRIES};
+use crate::sim::ledger::Asked;
 use std::collections::BTreeMap;
-
-/// Steps of renames that one node has under way at a time: those of every traveller, and what a leader goes on with.
-const STEPS_OF_RENAMES_MAX: usize = 8;
 
 /// Counts what is remembered for each sender: at most the writes of its last call to the shard.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
@@ -16,12 +16,9 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             *most = commands.len().max(*most);
         }
     }
-    // What nodes give names to themselves.
-    let nameless_max =
-        if evidence.world.plan.scene() == Some(Scene::Rush) { RUSH_ENTRIES } else { STEPS_OF_RENAMES_MAX };
     for (shard, reference) in &evidence.shards {
         for (origin, remembered) in reference.state.meta().answers.origins {
-            let bound = largest.get(&origin).copied().unwrap_or(nameless_max);
+            let bound = largest.get(&origin).copied().unwrap_or(remembered.answers.range(remembered.settled..).count());
             if remembered.answers.len() > bound {
                 let count = remembered.answers.len();
                 findings

@@ -12,7 +12,7 @@ mod suspend;
 mod used_ids;
 mod wrong_clock;
 
-pub use rush::{ENTRIES as RUSH_ENTRIES, proposer_options};
+pub use rush::proposer_options;
 
 use super::{
     ledger::{Asked, Told},

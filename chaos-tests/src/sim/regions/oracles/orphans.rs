@@ -3,8 +3,9 @@
 //! and where both sides wrote both values are in the journal.
 //!
 //! The cut is a bound, so not all that lies beyond it has to be settled. Not a tombstone that the region has dropped, which all regions
-//! had. Nor a session that it gave away, if another region went on from there or began to act with it, or if it was settled for its new home. And a region that
-//! has not heard yet that its report was agreed on settles once more; what has come to it meanwhile is not in the report.
+//! had. Nor a write that another region had after all when it began to act. Nor a session that it gave away, if another region went on
+//! from there, or if it was settled for its new home. And a region that has not heard yet that its report was agreed on settles once
+//! more; what has come to it meanwhile is not in the report.
 
 use super::{Evidence, Findings};
 use crate::sim::regions::{
@@ -64,6 +65,7 @@ fn check_return(
         let looked_at = looked_at.get(key).into_iter().flatten().copied();
         let looked_at =
             looked_at.chain(change.releases().then(|| taken_over(evidence, key, *by)).into_iter().flatten());
+        let looked_at = looked_at.chain(held_by_others(evidence, key, *by));
         if !evidence.reference.leading_to(key, looked_at).contains(&change.rank()) {
             findings.report(format!(
                 "{key:?}: {:?} wrote {:?}, which others did not have when they began to act, and nobody settled it",
@@ -88,15 +90,19 @@ fn check_return(
     findings.coverage.add("sessions changed beyond a cut", cut.len() as u64);
 }
 
-/// The places of a session that others than `by` have written or begun to act with, or that it has settled for any home.
+/// The places of a session that others than `by` have written, or that it has settled for any home.
 fn taken_over(evidence: &Evidence<'_>, key: &Key, by: RegionId) -> Vec<Rank> {
     let history = evidence.reference.histories.get(key).into_iter().flatten();
     let written = history.filter(|change| change.by.region != by).map(Change::rank);
     let settled = evidence.reference.settlements.iter().filter(|settlement| settlement.by == by);
     let settled = settled.flat_map(|settlement| &settlement.mine).filter(|(of, _)| of == key);
-    let held = evidence.reference.assumed.iter().filter(|assumed| assumed.by.region != by);
-    let held = held.filter_map(|assumed| assumed.held.get(key)).map(|(rank, _)| *rank);
-    written.chain(held).chain(settled.map(|(_, rank)| *rank)).collect()
+    written.chain(settled.map(|(_, rank)| *rank)).collect()
+}
+
+/// The places of a session that others than `by` have begun to act with.
+fn held_by_others<'a>(evidence: &'a Evidence<'_>, key: &'a Key, by: RegionId) -> impl Iterator<Item = Rank> + 'a {
+    let others = evidence.reference.assumed.iter().filter(move |assumed| assumed.by.region != by);
+    others.filter_map(|assumed| assumed.held.get(key)).map(|(rank, _)| *rank)
 }
 
 /// The last of what a region changed of each session after the cut and before it heard of it.
