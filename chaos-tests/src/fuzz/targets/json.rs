@@ -4,9 +4,11 @@ use super::Target;
 use crate::fuzz::mutation::Corpus;
 use prost::Message;
 use serde::{Serialize, de::DeserializeOwned};
-use serde_json::Value;
-use sojourn_cluster::api::json::{largest, owner, redact};
-use sojourn_core::policy::Policy;
+use sojourn_cluster::api::{
+    json::{largest, owner, read},
+    redaction,
+};
+use sojourn_core::policy::{FieldsFormat, Policy};
 use sojourn_gateway::http::api;
 use sojourn_proto::sessions::{calls, v1};
 use std::fmt::Debug;
@@ -49,6 +51,7 @@ fn values() -> Corpus {
 
 thread_local! {
     static POLICY: Policy = Policy {
+        fields: FieldsFormat::Json,
         user_path: "passport.user".to_owned(),
         label_paths: [("role".to_owned(), "roles.0".to_owned()), ("first".to_owned(), "cart.items.0.id".to_owned())].into(),
         redact: ["password", "cart.items.0.id", "roles.1"].map(str::to_owned).into(),
@@ -58,12 +61,14 @@ thread_local! {
 
 /// Whether there is a user.
 fn find(input: &[u8]) -> bool {
-    let Ok(mut document) = serde_json::from_slice::<Value>(input) else { return false };
+    let Some(document) = read(input) else { return false };
     POLICY.with(|policy| {
         let owner = owner(policy, &document);
         largest(&document);
-        redact(&mut document, &policy.redact);
-        assert!(!redact(&mut document, &policy.redact), "something is still there after it was removed");
+        if let Some(kept) = redaction::value(policy, input) {
+            assert!(read(&kept).is_some(), "what is left is no JSON");
+            assert_eq!(redaction::value(policy, &kept), None, "something is still there after it was removed");
+        }
         !owner.user.is_empty()
     })
 }

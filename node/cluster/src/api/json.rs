@@ -1,4 +1,4 @@
-//! Extracts users and labels from JSON values, whatever their structure, and removes fields that must not be stored.
+//! Extracts users and labels from JSON values, whatever their structure.
 //!
 //! A path consists of names separated by dots (`passport.user`). A number is an index into an array.
 
@@ -89,20 +89,6 @@ pub fn owner(policy: &Policy, document: &Value) -> Owner {
     Owner { user: user.unwrap_or_default(), revocation_epoch: 0, labels }
 }
 
-/// Removes the values at `paths`. Returns whether there were any.
-pub fn redact(document: &mut Value, paths: &[String]) -> bool {
-    let mut any = false;
-    for path in paths {
-        let (parent, name) = path.rsplit_once('.').unwrap_or(("", path));
-        let holder = match parent {
-            "" => Some(&mut *document),
-            parent => at_mut(document, parent),
-        };
-        any |= holder.and_then(Value::as_object_mut).and_then(|map| map.remove(name)).is_some();
-    }
-    any
-}
-
 /// The largest top-level keys, each with the size of key and value together, largest first.
 pub fn largest(document: &Value) -> Vec<(Box<[u8]>, u64)> {
     let Some(map) = document.as_object() else { return Vec::new() };
@@ -124,14 +110,6 @@ fn at<'a>(document: &'a Value, path: &str) -> Option<&'a Value> {
     path.split('.').try_fold(document, |value, step| match value {
         Value::Object(map) => map.get(step),
         Value::Array(items) => items.get(step.parse::<usize>().ok()?),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => None,
-    })
-}
-
-fn at_mut<'a>(document: &'a mut Value, path: &str) -> Option<&'a mut Value> {
-    path.split('.').try_fold(document, |value, step| match value {
-        Value::Object(map) => map.get_mut(step),
-        Value::Array(items) => items.get_mut(step.parse::<usize>().ok()?),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => None,
     })
 }
@@ -185,15 +163,6 @@ mod tests {
         for document in [json!({}), json!({"passport": {"user": {"id": 7}}}), json!([1, 2]), json!("text")] {
             assert_eq!(owner(&policy(), &document), Owner::default());
         }
-    }
-
-    #[test]
-    fn redaction_takes_out_what_is_named() {
-        let mut document = json!({"password": "p", "card": {"number": 1, "kind": "x"}, "list": [{"cvc": 1}]});
-        let paths = ["password", "card.number", "list.0.cvc", "not.there"].map(str::to_owned);
-        assert!(redact(&mut document, &paths));
-        assert_eq!(document, json!({"card": {"kind": "x"}, "list": [{}]}));
-        assert!(!redact(&mut document, &paths));
     }
 
     #[test]

@@ -10,6 +10,7 @@ pub(crate) mod listings;
 pub(crate) mod namespace_scope;
 pub mod passwords;
 pub(crate) mod recent_changes;
+pub mod redaction;
 pub(crate) mod revocation_epochs;
 pub mod revocations;
 pub(crate) mod size_limits;

@@ -1,11 +1,8 @@
 //! Removes fields that a namespace never stores, and reports large sessions, before the state machine sees them.
 
-use super::{NamespaceScope, json};
+use super::{NamespaceScope, redaction};
 use parking_lot::Mutex;
-use sojourn_core::{
-    Fields,
-    policy::{FieldsFormat, Policy},
-};
+use sojourn_core::Fields;
 use std::time::{Duration, Instant};
 
 /// The shortest time between two reports.
@@ -32,7 +29,7 @@ impl Sizes {
         } else {
             fields
         };
-        if let Some(value) = without_redacted(scope.policy(), &fields) {
+        if let Some(value) = fields.get(b"").and_then(|value| redaction::value(scope.policy(), value)) {
             fields.insert(Box::default(), value);
         }
         self.report(scope, &fields);
@@ -68,34 +65,5 @@ impl Sizes {
             *reported_at = Some(Instant::now());
         }
         may
-    }
-}
-
-/// A JSON value without what the namespace never stores; `None` if it has nothing of that.
-fn without_redacted(policy: &Policy, fields: &Fields) -> Option<Box<[u8]>> {
-    if policy.fields != FieldsFormat::Json || policy.redact.is_empty() {
-        return None;
-    }
-    let mut document = json::read(fields.get(b"")?)?;
-    let is_changed = json::redact(&mut document, &policy.redact);
-    is_changed.then(|| serde_json::to_vec(&document).ok().map(Vec::into_boxed_slice)).flatten()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_json_value_is_redacted_whichever_protocol_brings_it() {
-        let redact = vec!["password".to_owned(), "card.number".to_owned()];
-        let policy = Policy { fields: FieldsFormat::Json, redact, ..Policy::default() };
-        let value = |text: &str| Fields::value(text.as_bytes().into());
-        let kept = without_redacted(&policy, &value(r#"{"password":"p","card":{"number":1,"kind":"x"}}"#));
-        assert_eq!(kept.as_deref(), Some(br#"{"card":{"kind":"x"}}"#.as_slice()));
-        assert_eq!(without_redacted(&policy, &value(r#"{"cart":1}"#)), None);
-        let odd = without_redacted(&policy, &value(r#"{"password":"p","odd":NaN}"#));
-        assert_eq!(odd.as_deref(), Some(br#"{"odd":null}"#.as_slice()), "what the parser refuses hides nothing");
-        let opaque = Policy { fields: FieldsFormat::Opaque, ..policy };
-        assert_eq!(without_redacted(&opaque, &value(r#"{"password":"p"}"#)), None);
     }
 }

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::notation::show_size;
 use serde_json::Value;
-use sojourn_cluster::api::json;
+use sojourn_cluster::api::{json, redaction};
 use sojourn_core::{Answer, Command, Fields, Key, Op, Owner, Projection, Rules, minted_ids::Provenance};
 use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed};
 
@@ -98,11 +98,9 @@ pub fn string_value(
     let value = without_note.as_deref().unwrap_or(value);
     let owner = document.as_ref().map(|document| json::owner(&namespace.policy, document));
     // What is not stored does not count.
-    let is_redacted = document.as_mut().is_some_and(|document| json::redact(document, &namespace.policy.redact));
-    let redacted = document.as_ref().filter(|_| is_redacted).and_then(|document| serde_json::to_vec(document).ok());
-    let kept = redacted.map_or_else(|| value.into(), Vec::into_boxed_slice);
-    check_size(server, namespace, kept.len(), || match &document {
-        Some(document) => json::largest(document),
+    let kept = redaction::value(&namespace.policy, value).unwrap_or_else(|| value.into());
+    check_size(server, namespace, kept.len(), || match document.as_ref().and_then(|_| json::read(&kept)) {
+        Some(document) => json::largest(&document),
         None => vec![(Box::default(), kept.len() as u64)],
     })?;
     let Some(mut owner) = owner else { return Ok((kept, namespace.json.then(Box::default))) };

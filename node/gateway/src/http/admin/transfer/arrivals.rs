@@ -1,7 +1,10 @@
 //! Checks sessions that come from a file against the namespace that they go to: what one by one can be said of them.
 
 use crate::http::api::{PortableSession, Rejected, Unreadable};
-use sojourn_cluster::{api::json, region::backend::Backend};
+use sojourn_cluster::{
+    api::{json, redaction},
+    region::backend::Backend,
+};
 use sojourn_core::{
     Fields, Incarnation, Key, KeyError, Kind, Owner, RegionId, Stamp, Version, View,
     control::ControlState,
@@ -134,17 +137,9 @@ impl Destination<'_> {
 
 /// The fields without those that the namespace never stores, and the owner if it finds that in values.
 fn prepared(policy: &Policy, kind: Kind, fields: Fields) -> (Fields, Option<Box<Owner>>) {
-    match (kind, policy.fields) {
-        (Kind::String, FieldsFormat::Json) => {
-            let document = fields.get(b"").and_then(json::read);
-            let Some(mut document) = document else { return (fields, None) };
-            let owner = json::owner(policy, &document);
-            let redacted = json::redact(&mut document, &policy.redact).then(|| serde_json::to_vec(&document).ok());
-            (redacted.flatten().map_or(fields, |value| Fields::value(value.into())), Some(Box::new(owner)))
-        }
-        (Kind::Hash, _) => (fields.without(policy.redact.iter().map(String::as_bytes)), None),
-        (Kind::String | Kind::Set | Kind::SortedSet | Kind::List, _) => (fields, None),
-    }
+    let is_json = kind == Kind::String && policy.fields == FieldsFormat::Json;
+    let document = fields.get(b"").filter(|_| is_json).and_then(json::read);
+    (redaction::fields(policy, kind, fields), document.map(|document| Box::new(json::owner(policy, &document))))
 }
 
 #[cfg(test)]
