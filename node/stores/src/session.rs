@@ -5,8 +5,8 @@ use sojourn_core::{Fields, Kind, Stamp};
 /// A session of another store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredSession {
-    /// [`Kind::String`] for one value, which is the field with the empty name; [`Kind::Hash`] for a Redis hash; [`Kind::List`]
-    /// for what applications keep beside their sessions.
+    /// [`Kind::String`] for one value, which is the field with the empty name; [`Kind::Hash`] for a Redis hash; the other
+    /// kinds for what applications keep beside their sessions.
     pub kind: Kind,
     /// Its contents. The text of sessions that the store keeps as JSON is JSON here, in whatever form the store has it.
     pub fields: Fields,

@@ -54,7 +54,7 @@ pub const SETTINGS: &[Setting] = &[
     setting(
         "time_zone",
         "ZONE",
-        "The time zone of the connections that wrote times without one, such as Asia/Tokyo [UTC]",
+        "The time zone of the connections that wrote times without one, such as Asia/Tokyo [postgres: the server's; else UTC]",
     ),
     setting("stringify", "BOOL", "mongodb: whether sessions are kept as text and not as objects [true]"),
     setting("extension", "TEXT", "file: what the names of session files end with [.json]"),

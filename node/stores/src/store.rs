@@ -33,6 +33,12 @@ pub struct Health {
     /// What an operator should know before sessions move, each a sentence with its remedy: a store that evicts sessions when
     /// its memory is full, say.
     pub warnings: Vec<String>,
+    /// What would log users out, or keep them from logging in, in the same form.
+    pub obstacles: Vec<String>,
+    /// What it holds beside the sessions, if applications ask for that in the same way: keys with other prefixes.
+    pub others: Option<String>,
+    /// The id of the world, if it is a Sojourn.
+    pub world: Option<u128>,
 }
 
 /// A store of sessions.
@@ -63,4 +69,15 @@ pub trait SessionStore: Send + Sync + 'static {
 
     /// Checks that the store can be reached, and that its tables, columns and rights are as needed.
     async fn check(&self) -> Result<Health, StoreError>;
+
+    /// The settings that were not given and that the server knows better than their defaults, by their names.
+    async fn find_settings(&self) -> Result<Vec<(String, String)>, StoreError> {
+        Ok(Vec::new())
+    }
+
+    /// A text that changes when the store may have forgotten what it had acknowledged: the server was started again, replaced by
+    /// a replica, or emptied. `None` if it does not tell.
+    async fn run_id(&self) -> Result<Option<String>, StoreError> {
+        Ok(None)
+    }
 }

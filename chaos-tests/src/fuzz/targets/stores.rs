@@ -5,7 +5,7 @@ use crate::fuzz::mutation::Corpus;
 use sojourn_stores::{
     StoreSettings,
     codec::{Coding, Form, Layout, Parts, open, seal},
-    files::contents::{self, Contents, Rules},
+    files::contents::{Contents, Rules},
     mongo::object::{from_json, to_json},
     redis::address::Address,
 };
@@ -42,7 +42,7 @@ fn sealed() -> Corpus {
     let some = |length: usize| vec![0xe9_u8; length];
     let parts =
         Parts { ciphertext: some(200), mac: some(64), nonce: some(12), salt: some(16), tag: some(16), aad: some(20) };
-    let inputs = [Layout::Der, Layout::Json].map(|layout| layout.write(&parts).into_bytes());
+    let inputs = [Layout::Der, Layout::BinaryDer, Layout::Json].map(|layout| layout.write(&parts).into_bytes());
     Corpus { inputs: inputs.into(), words: &["{", "\"Buffer\"", "256", "hIT/////", "BIQ"] }
 }
 
@@ -77,7 +77,7 @@ fn files() -> Corpus {
 }
 
 fn read_file(input: &[u8]) -> bool {
-    let rules = Rules { secret: None, usual: contents::Form::Plain, lifetime: Duration::from_secs(3_600) };
+    let rules = Rules { sealer: None, lifetime: Duration::from_secs(3_600) };
     let Ok(text) = str::from_utf8(input) else { return false };
     let Ok(file) = Contents::read(text, &rules) else { return false };
     let deadline = file.deadline(&rules);

@@ -1,5 +1,5 @@
-//! How the parts of a record that kruptein sealed are laid out: as a DER sequence in base64, or as a JSON object whose binary
-//! strings have one character a byte.
+//! How the parts of a record that kruptein sealed are laid out: as a DER sequence or as a JSON object. Binary strings are in
+//! base64, or have one character a byte.
 
 use super::sealed::TAG_BYTES;
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
@@ -31,6 +31,8 @@ pub struct Parts {
 pub enum Layout {
     /// A DER sequence in base64, whose ciphertext, MAC and additional data are base64 once more.
     Der,
+    /// The same with one character a byte in place of base64.
+    BinaryDer,
     /// A JSON object.
     Json,
 }
@@ -38,47 +40,53 @@ pub enum Layout {
 impl Layout {
     /// The layout and the parts of a record; `None` if it is not sealed in this way.
     pub fn parse(record: &str) -> Option<(Self, Parts)> {
-        let (layout, parts) = match record.trim_ascii_start().starts_with('{') {
-            true => (Self::Json, serde_json::from_str::<JsonParts>(record).ok()?.into_parts()?),
-            false => (Self::Der, from_der(&BASE64.decode(record.trim_ascii()).ok()?)?),
+        let (layout, parts) = match record.trim_ascii_start().bytes().next()? {
+            b'{' => (Self::Json, serde_json::from_str::<JsonParts>(record).ok()?.into_parts()?),
+            SEQUENCE => (Self::BinaryDer, Self::BinaryDer.read_der(record)?),
+            _ => (Self::Der, Self::Der.read_der(record.trim_ascii())?),
         };
         (parts.tag.len() == TAG_BYTES).then_some((layout, parts))
     }
 
     /// Writes the parts.
     pub fn write(self, parts: &Parts) -> String {
-        match self {
-            Self::Der => BASE64.encode(to_der(parts)),
-            Self::Json => serde_json::to_string(&JsonParts::new(parts)).unwrap_or_default(),
+        if self == Self::Json {
+            return serde_json::to_string(&JsonParts::new(parts)).unwrap_or_default();
         }
+        let [ciphertext, mac, aad] =
+            [&parts.ciphertext, &parts.mac, &parts.aad].map(|bytes| self.encoded(bytes).into_bytes());
+        let octets =
+            [&ciphertext, &mac, &parts.nonce, &parts.salt, &parts.tag, &aad].map(|bytes| with_header(OCTETS, bytes));
+        self.encoded(&with_header(SEQUENCE, &octets.concat()))
     }
 
-    /// What the MAC is of: the ciphertext in the layout's encoding of binary strings, in UTF-8.
-    pub(super) fn signed(self, ciphertext: &[u8]) -> Vec<u8> {
-        match self {
-            Self::Der => BASE64.encode(ciphertext),
-            Self::Json => to_latin1(ciphertext),
-        }
-        .into_bytes()
+    /// Bytes as the layout writes binary strings.
+    pub(super) fn encoded(self, bytes: &[u8]) -> String {
+        if self == Self::Der { BASE64.encode(bytes) } else { to_latin1(bytes) }
     }
-}
 
-fn from_der(der: &[u8]) -> Option<Parts> {
-    let (body, b"") = element(der, SEQUENCE)? else { return None };
-    let (ciphertext, rest) = element(body, OCTETS)?;
-    let (mac, rest) = element(rest, OCTETS)?;
-    let (nonce, rest) = element(rest, OCTETS)?;
-    let (salt, rest) = element(rest, OCTETS)?;
-    let (tag, rest) = element(rest, OCTETS)?;
-    let (aad, b"") = element(rest, OCTETS)? else { return None };
-    Some(Parts {
-        ciphertext: BASE64.decode(ciphertext).ok()?,
-        mac: BASE64.decode(mac).ok()?,
-        nonce: nonce.to_vec(),
-        salt: salt.to_vec(),
-        tag: tag.to_vec(),
-        aad: BASE64.decode(aad).ok()?,
-    })
+    fn decoded(self, text: &[u8]) -> Option<Vec<u8>> {
+        if self == Self::Der { BASE64.decode(text).ok() } else { from_latin1(std::str::from_utf8(text).ok()?) }
+    }
+
+    fn read_der(self, record: &str) -> Option<Parts> {
+        let der = self.decoded(record.as_bytes())?;
+        let (body, b"") = element(&der, SEQUENCE)? else { return None };
+        let (ciphertext, rest) = element(body, OCTETS)?;
+        let (mac, rest) = element(rest, OCTETS)?;
+        let (nonce, rest) = element(rest, OCTETS)?;
+        let (salt, rest) = element(rest, OCTETS)?;
+        let (tag, rest) = element(rest, OCTETS)?;
+        let (aad, b"") = element(rest, OCTETS)? else { return None };
+        Some(Parts {
+            ciphertext: self.decoded(ciphertext)?,
+            mac: self.decoded(mac)?,
+            nonce: nonce.to_vec(),
+            salt: salt.to_vec(),
+            tag: tag.to_vec(),
+            aad: self.decoded(aad)?,
+        })
+    }
 }
 
 /// The contents of the element that some DER begins with, and what follows it.
@@ -93,14 +101,6 @@ fn element(der: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
         _ => return None,
     };
     if found == tag { rest.split_at_checked(length) } else { None }
-}
-
-fn to_der(parts: &Parts) -> Vec<u8> {
-    let [ciphertext, mac, aad] =
-        [&parts.ciphertext, &parts.mac, &parts.aad].map(|bytes| BASE64.encode(bytes).into_bytes());
-    let octets =
-        [&ciphertext, &mac, &parts.nonce, &parts.salt, &parts.tag, &aad].map(|bytes| with_header(OCTETS, bytes));
-    with_header(SEQUENCE, &octets.concat())
 }
 
 fn with_header(tag: u8, contents: &[u8]) -> Vec<u8> {
@@ -127,7 +127,7 @@ struct JsonParts {
 /// A Buffer of Node.js as JSON.
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "type")]
-enum Buffer {
+pub(super) enum Buffer {
     Buffer { data: Vec<u8> },
 }
 

@@ -3,7 +3,7 @@
 use super::members::Members;
 use crate::{
     StoreError,
-    codec::{Derivation, Layout, make_sealed, open_sealed},
+    codec::{Layout, Sealer},
 };
 use serde::Deserialize;
 use serde_json::value::to_raw_value;
@@ -21,14 +21,14 @@ pub enum Form {
     /// JSON text.
     Plain,
     /// JSON text that the option `secret` sealed.
-    Sealed(Layout),
+    Sealed,
 }
 
 impl Form {
     /// The form of a file; `None` if it is damaged.
     pub fn of(file: &[u8]) -> Option<Self> {
         let file = str::from_utf8(file).ok()?;
-        let sealed = Layout::parse(file).map(|(layout, _)| Self::Sealed(layout));
+        let sealed = Layout::parse(file).map(|_| Self::Sealed);
         sealed.or_else(|| file.trim_ascii_start().starts_with('{').then_some(Self::Plain))
     }
 }
@@ -36,9 +36,7 @@ impl Form {
 /// What the library's options say, too.
 pub struct Rules {
     /// What seals sessions.
-    pub secret: Option<String>,
-    /// The form of sessions that the store does not have yet.
-    pub usual: Form,
+    pub sealer: Option<Sealer>,
     /// How long sessions live whose cookie does not say it.
     pub lifetime: Duration,
 }
@@ -68,16 +66,15 @@ impl Contents {
     /// # Errors
     /// Why it cannot be read.
     pub fn read(file: &str, rules: &Rules) -> Result<Self, &'static str> {
-        let Some((layout, parts)) = Layout::parse(file) else {
+        if Layout::parse(file).is_none() {
             let session =
                 serde_json::from_str(file).map_err(|_| "it is neither JSON nor sealed in a way that is known here")?;
             return Ok(Self { form: Form::Plain, session });
-        };
-        let secret = rules.secret.as_deref().ok_or("it is sealed: name the secret with secret_file or secret_env")?;
-        let json = open_sealed(&parts, layout, secret, Derivation::Scrypt)
-            .ok_or("it is sealed with another secret, or was changed since")?;
+        }
+        let sealer = rules.sealer.as_ref().ok_or("it is sealed: name the secret with secret_file or secret_env")?;
+        let json = sealer.open(file).ok_or("it is sealed with another secret, or was changed since")?;
         let session = serde_json::from_str(&json).map_err(|_| "what is sealed in it is no JSON object")?;
-        Ok(Self { form: Form::Sealed(layout), session })
+        Ok(Self { form: Form::Sealed, session })
     }
 
     /// The text of the file, from which the library computes this end. What it also computes from, the lifetime in the cookie,
@@ -92,10 +89,11 @@ impl Contents {
         self.session.remove(LAST_ACCESS);
         self.session.push(LAST_ACCESS, to_raw_value(&last_access).map_err(failed)?);
         let json = serde_json::to_string(&self.session).map_err(failed)?;
-        let Form::Sealed(layout) = self.form else { return Ok(json) };
-        let secret = rules.secret.as_deref().ok_or_else(StoreError::no_secret)?;
-        make_sealed(&json, layout, secret, Derivation::Scrypt)
-            .ok_or_else(|| StoreError::Failed("this node has no random numbers to seal it".to_owned()))
+        if self.form == Form::Plain {
+            return Ok(json);
+        }
+        let sealer = rules.sealer.as_ref().ok_or_else(StoreError::no_secret)?;
+        sealer.seal(&json).ok_or_else(|| StoreError::Failed("this node has no random numbers to seal it".to_owned()))
     }
 
     /// When the session ends, as the library computes it; `None` if never.
@@ -135,7 +133,7 @@ mod tests {
 
     #[test]
     fn a_cookie_may_state_any_lifetime() {
-        let rules = Rules { secret: None, usual: Form::Plain, lifetime: Duration::from_secs(60) };
+        let rules = Rules { sealer: None, lifetime: Duration::from_secs(60) };
         for lifetime in ["1e308", "-1e308", "-9223372036854775808", "0.5"] {
             let json = format!(r#"{{"cookie":{{"originalMaxAge":{lifetime}}}}}"#);
             let file = Contents::new(json.as_bytes(), Form::Plain).expect("an object");

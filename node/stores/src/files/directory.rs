@@ -100,7 +100,12 @@ impl Directory {
     pub fn check(&self) -> Result<(), StoreError> {
         self.metadata()?;
         let probe = self.path.join(format!("sojourn-check{UNFINISHED}"));
-        File::create(&probe).and_then(|_| fs::remove_file(&probe)).map_err(|error| self.failed(&error))
+        File::create(&probe).map_err(|error| self.failed(&error))?;
+        match fs::remove_file(&probe) {
+            // All nodes check at the same time, so another may have been quicker.
+            Err(error) if !is_absence(&error) => Err(self.failed(&error)),
+            _ => Ok(()),
+        }
     }
 
     fn metadata(&self) -> Result<Metadata, StoreError> {

@@ -5,8 +5,11 @@ mod directory;
 mod members;
 mod store;
 
-use crate::{SessionStore, StoreError, StoreSettings, codec::Layout};
-use contents::{Form, Rules};
+use crate::{
+    SessionStore, StoreError, StoreSettings,
+    codec::{Derivation, Layout, Sealer},
+};
+use contents::Rules;
 use directory::Directory;
 use std::{sync::Arc, time::Duration};
 use store::FileStore;
@@ -26,18 +29,18 @@ pub async fn open(settings: &StoreSettings) -> Result<Arc<dyn SessionStore>, Sto
         return Err(StoreError::setting("url", "name the directory: file:/var/lib/app/sessions"));
     }
     let secret = settings.secret()?;
-    let usual = match (settings.get("codec"), &secret) {
-        (None, None) => Form::Plain,
-        (None, Some(_)) => Form::Sealed(Layout::Json),
-        (Some("asn1"), Some(_)) => Form::Sealed(Layout::Der),
+    let layout = match (settings.get("codec"), &secret) {
+        (None, _) => Layout::Json,
+        (Some("asn1"), Some(_)) => Layout::Der,
         (Some("asn1"), None) => return Err(StoreError::no_secret()),
         (Some(_), _) => return Err(StoreError::setting("codec", "files know asn1 only, for secrets with use_asn1")),
     };
+    let sealer = secret.map(|secret| Sealer::new(secret, layout, Derivation::Scrypt));
     let lifetime = settings.duration("idle_timeout", LIFETIME)?;
     if lifetime.is_zero() {
         return Err(StoreError::setting("idle_timeout", "sessions that live no time at all would be lost"));
     }
     let directory = Directory::new(path, settings.get("extension").unwrap_or(".json"));
     let timeout = settings.duration("timeout", Duration::from_secs(2))?;
-    Ok(Arc::new(FileStore::new(directory, Rules { secret, usual, lifetime }, timeout)))
+    Ok(Arc::new(FileStore::new(directory, Rules { sealer, lifetime }, timeout)))
 }

@@ -74,7 +74,7 @@ impl SessionStore for FileStore {
     async fn check(&self) -> Result<Health, StoreError> {
         self.run(|files| {
             files.directory.check()?;
-            Ok(Health { version: "a directory of session-file-store".to_owned(), warnings: Vec::new() })
+            Ok(Health { version: "a directory of session-file-store".to_owned(), ..Health::default() })
         })
         .await
     }
@@ -110,7 +110,12 @@ impl Files {
 
     fn set(&self, id: &[u8], session: &StoredSession) -> Result<(), StoreError> {
         let json = session.as_value().ok_or_else(|| StoreError::Unfit("it has several fields, not JSON".to_owned()))?;
-        let form = self.directory.read(id)?.and_then(|old| Form::of(&old)).unwrap_or(self.rules.usual);
+        let usual = if self.rules.sealer.is_some() { Form::Sealed } else { Form::Plain };
+        let form = self.directory.read(id)?.and_then(|old| Form::of(&old)).unwrap_or(usual);
+        if self.rules.sealer.as_ref().is_some_and(|sealer| !sealer.has_opened()) {
+            // Any other file shows how the application seals.
+            self.directory.ids()?.first().map(|id| self.read(id.as_bytes())).transpose()?;
+        }
         self.directory.write(id, &Contents::new(json, form)?.write(session.deadline, &self.rules)?)
     }
 

@@ -27,7 +27,7 @@ impl MongoStore {
                  createIndex({{expires: 1}}, {{expireAfterSeconds: 0}}) unless the application removes them itself."
             ));
         }
-        Ok(Health { version, warnings })
+        Ok(Health { version, warnings, ..Health::default() })
     }
 }
 

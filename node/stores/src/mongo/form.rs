@@ -3,7 +3,7 @@
 use super::object;
 use crate::{
     StoreError, StoreSettings,
-    codec::{Derivation, Layout, WebKey, is_web_sealed, make_sealed, open_sealed},
+    codec::{Derivation, EarlyKey, Layout, Sealer, WebKey, is_early_sealed, is_web_sealed},
 };
 use mongodb::bson::Bson;
 use std::sync::OnceLock;
@@ -19,6 +19,8 @@ pub enum Form {
     Crypto,
     /// JSON text that the option `cryptoAdapter` sealed by WebCrypto.
     WebCrypto,
+    /// JSON text that the option `secret` of version 3 sealed.
+    Early,
 }
 
 impl Form {
@@ -29,6 +31,7 @@ impl Form {
             Bson::String(text) if text.starts_with('{') => Some(Self::Text),
             Bson::String(text) if Layout::parse(text).is_some() => Some(Self::Crypto),
             Bson::String(text) if is_web_sealed(text) => Some(Self::WebCrypto),
+            Bson::String(text) if is_early_sealed(text) => Some(Self::Early),
             _ => None,
         }
     }
@@ -38,8 +41,30 @@ impl Form {
 pub struct Forms {
     /// The form of sessions that the store does not have yet.
     pub usual: Form,
-    secret: Option<String>,
-    web_key: OnceLock<Option<WebKey>>,
+    keys: Option<Keys>,
+}
+
+/// What the secret stands for in each sealed form.
+struct Keys {
+    secret: String,
+    sealer: Sealer,
+    web: OnceLock<Option<WebKey>>,
+    early: OnceLock<Option<EarlyKey>>,
+}
+
+impl Keys {
+    fn new(secret: String) -> Self {
+        let sealer = Sealer::new(secret.clone(), Layout::Der, Derivation::Pbkdf2);
+        Self { secret, sealer, web: OnceLock::new(), early: OnceLock::new() }
+    }
+
+    fn web(&self) -> Option<&WebKey> {
+        self.web.get_or_init(|| WebKey::derive(&self.secret)).as_ref()
+    }
+
+    fn early(&self) -> Option<&EarlyKey> {
+        self.early.get_or_init(|| EarlyKey::derive(&self.secret)).as_ref()
+    }
 }
 
 impl Forms {
@@ -62,7 +87,7 @@ impl Forms {
                 ));
             }
         };
-        Ok(Self { usual, secret, web_key: OnceLock::new() })
+        Ok(Self { usual, keys: secret.map(Keys::new) })
     }
 
     /// The JSON text of a document's session.
@@ -71,33 +96,33 @@ impl Forms {
     /// Why it cannot be read.
     pub fn read(&self, session: &Bson) -> Result<String, &'static str> {
         const SEALED: &str = "it is sealed: name the secret with secret_file or secret_env";
-        const OTHER_SECRET: &str = "it is sealed with another secret, or was changed since";
+        const OTHER_SECRET: &str =
+            "it is sealed with another secret, with other options than the usual ones, or was changed since";
+        let keys = || self.keys.as_ref().ok_or(SEALED);
         match (Form::of(session), session) {
             (Some(Form::Text), Bson::String(text)) => Ok(text.clone()),
             (Some(Form::Object), Bson::Document(session)) => {
                 object::to_json(session).map_err(|_| "it has a value that JSON lacks")
             }
-            (Some(Form::Crypto), Bson::String(text)) => {
-                let secret = self.secret.as_deref().ok_or(SEALED)?;
-                let opened = Layout::parse(text)
-                    .and_then(|(layout, parts)| open_sealed(&parts, layout, secret, Derivation::Pbkdf2));
-                opened.ok_or(OTHER_SECRET)
-            }
+            (Some(Form::Crypto), Bson::String(text)) => keys()?.sealer.open(text).ok_or(OTHER_SECRET),
             (Some(Form::WebCrypto), Bson::String(text)) => {
-                let secret = self.secret.as_deref().ok_or(SEALED)?;
-                self.web_key(secret).and_then(|key| key.open(text)).ok_or(OTHER_SECRET)
+                keys()?.web().and_then(|key| key.open(text)).ok_or(OTHER_SECRET)
+            }
+            (Some(Form::Early), Bson::String(text)) => {
+                keys()?.early().and_then(|key| key.open(text)).ok_or(OTHER_SECRET)
             }
             _ => Err("it is neither JSON, an object nor sealed in a way that is known here"),
         }
     }
 
-    /// A session for a document that has `old` so far.
+    /// A session for a document that has `old` so far. `like` is that, or else the session of any document.
     ///
     /// # Errors
     /// The session is no JSON object, or the secret is missing.
-    pub fn write(&self, json: &str, old: Option<&Bson>) -> Result<Bson, StoreError> {
-        let form = old.and_then(Form::of).unwrap_or(self.usual);
-        let secret = || self.secret.as_deref().ok_or_else(StoreError::no_secret);
+    pub fn write(&self, json: &str, old: Option<&Bson>, like: Option<&Bson>) -> Result<Bson, StoreError> {
+        let is_early = |form: &Form| *form == Form::Early && self.usual == Form::Crypto;
+        let form = old.and_then(Form::of).or_else(|| like.and_then(Form::of).filter(is_early)).unwrap_or(self.usual);
+        let keys = || self.keys.as_ref().ok_or_else(StoreError::no_secret);
         let sealed = match form {
             Form::Text => Some(json.to_owned()),
             Form::Object => {
@@ -106,16 +131,19 @@ impl Forms {
                     .map(Bson::Document)
                     .map_err(|_| StoreError::Unfit("it is no JSON object, as others are".to_owned()));
             }
-            Form::Crypto => make_sealed(json, Layout::Der, secret()?, Derivation::Pbkdf2),
-            Form::WebCrypto => self.web_key(secret()?).and_then(|key| key.seal(json)),
+            Form::Crypto => {
+                let sealer = &keys()?.sealer;
+                if let Some(like) = like.and_then(Bson::as_str).filter(|_| !sealer.has_opened()) {
+                    sealer.open(like);
+                }
+                sealer.seal(json)
+            }
+            Form::WebCrypto => keys()?.web().and_then(|key| key.seal(json)),
+            Form::Early => keys()?.early().and_then(|key| key.seal(json)),
         };
         sealed
             .map(Bson::String)
             .ok_or_else(|| StoreError::Failed("this node has no random numbers to seal it".to_owned()))
-    }
-
-    fn web_key(&self, secret: &str) -> Option<&WebKey> {
-        self.web_key.get_or_init(|| WebKey::derive(secret)).as_ref()
     }
 }
 
@@ -127,7 +155,7 @@ mod tests {
     use std::{fs, path::Path};
 
     fn forms(secret: Option<&str>) -> Forms {
-        Forms { usual: Form::Text, secret: secret.map(str::to_owned), web_key: OnceLock::new() }
+        Forms { usual: Form::Crypto, keys: secret.map(|secret| Keys::new(secret.to_owned())) }
     }
 
     #[test]
@@ -158,5 +186,24 @@ mod tests {
         assert!(
             sessions.iter().all(|(_, fields)| *fields == sessions[0].1 && fields["big"] == 9_007_199_254_740_991_u64)
         );
+    }
+
+    #[test]
+    fn new_sessions_are_sealed_as_earlier_versions_of_the_library_did() {
+        const SECRET: Option<&str> = Some("Sq-Uirrel-42!");
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/records/connect-mongo-before-6");
+        for name in ["3-secret", "4-kruptein-3.3", "5-kruptein-3.1.1"] {
+            let bson = fs::read(directory.join(format!("{name}.bson"))).expect("a record");
+            let theirs = Document::from_reader(&*bson).expect("a document").remove("session").expect("a session");
+            let json = forms(SECRET).read(&theirs).expect(name);
+            assert_eq!(serde_json::from_str::<Value>(&json).expect("JSON")["name"], "Zoë 漢字 😀");
+            assert!(forms(Some("squirrel")).read(&theirs).is_err_and(|reason| reason.contains("another secret")));
+
+            let writer = forms(SECRET);
+            let ours = writer.write(&json, None, Some(&theirs)).expect("sealed");
+            assert_eq!((Form::of(&ours), forms(SECRET).read(&ours)), (Form::of(&theirs), Ok(json)));
+            let has_learnt = writer.keys.is_some_and(|keys| keys.sealer.has_opened());
+            assert_eq!(has_learnt, Form::of(&theirs) == Some(Form::Crypto));
+        }
     }
 }

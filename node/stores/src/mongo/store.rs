@@ -64,8 +64,8 @@ impl SessionStore for MongoStore {
             Some(old) => old.clone(),
             None => self.watched(self.sessions.find_one(doc! {}).projection(fields)).await?.unwrap_or_default(),
         };
-        let forms = self.forms.clone();
-        let write = move || forms.write(&json, old.as_ref().and_then(|old| old.get("session")));
+        let (forms, any) = (self.forms.clone(), like.get("session").cloned());
+        let write = move || forms.write(&json, old.as_ref().and_then(|old| old.get("session")), any.as_ref());
         let contents = blocking::run(self.timeout, write).await??;
         let update = update(Some(contents), session.deadline, &like);
         self.watched(self.sessions.update_one(doc! {"_id": id}, update).upsert(true)).await?;

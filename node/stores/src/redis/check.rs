@@ -3,10 +3,24 @@
 use super::{
     address::Topology,
     connect::{Server, line},
-    failure,
+    failure, scan,
 };
 use crate::Health;
 use redis::{Cmd, RedisError, RedisResult, Value};
+use std::{cmp::Reverse, collections::BTreeMap};
+
+/// What prefixes end with that have no colon at their end, or more than one colon.
+const PREFIX_ENDS: [&str; 6] = [
+    "spring:session:",
+    "django.contrib.sessions.cached_db",
+    "django.contrib.sessions.cache",
+    "_cache_:",
+    "_cache_",
+    "-cache-",
+];
+
+/// How many prefixes of other keys are named.
+const PREFIXES_NAMED: usize = 4;
 
 /// What was found out.
 pub(super) struct Findings {
@@ -25,29 +39,70 @@ pub(super) async fn check(mut server: Server, prefix: &[u8], topology: &Topology
     // Services that manage Redis do not show the configuration. That is no fault.
     let save: Option<Vec<String>> = server.ask(redis::cmd("CONFIG").arg("GET").arg("save")).await.ok();
     let saves = save.is_none_or(|save| save.get(1).is_none_or(|times| !times.is_empty()));
-    let mut warnings: Vec<String> = nodes.values().flat_map(|info| warnings(info, saves, topology)).collect();
+    let mut warnings: Vec<String> = nodes.values().flat_map(|info| warnings(info, saves)).collect();
+    let mut obstacles: Vec<String> = nodes.values().filter_map(|info| obstacle(info, topology)).collect();
     if server.is_cluster() {
         let cluster: String = server.ask(redis::cmd("CLUSTER").arg("INFO")).await?;
         if line(&cluster, "cluster_state") != "ok" {
-            warnings.push(
+            obstacles.push(
                 "Some slots of the cluster have no primary, so their sessions cannot be reached: see CLUSTER INFO."
                     .to_owned(),
             );
         }
     }
+    // A right that is missing for this is named below.
+    let others = scan::sample(&mut server).await.ok().and_then(|sample| other_keys(sample, prefix));
     let refusals = refusals(&mut server, prefix).await?;
-    let (rights, others): (Vec<_>, Vec<_>) =
-        refusals.into_iter().partition(|(_, error)| error.code() == Some("NOPERM"));
-    warnings.extend(
-        others.iter().map(|(_, error)| format!("It refuses writes at the moment: {}.", failure::translate(error))),
-    );
+    let (rights, rest): (Vec<_>, Vec<_>) = refusals.into_iter().partition(|(_, error)| error.code() == Some("NOPERM"));
+    if obstacles.is_empty() {
+        let refused = |(_, error): &(String, RedisError)| format!("It takes no writes: {}.", failure::translate(error));
+        obstacles.extend(rest.first().map(refused));
+    }
     let mut missing_rights: Vec<_> = rights.iter().map(|(command, error)| right(command, error, prefix)).collect();
-    for list in [&mut warnings, &mut missing_rights] {
+    for list in [&mut warnings, &mut obstacles, &mut missing_rights] {
         list.sort();
         list.dedup();
     }
     let version = nodes.values().next().map(|info| version(info)).unwrap_or_default();
-    Ok(Findings { health: Health { version, warnings }, missing_rights })
+    let world = nodes.values().find_map(|info| u128::from_str_radix(line(info, "sojourn_world"), 16).ok());
+    Ok(Findings { health: Health { version, warnings, obstacles, others, world }, missing_rights })
+}
+
+/// The runs of all servers, and how often each was emptied.
+pub(super) async fn run_id(mut server: Server) -> RedisResult<Option<String>> {
+    let (runs, calls) =
+        match async { Ok::<_, RedisError>((server.info("server").await?, server.info("commandstats").await?)) }.await {
+            Err(error) if matches!(error.code(), Some("ERR" | "NOPERM")) => return Ok(None),
+            told => told?,
+        };
+    // Each node of a Sojourn has a run of its own, and none forgets.
+    let runs = runs.values().filter(|info| line(info, "sojourn_version").is_empty()).map(|info| line(info, "run_id"));
+    let emptied = calls.values().flat_map(|info| {
+        ["cmdstat_flushall", "cmdstat_flushdb", "cmdstat_swapdb"].map(|name| line(info, name).split(',').next())
+    });
+    Ok(Some(runs.chain(emptied.flatten()).collect::<Vec<_>>().join(" ")))
+}
+
+/// About how many keys have another prefix, and the most frequent of those.
+fn other_keys((all, sample): (u64, Vec<Vec<u8>>), prefix: &[u8]) -> Option<String> {
+    let mut counts: BTreeMap<Option<String>, u64> = BTreeMap::new();
+    for key in sample.iter().filter(|key| !key.starts_with(prefix)) {
+        *counts.entry(prefix_of(&String::from_utf8_lossy(key))).or_default() += 1;
+    }
+    let mut counts: Vec<_> = counts.into_iter().collect();
+    counts.sort_by_key(|(_, count)| Reverse(*count));
+    let named = counts.iter().take(PREFIXES_NAMED).map(|(prefix, count)| {
+        let count = all * count / sample.len() as u64;
+        prefix.as_ref().map_or_else(|| format!("{count} without a prefix"), |prefix| format!("{count} with {prefix:?}"))
+    });
+    (!counts.is_empty()).then(|| format!("about {}", named.collect::<Vec<_>>().join(", ")))
+}
+
+/// What a key begins with. Ids are secrets, so a first word that is long enough to be one is not told.
+fn prefix_of(key: &str) -> Option<String> {
+    let known = PREFIX_ENDS.iter().find_map(|end| Some(key.find(end)? + end.len()));
+    let word = || key.match_indices(':').map(|(at, _)| at + 1).find(|end| *end > 1).filter(|end| *end <= 20);
+    Some(key[..known.or_else(word)?].to_owned())
 }
 
 fn version(info: &str) -> String {
@@ -59,7 +114,7 @@ fn version(info: &str) -> String {
     )
 }
 
-fn warnings(info: &str, saves: bool, topology: &Topology) -> Vec<String> {
+fn warnings(info: &str, saves: bool) -> Vec<String> {
     let mut warnings = Vec::new();
     let policy = line(info, "maxmemory_policy");
     if !["", "noeviction"].contains(&policy) {
@@ -70,13 +125,15 @@ fn warnings(info: &str, saves: bool, topology: &Topology) -> Vec<String> {
     if line(info, "aof_enabled") == "0" && !saves {
         warnings.push("It keeps nothing on disk, so a restart loses all sessions: set appendonly to yes.".to_owned());
     }
-    if line(info, "role") == "slave" {
-        warnings.push("It is a replica, which lags behind and refuses writes: name the primary.".to_owned());
-    }
-    if line(info, "cluster_enabled") == "1" && *topology != Topology::Cluster {
-        warnings.push("It is one node of a cluster and has a part of the sessions: use redis+cluster://.".to_owned());
-    }
     warnings
+}
+
+fn obstacle(info: &str, topology: &Topology) -> Option<String> {
+    if line(info, "role") == "slave" {
+        return Some("It is a replica, which lags behind and refuses writes: name the primary.".to_owned());
+    }
+    (line(info, "cluster_enabled") == "1" && *topology != Topology::Cluster)
+        .then(|| "It is one node of a cluster and has a part of the sessions: use redis+cluster://.".to_owned())
 }
 
 /// Which commands the server would refuse, and why. It says so when they are queued in a transaction; that is discarded, so
@@ -128,5 +185,20 @@ fn right(command: &str, error: &RedisError, prefix: &[u8]) -> String {
     match error.detail() {
         Some(detail) if detail.contains("key") => format!("~{}*", String::from_utf8_lossy(prefix)),
         _ => format!("+{}", command.to_ascii_lowercase()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prefixes_are_told_and_ids_are_not() {
+        for prefix in
+            ["sess:", "PHPREDIS_SESSION:", ":1:", ":1:django.contrib.sessions.cache", "shop-database-shop-cache-"]
+        {
+            assert_eq!(prefix_of(&format!("{prefix}mNgqpM0hnggFmCuv0CVQGqOo:lock")).as_deref(), Some(prefix));
+        }
+        assert_eq!(prefix_of("mNgqpM0hnggFmCuv0CVQGqOo:lock"), None);
     }
 }

@@ -1,7 +1,7 @@
 //! Sessions in Redis and what speaks its protocol: Valkey, clusters, servers behind Sentinel, and another Sojourn.
 //!
 //! connect-redis keeps text, Django, PHP, Rails and Flask keep bytes, Spring Session keeps hashes. All of them pass
-//! unchanged, unless the setting `codec` says how a library encodes JSON. So do lists, which some frameworks have beside them.
+//! unchanged, unless the setting `codec` says how a library encodes JSON. So do the lists and sets that some have beside them.
 
 pub mod address;
 mod check;
@@ -85,7 +85,7 @@ impl RedisStore {
             false => (Kind::String, Kind::Hash),
         };
         let mut found: Vec<_> = keys.iter().map(|_| (usual, Stored::OtherKind)).collect();
-        for kind in [usual, other, Kind::List] {
+        for kind in [usual, other, Kind::List, Kind::Set, Kind::SortedSet] {
             let left: Vec<usize> = (0..found.len()).filter(|at| matches!(found[*at].1, Stored::OtherKind)).collect();
             if left.is_empty() {
                 break;
@@ -101,33 +101,19 @@ impl RedisStore {
         Ok(found)
     }
 
-    fn found(&self, id: &[u8], kind: Kind, stored: Stored) -> Found {
+    fn found(&self, (kind, stored): (Kind, Stored)) -> Found {
         match stored {
             Stored::Nothing => Found::Nothing,
-            Stored::OtherKind if is_named_like_an_index(id) => Found::Nothing,
-            Stored::OtherKind => Found::Unreadable("the key holds neither a string, a hash nor a list".to_owned()),
-            Stored::Contents(fields, deadline) if kind == Kind::String => {
-                let value = fields.get(b"").unwrap_or_default();
-                if value.is_empty() && is_named_like_an_index(id) {
-                    return Found::Nothing;
-                }
-                match &self.form {
-                    Some(_) => Found::Session(StoredSession::value(
-                        &*codec::open(value, self.secret.as_deref()).text,
-                        deadline,
-                    )),
-                    None => Found::Session(StoredSession { kind, fields, deadline }),
-                }
+            Stored::OtherKind => Found::Unreadable(
+                "the key holds a stream or a module's type, or a list or a set that this user may not read".to_owned(),
+            ),
+            Stored::Contents(fields, deadline) if kind == Kind::String && self.form.is_some() => {
+                let opened = codec::open(fields.get(b"").unwrap_or_default(), self.secret.as_deref());
+                Found::Session(StoredSession::value(&*opened.text, deadline))
             }
             Stored::Contents(fields, deadline) => Found::Session(StoredSession { kind, fields, deadline }),
         }
     }
-}
-
-/// Spring Session has keys beside its sessions: empty strings `expires:ID`, whose end it is told of, and sets `expirations:TIME`
-/// and `index:…`. A session has neither contents like these nor such a name.
-fn is_named_like_an_index(id: &[u8]) -> bool {
-    id.split(|byte| *byte == b':').any(|part| matches!(part, b"expires" | b"expirations" | b"index"))
 }
 
 #[async_trait]
@@ -138,7 +124,7 @@ impl SessionStore for RedisStore {
         }
         let keys: Vec<_> = ids.iter().map(|id| self.key(id)).collect();
         let stored = self.link.call(|server| self.read(server, &keys)).await?;
-        Ok(ids.iter().zip(stored).map(|(id, (kind, stored))| self.found(id, kind, stored)).collect())
+        Ok(stored.into_iter().map(|stored| self.found(stored)).collect())
     }
 
     async fn set(&self, id: &[u8], session: &StoredSession) -> Result<(), StoreError> {
@@ -152,14 +138,10 @@ impl SessionStore for RedisStore {
                     .map_or(Cow::Borrowed(value), |form| codec::seal(value, form, self.secret.as_deref()));
                 self.link.call(|server| records::write_string(server, &key, &text, deadline)).await
             }
-            Kind::Hash if !fields.is_empty() => {
-                self.link.call(|server| records::write_hash(server, &key, fields, deadline)).await
+            _ if fields.is_empty() => Err(StoreError::Unfit("Redis has no empty hashes, lists and sets".to_owned())),
+            Kind::Hash | Kind::List | Kind::Set | Kind::SortedSet => {
+                self.link.call(|server| records::write_members(server, &key, session)).await
             }
-            Kind::List if !fields.is_empty() => {
-                self.link.call(|server| records::write_list(server, &key, fields, deadline)).await
-            }
-            Kind::Hash | Kind::List => Err(StoreError::Unfit("Redis has no empty hashes and lists".to_owned())),
-            Kind::Set | Kind::SortedSet => Err(StoreError::Unfit("sets are no sessions".to_owned())),
         }
     }
 
@@ -188,6 +170,10 @@ impl SessionStore for RedisStore {
 
     async fn count(&self) -> Result<u64, StoreError> {
         self.link.call(|server| scan::count(server, &self.prefix)).await
+    }
+
+    async fn run_id(&self) -> Result<Option<String>, StoreError> {
+        self.link.call(check::run_id).await
     }
 
     async fn check(&self) -> Result<Health, StoreError> {

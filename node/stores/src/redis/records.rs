@@ -1,9 +1,13 @@
 //! Reads and writes keys with their lifetimes, in the ways that a server of its version understands.
 
 use super::connect::Server;
+use crate::StoredSession;
 use futures::future::try_join_all;
 use redis::{Cmd, FromRedisValue, Pipeline, RedisResult, Value, from_redis_value};
-use sojourn_core::{Fields, Kind, Stamp, state::list_of};
+use sojourn_core::{
+    Fields, Kind, Stamp,
+    state::{decode_score, encode_score, list_of},
+};
 
 /// The most elements in one command: another Sojourn takes no more.
 const ELEMENTS_AT_ONCE: usize = 1_000;
@@ -18,7 +22,7 @@ pub(super) enum Stored {
     OtherKind,
 }
 
-/// Reads keys that should hold strings, hashes or lists: in one go, or from all nodes of a cluster at once.
+/// Reads keys that should be of one kind: in one go, or from all nodes of a cluster at once.
 pub(super) async fn read<K: AsRef<[u8]>>(server: &Server, keys: &[K], kind: Kind) -> RedisResult<Vec<Stored>> {
     let at_once = if server.is_cluster() { 1 } else { keys.len().max(1) };
     let parts = try_join_all(keys.chunks(at_once).map(|keys| read_part(server.clone(), keys, kind))).await?;
@@ -26,10 +30,12 @@ pub(super) async fn read<K: AsRef<[u8]>>(server: &Server, keys: &[K], kind: Kind
 }
 
 async fn read_part<K: AsRef<[u8]>>(mut server: Server, keys: &[K], kind: Kind) -> RedisResult<Vec<Stored>> {
-    let (contents, arguments): (&str, &[i64]) = match kind {
+    let (contents, arguments): (&str, &[&str]) = match kind {
+        Kind::String => ("GET", &[]),
         Kind::Hash => ("HGETALL", &[]),
-        Kind::List => ("LRANGE", &[0, -1]),
-        Kind::String | Kind::Set | Kind::SortedSet => ("GET", &[]),
+        Kind::List => ("LRANGE", &["0", "-1"]),
+        Kind::Set => ("SMEMBERS", &[]),
+        Kind::SortedSet => ("ZRANGE", &["0", "-1", "WITHSCORES"]),
     };
     // Before Redis 7 there are only the remaining times, which count from the server's clock.
     let tells_ends = server.version >= (7, 0);
@@ -56,8 +62,9 @@ fn milliseconds(time: Value) -> RedisResult<Stamp> {
 
 /// A lifetime of −1 is endless; −2 says that there is no key.
 fn stored(kind: Kind, contents: Value, lifetime: Value, now_ms: Stamp) -> RedisResult<Stored> {
-    // Not every user may read lists, and some that speak the protocol have none. Sessions move all the same.
-    let is_other = |code: &str| code == "WRONGTYPE" || kind == Kind::List && ["ERR", "NOPERM"].contains(&code);
+    // Not every user may read lists and sets, and some that speak the protocol have none. Sessions move all the same.
+    let is_rare = !matches!(kind, Kind::String | Kind::Hash);
+    let is_other = |code: &str| code == "WRONGTYPE" || is_rare && ["ERR", "NOPERM"].contains(&code);
     if matches!(&contents, Value::ServerError(error) if is_other(error.code())) {
         return Ok(Stored::OtherKind);
     }
@@ -71,7 +78,15 @@ fn stored(kind: Kind, contents: Value, lifetime: Value, now_ms: Stamp) -> RedisR
             let elements: Vec<Vec<u8>> = from_redis_value(contents)?;
             list_of(elements.iter().map(Vec::as_slice))
         }
-        Kind::String | Kind::Set | Kind::SortedSet => {
+        Kind::Set => {
+            let members: Vec<Vec<u8>> = from_redis_value(contents)?;
+            Fields::from_pairs(members.into_iter().map(|member| (member.into(), Box::default())))
+        }
+        Kind::SortedSet => {
+            let members: Vec<(Vec<u8>, f64)> = from_redis_value(contents)?;
+            Fields::from_pairs(members.into_iter().map(|(member, score)| (member.into(), encode_score(score))))
+        }
+        Kind::String => {
             Option::<Vec<u8>>::from_redis_value(contents)?.map_or_else(Fields::new, |value| Fields::value(value.into()))
         }
     };
@@ -100,27 +115,23 @@ pub(super) async fn write_string(
     server.ask(&set).await
 }
 
-/// Replaces a key by a hash, of which nobody sees a part.
-pub(super) async fn write_hash(
-    server: Server,
-    key: &[u8],
-    fields: &Fields,
-    deadline: Option<Stamp>,
-) -> RedisResult<()> {
-    let mut set = redis::cmd("HSET");
-    set.arg(key);
-    for (name, value) in fields.iter() {
-        set.arg(name).arg(value);
+/// Replaces a key by a hash, a list or a set, of which nobody sees a part.
+pub(super) async fn write_members(server: Server, key: &[u8], session: &StoredSession) -> RedisResult<()> {
+    let members: Vec<(&[u8], &[u8])> = session.fields.iter().collect();
+    let mut commands = vec![redis::cmd("DEL").arg(key).take()];
+    for part in members.chunks(ELEMENTS_AT_ONCE) {
+        let (names, values): (Vec<&[u8]>, Vec<&[u8]>) = part.iter().copied().unzip();
+        commands.push(match session.kind {
+            Kind::String | Kind::Hash => redis::cmd("HSET").arg(key).arg(part).take(),
+            Kind::List => redis::cmd("RPUSH").arg(key).arg(values).take(),
+            Kind::Set => redis::cmd("SADD").arg(key).arg(names).take(),
+            Kind::SortedSet => {
+                let scored: Vec<_> = values.into_iter().map(decode_score).zip(names).collect();
+                redis::cmd("ZADD").arg(key).arg(scored).take()
+            }
+        });
     }
-    write_together(server, key, &[redis::cmd("DEL").arg(key).take(), set], deadline).await
-}
-
-/// Replaces a key by a list, of which nobody sees a part.
-pub(super) async fn write_list(server: Server, key: &[u8], list: &Fields, deadline: Option<Stamp>) -> RedisResult<()> {
-    let elements: Vec<&[u8]> = list.iter().map(|(_, element)| element).collect();
-    let pushes = elements.chunks(ELEMENTS_AT_ONCE).map(|part| redis::cmd("RPUSH").arg(key).arg(part).take());
-    let commands: Vec<Cmd> = [redis::cmd("DEL").arg(key).take()].into_iter().chain(pushes).collect();
-    write_together(server, key, &commands, deadline).await
+    write_together(server, key, &commands, session.deadline).await
 }
 
 async fn write_together(mut server: Server, key: &[u8], commands: &[Cmd], deadline: Option<Stamp>) -> RedisResult<()> {

@@ -70,16 +70,19 @@ pub(super) async fn scan(
 
 /// About how many keys begin with a prefix: all keys, times the share among some of them.
 pub(super) async fn count(mut server: Server, prefix: &[u8]) -> RedisResult<u64> {
+    let (all, keys) = sample(&mut server).await?;
+    let ours = keys.iter().filter(|key| key.starts_with(prefix)).count() as u64;
+    Ok((all * ours).checked_div(keys.len() as u64).unwrap_or(0))
+}
+
+/// How many keys there are, and some of each server.
+pub(super) async fn sample(server: &mut Server) -> RedisResult<(u64, Vec<Vec<u8>>)> {
     const SAMPLE: u64 = 2_000;
-    let all: u64 = server.ask(&redis::cmd("DBSIZE")).await?;
-    let (addresses, _) = servers(&mut server).await?;
-    let (mut seen, mut ours) = (0, 0);
-    for address in &addresses {
-        let (_, keys) = page(&mut server, address, redis::cmd("SCAN").arg(0).arg("COUNT").arg(SAMPLE).take()).await?;
-        seen += keys.len() as u64;
-        ours += keys.iter().filter(|key| key.starts_with(prefix)).count() as u64;
+    let mut keys = Vec::new();
+    for address in &servers(server).await?.0 {
+        keys.extend(page(server, address, redis::cmd("SCAN").arg(0).arg("COUNT").arg(SAMPLE).take()).await?.1);
     }
-    Ok((all * ours).checked_div(seen).unwrap_or(0))
+    Ok((server.ask(&redis::cmd("DBSIZE")).await?, keys))
 }
 
 /// The addresses of all primaries in order, and a hash that changes with their runs and the distribution of slots.

@@ -1,10 +1,25 @@
 //! Whether a table is ready for sessions that move, and what its operator should know.
 
-use super::{statement::Statement, store::SqlStore, table::Table};
+use super::{
+    store::SqlStore,
+    table::{Column, Table},
+    zone,
+};
 use crate::{Health, StoreError, clock::now_ms};
 
 /// Sessions that ended this long ago show that nobody deletes them: the slowest library cleans once a day.
 const CLEANED_AFTER_MS: u64 = 2 * 86_400_000;
+
+/// Frameworks that keep a session in another form in a table than in Redis: columns that give them away, and what to do instead.
+const FRAMEWORKS: [(&str, [&str; 3], &str); 3] = [
+    (
+        "Django",
+        ["session_key", "session_data", "expire_date"],
+        "make Sojourn the cache and set SESSION_ENGINE to cached_db, which reads the table for what the cache lacks",
+    ),
+    ("Laravel", ["payload", "last_activity", "user_agent"], "users log in anew when SESSION_DRIVER changes to redis"),
+    ("Rails", ["session_id", "data", "updated_at"], "users log in anew when session_store changes to Redis"),
+];
 
 /// Checks that the server can be reached, the table, and the rights.
 ///
@@ -12,12 +27,25 @@ const CLEANED_AFTER_MS: u64 = 2 * 86_400_000;
 /// The first of these that is not as needed, with what to do.
 pub async fn check(store: &SqlStore) -> Result<Health, StoreError> {
     store.watched(store.connections.reach()).await?;
-    let answer = store.rows(Statement { text: store.dialect.version().to_owned(), values: Vec::new() }).await?;
-    let answer = answer.into_iter().next().and_then(|row| row.into_iter().next()?).unwrap_or_default();
-    let version = store.dialect.version_name(&String::from_utf8_lossy(&answer));
+    let version = store.dialect.version_name(&store.cell(store.dialect.version()).await?.unwrap_or_default());
+    check_framework(&store.columns().await?)?;
     let table = store.look_at_table().await?;
     check_rights(store, &table).await?;
-    Ok(Health { version, warnings: warnings(store, &table).await? })
+    let (warnings, obstacles) = (warnings(store, &table).await?, zone::obstacle(store, &table).await?);
+    Ok(Health { version, warnings, obstacles: obstacles.into_iter().collect(), ..Health::default() })
+}
+
+fn check_framework(columns: &[Column]) -> Result<(), StoreError> {
+    let has = |name: &&str| columns.iter().any(|column| column.name == *name);
+    // The libraries of Express need an end, and a table of theirs may have further columns.
+    let is_express = ["expires", "expire", "expired"].iter().any(has);
+    let Some((name, _, instead)) = FRAMEWORKS.iter().find(|(_, names, _)| !is_express && names.iter().all(has)) else {
+        return Ok(());
+    };
+    Err(StoreError::Layout(format!(
+        "it is a table of {name}, which encodes sessions differently there and in Redis, so nobody would be logged in after the \
+         move: {instead}"
+    )))
 }
 
 async fn check_rights(store: &SqlStore, table: &Table) -> Result<(), StoreError> {

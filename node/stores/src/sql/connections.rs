@@ -3,9 +3,11 @@
 use super::statement::{Statement, Value};
 use crate::{StoreError, StoreSettings};
 use async_trait::async_trait;
+use futures::TryStreamExt;
 use sqlx::{
-    AssertSqlSafe, ColumnIndex, ConnectOptions, Connection, Database, Decode, Encode, Error, Executor, IntoArguments,
-    Pool, Row as _, Type,
+    AssertSqlSafe, ColumnIndex, ConnectOptions, Connection, Database, Decode, Either, Encode, Error, Executor,
+    IntoArguments, Pool, Row as _, Type,
+    database::HasStatementCache,
     error::DatabaseError,
     pool::{PoolConnection, PoolOptions},
 };
@@ -32,7 +34,11 @@ pub trait Connections: Send + Sync + 'static {
 }
 
 /// What the driver of a kind of server does in its own way.
-pub trait Driver: Database {
+pub trait Driver: Database + HasStatementCache {
+    /// Whether a pooler such as PgBouncer may stand in between, which keeps a client at one server for a transaction only. The
+    /// driver prepares a statement and runs it in two exchanges, so each gets a transaction then, and none is kept for later.
+    const MAY_BE_POOLED: bool = false;
+
     /// How many rows a statement met.
     fn met(result: &Self::QueryResult) -> u64;
 
@@ -87,6 +93,29 @@ impl<DB: Driver> Pooled<DB> {
     }
 }
 
+impl<DB: Driver> Pooled<DB>
+where
+    DB::Arguments: IntoArguments<DB>,
+    for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+    for<'q> Option<String>: Encode<'q, DB>,
+    for<'q> String: Encode<'q, DB> + Type<DB>,
+    for<'q> i64: Encode<'q, DB> + Type<DB>,
+{
+    /// Runs a statement.
+    async fn answers(&self, statement: Statement) -> Result<Vec<Either<DB::QueryResult, DB::Row>>, StoreError> {
+        let (mut connection, query) = (self.connection().await?, bound::<DB>(statement));
+        let run = async {
+            if !DB::MAY_BE_POOLED {
+                return connection.fetch_many(query).try_collect().await;
+            }
+            let mut transaction = connection.begin().await?;
+            let answers = transaction.fetch_many(query.persistent(false)).try_collect().await?;
+            transaction.commit().await.map(|()| answers)
+        };
+        run.await.map_err(explain::<DB>)
+    }
+}
+
 #[async_trait]
 impl<DB: Driver> Connections for Pooled<DB>
 where
@@ -104,17 +133,14 @@ where
     }
 
     async fn rows(&self, statement: Statement) -> Result<Vec<Row>, StoreError> {
-        let mut connection = self.connection().await?;
-        let query = bound::<DB>(statement);
-        let rows = query.fetch_all(&mut *connection).await.map_err(explain::<DB>)?;
+        let answers = self.answers(statement).await?;
+        let rows: Vec<DB::Row> = answers.into_iter().filter_map(Either::right).collect();
         let cells = |row: &DB::Row| (0..row.len()).map(|cell| row.try_get_unchecked(cell)).collect::<Result<Row, _>>();
         rows.iter().map(cells).collect::<Result<_, _>>().map_err(explain::<DB>)
     }
 
     async fn run(&self, statement: Statement) -> Result<u64, StoreError> {
-        let mut connection = self.connection().await?;
-        let result = bound::<DB>(statement).execute(&mut *connection).await.map_err(explain::<DB>)?;
-        Ok(DB::met(&result))
+        Ok(self.answers(statement).await?.into_iter().filter_map(Either::left).map(|result| DB::met(&result)).sum())
     }
 }
 

@@ -45,6 +45,11 @@ pub trait Dialect: Send + Sync + 'static {
         None
     }
 
+    /// Asks for [`crate::SessionStore::run_id`]; `None` if the server does not tell.
+    fn run_id(&self) -> Option<&'static str> {
+        None
+    }
+
     /// Asks for the version.
     fn version(&self) -> &'static str;
 

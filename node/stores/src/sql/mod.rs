@@ -14,6 +14,7 @@ mod store;
 mod table;
 #[cfg(test)]
 mod tests;
+mod zone;
 
 use crate::{SessionStore, StoreError, StoreSettings};
 use connections::{Connections, Pooled};
@@ -44,5 +45,7 @@ pub async fn open(from: &StoreSettings) -> Result<Arc<dyn SessionStore>, StoreEr
             Box::new(Pooled::<sqlx::Postgres>::new(from, timeout, postgres::options)?),
         ),
     };
-    Ok(Arc::new(SqlStore::new(dialect, connections, Names::new(from)?, settings::lifetime(from)?, timeout)))
+    let mut store = SqlStore::new(dialect, connections, Names::new(from)?, settings::lifetime(from)?, timeout);
+    store.finds_zone = from.scheme().starts_with("postgres") && from.get("time_zone").is_none();
+    Ok(Arc::new(store))
 }

@@ -95,6 +95,10 @@ impl Dialect for PostgresDialect {
         Some(format!("SELECT CAST(now() AT TIME ZONE {zone} AS text)"))
     }
 
+    fn run_id(&self) -> Option<&'static str> {
+        Some("SELECT CAST(pg_postmaster_start_time() AS text)")
+    }
+
     fn version(&self) -> &'static str {
         "SHOW server_version"
     }
@@ -118,6 +122,8 @@ pub fn options(from: &StoreSettings) -> Result<PgConnectOptions, StoreError> {
     let options: PgConnectOptions = settings::parse_url(from)?;
     // The driver would otherwise look for a password in places that nobody named.
     let options = options.password(from.password()?.as_deref().unwrap_or_default()).application_name("sojourn");
+    // PgBouncer refuses clients that ask for these digits, and no statement here needs them.
+    let options = options.extra_float_digits(None);
     let ca_file = from.get("ca_file");
     let mode = match options.get_ssl_mode() {
         // Who names an authority wants to know who answers.
@@ -131,6 +137,8 @@ pub fn options(from: &StoreSettings) -> Result<PgConnectOptions, StoreError> {
 }
 
 impl Driver for Postgres {
+    const MAY_BE_POOLED: bool = true;
+
     fn met(result: &PgQueryResult) -> u64 {
         result.rows_affected()
     }

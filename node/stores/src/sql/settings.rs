@@ -73,10 +73,14 @@ pub fn lifetime(settings: &StoreSettings) -> Result<Duration, StoreError> {
 /// # Errors
 /// It has characters that no zone has, or is an offset, which PostgreSQL would count in the other direction.
 pub fn time_zone(settings: &StoreSettings) -> Result<String, StoreError> {
-    let zone = settings.get("time_zone").unwrap_or(UTC);
+    checked_zone(settings.get("time_zone").unwrap_or(UTC), settings.scheme().starts_with("postgres"))
+}
+
+/// As [`time_zone`], for a name from anywhere.
+pub fn checked_zone(zone: &str, is_postgres: bool) -> Result<String, StoreError> {
     let is_offset = !zone.contains('/') && zone.contains(|letter: char| letter.is_ascii_digit());
     if !zone.chars().all(|letter| letter.is_ascii_alphanumeric() || "+-_/:".contains(letter))
-        || is_offset && settings.scheme().starts_with("postgres")
+        || is_offset && is_postgres
     {
         return Err(unknown_zone());
     }

@@ -86,6 +86,12 @@ impl Statements<'_> {
         values.statement(format!("SELECT {cells} FROM {name} WHERE {} IN ({})", id.quoted, marks.join(", ")))
     }
 
+    /// Any rows, also those that have ended: contents, end in ms.
+    pub fn sample(&self, count: usize) -> Statement {
+        let cells = [&self.table.data.quoted, &self.end_ms()].map(|cell| self.as_text(cell)).join(", ");
+        Statement { text: format!("SELECT {cells} FROM {} LIMIT {count}", self.table.name), values: Vec::new() }
+    }
+
     /// Creates or replaces a session.
     pub fn set(&self, id: &str, contents: &str, end: Stamp, now: Stamp) -> Statement {
         let table = self.table;

@@ -8,6 +8,7 @@ use super::{
     settings,
     statement::{Statement, Statements, Values},
     table::{Column, Table},
+    zone,
 };
 use crate::{
     Found, Health, ScanPage, SessionStore, StoreError, StoredSession,
@@ -25,6 +26,8 @@ use std::{
 pub struct SqlStore {
     pub(super) dialect: Box<dyn Dialect>,
     pub(super) connections: Box<dyn Connections>,
+    /// Whether the time zone is the server's own, which has to be found out.
+    pub(super) finds_zone: bool,
     names: Names,
     lifetime: Duration,
     timeout: Duration,
@@ -41,11 +44,11 @@ impl SqlStore {
         lifetime: Duration,
         timeout: Duration,
     ) -> Self {
-        Self { dialect, connections, names, lifetime, timeout, table: Mutex::default() }
+        Self { dialect, connections, finds_zone: false, names, lifetime, timeout, table: Mutex::default() }
     }
 
     /// What the table is.
-    async fn table(&self) -> Result<Arc<Table>, StoreError> {
+    pub(super) async fn table(&self) -> Result<Arc<Table>, StoreError> {
         let known = self.table.lock().unwrap_or_else(PoisonError::into_inner).clone();
         match known {
             Some(table) => Ok(table),
@@ -53,13 +56,17 @@ impl SqlStore {
         }
     }
 
-    /// Asks the server what the table is.
-    pub(super) async fn look_at_table(&self) -> Result<Arc<Table>, StoreError> {
+    /// Asks the server for the columns of the table.
+    pub(super) async fn columns(&self) -> Result<Vec<Column>, StoreError> {
         let mut values = Values::new(&*self.dialect);
         let text = self.dialect.columns(&mut values, self.names.schema.as_deref(), &self.names.table);
         let rows = self.rows(values.statement(text)).await?;
-        let columns = rows.into_iter().map(|row| Column::from_row(row, &*self.dialect)).collect();
-        let table = Arc::new(Table::new(&self.names, columns, &*self.dialect)?);
+        Ok(rows.into_iter().map(|row| Column::from_row(row, &*self.dialect)).collect())
+    }
+
+    /// Asks the server what the table is.
+    pub(super) async fn look_at_table(&self) -> Result<Arc<Table>, StoreError> {
+        let table = Arc::new(Table::new(&self.names, self.columns().await?, &*self.dialect)?);
         let mut values = Values::new(&*self.dialect);
         if let Some(text) = self.dialect.knows_zone(&mut values)
             && self.rows(values.statement(text)).await?.is_empty()
@@ -78,6 +85,13 @@ impl SqlStore {
     /// The rows that a statement yields in time.
     pub(super) async fn rows(&self, statement: Statement) -> Result<Vec<Row>, StoreError> {
         self.watched(self.connections.rows(statement)).await
+    }
+
+    /// The first cell that a statement without values yields.
+    pub(super) async fn cell(&self, text: &str) -> Result<Option<String>, StoreError> {
+        let rows = self.rows(Statement { text: text.to_owned(), values: Vec::new() }).await?;
+        let cell = rows.into_iter().next().and_then(|row| row.into_iter().next()?);
+        Ok(cell.map(|cell| String::from_utf8_lossy(&cell).into_owned()))
     }
 
     /// How many rows a statement met.
@@ -168,6 +182,20 @@ impl SessionStore for SqlStore {
             .ok_or_else(|| StoreError::Failed("it does not say how many sessions it has".to_owned()))
     }
 
+    async fn find_settings(&self) -> Result<Vec<(String, String)>, StoreError> {
+        let zone = if self.finds_zone { zone::find(self).await? } else { None };
+        Ok(zone.map(|zone| ("time_zone".to_owned(), zone)).into_iter().collect())
+    }
+
+    async fn run_id(&self) -> Result<Option<String>, StoreError> {
+        let Some(question) = self.dialect.run_id() else { return Ok(None) };
+        match self.cell(question).await {
+            // Others that speak this SQL have no such function.
+            Err(StoreError::Failed(_) | StoreError::Layout(_)) => Ok(None),
+            told => told,
+        }
+    }
+
     async fn check(&self) -> Result<Health, StoreError> {
         check::check(self).await
     }
@@ -185,7 +213,7 @@ fn session(row: Row, now: Stamp) -> Option<(Vec<u8>, Found)> {
 }
 
 /// A number that arrived as text; one below zero counts as zero.
-fn number(cell: Option<Vec<u8>>) -> Option<u64> {
+pub(super) fn number(cell: Option<Vec<u8>>) -> Option<u64> {
     let number: i64 = std::str::from_utf8(&cell?).ok()?.parse().ok()?;
     Some(number.try_into().unwrap_or(0))
 }

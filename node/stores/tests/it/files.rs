@@ -34,7 +34,7 @@ fn copy(options: &str) -> (TempDir, std::path::PathBuf, String) {
 
 #[tokio::test]
 async fn every_form_opens_and_keeps_its_form_and_its_end() {
-    for options in ["default", "browser-session", "extension", "secret", "secret-asn1-base64"] {
+    for options in ["default", "browser-session", "extension", "secret", "secret-asn1", "secret-asn1-base64"] {
         let (_home, directory, id) = copy(options);
         let extension = if options == "extension" { ".sess" } else { ".json" };
         let more = [("extension", extension), ("idle_timeout", "3650d")];
@@ -43,7 +43,7 @@ async fn every_form_opens_and_keeps_its_form_and_its_end() {
         assert_eq!(without_cookie(&found), fields(), "{options}");
 
         let file = directory.join(format!("{id}{extension}"));
-        let start = |text: String| text[..4].to_owned();
+        let start = |text: String| text.chars().take(2).collect::<String>();
         let before = start(fs::read_to_string(&file).expect("text"));
         assert_eq!(store.touch(id.as_bytes(), Some(LATER)).await, Ok(true));
         let Found::Session(touched) = get(&store, &id).await else { panic!("{options}: gone") };
@@ -53,6 +53,14 @@ async fn every_form_opens_and_keeps_its_form_and_its_end() {
         assert_eq!(start(fs::read_to_string(&file).expect("text")), before, "{options}");
         assert_eq!(fs::read_dir(&directory).expect("files").count(), 1, "nothing unfinished is left");
     }
+}
+
+#[tokio::test]
+async fn a_new_session_is_sealed_as_the_others_are() {
+    let (_home, directory, _) = copy("secret-asn1");
+    let session = StoredSession::value(*br#"{"cookie":{}}"#, Some(LATER));
+    files(&directory, "squirrel", &[]).await.set(b"new", &session).await.expect("written");
+    assert!(fs::read_to_string(directory.join("new.json")).expect("text").starts_with("0\u{82}"));
 }
 
 #[tokio::test]

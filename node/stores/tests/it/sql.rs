@@ -146,6 +146,18 @@ async fn postgresql() {
 
     let wrong = open(&[("schema", "tokyo"), ("time_zone", "Asia/Tokio")]).await.check().await;
     assert!(matches!(&wrong, Err(StoreError::Setting { setting, .. }) if setting == "time_zone"), "{wrong:?}");
+    let tokyo = open(&[("schema", "tokyo")]).await;
+    let obstacles = tokyo.check().await.expect("a table that fits").obstacles;
+    assert!(obstacles[0].starts_with("Sessions would end 9 h too late"), "{obstacles:?}");
+    execute(&pool, "ALTER DATABASE postgres SET timezone = 'Asia/Tokyo'").await;
+    let zone = |zone: &str| Ok(vec![("time_zone".to_owned(), zone.to_owned())]);
+    assert_eq!(tokyo.find_settings().await, zone("Asia/Tokyo"));
+    assert_eq!(open(&[]).await.find_settings().await, zone("UTC"), "these rows were written in UTC all the same");
+
+    execute(&pool, "CREATE TABLE django_session (session_key text, session_data text, expire_date timestamptz)").await;
+    let django = open(&[("table", "django_session")]).await.check().await;
+    assert!(matches!(&django, Err(StoreError::Layout(reason)) if reason.contains("cached_db")), "{django:?}");
+
     let row = row("connect-session-sequelize", "postgres");
     let stamps = "\"createdAt\" timestamptz NOT NULL, \"updatedAt\" timestamptz NOT NULL";
     execute(

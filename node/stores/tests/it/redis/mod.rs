@@ -7,7 +7,10 @@ use crate::get;
 use redis::RedisResult;
 use serde_json::Value;
 use server::Server;
-use sojourn_core::{Fields, Kind, state::list_of};
+use sojourn_core::{
+    Fields, Kind,
+    state::{encode_score, list_of},
+};
 use sojourn_stores::{Found, SessionStore, StoreError, StoredSession};
 use std::{collections::BTreeSet, time::SystemTime};
 
@@ -72,9 +75,9 @@ async fn records_of_connect_redis_come_out_and_go_back() {
     assert_eq!(count, 5);
 }
 
-/// Spring Session has hashes, and beside them empty strings and sets that are no sessions.
+/// Spring Session has hashes, and beside them empty strings and sets.
 #[tokio::test]
-async fn hashes_are_replaced_whole_and_indexes_are_no_sessions() {
+async fn keys_of_every_kind_are_replaced_whole() {
     let Some(server) = Server::start(&[]) else { return };
     let mut client = server.client().await;
     let store = server.store(&[("prefix", "spring:session:sessions:")]).await;
@@ -91,16 +94,23 @@ async fn hashes_are_replaced_whole_and_indexes_are_no_sessions() {
         .set("spring:session:sessions:expires:a", "")
         .sadd("spring:session:sessions:expirations:1", "a")
         .set("spring:session:sessions:text", "text")
-        .sadd("spring:session:sessions:odd", "x")
+        .zadd("spring:session:sessions:ends", "a", 1.5)
+        .cmd("XADD")
+        .arg(&["spring:session:sessions:odd", "*", "x", "y"])
         .rpush("spring:session:sessions:flash", &["b", "a", "b"][..])
         .query_async(&mut client)
         .await;
     others.expect("written");
     let found = store
-        .get(&[&b"expires:a"[..], b"a", b"expirations:1", b"text", b"odd", b"b"].map(Into::into))
+        .get(&[&b"expires:a"[..], b"a", b"expirations:1", b"text", b"odd", b"b", b"ends"].map(Into::into))
         .await
         .expect("found");
-    assert_eq!(found[..3], [Found::Nothing, Found::Session(short), Found::Nothing]);
+    assert_eq!(found[..2], [Found::Session(StoredSession::value(*b"", None)), Found::Session(short)]);
+    for (at, kind, value) in [(2, Kind::Set, Box::default()), (6, Kind::SortedSet, encode_score(1.5))] {
+        let members = StoredSession { kind, fields: Fields::from_pairs([((*b"a").into(), value)]), deadline: None };
+        store.set(b"copy", &members).await.expect("written");
+        assert_eq!([&found[at], &get(&store, "copy").await], [&Found::Session(members); 2]);
+    }
     assert_eq!(found[3], Found::Session(StoredSession::value(*b"text", None)));
     assert!(matches!(found[4], Found::Unreadable(_)) && found[5] == Found::Nothing, "{found:?}");
 
@@ -112,6 +122,19 @@ async fn hashes_are_replaced_whole_and_indexes_are_no_sessions() {
     let long = list(&["x"; 2_500]);
     store.set(b"flash", &long).await.expect("replaced");
     assert_eq!(get(&store, "flash").await, Found::Session(long));
+}
+
+#[tokio::test]
+async fn a_server_that_may_have_forgotten_has_another_run() {
+    let Some(mut server) = Server::start(&[]) else { return };
+    let store = server.store(&[]).await;
+    let first = store.run_id().await.expect("an answer");
+    store.set(b"a", &StoredSession::value(*b"{}", None)).await.expect("written");
+    assert_eq!(store.run_id().await.as_ref(), Ok(&first));
+    redis::cmd("FLUSHDB").exec_async(&mut server.client().await).await.expect("emptied");
+    let emptied = store.run_id().await.expect("an answer");
+    server.restart().await;
+    assert_eq!(BTreeSet::from([first, emptied, store.run_id().await.expect("an answer")]).len(), 3);
 }
 
 #[tokio::test]
