@@ -110,8 +110,8 @@ pub struct Migration {
     pub target: Phase,
     /// The share of sessions that are written to both stores in phase 2, in percent.
     pub percent: u8,
-    /// In phase 4: sessions that Sojourn has never seen are looked up in the old store. Not after phase 5, when only
-    /// Sojourn knows what was destroyed.
+    /// In phase 4: sessions that Sojourn has never seen are looked up in the old store. Not after phase 5, or after
+    /// the old store may have forgotten something: then only Sojourn knows what was destroyed.
     pub falls_back: bool,
     /// Whether the store that does not answer has been given everything: in phase 3 Sojourn, in phase 4 the old store.
     pub is_copied: bool,
@@ -237,6 +237,8 @@ pub struct Reached {
     pub is_known_everywhere: bool,
     /// How many sessions one of the stores may lack.
     pub behind: u64,
+    /// Whether Sojourn was given all sessions before, so that copying them again is a comparison.
+    pub was_copied: bool,
     /// How many sessions were compared in both stores.
     pub compared: u64,
     /// How many of them differed.
@@ -273,8 +275,14 @@ pub enum Blocker {
     /// Older sessions are still being copied.
     #[error("the copy of the older sessions is not complete")]
     NotCopied,
+    /// All sessions are being compared.
+    #[error("the comparison of all sessions is not complete")]
+    NotCompared,
     /// The two stores differ.
-    #[error("{different} of {compared} compared sessions differ; does anybody write to the old store directly?")]
+    #[error(
+        "{different} of {compared} compared sessions differed: if an instance of the application still uses the old store \
+         directly, point it at Sojourn; then advance again"
+    )]
     Different {
         /// How many differ.
         different: u64,
@@ -303,7 +311,7 @@ impl Reached {
             Phase::Relayed | Phase::Sampled => {}
             Phase::Copied => {
                 if !migration.is_copied {
-                    blockers.push(Blocker::NotCopied);
+                    blockers.push(if self.was_copied { Blocker::NotCompared } else { Blocker::NotCopied });
                 }
                 if self.different > 0 {
                     blockers.push(Blocker::Different { different: self.different, compared: self.compared });

@@ -42,7 +42,7 @@ impl SessionMover {
         }
         if known < keys.len() || matches!(command.op, Op::Move { .. }) {
             return Err(Unavailable::Refused(
-                "while the namespace moves from another store, a command can only name sessions of that store that are in one slot"
+                "while the namespace moves from another store, a command cannot name both a session of that store and a key with another prefix"
                     .to_owned(),
             ));
         }
@@ -98,7 +98,9 @@ impl SessionMover {
         });
         let changes: Vec<Change> = changes.collect();
         let notes = self.copy(served, &changes).await?;
-        for change in &changes {
+        // A session that is renamed must not end under its old id before it is under the new one.
+        let (kept, ended): (Vec<_>, Vec<_>) = changes.iter().partition(|change| change.after.is_some());
+        for change in kept.into_iter().chain(ended) {
             self.pass_on(served, change).await.map_err(away)?;
         }
         if !notes.is_empty() {
@@ -135,13 +137,11 @@ impl SessionMover {
             return served.store.call(|store| async move { store.destroy(&[id]).await }).await;
         };
         let only_later = change.before.as_ref().is_some_and(|before| conversion::has_same_contents(before, &after));
-        let write = |store: std::sync::Arc<dyn sojourn_stores::SessionStore>| async move {
-            if only_later && store.touch(&id, after.deadline).await? {
-                return Ok(());
-            }
-            store.set(&id, &after).await
-        };
-        served.store.call(write).await
+        let (id, deadline) = (&*id, after.deadline);
+        if only_later && served.store.call(|store| async move { store.touch(id, deadline).await }).await? {
+            return Ok(());
+        }
+        served.store.save(id, &after).await
     }
 
     /// Sojourn decides, and notes in the same log entry that the old store lacks the result.
@@ -176,7 +176,13 @@ impl SessionMover {
             return Ok(Vec::new());
         }
         // By the gate before this phase Sojourn has everything, so it answers alone while the old store is away.
-        let found = match self.fetch(served, &unknown).await {
+        let look_up = async {
+            let found = self.fetch(served, &unknown).await?;
+            let is_taken =
+                found.iter().any(Option::is_some) && self.is_believed(unknown[0].namespace(), served).await?;
+            Ok(if is_taken { found } else { Vec::new() })
+        };
+        let found = match look_up.await {
             Ok(found) => found,
             Err(Unavailable::OldStore { reason, .. }) => {
                 tracing::debug!(reason, "a session was not looked up in the old store");
@@ -195,7 +201,7 @@ impl SessionMover {
     pub(crate) async fn fetch(&self, served: &Served, keys: &[Key]) -> Result<Vec<Option<StoredSession>>, Unavailable> {
         let ids: Vec<Box<[u8]>> = keys.iter().map(|key| served.store.id(key).unwrap_or_default()).collect();
         let found = served.store.call(|store| async move { store.get(&ids).await }).await.map_err(away)?;
-        let session = |found| match self.taken(found) {
+        let session = |found| match self.taken(served, found) {
             Found::Nothing => Ok(None),
             Found::Session(session) => Ok(Some(session)),
             Found::Unreadable(reason) => {

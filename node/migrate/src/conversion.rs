@@ -85,6 +85,14 @@ pub fn is_same(one: &StoredSession, other: &StoredSession) -> bool {
     near && has_same_contents(one, other)
 }
 
+/// Whether two stores differ by themselves in a session: it ends about now, or one of them has no sessions without an end.
+pub fn is_no_sign(one: Option<&StoredSession>, other: Option<&StoredSession>, now: Stamp) -> bool {
+    match (one, other) {
+        (Some(one), Some(other)) => one.deadline.is_none() != other.deadline.is_none() && has_same_contents(one, other),
+        _ => one.or(other).is_none_or(|only| only.deadline.is_some_and(|end| end <= now + DEADLINE_MS_MIN)),
+    }
+}
+
 /// The same without regard to when the session ends.
 pub fn has_same_contents(one: &StoredSession, other: &StoredSession) -> bool {
     if one.kind != other.kind {

@@ -1,13 +1,14 @@
-//! Copies what was there before, a page at a time, so that it can go on after any crash.
+//! A round brings the store that does not answer in line with the one that does, a page at a time, so that it can go on after any
+//! crash. The first one copies what was there before; later ones are comparisons that mend what they find.
 //!
-//! First all sessions of the answering store are looked at, then those of the other one, which may have some that are over.
+//! The store that does not answer is listed first, for sessions that are over: before the first round it has only a few.
 //! Only ids are listed; whoever leads a session's shard reads and writes it, in one order with the requests of clients. So nothing
 //! newer is overwritten and nothing destroyed comes back.
 
 use crate::{
     mover::{Served, SessionMover, away},
-    old_store::RATE,
-    progress::Progress,
+    old_store::rate,
+    progress::{Ahead, DONE, Progress},
     questions::{Question, Reply, Tally},
 };
 use futures::future::join_all;
@@ -15,7 +16,12 @@ use sojourn_cluster::{
     api::Pages,
     region::backend::{Backend, Unavailable},
 };
-use sojourn_core::{Key, NamespaceId, NodeId, ShardId, migration::Phase, policy::Namespace, query::Filter};
+use sojourn_core::{
+    Key, NamespaceId, NodeId, ShardId,
+    migration::{Migration, Phase},
+    policy::Namespace,
+    query::Filter,
+};
 use std::{
     collections::BTreeMap,
     sync::Arc,
@@ -28,10 +34,19 @@ const PAGE: usize = 2_000;
 /// How many sessions a leader gets at a time. It keeps clients away from them while it works.
 const SESSIONS_AT_ONCE: usize = 250;
 
-/// The last stage: everything was looked at.
-pub const DONE: u8 = 2;
-
 impl SessionMover {
+    /// Has another round made.
+    pub(crate) async fn begin_round(
+        &self,
+        namespace: &Namespace,
+        migration: Migration,
+        is_awaited: bool,
+    ) -> Result<(), Unavailable> {
+        let mut progress = Progress { is_awaited, ..self.progress(namespace.id).await?.again() };
+        self.save(namespace.id, &mut progress).await?;
+        self.change(namespace, Some(Migration { is_copied: false, ..migration })).await
+    }
+
     /// Copies pages for about as long as `slice`. Returns whether everything was copied.
     pub(crate) async fn copy_some(
         &self,
@@ -42,19 +57,33 @@ impl SessionMover {
         let mut progress = self.progress(namespace).await?;
         let phase_since = served.migration.since;
         if progress.phase_since != phase_since {
-            let total = self.total(namespace, served).await?;
-            progress = Progress { phase_since, total, began_at: self.now_ms(), ..Progress::default() };
+            if served.migration.phase == Phase::Copied {
+                progress.run_id = served.store.run_id().await.map_err(away)?;
+            }
+            self.forget_refused(namespace).await?;
+            let (total, is_awaited) = (self.total(namespace, served).await?, progress.is_awaited);
+            progress = Progress { phase_since, total, is_awaited, began_at: self.now_ms(), ..progress.again() };
         }
         let began = Instant::now();
         while progress.stage < DONE && began.elapsed() < slice {
-            let page = Instant::now();
-            let (keys, next) = self.list(namespace, served, &progress).await?;
+            let (page, is_ahead) = (Instant::now(), progress.stage == 0 && !progress.ahead.is_done);
+            let cursor = if is_ahead { &progress.ahead.cursor } else { &progress.cursor };
+            let (keys, next) = self.list(namespace, served, !is_ahead && progress.stage == 0, cursor.clone()).await?;
             let count = keys.len();
-            progress.add(self.reconcile_everywhere(keys, true).await?);
+            let tally = self.reconcile_everywhere(keys, true).await?;
+            if is_ahead {
+                progress.ahead =
+                    Ahead { seen: progress.ahead.seen + tally.seen, is_done: next.is_none(), cursor: next };
+            } else {
+                progress.stage = if next.is_none() { DONE } else { progress.stage };
+                progress.cursor = next;
+            }
+            progress.add(tally);
             progress.trouble = None;
-            progress.cursor = next;
-            if progress.cursor.is_none() {
-                progress.stage += 1;
+            if progress.stage == DONE && progress.was_copied {
+                let compared = progress.ahead.seen.max(progress.seen - progress.ahead.seen).max(progress.copied);
+                (progress.compared, progress.different) = (compared, progress.copied);
+                progress.compared_at = self.now_ms();
             }
             self.save(namespace, &mut progress).await?;
             tokio::time::sleep(pause(served, count).saturating_sub(page.elapsed())).await;
@@ -66,16 +95,15 @@ impl SessionMover {
     pub(crate) async fn compare(&self, namespace: &Namespace, count: u64) -> Result<Tally, Unavailable> {
         let Some(served) = self.served(namespace.id)? else { return Ok(Tally::default()) };
         let mut sum = Tally::default();
-        for stage in 0..DONE {
-            let mut progress = Progress { stage, ..Progress::default() };
-            let mut left = usize::try_from(count / u64::from(DONE)).unwrap_or(usize::MAX).max(1);
+        for answers in [true, false] {
+            let (mut cursor, mut left) = (None, usize::try_from(count / 2).unwrap_or(usize::MAX).max(1));
             while left > 0 {
-                let (mut keys, next) = self.list(namespace.id, &served, &progress).await?;
+                let (mut keys, next) = self.list(namespace.id, &served, answers, cursor).await?;
                 keys.truncate(left);
                 left -= keys.len();
                 sum = sum.plus(self.reconcile_everywhere(keys, false).await?);
-                progress.cursor = next;
-                if progress.cursor.is_none() {
+                cursor = next;
+                if cursor.is_none() {
                     break;
                 }
             }
@@ -88,16 +116,15 @@ impl SessionMover {
         Ok(theirs + self.count(namespace).await?)
     }
 
-    /// The next page of sessions to look at.
+    /// The next page of the store that `answers`, or of the other one.
     async fn list(
         &self,
         namespace: NamespaceId,
         served: &Served,
-        progress: &Progress,
+        answers: bool,
+        cursor: Option<String>,
     ) -> Result<(Vec<Key>, Option<String>), Unavailable> {
-        let answers_here = served.migration.phase >= Phase::Switched;
-        let cursor = progress.cursor.clone();
-        if answers_here == (progress.stage == 0) {
+        if answers == (served.migration.phase >= Phase::Switched) {
             return self.list_own(namespace, cursor.as_deref()).await;
         }
         let page = served.store.call(|store| async move { store.scan(cursor.as_deref(), PAGE).await });
@@ -107,7 +134,7 @@ impl SessionMover {
         Ok((keys.collect(), page.next))
     }
 
-    async fn list_own(
+    pub(crate) async fn list_own(
         &self,
         namespace: NamespaceId,
         cursor: Option<&str>,
@@ -150,6 +177,5 @@ impl SessionMover {
 
 /// How long a page of `count` sessions has to take so that the rate is kept.
 fn pause(served: &Served, count: usize) -> Duration {
-    let rate = served.migration.store.get(RATE).and_then(|rate| rate.parse::<u32>().ok()).unwrap_or(0);
-    if rate == 0 { Duration::ZERO } else { Duration::from_secs_f64(count as f64 / f64::from(rate)) }
+    rate(&served.migration.store).map_or(Duration::ZERO, |rate| Duration::from_secs_f64(count as f64 / f64::from(rate)))
 }

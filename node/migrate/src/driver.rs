@@ -7,7 +7,7 @@ use crate::{
     mover::SessionMover,
     questions::{Question, Reply, Report},
 };
-use futures::future::join_all;
+use futures::future::{join_all, try_join};
 use sojourn_cluster::region::backend::{Backend, Read, Unavailable};
 use sojourn_core::{
     Answer, NamespaceId, NodeId, Query, ShardId,
@@ -21,6 +21,7 @@ use std::{
     sync::{Arc, Weak},
     time::Duration,
 };
+use tokio::time::MissedTickBehavior;
 
 /// How often it is looked what is due.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -37,8 +38,10 @@ const IDLE_TIMEOUT_MS: u64 = 24 * 60 * 60_000;
 impl SessionMover {
     /// Takes what is due until the mover is gone.
     pub(crate) async fn run_migrations(mover: Weak<Self>) {
+        let mut looks = tokio::time::interval(LOOK_EVERY);
+        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            looks.tick().await;
             let Some(mover) = mover.upgrade() else { return };
             if !mover.node.is_coordinator() {
                 continue;
@@ -60,15 +63,34 @@ impl SessionMover {
         let now = self.now_ms();
         let copies = matches!(migration.phase, Phase::Copied | Phase::Switched) && !migration.is_copied;
         let best = Reached { is_known_everywhere: true, ..Reached::default() };
-        if migration.next(&best, now).is_none() && !copies {
+        let is_due = copies || migration.next(&best, now).is_some();
+        let Some(served) = self.served(namespace.id)?.filter(|served| served.migration == *migration) else {
+            return Ok(());
+        };
+        if migration.phase == Phase::Switched {
+            match self.follow_run(namespace, &served).await {
+                Ok(false) => {}
+                Err(error) if is_due => return Err(error),
+                // Each node reports a store that does not answer.
+                Ok(true) | Err(_) => return Ok(()),
+            }
+        }
+        if !is_due {
             return Ok(());
         }
         let mut reached = self.reached(namespace).await?;
         let returns_now = migration.next(&Reached { behind: 0, ..reached }, now);
         if returns_now.is_some_and(|next| migration.changes_store(&next)) {
+            if self.has_lost_some(namespace.id, &served).await? {
+                return self.begin_round(namespace, migration.clone(), false).await;
+            }
             // Under load there is always some session that the old store lacks, but not while nobody writes.
             self.hold_everywhere(namespace.id, namespace.policy.moving.epoch).await?;
-            reached.behind = self.count(NOTES).await?;
+            let (behind, has_forgotten) = try_join(self.count(NOTES), self.follow_run(namespace, &served)).await?;
+            if has_forgotten {
+                return Ok(());
+            }
+            reached.behind = behind;
         }
         if let Some(next) = migration.next(&reached, now) {
             tracing::info!(target: "audit", namespace = namespace.name, phase = next.phase.number(), "a migration moves on");
@@ -77,8 +99,7 @@ impl SessionMover {
         if !copies || migration.paused || !reached.is_known_everywhere {
             return Ok(());
         }
-        let Some(served) = self.served(namespace.id)? else { return Ok(()) };
-        if served.migration == *migration && self.copy_some(namespace.id, &served, COPY_FOR).await? {
+        if self.copy_some(namespace.id, &served, COPY_FOR).await? {
             return self.change(namespace, Some(Migration { is_copied: true, ..migration.clone() })).await;
         }
         Ok(())
@@ -109,6 +130,7 @@ impl SessionMover {
         let epoch = namespace.policy.moving.epoch;
         let knows = |report: &Result<Report, String>| report.as_ref().is_ok_and(|report| report.epoch >= epoch);
         let progress = self.progress(namespace.id).await?;
+        let since = namespace.policy.moving.migration.as_ref().map_or(0, |migration| migration.since);
         let idle_timeout_ms = match namespace.policy.idle_timeout_ms {
             0 => IDLE_TIMEOUT_MS,
             stated => stated,
@@ -116,8 +138,9 @@ impl SessionMover {
         Ok(Reached {
             is_known_everywhere: reports.values().all(knows),
             behind: self.count(NOTES).await?,
+            was_copied: progress.was_copied,
             compared: progress.compared,
-            different: progress.different,
+            different: if progress.compared_at >= since { progress.different } else { 0 },
             last_fallback: self.last_fallback(namespace.id).await?,
             idle_timeout_ms,
         })

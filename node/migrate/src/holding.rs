@@ -50,8 +50,7 @@ impl SessionMover {
     pub(crate) async fn hold_everywhere(&self, namespace: NamespaceId, epoch: u64) -> Result<(), Unavailable> {
         // One that is down must not keep anybody from writing.
         if let Some(served) = self.served(namespace)? {
-            let nobody: [Box<[u8]>; 1] = [(*b"-").into()];
-            served.store.call(|store| async move { store.get(&nobody).await }).await.map_err(away)?;
+            served.store.ping().await.map_err(away)?;
         }
         let region = self.node.region();
         let question = Question::Hold { namespace, epoch };

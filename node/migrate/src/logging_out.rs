@@ -42,12 +42,7 @@ impl SessionMover {
             }
             let mut from = None;
             loop {
-                let read = |store: Arc<dyn sojourn_stores::SessionStore>| async move {
-                    let page = store.scan(from.as_deref(), PAGE).await?;
-                    let found = store.get(&page.ids).await?;
-                    Ok((page, found))
-                };
-                let (page, found) = served.store.call(read).await.map_err(away)?;
+                let (page, found) = served.store.read_page(from, PAGE).await.map_err(away)?;
                 let is_users = |found: &Found| match found {
                     Found::Session(session) => {
                         conversion::owner(session, &served.policy).is_some_and(|owner| owner.user == user)

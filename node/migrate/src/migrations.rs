@@ -3,11 +3,12 @@
 use crate::{
     mover::SessionMover,
     old_store::OldStore,
-    progress::Progress,
-    questions::{Checked, Question, Reply},
+    progress::{DONE, Progress},
+    questions::{Question, Reply, Report},
+    survey::{READ_FOR, StoreStatus, Survey},
     unreadable::UnreadablePage,
 };
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use serde::{Deserialize, Serialize};
 use sojourn_cluster::region::backend::{Backend, Unavailable};
 use sojourn_core::{
@@ -17,7 +18,7 @@ use sojourn_core::{
     region::RegionRefusal,
 };
 use sojourn_stores::StoreError;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Why a migration did not do what was asked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,6 +55,9 @@ pub enum MigrationError {
         /// What is wrong, and what to do.
         reason: String,
     },
+    /// Users would be logged out, or could not log in.
+    #[error("nothing was begun. {} (--force begins all the same.)", .0.join(" "))]
+    Obstacles(Vec<String>),
     /// The next phase cannot begin yet.
     #[error("the next phase cannot begin yet: {0}")]
     Blocked(String),
@@ -93,29 +97,41 @@ pub struct MigrationStatus {
     pub store: BTreeMap<String, String>,
     /// What nodes say of the old store, by their names, if it gives them trouble.
     pub trouble: BTreeMap<String, String>,
+    /// Why requests of users fail because of the old store, if they do.
+    #[serde(default)]
+    pub failing: Option<String>,
     /// How many sessions still have to be written to the other store.
     pub behind: u64,
+    /// The sessions that the old store has not taken, and that end if it answers again, with the reasons.
+    #[serde(default)]
+    pub refused: BTreeMap<String, String>,
     /// How far the copying is, and what the last comparison found.
     pub progress: Progress,
 }
 
-/// What a store says before sessions move.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoreStatus {
-    /// Its name and version.
-    pub version: String,
-    /// What should be known, each with what to do.
-    pub warnings: Vec<String>,
-    /// About how many sessions it has.
-    pub sessions: u64,
-    /// How many sessions of a sample could be read.
-    pub readable: u64,
-    /// How many could not.
-    pub unreadable: u64,
+impl MigrationStatus {
+    /// Whether a round through all sessions is under way or paused.
+    pub fn is_copying(&self) -> bool {
+        [3, 4].contains(&self.current_phase) && !self.is_copied
+    }
+
+    /// Whether Sojourn has all sessions of the namespace.
+    pub fn is_all_here(&self) -> bool {
+        self.current_phase == 5 || self.current_phase >= 3 && (self.is_copied || self.progress.is_whole())
+    }
 }
 
-/// How many sessions a comparison looks at in one go.
-const COMPARED_AT_ONCE: usize = 2_000;
+/// For how long a request waits for a comparison of all sessions, which goes on afterwards.
+const COMPARISON_WAIT: Duration = Duration::from_secs(7);
+
+/// For how long after its end the comparison counts that phase 4 has waited for.
+const COMPARISON_COUNTS_MS: u64 = 60_000;
+
+/// For how long a request waits until all nodes know its change.
+const KNOWN_WAIT: Duration = Duration::from_secs(2);
+
+/// How often a request looks whether it has to wait on.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// What operators may ask for. Cheap to clone.
 #[derive(Clone)]
@@ -129,23 +145,58 @@ impl Migrations {
         Self(mover)
     }
 
-    /// Asks every node of this region whether it can use a store.
+    /// Looks whether a migration can begin in this phase, and what speaks against it; without a namespace, at the store alone.
     ///
     /// # Errors
-    /// One cannot.
-    pub async fn check(&self, store: &BTreeMap<String, String>) -> Result<StoreStatus, MigrationError> {
+    /// A node cannot use the store.
+    pub async fn check(
+        &self,
+        name: Option<&str>,
+        store: &BTreeMap<String, String>,
+        phase: Phase,
+    ) -> Result<StoreStatus, MigrationError> {
+        let namespace = match name {
+            Some(name) => Some(self.ready(name, phase).await),
+            None => None,
+        };
+        let mut found = self.survey(namespace.as_ref().and_then(|ready| ready.as_ref().ok()), store, phase).await?;
+        found
+            .obstacles
+            .extend(namespace.and_then(Result::err).map(|error| format!("No migration can begin there: {error}.")));
+        Ok(found)
+    }
+
+    /// Reads the store from this node, and asks all others whether they can.
+    async fn survey(
+        &self,
+        namespace: Option<&Namespace>,
+        store: &BTreeMap<String, String>,
+        phase: Phase,
+    ) -> Result<StoreStatus, MigrationError> {
         OldStore::new(store).map_err(MigrationError::Setting)?;
-        let region = self.0.node.region();
-        let asked = region.members.values().map(|member| async move {
-            let reply = self.0.ask(member.id, &Question::Check { store: store.clone() }).await;
-            (member.name.clone(), reply)
+        let (region, this_node) = (self.0.node.region(), self.0.node.topology().this_node);
+        let others = region.members.values().filter(|member| member.id != this_node).map(|member| async move {
+            (member.name.clone(), self.0.ask(member.id, &Question::Check { store: store.clone() }).await)
         });
-        let mut found = StoreStatus::default();
-        for (node, reply) in join_all(asked).await {
+        let (survey, replies) = join(Survey::of(store, READ_FOR), join_all(others)).await;
+        let node = region.members.get(&this_node).map_or_else(String::new, |member| member.name.clone());
+        let survey = survey.map_err(|error| MigrationError::Store { node, reason: error.to_string() })?;
+        if survey.health.world == Some(region.world) {
+            let (setting, reason) = (
+                "url".to_owned(),
+                "it leads to this very world: name the store that the application has used so far".to_owned(),
+            );
+            return Err(MigrationError::Setting(StoreError::Setting { setting, reason }));
+        }
+        let mut found = survey.judge(namespace, phase);
+        for (node, reply) in replies {
             match reply {
-                Ok(Reply::Checked(Checked { version, warnings, sessions, readable, unreadable })) => {
-                    found = StoreStatus { version, warnings, sessions, readable, unreadable };
+                Ok(Reply::Checked(checked)) if checked.readable == 0 && checked.unreadable > found.unreadable => {
+                    found
+                        .obstacles
+                        .push(format!("Node {node} can read no session there: compare its secret with the others'."));
                 }
+                Ok(Reply::Checked(_)) => {}
                 Ok(_other) => return Err(MigrationError::Store { node, reason: "it runs another version".to_owned() }),
                 Err(reason) => return Err(MigrationError::Store { node, reason }),
             }
@@ -153,16 +204,8 @@ impl Migrations {
         Ok(found)
     }
 
-    /// Begins to move a namespace's sessions from a store, or in phase 5 from here to that store.
-    ///
-    /// # Errors
-    /// The namespace moves already or has sessions, or a node cannot use the store.
-    pub async fn begin(
-        &self,
-        name: &str,
-        store: BTreeMap<String, String>,
-        phase: Phase,
-    ) -> Result<MigrationStatus, MigrationError> {
+    /// A namespace in which a migration can begin in this phase.
+    async fn ready(&self, name: &str, phase: Phase) -> Result<Namespace, MigrationError> {
         let namespace = self.namespace(name)?;
         if namespace.policy.moving.migration.is_some() {
             return Err(MigrationError::Begun(name.to_owned()));
@@ -184,12 +227,33 @@ impl Migrations {
         if phase == Phase::Relayed && sessions > 0 {
             return Err(MigrationError::NotEmpty { name: name.to_owned(), sessions });
         }
-        self.check(&store).await?;
-        // What an earlier migration has compared was another store.
+        Ok(namespace)
+    }
+
+    /// Begins to move a namespace's sessions from a store, or in phase 5 from here to that store.
+    ///
+    /// # Errors
+    /// The namespace moves already or has sessions, a node cannot use the store, or there are obstacles and no `force`.
+    pub async fn begin(
+        &self,
+        name: &str,
+        mut store: BTreeMap<String, String>,
+        phase: Phase,
+        force: bool,
+    ) -> Result<MigrationStatus, MigrationError> {
+        let found = self.survey(Some(&self.ready(name, phase).await?), &store, phase).await?;
+        if !force && !found.obstacles.is_empty() {
+            return Err(MigrationError::Obstacles(found.obstacles));
+        }
+        // They are agreed on, so that all nodes go by the same, whatever the server says later.
+        store.extend(found.found_settings);
+        let namespace = self.ready(name, phase).await?;
+        // What an earlier migration has found was of another store.
         self.0.save(namespace.id, &mut Progress::default()).await?;
+        self.0.forget_refused(namespace.id).await?;
         let region = self.0.node.region().region;
         let first = Migration::new(store, region, SHARE, self.0.now_ms());
-        self.0.change(&namespace, Some(Migration { phase, target: phase, ..first })).await?;
+        self.change(&namespace, Some(Migration { phase, target: phase, ..first })).await?;
         self.status(name).await
     }
 
@@ -217,7 +281,9 @@ impl Migrations {
         let progress = self.0.progress(namespace.id).await?;
         let region = self.0.node.region();
         let named = |node| region.members.get(&node).map_or_else(String::new, |member| member.name.clone());
-        let trouble = self.0.reports(namespace.id).await.into_iter().filter_map(|(node, report)| {
+        let reports = self.0.reports(namespace.id).await;
+        let failing = reports.values().flatten().find_map(|report| report.trouble.clone());
+        let trouble = reports.into_iter().filter_map(|(node, report)| {
             let trouble = report.map_or_else(Some, |report| report.trouble)?;
             Some((named(node), trouble))
         });
@@ -238,26 +304,32 @@ impl Migrations {
             paused: migration.paused,
             is_copied: migration.is_copied,
             trouble: trouble.collect(),
+            failing: failing.filter(|_| migration.phase < Phase::Switched),
             behind: reached.behind,
+            refused: self.0.refused(namespace.id).await?,
             store: migration.store,
             progress,
         })
     }
 
     /// Begins the next phase; with a share, changes that of phase 2 instead if the migration is there. Phase 4 begins only after
-    /// a comparison. With `force`, it begins although something still speaks against it, unless that is a node that does not know.
+    /// all sessions were compared, since a forgotten instance of the application may have written to any. With `force`, it begins although something still speaks against it, unless that is a node that does not know.
     ///
     /// # Errors
     /// Something speaks against it.
     pub async fn advance(&self, name: &str, share: Option<u8>, force: bool) -> Result<MigrationStatus, MigrationError> {
         let (namespace, migration) = self.migration(name)?;
-        let now = self.0.now_ms();
         if let Some(percent) = share.filter(|_| migration.phase == Phase::Sampled) {
-            self.0.change(&namespace, Some(Migration { percent: percent.min(100), ..migration })).await?;
+            self.change(&namespace, Some(Migration { percent: percent.min(100), ..migration })).await?;
             return self.status(name).await;
         }
-        if migration.phase == Phase::Copied && migration.is_copied {
-            self.verify(name, COMPARED_AT_ONCE as u64).await?;
+        if migration.phase == Phase::Copied && !migration.returns() && !force {
+            self.compare_for_switch(&namespace, &migration).await?;
+        }
+        let (phase, now) = (migration.phase, self.0.now_ms());
+        let (namespace, migration) = self.migration(name)?;
+        if migration.phase != phase {
+            return Err(MigrationError::Blocked("somebody else has changed the phase meanwhile".to_owned()));
         }
         let reached: Reached = self.0.reached(&namespace).await?;
         let blockers = reached.blockers(&migration, now);
@@ -269,13 +341,51 @@ impl Migrations {
             return Err(MigrationError::Blocked(reasons.join("; ")));
         }
         let next = migration.advanced(now).ok_or_else(|| MigrationError::Blocked(Blocker::Last.to_string()))?;
+        if next.phase == Phase::Copied {
+            // Sojourn has not been given all sessions since it was last here.
+            self.0.save(namespace.id, &mut Progress::default()).await?;
+        }
         let percent = share.unwrap_or(next.percent).min(100);
-        self.0.change(&namespace, Some(Migration { percent, ..next })).await?;
+        self.change(&namespace, Some(Migration { percent, ..next })).await?;
         self.status(name).await
     }
 
-    /// Returns to an earlier phase, by default to the one before. It goes there step by step, as soon as the old store has
-    /// everything. Until then it can stay after all, by the name of the present phase.
+    /// Has all sessions compared, unless that has just been done for an earlier request, and waits a while for the result.
+    async fn compare_for_switch(&self, namespace: &Namespace, migration: &Migration) -> Result<(), MigrationError> {
+        let progress = self.0.progress(namespace.id).await?;
+        let is_fresh = progress.is_awaited && self.0.now_ms() < progress.compared_at + COMPARISON_COUNTS_MS;
+        if migration.is_copied && !is_fresh {
+            self.0.begin_round(namespace, migration.clone(), true).await?;
+        } else if !progress.is_whole() {
+            return Ok(());
+        }
+        self.wait_for_round(&namespace.name).await?;
+        let progress = self.0.progress(namespace.id).await?;
+        if progress.stage == DONE && progress.is_awaited {
+            // This request tells the result, and the next one needs another.
+            self.0.save(namespace.id, &mut Progress { is_awaited: false, ..progress }).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits a while until the round has ended, and all nodes know that.
+    async fn wait_for_round(&self, name: &str) -> Result<(), MigrationError> {
+        let ended = async {
+            loop {
+                // This node may not know yet that the round has begun.
+                tokio::time::sleep(LOOK_EVERY).await;
+                let (namespace, migration) = self.migration(name)?;
+                let is_done = migration.is_copied && self.0.progress(namespace.id).await?.stage == DONE;
+                if migration.paused || is_done && self.0.reached(&namespace).await?.is_known_everywhere {
+                    return Ok(());
+                }
+            }
+        };
+        tokio::time::timeout(COMPARISON_WAIT, ended).await.unwrap_or(Ok(()))
+    }
+
+    /// Returns to an earlier phase, by default to the one before. It goes there step by step, as soon as the old store was
+    /// shown to have everything. Until then it can stay after all, by the name of the present phase.
     ///
     /// # Errors
     /// The phase is not an earlier one.
@@ -288,7 +398,12 @@ impl Migrations {
                 migration.phase.number()
             ))
         })?;
-        self.0.change(&namespace, Some(returning)).await?;
+        if migration.phase == Phase::Switched && !migration.returns() {
+            // It was given everything, but nobody has looked whether it has kept it.
+            self.0.begin_round(&namespace, returning, false).await?;
+        } else {
+            self.change(&namespace, Some(returning)).await?;
+        }
         self.status(name).await
     }
 
@@ -298,11 +413,12 @@ impl Migrations {
     /// The namespace does not move, or nobody can agree on anything now.
     pub async fn pause(&self, name: &str, paused: bool) -> Result<MigrationStatus, MigrationError> {
         let (namespace, migration) = self.migration(name)?;
-        self.0.change(&namespace, Some(Migration { paused, ..migration })).await?;
+        self.change(&namespace, Some(Migration { paused, ..migration })).await?;
         self.status(name).await
     }
 
     /// Compares up to `count` sessions in both stores, from the beginning of each listing. Ids are random, so these are a fair sample.
+    /// With `u64::MAX` a round compares all and mends what differs; the answer may come before its end.
     ///
     /// # Errors
     /// A store does not answer, or there is nothing to compare in this phase.
@@ -310,6 +426,13 @@ impl Migrations {
         let (namespace, migration) = self.migration(name)?;
         if ![Phase::Copied, Phase::Switched].contains(&migration.phase) {
             return Err(MigrationError::Phase("only in phases 3 and 4 do both stores have all sessions".to_owned()));
+        }
+        if count == u64::MAX {
+            if migration.is_copied {
+                self.0.begin_round(&namespace, migration, false).await?;
+            }
+            self.wait_for_round(name).await?;
+            return self.status(name).await;
         }
         let tally = self.0.compare(&namespace, count).await?;
         let mut progress = self.0.progress(namespace.id).await?;
@@ -340,7 +463,21 @@ impl Migrations {
                 migration.phase.number()
             )));
         }
-        self.0.change(&namespace, None).await?;
+        self.change(&namespace, None).await?;
+        Ok(())
+    }
+
+    /// Agrees on a change, and waits a moment until all nodes serve by it: whoever is told of it goes on at once.
+    async fn change(&self, namespace: &Namespace, migration: Option<Migration>) -> Result<(), Unavailable> {
+        self.0.change(namespace, migration).await?;
+        let known = async {
+            let is_behind = |report: Report| report.epoch <= namespace.policy.moving.epoch;
+            while self.0.reports(namespace.id).await.into_values().flatten().any(is_behind) {
+                tokio::time::sleep(LOOK_EVERY).await;
+            }
+        };
+        // The status names a node that takes longer.
+        let _late = tokio::time::timeout(KNOWN_WAIT, known).await;
         Ok(())
     }
 

@@ -8,14 +8,17 @@ use crate::{
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
-use sojourn_cluster::region::{
-    RegionNode,
-    backend::{Backend, LISTS_SINCE, Unavailable},
-    moving::{Mover, MovingAnswer, MovingRequest},
+use sojourn_cluster::{
+    api::redaction,
+    region::{
+        RegionNode,
+        backend::{Backend, LISTS_SINCE, Unavailable},
+        moving::{Mover, MovingAnswer, MovingRequest},
+    },
 };
 use sojourn_core::{Key, Kind, NamespaceId, migration::Migration, policy::Policy, region::RegionState};
 use sojourn_proto::wire::{decode_all, encode};
-use sojourn_stores::{Found, StoreError};
+use sojourn_stores::{Found, StoreError, StoredSession};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Weak},
@@ -82,14 +85,18 @@ impl SessionMover {
         Ok(Some(served))
     }
 
-    /// What was found in an old store, as far as this region can have it.
-    pub(crate) fn taken(&self, found: Found) -> Found {
+    /// What was found in an old store, as far as this region can have it, and without what the namespace never stores.
+    pub(crate) fn taken(&self, served: &Served, found: Found) -> Found {
         match found {
             Found::Session(session) if session.kind == Kind::List && self.node.written_format() < LISTS_SINCE => {
                 Found::Unreadable(
                     "it is a list, which nodes of an earlier build do not know: run `sojourn cluster upgrade finalize`"
                         .to_owned(),
                 )
+            }
+            Found::Session(session) => {
+                let fields = redaction::fields(&served.policy, session.kind, session.fields);
+                Found::Session(StoredSession { fields, ..session })
             }
             found => found,
         }

@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 use sojourn_core::Key;
-use sojourn_stores::{SessionStore, StoreError, StoreSettings, StoredSession, open};
+use sojourn_stores::{Found, ScanPage, SessionStore, StoreError, StoreSettings, StoredSession, open};
 use std::{
     collections::BTreeMap,
     sync::Arc,
@@ -14,7 +14,10 @@ use tokio::sync::OnceCell;
 pub const CLIENT_PREFIX: &str = "client_prefix";
 
 /// The setting for how many sessions are copied per second at most.
-pub const RATE: &str = "rate";
+const RATE: &str = "rate";
+
+/// For how long a save that has failed counts as trouble, unless another one succeeds.
+const FAILED_SAVE_COUNTS: Duration = Duration::from_secs(60);
 
 /// How long whoever wants to know of trouble waits for the store. Nodes that take longer than a few seconds to report count as down.
 const ASKED_WITHIN: Duration = Duration::from_secs(2);
@@ -31,12 +34,19 @@ const REST: Duration = Duration::from_secs(1);
 /// The beginning of a session of express-session whose cookie lives as long as the browser.
 const COOKIE: &[u8] = br#"{"cookie":{"originalMaxAge":null,"expires":null,"httpOnly":true,"path":"/"}"#;
 
+/// How many sessions may be copied in a second, if the settings limit that.
+pub fn rate(settings: &BTreeMap<String, String>) -> Option<u32> {
+    settings.get(RATE)?.parse().ok().filter(|rate| *rate > 0)
+}
+
 /// The connection to an old store.
 pub struct OldStore {
     settings: StoreSettings,
     client_prefix: String,
     store: OnceCell<Arc<dyn SessionStore>>,
     breaker: Mutex<Breaker>,
+    /// When and why the last save failed. A store that is full or a replica answers all reads.
+    failed_save: Mutex<Option<(Instant, StoreError)>>,
 }
 
 /// Whether a store is asked at all.
@@ -89,7 +99,13 @@ impl OldStore {
         let is_redis = ["redis", "valkey", "sojourn"].iter().any(|name| settings.scheme().starts_with(name));
         let own = settings.values().get("prefix").filter(|_| is_redis).cloned();
         let client_prefix = client_prefix.or(own).unwrap_or_else(|| USUAL_PREFIX.to_owned());
-        Ok(Self { settings, client_prefix, store: OnceCell::new(), breaker: Mutex::default() })
+        Ok(Self {
+            settings,
+            client_prefix,
+            store: OnceCell::new(),
+            breaker: Mutex::default(),
+            failed_save: Mutex::default(),
+        })
     }
 
     /// What decides which sessions the store shows.
@@ -102,6 +118,12 @@ impl OldStore {
         }
     }
 
+    /// Whether only libraries of Express keep sessions in such a store in a way that can move.
+    pub fn is_of_express(&self) -> bool {
+        let scheme = self.settings.scheme();
+        ["postgres", "mysql", "mariadb", "sqlite", "mongodb", "file"].iter().any(|name| scheme.starts_with(name))
+    }
+
     /// The id of a session in the old store; `None` if the key does not begin as the application's sessions do. Then it is
     /// something else, which only Sojourn has.
     pub fn id(&self, key: &Key) -> Option<Box<[u8]>> {
@@ -111,8 +133,7 @@ impl OldStore {
     /// A session of Sojourn as the application's library wants it back. Those for Express fail without a `cookie`, which sessions
     /// that were made by another client do not have.
     pub fn fitted(&self, session: StoredSession) -> StoredSession {
-        let is_expresses = ["postgres", "mysql", "mariadb", "sqlite", "mongodb", "file"];
-        if !is_expresses.iter().any(|scheme| self.settings.scheme().starts_with(scheme)) {
+        if !self.is_of_express() {
             return session;
         }
         let Some(text) = session.as_value().and_then(|text| text.trim_ascii().strip_prefix(b"{")) else {
@@ -153,16 +174,42 @@ impl OldStore {
         result
     }
 
-    /// Why the store is of no use at present; `None` if it answers. After a call that failed this asks it, because at night the next
-    /// request may be long in coming.
-    pub async fn trouble(&self) -> Option<StoreError> {
-        let last = self.breaker.lock().last.clone()?;
-        let nobody: Box<[u8]> = Box::from(&b"nobody"[..]);
-        let asked = self.call(|store| async move { store.get(&[nobody]).await });
-        match tokio::time::timeout(ASKED_WITHIN, asked).await {
-            Ok(answer) => answer.err(),
-            Err(_late) => Some(last),
+    /// Saves a session.
+    pub async fn save(&self, id: &[u8], session: &StoredSession) -> Result<(), StoreError> {
+        let saved = self.call(|store| async move { store.set(id, session).await }).await;
+        *self.failed_save.lock() = saved.clone().err().map(|error| (Instant::now(), error));
+        saved
+    }
+
+    /// Some ids, and what is there under each.
+    pub async fn read_page(&self, from: Option<String>, count: usize) -> Result<(ScanPage, Vec<Found>), StoreError> {
+        let page = self.call(|store| async move { store.scan(from.as_deref(), count).await }).await?;
+        let ids = &page.ids;
+        let found = self.call(|store| async move { store.get(ids).await }).await?;
+        Ok((page, found))
+    }
+
+    /// See [`SessionStore::run_id`].
+    pub async fn run_id(&self) -> Result<Option<String>, StoreError> {
+        self.call(|store| async move { store.run_id().await }).await
+    }
+
+    /// Whether the store answers.
+    pub async fn ping(&self) -> Result<(), StoreError> {
+        self.call(|store| async move { store.get(&[(*b"-").into()]).await }).await.map(drop)
+    }
+
+    /// Why the store is of no use at present; `None` if it is. This asks it, because at night a request may be long in coming.
+    pub async fn trouble(&self) -> Option<String> {
+        let answer = tokio::time::timeout(ASKED_WITHIN, self.ping()).await;
+        let mut failed_save = self.failed_save.lock();
+        let late = |_| Err(StoreError::Away(format!("no answer within {ASKED_WITHIN:?}")));
+        if let Err(error) = answer.unwrap_or_else(late) {
+            *failed_save = None;
+            return Some(error.to_string());
         }
+        let (at, error) = failed_save.as_ref().filter(|(at, _)| at.elapsed() < FAILED_SAVE_COUNTS)?;
+        Some(format!("the last save there failed, {} s ago: {error}", at.elapsed().as_secs()))
     }
 }
 
@@ -187,13 +234,15 @@ mod tests {
 
     #[tokio::test]
     async fn a_store_that_refuses_is_in_trouble_too() {
-        let directory = "file:/there/is/no/such/directory".to_owned();
-        let store = OldStore::new(&[("url".to_owned(), directory)].into()).expect("valid settings");
-        assert_eq!(store.trouble().await, None, "nobody has asked it yet");
-        let nobody: [Box<[u8]>; 1] = [(*b"-").into()];
-        let refused = store.call(|store| async move { store.get(&nobody).await }).await;
-        assert!(matches!(refused, Err(StoreError::Layout(_))), "{refused:?}");
-        assert_eq!(store.trouble().await, refused.err());
+        let store = |url: String| OldStore::new(&[("url".to_owned(), url)].into()).expect("valid settings");
+        let trouble = store("file:/there/is/no/such/directory".to_owned()).trouble().await;
+        assert!(trouble.as_ref().is_some_and(|trouble| trouble.contains("not laid out")), "{trouble:?}");
+
+        let store = store(format!("file:{}", std::env::temp_dir().display()));
+        assert_eq!(store.trouble().await, None);
+        store.save(b"id", &StoredSession::value(*b"no JSON", None)).await.expect_err("refused");
+        let trouble = store.trouble().await;
+        assert!(trouble.as_ref().is_some_and(|trouble| trouble.starts_with("the last save")), "{trouble:?}");
     }
 
     #[test]

@@ -7,13 +7,16 @@ use sojourn_core::{
     Answer, Condition, Expiry, Fields, Key, NamespaceId, Op, Projection, Query, Stamp, migration::PROGRESS,
 };
 
-/// How far the copying is, and what comparisons found.
+/// The last stage: everything was looked at.
+pub(crate) const DONE: u8 = 2;
+
+/// How far a round through all sessions is, and what comparisons found.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Progress {
     /// When the phase began that this belongs to. In another phase the copying starts anew.
     pub phase_since: Stamp,
-    /// 0 while the sessions of the answering store are copied, 1 while those that only the other one has are removed, 2 when
-    /// all is done.
+    /// 0 until all is done, then 2. Earlier builds list the store that does not answer last, in stage 1.
     pub stage: u8,
     /// Where to go on.
     pub cursor: Option<String>,
@@ -39,9 +42,40 @@ pub struct Progress {
     pub different: u64,
     /// When that was.
     pub compared_at: Stamp,
+    /// How far the store that does not answer is listed, which comes first.
+    pub ahead: Ahead,
+    /// Whether an earlier round has given Sojourn all sessions.
+    pub was_copied: bool,
+    /// Whether phase 4 waits for this round.
+    pub is_awaited: bool,
+    /// The run of the old store that this is true of.
+    pub run_id: Option<String>,
+    /// When it was last noticed in phase 4 that the old store may have forgotten something.
+    pub forgot_at: Option<Stamp>,
+}
+
+/// How far a listing is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ahead {
+    /// Where to go on.
+    pub cursor: Option<String>,
+    /// How many sessions it has had.
+    pub seen: u64,
+    /// Whether it has ended.
+    pub is_done: bool,
 }
 
 impl Progress {
+    /// Whether Sojourn has been given all sessions, by this round or an earlier one.
+    pub fn is_whole(&self) -> bool {
+        self.was_copied || self.stage == DONE
+    }
+
+    /// The beginning of another round.
+    pub(crate) fn again(self) -> Self {
+        Self { was_copied: self.is_whole(), run_id: self.run_id, forgot_at: self.forgot_at, ..Self::default() }
+    }
+
     /// Adds a page.
     pub(crate) fn add(&mut self, tally: Tally) {
         self.seen += tally.seen;
@@ -94,7 +128,7 @@ impl SessionMover {
         }
     }
 
-    async fn read_progress(&self, key: Option<Key>) -> Result<Fields, Unavailable> {
+    pub(crate) async fn read_progress(&self, key: Option<Key>) -> Result<Fields, Unavailable> {
         let Some(key) = key else { return Ok(Fields::new()) };
         let query = Query::Get { key, projection: Projection::Whole };
         let answer = self.node.read_directly(vec![Read { shard: None, query }]).await.pop();

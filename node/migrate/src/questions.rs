@@ -1,6 +1,6 @@
 //! What the movers of a region's nodes ask each other.
 
-use crate::{mover::SessionMover, old_store::OldStore};
+use crate::{mover::SessionMover, survey::Survey};
 use sojourn_cluster::region::backend::Backend;
 use sojourn_core::{Key, NamespaceId, NodeId};
 use sojourn_proto::{
@@ -50,7 +50,7 @@ pub struct Tally {
     pub seen: u64,
     /// How many were the same in both stores.
     pub same: u64,
-    /// How many differed.
+    /// How many differed, without those that are on their way to the other store or cannot go there.
     pub different: u64,
     /// How many could not be read.
     pub unreadable: u64,
@@ -88,9 +88,6 @@ wire_struct!(Tally { seen, same, different, unreadable, reason });
 wire_struct!(Report { epoch, trouble });
 wire_struct!(Checked { version, warnings, sessions, readable, unreadable });
 
-/// How many sessions are read to find out whether they can be.
-const SAMPLE: usize = 100;
-
 impl Tally {
     /// The sum of two comparisons.
     #[must_use]
@@ -118,7 +115,7 @@ impl SessionMover {
                 let region = self.node.region();
                 let epoch = region.namespaces.get(&namespace).map_or(0, |namespace| namespace.policy.moving.epoch);
                 let trouble = match self.served(namespace).ok().flatten() {
-                    Some(served) => served.store.trouble().await.map(|error| error.to_string()),
+                    Some(served) => served.store.trouble().await,
                     None => None,
                 };
                 Reply::Report(Report { epoch, trouble })
@@ -128,7 +125,8 @@ impl SessionMover {
                 .await
                 .map_or_else(|error| Reply::Failed(error.to_string()), |()| Reply::Held),
             Question::Check { store } => {
-                check(&store).await.map_or_else(|error| Reply::Failed(error.to_string()), Reply::Checked)
+                let survey = Survey::of(&store, Duration::ZERO).await;
+                survey.map_or_else(|error| Reply::Failed(error.to_string()), |survey| Reply::Checked(survey.checked()))
             }
         }
     }
@@ -147,26 +145,4 @@ impl SessionMover {
             None => Err("it does not answer".to_owned()),
         }
     }
-}
-
-/// Looks whether a store is as needed, and reads some of its sessions.
-async fn check(store: &BTreeMap<String, String>) -> Result<Checked, sojourn_stores::StoreError> {
-    let store = OldStore::new(store)?;
-    let health = store.call(|store| async move { store.check().await }).await?;
-    let sessions = store.call(|store| async move { store.count().await }).await?;
-    let read = |store: std::sync::Arc<dyn sojourn_stores::SessionStore>| async move {
-        let page = store.scan(None, SAMPLE).await?;
-        store.get(&page.ids).await
-    };
-    let found = store.call(read).await?;
-    let unreadable = found.iter().filter(|found| matches!(found, sojourn_stores::Found::Unreadable(_))).count() as u64;
-    let readable = found.iter().filter(|found| matches!(found, sojourn_stores::Found::Session(_))).count() as u64;
-    let (version, mut warnings) = (health.version, health.warnings);
-    if sessions + readable + unreadable == 0 {
-        let selection = store.selection();
-        warnings.push(format!(
-            "No live session is there. If users are logged in, compare {selection} with the application's settings"
-        ));
-    }
-    Ok(Checked { version, warnings, sessions, readable, unreadable })
 }

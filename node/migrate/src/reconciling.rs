@@ -7,15 +7,15 @@ use crate::{
     notes::{Note, command},
     questions::Tally,
 };
-use futures::stream::{StreamExt, iter};
+use futures::stream::{StreamExt, TryStreamExt, iter};
 use sojourn_cluster::region::backend::{Backend, Read, Unavailable};
 use sojourn_core::{
     Answer, Key, Op, Projection, Query, ShardId, Slot, Stamp, View,
     ids::NEVER,
-    migration::{Course, NOTES},
+    migration::{Course, NOTES, Phase, note_key},
     query::Filter,
 };
-use sojourn_stores::{Found, StoredSession};
+use sojourn_stores::{Found, StoreError, StoredSession};
 use std::{collections::BTreeMap, sync::Weak, time::Duration};
 use tokio::time::timeout;
 
@@ -39,11 +39,25 @@ impl SessionMover {
         let _locked = self.locks.lock(keys).await;
         let Some(key) = keys.first() else { return Ok(Tally::default()) };
         let Some(served) = self.served(key.namespace())? else { return Ok(Tally::default()) };
-        self.bring_in_line(&served, keys, write).await
+        let (tally, differing) = self.bring_in_line(&served, keys, write).await?;
+        let noted = if served.migration.phase >= Phase::Switched { self.count_noted(&differing).await? } else { 0 };
+        Ok(Tally { different: (differing.len() - noted) as u64, ..tally })
     }
 
-    /// The same for sessions that the caller has locked.
-    pub(crate) async fn bring_in_line(&self, served: &Served, keys: &[Key], write: bool) -> Result<Tally, Unavailable> {
+    /// How many of these sessions were about to be written to the other store anyway.
+    async fn count_noted(&self, keys: &[Key]) -> Result<usize, Unavailable> {
+        let read = |key| Read { shard: None, query: Query::Get { key, projection: Projection::Summary } };
+        let answers = self.node.read_directly(keys.iter().filter_map(note_key).map(read).collect()).await;
+        answers.into_iter().map(|answer| Ok(usize::from(answer? != Answer::Record(None)))).sum()
+    }
+
+    /// The same as [`Self::reconcile`] for sessions that the caller has locked. Those that differ are listed, not counted.
+    async fn bring_in_line(
+        &self,
+        served: &Served,
+        keys: &[Key],
+        write: bool,
+    ) -> Result<(Tally, Vec<Key>), Unavailable> {
         let ids: Vec<Box<[u8]>> = keys.iter().filter_map(|key| served.store.id(key)).collect();
         let keys: Vec<Key> = keys.iter().filter(|key| served.store.id(key).is_some()).cloned().collect();
         let asked = ids.clone();
@@ -51,10 +65,11 @@ impl SessionMover {
         let (found, own) = (found.await.map_err(away)?, self.own(&keys).await?);
         let mut tally = Tally { seen: keys.len() as u64, ..Tally::default() };
         let (mut copies, mut ended, mut returned) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut differing, mut is_believed, now) = (Vec::new(), None, self.now_ms());
         for ((own, id), found) in own.into_iter().zip(ids).zip(found) {
             let Own { key, session, is_known } = own;
             let session = session.map(|session| served.store.fitted(session));
-            let theirs = match self.taken(found) {
+            let theirs = match self.taken(served, found) {
                 Found::Nothing => None,
                 Found::Session(session) => Some(session),
                 Found::Unreadable(reason) => {
@@ -71,22 +86,30 @@ impl SessionMover {
                 tally.same += 1;
                 continue;
             }
-            tally.different += 1;
-            match (served.migration.course(&key), theirs) {
+            if !conversion::is_no_sign(session.as_ref(), theirs.as_ref(), now) {
+                differing.push(key.clone());
+            }
+            let course = served.migration.course(&key);
+            // It was never seen here, so the old store is the only one that has it.
+            let is_new = course == Course::New { falls_back: true } && !is_known;
+            if is_new && is_believed.is_none() {
+                is_believed = Some(self.is_believed(key.namespace(), served).await?);
+            }
+            match (course, theirs) {
                 (Course::Old { copied: true }, Some(theirs)) => copies.push((key, Some(theirs))),
                 (Course::Old { .. }, _) => ended.push((key, Op::Destroy)),
-                // It was never seen here, so the old store is the only one that has it.
-                (Course::New { falls_back: true }, Some(theirs)) if !is_known => copies.push((key, Some(theirs))),
-                (Course::New { .. } | Course::Alone, _) => returned.push((id, session)),
+                (_, Some(theirs)) if is_new && is_believed == Some(true) => copies.push((key, Some(theirs))),
+                (Course::New { .. } | Course::Alone, _) => returned.push((key, id, session)),
             }
         }
         if write {
             let mut steps = self.copies(served, copies, true).await?;
             steps.extend(ended);
             self.write_all(served, steps).await?;
-            self.write_back(served, returned).await?;
+            let refused = self.write_back(served, returned).await?;
+            differing.retain(|key| !refused.contains(key));
         }
-        Ok(tally)
+        Ok((tally, differing))
     }
 
     /// The steps that write sessions of the old store here.
@@ -153,25 +176,28 @@ impl SessionMover {
         })
     }
 
+    /// Writes sessions to the old store, or ends them there. Returns those that it does not take, and is left without.
     async fn write_back(
         &self,
         served: &Served,
-        sessions: Vec<(Box<[u8]>, Option<StoredSession>)>,
-    ) -> Result<(), Unavailable> {
-        let (live, ended): (Vec<_>, Vec<_>) = sessions.into_iter().partition(|(_, session)| session.is_some());
-        let ended: Vec<Box<[u8]>> = ended.into_iter().map(|(id, _)| id).collect();
-        if !ended.is_empty() {
-            served.store.call(|store| async move { store.destroy(&ended).await }).await.map_err(away)?;
-        }
-        let write = |(id, session): (Box<[u8]>, Option<StoredSession>)| async move {
-            let Some(session) = session else { return Ok(()) };
-            served.store.call(|store| async move { store.set(&id, &session).await }).await
+        sessions: Vec<(Key, Box<[u8]>, Option<StoredSession>)>,
+    ) -> Result<Vec<Key>, Unavailable> {
+        let (live, ended): (Vec<_>, Vec<_>) = sessions.into_iter().partition(|(_, _, session)| session.is_some());
+        let destroy = async |ids: Vec<Box<[u8]>>| match ids.is_empty() {
+            true => Ok(()),
+            false => served.store.call(|store| async move { store.destroy(&ids).await }).await.map_err(away),
         };
-        let mut written = iter(live).map(write).buffer_unordered(WRITES_AT_ONCE);
-        while let Some(result) = written.next().await {
-            result.map_err(away)?;
-        }
-        Ok(())
+        destroy(ended.into_iter().map(|(_, id, _)| id).collect()).await?;
+        let write = |(key, id, session): (Key, Box<[u8]>, Option<StoredSession>)| async move {
+            let Some(session) = session else { return Ok(None) };
+            match served.store.save(&id, &session).await {
+                Err(StoreError::Unfit(reason)) => self.note_refused(&key, &reason).await.map(|()| Some((key, id))),
+                saved => saved.map(|()| None).map_err(away),
+            }
+        };
+        let written: Vec<_> = iter(live).map(write).buffer_unordered(WRITES_AT_ONCE).try_collect().await?;
+        let (refused, ids) = written.into_iter().flatten().unzip();
+        destroy(ids).await.map(|()| refused)
     }
 
     /// Removes notes that are followed up. What fails is found by the next look.

@@ -4,8 +4,7 @@ use crate::mover::{SessionMover, away};
 use serde::{Deserialize, Serialize};
 use sojourn_cluster::region::backend::Unavailable;
 use sojourn_core::{Key, NamespaceId};
-use sojourn_stores::{Found, SessionStore};
-use std::sync::Arc;
+use sojourn_stores::Found;
 
 /// How many entries are looked at for one page.
 const PAGE: usize = 2_000;
@@ -36,13 +35,8 @@ impl SessionMover {
         from: Option<String>,
     ) -> Result<UnreadablePage, Unavailable> {
         let Some(served) = self.served(namespace)? else { return Ok(UnreadablePage::default()) };
-        let read = |store: Arc<dyn SessionStore>| async move {
-            let page = store.scan(from.as_deref(), PAGE).await?;
-            let found = store.get(&page.ids).await?;
-            Ok((page, found))
-        };
-        let (page, found) = served.store.call(read).await.map_err(away)?;
-        let reason = |id: &[u8], found| match self.taken(found) {
+        let (page, found) = served.store.read_page(from, PAGE).await.map_err(away)?;
+        let reason = |id: &[u8], found| match self.taken(&served, found) {
             Found::Unreadable(reason) => Some(reason),
             Found::Nothing => None,
             Found::Session(_) => Key::new(namespace, &served.store.client_id(id)).err().map(|error| error.to_string()),

@@ -2,18 +2,29 @@
 
 use super::{
     client::{Client, NodeArgs},
-    consent::ConsentArgs,
+    consent::{ConsentArgs, is_attended},
     output::{self, Format},
     watch::Shown,
 };
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, Subcommand};
 use sojourn_gateway::http::api::{
-    AdvanceMigration, BeginMigration, CheckStore, Counted, Done, ListUnreadable, MigrationList, MigrationStatus,
-    PauseMigration, RollBack, StoreStatus, UnreadablePage, VerifyMigration, Which,
+    AdvanceMigration, BeginMigration, CheckStore, Done, ListUnreadable, MigrationList, MigrationStatus, PauseMigration,
+    RollBack, StoreStatus, UnreadablePage, VerifyMigration,
 };
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    io::{Write, stderr},
+    time::{Duration, Instant},
+};
 
 mod show;
+
+/// How often a command that waits asks how far the migration is, and how often it tells.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+const TELL_EVERY: Duration = Duration::from_secs(5);
+
+/// After this time without progress it stops waiting. The migration goes on by itself when it can.
+const STANDS_STILL: Duration = Duration::from_secs(15);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -47,9 +58,14 @@ enum Act {
         /// 1, or 5 to move from Sojourn to that store by rolling back
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=5))]
         phase: u8,
-        /// Only check that every node can use the store, and read some sessions
+        /// Only check that every node can use the store, and that nobody would be logged out
         #[arg(long)]
         dry_run: bool,
+        /// Begin although the check finds obstacles
+        #[arg(long, conflicts_with = "dry_run")]
+        force: bool,
+        #[command(flatten)]
+        consent: ConsentArgs,
         /// How to print it
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
@@ -95,13 +111,13 @@ enum Act {
         /// The namespace
         namespace: String,
     },
-    /// Compare sessions in both stores
+    /// Compare all sessions in both stores, and mend what differs in the one that does not answer
     Verify {
         /// The namespace
         namespace: String,
-        /// About how many
-        #[arg(long, default_value_t = 2_000)]
-        sessions: u64,
+        /// Compare only about so many, and change nothing
+        #[arg(long)]
+        sessions: Option<u64>,
     },
     /// List what the old store has that cannot move, as lines of JSON with ids and reasons
     Unreadable {
@@ -169,14 +185,18 @@ impl FromArgMatches for StoreArgs {
 pub async fn run(args: MigrateArgs) -> anyhow::Result<()> {
     let client = Client::new(&args.node);
     let status: MigrationStatus = match args.act {
-        Act::Start { namespace, store: StoreArgs(store), phase, dry_run: true, output } => {
-            let mut found: StoreStatus = client.post("/v1/migrations/check", &CheckStore { store }).await?;
-            found.warnings.extend(hindrance(&client, namespace, phase).await);
-            return output.print(&found, show::store);
-        }
-        Act::Start { namespace, store: StoreArgs(store), phase, output, .. } => {
-            let begun: MigrationStatus =
-                client.post("/v1/migrations", &BeginMigration { namespace, store, phase }).await?;
+        Act::Start { namespace, store: StoreArgs(store), phase, dry_run, force, consent, output } => {
+            let name = super::namespace::path("", &namespace);
+            let check = format!("/v1/migrations/check?phase={phase}&namespace={}", name.trim_start_matches('/'));
+            let found: StoreStatus = client.post(&check, &CheckStore { store: store.clone() }).await?;
+            if dry_run {
+                return output.print(&found, |found| show::store(found) + "Nothing was changed.\n");
+            }
+            // Else the node refuses, and says why.
+            if force || found.obstacles.is_empty() {
+                consent.ask(&(show::store(&found) + &show::begin(&namespace, phase)))?;
+            }
+            let begun = client.post("/v1/migrations", &BeginMigration { namespace, store, phase, force }).await?;
             return output.print(&begun, show::status);
         }
         Act::Status { namespace, shown } => {
@@ -188,28 +208,32 @@ pub async fn run(args: MigrateArgs) -> anyhow::Result<()> {
         }
         Act::Advance { namespace, percent, force, consent } => {
             let now: MigrationStatus = client.get(&path(&namespace, "")).await?;
-            if let Some(foreseen) = show::advance(&now, percent) {
+            // Scripts are told what has happened, after it has.
+            if let Some(foreseen) = show::advance(&now, percent, force).filter(|_| is_attended()) {
                 consent.ask(&foreseen)?;
             }
-            client.post(&path(&namespace, "/advance"), &AdvanceMigration { percent, force }).await?
+            advance(&client, &namespace, AdvanceMigration { percent, force }).await?
         }
         Act::Rollback { namespace, to, consent } => {
             let now: MigrationStatus = client.get(&path(&namespace, "")).await?;
             let to_phase = to.unwrap_or(now.current_phase.saturating_sub(1));
             // The node refuses any other, so nothing is to be foreseen.
             if to_phase < now.current_phase
-                && let Some(foreseen) = show::next_phase(&now, to_phase)
+                && let Some(foreseen) = show::roll_back(&now, to_phase)
             {
                 consent.ask(&foreseen)?;
             }
-            client.post(&path(&namespace, "/rollback"), &RollBack { to }).await?
+            let asked = client.post(&path(&namespace, "/rollback"), &RollBack { to }).await?;
+            follow(&client, asked, |status| status.returns_to.is_some()).await?
         }
         Act::Pause { namespace } => client.post(&path(&namespace, "/pause"), &PauseMigration { paused: true }).await?,
         Act::Resume { namespace } => {
             client.post(&path(&namespace, "/pause"), &PauseMigration { paused: false }).await?
         }
         Act::Verify { namespace, sessions } => {
-            client.post(&path(&namespace, "/verify"), &VerifyMigration { sessions }).await?
+            let asked = VerifyMigration { sessions: sessions.unwrap_or(u64::MAX) };
+            let asked = client.post(&path(&namespace, "/verify"), &asked).await?;
+            follow(&client, asked, |status| sessions.is_none() && status.is_copying()).await?
         }
         Act::Unreadable { namespace } => {
             let mut from = None;
@@ -235,20 +259,46 @@ pub async fn run(args: MigrateArgs) -> anyhow::Result<()> {
     output::print(&show::status(&status))
 }
 
-/// What would keep a migration from beginning although the store is as needed.
-async fn hindrance(client: &Client, namespace: String, phase: u8) -> Option<String> {
-    let which = Which { namespace, ..Which::default() };
-    let counted = client.post::<Counted>("/v1/sessions/count", &which).await;
-    match counted {
-        Ok(Counted { sessions, .. }) if sessions > 0 && phase == 1 => {
-            let name = which.namespace;
-            Some(format!(
-                "The namespace {name} is not empty, so no migration can begin there: it has {sessions} sessions"
-            ))
+/// Begins the next phase. A node waits for the comparison before phase 4 only for a moment, so this waits for the rest.
+async fn advance(client: &Client, namespace: &str, asked: AdvanceMigration) -> anyhow::Result<MigrationStatus> {
+    let (status, advance) = (path(namespace, ""), path(namespace, "/advance"));
+    // Somebody else's comparison may have to end first.
+    for _ in 0..2 {
+        let refused = match client.post(&advance, &asked).await {
+            Ok(advanced) => return Ok(advanced),
+            Err(refused) => refused,
+        };
+        let Ok(now) = client.get::<MigrationStatus>(&status).await else { return Err(refused) };
+        let compares =
+            now.current_phase == 3 && now.progress.was_copied && (now.is_copying() || now.progress.is_awaited);
+        if !compares || follow(client, now, MigrationStatus::is_copying).await?.is_copying() {
+            return Err(refused);
         }
-        Ok(_) => None,
-        Err(error) => Some(format!("{error:#}")),
     }
+    client.post(&advance, &asked).await
+}
+
+/// Waits while something `goes_on` and gets on, and says now and then how far it is. Returns the last state.
+async fn follow(
+    client: &Client,
+    mut status: MigrationStatus,
+    goes_on: impl Fn(&MigrationStatus) -> bool,
+) -> anyhow::Result<MigrationStatus> {
+    let (mut moved, mut told) = (Instant::now(), Instant::now());
+    while goes_on(&status) && !status.paused && moved.elapsed() < STANDS_STILL {
+        tokio::time::sleep(LOOK_EVERY).await;
+        let seen = status.progress.seen;
+        status = client.get(&path(&status.namespace, "")).await?;
+        if status.progress.seen != seen {
+            moved = Instant::now();
+        }
+        if status.is_copying() && told.elapsed() >= TELL_EVERY {
+            told = Instant::now();
+            // A closed standard error is no reason to stop.
+            let _unseen = writeln!(stderr(), "{}", show::round(&status));
+        }
+    }
+    Ok(status)
 }
 
 fn path(namespace: &str, rest: &str) -> String {

@@ -13,11 +13,11 @@ fn a_dry_run_names_what_speaks_against_a_migration() {
     assert!(empty.contains("compare the directory and extension") && !empty.contains("can begin there"), "{empty}");
     assert!(tried("nobody").contains("no namespace nobody"));
     assert_eq!(world.answer_at(1, "SET own v"), "+OK");
-    assert!(tried("default").contains("The namespace default is not empty"));
+    assert!(tried("default").contains("the namespace default has 1 sessions of its own"));
 
     world.done(&["namespace", "create", "shop"]);
     world.done(&["migrate", "start", "shop", "--url", &url]);
     let back = world.run(&["migrate", "rollback", "shop", "--to", "1"]);
     assert!(back.code == 1 && back.err.contains("name an earlier one"), "{back:?}");
-    assert!(!back.err.contains("goes from phase"), "nothing is foretold that does not happen: {back:?}");
+    assert!(!back.err.contains("from phase"), "nothing is foretold that does not happen: {back:?}");
 }

@@ -3,12 +3,15 @@
 use sojourn_core::migration::Phase;
 use sojourn_gateway::{
     http::api::{MigrationList, MigrationStatus, StoreStatus},
-    notation::show_duration,
+    notation::{about, about_bytes, show_duration},
 };
 use std::fmt::Write;
 
 /// How wide a full bar is.
 const BAR: u64 = 30;
+
+/// How many of the sessions are named that the old store does not take.
+const REFUSED_NAMED: usize = 10;
 
 /// The state of a migration: where it is, what it does, what the next phase waits for.
 pub fn status(status: &MigrationStatus) -> String {
@@ -19,18 +22,25 @@ pub fn status(status: &MigrationStatus) -> String {
         let _written = writeln!(text, "  {name:<14} {value}");
     };
     line("old store", status.store.get("url").map_or("", String::as_str));
+    if let Some(reason) = &status.failing {
+        line("LOGINS FAIL", reason);
+    }
     if status.current_phase == 2 {
         line("in both", &format!("{} % of the sessions", status.percentage));
     }
     if let Some(phase) = status.returns_to {
-        line("returning", &format!("to phase {phase}, as soon as the old store has everything"));
+        line("returning", &format!("to phase {phase}, as soon as the old store is shown to have everything"));
     }
     let progress = &status.progress;
-    let is_copying = [3, 4].contains(&status.current_phase) && !status.is_copied;
+    let is_copying = status.is_copying();
+    if progress.forgot_at.is_some() && status.current_phase == 4 {
+        let mended = if is_copying { "gets everything anew" } else { "has been given everything anew" };
+        line("forgotten", &format!("the old store was restarted or emptied, and {mended}"));
+    }
     if is_copying && status.paused {
         line("copying", "paused; go on with `sojourn migrate resume`");
     } else if is_copying {
-        line("copying", &bar(progress.seen, progress.total, progress.saved_at.saturating_sub(progress.began_at)));
+        line(if progress.was_copied && status.current_phase == 3 { "comparing" } else { "copying" }, &round(status));
     }
     if progress.unreadable > 0 {
         let reason = progress.reason.as_deref().unwrap_or_default();
@@ -40,12 +50,19 @@ pub fn status(status: &MigrationStatus) -> String {
         line("to write", &format!("{} sessions, which the other store lacks", status.behind));
     }
     if progress.compared > 0 {
-        line("compared", &format!("{} sessions, {} of them differ", progress.compared, progress.different));
+        line("compared", &format!("{} sessions, {} of them differed", progress.compared, progress.different));
+    }
+    if !status.refused.is_empty() {
+        let end = if status.current_phase < 4 { "have ended" } else { "end if it answers again" };
+        line("left out", &format!("{} sessions, which the old store did not take, {end}:", status.refused.len()));
+    }
+    for (session, reason) in status.refused.iter().take(REFUSED_NAMED) {
+        line("", &format!("{session}: {reason}"));
     }
     if let Some(trouble) = progress.trouble.as_ref().filter(|_| is_copying) {
         line("trouble", trouble);
     }
-    for (node, trouble) in &status.trouble {
+    for (node, trouble) in status.trouble.iter().filter(|(_, trouble)| status.failing.as_ref() != Some(trouble)) {
         line(node, trouble);
     }
     match status.blocked_by.as_slice() {
@@ -66,33 +83,48 @@ pub fn all(MigrationList { migrations }: &MigrationList) -> String {
     }
 }
 
-/// What it means to advance. In phase 2, a share in percent changes that alone.
-pub fn advance(status: &MigrationStatus, share: Option<u8>) -> Option<String> {
-    let MigrationStatus { namespace, current_phase, percentage, .. } = status;
-    match share.filter(|_| *current_phase == 2) {
-        Some(share) => Some(format!(
-            "{share} % of the sessions of {namespace} are written to both stores, instead of {percentage} %.\n"
-        )),
-        None => next_phase(status, current_phase + 1),
-    }
+/// What it means to begin.
+pub fn begin(namespace: &str, phase: u8) -> String {
+    format!("{namespace} will be in phase {phase}: {}\n", Phase::of(phase).map_or("", Phase::meaning))
 }
 
-/// What it means to go to another phase; `None` if there is no such phase, which the node says.
-pub fn next_phase(status: &MigrationStatus, to: u8) -> Option<String> {
-    let MigrationStatus { namespace, current_phase: from, .. } = status;
-    let meaning = Phase::of(to)?.meaning();
-    if *from == to {
-        return Some(format!("{namespace} stays in phase {to}: {meaning}\n"));
+/// What it means to advance; `None` in the last phase, which the node says. In phase 2, a share in percent changes that alone.
+pub fn advance(status: &MigrationStatus, share: Option<u8>, force: bool) -> Option<String> {
+    let MigrationStatus { namespace, current_phase: from, percentage, .. } = status;
+    if let Some(share) = share.filter(|_| *from == 2) {
+        return Some(format!(
+            "{share} % of the sessions of {namespace} will be written to both stores, instead of {percentage} %.\n"
+        ));
     }
-    Some(format!(
-        "{namespace} goes from phase {from} to phase {to}: {meaning}\nNobody is logged out, and it can be taken back.\n"
-    ))
+    let when = match from {
+        _ if force => "Whatever speaks against it",
+        3 => "If a comparison of all sessions finds no difference",
+        _ => "If nothing speaks against it",
+    };
+    let (to, meaning) = (from + 1, Phase::of(from + 1)?.meaning());
+    Some(format!("{when}, {namespace} will go from phase {from} to phase {to}: {meaning}\nIt can be taken back.\n"))
+}
+
+/// What it means to go back; `None` if there is no such phase, which the node says.
+pub fn roll_back(MigrationStatus { namespace, current_phase: from, .. }: &MigrationStatus, to: u8) -> Option<String> {
+    let first = match *from >= 4 && to < 4 {
+        true => {
+            "First all sessions are compared with the old store, and it gets what it lacks. Any that it does not take end.\n"
+        }
+        false => "",
+    };
+    Some(format!("{namespace} will go from phase {from} to phase {to}: {}\n{first}", Phase::of(to)?.meaning()))
 }
 
 /// What it means to end a migration.
 pub fn end(MigrationStatus { namespace, current_phase, .. }: &MigrationStatus) -> String {
     let keeps = if *current_phase == 5 { "Sojourn keeps" } else { "The old store keeps" };
     format!("{keeps} all sessions of {namespace}. The two stores know nothing of each other after that.\n")
+}
+
+/// How far a round through all sessions is.
+pub fn round(MigrationStatus { progress, .. }: &MigrationStatus) -> String {
+    bar(progress.seen, progress.total, progress.saved_at.saturating_sub(progress.began_at))
 }
 
 /// A bar with the rate and the time that is left.
@@ -110,15 +142,19 @@ fn bar(seen: u64, total: u64, took_ms: u64) -> String {
 
 /// What a store says before sessions move.
 pub fn store(found: &StoreStatus) -> String {
-    let StoreStatus { version, warnings, sessions, readable, unreadable } = found;
-    let mut text = format!("Every node reaches the store: {version}, about {sessions} sessions.\n");
+    let StoreStatus { version, sessions, readable, unreadable, copied_per_s: rate, .. } = found;
+    let mut lines = vec![format!("Every node reaches the store: {version}, about {sessions} sessions.")];
+    lines.extend(found.found_settings.iter().map(|(name, value)| format!("Its {name} is taken to be {value}.")));
     if readable + unreadable > 0 {
-        let _written = writeln!(text, "{readable} of {} sessions that were tried can be read.", readable + unreadable);
+        let (tried, largest) = (readable + unreadable, about_bytes(found.largest_bytes));
+        lines.push(format!("{readable} of {tried} sessions that were tried can be read. The largest has {largest}."));
     }
-    for warning in warnings {
-        let _written = writeln!(text, "Mind: {warning}");
+    if let Some(seconds) = sessions.checked_div(*rate).filter(|seconds| *seconds > 1) {
+        lines.push(format!("At {rate} sessions a second, copying them takes about {}.", about(seconds * 1_000)));
     }
-    text + "Nothing was changed.\n"
+    lines.extend(found.warnings.iter().map(|warning| format!("Mind: {warning}")));
+    lines.extend(found.obstacles.iter().map(|obstacle| format!("Obstacle: {obstacle}")));
+    lines.join("\n") + "\n"
 }
 
 #[cfg(test)]

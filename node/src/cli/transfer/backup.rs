@@ -70,6 +70,7 @@ async fn back_up(client: &Client, path: &Path, quiet: QuietArgs) -> anyhow::Resu
     for (name, _) in &names {
         expected += count(client, name).await?;
     }
+    super::tell_of_moves(client, |_| true).await;
     let mut archive = Writer::new(PrivateFile::create(path)?, head)?;
     let (mut progress, mut done) = (Progress::new(quiet), 0);
     for (name, sealed) in &names {

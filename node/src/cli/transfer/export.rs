@@ -1,6 +1,6 @@
 //! `sojourn export`: writes the sessions of a namespace as lines of JSON.
 
-use super::{QuietArgs, count, export_all, private_file::PrivateFile, progress::Progress};
+use super::{QuietArgs, count, export_all, private_file::PrivateFile, progress::Progress, tell_of_moves};
 use crate::cli::{
     client::{Client, NodeArgs},
     output,
@@ -35,6 +35,7 @@ pub async fn run(args: ExportArgs) -> anyhow::Result<()> {
     let ExportArgs { node, namespace, to, quiet } = args;
     let client = Client::new(&node);
     let total = count(&client, &namespace).await?;
+    tell_of_moves(&client, |name| name == namespace).await;
     let mut file = to.as_deref().map(PrivateFile::create).transpose()?;
     let (mut progress, mut exported) = (Progress::new(quiet), 0);
     export_all(&client, &namespace, false, |sessions| {

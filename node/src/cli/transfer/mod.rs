@@ -16,7 +16,7 @@ mod tally;
 use super::client::{Client, Refused};
 use futures::{StreamExt, TryStreamExt, stream};
 use sojourn_gateway::http::api::{
-    Counted, ExportSessions, ExportedSessions, ImportSessions, Imported, PortableSession, Which,
+    Counted, ExportSessions, ExportedSessions, ImportSessions, Imported, MigrationList, PortableSession, Which,
 };
 use std::time::{Duration, Instant};
 
@@ -45,6 +45,19 @@ impl QuietArgs {
             // The work is done, whether anybody reads of it or not.
             let _unseen = std::io::Write::write_all(&mut std::io::stderr(), text.as_bytes());
         }
+    }
+}
+
+/// Says so, however quiet the command is, if sessions of these namespaces are in a store that they move from, and not here.
+async fn tell_of_moves(client: &Client, is_meant: impl Fn(&str) -> bool) {
+    // Who may export need not be allowed to see migrations.
+    let Ok(MigrationList { migrations }) = client.get("/v1/migrations").await else { return };
+    for status in migrations.iter().filter(|status| is_meant(&status.namespace) && !status.is_all_here()) {
+        let (name, phase, url) =
+            (&status.namespace, status.current_phase, status.store.get("url").map_or("", String::as_str));
+        QuietArgs { quiet: false }.say(&format!(
+            "Mind: {name} is in phase {phase} of a migration, and its sessions are in {url}. This has only those that were copied so far.\n"
+        ));
     }
 }
 

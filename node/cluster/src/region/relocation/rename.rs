@@ -31,6 +31,9 @@ const LEFT_AFTER: Duration = Duration::from_secs(10);
 /// How many renames are completed in one round.
 const RESUMED_MAX: usize = 64;
 
+/// How often a session that moves between stores is copied to its new id while others write to the old one.
+const COPIES_MAX: usize = 16;
+
 /// Gives a session a new id in another shard, with the outcomes of [`Op::Rename`]. After an error the session may
 /// have been renamed, or may still be later.
 ///
@@ -46,6 +49,10 @@ pub async fn rename(
     if !replace && lives(backend, &to).await? {
         return Ok(if lives(backend, &from).await? { Outcome::Count(0) } else { Outcome::Refused(Refusal::Missing) });
     }
+    let region = backend.region();
+    if region.namespaces.get(&from.namespace()).is_some_and(|namespace| namespace.policy.moving.migration.is_some()) {
+        return copy_and_destroy(backend, rules, (&from, &to), replace).await;
+    }
     let began = backend.now_ms();
     let depart = MoveStep::Depart { to: to.clone(), replace };
     match step(backend, rules, &from, depart).await? {
@@ -60,6 +67,38 @@ pub async fn rename(
         }
         other => Ok(other),
     }
+}
+
+/// Renames by steps that another store can take as well, for a namespace that moves. The old id ends only once the new one has
+/// its last version; if this fails on the way, both live.
+async fn copy_and_destroy(
+    backend: &Arc<dyn Backend>,
+    rules: Rules,
+    (from, to): (&Key, &Key),
+    replace: bool,
+) -> Result<Outcome, Unavailable> {
+    let mut refusal = Refusal::Busy;
+    for tries in 0..COPIES_MAX {
+        let Some(view) = read(backend, from, Projection::Whole).await? else {
+            if tries == 0 {
+                return Ok(Outcome::Refused(Refusal::Missing));
+            }
+            // Whoever destroyed it was told that it has ended.
+            refusal = Refusal::Missing;
+            break;
+        };
+        let watched = vec![(from.clone(), Some(view.version))];
+        match write(backend, rules, to, Op::CopyIn { view, replace: replace || tries > 0 }).await? {
+            Outcome::Count(1) => {}
+            other => return Ok(other),
+        }
+        let destroy = Op::Exec { watched, steps: vec![(from.clone(), Op::Destroy)] };
+        if matches!(write(backend, rules, from, destroy).await?, Outcome::Many(_)) {
+            return Ok(Outcome::Count(1));
+        }
+    }
+    write(backend, rules, to, Op::Destroy).await?;
+    Ok(Outcome::Refused(refusal))
 }
 
 /// Checks that the session's new shard still knows whether the session has arrived. It forgets that some minutes after
@@ -154,13 +193,22 @@ pub(crate) async fn run_moves(node: Weak<Inner>) {
 }
 
 async fn lives(backend: &Arc<dyn Backend>, key: &Key) -> Result<bool, Unavailable> {
-    let query = Query::Get { key: key.clone(), projection: Projection::Summary };
-    let answer = backend.read(vec![Read { shard: None, query }]).await.pop();
-    answer.unwrap_or(Err(Unavailable::Loading)).map(|answer| answer != Answer::Record(None))
+    Ok(read(backend, key, Projection::Summary).await?.is_some())
+}
+
+async fn read(backend: &Arc<dyn Backend>, key: &Key, projection: Projection) -> Result<Option<Box<View>>, Unavailable> {
+    let query = Query::Get { key: key.clone(), projection };
+    match backend.read(vec![Read { shard: None, query }]).await.pop().transpose()? {
+        Some(Answer::Record(view)) => Ok(view),
+        _other => Err(Unavailable::Loading),
+    }
 }
 
 async fn step(backend: &Arc<dyn Backend>, rules: Rules, key: &Key, step: MoveStep) -> Result<Outcome, Unavailable> {
-    let (request, key) = (Request::default(), key.clone());
-    let command = Command { request, key, rules, touched: None, op: Op::Move { step } };
+    write(backend, rules, key, Op::Move { step }).await
+}
+
+async fn write(backend: &Arc<dyn Backend>, rules: Rules, key: &Key, op: Op) -> Result<Outcome, Unavailable> {
+    let command = Command { request: Request::default(), key: key.clone(), rules, touched: None, op };
     backend.write(vec![command]).await.pop().unwrap_or(Err(Unavailable::Loading))
 }

@@ -4,13 +4,13 @@ use super::{Answer, Body, HttpError};
 use crate::http::{
     Node,
     api::{
-        AdvanceMigration, BeginMigration, CheckStore, Done, ListUnreadable, MigrationList, PauseMigration, RollBack,
-        VerifyMigration,
+        AdvanceMigration, BeginMigration, CheckStore, CheckedFor, Done, ListUnreadable, MigrationList, PauseMigration,
+        RollBack, VerifyMigration,
     },
 };
 use axum::{
     Json,
-    extract::{Path, State},
+    extract::{Path, Query, State},
     http::StatusCode,
 };
 use sojourn_core::migration::Phase;
@@ -24,15 +24,19 @@ pub async fn show(State(node): State<Node>, Path(name): Path<String>) -> Answer<
     Ok(Json(node.migrations.status(&name).await?))
 }
 
-pub async fn check(State(node): State<Node>, body: Body<CheckStore>) -> Answer<StoreStatus> {
+pub async fn check(
+    State(node): State<Node>,
+    Query(CheckedFor { namespace, phase }): Query<CheckedFor>,
+    body: Body<CheckStore>,
+) -> Answer<StoreStatus> {
     let Json(CheckStore { store }) = body?;
-    Ok(Json(node.migrations.check(&store).await?))
+    Ok(Json(node.migrations.check(namespace.as_deref(), &store, phase_of(phase)?).await?))
 }
 
 pub async fn begin(State(node): State<Node>, body: Body<BeginMigration>) -> Answer<MigrationStatus> {
-    let Json(BeginMigration { namespace, store, phase }) = body?;
-    tracing::info!(target: "audit", namespace, phase, "a migration begins");
-    Ok(Json(node.migrations.begin(&namespace, store, phase_of(phase)?).await?))
+    let Json(BeginMigration { namespace, store, phase, force }) = body?;
+    tracing::info!(target: "audit", namespace, phase, force, "a migration is to begin");
+    Ok(Json(node.migrations.begin(&namespace, store, phase_of(phase)?, force).await?))
 }
 
 pub async fn advance(
@@ -102,9 +106,10 @@ impl From<MigrationError> for HttpError {
             MigrationError::Phase(_) | MigrationError::Setting(_) | MigrationError::Store { .. } => {
                 StatusCode::BAD_REQUEST
             }
-            MigrationError::Begun(_) | MigrationError::NotEmpty { .. } | MigrationError::Blocked(_) => {
-                StatusCode::CONFLICT
-            }
+            MigrationError::Begun(_)
+            | MigrationError::NotEmpty { .. }
+            | MigrationError::Obstacles(_)
+            | MigrationError::Blocked(_) => StatusCode::CONFLICT,
         };
         Self::new(status, &error.to_string(), "")
     }

@@ -19,6 +19,16 @@ pub struct CheckStore {
     pub store: BTreeMap<String, String>,
 }
 
+/// The query of `POST /v1/migrations/check`: the migration that the store is for.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct CheckedFor {
+    /// The namespace.
+    pub namespace: Option<String>,
+    /// The phase in which it would begin.
+    #[serde(default = "first_phase")]
+    pub phase: u8,
+}
+
 /// `POST /v1/migrations`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -30,6 +40,9 @@ pub struct BeginMigration {
     /// 1, or 5 to move from here to that store.
     #[serde(default = "first_phase")]
     pub phase: u8,
+    /// Whether to begin although the check finds obstacles.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 fn first_phase() -> u8 {
@@ -69,8 +82,13 @@ pub struct PauseMigration {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct VerifyMigration {
-    /// About how many sessions to compare.
+    /// About how many sessions to compare. Without a number all are, and what differs is mended.
+    #[serde(default = "all")]
     pub sessions: u64,
+}
+
+fn all() -> u64 {
+    u64::MAX
 }
 
 /// `POST /v1/migrations/{namespace}/unreadable`.

@@ -31,7 +31,7 @@ pub use failover::{FailBack, FailOver, FailOverPlan, FailOverWhatIf, ForgetRegio
 pub use home_choice::{Candidate, Degrees, GeoDatabase, Route, RouteOf};
 pub use keys::{SealingKey, SealingKeys};
 pub use migration::{
-    AdvanceMigration, BeginMigration, CheckStore, ListUnreadable, MigrationList, PauseMigration, RollBack,
+    AdvanceMigration, BeginMigration, CheckStore, CheckedFor, ListUnreadable, MigrationList, PauseMigration, RollBack,
     VerifyMigration,
 };
 pub use namespace::{Change, Create, Created, Namespace, Namespaces};

@@ -224,7 +224,10 @@ fn moves(picture: &Picture, found: &mut Vec<Finding>) {
         let status = format!("sojourn migrate status {name}");
         let trouble = migration.trouble.values().next().or(migration.progress.trouble.as_ref());
         let saved = migration.progress.saved_at.max(migration.since);
-        if let Some(trouble) = trouble {
+        if let Some(trouble) = &migration.failing {
+            let what = format!("Logins in {name} fail because of its old store: {trouble}");
+            found.push(finding(Critical, ("migration_trouble", name), what, status));
+        } else if let Some(trouble) = trouble {
             let what = format!("The old store of {name} gives trouble: {trouble}");
             found.push(finding(Warning, ("migration_trouble", name), what, status));
         } else if migration.paused {

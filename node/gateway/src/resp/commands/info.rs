@@ -108,6 +108,7 @@ fn server(server: &Server, topology: &Topology, text: &mut String) {
     line(text, "redis_version", REDIS_VERSION);
     line(text, "redis_mode", if server.options.cluster { "cluster" } else { "standalone" });
     line(text, "sojourn_version", env!("CARGO_PKG_VERSION"));
+    line(text, "sojourn_world", format_args!("{:032x}", topology.region.world));
     line(text, "sojourn_region", &topology.region.name);
     line(text, "sojourn_node", topology.region.members.get(&topology.this_node).map_or("", |member| &member.name));
     line(text, "os", format_args!("{} {}", std::env::consts::OS, std::env::consts::ARCH));

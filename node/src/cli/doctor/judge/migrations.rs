@@ -38,12 +38,12 @@ fn of_migration(
     let is_up = |node: &str| region.member(node).is_some_and(|member| member.state != "down");
     if let Some((node, trouble)) = migration.trouble.iter().find(|(node, _)| is_up(node)) {
         let answers = migration.current_phase <= OLD_STORE_ANSWERS;
-        let severity = if answers { Severity::Critical } else { Severity::Warning };
-        let problem = format!("{node} has trouble with the old store of {name}: {trouble}");
+        let (severity, effect) =
+            if answers { (Severity::Critical, ", so logins fail") } else { (Severity::Warning, "") };
+        let problem = format!("{node} has trouble with the old store of {name}{effect}: {trouble}");
         return Some(Finding::new(severity, about_it, problem, act("status")));
     }
-    let is_copying = [3, 4].contains(&migration.current_phase) && !migration.is_copied;
-    if !is_copying {
+    if !migration.is_copying() {
         return None;
     }
     if migration.paused {

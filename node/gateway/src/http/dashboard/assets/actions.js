@@ -119,7 +119,7 @@ export const pauseMigration = (name, paused) =>
 const PHASES = [
   "Half of the sessions are written to both stores.",
   "All sessions are written to both stores, and older ones are copied.",
-  "Sojourn answers, and the old store is kept up to date.",
+  "All sessions are compared first. If none differs, Sojourn answers, and the old store is kept up to date.",
   "Sojourn answers alone. The old store gets nothing but logouts any more.",
 ];
 

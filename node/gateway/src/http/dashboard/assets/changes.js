@@ -16,7 +16,7 @@ function migration(status) {
     h("p", null, `Phase ${phase} of 5. ${status.meaning}`),
     bar(`Phases of ${namespace}`, phase, 5),
     copies && [
-      h("p", null, `${count(progress.seen)} of about ${count(progress.total)} older sessions are looked through`, paused ? "; paused." : left ? `; ${left} left.` : "."),
+      h("p", null, `${count(progress.seen)} of about ${count(progress.total)} sessions are ${progress.was_copied ? "compared" : "looked through"}`, paused ? "; paused." : left ? `; ${left} left.` : "."),
       bar(`Copying of ${namespace}`, progress.seen, progress.total),
     ],
     behind > 0 && h("p", null, `${many(behind, "session")} still to write to the other store.`),

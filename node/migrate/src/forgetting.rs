@@ -1,0 +1,61 @@
+//! Notices that the old store has forgotten something while Sojourn answers.
+//!
+//! A Redis that is killed comes back with its last snapshot: without the latest logins, and with sessions that have ended since.
+//! So in phase 4 the old store is believed only in the run in which it was last gone through, and gets everything anew in another.
+
+use crate::mover::{Served, SessionMover, away};
+use sojourn_cluster::region::backend::Unavailable;
+use sojourn_core::{Key, NamespaceId, migration::Migration, policy::Namespace};
+use sojourn_stores::Found;
+
+/// How many of the sessions that were copied first are looked for again.
+const WITNESSES: usize = 200;
+
+impl SessionMover {
+    /// Takes the next step if the old store is in another run than was noted. Returns whether it is.
+    pub(crate) async fn follow_run(&self, namespace: &Namespace, served: &Served) -> Result<bool, Unavailable> {
+        let run_id = served.store.run_id().await.map_err(away)?;
+        let mut progress = self.progress(namespace.id).await?;
+        if run_id == progress.run_id {
+            return Ok(false);
+        }
+        if progress.run_id.is_some() {
+            // If phase 4 was forced before the copy was complete, there still are sessions that only the old store has.
+            let falls_back = served.migration.falls_back && !progress.is_whole();
+            let wanted = Migration { falls_back, is_copied: false, ..served.migration.clone() };
+            if wanted != served.migration {
+                tracing::warn!(
+                    namespace = namespace.name,
+                    "the old store was restarted or emptied, and gets all sessions anew"
+                );
+                return self.change(namespace, Some(wanted)).await.map(|()| true);
+            }
+            // A node that still falls back must not find the new run noted.
+            if !self.reached(namespace).await?.is_known_everywhere {
+                return Ok(true);
+            }
+            progress = progress.again();
+            progress.forgot_at = Some(self.now_ms());
+        }
+        progress.run_id = run_id;
+        self.save(namespace.id, &mut progress).await.map(|()| true)
+    }
+
+    /// Whether a session that only the old store has may be taken over in phase 4, and is none that has come back.
+    pub(crate) async fn is_believed(&self, namespace: NamespaceId, served: &Served) -> Result<bool, Unavailable> {
+        let progress = self.progress(namespace).await?;
+        let is_unknown = !progress.is_whole() || progress.run_id.is_none();
+        Ok(is_unknown || served.store.run_id().await.map_err(away)? == progress.run_id)
+    }
+
+    /// Whether the old store lacks sessions that it was given. Not every server tells that it was emptied.
+    pub(crate) async fn has_lost_some(&self, namespace: NamespaceId, served: &Served) -> Result<bool, Unavailable> {
+        let (keys, _) = self.list_own(namespace, None).await?;
+        let with_id = |key: Key| Some((served.store.id(&key)?, key));
+        let (ids, keys): (Vec<_>, Vec<_>) = keys.into_iter().filter_map(with_id).take(WITNESSES).unzip();
+        let found = served.store.call(|store| async move { store.get(&ids).await }).await.map_err(away)?;
+        let missing = keys.into_iter().zip(found).filter(|(_, found)| *found == Found::Nothing);
+        // Their leaders know which of them are on their way, or cannot go there.
+        Ok(self.reconcile_everywhere(missing.map(|(key, _)| key).collect(), true).await?.different > 0)
+    }
+}

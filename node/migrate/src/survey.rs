@@ -1,0 +1,185 @@
+//! What is found out about an old store before anything moves: whatever would log users out is an obstacle.
+
+use crate::{
+    old_store::{OldStore, rate},
+    questions::Checked,
+};
+use serde::{Deserialize, Serialize};
+use sojourn_core::{migration::Phase, policy::Namespace};
+use sojourn_stores::{Found, Health, StoreError};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+/// For how long sessions are read.
+pub const READ_FOR: Duration = Duration::from_secs(3);
+
+/// How many are read at a time: few at first, since sealed ones take long, and more while a page is quick.
+const PAGE_MIN: usize = 16;
+const PAGE_MAX: usize = 1_024;
+const QUICK: Duration = Duration::from_millis(200);
+
+/// How many sessions three nodes on two cores copy in a second: see `docs/performance.md`.
+const COPIED_PER_S: u64 = 10_000;
+
+const MIB: u64 = 1 << 20;
+
+/// What a store says before sessions move.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StoreStatus {
+    /// Its name and version.
+    pub version: String,
+    /// What should be known, each with what to do.
+    pub warnings: Vec<String>,
+    /// What would log users out or keep them from logging in, in the same form. A migration begins only by force then.
+    pub obstacles: Vec<String>,
+    /// The settings that were not given, and that a migration takes from the server.
+    pub found_settings: BTreeMap<String, String>,
+    /// About how many sessions it has.
+    pub sessions: u64,
+    /// How many sessions of a sample could be read.
+    pub readable: u64,
+    /// How many could not.
+    pub unreadable: u64,
+    /// The size of the largest among them.
+    pub largest_bytes: u64,
+    /// How many sessions will be copied in a second, by how quickly these were read.
+    pub copied_per_s: u64,
+}
+
+/// A look at a store from this node.
+pub struct Survey {
+    store: OldStore,
+    pub health: Health,
+    status: StoreStatus,
+    /// Why the last session could not be read.
+    reason: String,
+    /// How many of those that were read are JSON objects.
+    objects: u64,
+    /// How many have an id that looks like a hash.
+    hashed: u64,
+}
+
+impl Survey {
+    /// Checks a store, and reads one page of it and more until the time is over.
+    pub async fn of(settings: &BTreeMap<String, String>, read_for: Duration) -> Result<Self, StoreError> {
+        let mut store = OldStore::new(settings)?;
+        let mut health = store.call(|store| async move { store.check().await }).await?;
+        let found = store.call(|store| async move { store.find_settings().await }).await?;
+        if !found.is_empty() {
+            store = OldStore::new(&settings.clone().into_iter().chain(found.clone()).collect())?;
+            health = store.call(|store| async move { store.check().await }).await?;
+        }
+        let sessions = store.call(|store| async move { store.count().await }).await?;
+        let status = StoreStatus { sessions, found_settings: found.into_iter().collect(), ..StoreStatus::default() };
+        let mut survey = Self { store, health, status, reason: String::new(), objects: 0, hashed: 0 };
+        survey.read(read_for).await?;
+        survey.status.copied_per_s = survey.status.copied_per_s.min(rate(settings).map_or(u64::MAX, u64::from));
+        Ok(survey)
+    }
+
+    async fn read(&mut self, read_for: Duration) -> Result<(), StoreError> {
+        let (began, mut from, mut count) = (Instant::now(), None, PAGE_MIN);
+        loop {
+            let asked = Instant::now();
+            let (page, found) = self.store.read_page(from, count).await?;
+            for (id, found) in page.ids.iter().zip(found) {
+                self.note(id, found);
+            }
+            from = page.next;
+            if from.is_none() || began.elapsed() >= read_for {
+                break;
+            }
+            if asked.elapsed() < QUICK {
+                count = PAGE_MAX.min(2 * count);
+            }
+        }
+        let read_per_s = (self.status.readable + self.status.unreadable) as f64 / began.elapsed().as_secs_f64();
+        self.status.copied_per_s = COPIED_PER_S.min(read_per_s as u64);
+        Ok(())
+    }
+
+    fn note(&mut self, id: &[u8], found: Found) {
+        match found {
+            Found::Nothing => {}
+            Found::Unreadable(reason) => (self.status.unreadable, self.reason) = (self.status.unreadable + 1, reason),
+            Found::Session(session) => {
+                self.status.readable += 1;
+                self.status.largest_bytes = self.status.largest_bytes.max(session.fields.bytes());
+                self.objects += u64::from(session.as_value().is_some_and(|text| text.trim_ascii().starts_with(b"{")));
+                self.hashed += u64::from(id.len() >= 40 && id.iter().all(u8::is_ascii_hexdigit));
+            }
+        }
+    }
+
+    /// What another node is told.
+    pub fn checked(self) -> Checked {
+        let (Health { version, warnings, obstacles, .. }, status) = (self.health, self.status);
+        let (StoreStatus { sessions, readable, unreadable, .. }, warnings) = (status, [obstacles, warnings].concat());
+        Checked { version, warnings, sessions, readable, unreadable }
+    }
+
+    /// What it means for a migration that begins in this phase.
+    pub fn judge(mut self, namespace: Option<&Namespace>, phase: Phase) -> StoreStatus {
+        self.status.version = self.health.version.clone();
+        (self.status.warnings, self.status.obstacles) = (self.health.warnings.clone(), self.health.obstacles.clone());
+        let sessions = self.status.sessions.max(self.status.readable);
+        if phase == Phase::Relayed {
+            self.judge_sessions();
+            self.status.obstacles.extend(namespace.and_then(|namespace| too_large(&self.status, namespace)));
+        } else if sessions > 0 {
+            let warning = format!("Going back removes those of its {sessions} sessions that Sojourn does not have.");
+            self.status.warnings.push(warning);
+        }
+        self.status
+    }
+
+    fn judge_sessions(&mut self) {
+        let StoreStatus { warnings, obstacles, readable, unreadable, sessions, .. } = &mut self.status;
+        let (selection, reason) = (self.store.selection(), &self.reason);
+        match (&self.health.others, *sessions + *readable + *unreadable) {
+            (None, 0) => warnings.push(format!(
+                "No live session is there. If users are logged in, compare {selection} with the application's settings."
+            )),
+            (Some(others), 0) => obstacles.push(format!(
+                "No key has this prefix, but there are others: {others}. Name the application's with prefix."
+            )),
+            (Some(others), _) => warnings.push(format!(
+                "It has other keys too: {others}. They do not move, and look empty through Sojourn. Keep the application's \
+                 connections for them at the old store, or move all keys with an empty prefix."
+            )),
+            (None, _) => {}
+        }
+        if *unreadable > 0 {
+            let list = if *unreadable > *readable { &mut *obstacles } else { &mut *warnings };
+            list.push(format!("{unreadable} entries cannot be read, and would stay behind. The last one: {reason}."));
+        }
+        if self.store.is_of_express() && *readable > 0 && self.objects == 0 {
+            obstacles.push(
+                "No session there is a JSON object, as those of Express are. Other libraries encode a session differently in \
+                 Redis, so nobody would be logged in."
+                    .to_owned(),
+            );
+        }
+        if self.store.is_of_express() && *readable > 0 && self.hashed == *readable {
+            warnings.push(
+                "All ids look like hashes. If the application makes them with transformId, it has to ask Sojourn for the \
+                 transformed ids as well, or nobody is found."
+                    .to_owned(),
+            );
+        }
+    }
+}
+
+/// Says so if sessions could not be saved any more.
+fn too_large(status: &StoreStatus, Namespace { name, policy, .. }: &Namespace) -> Option<String> {
+    let (largest, limit) = (status.largest_bytes, policy.size_bytes_max);
+    (largest > limit).then(|| {
+        format!(
+            "The largest session has {largest} bytes, and {name} saves none above {limit}: sojourn namespace set {name} --size-max {}MiB",
+            (2 * largest).div_ceil(MIB)
+        )
+    })
+}
