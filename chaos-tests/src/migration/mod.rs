@@ -1,8 +1,9 @@
 //! Moves sessions from another store to Sojourn and back while users visit: `chaos-tests migrate`.
 //!
 //! While users visit, the migration goes through all phases, back, and forward again, and in each phase a node or the
-//! old store is killed.
+//! old store is killed. [`mishaps`] are what else goes wrong in a move.
 
+pub mod mishaps;
 mod old_store;
 mod operator;
 mod report;
@@ -30,6 +31,9 @@ pub struct MigrateArgs {
     /// One way there and back with one fault in each phase, in about two minutes.
     #[arg(long)]
     quick: bool,
+    /// Only the mishaps whose names contain this, such as `forgets`; all of them if it is empty.
+    #[arg(long, value_name = "TEXT", conflicts_with_all = ["quick", "from"])]
+    mishaps: Option<String>,
     /// How many users visit at the same time.
     #[arg(long, default_value_t = 8)]
     visitors: usize,
@@ -69,6 +73,9 @@ impl Plan {
     pub fn full() -> Self {
         use Fault::{Leader, None, OldStore};
         let mut steps = Vec::new();
+        for from in 2..5 {
+            steps.extend((1..from).flat_map(|back| [(1, None), (from, None), (back, None)]));
+        }
         for fault in [None, Leader, OldStore] {
             steps.extend((1..=5).map(|phase| (phase, fault)));
             for back in 1..=4 {
@@ -87,13 +94,18 @@ impl Plan {
 /// # Errors
 /// A program is missing, the migration does not go on, or a promise was broken.
 pub fn run(args: &MigrateArgs) -> anyhow::Result<()> {
-    let plan = if args.quick { Plan::quick() } else { Plan::full() };
-    let report = migrate(&Plan { from: args.from, visitors: args.visitors, ..plan }, &mut |line| {
+    let mut tell = |line: &str| {
         // Nobody may be reading.
         let _unread = writeln!(stderr(), "{line}");
-    })?;
+    };
+    if let Some(name) = &args.mishaps {
+        return mishaps::play(name, mishaps::CROWD, &mut tell);
+    }
+    let plan = if args.quick { Plan::quick() } else { Plan::full() };
+    let report = migrate(&Plan { from: args.from, visitors: args.visitors, ..plan }, &mut tell)?;
     writeln!(stdout(), "{report}")?;
-    report.check()
+    report.check()?;
+    if args.quick { Ok(()) } else { mishaps::play("", mishaps::CROWD, &mut tell) }
 }
 
 /// Runs a plan on three nodes and the store that it names.

@@ -1,6 +1,9 @@
 //! The server from which sessions move, and how the application's own library would see them there.
 
-use crate::process::{Child, Launch, free_addresses, tool, wait_until, workspace};
+use crate::{
+    process::{Child, Launch, free_addresses, tool, wait_until, workspace},
+    resp::Client,
+};
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
 use rustix::process::{Signal, getuid};
@@ -48,7 +51,7 @@ pub struct OldStore {
     runtime: Runtime,
     /// What the application's library would do with it.
     store: Arc<dyn SessionStore>,
-    _data: TempDir,
+    data: TempDir,
 }
 
 impl OldStore {
@@ -67,7 +70,7 @@ impl OldStore {
         let settings = [("url", url(kind, address)), ("timeout", "60s".to_owned())];
         let settings = StoreSettings::new(settings.map(|(name, value)| (name.to_owned(), value)).into())?;
         let store = runtime.block_on(sojourn_stores::open(&settings))?;
-        let mut old = Self { kind, address, launch, process: None, runtime, store, _data: data };
+        let mut old = Self { kind, address, launch, process: None, runtime, store, data };
         old.start_again()?;
         Ok(old)
     }
@@ -113,6 +116,45 @@ impl OldStore {
         let deadline = (SystemTime::now() + lifetime).duration_since(UNIX_EPOCH)?.as_millis().try_into()?;
         let session = StoredSession::value(text.as_bytes().to_vec(), Some(deadline));
         Ok(self.runtime.block_on(self.store.set(id.as_bytes(), &session))?)
+    }
+
+    /// A connection to a Redis.
+    ///
+    /// # Errors
+    /// It does not answer.
+    pub fn connect(&self) -> anyhow::Result<Client> {
+        Client::connect(self.address, READY_TIMEOUT)
+    }
+
+    /// Runs statements at a PostgreSQL, as a connection with the server's own settings does.
+    ///
+    /// # Errors
+    /// One fails.
+    pub fn sql(&self, statements: &str) -> anyhow::Result<()> {
+        let psql = tool("psql").context("psql is not installed")?;
+        let output = Command::new(psql).args(["-X", "-c", statements, &self.url()]).output()?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        Ok(())
+    }
+
+    /// Starts a PgBouncer before a PostgreSQL, which gives each transaction any of two connections. Returns its URL, too.
+    ///
+    /// # Errors
+    /// It is not installed or does not start.
+    pub fn pooler(&self) -> anyhow::Result<(Child, String)> {
+        let (address, directory) = (free_addresses(1)?[0], self.data.path());
+        let settings = format!(
+            "[databases]\npostgres = host=127.0.0.1 port={} user=app\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {}\n\
+             unix_socket_dir =\nauth_type = any\npool_mode = transaction\ndefault_pool_size = 2\nserver_round_robin = 1\n",
+            self.address.port(),
+            address.port()
+        );
+        fs::write(directory.join("pgbouncer.ini"), settings)?;
+        let program = tool("pgbouncer").context("pgbouncer is not installed")?;
+        let pooler = Child::start(unprivileged("pooler", &program, directory).arguments(["pgbouncer.ini"]))?;
+        wait_until("PgBouncer to listen", READY_TIMEOUT, || TcpStream::connect(address).is_ok())
+            .with_context(|| pooler.tail())?;
+        Ok((pooler, url(self.kind, address)))
     }
 
     /// Its URL.
@@ -188,16 +230,19 @@ fn postgres(address: SocketAddr, directory: &Path) -> anyhow::Result<Launch> {
     let data_text = data.to_str().context("a path that is no text")?;
     run(&initdb, &["-D", data_text, "-U", "app", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync"], "")?;
     run(&postgres, &["--single", "-D", data_text, "postgres"], TABLE)?;
-    let mut words: Vec<String> = Vec::new();
-    if is_root {
-        words.extend(
-            ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "--pdeathsig=KILL", "--"].map(Into::into),
-        );
+    let settings = [format!("port={}", address.port()), format!("unix_socket_directories={}", directory.display())];
+    let settings = settings.iter().flat_map(|setting| ["-c", setting]);
+    Ok(unprivileged("old-store", &postgres, directory).arguments(["-D", data_text]).arguments(settings))
+}
+
+/// A program that refuses to run as root.
+fn unprivileged(name: &str, program: &Path, directory: &Path) -> Launch {
+    if !getuid().is_root() {
+        return Launch::new(name, program, directory);
     }
-    words.extend([postgres.display().to_string(), "-D".to_owned(), data_text.to_owned()]);
-    words.extend(["-c".to_owned(), format!("port={}", address.port())]);
-    words.extend(["-c".to_owned(), format!("unix_socket_directories={}", directory.display())]);
-    Ok(Launch::new("old-store", words.remove(0), directory).arguments(words))
+    Launch::new(name, "setpriv", directory)
+        .arguments(["--reuid=65534", "--regid=65534", "--clear-groups", "--pdeathsig=KILL", "--"])
+        .arguments([program])
 }
 
 /// Debian keeps them out of the path.

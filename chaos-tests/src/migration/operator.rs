@@ -29,7 +29,7 @@ impl Operator {
         let change = Request { method: "PATCH", json, timeout: ASK_TIMEOUT, ..Request::get(&path) };
         until_done("the namespace to change", PHASE_TIMEOUT, || self.answer(&change))?;
         let store = [("url".to_owned(), url.to_owned())].into();
-        let begin = BeginMigration { namespace: NAMESPACE.to_owned(), store, phase: 1 };
+        let begin = BeginMigration { namespace: NAMESPACE.to_owned(), store, phase: 1, force: false };
         let json = serde_json::to_string(&begin)?;
         // An answer may be lost, and then the same is refused.
         until_done("phase 1", PHASE_TIMEOUT, || {

@@ -41,8 +41,8 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "| phase | killed | visits | failed | lost | revived | logged out |")?;
-        writeln!(f, "| --- | --- | --- | --- | --- | --- | --- |")?;
+        writeln!(f, "| phase | killed | visits | failed | lost | revived | logged out | longest visit |")?;
+        writeln!(f, "| --- | --- | --- | --- | --- | --- | --- | --- |")?;
         for Row { phases: (from, to), fault, counts } in &self.rows {
             let phase = if from == to { to.to_string() } else { format!("{from} → {to}") };
             let killed = match fault {
@@ -50,8 +50,11 @@ impl fmt::Display for Report {
                 Fault::Leader => "a leader",
                 Fault::OldStore => "the old store",
             };
-            let Counts { visits, failures, lost, revived, logged_out, .. } = counts;
-            writeln!(f, "| {phase} | {killed} | {visits} | {failures} | {lost} | {revived} | {logged_out} |")?;
+            let Counts { visits, failures, lost, revived, logged_out, longest_ms, .. } = counts;
+            writeln!(
+                f,
+                "| {phase} | {killed} | {visits} | {failures} | {lost} | {revived} | {logged_out} | {longest_ms} ms |"
+            )?;
         }
         Ok(())
     }

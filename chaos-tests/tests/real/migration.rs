@@ -1,7 +1,7 @@
 //! Sessions move from Redis to Sojourn and back while users visit, and nodes and that Redis are killed.
 
 use crate::app::required;
-use sojourn_chaos_tests::migration::{Plan, migrate};
+use sojourn_chaos_tests::migration::{Plan, migrate, mishaps};
 
 #[test]
 fn nobody_notices_that_sessions_move_there_and_back() -> anyhow::Result<()> {
@@ -10,4 +10,13 @@ fn nobody_notices_that_sessions_move_there_and_back() -> anyhow::Result<()> {
         return Ok(());
     }
     migrate(&Plan::quick(), &mut |_| {})?.check()
+}
+
+#[test]
+fn mishaps_log_nobody_out() -> anyhow::Result<()> {
+    let _alone = crate::alone();
+    if ["redis-server", "pgbouncer"].into_iter().any(|program| required(program).is_none()) {
+        return Ok(());
+    }
+    mishaps::play("", 3_000, &mut |_| {})
 }
