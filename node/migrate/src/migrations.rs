@@ -181,10 +181,10 @@ impl Migrations {
         let (survey, replies) = join(Survey::of(store, READ_FOR), join_all(others)).await;
         let node = region.members.get(&this_node).map_or_else(String::new, |member| member.name.clone());
         let survey = survey.map_err(|error| MigrationError::Store { node, reason: error.to_string() })?;
-        if survey.health.world == Some(region.world) {
+        if namespace.is_some_and(|namespace| survey.health.namespace == Some((region.world, namespace.id.0))) {
             let (setting, reason) = (
                 "url".to_owned(),
-                "it leads to this very world: name the store that the application has used so far".to_owned(),
+                "it leads to this very namespace: name the store that the application has used so far".to_owned(),
             );
             return Err(MigrationError::Setting(StoreError::Setting { setting, reason }));
         }

@@ -23,6 +23,7 @@ const QUICK: Duration = Duration::from_millis(200);
 /// How many sessions three nodes on two cores copy in a second: see `docs/performance.md`.
 const COPIED_PER_S: u64 = 10_000;
 
+/// Also the largest value that Redis clients can send at once.
 const MIB: u64 = 1 << 20;
 
 /// What a store says before sessions move.
@@ -60,6 +61,8 @@ pub struct Survey {
     objects: u64,
     /// How many have an id that looks like a hash.
     hashed: u64,
+    /// How many have a value that is larger than clients can send.
+    unsendable: u64,
 }
 
 impl Survey {
@@ -74,7 +77,7 @@ impl Survey {
         }
         let sessions = store.call(|store| async move { store.count().await }).await?;
         let status = StoreStatus { sessions, found_settings: found.into_iter().collect(), ..StoreStatus::default() };
-        let mut survey = Self { store, health, status, reason: String::new(), objects: 0, hashed: 0 };
+        let mut survey = Self { store, health, status, reason: String::new(), objects: 0, hashed: 0, unsendable: 0 };
         survey.read(read_for).await?;
         survey.status.copied_per_s = survey.status.copied_per_s.min(rate(settings).map_or(u64::MAX, u64::from));
         Ok(survey)
@@ -109,6 +112,7 @@ impl Survey {
                 self.status.readable += 1;
                 self.status.largest_bytes = self.status.largest_bytes.max(session.fields.bytes());
                 self.objects += u64::from(session.as_value().is_some_and(|text| text.trim_ascii().starts_with(b"{")));
+                self.unsendable += u64::from(session.fields.iter().any(|(_, value)| value.len() as u64 > MIB));
                 self.hashed += u64::from(id.len() >= 40 && id.iter().all(u8::is_ascii_hexdigit));
             }
         }
@@ -128,7 +132,7 @@ impl Survey {
         let sessions = self.status.sessions.max(self.status.readable);
         if phase == Phase::Relayed {
             self.judge_sessions();
-            self.status.obstacles.extend(namespace.and_then(|namespace| too_large(&self.status, namespace)));
+            self.status.obstacles.extend(self.too_large(namespace));
         } else if sessions > 0 {
             let warning = format!("Going back removes those of its {sessions} sessions that Sojourn does not have.");
             self.status.warnings.push(warning);
@@ -171,15 +175,22 @@ impl Survey {
             );
         }
     }
-}
 
-/// Says so if sessions could not be saved any more.
-fn too_large(status: &StoreStatus, Namespace { name, policy, .. }: &Namespace) -> Option<String> {
-    let (largest, limit) = (status.largest_bytes, policy.size_bytes_max);
-    (largest > limit).then(|| {
-        format!(
-            "The largest session has {largest} bytes, and {name} saves none above {limit}: sojourn namespace set {name} --size-max {}MiB",
+    /// Says so if sessions could not be saved any more.
+    fn too_large(&self, namespace: Option<&Namespace>) -> Option<String> {
+        let largest = self.status.largest_bytes;
+        if self.unsendable > 0 {
+            return Some(format!(
+                "{} sessions have a value above 1 MiB, which no setting lets a client save; the largest has {largest} bytes. Make \
+                 them smaller first.",
+                self.unsendable
+            ));
+        }
+        let Namespace { name, policy, .. } = namespace.filter(|namespace| largest > namespace.policy.size_bytes_max)?;
+        Some(format!(
+            "The largest session has {largest} bytes, and {name} saves none above {}: sojourn namespace set {name} --size-max {}MiB",
+            policy.size_bytes_max,
             (2 * largest).div_ceil(MIB)
-        )
-    })
+        ))
+    }
 }

@@ -37,8 +37,8 @@ pub struct Health {
     pub obstacles: Vec<String>,
     /// What it holds beside the sessions, if applications ask for that in the same way: keys with other prefixes.
     pub others: Option<String>,
-    /// The id of the world, if it is a Sojourn.
-    pub world: Option<u128>,
+    /// The ids of the world and of the namespace, if it is a Sojourn.
+    pub namespace: Option<(u128, u32)>,
 }
 
 /// A store of sessions.

@@ -218,7 +218,7 @@ fn answers(world: &World<'_>, lines: &mut Lines) {
         {"id": "s", "value": "1"},
     ]);
     // The other region plays the old store.
-    let store = json!({"url": format!("redis://127.0.0.1:{}", world.base_port + 101)});
+    let store = json!({"url": format!("redis://127.0.0.1:{}", world.base_port + 101), "prefix": ""});
     for (path, body) in [
         ("/v1/sessions/import", json!({"sessions": sessions})),
         ("/v1/sessions/get", json!({"id": "k", "values": true})),

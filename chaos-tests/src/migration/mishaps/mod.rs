@@ -102,7 +102,7 @@ impl Stage<'_> {
     /// Sends a command of the application.
     fn ask(&mut self, words: &str) -> anyhow::Result<Reply> {
         match self.app.until_answered(&words.split(' ').map(str::as_bytes).collect::<Vec<_>>())? {
-            Reply::Error(error) => bail!("{words}: {error}"),
+            Reply::Error(error) => bail!("{words:.80}: {error}"),
             reply => Ok(reply),
         }
     }

@@ -2,19 +2,24 @@
 
 use super::{SESSION, Stage};
 use crate::resp::Reply;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use std::time::{Duration, Instant};
 
 pub fn wrong_starts(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     let (start, mut redis) = (stage.start(), stage.store.connect()?);
-    stage
-        .refuses(&format!("migrate start default --url redis://{}", stage.region.nodes()[2].resp), "this very world")?;
+    stage.refuses(
+        &format!("migrate start default --url redis://{}", stage.region.nodes()[2].resp),
+        "this very namespace",
+    )?;
     redis.say("SET shop:a {}")?;
     stage.refuses(&start, r#"there are others: about 1 with "shop:""#)?;
 
-    stage.store.add("cart", &format!(r#"{{"cart":"{}"}}"#, "x".repeat(1_500_000)), Duration::from_secs(7_200))?;
-    stage.refuses(&start, "namespace set default --size-max 3MiB")?;
-    stage.says("namespace set default --size-max 3MiB", "")?;
+    stage.says("namespace set default --size-max 100KiB", "")?;
+    for (bytes, mend) in [(1_500_000, "Make them smaller"), (300_000, "namespace set default --size-max 1MiB")] {
+        stage.store.add("cart", &format!(r#"{{"cart":"{}"}}"#, "x".repeat(bytes)), Duration::from_secs(7_200))?;
+        stage.refuses(&start, mend)?;
+    }
+    stage.says("namespace set default --size-max 1MiB", "")?;
 
     // A replica of itself is one, and asks nobody else.
     let own = stage.store.url();
@@ -24,7 +29,7 @@ pub fn wrong_starts(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     redis.say("REPLICAOF NO ONE")?;
 
     stage.says(&start, "look empty through Sojourn")?;
-    let cart = stage.ask("GET sess:cart")?.text().unwrap_or_default();
+    let cart = stage.ask("GET sess:cart")?.text().context("the cart is gone")?;
     stage.ask(&format!("SET sess:cart {}", cart.replace('{', "{\"more\":1,")))?;
     stage.says("export --quiet", &format!("its sessions are in {own}"))
 }

@@ -64,8 +64,11 @@ pub(super) async fn check(mut server: Server, prefix: &[u8], topology: &Topology
         list.dedup();
     }
     let version = nodes.values().next().map(|info| version(info)).unwrap_or_default();
-    let world = nodes.values().find_map(|info| u128::from_str_radix(line(info, "sojourn_world"), 16).ok());
-    Ok(Findings { health: Health { version, warnings, obstacles, others, world }, missing_rights })
+    let namespace = nodes.values().find_map(|info| {
+        let (world, namespace) = line(info, "sojourn_namespace").split_once('/')?;
+        u128::from_str_radix(world, 16).ok().zip(namespace.parse().ok())
+    });
+    Ok(Findings { health: Health { version, warnings, obstacles, others, namespace }, missing_rights })
 }
 
 /// The runs of all servers, and how often each was emptied.

@@ -70,6 +70,10 @@ fn info(call: &mut Call<'_>) -> Planned {
     for (title, _, write) in SECTIONS.into_iter().filter(|(title, by_default, _)| wanted(title, *by_default)) {
         begin(&mut text, title);
         write(call.server, &topology, &mut text);
+        // By this a migration knows that its old store is the very namespace that moves.
+        if let ("Server", Ok(namespace)) = (title, call.namespace()) {
+            line(&mut text, "sojourn_namespace", format_args!("{:032x}/{}", topology.region.world, namespace.id.0));
+        }
     }
     if !wanted(KEYSPACE, true) {
         call.reply.verbatim(&text);
@@ -108,7 +112,6 @@ fn server(server: &Server, topology: &Topology, text: &mut String) {
     line(text, "redis_version", REDIS_VERSION);
     line(text, "redis_mode", if server.options.cluster { "cluster" } else { "standalone" });
     line(text, "sojourn_version", env!("CARGO_PKG_VERSION"));
-    line(text, "sojourn_world", format_args!("{:032x}", topology.region.world));
     line(text, "sojourn_region", &topology.region.name);
     line(text, "sojourn_node", topology.region.members.get(&topology.this_node).map_or("", |member| &member.name));
     line(text, "os", format_args!("{} {}", std::env::consts::OS, std::env::consts::ARCH));
