@@ -11,6 +11,19 @@ use std::{
 /// How often the files are looked at: as often as by those who use them.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
 
+/// The files with the certificates that the node shows and trusts, by the names that the metric gives them.
+pub fn files(NodeConfig { tls, client_tls, .. }: &NodeConfig) -> Vec<(&'static str, PathBuf)> {
+    let authority = tls.as_ref().map(|files| &files.authority);
+    let of_clients = client_tls.as_ref().and_then(|options| options.authority.as_ref());
+    let files = [
+        ("tls", tls.as_ref().map(|files| &files.certificate)),
+        ("client_tls", client_tls.as_ref().map(|options| &options.certificate)),
+        ("authority", authority),
+        ("client_authority", of_clients.filter(|_| of_clients != authority)),
+    ];
+    files.into_iter().filter_map(|(name, file)| Some((name, file?.clone()))).collect()
+}
+
 /// Registers the metric, and keeps it up to date until the task is cancelled.
 ///
 /// # Errors
@@ -22,16 +35,14 @@ pub fn measure(config: &NodeConfig, registry: &Registry) -> anyhow::Result<()> {
     );
     let ends = GaugeVec::new(options, &["certificate", "file"])?;
     registry.register(Box::new(ends.clone()))?;
-    let nodes = config.tls.as_ref().map(|files| ("tls", files.certificate.clone()));
-    let clients = config.client_tls.as_ref().map(|options| ("client_tls", options.certificate.clone()));
-    let files: Vec<(&str, PathBuf)> = nodes.into_iter().chain(clients).collect();
+    let files = files(config);
     if !files.is_empty() {
         tokio::spawn(async move {
             loop {
                 for (name, file) in &files {
                     // An unreadable file is reported by those who use it.
                     let pem = tokio::fs::read(file).await.unwrap_or_default();
-                    if let Some(certificate) = Description::of_pem(&pem) {
+                    if let Some(certificate) = Description::that_counts(&pem) {
                         let file = absolute(file).unwrap_or_else(|_| file.clone()).display().to_string();
                         ends.with_label_values(&[*name, file.as_str()]).set(certificate.ends_at_s as f64);
                     }

@@ -173,9 +173,8 @@ impl Running {
         let (close, closing) = watch::channel(false);
         let (stop, stopped) = watch::channel(false);
         // Probes are answered from the beginning. If the start fails, `stop` is dropped, which ends the endpoint.
-        let certificates =
-            [config.tls.as_ref().map(|tls| &tls.certificate), config.client_tls.as_ref().map(|tls| &tls.certificate)];
-        let endpoint = Endpoint::new(READING, certificates.into_iter().flatten().cloned().collect());
+        let certificates = certificate_ages::files(&config).into_iter().map(|(_, file)| file);
+        let endpoint = Endpoint::new(READING, certificates.collect());
         let client_tls = config.client_tls.as_ref().map(|options| ClientTls::open(&env, options)).transpose()?;
         let port_tls =
             |protocol| client_tls.as_ref().map(|tls| PortTls { tls: tls.clone(), protocol, is_open: config.insecure });

@@ -214,6 +214,7 @@ fn renew((within_ms, all): (u64, bool), place: &OutputDirectory) -> anyhow::Resu
         let name = file.file_stem().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
         let ends_soon = days_left(&certificate) < within.cast_signed();
         match (certificate.is_authority, ends_soon || all && !certificate.is_authority) {
+            (true, true) if name == "authority" && certificate.name == AUTHORITY_NAME => renew_authority(&file, place)?,
             (true, true) => tell(&format!(
                 "{} ends in {} days. `docs/security.md` says how to change to another authority without a pause",
                 file.display(),
@@ -251,13 +252,35 @@ fn init(OutputDirectory { dir, days }: &OutputDirectory) -> anyhow::Result<()> {
         );
     }
     fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
-    let mut params = params(AUTHORITY_NAME, *days);
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    let authority = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
+    let authority = CertifiedIssuer::self_signed(authority_params(*days), KeyPair::generate()?)?;
     write(&key, KEY_MODE, &authority.key().serialize_pem())?;
     write(&certificate, CERTIFICATE_MODE, &authority.pem())?;
     tell(&format!("{} and {} are good for {days} days", certificate.display(), key.display()))
+}
+
+/// Certifies the authority's key anew. With the same name and key, whoever trusts either certificate trusts all that the authority
+/// has certified, so the new one can be handed out at leisure until the old one ends.
+fn renew_authority(file: &Path, OutputDirectory { dir, days }: &OutputDirectory) -> anyhow::Result<()> {
+    let renewed = authority_params(*days).self_signed(&authority_key(dir)?)?.pem();
+    let before = fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
+    let others = before.split_once("-----END CERTIFICATE-----").map_or("", |(_, others)| others.trim_start());
+    write(file, CERTIFICATE_MODE, &(renewed + others))?;
+    tell(&format!("{} is good for {days} days: give it to all clients, then to all nodes", file.display()))
+}
+
+fn authority_params(days: u32) -> CertificateParams {
+    let mut params = params(AUTHORITY_NAME, days);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    params
+}
+
+fn authority_key(dir: &Path) -> anyhow::Result<KeyPair> {
+    let file = dir.join("authority.key");
+    let pem = fs::read_to_string(&file).with_context(|| {
+        format!("cannot read {}: `sojourn certs init --dir {}` makes it", file.display(), dir.display())
+    })?;
+    KeyPair::from_pem(&pem).with_context(|| format!("{} holds no private key", file.display()))
 }
 
 /// Makes a certificate for these hosts and purposes.
@@ -272,13 +295,8 @@ fn certify(
         !name.is_empty() && name.chars().all(plain) && !name.starts_with('.') && name != "authority",
         "{name:?} cannot be the name of files here: use letters, digits, `-`, `_` and `.`, such as na-1"
     );
-    let file = dir.join("authority.key");
-    let pem = fs::read_to_string(&file).with_context(|| {
-        format!("cannot read {}: `sojourn certs init --dir {}` makes it", file.display(), dir.display())
-    })?;
-    let key = KeyPair::from_pem(&pem).with_context(|| format!("{} holds no private key", file.display()))?;
     // A signature needs only the authority's name and key, so its certificate is not read.
-    let authority = Issuer::new(params(AUTHORITY_NAME, *days), key);
+    let authority = Issuer::new(authority_params(*days), authority_key(dir)?);
     let mut params = params(name, *days);
     let named = |host: &String| match host.parse() {
         Ok(address) => Ok(SanType::IpAddress(address)),
@@ -361,7 +379,8 @@ mod tests {
             run(&CertsArgs { command: Command::Renew { within: within * 86_400_000, all, place: place() } })
         };
         let key = || fs::read(&files.key).expect("a key");
-        let before = key();
+        let (before, first_authority) = (key(), file("first-authority.crt"));
+        fs::copy(&files.authority, &first_authority).expect("a copy");
         renew(20, false).expect("nothing to do");
         assert_eq!(key(), before, "it is good for 30 days");
         for (within, all) in [(40, false), (20, true)] {
@@ -370,6 +389,13 @@ mod tests {
             assert_ne!(key(), before);
         }
         Certificates::open(&RealEnv::current(), &files).expect("taken, too");
+        assert_ne!(
+            fs::read(&files.authority).ok(),
+            fs::read(&first_authority).ok(),
+            "the authority ended soon as well"
+        );
+        let unaware = Files { authority: first_authority, ..files.clone() };
+        Certificates::open(&RealEnv::current(), &unaware).expect("taken by who still has the first one");
         let mode = || fs::metadata(&files.key).expect("a key").mode() & 0o777;
         assert_eq!(mode(), KEY_MODE);
         fs::set_permissions(&files.key, Permissions::from_mode(0o640)).expect("a key for the node's group");

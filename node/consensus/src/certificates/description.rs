@@ -6,6 +6,11 @@ use x509_parser::{
     prelude::{FromDer, X509Certificate},
 };
 
+/// How many days before its end people are told of a certificate. An authority's has to be carried to all clients as well.
+pub const WARNED_DAYS: u64 = 14;
+/// See [`WARNED_DAYS`].
+pub const AUTHORITY_WARNED_DAYS: u64 = 30;
+
 /// A certificate's contents, as far as they matter here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
@@ -28,8 +33,19 @@ pub struct Description {
 impl Description {
     /// Describes the first certificate in a PEM file; `None` if there is none.
     pub fn of_pem(pem: &[u8]) -> Option<Self> {
-        let der = CertificateDer::pem_slice_iter(pem).next()?.ok()?;
-        let (_, certificate) = X509Certificate::from_der(&der).ok()?;
+        Self::of_der(&CertificateDer::pem_slice_iter(pem).next()?.ok()?)
+    }
+
+    /// Describes the certificate with which a PEM file stops being of use: the first, or the one that ends last if the file lists
+    /// authorities, of which some may be on their way out.
+    pub fn that_counts(pem: &[u8]) -> Option<Self> {
+        let first = Self::of_pem(pem)?;
+        let all = CertificateDer::pem_slice_iter(pem).filter_map(|der| Self::of_der(&der.ok()?));
+        if first.is_authority { all.max_by_key(|authority| authority.ends_at_s) } else { Some(first) }
+    }
+
+    fn of_der(der: &[u8]) -> Option<Self> {
+        let (_, certificate) = X509Certificate::from_der(der).ok()?;
         let names = certificate.subject_alternative_name().ok().flatten();
         let names = names.map(|names| &names.value.general_names);
         let usage = certificate.extended_key_usage().ok().flatten().map(|usage| usage.value);

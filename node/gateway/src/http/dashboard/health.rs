@@ -10,6 +10,7 @@ use crate::{
     http::api::Rebalance,
     notation::{about, about_bytes},
 };
+use sojourn_consensus::certificates::{AUTHORITY_WARNED_DAYS, WARNED_DAYS};
 use sojourn_core::{clock::CLOCKS_APART_MS_MAX, ids::SLOTS};
 use std::{fmt::Display, net::IpAddr};
 
@@ -38,8 +39,7 @@ const DISK_FREE_MIB_ENOUGH: u64 = 20 << 10;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
-/// From when on certificates should be renewed, and when it becomes urgent.
-const CERTIFICATE_MS_MIN: u64 = 21 * DAY_MS;
+/// When the renewal of a certificate becomes urgent.
 const CERTIFICATE_MS_CRITICAL: u64 = 3 * DAY_MS;
 
 /// Copying that saved nothing for this long is stuck.
@@ -205,7 +205,7 @@ fn disk_and_certificates(picture: &Picture, found: &mut Vec<Finding>) {
     }
     for certificate in &picture.certificates {
         let left = certificate.ends_at.saturating_sub(picture.at);
-        if left > CERTIFICATE_MS_MIN {
+        if left >= DAY_MS * if certificate.is_authority { AUTHORITY_WARNED_DAYS } else { WARNED_DAYS } {
             continue;
         }
         let (severity, ends) = match left {
@@ -214,7 +214,7 @@ fn disk_and_certificates(picture: &Picture, found: &mut Vec<Finding>) {
             _ => (Warning, format!("expires in {}", about(left))),
         };
         let what = format!("The certificate {} of {node} {ends}.", certificate.file);
-        found.push(finding(severity, ("certificate", &certificate.file), what, "sojourn certs --help"));
+        found.push(finding(severity, ("certificate", &certificate.file), what, "sojourn certs renew"));
     }
 }
 

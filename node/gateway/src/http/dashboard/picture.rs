@@ -137,6 +137,8 @@ pub struct CertificateEnd {
     pub file: String,
     /// When it ends, in ms since the Unix epoch.
     pub ends_at: u64,
+    /// Whether it certifies others.
+    pub is_authority: bool,
 }
 
 /// Something that is, or was, not as it should be.

@@ -210,8 +210,8 @@ impl Watcher {
 
     fn certificate_end(&self, file: &Path) -> Option<CertificateEnd> {
         let pem = self.region.env().disk.read(file, CERTIFICATE_BYTES_MAX).ok()?;
-        let ends_at = Description::of_pem(&pem)?.ends_at_s * 1_000;
-        Some(CertificateEnd { file: file.display().to_string(), ends_at })
+        let Description { ends_at_s, is_authority, .. } = Description::that_counts(&pem)?;
+        Some(CertificateEnd { file: file.display().to_string(), ends_at: ends_at_s * 1_000, is_authority })
     }
 }
 

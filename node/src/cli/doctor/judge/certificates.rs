@@ -10,6 +10,7 @@ use crate::cli::{
         thresholds::Thresholds,
     },
 };
+use sojourn_consensus::certificates::AUTHORITY_WARNED_DAYS;
 use sojourn_gateway::notation::{about, show_duration};
 use std::path::Path;
 
@@ -26,20 +27,27 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
             is_known = true;
             let left_ms = (figure.value * 1_000.0) as u64;
             let left_ms = left_ms.saturating_sub(seen.now_ms);
+            let warning = thresholds.certificate.warning;
+            let warning = if is_authority(figure) { warning.max(AUTHORITY_WARNED_DAYS * 86_400_000) } else { warning };
             let severity = match left_ms {
                 left if left < thresholds.certificate.critical => Severity::Critical,
-                left if left < thresholds.certificate.warning => Severity::Warning,
+                left if left < warning => Severity::Warning,
                 _ => continue,
             };
             let certificate = figure.label("certificate");
             let ends = if left_ms == 0 { "has ended".to_owned() } else { format!("ends in {}", about(left_ms)) };
-            let problem = format!("The certificate {certificate} of {} {ends}.", node.node);
+            let clients = if is_authority(figure) { " Clients need the renewed one, too." } else { "" };
+            let problem = format!("The certificate {certificate} of {} {ends}.{clients}", node.node);
             let within_ms = thresholds.certificate.warning.max(thresholds.certificate.critical);
             let remedy = renew(node, figure, &seen.authority, within_ms);
             findings.push(Finding::new(severity, &format!("{} {certificate}", node.node), problem, remedy));
         }
     }
     is_known.then_some(findings)
+}
+
+fn is_authority(figure: &Figure) -> bool {
+    figure.label("certificate").ends_with("authority")
 }
 
 /// Makes certificates anew where the authority's key is, for the same names, and carries this one to its node, which notices.
@@ -56,9 +64,11 @@ fn renew(node: &SeenNode, figure: &Figure, authority: &str, within_ms: u64) -> S
     };
     let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
     let [certificate, key] = ["pem", "key"].map(|kind| word(&format!("{authority}/{name}.{kind}")));
+    // The authority's key stays where it is.
+    let files = if is_authority(figure) { certificate } else { format!("{certificate} {key}") };
     format!(
         "sojourn certs renew{within} --dir {} && \
-         rsync --rsync-path='sudo rsync' --chown=root:sojourn --chmod=F640 {certificate} {key} {}",
+         rsync --rsync-path='sudo rsync' --chown=root:sojourn --chmod=F640 {files} {}",
         word(authority),
         word(&format!("{host}:{directory}/"))
     )
@@ -95,6 +105,16 @@ mod tests {
             "sojourn certs renew --dir certs && rsync --rsync-path='sudo rsync' --chown=root:sojourn --chmod=F640 \
              certs/na-0-tls.pem certs/na-0-tls.key 10.0.0.1:/etc/sojourn/"
         );
+    }
+
+    #[test]
+    fn an_authority_is_told_of_a_month_before_and_keeps_its_key() {
+        let mut seen = healthy::world();
+        let ends_s = seen.now_ms / 1_000 + 29 * 86_400;
+        let labels = r#"certificate="authority",file="/etc/sojourn/authority.pem""#;
+        seen.nodes[0].figures = Figures::parse(&format!("{EXPIRES}{{{labels}}} {ends_s}\n"));
+        let found = judge(&seen, &Thresholds::usual()).expect("known");
+        assert!(found[0].remedy.ends_with("F640 certs/authority.pem 10.0.0.1:/etc/sojourn/"), "{found:?}");
     }
 
     #[test]

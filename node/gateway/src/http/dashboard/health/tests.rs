@@ -167,11 +167,11 @@ fn old_copies_count_only_of_regions_that_are_there() {
 #[test]
 fn certificates_are_renewed_in_time() {
     let ends_in = |days| {
-        let end = CertificateEnd { file: "node.pem".to_owned(), ends_at: NOW + days * DAY_MS };
+        let end = CertificateEnd { file: "node.pem".to_owned(), ends_at: NOW + days * DAY_MS, is_authority: false };
         after(|picture| picture.certificates = vec![end])
     };
-    assert_eq!(ends_in(90), [""; 0]);
-    assert!(ends_in(20)[0].starts_with("Warning certificate: The certificate node.pem of na-1 expires in 20d."));
+    assert_eq!(ends_in(14), [""; 0]);
+    assert!(ends_in(13)[0].starts_with("Warning certificate: The certificate node.pem of na-1 expires in 13d."));
     assert!(ends_in(1)[0].starts_with("Critical"));
     assert!(ends_in(0)[0].contains("has expired"));
 }
