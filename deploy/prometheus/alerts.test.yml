@@ -80,6 +80,33 @@ tests:
         exp_samples:
           - { labels: '{alertname="SojournUnavailable", severity="critical"}', value: 1 }
 
+  - name: requests fail, and Prometheus asks seldom
+    interval: 70s
+    input_series:
+      - { series: 'sojourn_operations_total{instance="a", result="unavailable"}', values: "0x4 9x4 10+7x10" }
+    promql_expr_test:
+      - { eval_time: 10m, expr: 'max_over_time(ALERTS{alertstate="firing"}[10m])' }
+      - eval_time: 15m
+        expr: count by (alertname) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="SojournUnavailable"}', value: 1 }
+
+  - name: a pod has no address, and a whole region has none
+    interval: 15s
+    input_series:
+      - { series: 'up{job="sojourn", node_region="na", instance="a"}', values: "1x40" }
+      - { series: 'up{job="sojourn", node_region="na", instance="b"}', values: "1x40" }
+      - { series: 'up{job="sojourn", node_region="na", instance="c"}', values: "1x19 stale" }
+      - { series: 'sojourn_region_nodes{node_region="na", instance="a"}', values: "3x40" }
+      - { series: 'up{job="sojourn", node_region="eu", instance="d"}', values: "1x19 stale" }
+    promql_expr_test:
+      - { eval_time: 4m, expr: 'ALERTS' }
+      - eval_time: 8m
+        expr: count by (alertname, node_region) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - { labels: '{alertname="SojournNodeDown", node_region="na"}', value: 1 }
+          - { labels: '{alertname="SojournRegionDown", node_region="eu"}', value: 1 }
+
   - name: a replica is gone, another one does not keep up
     interval: 1m
     input_series:
@@ -125,6 +152,7 @@ tests:
       - { series: 'sojourn_clock_ahead_seconds{instance="a"}', values: "-7x20" }
       - { series: 'sojourn_certificate_expires_seconds{instance="a", certificate="tls"}', values: "864000x20" }
       - { series: 'sojourn_certificate_expires_seconds{instance="b", certificate="tls"}', values: "86400x20" }
+      - { series: 'sojourn_certificate_expires_seconds{instance="c", certificate="authority"}', values: "2500000x20" }
     alert_rule_test:
       - eval_time: 10m
         alertname: SojournClockWrong
@@ -140,6 +168,7 @@ tests:
           - { labels: '{alertname="SojournCertificateEnds", severity="warning", instance="a"}', value: 1 }
           - { labels: '{alertname="SojournCertificateEnds", severity="warning", instance="b"}', value: 1 }
           - { labels: '{alertname="SojournCertificateEnds", severity="critical", instance="b"}', value: 1 }
+          - { labels: '{alertname="SojournCertificateEnds", severity="warning", instance="c"}', value: 1 }
 
   - name: a region is lost, fenced, and written by another one
     interval: 15s

@@ -12,8 +12,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer; one more node lost may stop writes"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/nodes.md
+      - alert: SojournNodeDown
+        expr: |
+          # A pod without an address is no target, so it is not in `up`.
+          max by (node_region) (sojourn_region_nodes) - count by (node_region) (up{job="sojourn"}) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} nodes of {{ $labels.node_region }} are not among the targets: they have no address, or were never added"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/nodes.md
       - alert: SojournRegionDown
-        expr: sum by (node_region) (up{job="sojourn"}) <= 0.5 * count by (node_region) (up{job="sojourn"})
+        expr: |
+          sum by (node_region) (up{job="sojourn"}) <= 0.5 * count by (node_region) (up{job="sojourn"})
+            or count by (node_region) (last_over_time(up{job="sojourn"}[6h])) unless count by (node_region) (up{job="sojourn"})
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -34,7 +45,12 @@ groups:
           summary: "group {{ $labels.group }} of {{ $labels.node_region }} has no leader: do most of its nodes run?"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/leaders.md
       - alert: SojournUnavailable
-        expr: sum by (node_region) (increase(sojourn_operations_total{result="unavailable"}[1m])) > 0
+        expr: |
+          # A minute has no two samples where Prometheus asks once a minute, as it does unless it is told otherwise.
+          sum by (node_region) (
+            increase(sojourn_operations_total{result="unavailable"}[1m])
+              or 60 * irate(sojourn_operations_total{result="unavailable"}[5m])
+          ) > 0
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -81,7 +97,9 @@ groups:
           summary: "the clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} away from the others; it leads nothing"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/clocks.md
       - alert: SojournCertificateEnds
-        expr: sojourn_certificate_expires_seconds - time() < 14 * 86400
+        expr: |
+          sojourn_certificate_expires_seconds - time() < 14 * 86400
+            or sojourn_certificate_expires_seconds{certificate=~".*authority"} - time() < 30 * 86400
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -22,6 +22,7 @@ pub struct Scraped {
     ready: IntGauge,
     busy: Gauge,
     clock_ahead: Gauge,
+    nodes: IntGauge,
     nodes_wanted: IntGauge,
     groups: Groups,
     log: LogGauges,
@@ -117,6 +118,7 @@ impl Scraped {
                 "How far the clock is ahead of the other nodes' clocks, or behind if negative. A node that is more than \
                  a second off leads nothing.",
             )?,
+            nodes: make.gauge("region_nodes", "How many nodes the region has, those that are down included.")?,
             nodes_wanted: make.gauge(
                 "region_nodes_wanted",
                 "How many nodes the region should have, told by who leads the system group; 0 by others.",
@@ -201,6 +203,7 @@ impl Scraped {
         self.ready.set(i64::from(status.ready));
         self.busy.set(status.busy_permille.map_or(0.0, |permille| f64::from(permille) / 1_000.0));
         self.clock_ahead.set(status.clock_ahead_ms.unwrap_or(0) as f64 / 1_000.0);
+        self.nodes.set(signed(node.region().members.len() as u64));
         self.nodes_wanted.set(status.advice.map_or(0, |advice| advice.wanted.into()));
         self.take_groups(&status);
         self.take_log(node, &status);
