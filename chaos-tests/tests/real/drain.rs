@@ -166,7 +166,7 @@ fn drain_under_visits(world: &mut World, told: &[AtomicU64], failed: impl Fn() -
 /// Which sessions that nobody asks for are still at home in `na`, as any region knows.
 fn idle_of_na(world: &World) -> anyhow::Result<Vec<String>> {
     let which = Which { pattern: Some("idle:*".to_owned()), ..Which::default() };
-    let list = List { which, limit: Some(1_000), from: None, show_ids: true };
+    let list = List { which, limit: Some(1_000), from: None, show_ids: true, listed_as: None };
     let mut left = Vec::new();
     for region in world.regions() {
         let page: Page = serde_json::from_str(&post(region, "/v1/sessions/list", &list)?)?;

@@ -3,9 +3,11 @@
 use super::profile::{Access, HEADING, WhoArgs};
 use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use sojourn_gateway::http::api::{Problem, Status};
 use std::{
@@ -31,6 +33,9 @@ const PORT: u16 = 7402;
 
 /// How long to wait for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a node may take to show that it lives, while there are others to ask.
+const LIVES_WITHIN: Duration = Duration::from_secs(1);
 
 /// How long to wait for an answer. This is longer than a node waits for its region.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -91,6 +96,8 @@ pub struct Client {
     who: WhoArgs,
     /// How to ask, or why that is not known: the first request says so.
     access: Arc<anyhow::Result<Access>>,
+    /// The node that last showed that it lives.
+    lively: Arc<Mutex<Option<String>>>,
 }
 
 impl Client {
@@ -105,12 +112,17 @@ impl Client {
             // Nodes tell the addresses of others without `https://`.
             access.is_secure |= nodes.iter().any(|node| node.starts_with("https://"));
         }
-        Self { nodes, who: args.who.clone(), access: Arc::new(access) }
+        Self { nodes, who: args.who.clone(), access: Arc::new(access), lively: Arc::default() }
     }
 
     /// Uses one node of this machine.
     pub fn of(node: String) -> Self {
-        Self { nodes: vec![node], who: WhoArgs::default(), access: Arc::new(Ok(Access::default())) }
+        Self {
+            nodes: vec![node],
+            who: WhoArgs::default(),
+            access: Arc::new(Ok(Access::default())),
+            lively: Arc::default(),
+        }
     }
 
     /// The same client without a login, for nodes that this authority certifies; `None` if its certificate cannot be read here.
@@ -139,6 +151,7 @@ impl Client {
     pub fn turn_to_another(&mut self) {
         if !self.nodes.is_empty() {
             self.nodes.rotate_left(1);
+            *self.lively.lock() = None;
         }
     }
 
@@ -236,11 +249,32 @@ impl Client {
         Err(Refused { status, text }.into())
     }
 
+    /// The nodes, with one that lives in front. A frozen one takes connections and answers nothing.
+    async fn in_order(&self) -> Vec<&String> {
+        let (mut nodes, last): (Vec<&String>, _) = (self.nodes.iter().collect(), self.lively.lock().clone());
+        nodes.sort_by_key(|node| Some(*node) != last.as_ref());
+        if nodes.len() == 1 {
+            return nodes;
+        }
+        for at in 0..nodes.len() {
+            if self.at(nodes[at]).lives().await {
+                *self.lively.lock() = Some(nodes[at].clone());
+                nodes.rotate_left(at);
+                break;
+            }
+        }
+        nodes
+    }
+
+    fn lives(self) -> BoxFuture<'static, bool> {
+        Box::pin(async move { matches!(tokio::time::timeout(LIVES_WITHIN, self.text("/livez")).await, Ok(Ok(_))) })
+    }
+
     /// Connects to the first node that accepts a connection. Only connecting is retried on other nodes: once a
     /// request was sent, it may have been executed. Returns the node's address and what to call its host.
     async fn connect(&self, access: &Access) -> anyhow::Result<(String, String, Box<dyn Stream>)> {
         let (mut reasons, mut disbelief) = (BTreeSet::new(), None);
-        for node in &self.nodes {
+        for node in self.in_order().await {
             let (is_secure, address) = access.way_to(node);
             let address = with_port(address);
             let reached = reach(&address, access.authorization.is_none());

@@ -9,8 +9,12 @@ use super::{
 };
 use anyhow::{Context, ensure};
 use clap::Args;
+use rustix::{process::getpid, termios::tcgetpgrp};
 use serde::Serialize;
-use std::io::{IsTerminal, Write, stderr, stdin, stdout};
+use std::{
+    fs::File,
+    io::{IsTerminal, Write, stderr, stdin, stdout},
+};
 
 /// Whether to ask.
 #[derive(Clone, Copy, Debug, Default, Args)]
@@ -39,9 +43,13 @@ enum Expected<'a> {
     Name(&'a str),
 }
 
-/// Whether somebody sees what is printed, and can answer.
+/// Whether somebody is there who can answer.
+///
+/// If the output goes elsewhere, that is so for a command that was typed: a shell makes it a job of its own, and one in a script
+/// it does not.
 pub fn is_attended() -> bool {
-    stdin().is_terminal() && stdout().is_terminal()
+    let is_typed = || tcgetpgrp(stdin()).is_ok_and(|foreground| foreground == getpid());
+    stdin().is_terminal() && (stdout().is_terminal() || is_typed())
 }
 
 impl ConsentArgs {
@@ -71,7 +79,11 @@ impl ConsentArgs {
             Expected::Yes => "Go on? [y/N] ".to_owned(),
             Expected::Name(name) => format!("This cannot be undone. Type {name} to go on: "),
         };
-        output::print(&format!("{foreseen}{question}"))?;
+        let question = format!("{foreseen}{question}");
+        match stdout().is_terminal() {
+            true => output::print(&question)?,
+            false => File::options().write(true).open("/dev/tty")?.write_all(question.as_bytes())?,
+        }
         let mut answer = String::new();
         stdin().read_line(&mut answer).context("cannot read the answer")?;
         ensure!(expected.is_met_by(&answer), "nothing was changed");

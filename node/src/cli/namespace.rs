@@ -156,7 +156,10 @@ pub async fn run(args: NamespaceArgs) -> anyhow::Result<()> {
         Act::Drop { name, consent } => {
             let which = Which { namespace: name.clone(), ..Which::default() };
             let counted = client.post("/v1/sessions/count", &which).await;
-            consent.ask_for_name(&name, &or_why_not(counted.map(|counted| dropped(&name, counted)))?)?;
+            // The node refuses that one, and says why.
+            if name != "default" {
+                consent.ask_for_name(&name, &or_why_not(counted.map(|counted| dropped(&name, counted)))?)?;
+            }
             let Done { .. } = client.delete(&path("/v1/namespaces", &name)).await?;
             output::print(&format!("Namespace {name} is dropped.\n"))
         }
@@ -172,7 +175,7 @@ fn dropped(name: &str, Counted { sessions, bytes }: Counted) -> String {
             format!("Its {count} sessions ({}) end in all regions: their users are logged out.", about_bytes(bytes))
         }
     };
-    format!("{name} is gone with its settings and its password. {ended}\n")
+    format!("{name} will be gone with its settings and its password. {ended}\n")
 }
 
 /// The path of a namespace, with characters escaped that no valid name has.

@@ -13,8 +13,8 @@ use anyhow::bail;
 use clap::{Args, Subcommand};
 use sojourn_gateway::{
     http::api::{
-        Counted, Destroyed, Find, Found, List, MoveSession, MovedSession, Page, RevokeOthers, RevokeUser, RevokedUser,
-        Session, SetTtl, Which,
+        Counted, Destroyed, Find, Found, List, MoveSession, MovedSession, Namespace, Page, RevokeOthers, RevokeUser,
+        RevokedUser, Session, SetTtl, Which,
     },
     notation::{about, about_bytes},
 };
@@ -31,7 +31,7 @@ Examples:
 /// Look at sessions and end them.
 ///
 /// An id is a credential: whoever has it is logged in. So lists show a hash of the id, which is the same on every
-/// node, unless --show-ids is given. Ids are never in URLs or logs.
+/// node, unless --show-ids is given. The other commands take that hash in place of the id. Ids are never in URLs or logs.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct SessionArgs {
@@ -138,6 +138,21 @@ enum Act {
     },
 }
 
+impl Act {
+    /// The ids that were typed.
+    fn ids(&mut self) -> &mut [String] {
+        match self {
+            Self::Get { id, .. }
+            | Self::Trace { id, .. }
+            | Self::Destroy { id }
+            | Self::Move { id, .. }
+            | Self::Ttl { id, .. } => std::slice::from_mut(id),
+            Self::Revoke { except, .. } => except,
+            Self::List { .. } | Self::Count { .. } | Self::Stats(_) => &mut [],
+        }
+    }
+}
+
 /// Selects sessions.
 #[derive(Clone, Debug, Args)]
 struct Filters {
@@ -172,8 +187,11 @@ impl Filters {
 /// # Errors
 /// What went wrong, and what to do about it.
 pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
-    let SessionArgs { node, namespace, act } = args;
+    let SessionArgs { node, namespace, mut act } = args;
     let client = &Client::new(&node);
+    for id in act.ids() {
+        look_up(client, &namespace, id).await?;
+    }
     match act {
         Act::Get { id, values, output } => {
             let session = find(client, &namespace, id, values).await?;
@@ -181,7 +199,7 @@ pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
         }
         Act::Trace { id, output } => trace::run(client, namespace, id, output).await,
         Act::List { which, limit, show_ids, output, watch } => {
-            let list = List { which: which.within(&namespace), limit: None, from: None, show_ids };
+            let list = List { which: which.within(&namespace), limit: None, from: None, show_ids, listed_as: None };
             let limit = if limit == 0 { u64::MAX } else { limit };
             let answer = async || {
                 let page = collect(client, list.clone(), limit).await?;
@@ -212,9 +230,11 @@ pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
             output.print(&destroyed, |destroyed| format!("{} other sessions ended.\n", destroyed.destroyed))
         }
         Act::Revoke { user, except: _, wait, output } => {
-            let revoked: RevokedUser =
-                client.post("/v1/sessions/revoke", &RevokeUser { namespace, user, wait_ms: wait }).await?;
-            output.print(&revoked, revocation)
+            let body = RevokeUser { namespace: namespace.clone(), user, wait_ms: wait };
+            let revoked: RevokedUser = client.post("/v1/sessions/revoke", &body).await?;
+            let is_in_vain = revoked.destroyed == 0 && revoked.pending.is_empty();
+            let doubt = if is_in_vain { knows_no_users(client, &namespace).await } else { None };
+            output.print(&revoked, |revoked| doubt.unwrap_or_else(|| revocation(revoked)))
         }
         Act::Move { id, to } => {
             let body = MoveSession { namespace, id, to: to.clone() };
@@ -237,6 +257,30 @@ pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
             output.print(&session, |session| format!("{}\n", ends(session)))
         }
     }
+}
+
+/// Replaces the hash that a list has shown by the id of its session, if that lives.
+async fn look_up(client: &Client, namespace: &str, id: &mut String) -> anyhow::Result<()> {
+    if id.strip_prefix('#').is_some_and(|hash| hash.len() == 16 && hash.bytes().all(|byte| byte.is_ascii_hexdigit())) {
+        let which = Which { namespace: namespace.to_owned(), ..Which::default() };
+        let list = List { which, show_ids: true, listed_as: Some(id.clone()), ..List::default() };
+        if let Some(session) = collect(client, list, 1).await?.sessions.pop() {
+            *id = session.id;
+        }
+    }
+    Ok(())
+}
+
+/// Says so if a namespace has no way to tell the users of the sessions that Redis clients write.
+async fn knows_no_users(client: &Client, namespace: &str) -> Option<String> {
+    let Namespace { settings, .. } = client.get(&super::namespace::path("/v1/namespaces", namespace)).await.ok()?;
+    let is_set = |name: &str, unset: &str| settings.get(name).is_some_and(|value| value != unset);
+    (!is_set("fields", "opaque") || !is_set("user_path", "")).then(|| {
+        format!(
+            "No session of this user was found. Those that Redis clients write live on, because {namespace} does not know whose they are.\n  \
+             sojourn namespace set {namespace} --fields json --user-path passport.user   # or wherever they name the user; from their next save on\n"
+        )
+    })
 }
 
 async fn find(client: &Client, namespace: &str, id: String, values: bool) -> anyhow::Result<Session> {

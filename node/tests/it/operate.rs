@@ -19,12 +19,13 @@ fn people_are_asked_scripts_are_told_and_both_see_the_whole_region() {
     a_person_is_asked_and_watches(&world);
     what_destroys_takes_a_name(&world);
     figures_are_those_of_all_nodes(&world);
+    sessions_are_ended_as_they_are_listed(&world);
 }
 
-/// Runs `sojourn` at a terminal of its own, where somebody types this.
+/// Runs a line with `sojourn` at a terminal of its own, where somebody types this.
 fn at_terminal(world: &World<'_>, command: &str, typed: &str) -> Said {
     let nodes = format!("127.0.0.1:{},127.0.0.1:{}", world.base_port + 2, world.base_port + 12);
-    let line = format!("{} {command}", env!("CARGO_BIN_EXE_sojourn"));
+    let line = command.replacen("sojourn", env!("CARGO_BIN_EXE_sojourn"), 1);
     let mut terminal = Command::new("script");
     terminal.args(["--quiet", "--return", "--command", &line, "/dev/null"]).env("SOJOURN_NODE", nodes);
     terminal.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -61,28 +62,47 @@ fn a_script_is_told_and_goes_on(world: &World<'_>) {
 }
 
 fn a_person_is_asked_and_watches(world: &World<'_>) {
-    let refused = at_terminal(world, "cluster drain na-1", "n\n");
+    let refused = at_terminal(world, "sojourn cluster drain na-1", "n\n");
     assert!(refused.code == 1 && refused.out.contains("Go on? [y/N]"), "{refused:?}");
     assert!(refused.out.contains("nothing was changed") && !is_draining(world, "na-1"), "{refused:?}");
 
-    let drained = at_terminal(world, "cluster drain na-1", "y\n");
+    let drained = at_terminal(world, "sojourn cluster drain na-1", "y\n");
     assert_eq!(drained.code, 0, "{drained:?}");
     until("the node has heard of it", || is_draining(world, "na-1"));
     for seen in ["Ctrl-C ends the watching, not the work.", "na-1 leads nothing any more and keeps "] {
         assert!(drained.out.contains(seen), "{seen}: {drained:?}");
     }
-    let undone = at_terminal(world, "cluster drain na-1 --undo", "");
+    let undone = at_terminal(world, "sojourn cluster drain na-1 --undo", "");
     assert!(undone.code == 0 && !undone.out.contains("Go on?"), "{undone:?}");
     until("the node has heard of it", || !is_draining(world, "na-1"));
 }
 
 fn what_destroys_takes_a_name(world: &World<'_>) {
     world.done(&["namespace", "create", "shop"]);
-    let refused = at_terminal(world, "namespace drop shop", "y\n");
+    let refused = at_terminal(world, "sojourn namespace drop shop", "y\n");
     assert!(refused.code == 1 && refused.out.contains("Type shop to go on"), "{refused:?}");
+    let piped = at_terminal(world, "set -m; sojourn namespace drop shop 2>&1 | cat >/dev/null", "\n");
+    assert!(piped.out.contains("Type shop to go on"), "{piped:?}");
     assert_eq!(world.json(&["namespace", "show", "shop"])["namespace"], "shop");
-    assert_eq!(at_terminal(world, "namespace drop shop", "shop\n").code, 0);
+    let default = world.run(&["namespace", "drop", "default"]);
+    assert!(default.code == 1 && !default.err.contains("gone"), "{default:?}");
+    world.done(&["namespace", "create", "script"]);
+    let script = at_terminal(world, "sojourn namespace drop script | cat", "");
+    assert!(script.out.contains("script is dropped"), "a script is not asked: {script:?}");
+    assert_eq!(at_terminal(world, "sojourn namespace drop shop", "shop\n").code, 0);
     until("the node has heard of it", || world.run(&["namespace", "show", "shop"]).code == 1);
+}
+
+fn sessions_are_ended_as_they_are_listed(world: &World<'_>) {
+    let unknown = world.done(&["session", "revoke", "8"]).out;
+    assert!(unknown.contains("does not know whose they are") && !unknown.contains("logged out"), "{unknown}");
+    let listed = world.json(&["session", "list", "--pattern", "a"])[0]["id"].as_str().expect("a hash").to_owned();
+
+    // A node that is frozen takes connections, as this does.
+    let frozen = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let nodes = format!("{},127.0.0.1:{}", frozen.local_addr().expect("an address"), world.base_port + 2);
+    assert_eq!(world.done(&["session", "destroy", &listed, "--node", &nodes]).out, "The session is destroyed.\n");
+    assert_eq!(world.answer_at(1, "EXISTS a"), ":0");
 }
 
 /// What a node tells of all, once it misses no others than these and all sessions are counted. It waits a second for each.

@@ -115,7 +115,7 @@ pub async fn count(
 }
 
 pub async fn list(State(node): State<Node>, body: Body<List>) -> Result<Json<Page>, HttpError> {
-    let Json(List { which, limit, from, show_ids }) = body?;
+    let Json(List { which, limit, from, show_ids, listed_as }) = body?;
     let namespace = namespaces::find(&node, &which.namespace)?.id;
     let limit = limit.unwrap_or(LIMIT).clamp(1, LIMIT_MAX);
     let filter = filter(&node, which);
@@ -130,8 +130,14 @@ pub async fn list(State(node): State<Node>, body: Body<List>) -> Result<Json<Pag
             break;
         }
         let shard = ShardId(place.shard);
-        let query = Query::Scan { namespace, filter: filter.clone(), from: cursor(place), count: left, until: None };
-        let Answer::Page { lines, next } = read(&node, Some(shard), query).await? else { return Err(other_version()) };
+        let count = if listed_as.is_some() { LIMIT_MAX } else { left };
+        let query = Query::Scan { namespace, filter: filter.clone(), from: cursor(place), count, until: None };
+        let Answer::Page { mut lines, next } = read(&node, Some(shard), query).await? else {
+            return Err(other_version());
+        };
+        if let Some(wanted) = &listed_as {
+            lines.retain(|line| stand_in(&region.mint_key, namespace, &line.id) == *wanted);
+        }
         let now = node.backend.now_ms();
         let shown = |Line { id, view }: &Line| Session::of((name(id), region_name(&node, view.home)), view, false, now);
         page.sessions.extend(lines.iter().map(shown));

@@ -126,6 +126,9 @@ pub struct List {
     /// Whether to show session ids as they are, instead of keyed hashes.
     #[serde(default)]
     pub show_ids: bool,
+    /// Only the session that lists show as this keyed hash. Pages may be empty until it is found.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub listed_as: Option<String>,
 }
 
 /// `POST /v1/sessions/count`, and the filter of a list.
