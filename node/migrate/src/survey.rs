@@ -20,7 +20,7 @@ const PAGE_MIN: usize = 16;
 const PAGE_MAX: usize = 1_024;
 const QUICK: Duration = Duration::from_millis(200);
 
-/// How many sessions three nodes on two cores copy in a second: see `docs/performance.md`.
+/// How many sessions are copied in a second, a little below what three nodes on two cores do: see `docs/performance.md`.
 const COPIED_PER_S: u64 = 10_000;
 
 /// Also the largest value that Redis clients can send at once.
