@@ -18,7 +18,11 @@ use sojourn_core::{
     region::RegionRefusal,
 };
 use sojourn_stores::StoreError;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 /// Why a migration did not do what was asked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -120,6 +124,8 @@ impl MigrationStatus {
         self.current_phase == 5 || self.current_phase >= 3 && (self.is_copied || self.progress.is_whole())
     }
 }
+
+const OVERTAKEN: &str = "the phase has changed meanwhile: look at it again";
 
 /// For how long a request waits for a comparison of all sessions, which goes on afterwards.
 const COMPARISON_WAIT: Duration = Duration::from_secs(7);
@@ -329,7 +335,7 @@ impl Migrations {
         let (phase, now) = (migration.phase, self.0.now_ms());
         let (namespace, migration) = self.migration(name)?;
         if migration.phase != phase {
-            return Err(MigrationError::Blocked("somebody else has changed the phase meanwhile".to_owned()));
+            return Err(MigrationError::Blocked(OVERTAKEN.to_owned()));
         }
         let reached: Reached = self.0.reached(&namespace).await?;
         let blockers = reached.blockers(&migration, now);
@@ -390,21 +396,18 @@ impl Migrations {
     /// # Errors
     /// The phase is not an earlier one.
     pub async fn roll_back(&self, name: &str, to: Option<Phase>) -> Result<MigrationStatus, MigrationError> {
-        let (namespace, migration) = self.migration(name)?;
-        let target = to.or_else(|| Phase::of(migration.phase.number() - 1));
-        let returning = target.and_then(|target| migration.returning(target)).ok_or_else(|| {
-            MigrationError::Phase(format!(
-                "the migration is in phase {}: name an earlier one",
-                migration.phase.number()
-            ))
-        })?;
-        if migration.phase == Phase::Switched && !migration.returns() {
-            // It was given everything, but nobody has looked whether it has kept it.
-            self.0.begin_round(&namespace, returning, false).await?;
-        } else {
-            self.change(&namespace, Some(returning)).await?;
-        }
-        self.status(name).await
+        self.insist(name, |namespace, migration| async move {
+            let phase = migration.phase.number();
+            let returning = to.or_else(|| Phase::of(phase - 1)).and_then(|target| migration.returning(target));
+            let no_such = || MigrationError::Phase(format!("the migration is in phase {phase}: name an earlier one"));
+            let returning = returning.ok_or_else(no_such)?;
+            if migration.phase == Phase::Switched && !migration.returns() {
+                // It was given everything, but nobody has looked whether it has kept it.
+                return Ok(self.0.begin_round(&namespace, returning, false).await?);
+            }
+            Ok(self.change(&namespace, Some(returning)).await?)
+        })
+        .await
     }
 
     /// Pauses or resumes copying. Requests of clients go on as before.
@@ -412,9 +415,10 @@ impl Migrations {
     /// # Errors
     /// The namespace does not move, or nobody can agree on anything now.
     pub async fn pause(&self, name: &str, paused: bool) -> Result<MigrationStatus, MigrationError> {
-        let (namespace, migration) = self.migration(name)?;
-        self.change(&namespace, Some(Migration { paused, ..migration })).await?;
-        self.status(name).await
+        self.insist(name, |namespace, migration| async move {
+            Ok(self.change(&namespace, Some(Migration { paused, ..migration })).await?)
+        })
+        .await
     }
 
     /// Compares up to `count` sessions in both stores, from the beginning of each listing. Ids are random, so these are a fair sample.
@@ -465,6 +469,32 @@ impl Migrations {
         }
         self.change(&namespace, None).await?;
         Ok(())
+    }
+
+    /// Makes a change, and again if the migration has changed meanwhile within its phase: it does that by itself whenever a round
+    /// begins or ends.
+    async fn insist<F>(
+        &self,
+        name: &str,
+        change: impl Fn(Namespace, Migration) -> F,
+    ) -> Result<MigrationStatus, MigrationError>
+    where
+        F: Future<Output = Result<(), MigrationError>>,
+    {
+        let (began, phase) = (Instant::now(), self.migration(name)?.1.phase);
+        loop {
+            let (namespace, migration) = self.migration(name)?;
+            if migration.phase != phase {
+                return Err(MigrationError::Phase(OVERTAKEN.to_owned()));
+            }
+            match change(namespace, migration).await {
+                Err(MigrationError::Unavailable(Unavailable::Refused(_))) if began.elapsed() < KNOWN_WAIT => {
+                    tokio::time::sleep(LOOK_EVERY).await;
+                }
+                changed => break changed?,
+            }
+        }
+        self.status(name).await
     }
 
     /// Agrees on a change, and waits a moment until all nodes serve by it: whoever is told of it goes on at once.
