@@ -13,8 +13,8 @@ use anyhow::bail;
 use clap::{Args, Subcommand};
 use sojourn_gateway::{
     http::api::{
-        Counted, Destroyed, Find, Found, List, MoveSession, MovedSession, Namespace, Page, RevokeOthers, RevokeUser,
-        RevokedUser, Session, SetTtl, Which,
+        Counted, Destroyed, Find, Found, List, MoveSession, MovedSession, Page, RevokeOthers, RevokeUser, RevokedUser,
+        Session, SetTtl, Which,
     },
     notation::{about, about_bytes},
 };
@@ -271,13 +271,13 @@ async fn look_up(client: &Client, namespace: &str, id: &mut String) -> anyhow::R
     Ok(())
 }
 
-/// Says so if a namespace has no way to tell the users of the sessions that Redis clients write.
+/// Says so if a namespace has sessions, and the first page of them names no user.
 async fn knows_no_users(client: &Client, namespace: &str) -> Option<String> {
-    let Namespace { settings, .. } = client.get(&super::namespace::path("/v1/namespaces", namespace)).await.ok()?;
-    let is_set = |name: &str, unset: &str| settings.get(name).is_some_and(|value| value != unset);
-    (!is_set("fields", "opaque") || !is_set("user_path", "")).then(|| {
+    let which = Which { namespace: namespace.to_owned(), ..Which::default() };
+    let Page { sessions, .. } = client.post("/v1/sessions/list", &List { which, ..List::default() }).await.ok()?;
+    (!sessions.is_empty() && sessions.iter().all(|session| session.user.is_none())).then(|| {
         format!(
-            "No session of this user was found. Those that Redis clients write live on, because {namespace} does not know whose they are.\n  \
+            "No session of this user was found. {namespace} has sessions, but does not know whose they are, so they live on. For Redis clients:\n  \
              sojourn namespace set {namespace} --fields json --user-path passport.user   # or wherever they name the user; from their next save on\n"
         )
     })
