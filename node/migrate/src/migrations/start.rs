@@ -1,0 +1,134 @@
+//! How a migration begins: the namespace and the old store are looked at first.
+
+use super::{MigrationError, MigrationStatus, Migrations};
+use crate::{
+    old_store::OldStore,
+    progress::Progress,
+    questions::{Question, Reply},
+    survey::{READ_FOR, StoreStatus, Survey},
+};
+use futures::future::{join, join_all};
+use sojourn_cluster::region::backend::Backend;
+use sojourn_core::{
+    migration::{Migration, Phase},
+    policy::Namespace,
+};
+use sojourn_stores::StoreError;
+use std::collections::BTreeMap;
+
+/// The share of the sessions that both stores have in phase 2, unless said otherwise.
+const SHARE: u8 = 50;
+
+impl Migrations {
+    /// Looks whether a migration can begin in this phase, and what speaks against it; without a namespace, at the store alone.
+    ///
+    /// # Errors
+    /// A node cannot use the store.
+    pub async fn check(
+        &self,
+        name: Option<&str>,
+        store: &BTreeMap<String, String>,
+        phase: Phase,
+    ) -> Result<StoreStatus, MigrationError> {
+        let namespace = match name {
+            Some(name) => Some(self.ready(name, phase).await),
+            None => None,
+        };
+        let mut found = self.survey(namespace.as_ref().and_then(|ready| ready.as_ref().ok()), store, phase).await?;
+        found
+            .obstacles
+            .extend(namespace.and_then(Result::err).map(|error| format!("No migration can begin there: {error}.")));
+        Ok(found)
+    }
+
+    /// Reads the store from this node, and asks all others whether they can.
+    async fn survey(
+        &self,
+        namespace: Option<&Namespace>,
+        store: &BTreeMap<String, String>,
+        phase: Phase,
+    ) -> Result<StoreStatus, MigrationError> {
+        OldStore::new(store).map_err(MigrationError::Setting)?;
+        let (region, this_node) = (self.0.node.region(), self.0.node.topology().this_node);
+        let others = region.members.values().filter(|member| member.id != this_node).map(|member| async move {
+            (member.name.clone(), self.0.ask(member.id, &Question::Check { store: store.clone() }).await)
+        });
+        let (survey, replies) = join(Survey::of(store, READ_FOR), join_all(others)).await;
+        let node = region.members.get(&this_node).map_or_else(String::new, |member| member.name.clone());
+        let survey = survey.map_err(|error| MigrationError::Store { node, reason: error.to_string() })?;
+        if namespace.is_some_and(|namespace| survey.health.namespace == Some((region.world, namespace.id.0))) {
+            let (setting, reason) = (
+                "url".to_owned(),
+                "it leads to this very namespace: name the store that the application has used so far".to_owned(),
+            );
+            return Err(MigrationError::Setting(StoreError::Setting { setting, reason }));
+        }
+        let mut found = survey.judge(namespace, phase);
+        for (node, reply) in replies {
+            match reply {
+                Ok(Reply::Checked(checked)) if checked.readable == 0 && checked.unreadable > found.unreadable => {
+                    found
+                        .obstacles
+                        .push(format!("Node {node} can read no session there: compare its secret with the others'."));
+                }
+                Ok(Reply::Checked(_)) => {}
+                Ok(_other) => return Err(MigrationError::Store { node, reason: "it runs another version".to_owned() }),
+                Err(reason) => return Err(MigrationError::Store { node, reason }),
+            }
+        }
+        Ok(found)
+    }
+
+    /// A namespace in which a migration can begin in this phase.
+    async fn ready(&self, name: &str, phase: Phase) -> Result<Namespace, MigrationError> {
+        let namespace = self.namespace(name)?;
+        if namespace.policy.moving.migration.is_some() {
+            return Err(MigrationError::Begun(name.to_owned()));
+        }
+        if ![Phase::Relayed, Phase::Alone].contains(&phase) {
+            return Err(MigrationError::Phase(
+                "a migration begins in phase 1, or in phase 5 to leave Sojourn".to_owned(),
+            ));
+        }
+        // Whether they are on now is checked where the change is agreed on.
+        if namespace.policy.envelope.is_used && !self.0.node.is_resealed().await {
+            return Err(MigrationError::Phase(
+                "some sessions are still compressed or encrypted, which the other store would not understand: turn `compress` and `seal` off, \
+                 and wait until `sojourn keys show` says that nothing is left to do"
+                    .to_owned(),
+            ));
+        }
+        let sessions = self.0.count(namespace.id).await?;
+        if phase == Phase::Relayed && sessions > 0 {
+            return Err(MigrationError::NotEmpty { name: name.to_owned(), sessions });
+        }
+        Ok(namespace)
+    }
+
+    /// Begins to move a namespace's sessions from a store, or in phase 5 from here to that store.
+    ///
+    /// # Errors
+    /// The namespace moves already or has sessions, a node cannot use the store, or there are obstacles and no `force`.
+    pub async fn begin(
+        &self,
+        name: &str,
+        mut store: BTreeMap<String, String>,
+        phase: Phase,
+        force: bool,
+    ) -> Result<MigrationStatus, MigrationError> {
+        let found = self.survey(Some(&self.ready(name, phase).await?), &store, phase).await?;
+        if !force && !found.obstacles.is_empty() {
+            return Err(MigrationError::Obstacles(found.obstacles));
+        }
+        // They are agreed on, so that all nodes go by the same, whatever the server says later.
+        store.extend(found.found_settings);
+        let namespace = self.ready(name, phase).await?;
+        // What an earlier migration has found was of another store.
+        self.0.save(namespace.id, &mut Progress::default()).await?;
+        self.0.forget_refused(namespace.id).await?;
+        let region = self.0.node.region().region;
+        let first = Migration::new(store, region, SHARE, self.0.now_ms());
+        self.change(&namespace, Some(Migration { phase, target: phase, ..first })).await?;
+        self.status(name).await
+    }
+}
