@@ -1,28 +1,21 @@
 # Alerts about a world. Critical ones are for now: sessions cannot be used, or soon not any more. Warnings are for the next morning.
-# `sojourn doctor` finds the same and more, with the commands that mend it. Change the numbers to what is usual with you.
+# The label `node_region`, which prometheus.yml adds, tells in which region a node is.
 #
-# The label `node_region`, which prometheus.yml adds, tells in which region a node is. `region` is that whose sessions are concerned.
+# The first group is what only Prometheus can see. The second has an alert for each kind of thing that the nodes find, with their severity:
+# `sojourn doctor` says the same in a sentence, with the command that mends it.
 groups:
-  - name: sojourn-nodes
+  - name: sojourn-targets
     rules:
       - alert: SojournNodeDown
-        expr: up{job="sojourn"} == 0
+        expr: up{job="sojourn"} == 0 unless on (node_region) sojourn_finding{kind="node_down"}
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} does not answer; one more node lost may stop writes"
-          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/nodes.md
-      - alert: SojournNodeDown
-        expr: |
-          # A pod without an address is no target, so it is not in `up`.
-          max by (node_region) (sojourn_region_nodes) - count by (node_region) (up{job="sojourn"}) > 0
-        for: 2m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $value }} nodes of {{ $labels.node_region }} are not among the targets: they have no address, or were never added"
+          summary: "{{ $labels.instance }} does not answer Prometheus"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/nodes.md
       - alert: SojournRegionDown
         expr: |
+          # A pod without an address is no target, so it is not in `up`.
           sum by (node_region) (up{job="sojourn"}) <= 0.5 * count by (node_region) (up{job="sojourn"})
             or count by (node_region) (last_over_time(up{job="sojourn"}[6h])) unless count by (node_region) (up{job="sojourn"})
         for: 30s
@@ -31,55 +24,12 @@ groups:
           summary: "half of the nodes of {{ $labels.node_region }} or more do not answer"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/nodes.md
       - alert: SojournNotReady
-        expr: sojourn_ready == 0
+        expr: sojourn_ready == 0 unless on (node_region) sojourn_finding{kind=~"node_down|node_starting"}
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot serve sessions; its /readyz says what is missing"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/nodes.md
-      - alert: SojournShardWithoutLeader
-        expr: max by (node_region, group) (sojourn_raft_has_leader) == 0
-        for: 15s
-        labels: { severity: critical }
-        annotations:
-          summary: "group {{ $labels.group }} of {{ $labels.node_region }} has no leader: do most of its nodes run?"
-          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/leaders.md
-      - alert: SojournUnavailable
-        expr: |
-          # A minute has no two samples where Prometheus asks once a minute, as it does unless it is told otherwise.
-          sum by (node_region) (
-            increase(sojourn_operations_total{result="unavailable"}[1m])
-              or 60 * irate(sojourn_operations_total{result="unavailable"}[5m])
-          ) > 0
-        for: 2m
-        labels: { severity: critical }
-        annotations:
-          summary: '{{ $value | printf "%.0f" }} operations a minute fail in {{ $labels.node_region }}, because a shard does not answer'
-          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/leaders.md
-      - alert: SojournReplicaMissing
-        expr: |
-          # The remainder would hide how many there are.
-          count by (node_region, group) (sojourn_raft_term) unless count by (node_region, group) (sojourn_raft_term) % 2 == 1
-        for: 15m
-        labels: { severity: warning }
-        annotations:
-          summary: "group {{ $labels.group }} of {{ $labels.node_region }} has {{ $value }} replicas: one is missing"
-          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/replicas.md
-      - alert: SojournReplicaBehind
-        expr: |
-          max by (node_region, group) (sojourn_raft_applied_index)
-            - on (node_region, group) group_right () sojourn_raft_applied_index > 10000
-        for: 5m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} is {{ $value }} entries behind in group {{ $labels.group }}"
-          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/replicas.md
-      - alert: SojournDiskFull
-        expr: sojourn_log_space_refused == 1
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ $labels.instance }} has no room for its log and refuses writes"
-          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/disks.md
       - alert: SojournDiskFillsUp
         expr: |
           # An hour has to be known: a node that starts takes its room at once.
@@ -89,121 +39,227 @@ groups:
         annotations:
           summary: "the disk of {{ $labels.instance }} will be full in four hours"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/disks.md
-      - alert: SojournClockWrong
-        expr: abs(sojourn_clock_ahead_seconds) > 1
-        for: 1m
-        labels: { severity: warning }
+  - name: sojourn-findings
+    rules:
+      - alert: SojournUnavailable
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="requests_fail"})
+        for: 2m
         annotations:
-          summary: "the clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} away from the others; it leads nothing"
+          summary: "requests fail in {{ $labels.about }}"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/leaders.md
+      - alert: SojournShardWithoutLeader
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="no_leader"})
+        for: 15s
+        annotations:
+          summary: "{{ $labels.about }} have no leader"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/leaders.md
+      - alert: SojournShardWithoutLeader
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="no_system_leader"})
+        for: 15s
+        annotations:
+          summary: "the {{ $labels.about }} has no leader"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/leaders.md
+      - alert: SojournLeadsUnbalanced
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="leads"})
+        for: 1h
+        annotations:
+          summary: "the {{ $labels.about }} should be elsewhere"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/leaders.md
+      - alert: SojournNodeDown
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="node_down"})
+        for: 1m
+        annotations:
+          summary: "{{ $labels.about }} does not answer"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/nodes.md
+      - alert: SojournNotReady
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="node_starting"})
+        for: 1m
+        annotations:
+          summary: "{{ $labels.about }} runs, but cannot serve sessions"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/nodes.md
+      - alert: SojournReplicaMissing
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="replica_missing"})
+        for: 15m
+        annotations:
+          summary: "one of the {{ $labels.about }} is missing"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/replicas.md
+      - alert: SojournReplicaBehind
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="replica_behind"})
+        for: 5m
+        annotations:
+          summary: "{{ $labels.about }} does not keep up with its leader"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/replicas.md
+      - alert: SojournRebalancingPaused
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="rebalance_paused"})
+        for: 1h
+        annotations:
+          summary: "the {{ $labels.about }} is paused"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/replicas.md
+      - alert: SojournDiskFull
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="disk_full"})
+        for: 0s
+        annotations:
+          summary: "{{ $labels.about }} has no room for its log and refuses writes"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/disks.md
+      - alert: SojournDiskFillsUp
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="disk_fills"})
+        for: 5m
+        annotations:
+          summary: "the disk of {{ $labels.about }} has little room left"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/disks.md
+      - alert: SojournClockWrong
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="clock_off"})
+        for: 1m
+        annotations:
+          summary: "the clock of {{ $labels.about }} differs from the others"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/clocks.md
       - alert: SojournCertificateEnds
-        expr: |
-          sojourn_certificate_expires_seconds - time() < 14 * 86400
-            or sojourn_certificate_expires_seconds{certificate=~".*authority"} - time() < 30 * 86400
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="certificate"})
         for: 5m
-        labels: { severity: warning }
         annotations:
-          summary: "the certificate {{ $labels.certificate }} of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
+          summary: "a certificate ends soon: {{ $labels.about }}"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/certificates.md
-      - alert: SojournCertificateEnds
-        expr: sojourn_certificate_expires_seconds - time() < 3 * 86400
-        for: 5m
-        labels: { severity: critical }
-        annotations:
-          summary: "the certificate {{ $labels.certificate }} of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
-          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/certificates.md
-  - name: sojourn-regions
-    rules:
       - alert: SojournCopiesOld
-        expr: |
-          max by (node_region, region) (sojourn_stream_lag_seconds) > 5
-            unless on (region) max by (region) (sojourn_region_away) == 1
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="lag"})
         for: 1m
-        labels: { severity: warning }
         annotations:
-          summary: "copies of the sessions of {{ $labels.region }} in {{ $labels.node_region }} are {{ $value | humanizeDuration }} old"
+          summary: "the copies of {{ $labels.about }} are old"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/lag.md
-      - alert: SojournRegionWithoutWriter
-        expr: min by (region) (sojourn_region_served) == 0
-        for: 30s
-        labels: { severity: critical }
+      - alert: SojournRegionRefused
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="not_in_world"})
+        for: 1m
         annotations:
-          summary: "nobody writes to the sessions of {{ $labels.region }}: `sojourn region status` shows what is waited for"
+          summary: "the world does not take {{ $labels.about }} in"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/regions.md
-      - alert: SojournRegionAway
-        expr: max by (region) (sojourn_region_away) == 1
-        labels: { severity: critical }
+      - alert: SojournNoFailover
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="unguarded"})
+        for: 15m
         annotations:
-          summary: "{{ $labels.region }} was fenced and has not come back; others write to its sessions"
+          summary: "nobody would take over for a lost region: {{ $labels.about }}"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/regions.md
       - alert: SojournControlWithoutLeader
-        expr: |
-          # The leader may be in any region, so this needs the nodes of all of them.
-          max(sojourn_control_version) > 0 and sum(sojourn_control_is_leader) == 0
-            and count(count by (node_region) (up{job="sojourn"})) >= count(count by (region) (sojourn_region_away == 0))
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="no_control_leader"})
         for: 30s
-        labels: { severity: critical }
         annotations:
-          summary: "the control group has no leader: no failover, and no leases, until more than half of the regions meet"
+          summary: "the {{ $labels.about }} has no leader that answers"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/regions.md
-  - name: sojourn-sessions
-    rules:
-      - record: namespace:sojourn_session_bytes:mean
-        expr: |
-          sum by (node_region, namespace) (sojourn_session_bytes) / sum by (node_region, namespace) (sojourn_sessions)
+      - alert: SojournRegionWithoutWriter
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="no_lease"})
+        for: 30s
+        annotations:
+          summary: "{{ $labels.about }} has no valid lease, and refuses requests"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/regions.md
+      - alert: SojournRegionWithoutWriter
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="region_changes"})
+        for: 30s
+        annotations:
+          summary: "nobody writes the sessions of {{ $labels.about }}"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/regions.md
+      - alert: SojournRegionWithoutWriter
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="region_silent"})
+        for: 30s
+        annotations:
+          summary: "{{ $labels.about }} is silent, and a person has to fail it over"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/regions.md
+      - alert: SojournRegionUnheard
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="region_unheard"})
+        for: 1m
+        annotations:
+          summary: "the control group does not hear {{ $labels.about }}"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/regions.md
+      - alert: SojournRegionAway
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="region_away"})
+        for: 0s
+        annotations:
+          summary: "{{ $labels.about }} is lost; others write its sessions"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/regions.md
+      - alert: SojournRegionBack
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="region_settles"})
+        for: 15m
+        annotations:
+          summary: "{{ $labels.about }} is back and still settles its last writes"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/regions.md
+      - alert: SojournRegionBack
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="region_back"})
+        for: 15m
+        annotations:
+          summary: "{{ $labels.about }} is back and waits for its failback"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/regions.md
       - alert: SojournSlow
-        expr: |
-          histogram_quantile(0.99, sum by (node_region, le) (rate(sojourn_operation_seconds_bucket[5m]))) > 0.5
-            and on (node_region) sum by (node_region) (rate(sojourn_operation_seconds_count[5m])) > 1
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="slow"})
         for: 10m
-        labels: { severity: warning }
         annotations:
-          summary: "one in a hundred operations in {{ $labels.node_region }} takes longer than {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.about }} are slow"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/latency.md
-      - alert: SojournSessionFlood
-        expr: |
-          sum by (node_region, namespace) (sojourn_sessions)
-            > 1.5 * sum by (node_region, namespace) (sojourn_sessions offset 10m)
-            and sum by (node_region, namespace) (sojourn_sessions)
-            - sum by (node_region, namespace) (sojourn_sessions offset 10m) > 10000
-        for: 2m
-        labels: { severity: warning }
+      - alert: SojournBusy
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="busy"})
+        for: 15m
         annotations:
-          summary: "{{ $labels.namespace }} has {{ $value | humanize }} sessions, half as many again as ten minutes ago"
+          summary: "{{ $labels.about }} needs more nodes"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/latency.md
+      - alert: SojournNamespaceFull
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="namespace_full"})
+        for: 0s
+        annotations:
+          summary: "{{ $labels.about }} is full, or nearly"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/flood.md
+      - alert: SojournSessionFlood
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="flood"})
+        for: 2m
+        annotations:
+          summary: "the {{ $labels.about }} multiply"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/flood.md
       - alert: SojournSessionsGrow
-        expr: |
-          namespace:sojourn_session_bytes:mean > 51200
-            or namespace:sojourn_session_bytes:mean > 2 * namespace:sojourn_session_bytes:mean offset 1d
-            and namespace:sojourn_session_bytes:mean > 4096
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="growth"})
         for: 10m
-        labels: { severity: warning }
         annotations:
-          summary: "sessions of {{ $labels.namespace }} have {{ $value | humanize1024 }}B on average: above 50 KiB, or twice as much as yesterday"
+          summary: "the {{ $labels.about }} have grown large"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/session-size.md
+      - alert: SojournSavesRefused
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="saves_refused"})
+        for: 0s
+        annotations:
+          summary: "saves in {{ $labels.about }} are refused for their size"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/session-size.md
       - alert: SojournLoginsRefused
-        expr: sum by (node_region, protocol) (rate(sojourn_logins_refused_total[5m])) > 1
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="guessing"})
         for: 5m
-        labels: { severity: warning }
         annotations:
-          summary: "{{ $value | humanize }} logins a second are refused over {{ $labels.protocol }} in {{ $labels.node_region }}: `sojourn audit show --all --action login` says from where"
+          summary: "logins from {{ $labels.about }} are refused"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/logins.md
-  - name: sojourn-migrations
-    rules:
       - alert: SojournOldStoreBehind
-        expr: sum by (node_region) (sojourn_migration_behind_sessions) > 1000
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="migration_trouble"})
         for: 2m
-        labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} sessions have not reached the store that they move from: `sojourn migrate status` says what it answers"
+          summary: "the {{ $labels.about }} has trouble with the old store"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/migrations.md
       - alert: SojournMigrationStuck
-        expr: |
-          sum by (node_region) (sojourn_migration_behind_sessions) > 100
-            and sum by (node_region) (sojourn_migration_behind_sessions)
-            >= sum by (node_region) (sojourn_migration_behind_sessions offset 30m)
-        for: 10m
-        labels: { severity: warning }
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="migration_paused"})
+        for: 1h
         annotations:
-          summary: "a migration has not got on for half an hour: {{ $value }} sessions wait for the other store"
+          summary: "the {{ $labels.about }} is paused"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/migrations.md
+      - alert: SojournMigrationStuck
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="migration_stuck"})
+        for: 10m
+        annotations:
+          summary: "the {{ $labels.about }} does not get on"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/migrations.md
+      - alert: SojournSettingsContradict
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="contradiction"})
+        for: 5m
+        annotations:
+          summary: "settings contradict each other: {{ $labels.about }}"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/unfinished.md
+      - alert: SojournUpgradeUnfinished
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="upgrade"})
+        for: 7d
+        annotations:
+          summary: "an upgrade is not ended"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/unfinished.md
+      - alert: SojournFormerSecret
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="secret"})
+        for: 31d
+        annotations:
+          summary: "a former {{ $labels.about }} is still accepted"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/unfinished.md

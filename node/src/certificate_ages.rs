@@ -12,7 +12,7 @@ use std::{
 const LOOK_EVERY: Duration = Duration::from_secs(3);
 
 /// The files with the certificates that the node shows and trusts, by the names that the metric gives them.
-pub fn files(NodeConfig { tls, client_tls, .. }: &NodeConfig) -> Vec<(&'static str, PathBuf)> {
+fn files(NodeConfig { tls, client_tls, .. }: &NodeConfig) -> Vec<(&'static str, PathBuf)> {
     let authority = tls.as_ref().map(|files| &files.authority);
     let of_clients = client_tls.as_ref().and_then(|options| options.authority.as_ref());
     let files = [

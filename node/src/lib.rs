@@ -3,10 +3,12 @@
 //! The layers below are separate crates, each of which depends only on those after it: `sojourn-gateway`,
 //! `sojourn-cluster`, `sojourn-consensus`, `sojourn-storage`, `sojourn-core`.
 
+mod address;
 mod certificate_ages;
 pub mod cli;
 pub mod config;
 mod disk_room;
+mod health;
 mod identity;
 mod key_ring_file;
 mod node_options;

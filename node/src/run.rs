@@ -3,7 +3,7 @@
 use crate::{
     certificate_ages,
     config::{Given, Listen, NodeConfig},
-    disk_room,
+    disk_room, health,
     identity::{ConnectedNode, identify_and_connect, remember_world},
     key_ring_file::KeyRingFile,
     node_options::node_options,
@@ -173,8 +173,7 @@ impl Running {
         let (close, closing) = watch::channel(false);
         let (stop, stopped) = watch::channel(false);
         // Probes are answered from the beginning. If the start fails, `stop` is dropped, which ends the endpoint.
-        let certificates = certificate_ages::files(&config).into_iter().map(|(_, file)| file);
-        let endpoint = Endpoint::new(READING, certificates.collect());
+        let endpoint = Endpoint::new(READING);
         let client_tls = config.client_tls.as_ref().map(|options| ClientTls::open(&env, options)).transpose()?;
         let port_tls =
             |protocol| client_tls.as_ref().map(|tls| PortTls { tls: tls.clone(), protocol, is_open: config.insecure });
@@ -281,11 +280,17 @@ impl Running {
         metrics.registry().register(Box::new(gatekeeper.connections().metric().clone()))?;
         certificate_ages::measure(&config, metrics.registry())?;
         disk_room::measure(config.data_dir.clone(), metrics.registry())?;
-        let (sessions, registry) = (Arc::new(metrics.measured()), metrics.registry().clone());
+        let (sessions, registry) =
+            (Arc::new(metrics.measured(gatekeeper.symptoms().clone())), metrics.registry().clone());
         let migrations = Migrations::start(SessionMover::new(node.clone()));
         let managed = (node.clone(), migrations);
         let slow = SlowOperations::new(tracer, config.tracing.slow_after, Arc::new(node.clone()));
-        let http_options = HttpOptions { gate: gatekeeper.clone(), open: config.insecure, slow: slow.clone() };
+        let http_options = HttpOptions {
+            gate: gatekeeper.clone(),
+            open: config.insecure,
+            slow: slow.clone(),
+            judge: health::findings,
+        };
         endpoint.open(managed, control.clone(), metrics, guide.clone(), audit.clone(), http_options);
         let api = Arc::new(Api::new(sessions.clone(), guide));
         let options = GrpcOptions {

@@ -7,6 +7,7 @@ pub mod client_stream;
 pub mod connection_limits;
 mod connections;
 pub mod grpc;
+pub mod health;
 pub mod http;
 pub mod metrics;
 pub mod notation;

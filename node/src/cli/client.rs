@@ -1,6 +1,7 @@
 //! A client for a node's administration API: small HTTP/1 requests with JSON in both directions.
 
 use super::profile::{Access, HEADING, WhoArgs};
+use crate::address::host;
 use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -368,18 +369,6 @@ fn with_port(address: &str) -> String {
         Err(_) if address.contains(':') => address.to_owned(),
         Err(_) => format!("{address}:{PORT}"),
     }
-}
-
-/// The host in an address, without brackets.
-fn host(address: &str) -> &str {
-    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
-}
-
-/// The host in an address; `None` if it is this machine.
-pub fn remote_host(address: &str) -> Option<&str> {
-    let host = host(address.split_once("://").map_or(address, |(_scheme, address)| address));
-    let is_here = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
-    (!is_here).then_some(host)
 }
 
 /// A connection with or without TLS.

@@ -7,6 +7,7 @@ mod remains;
 use super::{
     client::{Client, NodeArgs},
     consent::PlanArgs,
+    doctor::problems,
     output::{self, Align, table},
     rebalance::{self, RebalanceArgs},
     slots::{self, MoveSlotsArgs, SpreadArgs},
@@ -117,6 +118,7 @@ pub async fn run(args: ClusterArgs) -> anyhow::Result<()> {
         Act::Upgrade(args) => upgrade::run(&client, args).await,
         Act::RemoveNode(args) => drain::remove(&client, args).await,
         Act::TransferLeader { group, to } => {
+            let to = drain::member(&status(&client).await?, &to).map_or(to, |member| member.node.clone());
             let body = Transfer { group: group.clone(), to: to.clone() };
             let Done { .. } = client.post("/v1/groups/transfer", &body).await?;
             output::print(&format!("{to} leads {}\n", group_label(&group)))
@@ -173,14 +175,11 @@ fn headline(status: &Status) -> String {
     let others: Vec<&str> = others.collect();
     let without: Vec<String> =
         status.groups.iter().filter(|group| group.leader.is_none()).map(|group| group_label(&group.group)).collect();
-    let trouble = match (without.as_slice(), others.len()) {
-        ([], 0) => String::new(),
-        ([], _) => format!("; not ready: {}", others.join(", ")),
-        // While most nodes are up, a new leader is elected within a second or two.
-        (without, down) if down < up => format!("; no leader for {} at the moment", without.join(", ")),
-        (without, _) => format!("; no leader for {}: start more of its nodes", without.join(", ")),
-    };
-    format!("Region {}: {up} of {} nodes ready{trouble}\n", status.region, status.members.len())
+    let said = |what: &str, names: String| if names.is_empty() { names } else { format!("; {what} {names}") };
+    let trouble = said("not ready:", others.join(", ")) + &said("no leader for", without.join(", "));
+    let found = problems(status.findings.iter().map(|alert| &alert.finding));
+    let gap = if found.is_empty() { "" } else { "\n" };
+    format!("Region {}: {up} of {} nodes ready{trouble}\n{gap}{found}", status.region, status.members.len())
 }
 
 /// What a group is called in texts.
@@ -288,6 +287,7 @@ mod tests {
             other_secret: None,
             secret_since: None,
             slot_moves: vec![],
+            findings: vec![],
             answered_by: "na-0".to_owned(),
             members: vec![member("na-0", 1, "ready"), member("na-1", 2, "down")],
             groups: vec![Group {
@@ -313,9 +313,7 @@ mod tests {
     fn a_group_without_a_leader_is_the_first_thing_said() {
         let mut status = status();
         status.groups[0].leader = None;
-        assert!(groups(&status).contains("no leader for shard 0: start more of its nodes"));
-        status.members.iter_mut().for_each(|member| "ready".clone_into(&mut member.state));
-        assert!(groups(&status).contains("2 of 2 nodes ready; no leader for shard 0 at the moment"));
+        assert!(groups(&status).starts_with("Region na: 1 of 2 nodes ready; not ready: na-1; no leader for shard 0\n"));
     }
 
     #[test]

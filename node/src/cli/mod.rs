@@ -33,7 +33,7 @@ mod upgrade;
 mod user;
 mod watch;
 #[cfg(test)]
-mod written_commands;
+pub(crate) mod written_commands;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use sojourn_gateway::notation::parse_duration;

@@ -1,7 +1,8 @@
 //! Where a command's nodes are and who asks them: from flags, the environment, or a file with the worlds that somebody
 //! looks after, so that `--world prod` is all there is to type.
 
-use super::{client::remote_host, password};
+use super::password;
+use crate::address::remote_host;
 use anyhow::{Context, bail, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::Deserialize;

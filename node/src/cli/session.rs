@@ -1,5 +1,6 @@
 //! `sojourn session`: shows and ends sessions.
 
+mod prune;
 mod trace;
 
 use super::{
@@ -98,6 +99,10 @@ enum Act {
         /// Its id
         id: String,
     },
+    /// End what a flood has left: sessions that name no user, were saved once and never used again
+    ///
+    /// Only those whose home is the region that is asked. How many they are is said first.
+    Prune(prune::PruneArgs),
     /// End all sessions of a user in all regions, and refuse logins that have begun already
     ///
     /// Regions that do not answer end the sessions as soon as they can be reached. The output says which those are, and
@@ -148,7 +153,7 @@ impl Act {
             | Self::Move { id, .. }
             | Self::Ttl { id, .. } => std::slice::from_mut(id),
             Self::Revoke { except, .. } => except,
-            Self::List { .. } | Self::Count { .. } | Self::Stats(_) => &mut [],
+            Self::List { .. } | Self::Count { .. } | Self::Stats(_) | Self::Prune(_) => &mut [],
         }
     }
 }
@@ -216,6 +221,7 @@ pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
             watch.run(answer).await
         }
         Act::Stats(args) => stats::run(client, args).await,
+        Act::Prune(args) => prune::run(client, namespace, args).await,
         Act::Destroy { id } => {
             let body = Find { namespace: namespace.clone(), id, values: false };
             let Destroyed { destroyed } = client.post("/v1/sessions/destroy", &body).await?;

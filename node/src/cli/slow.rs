@@ -118,7 +118,8 @@ fn not_looked_at(missing: &[String]) -> String {
 fn waited(served_by: &str, waits: &[Wait]) -> String {
     let shown = waits.iter().map(|Wait { reason, node, region, ms }| {
         let place = match region {
-            Some(region) => format!("node {node} in {region}"),
+            Some(region) if node.parse::<u64>().is_ok() => format!("node {node} in {region}"),
+            Some(region) => format!("{node} in {region}"),
             None => node.clone(),
         };
         let what = match reason.as_str() {

@@ -57,7 +57,7 @@ pub async fn run(client: &Client, args: StatsArgs) -> anyhow::Result<()> {
 
 fn lines(stats: &Stats) -> Vec<Line> {
     let line = |(namespace, figures): (&String, &NamespaceStats)| {
-        let NamespaceStats { sessions, bytes, average_bytes } = *figures;
+        let NamespaceStats { sessions, bytes, average_bytes, .. } = *figures;
         Line { namespace: namespace.clone(), sessions, bytes, average_bytes: average_bytes.unwrap_or(0) }
     };
     stats.namespaces.iter().map(line).collect()
@@ -91,7 +91,8 @@ mod tests {
 
     #[test]
     fn people_read_what_is_asked_of_the_region_and_programs_the_sessions() {
-        let figures = NamespaceStats { sessions: 4, bytes: 4_096, average_bytes: Some(1_024) };
+        let figures =
+            NamespaceStats { sessions: 4, bytes: 4_096, average_bytes: Some(1_024), ..NamespaceStats::default() };
         let reads = OperationStats { per_s: 1_240.4, p99_ms: Some(2.13), ..OperationStats::default() };
         let stats = Stats {
             namespaces: [("shop".to_owned(), figures)].into(),

@@ -4,19 +4,14 @@
 
 use super::{
     client::{Client, NodeArgs},
-    doctor::{
-        gather::gather,
-        judge::{Judgement, judge},
-        problems,
-        rates::Rates,
-        seen::{Seen, SeenNode},
-        thresholds::Thresholds,
-    },
+    doctor::{gather::gather, problems, rates::Rates},
     output::{Align, table, terminal_size},
     watch::WatchArgs,
 };
+use crate::health::{Judgement, judge, thresholds::Thresholds};
 use clap::Args;
 use sojourn_gateway::{
+    health::{Seen, SeenNode},
     http::api::{Group, Member},
     notation::{about, about_bytes},
 };
@@ -72,7 +67,7 @@ fn rates(before: &[SeenNode], seen: &Seen, passed: Duration) -> AllRates {
 
 fn page(seen: &Seen, found: &Judgement, rates: &AllRates) -> String {
     let mut parts = vec![headline(seen, rates)];
-    parts.extend(Some(problems(found)).filter(|problems| !problems.is_empty()));
+    parts.extend(Some(problems(found.findings().map(|(_, finding)| finding))).filter(|problems| !problems.is_empty()));
     if !seen.regions.is_empty() {
         parts.extend([regions(seen, rates), nodes(seen, rates), shards(seen)]);
     }
@@ -221,7 +216,8 @@ fn fit(text: &str, size: Option<(usize, usize)>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::doctor::{figures::Figures, judge::healthy};
+    use crate::health::healthy;
+    use sojourn_gateway::health::Figures;
 
     #[test]
     fn a_page_shows_regions_nodes_and_shards() {

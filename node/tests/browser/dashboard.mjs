@@ -86,7 +86,7 @@ const steps = {
   },
 
   async "a user is found and logged out everywhere"(page) {
-    await page.getByLabel("User", { exact: true }).fill("ada");
+    await page.getByLabel("User or session id").fill("ada");
     await page.keyboard.press("Enter");
     await page.getByText("ada has 3 sessions in default.").waitFor();
     await press(page, "Log out everywhere");
@@ -97,15 +97,27 @@ const steps = {
     await press(page, "Log out everywhere");
     await dialog.getByRole("button", { name: "Log out" }).click();
     await page.getByText("3 sessions of ada ended.").waitFor();
-    await page.getByText("ada has no session in default.").waitFor();
+    await page.getByText("ada has no session in default").waitFor();
   },
 
   async "names are text, whatever they look like"(page) {
     const name = "<img src=x onerror=alert(1)>";
-    await page.getByLabel("User", { exact: true }).fill(name);
+    await page.getByLabel("User or session id").fill(name);
     await press(page, "Find");
     await page.getByText(`${name} has 1 session in default.`).waitFor();
     assert.equal(await page.locator("img").count(), 0);
+  },
+
+  async "a session is found by its id, and by the hash that lists show"(page) {
+    const find = async (text, answer) => {
+      await page.getByLabel("User or session id").fill(text);
+      await press(page, "Find");
+      await page.getByText(answer).waitFor();
+    };
+    for (const id of [await page.locator("#users tbody code").textContent(), "d"]) {
+      await find("nobody", "and none has this id.");
+      await find(id, "This session lives in default.");
+    }
   },
 
   async "a drained node says what moves, and takes part again"(page) {
@@ -120,23 +132,30 @@ const steps = {
   async "a killed node is named with the command that starts it"(page) {
     dev("kill", "na-2");
     await headline(page, "One thing to look after.");
-    await page.getByText("No answer from na-2.").first().waitFor();
-    await page.getByText("Until all nodes are back, na-0 and na-1 must not be lost.").waitFor();
+    await page.getByText("na-2 does not answer. Until that is over, na-0 and na-1 must not be lost.").first().waitFor();
+    assert.equal(await page.getByRole("list", { name: "Nodes at a glance" }).getByRole("listitem").first().textContent(), "na-2down");
     await photograph(page, "killed");
+    await page.setViewportSize(SIZES.phone);
+    await page.locator(".fold").first().waitFor();
+    assert.ok((await page.evaluate(() => document.body.scrollHeight)) <= 3 * SIZES.phone.height, "a phone shows all on three screens");
+    await page.setViewportSize(SIZES.desktop);
     const command = await page.locator(".mend code", { hasText: "dev start" }).first().textContent();
-    assert.equal(command, "sojourn dev start na-2");
-    dev(...command.split(" ").slice(2));
+    assert.equal(command, `sojourn dev start na-2 --data-dir ${DATA_DIR}`);
+    execFileSync(SOJOURN, command.split(" ").slice(1));
     await headline(page, "All is well.");
-    await page.locator("#past").getByText("No answer from na-2.").first().waitFor();
+    await page.locator("#past").getByText("na-2 does not answer.").first().waitFor();
   },
 
-  async "what is shown stays while the node is away, and goes on after"(page) {
-    dev("kill", "na-0");
-    await page.getByText("connecting …").waitFor();
-    await headline(page, "All is well.");
-    dev("start", "na-0");
-    await page.getByText("live", { exact: true }).waitFor();
-    await page.locator("#past").getByText("No answer from na-2.").first().waitFor();
+  async "the page of a frozen or dead node points to the others, and goes on after"(page) {
+    for (const fault of ["stop", "kill"]) {
+      dev(fault, "na-0");
+      await headline(page, "na-0 does not answer.");
+      assert.match(await page.getByRole("link", { name: "Look from na-1" }).getAttribute("href"), /^\/\/127.0.0.1:\d+\/dashboard$/);
+      await photograph(page, "lost");
+      dev("start", "na-0");
+      await headline(page, "All is well.");
+    }
+    await page.locator("#past").getByText("na-2 does not answer.").first().waitFor();
   },
 };
 
@@ -191,7 +210,7 @@ const large = {
     await page.getByText("12,600,431", { exact: true }).waitFor();
     console.log(`the first number after ${first}, those of 1,000 nodes after ${after()}`);
     await headline(page, "Something is wrong.");
-    await page.getByText("Until all nodes are back, na-156 and na-668 must not be lost.").waitFor();
+    await page.locator("#now").getByText("Until that is over, na-156 and na-668 must not be lost.").waitFor();
     await row(page, "na-412").getByText("down").waitFor();
     assert.equal(await page.locator("#nodes > .scrolls tbody tr").count(), 12);
     await page.getByPlaceholder("Find one of 1,000").fill("na-99");

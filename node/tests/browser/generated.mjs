@@ -19,21 +19,23 @@ const node = (at) => [
 
 const shard = (at) => [String(at), { leader: `na-${at}`, slots: 64, replicas: [`na-${at}`, `na-${at + 256}`, `na-${at + 512}`], behind: at === 9 ? { "na-265": 41_200 } : {} }];
 
-const alert = (kind, about, severity, what, mend, ago) => ({ kind, about, severity, what, mend, began_at: NOW - ago * MINUTE });
+const alert = (kind, about, severity, what, mend, ago) => ({ kind, about, severity, what, mend, runbook: "docs/runbooks/nodes.md", began_at: NOW - ago * MINUTE });
 
 export const picture = () => ({
   at: NOW,
   node: "na-0",
   alerts: [
     alert("region_silent", "apac", "critical", "apac has not been heard for 42s: nobody else may write its sessions yet.", "sojourn region failover apac", 1),
-    alert("node_down", "na-412", "warning", "No answer from na-412.", "ssh 10.0.1.156 sudo systemctl start sojourn", 4),
+    alert("node_down", "na-412", "warning", "na-412 does not answer. Until that is over, na-156 and na-668 must not be lost.", "ssh 10.0.1.156 sudo systemctl start sojourn", 4),
   ],
   past: Array.from({ length: 30 }, (_, at) => ({
     ...alert("node_down", `na-${at}`, "warning", `No answer from na-${at}.`, "", 600 + at * 90), ended_at: NOW - (590 + at * 90) * MINUTE,
   })),
   stats: {
     region: "na", sessions: 12_600_431, average_bytes: 1_140,
-    namespaces: listed(100, (at) => [`shop-${at}`, { sessions: 250_000 - at * 2_400, average_bytes: 900 + at * 5 }]),
+    namespaces: listed(100, (at) => [`shop-${at}`, { sessions: 250_000 - at * 2_400, average_bytes: 900 + at * 5, gained_per_s: at % 3, requests_per_s: 2_000 - at * 20 }]),
+    callers: Array.from({ length: 20 }, (_, at) => ({ address: `10.8.0.${at}`, user: "shop", namespace: `shop-${at % 4}`, connections: 16, per_s: 900 - at * 40, saves_per_s: 200 - at * 9 })),
+    failed_per_s: 31,
     turnover: { created_per_s: 412.3, expired_per_s: 398.1, destroyed_per_s: 11.2, shards: 256, shards_of: 256 },
     all: { operations_total: 912_000_000, reads: operation(8_412, 0.21), writes: operation(1_933, 1.4), operations: { get: operation(8_412, 0.21), set: operation(1_500, 1.4), touch: operation(433, 0.9) } },
     silent: ["na-412"],
@@ -48,7 +50,6 @@ export const picture = () => ({
   },
   elsewhere: { eu: { per_s: 5_120.4, p99_ms: 3.1, silent: [] } },
   lags_ms: { eu: 96, apac: 43_000 },
-  unleased: [],
   places: { na: { latitude: 39, longitude: -77.5 }, eu: { latitude: 50.1, longitude: 8.7 }, apac: { latitude: 1.3, longitude: 103.8 } },
   migrations: [{
     namespace: "shop-3", currentPhase: 3, percentage: 100, mode: "dual_write", since: NOW - 90 * MINUTE, blocked_by: ["the copy of the older sessions is not complete"],
@@ -72,6 +73,7 @@ export function history(count = 360) {
       sessions: wave(12_000_000, 0.01), average_bytes: wave(1_100, 0.02), created_per_s: wave(400, 0.3), expired_per_s: wave(390, 0.3),
       destroyed_per_s: wave(11, 0.5), reads_per_s: wave(8_000, 0.2), writes_per_s: wave(1_900, 0.2), read_p50_ms: wave(0.2, 0.2),
       read_p99_ms: wave(1.4, 0.8), write_p50_ms: wave(1.3, 0.2), write_p99_ms: wave(9, 0.9), lag_ms: wave(90, 0.3), disk_percent: wave(60, 0), alerts: wave(1, 0),
+      failed_per_s: wave(30, 0.2).map((failed, at) => (at < count - 6 ? 0 : failed)),
     },
   };
 }

@@ -19,8 +19,8 @@ const SOJOURN: &str = env!("CARGO_BIN_EXE_sojourn");
 /// How many times as long alerts wait in earnest.
 const HASTE: u64 = 12;
 
-/// How full this machine's disk is, is not the question here.
-const DISK: &str = "--disk-free=2,1";
+/// How full this machine's disk is, and how quick the machine, is not the question here.
+const LENIENT: [&str; 2] = ["--disk-free=2,1", "--slow=1m"];
 
 fn deploy(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy").join(file)
@@ -39,9 +39,7 @@ fn tool(name: &str) -> Option<PathBuf> {
 #[test]
 fn alerts_fire_when_they_should() {
     let Some(promtool) = tool("promtool") else { return };
-    for arguments in
-        [&["check", "config", "prometheus.yml"][..], &["test", "rules", "alerts.test.yml", "days.test.yml"]]
-    {
+    for arguments in [&["check", "config", "prometheus.yml"][..], &["test", "rules", "alerts.test.yml"]] {
         let checked = Command::new(&promtool).args(arguments).current_dir(deploy("prometheus")).output().expect("ran");
         let said = String::from_utf8_lossy(&[checked.stdout, checked.stderr].concat()).into_owned();
         assert!(checked.status.success(), "{said}");
@@ -58,7 +56,7 @@ fn every_alert_has_a_page_that_names_it() {
         let name = alert.lines().next().expect("a name");
         let (_, file) = alert.split_once("docs/runbooks/").expect("a link to a page");
         let page = fs::read_to_string(pages.join(file.lines().next().expect("a file"))).expect(name);
-        assert!(alert.contains("labels: { severity: "), "{name} has no severity");
+        assert!(alert.contains("severity"), "{name} has no severity");
         assert!(page.contains(&format!("`{name}`")) && overview.contains(&format!("`{name}`")), "{name} is not named");
         for part in ["**Meaning.**", "**Impact.**", "**Diagnosis.**", "**Mitigation.**"] {
             assert!(page.contains(part), "the page of {name} lacks {part}");
@@ -83,7 +81,9 @@ fn a_world_is_well_until_a_node_is_lost_and_mended_as_the_doctor_says() {
     }
     let node = a_lost_node_is_said(&world);
     if let Some(prometheus) = &prometheus {
-        until("the alert fires", || firing(prometheus).contains("SojournNodeDown"));
+        until("the alert fires", || {
+            firing(prometheus).contains(&format!(r#"about="{node}", alertname="SojournNodeDown""#))
+        });
         until("two of three are a region", || !firing(prometheus).contains("SojournRegionDown"));
     }
     the_remedy_mends_it(&world, &node, directory.path());
@@ -102,14 +102,14 @@ fn visit(world: &World<'_>) {
 
 /// What the doctor says, with the state that its exit code stands for.
 fn doctor(world: &World<'_>) -> (i32, Value) {
-    let Said { code, out, err } = world.run(&["doctor", DISK, "-o", "json"]);
+    let Said { code, out, err } = world.run(&[&["doctor", "-o", "json"][..], &LENIENT].concat());
     (code, serde_json::from_str(&out).unwrap_or_else(|_| panic!("{out}{err}")))
 }
 
 /// Waits until the doctor says this to people.
 fn until_said(what: &str, arguments: &[&str], is_it: impl Fn(&Said) -> bool, world: &World<'_>) {
     until_seen(what, || {
-        let said = world.run(&[&["doctor", DISK][..], arguments].concat());
+        let said = world.run(&[&["doctor"][..], &LENIENT, arguments].concat());
         if is_it(&said) { Ok(()) } else { Err(format!("{said:?}")) }
     });
 }
@@ -149,7 +149,7 @@ fn no_alert_fires_and_every_panel_has_data(prometheus: &Prometheus, world: &Worl
     });
     // Whether this machine is quick enough is not the question here. If it stands still for some seconds, alerts in haste take that for
     // minutes, and end when it goes on.
-    until_seen("no alert fires", || match prometheus.ask(r#"ALERTS{alertstate="firing", alertname!="SojournSlow"}"#) {
+    until_seen("no alert fires", || match prometheus.ask(r#"ALERTS{alertstate="firing", kind!~"slow|disk_fills"}"#) {
         fired if fired.is_empty() => Ok(()),
         fired => Err(fired),
     });

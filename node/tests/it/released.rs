@@ -26,8 +26,8 @@ const BASE_PORT: u16 = 11_400;
 const REGIONS: [&str; 3] = ["na", "eu", "apac"];
 const NODES: usize = 3;
 
-/// 2026-12-26, 0:00 UTC, soon after the latest data was written: its sessions end 400 days later.
-const THAT_DAY_MS: u64 = 1_798_243_200_000;
+/// 2026-12-27, 0:00 UTC, soon after the latest data was written: its sessions end 400 days later.
+const THAT_DAY_MS: u64 = 1_798_329_600_000;
 
 /// How long a world may take to answer on a busy machine.
 const SOON: Duration = Duration::from_secs(120);
@@ -242,6 +242,7 @@ async fn worlds_of_earlier_builds_open_whole() {
     opens("format-7-stopped").await;
     opens("format-8-stopped").await;
     opens("format-9-stopped").await;
+    opens("format-10-stopped").await;
 }
 
 /// `tests/released/client.rs` is the source of the program.

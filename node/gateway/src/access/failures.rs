@@ -1,6 +1,7 @@
 //! Failed logins by address: guessing becomes slow, then ends for a while.
 
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use std::{collections::HashMap, net::IpAddr, time::Duration};
 use tokio::time::Instant;
 
@@ -20,12 +21,14 @@ pub const WAIT_MAX: Duration = Duration::from_secs(2);
 const ADDRESSES_MAX: usize = 10_000;
 
 /// Logins that were refused lately.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Guesses {
     /// How many.
     pub count: u64,
     /// The address with most of them; of IPv6 the network.
     pub most_from: IpAddr,
+    /// How many came from there.
+    pub most: u64,
 }
 
 /// How many logins failed, by address. An IPv6 caller has 2^64 addresses of its own, so its network counts.
@@ -55,8 +58,12 @@ impl Failures {
     pub fn lately(&self) -> Option<Guesses> {
         let failures = self.0.lock();
         let fresh = || failures.iter().filter(|(_, (_, last))| last.elapsed() < FORGOTTEN_AFTER);
-        let (most_from, _) = fresh().max_by_key(|(_, (count, _))| *count)?;
-        Some(Guesses { count: fresh().map(|(_, (count, _))| u64::from(*count)).sum(), most_from: *most_from })
+        let (most_from, (most, _)) = fresh().max_by_key(|(_, (count, _))| *count)?;
+        Some(Guesses {
+            count: fresh().map(|(_, (count, _))| u64::from(*count)).sum(),
+            most_from: *most_from,
+            most: u64::from(*most),
+        })
     }
 
     /// Counts a failure.

@@ -10,6 +10,7 @@ mod request_rates;
 pub use failures::Guesses;
 pub use open_connections::{AddressPlace, OpenConnections, TooManyConnections, UserPlace, Visitors};
 
+use crate::health::Symptoms;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use failures::Failures;
 use prometheus::{IntCounterVec, Opts};
@@ -107,6 +108,7 @@ pub struct Gatekeeper {
     passwords: Passwords,
     failures: Failures,
     rates: RequestRates,
+    symptoms: Arc<Symptoms>,
     connections: Arc<OpenConnections>,
     refused: IntCounterVec,
     on_refused: Box<dyn Fn(Refused) + Send + Sync>,
@@ -134,6 +136,7 @@ impl Gatekeeper {
             passwords: Passwords::new(key),
             failures: Failures::default(),
             rates: RequestRates::default(),
+            symptoms: Arc::default(),
             connections,
             refused,
             on_refused: Box::new(on_refused),
@@ -149,6 +152,11 @@ impl Gatekeeper {
     /// The connections of the node, which have limits.
     pub fn connections(&self) -> &Arc<OpenConnections> {
         &self.connections
+    }
+
+    /// What callers ask, and what goes wrong for them.
+    pub fn symptoms(&self) -> &Arc<Symptoms> {
+        &self.symptoms
     }
 
     /// The logins that were refused in the last minute; `None` if there were none.
@@ -358,7 +366,7 @@ mod tests {
         assert_eq!(gate.log_in(&users, &password("ada", "x"), HERE, 0).await, Err(NotLoggedIn::TooMany));
         assert_eq!(
             gate.guesses(),
-            Some(Guesses { count: before.count + 1, most_from: HERE.1 }),
+            Some(Guesses { count: before.count + 1, most_from: HERE.1, most: before.count + 1 }),
             "it is seen that it goes on"
         );
         let elsewhere = ("http", IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2)));

@@ -58,6 +58,7 @@ const ACTIONS: &[Action] = &[
     changes("POST", "/sessions/ttl", "session.ttl"),
     changes("POST", "/sessions/move", "session.move"),
     changes("POST", "/sessions/destroy", "session.destroy"),
+    Action { is_paged: true, ..changes("POST", "/sessions/prune", "session.prune") },
     changes("POST", "/sessions/revoke", "session.revoke"),
     Action { is_paged: true, ..changes("POST", "/sessions/import", "session.import") },
     changes("POST", "/sessions/revoke-others", "session.revoke-others"),

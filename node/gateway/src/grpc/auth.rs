@@ -111,6 +111,10 @@ impl Door {
         let answered = match Authenticated::enter((&self.api, &self.gate), caller, name).await {
             Ok(entered) => {
                 namespace = Some(entered.namespace);
+                if let Some(peer) = entered.peer {
+                    let tally = self.gate.symptoms().callers.tally(peer, entered.user.clone(), entered.namespace);
+                    tally.count(u64::from(name == "Create"));
+                }
                 work(entered).await
             }
             Err(status) => Err(status),

@@ -12,6 +12,7 @@ use crate::{
     audit::Audit,
     client_stream::PortTls,
     connections::{Connections, Peer, Port},
+    health::Judge,
     metrics::Metrics,
     slow_operations::SlowOperations,
 };
@@ -30,10 +31,11 @@ use sojourn_cluster::{
     world::{control::Control, routing::home_choice::HomeChooser},
 };
 use sojourn_consensus::certificates::Protocol;
+use sojourn_core::{NodeId, RegionId};
 use sojourn_migrate::Migrations;
 use std::{
+    collections::BTreeMap,
     convert::Infallible,
-    path::PathBuf,
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
@@ -68,6 +70,19 @@ struct Node {
     slow: Arc<SlowOperations>,
     /// When the node had read its state.
     started: Instant,
+    /// What the nodes of other regions are called, as far as these have told.
+    names: Arc<Mutex<BTreeMap<RegionId, BTreeMap<NodeId, String>>>>,
+}
+
+impl Node {
+    /// The name of a node of any region, if that is known.
+    fn name_of(&self, region: RegionId, node: NodeId) -> Option<String> {
+        let own = self.backend.region();
+        if region == own.region {
+            return Some(own.members.get(&node)?.name.clone());
+        }
+        self.names.lock().get(&region)?.get(&node).cloned()
+    }
 }
 
 /// Options of the HTTP endpoint.
@@ -79,6 +94,8 @@ pub struct HttpOptions {
     pub open: bool,
     /// The slow operations of all protocols.
     pub slow: Arc<SlowOperations>,
+    /// Finds what is unwell.
+    pub judge: Judge,
 }
 
 /// The endpoint. It answers probes before its node has started, which may take long if the node has to wait for other
@@ -87,14 +104,12 @@ pub struct Endpoint {
     /// The routes that need the node; set once it has started.
     node: OnceLock<Router>,
     missing: Mutex<String>,
-    certificates: Vec<PathBuf>,
 }
 
 impl Endpoint {
-    /// Creates the endpoint of a node that has not started. `missing` says what the node waits for; the dashboard warns before
-    /// one of the `certificates` expires.
-    pub fn new(missing: &str, certificates: Vec<PathBuf>) -> Arc<Self> {
-        Arc::new(Self { node: OnceLock::new(), missing: Mutex::new(missing.to_owned()), certificates })
+    /// Creates the endpoint of a node that has not started. `missing` says what the node waits for.
+    pub fn new(missing: &str) -> Arc<Self> {
+        Arc::new(Self { node: OnceLock::new(), missing: Mutex::new(missing.to_owned()) })
     }
 
     /// Changes what the node is reported to wait for.
@@ -128,8 +143,9 @@ impl Endpoint {
             audit,
             slow: options.slow,
             started: Instant::now(),
+            names: Arc::default(),
         };
-        let watcher = Watcher::start(node.clone(), region, self.certificates.clone());
+        let watcher = Watcher::start(node.clone(), region, options.judge);
         let router = Router::new()
             .merge(probes::of_the_process())
             .merge(probes::routes())

@@ -1,6 +1,7 @@
 //! Wraps the region's [`Backend`] to count and time every operation.
 
-use super::operations::{OperationResult, Operations, became, kind_of_op, kind_of_query};
+use super::operations::{OperationResult, Operations, answered, became, kind_of_op, kind_of_query};
+use crate::health::Symptoms;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use sojourn_cluster::region::{
@@ -10,48 +11,97 @@ use sojourn_cluster::region::{
 };
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{
-    Answer, Command, Fields, Key, Kind, NamespaceId, Outcome, RegionId, Slot, Stamp,
+    Answer, Command, Fields, Key, Kind, NamespaceId, Outcome, Projection, Query, Refusal, RegionId, Slot, Stamp,
     region::{RegionCommand, RegionOutcome, RegionState},
 };
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tokio::sync::broadcast;
+
+/// A request has failed if its client gives up after this time. Before it, the client has probably gone for reasons of its own.
+const GIVEN_UP_AFTER: Duration = Duration::from_millis(500);
 
 /// See [`super::Metrics::measured`].
 pub struct Measured {
     backend: Arc<dyn Backend>,
     operations: Arc<Operations>,
+    symptoms: Arc<Symptoms>,
 }
 
 impl Measured {
-    pub(super) fn new(backend: Arc<dyn Backend>, operations: Arc<Operations>) -> Self {
-        Self { backend, operations }
+    pub(super) fn new(backend: Arc<dyn Backend>, operations: Arc<Operations>, symptoms: Arc<Symptoms>) -> Self {
+        Self { backend, operations, symptoms }
     }
+
+    fn begin(&self, kinds: Vec<usize>) -> Waiting {
+        Waiting { kinds, began: Instant::now(), operations: self.operations.clone(), symptoms: self.symptoms.clone() }
+    }
+}
+
+/// Operations that wait for their answers together.
+struct Waiting {
+    kinds: Vec<usize>,
+    began: Instant,
+    operations: Arc<Operations>,
+    symptoms: Arc<Symptoms>,
+}
+
+impl Waiting {
+    fn end(&mut self, results: impl Iterator<Item = OperationResult>, why: Option<&Unavailable>) {
+        let kinds = std::mem::take(&mut self.kinds);
+        if why.is_some() {
+            self.symptoms.note_failure(why);
+        }
+        kinds.first().into_iter().for_each(|kind| self.operations.time(*kind, self.began.elapsed().as_secs_f64()));
+        kinds.into_iter().zip(results).for_each(|(kind, result)| self.operations.count(kind, result));
+    }
+}
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        if !self.kinds.is_empty() && self.began.elapsed() >= GIVEN_UP_AFTER {
+            self.symptoms.note_failure(None);
+            self.end(std::iter::repeat(OperationResult::Unavailable), None);
+        }
+    }
+}
+
+/// The user of a session; empty if that cannot be said.
+async fn user_of(backend: &dyn Backend, key: Key) -> Box<[u8]> {
+    let read = Read { shard: None, query: Query::Get { key, projection: Projection::Summary } };
+    let Some(Ok(Answer::Record(Some(view)))) = backend.read(vec![read]).await.pop() else { return Box::default() };
+    view.owner.map(|owner| owner.user).unwrap_or_default()
 }
 
 impl Backend for Measured {
     fn write(&self, commands: Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>> {
-        let (operations, began) = (self.operations.clone(), Instant::now());
-        let kinds: Vec<_> = commands.iter().map(|command| kind_of_op(&command.op)).collect();
+        let (kinds, keys): (_, Vec<Key>) =
+            commands.iter().map(|command| (kind_of_op(&command.op), command.key.clone())).unzip();
+        let (mut waiting, backend) = (self.begin(kinds), self.backend.clone());
         let written = self.backend.write(commands);
         Box::pin(async move {
             let outcomes = written.await;
-            kinds.first().into_iter().for_each(|kind| operations.time(*kind, began.elapsed().as_secs_f64()));
-            kinds.iter().zip(&outcomes).for_each(|(kind, outcome)| operations.count(*kind, became(outcome)));
+            waiting.end(outcomes.iter().map(became), outcomes.iter().find_map(|outcome| outcome.as_ref().err()));
+            for (key, outcome) in keys.into_iter().zip(&outcomes) {
+                if let Ok(Outcome::Refused(Refusal::TooLarge { bytes, largest, .. })) = outcome
+                    && waiting.symptoms.wants_refused_save()
+                {
+                    let (namespace, user) = (key.namespace(), user_of(&*backend, key).await);
+                    waiting.symptoms.note_refused_save(namespace, &user, *bytes, largest);
+                }
+            }
             outcomes
         })
     }
 
     fn read(&self, reads: Vec<Read>) -> BoxFuture<'static, Vec<Result<Answer, Unavailable>>> {
-        let (operations, began) = (self.operations.clone(), Instant::now());
-        let kinds: Vec<_> = reads.iter().map(|read| kind_of_query(&read.query)).collect();
+        let mut waiting = self.begin(reads.iter().map(|read| kind_of_query(&read.query)).collect());
         let read = self.backend.read(reads);
         Box::pin(async move {
             let answers = read.await;
-            kinds.first().into_iter().for_each(|kind| operations.time(*kind, began.elapsed().as_secs_f64()));
-            for (kind, answer) in kinds.iter().zip(&answers) {
-                operations
-                    .count(*kind, if answer.is_ok() { OperationResult::Ok } else { OperationResult::Unavailable });
-            }
+            waiting.end(answers.iter().map(answered), answers.iter().find_map(|answer| answer.as_ref().err()));
             answers
         })
     }
@@ -61,12 +111,11 @@ impl Backend for Measured {
         region: RegionId,
         sweep: BulkOperation,
     ) -> BoxFuture<'static, Result<BulkOutcome, Unavailable>> {
-        let (operations, began, kind) = (self.operations.clone(), Instant::now(), kind_of_op(&sweep.op));
+        let mut waiting = self.begin(vec![kind_of_op(&sweep.op)]);
         let run = self.backend.run_bulk_at(region, sweep);
         Box::pin(async move {
             let done = run.await;
-            operations.time(kind, began.elapsed().as_secs_f64());
-            operations.count(kind, if done.is_ok() { OperationResult::Ok } else { OperationResult::Unavailable });
+            waiting.end(std::iter::once(answered(&done)), done.as_ref().err());
             done
         })
     }

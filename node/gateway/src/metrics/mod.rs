@@ -11,13 +11,18 @@ pub use measured_backend::Measured;
 pub use operations::OperationFigures;
 pub use remote_regions::RemoteSources;
 
+use crate::health::{Alert, Symptoms};
 use control::ControlFigures;
 use node::Scraped;
 use operations::Operations;
-use prometheus::{Encoder, Registry, TextEncoder};
+use parking_lot::Mutex;
+use prometheus::{Encoder, IntGaugeVec, Opts, Registry, TextEncoder};
 use remote_regions::RemoteGauges;
 use sojourn_cluster::{region::RegionNode, world::control::Control};
 use std::sync::Arc;
+
+/// So many findings are told, the worst first. All nodes of a large region may miss hundreds of others.
+const FINDINGS_MAX: usize = 50;
 
 /// The metrics of one node.
 pub struct Metrics {
@@ -27,6 +32,9 @@ pub struct Metrics {
     abroad: Option<RemoteGauges>,
     control: Option<ControlFigures>,
     node: RegionNode,
+    findings: IntGaugeVec,
+    /// Locked during a scrape, too: gauges are emptied before they are filled, which another scrape must not see.
+    alerts: Mutex<Vec<Alert>>,
 }
 
 impl Metrics {
@@ -41,12 +49,21 @@ impl Metrics {
         let scraped = Scraped::new(&registry)?;
         let abroad = abroad.map(|abroad| RemoteGauges::new(&registry, abroad)).transpose()?;
         let control = control.map(|control| ControlFigures::new(&registry, control)).transpose()?;
-        Ok(Self { registry, operations, scraped, abroad, control, node })
+        let findings =
+            Opts::new("finding", "1 for each thing that this node finds unwell; `sojourn doctor` says more.");
+        let findings = IntGaugeVec::new(findings, &["kind", "severity", "about"])?;
+        registry.register(Box::new(findings.clone()))?;
+        Ok(Self { registry, operations, scraped, abroad, control, node, findings, alerts: Mutex::default() })
     }
 
-    /// The node as protocol handlers use it, with every operation counted and timed.
-    pub fn measured(&self) -> Measured {
-        Measured::new(Arc::new(self.node.edge()), self.operations.clone())
+    /// The node as protocol handlers use it, with every operation counted and timed. What goes wrong is noted in `symptoms`.
+    pub fn measured(&self, symptoms: Arc<Symptoms>) -> Measured {
+        Measured::new(Arc::new(self.node.edge()), self.operations.clone(), symptoms)
+    }
+
+    /// Replaces the findings that the metrics tell.
+    pub(crate) fn tell(&self, alerts: &[Alert]) {
+        *self.alerts.lock() = alerts.to_vec();
     }
 
     /// The registry, where protocol endpoints register metrics of their own.
@@ -64,6 +81,11 @@ impl Metrics {
     /// # Errors
     /// A metric cannot be encoded, which is a bug.
     pub fn text(&self) -> prometheus::Result<String> {
+        let alerts = self.alerts.lock();
+        self.findings.reset();
+        for Alert { finding, .. } in alerts.iter().take(FINDINGS_MAX) {
+            self.findings.with_label_values(&[&finding.kind, finding.severity.name(), &finding.about]).set(1);
+        }
         self.scraped.take(&self.node);
         self.abroad.iter().for_each(|abroad| abroad.take(&self.node));
         self.control.iter().for_each(|control| control.take(&self.node));

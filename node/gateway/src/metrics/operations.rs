@@ -94,6 +94,10 @@ pub fn became<E>(outcome: &Result<Outcome, E>) -> OperationResult {
     }
 }
 
+pub fn answered<T, E>(answer: &Result<T, E>) -> OperationResult {
+    if answer.is_ok() { OperationResult::Ok } else { OperationResult::Unavailable }
+}
+
 pub fn kind_of_query(query: &Query) -> Kind {
     kind(match query {
         Query::Get { .. } | Query::GetAtHome { .. } | Query::GetCopy { .. } | Query::GetSince { .. } => "get",

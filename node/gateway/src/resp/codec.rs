@@ -15,6 +15,9 @@ use super::args::{Args, Span};
 /// error later.
 pub const BULK_BYTES_MAX: usize = (1 << 20) + (64 << 10);
 
+/// A longer argument of up to so many bytes is refused only when it has arrived, so that operators learn what it held.
+const KEPT_BULK_BYTES_MAX: usize = 8 << 20;
+
 /// The most arguments of a request, for any command: its name, 65 536 keys and as many values.
 pub const ARGS_MAX: usize = 2 * 65_536 + 1;
 
@@ -116,6 +119,8 @@ pub struct Parser {
     is_inline: bool,
     /// Why the request is skipped, if it is.
     too_large: Option<TooLarge>,
+    /// The length of an argument that is too long, and kept all the same.
+    overlong: Option<usize>,
     /// How many bytes of the present argument are still to be skipped.
     to_skip: usize,
 }
@@ -159,7 +164,7 @@ impl Parser {
             return self.skip(input, reason);
         }
         self.complete = true;
-        Ok(Parsed::Request(self.at))
+        Ok(self.overlong.map_or(Parsed::Request(self.at), |bytes| Parsed::Refused(self.at, TooLarge::Argument(bytes))))
     }
 
     /// Skips what has arrived of a request that is too large. From then on, positions count from the first byte that
@@ -189,6 +194,11 @@ impl Parser {
     /// The arguments of the request that the last [`Parser::parse`] of `input` found.
     pub fn args<'a>(&'a self, input: &'a [u8]) -> Args<'a> {
         Args::new(if self.is_inline { &self.inline } else { input }, &self.spans)
+    }
+
+    /// The same of a request that was refused, unless they were skipped.
+    pub fn kept<'a>(&'a self, input: &'a [u8]) -> Option<Args<'a>> {
+        self.too_large.is_none().then(|| self.args(input))
     }
 
     /// How many bytes the buffer must have before parsing again can succeed, as far as known.
@@ -222,6 +232,7 @@ impl Parser {
         self.complete = false;
         self.is_inline = false;
         self.too_large = None;
+        self.overlong = None;
         self.to_skip = 0;
     }
 
@@ -277,8 +288,10 @@ impl Parser {
         if length > STRANGER_BULK_BYTES_MAX && !known {
             return Err(ProtocolError::StrangerLength);
         }
-        if length > BULK_BYTES_MAX {
+        if length > KEPT_BULK_BYTES_MAX {
             self.too_large.get_or_insert(TooLarge::Argument(length));
+        } else if length > BULK_BYTES_MAX {
+            self.overlong.get_or_insert(length);
         }
         self.at = next;
         self.bulk_bytes = Some(length);

@@ -10,7 +10,8 @@
 use super::{
     batch::Batch,
     clients::{Client, Push},
-    codec::{Parsed, Parser, ProtocolError, REQUEST_BYTES_MAX},
+    codec::{Parsed, Parser, ProtocolError, REQUEST_BYTES_MAX, TooLarge},
+    namespace_policy,
     patience::Patience,
     pushes,
     reply::Reply,
@@ -187,6 +188,9 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                 Parsed::Skipped(bytes) => bytes,
                 Parsed::Refused(bytes, reason) => {
                     run.server.stats.size_refusals.fetch_add(1, Relaxed);
+                    if let (TooLarge::Argument(bytes), Some(namespace)) = (reason, &run.session.namespace) {
+                        namespace_policy::note_overlong(run.server, namespace, bytes, self.parser.kept(&self.input));
+                    }
                     run.refuse(format!("ERR {reason}").into());
                     bytes
                 }

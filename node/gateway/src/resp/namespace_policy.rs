@@ -2,6 +2,7 @@
 //! removes fields that must not be stored.
 
 use super::{
+    args::Args,
     command_plan,
     error::{self, Error},
     saves,
@@ -59,6 +60,15 @@ fn visit_one<'a>(key: &'a Key, op: &'a Op, visit: &mut impl FnMut(&'a Key, Role)
     }
 }
 
+/// How many sessions these writes may create.
+pub fn saves(writes: &[Command]) -> u64 {
+    let mut count = 0;
+    for Command { key, op, .. } in writes {
+        for_each_session(key, op, &mut |_, role| count += u64::from(role == Role::Created));
+    }
+    count
+}
+
 /// Whether a write may create the session that it addresses.
 fn creates(op: &Op) -> bool {
     matches!(
@@ -99,7 +109,8 @@ pub fn string_value(
     let owner = document.as_ref().map(|document| json::owner(&namespace.policy, document));
     // What is not stored does not count.
     let kept = redaction::value(&namespace.policy, value).unwrap_or_else(|| value.into());
-    check_size(server, namespace, kept.len(), || match document.as_ref().and_then(|_| json::read(&kept)) {
+    let user = owner.as_ref().map_or(&[][..], |owner| &owner.user);
+    check_size(server, (namespace, user), kept.len(), || match document.as_ref().and_then(|_| json::read(&kept)) {
         Some(document) => json::largest(&document),
         None => vec![(Box::default(), kept.len() as u64)],
     })?;
@@ -117,7 +128,7 @@ pub fn hash_fields<'a>(
     let is_kept = |name: &[u8]| !namespace.policy.redact.iter().any(|redacted| redacted.as_bytes() == name);
     let pairs = pairs.filter(|(name, _)| is_kept(name));
     let bytes = pairs.clone().map(|(name, value)| name.len() + value.len()).sum();
-    check_size(server, namespace, bytes, || {
+    check_size(server, (namespace, &[]), bytes, || {
         json::top(pairs.clone().map(|(name, value)| (name.into(), (name.len() + value.len()) as u64)).collect())
     })?;
     Ok(Fields::from_slices(pairs.collect()))
@@ -127,7 +138,7 @@ pub fn hash_fields<'a>(
 /// largest fields.
 fn check_size(
     server: &Server,
-    namespace: &SelectedNamespace,
+    (namespace, user): (&SelectedNamespace, &[u8]),
     bytes: usize,
     largest: impl Fn() -> Vec<(Box<[u8]>, u64)>,
 ) -> Result<(), Error> {
@@ -137,9 +148,9 @@ fn check_size(
     }
     if bytes > policy.size_bytes_max {
         server.stats.size_refusals.fetch_add(1, Relaxed);
-        let refused = error::too_large(bytes, policy.size_bytes_max, &largest());
-        report(server, namespace, bytes, Level::Refused, &largest);
-        return Err(refused);
+        let largest = largest();
+        server.gate.symptoms().note_refused_save(namespace.id, user, bytes, &largest);
+        return Err(error::too_large(bytes, policy.size_bytes_max, &largest));
     }
     if bytes > policy.size_error_bytes {
         server.stats.size_errors.fetch_add(1, Relaxed);
@@ -151,11 +162,22 @@ fn check_size(
     Ok(())
 }
 
+/// Notes a request with an argument of `bytes`, which is more than any namespace takes. `args` are there if they were kept.
+pub fn note_overlong(server: &Server, namespace: &SelectedNamespace, bytes: usize, args: Option<Args<'_>>) {
+    let symptoms = server.gate.symptoms();
+    if !symptoms.wants_refused_save() {
+        return;
+    }
+    let value = args.and_then(|args| args.iter().find(|argument| argument.len() == bytes));
+    let document = value.and_then(json::read).unwrap_or_default();
+    let user = json::owner(&namespace.policy, &document).user;
+    symptoms.note_refused_save(namespace.id, &user, bytes as u64, &json::largest(&document));
+}
+
 #[derive(Clone, Copy)]
 enum Level {
     Warning,
     Error,
-    Refused,
 }
 
 /// Logs at most one line in ten seconds. The counters include all large values.
@@ -175,7 +197,6 @@ fn report(
     match level {
         Level::Warning => tracing::warn!(namespace, bytes, largest = ?names, "a session is large"),
         Level::Error => tracing::error!(namespace, bytes, largest = ?names, "a session is far too large, but kept"),
-        Level::Refused => tracing::error!(namespace, bytes, largest = ?names, "a session is too large and was refused"),
     }
 }
 

@@ -62,6 +62,7 @@ impl Run<'_> {
         }
         match self.plan(spec, args, silent) {
             Ok(plan) => {
+                self.session.count(&self.server.gate.symptoms().callers, namespace_policy::saves(plan.writes_known()));
                 if self.session.tracking.as_ref().is_some_and(|modes| modes.no_loop) {
                     self.server.hub.tracking.note_own(self.session.client.id, plan.writes_known());
                 }

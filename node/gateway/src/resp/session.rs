@@ -8,7 +8,10 @@ use super::{
     subscriptions::{Hub, Topic},
     tracking::Modes,
 };
-use crate::access::{Login, OpenConnections, UserPlace};
+use crate::{
+    access::{Login, OpenConnections, UserPlace},
+    health::{Callers, Tally},
+};
 use bytes::Bytes;
 use sojourn_consensus::certificates;
 use sojourn_core::{
@@ -132,6 +135,8 @@ pub struct Session {
     pub login: Option<Login>,
     /// Counts the connection for that user.
     _place: Option<UserPlace>,
+    /// Where its requests are counted, and for which namespace and user that is.
+    tally: Option<(NamespaceId, Option<Arc<str>>, Arc<Tally>)>,
     /// Whether the client may change sessions in the current namespace.
     pub may_write: bool,
     /// Whether the present commands are steps of a transaction or a script, which read and write values as they are stored.
@@ -183,11 +188,21 @@ impl Session {
             is_trusted,
             login: None,
             _place: None,
+            tally: None,
             may_write: true,
             runs_steps: false,
             messages: Vec::new(),
             region,
         }
+    }
+
+    /// Counts a request that may begin so many sessions.
+    pub(super) fn count(&mut self, callers: &Callers, saves: u64) {
+        let Some(namespace) = self.namespace.as_ref().map(|namespace| namespace.id) else { return };
+        let user = self.login.as_ref().map(|login| &login.name);
+        self.tally.take_if(|(of, who, _)| (*of, who.as_ref()) != (namespace, user));
+        let find = || (namespace, user.cloned(), callers.tally(self.client.peer.ip(), user.cloned(), namespace));
+        self.tally.get_or_insert_with(find).2.count(saves);
     }
 
     /// Updates the current namespace if the region's state has changed. The connection ends if its client may no longer hear what

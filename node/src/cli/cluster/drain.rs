@@ -48,21 +48,21 @@ pub struct RemoveArgs {
 /// What went wrong, and what to do about it.
 pub async fn drain(client: &Client, args: DrainArgs) -> anyhow::Result<()> {
     let DrainArgs { name, undo, plan, consent, follow } = args;
-    if undo {
-        let Done { .. } = client.post("/v1/members/drain", &Drain { node: name.clone(), draining: false }).await?;
-        return output::print(&format!("{name} takes leads and replicas again\n"));
-    }
-    let what_if = WhatIf { drained: Some(name.clone()), ..WhatIf::default() };
-    let moves: Rebalance = client.post("/v1/rebalance/plan", &what_if).await?;
     let status: Status = client.get("/v1/status").await?;
-    let node = member(&status, &name).map_or_else(|| name.clone(), |member| member.node.clone());
+    let node = member(&status, &name).map_or(name, |member| member.node.clone());
+    if undo {
+        let Done { .. } = client.post("/v1/members/drain", &Drain { node: node.clone(), draining: false }).await?;
+        return output::print(&format!("{node} takes leads and replicas again\n"));
+    }
+    let what_if = WhatIf { drained: Some(node.clone()), ..WhatIf::default() };
+    let moves: Rebalance = client.post("/v1/rebalance/plan", &what_if).await?;
     let foreseen = foreseen(&node, &moves, &status);
     if plan.dry_run {
         return plan.print(&moves, |moves| format!("{foreseen}\n{}", rebalance::page(moves)));
     }
     consent.ask(&foreseen)?;
-    let Done { .. } = client.post("/v1/members/drain", &Drain { node: name.clone(), draining: true }).await?;
-    output::print(&format!("{name} is being drained; `sojourn cluster members --watch` shows what is left\n"))?;
+    let Done { .. } = client.post("/v1/members/drain", &Drain { node: node.clone(), draining: true }).await?;
+    output::print(&format!("{node} is being drained; `sojourn cluster members --watch` shows what is left\n"))?;
     let kept = kept(&node, &moves);
     let all = member(&status, &node).map_or(0, |member| left(member, &kept));
     let look = async |client: &Client| Ok(progress(&client.get("/v1/status").await?, &node, &kept, all));
@@ -75,6 +75,7 @@ pub async fn drain(client: &Client, args: DrainArgs) -> anyhow::Result<()> {
 /// What went wrong, and what to do about it.
 pub async fn remove(client: &Client, RemoveArgs { name, force, consent }: RemoveArgs) -> anyhow::Result<()> {
     let status: Status = client.get("/v1/status").await?;
+    let name = member(&status, &name).map_or(name, |member| member.node.clone());
     // Without force, a node that still votes is refused anyway.
     if member(&status, &name).is_some_and(|member| force || member.votes_in.is_empty()) {
         let what_if = WhatIf { removed: Some(name.clone()), ..WhatIf::default() };
@@ -86,7 +87,7 @@ pub async fn remove(client: &Client, RemoveArgs { name, force, consent }: Remove
 }
 
 /// The member of this name or number.
-fn member<'a>(status: &'a Status, name: &str) -> Option<&'a Member> {
+pub fn member<'a>(status: &'a Status, name: &str) -> Option<&'a Member> {
     status.members.iter().find(|member| member.node == name || member.id.to_string() == name)
 }
 

@@ -1,7 +1,10 @@
 //! `sojourn cluster ok-to-stop`: whether every Raft group keeps its majority without the node that is asked.
 
 use super::group_label;
-use crate::cli::{client::Client, doctor::duration, output};
+use crate::{
+    cli::{client::Client, output},
+    health::thresholds::duration,
+};
 use anyhow::bail;
 use clap::Args;
 use sojourn_consensus::raft::{BEHIND_ENTRIES_MAX, SILENT_MS_MAX};

@@ -46,7 +46,7 @@ fn reason(status: &Status, group: &Group) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::doctor::judge::healthy;
+    use crate::health::healthy;
 
     /// Four nodes, of which `na-2` is being drained. `na-3` has nothing yet.
     fn region() -> Status {

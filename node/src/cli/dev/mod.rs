@@ -27,7 +27,7 @@ use std::{
 use wan::PairDelay;
 
 /// The default data directory.
-pub const DATA_DIR: &str = ".data/dev";
+pub const DATA_DIR: &str = crate::health::remedy::DEV_DATA_DIR;
 
 /// Start a world on this machine, or act on the one that runs.
 ///

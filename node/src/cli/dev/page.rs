@@ -1,8 +1,14 @@
 //! The texts that `sojourn dev` prints.
 
 use super::{control::NodeLine, plan::Plan};
-use crate::cli::output::{Align, table};
-use std::{path::Path, time::Duration};
+use crate::{
+    cli::output::{Align, table},
+    health::remedy::word,
+};
+use std::{
+    path::{Path, absolute},
+    time::Duration,
+};
 
 /// How to use a world that is ready. `program` is the path by which this binary was called.
 pub fn welcome(plan: &Plan, nodes: &[NodeLine], program: &str, took: Duration) -> String {
@@ -26,16 +32,30 @@ pub fn welcome(plan: &Plan, nodes: &[NodeLine], program: &str, took: Duration) -
          \x20 {program} session list{node}\n\
          \x20 {program} cluster status{node}\n\
          \x20 curl http://127.0.0.1:{http}/\n\n\
-         Break it, from another shell\n\
-         \x20 {program} dev kill {last}{at}     it stays down until `dev start {last}`\n\
-         \x20 {program} dev stop {last}{at}     it is frozen until `dev cont {last}`\n\
-         \x20 {program} dev status{at}\n\
+         Kill a node, see what is wrong, and start it; freeze it, and let it go on\n\
+         \x20 {program} dev kill {last}{at}\n\
+         \x20 {program} doctor{node}\n\
+         \x20 {program} dev start {last}{at}\n\
+         \x20 {program} dev stop {last}{at}\n\
+         \x20 {program} dev cont {last}{at}\n\
          {wan}\n\
+         {path}\
          Ctrl-C ends all of it.\n",
         what = what(plan),
+        path = path(program),
         s = if count == 1 { "" } else { "s" },
         nodes = addresses(nodes),
         wan = ways(plan, program, &at),
+    )
+}
+
+/// How the program gets the name by which the doctor and the manual call it, unless it has that.
+fn path(program: &str) -> String {
+    let directory = Path::new(program).parent().filter(|directory| *directory != Path::new(""));
+    let Some(directory) = directory.and_then(|directory| absolute(directory).ok()) else { return String::new() };
+    format!(
+        "To call it `sojourn`, as the doctor and the manual do\n  export PATH={}:\"$PATH\"\n\n",
+        word(&directory.to_string_lossy())
     )
 }
 
@@ -60,27 +80,32 @@ fn ways(plan: &Plan, program: &str, at: &str) -> String {
         return String::new();
     };
     let (one, other) = (&first.name, &second.name);
-    let elsewhere = if rest.is_empty() {
-        format!(
-            "{program} region failover {one} --force --node 127.0.0.1:{there_http}     of two regions a person decides"
-        )
-    } else {
-        format!(
-            "{program} region status --watch --node 127.0.0.1:{there_http}     others write its sessions in a quarter of a minute"
-        )
+    let (who, elsewhere) = match rest.is_empty() {
+        true => (
+            "Of two regions, a person says that the other one takes over".to_owned(),
+            format!("failover {one} --force"),
+        ),
+        false => (
+            format!("In a quarter of a minute others write the sessions of {one}; Ctrl-C ends the look"),
+            "status --watch".to_owned(),
+        ),
     };
     format!(
-        "\x20 {program} dev wan set {one}-{other} --delay 80ms{at}\n\
-         \x20 {program} dev wan cut {one}-{other}{at}     nothing arrives until `dev wan heal`\n\n\
-         Lose a region, and get it back\n\
+        "\nDelay a link, cut it, and heal it\n\
+         \x20 {program} dev wan set {one}-{other} --delay 80ms{at}\n\
+         \x20 {program} dev wan cut {one}-{other}{at}\n\
+         \x20 {program} dev wan heal{at}\n\n\
+         Lose a region\n\
          \x20 redis-cli -p {here} SET sess:1 '{{\"user\":7}}' EX 3600\n\
          \x20 redis-cli -p {there} GET sess:1\n\
-         \x20 {program} dev kill {one}{at}     all its nodes\n\
-         \x20 {elsewhere}\n\
+         \x20 {program} dev kill {one}{at}\n\
+         {who}\n\
+         \x20 {program} region {elsewhere} --node 127.0.0.1:{there_http}\n\
          \x20 redis-cli -p {there} SET sess:1 '{{\"user\":8}}' EX 3600\n\
+         Get it back, see what became of its last writes, and let it write again\n\
          \x20 {program} dev start {one}{at}\n\
-         \x20 {program} region status --node 127.0.0.1:{there_http}     what became of what only {one} had\n\
-         \x20 {program} region failback {one} --node 127.0.0.1:{there_http}     {one} writes its sessions again\n"
+         \x20 {program} region status --node 127.0.0.1:{there_http}\n\
+         \x20 {program} region failback {one} --node 127.0.0.1:{there_http}\n"
     )
 }
 
@@ -94,7 +119,7 @@ fn what(plan: &Plan) -> String {
 
 /// The flag that makes `sojourn dev ...` use this world; empty for the default directory.
 pub fn at(data_dir: &Path) -> String {
-    if data_dir.ends_with(super::DATA_DIR) { String::new() } else { format!(" --data-dir {}", shown(data_dir)) }
+    if data_dir.ends_with(super::DATA_DIR) { String::new() } else { format!(" --data-dir {}", word(&shown(data_dir))) }
 }
 
 fn addresses(nodes: &[NodeLine]) -> String {

@@ -4,17 +4,17 @@
 //! figures. Whoever does not answer in time is left out, with a note: a broken world must not keep the doctor from
 //! looking at the rest of it.
 
-use super::{
-    figures::Figures,
-    remedy::who,
-    seen::{Seen, SeenNode, SeenRegion},
+use crate::{
+    address::remote_host,
+    cli::client::Client,
+    health::{AUTHORITY, remedy::word},
 };
-use crate::cli::client::{Client, remote_host};
 use anyhow::Context;
 use futures::future::join_all;
 use serde::de::DeserializeOwned;
-use sojourn_gateway::http::api::{
-    Member, MigrationList, Namespaces, Rebalance, RegionStatus, Regions, Status, Upgrade, stats::Stats,
+use sojourn_gateway::{
+    health::{Figures, Seen, SeenNode, SeenRegion},
+    http::api::{Member, MigrationList, Namespaces, Rebalance, RegionStatus, Regions, Status, Upgrade, stats::Stats},
 };
 use std::{
     collections::BTreeSet,
@@ -26,8 +26,11 @@ use tokio::time::timeout;
 /// How far apart `sojourn dev` puts the ports of two regions with neighbouring numbers.
 const DEV_REGION_STEP: i32 = 100;
 
+/// The format since which nodes tell each other of failed requests, refused logins and refused saves.
+const TROUBLES_SINCE: u64 = 10;
+
 /// Where the manual keeps the authority's key: in a directory of its own, or in the current one.
-const AUTHORITIES: [&str; 2] = ["/etc/sojourn/authority", "certs"];
+const AUTHORITIES: [&str; 2] = [AUTHORITY, "certs"];
 
 /// Where a node's machine has the certificate of the authority that certifies all nodes.
 const TRUSTED: &str = "/etc/sojourn/authority.pem";
@@ -37,7 +40,7 @@ pub async fn gather(client: &Client, patience: Duration) -> Seen {
     let asking = Asking { client, secured: client.trusting(Path::new(TRUSTED)), patience };
     let now_ms = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
     let is_authority = |directory: &&str| Path::new(directory).join("authority.key").exists();
-    let authority = AUTHORITIES.into_iter().find(is_authority).unwrap_or(AUTHORITIES[1]).to_owned();
+    let authority = Some(AUTHORITIES.into_iter().find(is_authority).unwrap_or(AUTHORITIES[1]).to_owned());
     let mut seen = Seen { now_ms: u64::try_from(now_ms).unwrap_or(u64::MAX), authority, ..Seen::default() };
     let failed = asking.look_at(client.nodes().to_vec(), &mut seen).await;
     // Most of these addresses are guesses, so nobody has to answer there.
@@ -129,11 +132,16 @@ impl Asking<'_> {
             namespaces: namespaces.map_err(|error| note("namespaces", error)).ok().map(|list| list.namespaces),
             rebalance: rebalance.map_err(|error| note("rebalancing", error)).ok(),
             stats: stats.map_err(|error| note("numbers of sessions", error)).ok(),
-            gained_per_s: None,
-            who: who(self.client.who()),
+            who: self.client.who().flags().map(|(flag, value)| format!(" {flag} {}", word(&value))).collect(),
             asked,
             status,
         };
+        let mut formats = region.upgrade.iter().flat_map(|upgrade| &upgrade.regions);
+        if formats.any(|formats| formats.region == name && formats.written_format < TROUBLES_SINCE) {
+            unseen.push(format!(
+                "what fails for the clients of {name}: its nodes tell each other once the upgrade is ended"
+            ));
+        }
         (region, unseen)
     }
 
@@ -190,7 +198,7 @@ fn neighbours_in_dev(seen: &Seen) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::doctor::judge::healthy;
+    use crate::health::healthy;
 
     #[test]
     fn regions_that_nobody_named_are_noted_and_in_dev_looked_for() {

@@ -1,32 +1,27 @@
 //! `sojourn doctor`: lists what is unwell in a world, each with the command that mends it.
 //!
-//! [`gather`] asks the nodes what other commands ask them too, [`judge`] decides without asking anybody, and [`report`]
-//! shows the result to people, scripts and monitoring systems.
+//! [`gather`] asks the nodes what other commands ask them too, [`crate::health`] decides without asking anybody, and [`report`] shows the
+//! result to people, scripts and monitoring systems.
 
-pub mod figures;
-pub mod finding;
 pub mod gather;
-pub mod judge;
 pub mod rates;
-mod remedy;
 mod report;
-pub mod seen;
-pub mod thresholds;
+
+pub use report::problems;
 
 use super::{
     client::{Client, NodeArgs},
     output,
     transfer::archive::Reader,
 };
+use crate::health::{
+    self, Judgement,
+    thresholds::{self, Thresholds},
+};
 use clap::Args;
-use finding::State;
-use judge::Judgement;
-use report::Form;
-pub use report::problems;
-use seen::{Backup, Seen};
+use report::{Form, State};
+use sojourn_gateway::health::{Backup, Seen};
 use std::{path::PathBuf, time::Duration};
-use thresholds::Thresholds;
-pub use thresholds::duration;
 
 const EXIT_CODES: &str = "\
 Exit codes:
@@ -73,10 +68,10 @@ pub struct DoctorArgs {
 pub async fn run(args: DoctorArgs) -> anyhow::Result<()> {
     // One client for both looks, since it may ask for a password.
     let client = Client::new(&args.node);
-    let (mut seen, mut found) = look(&client, &args, None).await;
+    let (mut seen, mut found) = look(&client, &args).await;
     if found.findings().next().is_some() {
         tokio::time::sleep(Duration::from_millis(args.lasting)).await;
-        let again = look(&client, &args, Some(&seen)).await;
+        let again = look(&client, &args).await;
         (seen, found) = (again.0, again.1.lasting_since(&found));
     }
     let state = State::of(found.worst(), !seen.regions.is_empty());
@@ -84,13 +79,10 @@ pub async fn run(args: DoctorArgs) -> anyhow::Result<()> {
     std::process::exit(if printed.is_ok() { state.code() } else { State::Unknown.code() })
 }
 
-async fn look(client: &Client, args: &DoctorArgs, earlier: Option<&Seen>) -> (Seen, Judgement) {
+async fn look(client: &Client, args: &DoctorArgs) -> (Seen, Judgement) {
     let mut seen = gather::gather(client, Duration::from_millis(args.timeout)).await;
     seen.backup = newest(&args.backup);
-    if let Some(earlier) = earlier {
-        seen.compare(earlier);
-    }
-    let found = judge::judge(&seen, &args.thresholds);
+    let found = health::judge(&seen, &args.thresholds);
     (seen, found)
 }
 

@@ -1,6 +1,6 @@
 //! What nodes did between two looks at their figures: operations a second, and how long these took.
 
-use super::figures::Figures;
+use sojourn_gateway::health::Figures;
 use std::time::Duration;
 
 /// The operations of one or more nodes.

@@ -1,13 +1,10 @@
 //! What was found, for people, scripts and monitoring systems.
 
-use super::{
-    finding::{Finding, Severity, State},
-    judge::Judgement,
-};
-use crate::cli::output;
+use crate::{cli::output, health::Judgement};
 use clap::ValueEnum;
 use serde::Serialize;
-use std::fmt::Write;
+use sojourn_gateway::health::{Finding, Severity};
+use std::collections::BTreeSet;
 
 /// The output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -25,6 +22,38 @@ pub enum Form {
     Nagios,
 }
 
+/// The state of everything that was looked at. Its number is the exit code, as monitoring systems expect it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum State {
+    /// Nothing is unwell.
+    Well = 0,
+    /// There are warnings.
+    Warning = 1,
+    /// Something is critical.
+    Critical = 2,
+    /// No region answered.
+    Unknown = 3,
+}
+
+impl State {
+    /// The state, by the worst finding and by whether any region answered.
+    pub fn of(worst: Option<Severity>, is_seen: bool) -> Self {
+        match worst {
+            Some(Severity::Critical) => Self::Critical,
+            // Nodes that say little are no proof that the rest is well.
+            _ if !is_seen => Self::Unknown,
+            Some(Severity::Warning) => Self::Warning,
+            None => Self::Well,
+        }
+    }
+
+    /// The exit code.
+    pub fn code(self) -> i32 {
+        self as i32
+    }
+}
+
 #[derive(Serialize)]
 struct Report<'a> {
     state: State,
@@ -37,8 +66,12 @@ struct Report<'a> {
 #[derive(Serialize)]
 struct Line<'a> {
     topic: &'static str,
-    #[serde(flatten)]
-    finding: &'a Finding,
+    severity: Severity,
+    kind: &'a str,
+    about: &'a str,
+    problem: &'a str,
+    remedy: &'a str,
+    runbook: &'a str,
 }
 
 /// The text in one of these formats.
@@ -49,7 +82,17 @@ pub fn show(form: Form, state: State, found: &Judgement, unseen: &[String]) -> a
     Ok(match form {
         Form::Table => table(state, found, unseen),
         Form::Json | Form::Yaml => {
-            let findings = found.findings().map(|(topic, finding)| Line { topic, finding }).collect();
+            let findings =
+                found.findings().map(|(topic, Finding { severity, kind, about, problem, remedy, runbook, .. })| Line {
+                    topic,
+                    severity: *severity,
+                    kind,
+                    about,
+                    problem,
+                    remedy,
+                    runbook,
+                });
+            let findings = findings.collect();
             let report = Report { state, findings, well: found.well(), unknown: found.unknown(), unseen };
             if form == Form::Json { output::json(&report)? } else { output::yaml(&report)? }
         }
@@ -59,9 +102,10 @@ pub fn show(form: Form, state: State, found: &Judgement, unseen: &[String]) -> a
 }
 
 fn table(state: State, found: &Judgement, unseen: &[String]) -> String {
-    let mut text = problems(found);
+    let mut text = problems(found.findings().map(|(_, finding)| finding));
+    let runbooks: BTreeSet<&str> = found.findings().map(|(_, finding)| finding.runbook.as_str()).collect();
     if !text.is_empty() {
-        text.push('\n');
+        text += &format!("\nMore: {}\n", Vec::from_iter(runbooks).join(", "));
     }
     let well = found.well().join(", ");
     match state {
@@ -81,13 +125,11 @@ const NOBODY: &str =
     "No region could be looked at. Name running nodes by their HTTP addresses with --node or SOJOURN_NODE.\n";
 
 /// Each problem, followed by its remedy in a line of its own.
-pub fn problems(found: &Judgement) -> String {
-    let mut text = String::new();
-    for (_, Finding { severity, problem, remedy, .. }) in found.findings() {
-        // Writing to a string does not fail.
-        let _written = writeln!(text, "{:<10}{problem}\n{:10}{remedy}", severity.name(), "");
-    }
-    text
+pub fn problems<'a>(findings: impl Iterator<Item = &'a Finding>) -> String {
+    let lines = |Finding { severity, problem, remedy, .. }: &Finding| {
+        format!("{:<10}{problem}\n{:10}{remedy}\n", severity.name(), "")
+    };
+    findings.map(lines).collect()
 }
 
 fn count(found: &Judgement, severity: Severity) -> usize {
@@ -129,7 +171,7 @@ fn nagios(state: State, found: &Judgement, unseen: &[String]) -> String {
     format!(
         "SOJOURN {name} - {} | critical={critical} warning={warnings}\n{}{}",
         no_numbers(worst),
-        no_numbers(&problems(found)),
+        no_numbers(&problems(found.findings().map(|(_, finding)| finding))),
         no_numbers(&unseen)
     )
 }
@@ -137,11 +179,8 @@ fn nagios(state: State, found: &Judgement, unseen: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::doctor::{
-        judge::{healthy, judge},
-        seen::Seen,
-        thresholds::Thresholds,
-    };
+    use crate::health::{healthy, judge, thresholds::Thresholds};
+    use sojourn_gateway::health::Seen;
 
     fn shown(form: Form, seen: &Seen) -> String {
         let found = judge(seen, &Thresholds::usual());
@@ -164,7 +203,9 @@ mod tests {
 warning   na-1 does not answer. Until that is over, na-0 and na-2 must not be lost.
           ssh 10.0.0.2 sudo systemctl start sojourn
 
-Well: leaders, regions, replicas, disks, certificates, secrets, clocks, lag, floods, migrations, leads, versions, settings.
+More: docs/runbooks/nodes.md
+Well: leaders, regions, replicas, disks, certificates, secrets, clocks, lag, requests, latency, namespaces, floods, logins, \
+migrations, leads, versions, settings.
 Nothing is known of: backups.
 Not looked at: nodes of apac: name one of them with --node
 ";

@@ -3,7 +3,7 @@
 use super::drain;
 use crate::cli::output::{Align, table};
 use sojourn_gateway::{
-    http::api::{Acts, Cut, Orphans, RegionStatus, Regions, Stray},
+    http::api::{Acts, Cut, Orphans, RegionStatus, Regions, Stray, Voter},
     notation::{about, show_duration},
 };
 use std::collections::BTreeMap;
@@ -54,20 +54,21 @@ fn headline(status: &Regions) -> String {
         }
         (0, _) => "A world of one region\n".to_owned(),
         (_, Some(control)) => {
-            let voters: Vec<String> =
-                control.voters.iter().map(|voter| format!("{}/{}", voter.region, voter.node)).collect();
-            format!(
-                "Control group: {}/{} leads in term {}, voters {}; {decides}\n",
-                control.leader.region,
-                control.leader.node,
-                control.term,
-                voters.join(", ")
-            )
+            let name = |voter: &Voter| voter_name(status, &voter.region, voter.node);
+            let voters: Vec<String> = control.voters.iter().map(name).collect();
+            let (leader, term) = (name(&control.leader), control.term);
+            format!("Control group: {leader} leads in term {term}, voters {}; {decides}\n", voters.join(", "))
         }
         (_, None) => format!(
             "Control group: no leader answers, nothing can change; this is what region {here} last heard; {decides}\n"
         ),
     }
+}
+
+/// The name of a node that votes for a region; its number where only that is known.
+fn voter_name(status: &Regions, region: &str, node: u64) -> String {
+    let known = status.regions.iter().find(|known| known.region == region && known.voter == Some(node));
+    known.and_then(|known| known.voter_name.clone()).unwrap_or_else(|| format!("{region}/{node}"))
 }
 
 fn row(status: &Regions, region: &RegionStatus) -> Vec<String> {
@@ -92,7 +93,7 @@ fn row(status: &Regions, region: &RegionStatus) -> Vec<String> {
         written_by(&region.acting),
         leases.to_owned(),
         region.silent_ms.map_or_else(dash, heard),
-        region.voter.map_or_else(dash, |node| format!("{}/{node}", region.region)),
+        region.voter.map_or_else(dash, |node| voter_name(status, &region.region, node)),
         notes.join(", "),
     ]
 }

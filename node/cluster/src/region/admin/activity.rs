@@ -34,6 +34,8 @@ pub struct NodeActivity {
     pub operations: BTreeMap<String, OperationActivity>,
     /// The shards that it leads.
     pub shards: BTreeMap<ShardId, ShardActivity>,
+    /// What only it knows of its health, in JSON that its gateways write and read. Empty before format 10.
+    pub health: String,
 }
 
 /// Operations of one kind, or of several together.
@@ -72,12 +74,14 @@ pub struct RegionActivity {
     pub operations: OperationActivity,
     /// The names of nodes that do not tell what they do, so that it is missing.
     pub silent: Vec<String>,
+    /// The names of all its nodes, which other regions know by their numbers. Empty before format 10.
+    pub names: BTreeMap<NodeId, String>,
 }
 
-wire_struct!(NodeActivity { operations, shards });
+wire_struct!(NodeActivity { operations, shards, @10 health });
 wire_struct!(OperationActivity { ok, refused, unavailable, per_s, times_us });
 wire_struct!(ShardActivity { sessions, created_per_s, expired_per_s, destroyed_per_s });
-wire_struct!(RegionActivity { operations, silent });
+wire_struct!(RegionActivity { operations, silent, @10 names });
 
 impl OperationActivity {
     /// Adds other operations, or those of another node.
@@ -143,7 +147,8 @@ impl RegionNode {
     /// What this region does.
     pub(crate) async fn region_activity(&self) -> RegionActivity {
         let region = self.inner.system.machine().now();
-        let mut all = RegionActivity::default();
+        let names = region.members.values().map(|member| (member.id, member.name.clone())).collect();
+        let mut all = RegionActivity { names, ..RegionActivity::default() };
         for (node, told) in self.inner.activity().await {
             match told {
                 Some(told) => told.operations.values().for_each(|one| all.operations.add(one)),

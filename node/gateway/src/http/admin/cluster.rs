@@ -4,15 +4,18 @@ use super::{Answer, Body, HttpError};
 use crate::http::{
     Node,
     api::{AddMember, Added, Done, Drain, Remove, Status, Transfer},
+    dashboard::Watcher,
 };
-use axum::{Json, extract::State, http::StatusCode};
+use axum::{Extension, Json, extract::State, http::StatusCode};
 use sojourn_cluster::region::admin::status::GroupName;
 use sojourn_core::{NodeId, ShardId, region::Member};
+use std::sync::Arc;
 
 const DONE: Json<Done> = Json(Done { done: true });
 
-pub async fn status(State(node): State<Node>) -> Json<Status> {
-    Json(node.admin.status().await.into())
+pub async fn status(State(node): State<Node>, Extension(watcher): Extension<Arc<Watcher>>) -> Json<Status> {
+    let status: Status = node.admin.status().await.into();
+    Json(Status { findings: watcher.alerts(), ..status })
 }
 
 pub async fn add(State(node): State<Node>, body: Body<AddMember>) -> Answer<Added> {

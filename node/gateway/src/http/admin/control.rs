@@ -11,7 +11,7 @@ use crate::http::{
 use axum::{Json, extract::State, http::StatusCode};
 use sojourn_cluster::world::control::{Agreement, Control, NotAgreed};
 use sojourn_core::{
-    RegionId,
+    NodeId, RegionId,
     control::{ControlCommand, ControlState, FailoverMode, Phase, Region},
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -22,6 +22,11 @@ use tokio::time::timeout;
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub async fn status(State(node): State<Node>) -> Json<Regions> {
+    Json(regions(&node, true).await)
+}
+
+/// The regions as this node knows them. Only `with_counts` are the shards asked for conflicts and sessions.
+pub async fn regions(node: &Node, with_counts: bool) -> Regions {
     let view = match &node.control {
         Some(control) => Some(control.view().await),
         None => None,
@@ -31,10 +36,17 @@ pub async fn status(State(node): State<Node>) -> Json<Regions> {
         view.iter().filter_map(|view| view.state.as_ref()).flat_map(|world| region.contradictions(world));
     let contradictions = contradictions.map(|it| it.to_string()).collect();
     let regions = Regions::new(&region.name, region.region, view.as_ref()).at(view.as_ref(), node.backend.now_ms());
+    let mut regions = Regions { contradictions, ..regions };
+    for region in &mut regions.regions {
+        region.voter_name = region.voter.and_then(|voter| node.name_of(RegionId(region.id), NodeId(voter)));
+    }
+    if !with_counts {
+        return regions;
+    }
     let (conflicts, homes) =
-        tokio::join!(conflicts::count(&node, COUNT_TIMEOUT), timeout(COUNT_TIMEOUT, node.admin.homes()));
+        tokio::join!(conflicts::count(node, COUNT_TIMEOUT), timeout(COUNT_TIMEOUT, node.admin.homes()));
     let homes = homes.ok().and_then(Result::ok);
-    Json(Regions { contradictions, conflicts, ..regions.with_homes(view.as_ref(), homes.as_ref()) })
+    Regions { conflicts, ..regions.with_homes(view.as_ref(), homes.as_ref()) }
 }
 
 pub async fn fail_over(State(node): State<Node>, body: Body<FailOver>) -> Answer<Done> {

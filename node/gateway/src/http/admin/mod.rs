@@ -13,6 +13,7 @@ mod live;
 mod login;
 mod migrations;
 mod namespaces;
+mod prune;
 mod rebalance;
 mod revoke_others;
 mod session_move;
@@ -29,6 +30,7 @@ mod users;
 pub(super) use error::{HttpError, unknown_path};
 pub(super) use guard::caller;
 pub(super) use login::BrowserLogins;
+pub(super) use sessions::region_name;
 
 use super::Node;
 use axum::{
@@ -113,6 +115,7 @@ fn for_operators() -> Router<Node> {
         .route("/sessions/trace", post(trace::show))
         .route("/sessions/move", post(session_move::move_session))
         .route("/sessions/destroy", post(sessions::destroy))
+        .route("/sessions/prune", post(prune::prune))
         .route("/sessions/revoke", post(sessions::revoke))
         .route("/sessions/revoke-others", post(revoke_others::revoke_others))
         .route("/namespaces", post(namespaces::create))

@@ -186,7 +186,7 @@ pub(super) fn stand_in(mint_key: &MintKey, namespace: NamespaceId, id: &[u8]) ->
 }
 
 /// A region's name; its number if this node does not know the name.
-pub(super) fn region_name(node: &Node, region: RegionId) -> String {
+pub fn region_name(node: &Node, region: RegionId) -> String {
     let own = node.backend.region();
     if region == own.region {
         return own.name.clone();

@@ -53,7 +53,10 @@ fn waited(node: &Node, trace::Wait { reason, node: at, took }: trace::Wait) -> W
             let region = node.backend.region();
             region.members.get(&at).map_or_else(|| at.0.to_string(), |member| member.name.clone())
         }
-        (Some(at), Some(_)) => RemoteRoster::node_of(at).0.to_string(),
+        (Some(at), Some(region)) => {
+            let at = RemoteRoster::node_of(at);
+            node.name_of(region, at).unwrap_or_else(|| at.0.to_string())
+        }
     };
     Wait { reason: reason.name().to_owned(), node: name, region: region.map(|id| region_name(node, id)), ms: ms(took) }
 }

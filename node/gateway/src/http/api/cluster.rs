@@ -4,6 +4,7 @@ use super::{
     rebalance::{Advice, percent},
     slots::SlotMove,
 };
+use crate::health::Alert;
 use serde::{Deserialize, Serialize};
 use sojourn_cluster::region::admin::status::{GroupName, GroupStatus, MemberStatus, RegionStatus, ReplicaStatus};
 use sojourn_core::{
@@ -37,6 +38,9 @@ pub struct Status {
     /// Since when the region signs ids with its present secret, in ms since the Unix epoch, as long as it accepts the one before.
     #[serde(default)]
     pub secret_since: Option<u64>,
+    /// What the answering node finds unwell, the worst first.
+    #[serde(default)]
+    pub findings: Vec<Alert>,
 }
 
 /// A node of the region.
@@ -231,6 +235,7 @@ impl From<RegionStatus> for Status {
             advice: advice.map(Advice::from),
             other_secret: other_secret.map(str::to_owned),
             secret_since,
+            findings: Vec::new(),
         }
     }
 }

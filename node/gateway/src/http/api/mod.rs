@@ -39,8 +39,8 @@ pub use rebalance::{Advice, Coming, Kept, Lead, Move, Rebalance, SetRebalancing,
 pub use region_drain::{DrainRegion, DrainWhatIf, Draining, Goes, Stays};
 pub use region_status::{Acts, Cut, Orphans, RegionStatus, Stray};
 pub use session::{
-    Counted, Destroyed, Find, Found, List, MoveSession, MovedSession, Page, Place, RevokeOthers, RevokeUser,
-    RevokedUser, Session, SetTtl, Which,
+    Counted, Destroyed, Find, Found, List, MoveSession, MovedSession, Page, Place, Prune, Pruned, RevokeOthers,
+    RevokeUser, RevokedUser, Session, SetTtl, Which,
 };
 pub use slots::{MoveSlots, ShardSlots, SlotMove, SlotsPlan, SlotsWanted, SpreadSlots, StopSlots};
 pub use slow::{SlowOperation, SlowOperations, Wait};

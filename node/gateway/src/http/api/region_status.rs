@@ -55,6 +55,9 @@ pub struct RegionStatus {
     pub silent_ms: Option<u64>,
     /// The number of the node that votes for it in the control group.
     pub voter: Option<u64>,
+    /// Its name, if the answering node knows it.
+    #[serde(default)]
+    pub voter_name: Option<String>,
     /// Regions that did not report before other regions took over. Writes that were acknowledged with `ack = geo` may
     /// exist only there.
     pub unheard: Vec<String>,
@@ -148,6 +151,7 @@ impl RegionStatus {
             draining: false,
             silent_ms: None,
             voter: None,
+            voter_name: None,
             unheard: Vec::new(),
             cut: Vec::new(),
             orphans: None,
@@ -192,6 +196,7 @@ impl RegionStatus {
                 .filter(|_| !region.is_forgotten())
                 .and_then(|figures| figures.silent_ms.get(&region.id).copied()),
             voter: region.voter.map(|voter| voter.0),
+            voter_name: None,
             unheard: region.unheard.iter().map(|unheard| name(*unheard)).collect(),
             cut: cut.collect(),
             orphans: region.orphans.map(Orphans::from),

@@ -164,6 +164,37 @@ pub(super) fn default_namespace() -> String {
     DEFAULT_NAMESPACE_NAME.to_owned()
 }
 
+/// `POST /v1/sessions/prune`: ends sessions of this region that name no user, were saved once and never used again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Prune {
+    /// The namespace's name.
+    #[serde(default = "default_namespace")]
+    pub namespace: String,
+    /// Only those that began within this time.
+    pub begun_within_ms: u64,
+    /// Only those whose id matches this glob pattern.
+    #[serde(default)]
+    pub pattern: Option<String>,
+    /// Whether they are only counted.
+    #[serde(default)]
+    pub dry_run: bool,
+    /// Where the last answer ended; `None` to start.
+    #[serde(default)]
+    pub from: Option<Place>,
+}
+
+/// The answer to [`Prune`], for a part of the sessions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pruned {
+    /// How many have ended, or would.
+    pub sessions: u64,
+    /// How many of the others name a user.
+    pub with_user: u64,
+    /// Where to go on; `None` at the end.
+    pub next: Option<Place>,
+}
+
 /// The answer to `count`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counted {

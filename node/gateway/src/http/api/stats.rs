@@ -1,5 +1,6 @@
 //! Figures of a region and of its nodes in JSON.
 
+use crate::health::{CallerLoad, Troubles};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -25,6 +26,23 @@ pub struct Stats {
     /// What clients asked of each node that tells it, by its name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub nodes: BTreeMap<String, NodeStats>,
+    /// The clients that ask most.
+    pub callers: Vec<CallerLoad>,
+    /// What has gone wrong for clients lately, by the names of the nodes at which something has.
+    pub troubles: BTreeMap<String, Troubles>,
+    /// How many requests a second get no answer.
+    pub failed_per_s: f64,
+    /// What is usual here.
+    pub usual: Usual,
+}
+
+/// What figures were on average in the last day; `null` while the answering node has not seen enough of it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Usual {
+    /// Sessions that were created a second.
+    pub created_per_s: Option<f64>,
+    /// The size of a session.
+    pub average_bytes: Option<f64>,
 }
 
 /// The sessions of one namespace.
@@ -37,6 +55,10 @@ pub struct NamespaceStats {
     pub bytes: u64,
     /// Their average size, as that of all sessions.
     pub average_bytes: Option<u64>,
+    /// By how many they grow a second.
+    pub gained_per_s: u64,
+    /// How many requests for them come a second.
+    pub requests_per_s: u64,
 }
 
 /// How many sessions begin and end each second, of those whose home is this region.

@@ -1,14 +1,14 @@
 //! How figures went in the last hour, day and month: three rings of records of one size, in memory and on disk.
 //!
-//! They take 115 KB together, whatever happens. They are a help and no data: nothing waits for the disk, and records that a crash
+//! They take 125 KB together, whatever happens. They are a help and no data: nothing waits for the disk, and records that a crash
 //! has damaged or a full disk refused are missing.
 
 use crate::http::api::stats::StatsHistory;
 use sojourn_storage::env::{Disk, DiskFile};
 use std::{path::Path, sync::Arc};
 
-/// The figures of a record. Their order is that on disk: another one needs another [`FILE_PREFIX`].
-pub const FIGURES: [&str; 14] = [
+/// The figures of a record. Their order is that on disk: another one comes last, and needs a line in [`FILES`].
+pub const FIGURES: [&str; 15] = [
     "sessions",
     "average_bytes",
     "created_per_s",
@@ -23,9 +23,11 @@ pub const FIGURES: [&str; 14] = [
     "lag_ms",
     "disk_percent",
     "alerts",
+    "failed_per_s",
 ];
 
-const FILE_PREFIX: &str = "figures-1-";
+/// How the names of files begin, and how many figures their records have. All are read; the last is written.
+const FILES: [(&str, usize); 2] = [("figures-1-", 14), ("figures-2-", FIGURES.len())];
 
 /// The values of [`FIGURES`] at one moment; NaN for what is not known.
 pub type Values = [f32; FIGURES.len()];
@@ -71,25 +73,26 @@ impl History {
     /// Reads what the directory has. Without a disk to write to, it is kept in memory only.
     pub fn open(disk: &dyn Disk, directory: &Path) -> Self {
         Self(SPANS.map(|(name, step_ms, count)| {
-            let file = disk.open(&directory.join(format!("{FILE_PREFIX}{name}")), true);
-            let file: Option<Arc<dyn DiskFile>> = match file {
-                Ok(file) => Some(file.into()),
-                Err(error) => {
-                    tracing::warn!(%error, "figures for the dashboard are kept in memory only");
-                    None
+            let (mut records, mut file) = (vec![(0, [f32::NAN; FIGURES.len()]); count], None);
+            for (prefix, figures) in FILES {
+                let is_written = figures == FIGURES.len();
+                file = disk
+                    .open(&directory.join(format!("{prefix}{name}")), is_written)
+                    .ok()
+                    .map(Arc::<dyn DiskFile>::from);
+                let mut bytes = vec![0; count * (8 + 4 * figures)];
+                let read = file.as_ref().and_then(|file| file.read_at(0, &mut bytes).ok()).unwrap_or_default();
+                for (place, record) in bytes[..read].chunks_exact(8 + 4 * figures).map(decode).enumerate() {
+                    // A record that is not where its time belongs was written only in part.
+                    if (record.0 / step_ms) as usize % count == place && record.0 > 0 {
+                        records[place] = record;
+                    }
                 }
-            };
-            let mut bytes = vec![0; count * RECORD_BYTES];
-            if let Some(file) = &file {
-                let read = file.read_at(0, &mut bytes).unwrap_or_default();
-                bytes[read..].fill(0);
             }
-            let records = bytes.chunks_exact(RECORD_BYTES).enumerate().map(|(place, bytes)| {
-                // A record that is not where its time belongs was written only in part.
-                let record = decode(bytes);
-                if (record.0 / step_ms) as usize % count == place { record } else { (0, [f32::NAN; FIGURES.len()]) }
-            });
-            Ring { name, step_ms, records: records.collect(), file, sums: [(0.0, 0); FIGURES.len()] }
+            if file.is_none() {
+                tracing::warn!(directory = %directory.display(), "figures for the dashboard are kept in memory only");
+            }
+            Ring { name, step_ms, records, file, sums: [(0.0, 0); FIGURES.len()] }
         }))
     }
 
@@ -194,6 +197,16 @@ mod tests {
         assert_eq!(day.iter().flatten().count(), 34);
         assert!(day.iter().flatten().any(|mean| mean.fract() == 0.5), "{day:?}");
         assert!(history.read("year", now).is_none());
+    }
+
+    #[test]
+    fn records_with_fewer_figures_are_read() {
+        let (disk, at) = (SimulatedDisk::new(1), T / 3_600_000 * 3_600_000);
+        disk.create_directory(Path::new("/d")).expect("a directory");
+        let earlier = disk.open(Path::new("/d/figures-1-hour"), true).expect("a file");
+        earlier.write_at(0, &encode((at, sessions(7.0)))[..64]).expect("written");
+        let hour = History::open(&disk, Path::new("/d")).read("hour", at).expect("a span");
+        assert_eq!((hour.figures["sessions"][359], hour.figures["failed_per_s"][359]), (Some(7.0), None));
     }
 
     #[test]

@@ -3,8 +3,6 @@
 //! The page is plain HTML, CSS and JavaScript modules, without a build step and without other hosts. It holds nothing secret;
 //! figures come from `/v1/live`, and the first one with the page, behind the guard.
 
-mod alerts;
-mod health;
 mod history;
 mod page;
 mod patch;
@@ -30,7 +28,7 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const SVG: &str = "image/svg+xml";
 
 /// The path, the media type and the text of each file.
-const FILES: [(&str, &str, &str); 18] = [
+const FILES: [(&str, &str, &str); 20] = [
     ("/dashboard", HTML, include_str!("assets/index.html")),
     ("/dashboard/style.css", CSS, include_str!("assets/style.css")),
     ("/dashboard/icon.svg", SVG, include_str!("assets/icon.svg")),
@@ -45,7 +43,9 @@ const FILES: [(&str, &str, &str); 18] = [
     ("/dashboard/figures.js", SCRIPT, include_str!("assets/figures.js")),
     ("/dashboard/format.js", SCRIPT, include_str!("assets/format.js")),
     ("/dashboard/land.js", SCRIPT, include_str!("assets/land.js")),
+    ("/dashboard/load.js", SCRIPT, include_str!("assets/load.js")),
     ("/dashboard/nodes.js", SCRIPT, include_str!("assets/nodes.js")),
+    ("/dashboard/overview.js", SCRIPT, include_str!("assets/overview.js")),
     ("/dashboard/table.js", SCRIPT, include_str!("assets/table.js")),
     ("/dashboard/users.js", SCRIPT, include_str!("assets/users.js")),
     ("/dashboard/world.js", SCRIPT, include_str!("assets/world.js")),

@@ -1,10 +1,10 @@
 //! What the dashboard shows, as `GET /v1/live` tells it. What is not known (yet) is left out.
 
 use crate::{
-    access::Guesses,
+    health::{Alert, Figures},
     http::api::{Advice, Degrees, MigrationStatus, Rebalance, Regions, Replica, Status, Upgrade, stats::Stats},
 };
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use sojourn_cluster::region::admin::activity::OperationActivity;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,8 +35,6 @@ pub struct Picture {
     pub elsewhere: BTreeMap<String, RegionLoad>,
     /// How old this region's copies of another region's sessions are at most, in ms.
     pub lags_ms: BTreeMap<String, u64>,
-    /// Shards whose leader has no valid lease, so that it answers nobody.
-    pub unleased: Vec<u32>,
     /// Where the regions are.
     pub places: BTreeMap<String, Degrees>,
     /// Namespaces that move from or to another store.
@@ -49,9 +47,6 @@ pub struct Picture {
     pub disk: Option<DiskUse>,
     /// The certificates of the answering node.
     pub certificates: Vec<CertificateEnd>,
-    /// The logins that it has refused in the last minute; only alerts tell of them.
-    #[serde(skip)]
-    pub guesses: Option<Guesses>,
 }
 
 /// A node.
@@ -141,48 +136,25 @@ pub struct CertificateEnd {
     pub is_authority: bool,
 }
 
-/// Something that is, or was, not as it should be.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Alert {
-    /// What, where and what mends it.
-    #[serde(flatten)]
-    pub finding: Finding,
-    /// Since when, in ms since the Unix epoch.
-    pub began_at: u64,
-    /// Until when.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ended_at: Option<u64>,
-}
-
-/// Something that is not as it should be now.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Finding {
-    /// How bad it is.
-    pub severity: Severity,
-    /// What it is, for programs: `node_down`, `no_leader` and so on.
-    pub kind: String,
-    /// The node, region, namespace or file that it is about; empty for several or none.
-    pub about: String,
-    /// What it is, for people.
-    pub what: String,
-    /// The command that mends it or leads to the cause.
-    pub mend: String,
-}
-
-/// How bad something is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Severity {
-    /// Users notice it.
-    Critical,
-    /// They will if nobody looks after it.
-    Warning,
-}
-
 /// Replicas that lack fewer entries count as up to date.
 const BEHIND_ENTRIES_MIN: u64 = 1_000;
 
 impl Picture {
+    /// Takes over the disk and the certificates from the figures of the answering node.
+    pub fn learn_own(&mut self, figures: &Figures) {
+        let disk = figures.sum("sojourn_disk_bytes").zip(figures.sum("sojourn_disk_free_bytes"));
+        self.disk = disk.filter(|(all, _)| *all > 0.0).map(|(all, free)| DiskUse {
+            used_percent: (100.0 * (all - free) / all) as u64,
+            free_mib: free as u64 >> 20,
+        });
+        let ends = figures.named("sojourn_certificate_expires_seconds").map(|figure| CertificateEnd {
+            file: figure.label("file").to_owned(),
+            ends_at: figure.value as u64 * 1_000,
+            is_authority: figure.label("certificate").ends_with("authority"),
+        });
+        self.certificates = ends.collect();
+    }
+
     /// Takes over what the region says about its nodes and groups.
     pub fn learn_region(&mut self, status: Status) {
         self.indispensable = status.indispensable().into_iter().map(str::to_owned).collect();

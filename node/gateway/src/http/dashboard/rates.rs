@@ -10,7 +10,7 @@ use std::{
 };
 
 /// The time over which rates are measured.
-const RATE_OVER: Duration = Duration::from_secs(10);
+pub const RATE_OVER: Duration = Duration::from_secs(10);
 
 /// The time over which latencies are: longer, so that one in a hundred is more than one.
 const LATENCY_OVER: Duration = Duration::from_secs(60);
@@ -77,6 +77,12 @@ impl Rates {
             (one.operation.to_owned(), activity)
         });
         activity.collect()
+    }
+
+    /// How many requests got no answer lately.
+    pub fn failed(&self) -> u64 {
+        let failed = |sample: &Sample| sample.operations.iter().map(|figures| figures.unavailable).sum::<u64>();
+        self.ends(RATE_OVER).map_or(0, |(then, now)| failed(now).saturating_sub(failed(then)))
     }
 
     /// How many sessions begin and end in the shards of which this node has a replica.

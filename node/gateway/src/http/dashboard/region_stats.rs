@@ -1,16 +1,34 @@
 //! Adds up what the nodes of a region do.
 
-use super::picture::Load;
-use crate::http::api::stats::{NamespaceStats, NodeStats, OperationStats, Stats, TurnoverStats};
+use super::{picture::Load, rates::RATE_OVER};
+use crate::{
+    health::{CallerLoad, Figures, SeenNode, Troubles},
+    http::api::stats::{NamespaceStats, NodeStats, OperationStats, Stats, TurnoverStats},
+};
+use serde::{Deserialize, Serialize};
 use sojourn_cluster::region::admin::activity::{NodeActivity, OperationActivity, ShardActivity};
 use sojourn_core::{NodeId, ShardId, region::RegionState, state::Usage};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The kinds of operations that read. All others write.
 const READS: [&str; 3] = ["get", "list", "count"];
 
 /// Operations by their kinds.
 type Operations = BTreeMap<String, OperationActivity>;
+
+/// So many callers are told.
+pub const CALLERS_TOLD: usize = 20;
+
+/// What only a node itself knows of its health: see [`NodeActivity::health`].
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Told {
+    pub figures: Figures,
+    pub troubles: Troubles,
+    pub callers: Vec<CallerLoad>,
+    /// Requests a second, by namespace.
+    pub requests: BTreeMap<String, f64>,
+}
 
 /// What is known of a region's nodes and shards.
 #[derive(Debug, Default)]
@@ -19,14 +37,20 @@ pub struct Activity {
     nodes: BTreeMap<NodeId, Option<Operations>>,
     /// The shards. What was told of one stays while nobody leads it.
     shards: BTreeMap<ShardId, ShardActivity>,
+    /// The health of the nodes that tell it.
+    told: BTreeMap<NodeId, Told>,
+    /// How many sessions the namespaces had in the last seconds, with the time in ms.
+    sessions: VecDeque<(u64, BTreeMap<String, NamespaceStats>)>,
 }
 
 impl Activity {
     /// Takes over what the members have told now. Of shards in `held` this node knows more itself.
     pub fn take(&mut self, members: BTreeMap<NodeId, Option<NodeActivity>>, held: &BTreeSet<ShardId>) {
         self.nodes.clear();
+        self.told.clear();
         for (node, activity) in members {
-            let activity = activity.map(|NodeActivity { operations, shards }| {
+            let activity = activity.map(|NodeActivity { operations, shards, health }| {
+                self.told.extend(serde_json::from_str(&health).ok().map(|told| (node, told)));
                 self.shards.extend(shards.into_iter().filter(|(shard, _)| !held.contains(shard)));
                 operations
             });
@@ -35,7 +59,8 @@ impl Activity {
     }
 
     /// Takes over what this node does itself.
-    pub fn take_own(&mut self, node: NodeId, NodeActivity { operations, shards }: NodeActivity) {
+    pub fn take_own(&mut self, node: NodeId, NodeActivity { operations, shards, health }: NodeActivity) {
+        self.told.extend(serde_json::from_str(&health).ok().map(|told| (node, told)));
         self.nodes.insert(node, Some(operations));
         self.shards.extend(shards);
     }
@@ -57,7 +82,11 @@ impl Activity {
         let namespaces = region.namespaces.values().filter_map(|namespace| {
             let usage = usages.get(&namespace.id)?;
             let Usage { sessions, bytes } = *usage;
-            Some((namespace.name.clone(), NamespaceStats { sessions, bytes, average_bytes: average(usage) }))
+            let requests_per_s =
+                self.told.values().filter_map(|told| told.requests.get(&namespace.name)).sum::<f64>() as u64;
+            let stats =
+                NamespaceStats { sessions, bytes, average_bytes: average(usage), gained_per_s: 0, requests_per_s };
+            Some((namespace.name.clone(), stats))
         });
         let mut turnover = TurnoverStats { shards_of: wanted.len() as u64, ..TurnoverStats::default() };
         for shard in all() {
@@ -71,7 +100,12 @@ impl Activity {
             operations.entry(kind.clone()).or_default().add(one);
         }
         let silent = region.members.values().filter(|member| !matches!(self.nodes.get(&member.id), Some(Some(_))));
+        let troubled = self.told.iter().filter(|(_, told)| told.troubles != Troubles::default());
+        let failed = self.told.values().filter_map(|told| told.troubles.failed.as_ref());
         Stats {
+            callers: CallerLoad::busiest(self.told.values().flat_map(|told| &told.callers), CALLERS_TOLD),
+            troubles: troubled.map(|(node, told)| (region.node_name(*node), told.troubles.clone())).collect(),
+            failed_per_s: failed.map(|failed| failed.count).sum::<u64>() as f64 / RATE_OVER.as_secs_f64(),
             region: region.name.clone(),
             sessions: (turnover.shards == turnover.shards_of).then_some(total.sessions),
             average_bytes: average(&total),
@@ -79,8 +113,31 @@ impl Activity {
             turnover,
             all: node_stats(&operations),
             silent: silent.map(|member| member.name.clone()).collect(),
-            nodes: BTreeMap::new(),
+            ..Stats::default()
         }
+    }
+
+    /// Fills in by how many sessions each namespace has grown lately.
+    pub fn note_gains(&mut self, stats: &mut Stats, now_ms: u64) {
+        self.sessions.retain(|(at, _)| at.abs_diff(now_ms) <= RATE_OVER.as_millis() as u64);
+        if stats.sessions.is_some() && self.sessions.back().is_none_or(|(at, _)| at + 1_000 <= now_ms) {
+            self.sessions.push_back((now_ms, stats.namespaces.clone()));
+        }
+        let Some((then_ms, before)) = self.sessions.front() else { return };
+        for (name, now) in &mut stats.namespaces {
+            let gained = now.sessions.saturating_sub(before.get(name).map_or(0, |before| before.sessions));
+            now.gained_per_s = gained * 1_000 / now_ms.saturating_sub(*then_ms).max(1_000);
+        }
+    }
+
+    /// The figures by which nodes are judged.
+    pub fn seen(&self, region: &RegionState) -> Vec<SeenNode> {
+        let seen = self.told.iter().filter_map(|(node, told)| {
+            let (member, figures) = (region.members.get(node)?, told.figures.clone());
+            let (node, http) = (member.name.clone(), member.addresses.http.clone());
+            Some(SeenNode { node, region: Some(region.name.clone()), http, figures })
+        });
+        seen.collect()
     }
 
     /// The figures of each node that tells them, by its name.

@@ -1,16 +1,19 @@
 //! Where the picture comes from, and how often each source is asked.
 
 use super::{
-    picture::{CertificateEnd, DiskUse, Load, RegionLoad},
+    picture::{Load, RegionLoad},
     rates::Sample,
-    region_stats::shards,
+    region_stats::{CALLERS_TOLD, Told, shards},
     watcher::{Watcher, write},
 };
-use crate::http::{
-    admin::{control, upgrade},
-    api::Degrees,
+use crate::{
+    health::{CallerLoad, Figures, Troubles},
+    http::{
+        admin::{control, region_name, upgrade},
+        api::Degrees,
+    },
 };
-use axum::{Json, extract::State};
+use axum::extract::State;
 use sojourn_cluster::{
     region::{
         admin::activity::{ActivityCounter, NodeActivity, RegionActivity},
@@ -19,16 +22,13 @@ use sojourn_cluster::{
     },
     world::routing::home_choice::Region,
 };
-use sojourn_consensus::certificates::Description;
 use sojourn_core::{RegionId, ShardId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::Ipv4Addr,
-    path::Path,
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
-use tokio::time::timeout;
 
 /// Something that is asked by itself, so that a slow one does not hold up the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,21 +37,18 @@ pub enum Source {
     Own,
     /// The nodes of the region.
     Nodes,
-    /// The leaders of its shards, and the other regions.
+    /// The control group, and the other regions.
     World,
-    /// Moves, migrations, upgrades and certificates.
+    /// Moves, migrations and upgrades.
     Changes,
 }
-
-/// How long the leaders of shards may take.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// While nobody looks, a node waits at least so long for each node of its region. So in a region of a thousand nodes, all of
 /// which watch each other, each is asked three times a second.
 const PER_NODE: Duration = Duration::from_millis(300);
 
-/// The largest certificate file that is read.
-const CERTIFICATE_BYTES_MAX: u64 = 1 << 20;
+/// How old the names of other regions' nodes may be.
+const NAMES_KEPT_FOR: Duration = Duration::from_secs(60);
 
 impl Source {
     /// All of them.
@@ -59,19 +56,13 @@ impl Source {
 
     /// How long to wait before it is asked again.
     pub fn pause(self, watcher: &Watcher) -> Duration {
-        let (viewed_s, else_s) = match self {
-            Self::Own => (1, 5),
-            Self::Nodes | Self::World => (2, 15),
-            Self::Changes => (5, 60),
+        let seconds = match self {
+            Self::Own => return Duration::from_secs(1),
+            Self::Nodes | Self::World => 2,
+            Self::Changes => 4,
         };
-        if watcher.is_viewed() {
-            return Duration::from_secs(viewed_s);
-        }
-        let nodes = match self {
-            Self::Own => 0,
-            Self::Nodes | Self::World | Self::Changes => watcher.region.region().members.len(),
-        };
-        Duration::from_secs(else_s).max(PER_NODE.saturating_mul(u32::try_from(nodes).unwrap_or(u32::MAX)))
+        let nodes = if watcher.is_viewed() { 0 } else { watcher.region.region().members.len() };
+        Duration::from_secs(seconds).max(PER_NODE.saturating_mul(u32::try_from(nodes).unwrap_or(u32::MAX)))
     }
 
     /// Asks it, and adds what it says to the picture.
@@ -91,13 +82,14 @@ impl Watcher {
         let (region, now) = (self.region.region(), self.node.backend.now_ms());
         let (_, _, this) = self.region.identity();
         let name = region.members.get(&this).map_or_else(String::new, |member| member.name.clone());
-        let (own, disk) = (self.own_activity(), disk_use(&self.region.control_file()));
-        let mut records = Vec::new();
+        let figures = Figures::judged(&self.node.metrics.text().unwrap_or_default());
+        self.figures.lock().clone_from(&figures);
+        let (own, mut records) = (self.own_activity(), Vec::new());
         self.learn(|known| {
             known.activity.take_own(this, own);
-            known.add_up(&region);
-            (known.picture.disk, known.picture.node) = (disk, name);
-            known.picture.guesses = self.node.gate.guesses();
+            known.add_up(&region, now);
+            known.picture.learn_own(&figures);
+            known.picture.node = name;
             records = known.record(now);
         });
         write(records);
@@ -114,12 +106,28 @@ impl Watcher {
             operations: self.node.metrics.operations(),
             shards: held.iter().map(|(shard, held)| (*shard, (held.turnover(), held.last_stamp()))).collect(),
         });
-        let mut activity = NodeActivity { operations: rates.operations(), shards: rates.turnover() };
+        let (operations, shards, failed) = (rates.operations(), rates.turnover(), rates.failed());
         drop(rates);
+        let health = serde_json::to_string(&self.own_health(failed)).unwrap_or_default();
+        let mut activity = NodeActivity { operations, shards, health };
         for (shard, activity) in &mut activity.shards {
             activity.sessions = held.get(shard).map(|held| held.usages().into_iter().collect()).unwrap_or_default();
         }
         activity
+    }
+
+    /// What only this node knows of its health. So many requests have `failed` lately.
+    fn own_health(&self, failed: u64) -> Told {
+        let (region, symptoms) = (self.region.region(), self.node.gate.symptoms());
+        let troubles = Troubles {
+            failed: (failed > 0).then(|| symptoms.failed(failed, |region| region_name(&self.node, region))),
+            guesses: self.node.gate.guesses(),
+            refused_save: symptoms.refused_save(&region),
+        };
+        let (loads, mut requests) = (symptoms.callers.loads(&region), BTreeMap::new());
+        loads.iter().for_each(|load| *requests.entry(load.namespace.clone()).or_default() += load.per_s);
+        let callers = CallerLoad::busiest(loads.iter(), CALLERS_TOLD);
+        Told { figures: self.figures.lock().clone(), troubles, callers, requests }
     }
 
     /// Asks all nodes of the region how they are and what they do.
@@ -128,8 +136,8 @@ impl Watcher {
         let (region, held) = (status.region.clone(), self.held());
         self.learn(|known| {
             known.activity.take(activity, &held);
-            known.picture.learn_region(status.into());
-            known.add_up(&region);
+            known.learn_status(status.into());
+            known.add_up(&region, self.node.backend.now_ms());
         });
     }
 
@@ -141,22 +149,22 @@ impl Watcher {
     }
 
     async fn ask_world(&self) {
-        let reports = timeout(ANSWER_TIMEOUT, self.region.shard_reports());
         let elsewhere = async {
-            // Neither the history nor an alert needs it.
-            if !self.is_viewed() {
+            // Without viewers it is asked for the names of nodes only.
+            if !self.is_viewed() && self.named_at.lock().is_some_and(|at| at.elapsed() < NAMES_KEPT_FOR) {
                 return BTreeMap::new();
             }
-            self.region.activity_elsewhere().await
+            let told = self.region.activity_elsewhere().await;
+            *self.named_at.lock() = (!told.is_empty() && told.values().all(Option::is_some)).then(Instant::now);
+            told
         };
-        let status = control::status(State(self.node.clone()));
-        let (Json(mut world), reports, elsewhere) = tokio::join!(status, reports, elsewhere);
+        let (mut world, elsewhere) = tokio::join!(control::regions(&self.node, self.is_viewed()), elsewhere);
         // When regions were heard changes all the time, and nobody needs it to the millisecond.
         world.regions.iter_mut().for_each(|region| region.silent_ms = region.silent_ms.map(|ms| ms / 1_000 * 1_000));
         let names: BTreeMap<u16, String> = world.regions.iter().map(|known| (known.id, known.region.clone())).collect();
-        let needs_leases = world.regions.iter().any(|known| known.region == world.here && known.leased);
         let load = |(region, told): (RegionId, Option<RegionActivity>)| {
-            let RegionActivity { operations, silent } = told?;
+            let RegionActivity { operations, silent, names: of_nodes } = told?;
+            self.node.names.lock().insert(region, of_nodes);
             Some((names.get(&region.0)?.clone(), RegionLoad { load: Load::of(&operations), silent }))
         };
         let loads: BTreeMap<String, RegionLoad> = elsewhere.into_iter().filter_map(load).collect();
@@ -164,17 +172,6 @@ impl Watcher {
         self.learn(|known| {
             (known.picture.places, known.picture.elsewhere) = (places, loads);
             known.picture.world = Some(world);
-            // Without a leader that answers, what is known stays.
-            let Ok(Ok(reports)) = reports else { return };
-            let unleased = reports.iter().filter(|(_, report)| needs_leases && !report.is_leased);
-            known.picture.unleased = unleased.map(|(shard, _)| shard.0).collect();
-            known.picture.lags_ms.clear();
-            for (source, age_ms) in reports.values().flat_map(|report| &report.ages_ms) {
-                if let Some(name) = names.get(&source.region.0) {
-                    let lag_ms = known.picture.lags_ms.entry(name.clone()).or_default();
-                    *lag_ms = (*lag_ms).max(*age_ms);
-                }
-            }
         });
     }
 
@@ -191,27 +188,20 @@ impl Watcher {
     }
 
     async fn ask_changes(&self) {
-        let (moves, migrations, Json(upgrade)) = tokio::join!(
-            self.node.admin.rebalance(WhatIf::default()),
-            self.node.migrations.list(),
-            upgrade::show(State(self.node.clone())),
-        );
-        let certificates = self.certificates.iter().filter_map(|file| self.certificate_end(file)).collect();
+        let upgrade = async {
+            // Other regions are asked for this, and an upgrade that has ended does not begin again before this program does.
+            if self.is_upgraded() { None } else { Some(upgrade::show(State(self.node.clone())).await.0) }
+        };
+        let (moves, migrations, upgrade) =
+            tokio::join!(self.node.admin.rebalance(WhatIf::default()), self.node.migrations.list(), upgrade);
         self.learn(|known| {
             let picture = &mut known.picture;
             picture.rebalance = moves.ok().map(Into::into);
             if let Ok(migrations) = migrations {
                 picture.migrations = migrations;
             }
-            picture.upgrade = Some(upgrade);
-            picture.certificates = certificates;
+            picture.upgrade = upgrade.or(picture.upgrade.take());
         });
-    }
-
-    fn certificate_end(&self, file: &Path) -> Option<CertificateEnd> {
-        let pem = self.region.env().disk.read(file, CERTIFICATE_BYTES_MAX).ok()?;
-        let Description { ends_at_s, is_authority, .. } = Description::that_counts(&pem)?;
-        Some(CertificateEnd { file: file.display().to_string(), ends_at: ends_at_s * 1_000, is_authority })
     }
 }
 
@@ -224,12 +214,4 @@ impl ActivityCounter for Watcher {
         own.shards.retain(|shard, _| leads(shard));
         own
     }
-}
-
-/// How full the disk of a file's directory is, as `df` counts: without what is reserved for the system.
-fn disk_use(file: &Path) -> Option<DiskUse> {
-    let disk = rustix::fs::statvfs(file.parent()?).ok()?;
-    let used = disk.f_blocks.saturating_sub(disk.f_bfree);
-    let used_percent = (used * 100).checked_div(used + disk.f_bavail)?;
-    Some(DiskUse { used_percent, free_mib: disk.f_bavail.saturating_mul(disk.f_frsize) >> 20 })
 }

@@ -1,11 +1,9 @@
-//! Looks after the region from this node, and keeps the picture that the dashboard shows.
+//! Looks after the region from this node: keeps the picture that the dashboard shows, and has it judged.
 //!
-//! While nobody looks at it, that happens seldom: then it is for the history and the alerts. The node asks others only what
-//! `GET /v1/status` and its like ask, and so seldom that a large region is not kept busy by nodes that look at each other.
+//! What is found goes to the dashboard, `GET /v1/status`, the log and the metrics. The node asks others only what `GET /v1/status` and
+//! its like ask, and so seldom that a large region is not kept busy by nodes that look at each other.
 
 use super::{
-    alerts::Alerts,
-    health::{self, Usual},
     history::{History, STEP_MS, Unwritten, Values},
     patch::{difference, without_nulls},
     picture::Picture,
@@ -13,9 +11,15 @@ use super::{
     region_stats::Activity,
     sources::Source,
 };
-use crate::http::{
-    Node,
-    api::stats::{Stats, StatsHistory},
+use crate::{
+    health::{Alert, Alerts, Figures, Judge, Seen, SeenRegion},
+    http::{
+        Node,
+        api::{
+            Namespace, Status,
+            stats::{Stats, StatsHistory, Usual},
+        },
+    },
 };
 use axum::extract::ws::Utf8Bytes;
 use parking_lot::Mutex;
@@ -25,7 +29,7 @@ use sojourn_core::region::RegionState;
 use std::{
     path::PathBuf,
     sync::{Arc, Weak},
-    time::Duration,
+    time::{Duration, Instant},
 };
 use tokio::sync::{Notify, broadcast};
 
@@ -39,10 +43,13 @@ const PAST_SHOWN_MAX: usize = 50;
 pub struct Watcher {
     pub(super) node: Node,
     pub(super) region: RegionNode,
-    /// The files of the node's own certificates.
-    pub(super) certificates: Vec<PathBuf>,
+    judge: Judge,
+    /// Those of the node's own metrics that are judged.
+    pub(super) figures: Mutex<Figures>,
     /// The node's own counters in the last minute.
     pub(super) rates: Mutex<Rates>,
+    /// When all other regions last told the names of their nodes.
+    pub(super) named_at: Mutex<Option<Instant>>,
     known: Mutex<Known>,
     news: broadcast::Sender<Utf8Bytes>,
     /// Called when somebody begins to look.
@@ -57,7 +64,9 @@ pub(super) struct Known {
     /// What the nodes of the region do.
     pub activity: Activity,
     pub history: History,
-    pub usual: Usual,
+    usual: Usual,
+    /// The region's nodes and groups, once they were asked.
+    status: Option<Status>,
     alerts: Alerts,
     /// The step of the last record in the history.
     recorded: u64,
@@ -67,10 +76,34 @@ pub(super) struct Known {
 
 impl Known {
     /// Adds up what the nodes do.
-    pub fn add_up(&mut self, region: &RegionState) {
-        self.picture.stats = self.activity.stats(region);
+    pub fn add_up(&mut self, region: &RegionState, now: u64) {
+        self.picture.stats = Stats { usual: self.usual, ..self.activity.stats(region) };
+        self.activity.note_gains(&mut self.picture.stats, now);
         let mut loads = self.activity.loads(region);
         self.picture.nodes.iter_mut().for_each(|(name, line)| line.load = loads.remove(name));
+    }
+
+    /// Takes over what the region says about its nodes and groups.
+    pub fn learn_status(&mut self, status: Status) {
+        self.picture.learn_region(status.clone());
+        self.status = Some(status);
+    }
+
+    /// All that is known, as `sojourn doctor` would have gathered it.
+    fn seen(&self, region: &RegionState) -> Seen {
+        let picture = &self.picture;
+        let asked = picture.nodes.get(&picture.node).map(|line| line.http.clone()).unwrap_or_default();
+        let here = self.status.clone().map(|status| SeenRegion {
+            world: picture.world.clone(),
+            upgrade: picture.upgrade.clone(),
+            migrations: Some(picture.migrations.clone()),
+            namespaces: Some(region.namespaces.values().map(Namespace::from).collect()),
+            rebalance: picture.rebalance.clone(),
+            stats: Some(picture.stats.clone()),
+            ..SeenRegion::new(asked, status)
+        });
+        let (regions, nodes) = (here.into_iter().collect(), self.activity.seen(region));
+        Seen { now_ms: picture.at, is_from_within: true, regions, nodes, ..Seen::default() }
     }
 
     /// Adds the present figures to the history, unless that was done for the present step. What it returns has to be written.
@@ -105,13 +138,14 @@ fn figures(Picture { stats, lags_ms, disk, alerts, .. }: &Picture) -> Values {
         lags_ms.values().max().map_or(unknown, |ms| *ms as f64),
         disk.map_or(unknown, |disk| disk.used_percent as f64),
         alerts.len() as f64,
+        stats.failed_per_s,
     ];
     values.map(|value| value as f32)
 }
 
 impl Watcher {
     /// Watches until the returned value is dropped.
-    pub fn start(node: Node, region: RegionNode, certificates: Vec<PathBuf>) -> Arc<Self> {
+    pub fn start(node: Node, region: RegionNode, judge: Judge) -> Arc<Self> {
         let directory = region.control_file().with_file_name("dashboard");
         let disk = &region.env().disk;
         if let Err(error) = disk.create_directory(&directory) {
@@ -124,13 +158,14 @@ impl Watcher {
             activity: Activity::default(),
             history: History::open(&**disk, &directory),
             usual: Usual::default(),
+            status: None,
             alerts,
             recorded: 0,
             told: Value::Null,
         };
         let (news, _) = broadcast::channel(BEHIND_MAX);
-        let (known, rates, wake) = (Mutex::new(known), Mutex::default(), Arc::default());
-        let watcher = Arc::new(Self { node, region, certificates, rates, known, news, wake, alerts_file });
+        let (known, (figures, rates, named_at, wake)) = (Mutex::new(known), Default::default());
+        let watcher = Arc::new(Self { node, region, judge, figures, rates, named_at, known, news, wake, alerts_file });
         let counter = Arc::downgrade(&watcher);
         watcher.region.set_activity_counter(counter);
         for source in Source::ALL {
@@ -160,6 +195,20 @@ impl Watcher {
         Stats { nodes: known.activity.nodes(&region), ..known.picture.stats.clone() }
     }
 
+    /// What is unwell, the worst first.
+    pub fn alerts(&self) -> Vec<Alert> {
+        self.known.lock().alerts.now().to_vec()
+    }
+
+    /// Whether all regions are known to write the format of this build.
+    pub(super) fn is_upgraded(&self) -> bool {
+        let known = self.known.lock();
+        let Picture { upgrade, world, .. } = &known.picture;
+        let regions =
+            world.iter().flat_map(|world| &world.regions).filter(|region| region.phase != "forgotten").count();
+        upgrade.as_ref().is_some_and(|upgrade| upgrade.finalized && upgrade.regions.len() == regions)
+    }
+
     /// How many live sessions the region holds, if that is known.
     pub fn sessions(&self) -> Option<u64> {
         self.known.lock().picture.stats.sessions
@@ -181,9 +230,11 @@ impl Watcher {
         change(&mut known);
         let now = self.node.backend.now_ms();
         known.picture.at = now;
-        let found = health::findings(&known.picture, &known.usual);
-        let text = known.alerts.note(found, now).then(|| known.alerts.text());
+        let seen = known.seen(&self.region.region());
+        known.picture.lags_ms = seen.lags_ms().into_iter().map(|((_, of), ms)| (of.to_owned(), ms)).collect();
+        let text = known.alerts.note((self.judge)(&seen), now).then(|| known.alerts.text());
         known.picture.alerts = known.alerts.now().to_vec();
+        self.node.metrics.tell(known.alerts.now());
         known.picture.past = known.alerts.past(PAST_SHOWN_MAX);
         if self.is_viewed() {
             self.tell(&mut known);

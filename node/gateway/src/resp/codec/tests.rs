@@ -85,7 +85,10 @@ fn strangers_may_only_send_small_requests() {
 
 #[test]
 fn only_the_request_that_is_too_large_is_refused() {
-    let large = BULK_BYTES_MAX + 1;
+    [BULK_BYTES_MAX + 1, KEPT_BULK_BYTES_MAX + 1].into_iter().for_each(is_refused_alone);
+}
+
+fn is_refused_alone(large: usize) {
     let mut input = format!("PING\n*4\r\n$3\r\nSET\r\n$1\r\nk\r\n${large}\r\n").into_bytes();
     let value_from = input.len();
     input.resize(value_from + large, b'x');

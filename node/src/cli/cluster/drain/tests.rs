@@ -1,5 +1,5 @@
 use super::*;
-use crate::cli::doctor::judge::healthy;
+use crate::health::healthy;
 use sojourn_gateway::http::api::{Kept, Lead};
 
 fn names_of(names: &[&str]) -> Vec<String> {

@@ -4,14 +4,15 @@ import { failBack, failOver, pauseMigration, pauseRebalancing, removeNode } from
 import { say } from "./dialog.js";
 import { h } from "./dom.js";
 import { count, many, named, span, time } from "./format.js";
+import { overview } from "./overview.js";
 import { Table } from "./table.js";
 
 /** The button that mends it, where one can. */
 const MENDS = {
-  node_down: (about) => about && removeNode(about),
+  node_down: (about) => removeNode(about),
   region_silent: failOver,
   region_back: failBack,
-  migration_paused: (about) => pauseMigration(about, false),
+  migration_paused: (about) => pauseMigration(about.replace("migration of ", ""), false),
   rebalance_paused: () => pauseRebalancing(false),
 };
 
@@ -27,14 +28,36 @@ async function copy(text) {
 
 const SEVERITY = { critical: "Users notice it", warning: "To look after" };
 
-const alert = ({ kind, about, severity, what, mend, began_at }, now) =>
+const alert = ({ kind, about, severity, what, mend, runbook, began_at }, now) =>
   h("li", { key: `${kind} ${about}`, class: severity },
     h("p", { class: "what" }, what),
-    h("p", { class: "soft" }, `${SEVERITY[severity]} · since ${time(began_at)}, for ${span(Math.max(now - began_at, 0))}`),
+    h("p", { class: "soft" }, `${SEVERITY[severity]} · since ${time(began_at)}, for ${span(Math.max(now - began_at, 0))}`, runbook && ` · ${runbook}`),
     h("div", { class: "mend" },
       h("code", null, mend),
       h("button", { type: "button", "aria-label": `Copy: ${mend}`, onclick: () => copy(mend) }, "Copy"),
       MENDS[kind]?.(about)));
+
+/** So many alerts of one kind are shown. */
+const ALIKE = 3;
+
+function listed({ alerts, at }) {
+  const seen = {};
+  const shown = alerts.filter(({ kind }) => (seen[kind] = (seen[kind] ?? 0) + 1) <= ALIKE);
+  return [
+    h("ul", { class: "alerts" }, shown.map((each) => alert(each, at))),
+    shown.length < alerts.length && h("p", { class: "risks" }, `${count(alerts.length - shown.length)} more are like these: `, h("code", null, "sojourn doctor")),
+  ];
+}
+
+/** In place of all else, when the node has stopped telling. Nothing that it has said may be true by now. */
+export function lost({ node, nodes, at }) {
+  const others = Object.entries(nodes).filter(([name, { state }]) => name !== node && state === "ready").slice(0, ALIKE);
+  return [
+    h("h1", { "aria-live": "polite" }, `${node} does not answer.`),
+    h("p", { class: "soft lead" }, `What is below is as of ${time(at)}.`, others.length > 0 && " These nodes were well then:"),
+    h("p", { class: "buttons others" }, others.map(([name, { http }]) => h("a", { href: `//${http}/dashboard` }, `Look from ${name}`))),
+  ];
+}
 
 /** The nodes of other regions that do not answer. Their own dashboards say more. */
 const silentElsewhere = ({ elsewhere }) => Object.values(elsewhere).flatMap(({ silent }) => silent);
@@ -62,15 +85,12 @@ export function now(picture) {
     ".",
   ];
   const silent = silentElsewhere(picture);
-  const risks = [
-    picture.indispensable?.length > 0 && `Until all nodes are back, ${named(picture.indispensable)} must not be lost. `,
-    silent.length > 0 && `In other regions, no answer comes from ${named(silent)}.`,
-  ].filter(Boolean);
   return [
     h("h1", { "aria-live": "polite" }, headline(picture)),
     h("p", { class: "soft lead" }, summary),
-    risks.length > 0 && h("p", { class: "risks" }, risks),
-    h("ul", { class: "alerts" }, picture.alerts.map((each) => alert(each, picture.at))),
+    silent.length > 0 && h("p", { class: "risks" }, `In other regions, no answer comes from ${named(silent)}.`),
+    overview(picture),
+    listed(picture),
   ];
 }
 

@@ -40,22 +40,28 @@ function ceiling(value) {
 
 /**
  * Lines over time with what they are. `lines` are `{ name, values, now }`, the last one is drawn in the accent's colour;
- * `write` writes a value, `from` and `to` are the ends of the time.
+ * `write` writes a value, `from` and `to` are the ends of the time. `marks` are spans of it, from 0 to 1.
  */
-export function chart({ title, lines, write, from, to }) {
+export function chart({ title, lines, write, from, to, marks = [] }) {
   const height = 150;
   // Histories are some seconds old, and the present is what somebody looks for.
   const drawn = lines.map(({ values, now }) => [...values, now ?? null]);
   const highest = ceiling(highestOf(drawn));
+  const style = (at) => `line-${at === lines.length - 1 ? 1 : 0}`;
+  const mark = ({ title, kind, from, to }) => {
+    const width = Math.max((to - from) * WIDTH, 4);
+    return h("rect", { class: kind, x: Math.min(from * WIDTH, WIDTH - width).toFixed(1), width: width.toFixed(1), height }, h("title", null, title));
+  };
   const said = lines.map(({ name, now }) => `${name} ${write(now)}`).join(", ");
   return h("figure", { class: "chart" },
     h("figcaption", null,
       h("strong", null, title),
-      lines.map(({ name, now }, at) => h("span", { class: `legend line-${at}` }, `${name} `, h("b", null, write(now))))),
+      lines.map(({ name, now }, at) => h("span", { class: `legend ${style(at)}` }, `${name} `, h("b", null, write(now))))),
     h("div", { class: "plot" },
       h("svg", { viewBox: `0 0 ${WIDTH} ${height}`, preserveAspectRatio: "none", role: "img", "aria-label": `${title}: ${said}` },
+        marks.map(mark),
         [0, 0.5, 1].map((share) => h("path", { class: "rule", d: `M0 ${1 + share * (height - 2)}H${WIDTH}` })),
-        drawn.map((values, at) => h("path", { class: `line-${at}`, d: line(values, highest, height) }))),
+        drawn.map((values, at) => h("path", { class: style(at), d: line(values, highest, height) }))),
       h("span", { class: "highest" }, write(highest))),
-    h("div", { class: "times" }, h("span", null, from), h("span", null, to)));
+    h("div", { class: "times" }, h("span", null, from), marks.length > 0 && h("span", { class: "legend marked" }, "alerts"), h("span", null, to)));
 }

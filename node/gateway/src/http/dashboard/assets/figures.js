@@ -4,7 +4,6 @@ import { ask } from "./api.js";
 import { chart, sparkline } from "./charts.js";
 import { h } from "./dom.js";
 import { bytes, count, latency, named, rate, span } from "./format.js";
-import { Table } from "./table.js";
 
 const SPANS = { hour: ["Hour", "an hour ago"], day: ["Day", "a day ago"], month: ["Month", "a month ago"] };
 
@@ -12,14 +11,15 @@ const SPANS = { hour: ["Hour", "an hour ago"], day: ["Day", "a day ago"], month:
 const VALUES_MIN = 30;
 
 /** How figures went, and since when. */
-let [chosen, history, ago, redraw] = ["hour", {}, SPANS.hour[1], () => {}];
+let [chosen, history, ago, since, redraw] = ["hour", {}, SPANS.hour[1], Infinity, () => {}];
 
 /** A node that runs since lately knows little: its charts begin where its memory does. */
-function remember({ figures, step_ms }) {
+function remember({ figures, step_ms, from: began }) {
   const { length } = figures.sessions;
   const first = figures.sessions.findIndex((value) => value !== null);
   const from = Math.max(Math.min(first, length - VALUES_MIN), 0);
   history = Object.fromEntries(Object.entries(figures).map(([name, values]) => [name, values.slice(from)]));
+  since = began + from * step_ms;
   ago = from ? `${span((length - from) * step_ms)} ago` : SPANS[chosen][1];
 }
 
@@ -48,29 +48,19 @@ function choose(name) {
 const figure = (name, value, went) =>
   h("div", { class: "figure" }, h("dt", null, name), h("dd", null, value), sparkline(history[went]));
 
-const operations = new Table("Operations that the region was asked for", [
-  ["Operation", ({ key }) => key],
-  ["Per second", ({ per_s }) => rate(per_s), true],
-  ["p50", ({ p50_ms }) => latency(p50_ms), true],
-  ["p99", ({ p99_ms }) => latency(p99_ms), true],
-  ["Refused", ({ refused }) => count(refused), true],
-  ["Failed", ({ unavailable }) => count(unavailable), true],
-], () => redraw());
-
-const namespaces = new Table("Sessions by namespace", [
-  ["Namespace", ({ key }) => key],
-  ["Sessions", ({ sessions }) => count(sessions), true],
-  ["Average size", ({ average_bytes }) => bytes(average_bytes), true],
-], () => redraw());
-
-const byKey = (lines, order) =>
-  Object.entries(lines).map(([key, line]) => ({ key, ...line })).sort((one, other) => order(other) - order(one) || (one.key < other.key ? -1 : 1));
-
 /** What is missing in the figures. */
 const missing = (silent) =>
   silent.length > 0 && `Without ${named(silent)}, which ${silent.length > 1 ? "do" : "does"} not tell. `;
 
-export function figures({ stats }) {
+/** When alerts lasted, in shares of the charts' time. */
+const marks = ({ at, alerts, past }) =>
+  [...alerts, ...past].filter(({ ended_at = at }) => ended_at > since).map(({ what, severity, began_at, ended_at = at }) => {
+    const [from, to] = [began_at, ended_at].map((time) => Math.max(time - since, 0) / (at - since));
+    return { title: what, kind: severity, from, to };
+  });
+
+export function figures(picture) {
+  const { stats } = picture;
   const { all } = stats;
   const { created_per_s, expired_per_s, destroyed_per_s, shards, shards_of } = stats.turnover;
   const times = (title, kind) =>
@@ -95,14 +85,20 @@ export function figures({ stats }) {
       figure("Average size", bytes(stats.average_bytes), "average_bytes"),
       figure("Reads per second", rate(all.reads.per_s), "reads_per_s"),
       figure("Writes per second", rate(all.writes.per_s), "writes_per_s")),
-    h("div", { class: "charts" }, times("Reads", "read"), times("Writes", "write")),
+    h("div", { class: "charts" },
+      chart({
+        title: "Failed requests",
+        from: ago,
+        to: "now",
+        write: rate,
+        lines: [{ name: "a second", values: history.failed_per_s ?? [], now: stats.failed_per_s }],
+        marks: marks(picture),
+      }),
+      times("Reads", "read"),
+      times("Writes", "write")),
     h("p", { class: "soft" },
       missing(stats.silent),
       destroyed_per_s > 0 && `${rate(destroyed_per_s)} sessions a second are logged out. `,
       shards < shards_of && `Sessions begin and expire in ${count(shards_of)} shards; ${count(shards)} of them have told how many.`),
-    h("details", null,
-      h("summary", null, "By operation and namespace"),
-      operations.view(byKey(all.operations, ({ per_s }) => per_s)),
-      namespaces.view(byKey(stats.namespaces, ({ sessions }) => sessions))),
   ];
 }

@@ -2,7 +2,7 @@
 
 const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const clock = new Intl.DateTimeFormat("en", { hour: "2-digit", minute: "2-digit", hour12: false });
-const day = new Intl.DateTimeFormat("en", { day: "numeric", month: "short" });
+const day = new Intl.DateTimeFormat("en", { day: "numeric", month: "short", year: "numeric" });
 
 export const UNKNOWN = "–";
 
@@ -35,7 +35,7 @@ export const span = known((ms) => {
   return hours < 48 ? `${Math.floor(hours)} h` : `${Math.floor(hours / 24)} days`;
 });
 
-/** `14:05`, or `3 Mar, 14:05` if that was not today. */
+/** `14:05`, or `Mar 3, 2026, 14:05` if that was not today. */
 export const time = known((ms) => {
   const [then, now] = [new Date(ms), new Date()];
   const at = clock.format(then);

@@ -1,21 +1,29 @@
 // Puts the page together: who is looking, what the node tells, and what becomes of it.
 
 import { be } from "./actions.js";
-import { headline, now, past } from "./alerts.js";
+import { headline, lost, now, past } from "./alerts.js";
 import { ask, watch, whoami } from "./api.js";
 import { changes } from "./changes.js";
 import { problem } from "./dialog.js";
 import { h, render } from "./dom.js";
 import { figures, follow } from "./figures.js";
 import { time } from "./format.js";
+import { load } from "./load.js";
 import { nodes } from "./nodes.js";
 import { users } from "./users.js";
 import { world } from "./world.js";
 
-const PANELS = { now, figures, world, nodes, changes, users, past };
+const PANELS = { now, figures, load, world, nodes, changes, users, past };
 
 /** How long to wait before the node is asked again, in ms. */
 const [WAIT, WAIT_MAX] = [250, 8_000];
+
+/** A node tells something every second. One that is silent for so long is frozen, or out of reach. */
+const SILENCE = 4_000;
+
+const narrow = matchMedia("(max-width: 44rem)");
+
+let silence;
 
 let [me, picture, isLive, wait] = [null, null, false, WAIT];
 
@@ -29,20 +37,26 @@ function show() {
     picture && h("span", { class: isLive ? "live" : "lost", role: "status" }, isLive ? "live" : `as of ${time(picture.at)}, connecting …`),
     me?.user && h("button", { type: "button", onclick: leave }, `Log ${me.user} out`));
   if (!picture) return;
-  document.title = `${headline(picture)} – Sojourn ${picture.stats.region}`;
-  for (const [name, panel] of Object.entries(PANELS)) render(section(name), panel(picture, draw));
+  document.body.classList.toggle("stale", !isLive);
+  for (const [name, panel] of Object.entries(isLive ? PANELS : { ...PANELS, now: lost })) render(section(name), folded(panel(picture, draw)));
 }
+
+/** On a phone, what has a heading of its own opens when it is asked for. */
+const folded = (parts) =>
+  narrow.matches && parts?.[0].tag === "h2" ? h("details", { class: "fold" }, h("summary", null, parts[0]), parts.slice(1)) : parts;
 
 let drawn = 0;
 
 /** Draws soon, once for all that comes until then. Pages in the background draw when somebody looks again. */
 function draw() {
+  if (picture) document.title = `${isLive ? headline(picture) : "No answer"} – Sojourn ${picture.stats.region}`;
   drawn ||= requestAnimationFrame(show);
 }
 
 /** Shows only this. */
 function showAlone(...children) {
   picture = null;
+  document.body.classList.remove("stale");
   for (const name of Object.keys(PANELS)) render(section(name), name === "now" ? children : null);
   show();
 }
@@ -72,10 +86,8 @@ async function leave() {
   location.reload();
 }
 
-/** Nodes end connections now and then, which nobody has to see. Only what lasts is shown as lost. */
+/** Nodes end connections now and then, which nobody has to see. */
 function again() {
-  isLive &&= wait === WAIT;
-  draw();
   setTimeout(start, wait);
   wait = Math.min(wait * 2, WAIT_MAX);
 }
@@ -95,6 +107,11 @@ async function start() {
       // The rest takes longer, and may come with the next frame.
       if (!picture) render(section("figures"), figures(told, draw));
       [picture, isLive, wait] = [told, true, WAIT];
+      clearTimeout(silence);
+      silence = setTimeout(() => {
+        isLive = false;
+        draw();
+      }, SILENCE);
       draw();
     },
     again,
@@ -103,3 +120,4 @@ async function start() {
 
 start();
 follow(draw);
+narrow.onchange = draw;

@@ -2,7 +2,7 @@
 
 import { drainRegion, failBack, failOver, undrainRegion } from "./actions.js";
 import { h } from "./dom.js";
-import { count, latency, named, rate, span } from "./format.js";
+import { count, latency, many, named, rate, span } from "./format.js";
 import { COLUMNS, LAND, ROWS, place } from "./land.js";
 import { Table } from "./table.js";
 
@@ -26,7 +26,10 @@ const PHASES = {
   forgotten: "given up",
 };
 
-const isWell = ({ phase, silent_ms }) => phase === "serving" && !(silent_ms > 15_000);
+/** What is unusual about a region, in a word or two; empty if nothing is. */
+export const stateOf = ({ phase, silent_ms }) => PHASES[phase] || (silent_ms > 5_000 ? "silent" : "");
+
+const isWell = (region) => !stateOf(region);
 
 /** A region does not lag behind itself. */
 const lag = ({ region }, { world, lags_ms }) => (region === world.here ? null : lags_ms[region]);
@@ -38,7 +41,7 @@ function mark(region, picture) {
   if (!at) return null;
   const [x, y] = place(at);
   const behind = lag(region, picture);
-  const state = isWell(region) ? (region.region === picture.world.here ? "here" : behind === undefined ? "" : `${old(behind)} behind`) : PHASES[region.phase] || "silent";
+  const state = isWell(region) ? (region.region === picture.world.here ? "here" : behind === undefined ? "" : `${old(behind)} behind`) : stateOf(region);
   // Towards the edge a name is written to the left of its mark.
   const classes = [!isWell(region) && "critical", x > COLUMNS * 0.7 && "left"].filter(Boolean).join(" ");
   return h("li", { key: region.region, class: classes || null, at: `${(x * 100) / COLUMNS}% ${(y * 100) / ROWS}%` },
@@ -69,7 +72,7 @@ function acts({ row: region, picture }) {
 
 const regions = new Table("Regions", [
   ["Region", ({ row }) => row.region],
-  ["State", ({ row }) => PHASES[row.phase] || (row.draining && "draining")],
+  ["State", ({ row }) => stateOf(row) || (row.draining && "draining")],
   ["Written by", ({ row }) => writers(row)],
   ["Epoch", ({ row }) => count(row.epoch), true],
   ["Lease", ({ row, picture }) => lease(row, picture.world)],
@@ -92,5 +95,7 @@ export function world(picture, redraw) {
       h("svg", { viewBox: `0 0 ${COLUMNS} ${ROWS}`, "aria-hidden": "true" }, h("path", { d: DOTS })),
       h("ul", { "aria-label": "Map" }, known.map((region) => mark(region, picture)))),
     regions.view(known.map((row) => ({ key: row.region, row, picture }))),
+    picture.world.conflicts > 0 && h("p", { class: "soft" },
+      `${many(picture.world.conflicts, "session")} had writes in two regions at once. Both values are kept: `, h("code", null, "sojourn region conflicts")),
   ];
 }

@@ -1,0 +1,122 @@
+//! How much each client asks of this node: who is the load, and who floods.
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use sojourn_core::{NamespaceId, region::RegionState};
+use std::{
+    collections::{HashMap, VecDeque},
+    net::IpAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
+
+/// The most callers to count. Further ones are left out until others have gone.
+const CALLERS_MAX: usize = 10_000;
+
+/// Rates are those of so many samples, which are at least [`APART`] apart.
+const SAMPLES: usize = 10;
+const APART: Duration = Duration::from_millis(900);
+
+/// What comes from one address for one namespace.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CallerLoad {
+    /// Where it comes from.
+    pub address: String,
+    /// The user who has logged in there.
+    pub user: Option<String>,
+    /// The namespace.
+    pub namespace: String,
+    /// Its open connections in the Redis protocol.
+    pub connections: u64,
+    /// Its requests a second.
+    pub per_s: f64,
+    /// Those of them that may begin a session.
+    pub saves_per_s: f64,
+}
+
+/// The callers of a node.
+#[derive(Default)]
+pub struct Callers(Mutex<HashMap<Who, Counted>>);
+
+type Who = (IpAddr, Option<Arc<str>>, NamespaceId);
+
+#[derive(Default)]
+struct Counted {
+    tally: Arc<Tally>,
+    samples: VecDeque<(Instant, [u64; 2])>,
+}
+
+/// The requests of a caller, and its saves. Connections keep it, so that they need not look for it.
+#[derive(Debug, Default)]
+pub struct Tally([AtomicU64; 2]);
+
+impl Tally {
+    /// Counts a request that may begin so many sessions.
+    pub fn count(&self, saves: u64) {
+        self.0[0].fetch_add(1, Relaxed);
+        if saves > 0 {
+            self.0[1].fetch_add(saves, Relaxed);
+        }
+    }
+}
+
+impl Callers {
+    /// Where a caller is counted.
+    pub fn tally(&self, address: IpAddr, user: Option<Arc<str>>, namespace: NamespaceId) -> Arc<Tally> {
+        let (mut callers, who) = (self.0.lock(), (address.to_canonical(), user, namespace));
+        if callers.len() >= CALLERS_MAX && !callers.contains_key(&who) {
+            return Arc::default();
+        }
+        let new = || Counted { samples: [(Instant::now(), [0; 2])].into(), ..Counted::default() };
+        callers.entry(who).or_insert_with(new).tally.clone()
+    }
+
+    /// What each has asked lately. Those who have gone are forgotten.
+    pub fn loads(&self, region: &RegionState) -> Vec<CallerLoad> {
+        let (mut loads, now) = (Vec::new(), Instant::now());
+        self.0.lock().retain(|(address, user, namespace), Counted { tally, samples }| {
+            let counts = tally.0.each_ref().map(|count| count.load(Relaxed));
+            if samples.back().is_none_or(|(at, _)| *at + APART <= now) {
+                samples.push_back((now, counts));
+                samples.drain(..samples.len().saturating_sub(SAMPLES));
+            }
+            let (then, before) = samples.front().copied().unwrap_or((now, counts));
+            let rate = |at: usize| ((counts[at] - before[at]) as f64 / (now - then).max(APART).as_secs_f64()).ceil();
+            let connections = Arc::strong_count(tally) as u64 - 1;
+            loads.extend(region.namespaces.get(namespace).map(|namespace| CallerLoad {
+                address: address.to_string(),
+                user: user.as_deref().map(str::to_owned),
+                namespace: namespace.name.clone(),
+                connections,
+                per_s: rate(0),
+                saves_per_s: rate(1),
+            }));
+            connections > 0 || counts != before
+        });
+        loads
+    }
+}
+
+impl CallerLoad {
+    /// Adds up what the same callers ask of several nodes. Of these it keeps `count` who ask most, in that order, and who saves most.
+    pub(crate) fn busiest<'a>(loads: impl Iterator<Item = &'a Self>, count: usize) -> Vec<Self> {
+        let mut sums = std::collections::BTreeMap::<_, Self>::new();
+        for load in loads {
+            let add = |sum: &mut Self| {
+                sum.connections += load.connections;
+                sum.per_s += load.per_s;
+                sum.saves_per_s += load.saves_per_s;
+            };
+            sums.entry((&load.address, &load.user, &load.namespace)).and_modify(add).or_insert_with(|| load.clone());
+        }
+        let mut sums: Vec<Self> = sums.into_values().collect();
+        sums.sort_by(|one, other| other.per_s.total_cmp(&one.per_s));
+        let others = sums.split_off(count.min(sums.len())).into_iter().filter(|load| load.saves_per_s > 0.0);
+        sums.extend(others.max_by(|one, other| one.saves_per_s.total_cmp(&other.saves_per_s)));
+        sums
+    }
+}

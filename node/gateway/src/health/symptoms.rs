@@ -1,0 +1,135 @@
+//! What goes wrong for the clients of a node. It names users and addresses, so it is not among the metrics, which everybody may read.
+
+use super::Callers;
+use crate::{access::Guesses, notation::escape};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use sojourn_cluster::region::backend::Unavailable;
+use sojourn_core::{NamespaceId, RegionId, region::RegionState};
+use std::time::{Duration, Instant};
+
+/// For how long a refused save is told: longer than Prometheus waits between two looks.
+const REFUSAL_TOLD_FOR: Duration = Duration::from_secs(300);
+
+/// A refused save is looked into this seldom.
+const LOOKS_APART: Duration = Duration::from_secs(1);
+
+/// How much of a user's or a field's name is told, in bytes.
+const NAME_BYTES_MAX: usize = 128;
+
+/// What has gone wrong at a node lately.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Troubles {
+    /// Requests of the last ten seconds that got no answer.
+    pub failed: Option<Failed>,
+    /// Logins that were refused in the last minute.
+    pub guesses: Option<Guesses>,
+    /// The latest save that was too large, if that was in the last five minutes.
+    pub refused_save: Option<RefusedSave>,
+}
+
+/// Requests that got no answer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failed {
+    /// How many.
+    pub count: u64,
+    /// What the latest lacked.
+    pub cause: Cause,
+    /// The same in words.
+    pub why: String,
+}
+
+/// What a request lacked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Cause {
+    /// The leader of a shard.
+    Leader,
+    /// Another region.
+    Region,
+    /// Room on disks.
+    Disk,
+    /// The store that sessions move from.
+    OldStore,
+    /// Something else, such as time.
+    #[serde(other)]
+    Other,
+}
+
+/// A save that was too large.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RefusedSave {
+    /// The namespace.
+    pub namespace: String,
+    /// Whose session it was, if that is known.
+    pub user: Option<String>,
+    /// The size that the session would have had.
+    pub bytes: u64,
+    /// Its largest fields with their sizes, as far as they have names.
+    pub largest: Vec<(String, u64)>,
+}
+
+/// Where the gateways note it.
+#[derive(Default)]
+pub struct Symptoms {
+    pub(crate) callers: Callers,
+    /// Why the latest request failed; `None` if its client did not wait any longer.
+    failure: Mutex<Option<Unavailable>>,
+    refused_save: Mutex<Option<(Instant, NamespaceId, RefusedSave)>>,
+}
+
+impl Symptoms {
+    pub(crate) fn note_failure(&self, why: Option<&Unavailable>) {
+        *self.failure.lock() = why.cloned();
+    }
+
+    /// Whether it is worth finding out what a refused save held.
+    pub(crate) fn wants_refused_save(&self) -> bool {
+        self.refused_save.lock().as_ref().is_none_or(|(at, ..)| at.elapsed() >= LOOKS_APART)
+    }
+
+    pub(crate) fn note_refused_save(
+        &self,
+        namespace: NamespaceId,
+        user: &[u8],
+        bytes: u64,
+        largest: &[(Box<[u8]>, u64)],
+    ) {
+        let shown = |name: &[u8]| (!name.is_empty()).then(|| escape(&name[..name.len().min(NAME_BYTES_MAX)]));
+        let largest = largest.iter().filter_map(|(name, bytes)| Some((shown(name)?, *bytes))).collect();
+        let save = RefusedSave { namespace: String::new(), user: shown(user), bytes, largest };
+        *self.refused_save.lock() = Some((Instant::now(), namespace, save));
+    }
+
+    pub(crate) fn refused_save(&self, region: &RegionState) -> Option<RefusedSave> {
+        let (_, namespace, save) =
+            self.refused_save.lock().clone().filter(|(at, ..)| at.elapsed() < REFUSAL_TOLD_FOR)?;
+        Some(RefusedSave { namespace: region.namespaces.get(&namespace)?.name.clone(), ..save })
+    }
+
+    /// What is said of so many failed requests.
+    pub(crate) fn failed(&self, count: u64, name: impl Fn(RegionId) -> String) -> Failed {
+        let name = |region| name(RegionId(region));
+        let failure = self.failure.lock().clone();
+        let (cause, why) = match failure {
+            None => (Cause::Other, "their clients got no answer in time".to_owned()),
+            Some(Unavailable::NoLeader { shard, .. }) => {
+                (Cause::Leader, format!("shard {shard} has no leader that answers"))
+            }
+            Some(Unavailable::HomeAway { region, .. }) => {
+                (Cause::Region, format!("{} keeps their sessions and does not answer", name(region)))
+            }
+            Some(Unavailable::NotActing { region, .. }) => {
+                (Cause::Region, format!("nobody may write the sessions of {}", name(region)))
+            }
+            Some(Unavailable::NotCopied { .. }) => {
+                (Cause::Region, "their writes reach fewer other regions than `ack` wants".to_owned())
+            }
+            Some(Unavailable::DiskFull) => (Cause::Disk, "the disks have no room".to_owned()),
+            Some(Unavailable::OldStore { reason, .. }) => (Cause::OldStore, reason),
+            Some(other) => (Cause::Other, other.to_string()),
+        };
+        Failed { count, cause, why }
+    }
+}

@@ -1,0 +1,129 @@
+//! Certificates that end soon.
+
+use super::{kinds, remedy::word, thresholds::Thresholds};
+use crate::address::remote_host;
+use sojourn_consensus::certificates::AUTHORITY_WARNED_DAYS;
+use sojourn_gateway::{
+    health::{Figure, Finding, Seen, SeenNode, Severity},
+    notation::{about, show_duration},
+};
+use std::path::Path;
+
+/// When each certificate of a node ends, as a Unix time.
+const EXPIRES: &str = "sojourn_certificate_expires_seconds";
+
+/// Where the manual keeps the key of the authority.
+pub const AUTHORITY: &str = "/etc/sojourn/authority";
+
+/// `sojourn certs renew` leaves certificates alone that are good for longer, unless it is told another time.
+const RENEWED_MS: u64 = 30 * 86_400_000;
+
+pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
+    let (mut findings, mut is_known) = (Vec::new(), false);
+    for node in &seen.nodes {
+        for figure in node.figures.named(EXPIRES) {
+            is_known = true;
+            let left_ms = (figure.value * 1_000.0) as u64;
+            let left_ms = left_ms.saturating_sub(seen.now_ms);
+            let warning = thresholds.certificate.warning;
+            let warning = if is_authority(figure) { warning.max(AUTHORITY_WARNED_DAYS * 86_400_000) } else { warning };
+            let severity = match left_ms {
+                left if left < thresholds.certificate.critical => Severity::Critical,
+                left if left < warning => Severity::Warning,
+                _ => continue,
+            };
+            let certificate = figure.label("certificate");
+            let ends = if left_ms == 0 { "has ended".to_owned() } else { format!("ends in {}", about(left_ms)) };
+            let clients = if is_authority(figure) { " Clients need the renewed one, too." } else { "" };
+            let problem = format!("The certificate {certificate} of {} {ends}.{clients}", node.node);
+            let within_ms = thresholds.certificate.warning.max(thresholds.certificate.critical);
+            let remedy = renew(node, figure, seen.authority.as_deref().unwrap_or(AUTHORITY), within_ms);
+            findings.push(kinds::CERTIFICATE.found(severity, &format!("{} {certificate}", node.node), problem, remedy));
+        }
+    }
+    is_known.then_some(findings)
+}
+
+fn is_authority(figure: &Figure) -> bool {
+    figure.label("certificate").ends_with("authority")
+}
+
+/// Makes certificates anew where the authority's key is, for the same names, and carries this one to its node, which notices.
+fn renew(node: &SeenNode, figure: &Figure, authority: &str, within_ms: u64) -> String {
+    let within = if within_ms > RENEWED_MS { format!(" --within {}", show_duration(within_ms)) } else { String::new() };
+    let file = Path::new(figure.label("file"));
+    let Some((name, directory)) = file.file_stem().zip(file.parent()) else {
+        // Nodes of an earlier build do not tell it.
+        return format!("sojourn certs renew{within} --dir {}", word(authority));
+    };
+    let (name, directory) = (name.to_string_lossy(), directory.display().to_string());
+    let Some(host) = remote_host(&node.http) else {
+        return format!("sojourn certs renew{within} --dir {}", word(&directory));
+    };
+    let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+    let [certificate, key] = ["pem", "key"].map(|kind| word(&format!("{authority}/{name}.{kind}")));
+    // The authority's key stays where it is.
+    let files = if is_authority(figure) { certificate } else { format!("{certificate} {key}") };
+    format!(
+        "sojourn certs renew{within} --dir {} && \
+         rsync --rsync-path='sudo rsync' --chown=root:sojourn --chmod=F640 {files} {}",
+        word(authority),
+        word(&format!("{host}:{directory}/"))
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        cli::written_commands,
+        health::{healthy, thresholds::Levels},
+    };
+    use sojourn_gateway::health::Figures;
+
+    #[test]
+    fn certificates_are_renewed_before_they_end() {
+        let mut seen = healthy::world();
+        let now_s = seen.now_ms / 1_000;
+        let ends = |name: &str, days: u64| {
+            let ends_s = now_s + days * 86_400;
+            format!("{EXPIRES}{{certificate=\"{name}\",file=\"/etc/sojourn/na-0-{name}.pem\"}} {ends_s}\n")
+        };
+        seen.nodes[0].figures = Figures::parse(&(ends("tls", 10) + &ends("client_tls", 2) + &ends("other", 200)));
+        seen.nodes[1].figures = Figures::parse(&format!("{EXPIRES}{{certificate=\"tls\"}} 1e9\n"));
+        let found = judge(&seen, &Thresholds::usual()).expect("known");
+        let said: Vec<_> = found.iter().map(|it| (it.severity, it.problem.as_str())).collect();
+        let expected = [
+            (Severity::Warning, "The certificate tls of na-0 ends in 10d."),
+            (Severity::Critical, "The certificate client_tls of na-0 ends in 2d."),
+            (Severity::Critical, "The certificate tls of na-1 has ended."),
+        ];
+        assert_eq!(said, expected);
+        assert_eq!(
+            found[0].remedy,
+            "sojourn certs renew --dir certs && rsync --rsync-path='sudo rsync' --chown=root:sojourn --chmod=F640 \
+             certs/na-0-tls.pem certs/na-0-tls.key 10.0.0.1:/etc/sojourn/"
+        );
+    }
+
+    #[test]
+    fn an_authority_is_told_of_a_month_before_and_keeps_its_key() {
+        let mut seen = healthy::world();
+        let ends_s = seen.now_ms / 1_000 + 29 * 86_400;
+        let labels = r#"certificate="authority",file="/etc/sojourn/authority.pem""#;
+        seen.nodes[0].figures = Figures::parse(&format!("{EXPIRES}{{{labels}}} {ends_s}\n"));
+        let found = judge(&seen, &Thresholds::usual()).expect("known");
+        assert!(found[0].remedy.ends_with("F640 certs/authority.pem 10.0.0.1:/etc/sojourn/"), "{found:?}");
+    }
+
+    #[test]
+    fn on_this_machine_they_are_renewed_where_they_are_used() {
+        let mut seen = healthy::world();
+        seen.nodes[0].http = "127.0.0.1:7402".to_owned();
+        let certificate = Levels { warning: 400 * 86_400_000, critical: 0 };
+        let thresholds = Thresholds { certificate, ..Thresholds::usual() };
+        let found = judge(&seen, &thresholds).expect("known");
+        assert_eq!(found[0].remedy, "sojourn certs renew --within 400d --dir /etc/sojourn");
+        written_commands::assert_taken(&found[0].remedy);
+    }
+}

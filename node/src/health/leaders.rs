@@ -1,0 +1,65 @@
+//! Raft groups without a leader: nobody can use their sessions.
+
+use super::{kinds, remedy, thresholds::Thresholds};
+use sojourn_gateway::{
+    health::{Finding, Seen, SeenRegion},
+    http::api::Group,
+};
+
+pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
+    (!seen.regions.is_empty()).then(|| seen.regions.iter().flat_map(|region| of_region(seen, region)).collect())
+}
+
+fn of_region(seen: &Seen, region: &SeenRegion) -> Vec<Finding> {
+    let name = region.name();
+    let leaderless = region.status.groups.iter().filter(|group| group.leader.is_none());
+    let (system, shards): (Vec<&Group>, Vec<&Group>) = leaderless.partition(|group| group.group == "system");
+    let mut findings = Vec::new();
+    if !shards.is_empty() {
+        let (are, have) = if shards.len() == 1 { ("Shard", "has") } else { ("Shards", "have") };
+        let numbers: Vec<&str> = shards.iter().map(|group| group.group.as_str()).collect();
+        findings.push(kinds::NO_LEADER.critical(
+            &format!("shards of {name}"),
+            format!(
+                "{are} {} of {name} {have} no leader: their sessions can be neither read nor written.",
+                numbers.join(", ")
+            ),
+            mend(seen, region, &shards),
+        ));
+    }
+    if !system.is_empty() {
+        findings.push(kinds::NO_SYSTEM_LEADER.critical(
+            &format!("system group of {name}"),
+            format!("The system group of {name} has no leader: neither nodes nor namespaces can be changed."),
+            mend(seen, region, &system),
+        ));
+    }
+    findings
+}
+
+/// Starts a node that votes in these groups. If all of them run, there is only to watch how they elect somebody.
+fn mend(seen: &Seen, region: &SeenRegion, groups: &[&Group]) -> String {
+    let voters = groups.iter().flat_map(|group| &group.replicas).filter(|replica| replica.votes);
+    let mut members = voters.filter_map(|replica| region.member(&replica.node));
+    let down = members.find(|member| member.state == "down");
+    down.map_or_else(|| remedy::sojourn("cluster status --watch", region), |member| remedy::start(member, seen))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::healthy;
+
+    #[test]
+    fn shards_without_a_leader_need_more_nodes() {
+        let mut seen = healthy::world();
+        seen.regions[0].status.groups.iter_mut().for_each(|group| group.leader = None);
+        let found = judge(&seen, &Thresholds::usual()).expect("known");
+        assert!(found[0].problem.starts_with("Shards 0, 1 of na have no leader"), "{found:?}");
+        assert_eq!(found[0].remedy, "sojourn cluster status --watch --node 10.0.0.1:7402", "all nodes run");
+        assert_eq!(found[1].about, "system group of na");
+        healthy::stop(&mut seen, "na-2");
+        let found = judge(&seen, &Thresholds::usual()).expect("known");
+        assert_eq!(found[0].remedy, "ssh 10.0.0.3 sudo systemctl start sojourn");
+    }
+}

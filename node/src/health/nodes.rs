@@ -1,0 +1,83 @@
+//! Nodes that are down or not ready, and those that must not be lost until they are back.
+
+use super::{kinds, remedy, thresholds::Thresholds};
+use sojourn_gateway::{
+    health::{Finding, Seen, SeenRegion},
+    http::api::Member,
+};
+
+pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
+    let lone = seen.nodes.iter().filter(|node| node.region.is_none());
+    let waiting = lone.filter(|node| node.figures.sum("sojourn_ready") == Some(0.0)).map(|node| {
+        let problem = format!("The node at {} runs, but cannot serve sessions yet.", node.http);
+        kinds::NODE_STARTING.critical(&node.node, problem, remedy::what_it_waits_for(&node.http))
+    });
+    let findings: Vec<Finding> =
+        seen.regions.iter().flat_map(|region| of_region(seen, region)).chain(waiting).collect();
+    (!seen.regions.is_empty() || !findings.is_empty()).then_some(findings)
+}
+
+fn of_region(seen: &Seen, region: &SeenRegion) -> Vec<Finding> {
+    let needed = region.status.indispensable();
+    let until_then = if needed.is_empty() {
+        String::new()
+    } else {
+        let needed: Vec<&str> = needed.into_iter().collect();
+        format!(" Until that is over, {} must not be lost.", needed.join(" and "))
+    };
+    let unwell = region.status.members.iter().filter(|member| member.state != "ready");
+    unwell.map(|member| of_member(seen, region, member, &until_then)).collect()
+}
+
+fn of_member(seen: &Seen, region: &SeenRegion, member: &Member, until_then: &str) -> Finding {
+    let Member { node, state, addresses, votes_in, learns, .. } = member;
+    if state != "down" {
+        let problem = format!("{node} runs, but cannot serve sessions yet.{until_then}");
+        return kinds::NODE_STARTING.warning(node, problem, remedy::what_it_waits_for(&addresses.http));
+    }
+    if votes_in.is_empty() && learns.is_empty() {
+        let problem = format!("{node} does not answer and has no replicas: it can be forgotten, or was never started.");
+        let remedy = remedy::sojourn(&format!("cluster remove-node {}", remedy::word(node)), region);
+        return kinds::NODE_DOWN.warning(node, problem, remedy);
+    }
+    kinds::NODE_DOWN.warning(node, format!("{node} does not answer.{until_then}"), remedy::start(member, seen))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::healthy;
+    use sojourn_gateway::health::{Figures, SeenNode};
+
+    #[test]
+    fn a_lost_node_says_who_must_not_be_lost_as_well() {
+        let mut seen = healthy::world();
+        healthy::stop(&mut seen, "na-1");
+        let found = judge(&seen, &Thresholds::usual()).expect("known");
+        assert_eq!(found.len(), 1);
+        assert_eq!(found[0].problem, "na-1 does not answer. Until that is over, na-0 and na-2 must not be lost.");
+        assert_eq!(found[0].remedy, "ssh 10.0.0.2 sudo systemctl start sojourn");
+        healthy::stop(&mut seen, "na-2");
+        let found = judge(&seen, &Thresholds::usual()).expect("known");
+        assert_eq!(found[1].problem, "na-2 does not answer.", "the majority is lost already");
+    }
+
+    #[test]
+    fn a_node_without_replicas_can_be_forgotten() {
+        let mut seen = healthy::world();
+        healthy::stop(&mut seen, "eu-1");
+        seen.regions[1].status.members[1].votes_in.clear();
+        seen.regions[1].status.groups.iter_mut().for_each(|group| group.replicas.retain(|it| it.node != "eu-1"));
+        let found = judge(&seen, &Thresholds::usual()).expect("known");
+        assert_eq!(found[0].remedy, "sojourn cluster remove-node eu-1 --node 10.1.0.1:7402");
+    }
+
+    #[test]
+    fn a_node_that_waits_for_others_is_seen_by_its_figures() {
+        let figures = Figures::parse("sojourn_ready 0\n");
+        let (node, http) = ("10.0.0.1:7402".to_owned(), "10.0.0.1:7402".to_owned());
+        let seen = Seen { nodes: vec![SeenNode { node, region: None, http, figures }], ..Seen::default() };
+        let found = judge(&seen, &Thresholds::usual()).expect("known");
+        assert_eq!(found[0].remedy, "ssh 10.0.0.1 curl -s http://127.0.0.1:7402/readyz");
+    }
+}

@@ -1,0 +1,271 @@
+//! Regions that are lost or may not write, and whether another one could be lost.
+
+use super::{kinds, remedy, thresholds::Thresholds};
+use sojourn_gateway::{
+    health::{Finding, Seen, SeenNode, SeenRegion, Severity},
+    http::api::{RegionStatus, Regions},
+    notation::about,
+};
+
+pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
+    let (asked, world) = seen.world()?;
+    let refused = seen.regions.iter().filter_map(|region| {
+        let problem = region.world.as_ref()?.problem.as_ref()?;
+        let problem = format!("The world does not take region {} in: {problem}", region.name());
+        Some(kinds::NOT_IN_WORLD.critical(region.name(), problem, remedy::sojourn("region status", region)))
+    });
+    let view = View { seen, asked, world };
+    let mut findings: Vec<Finding> = refused.collect();
+    findings.extend(view.agreement());
+    // Without a control group, what is known of the regions is old, and nobody could act on it.
+    let known = world.regions.iter().filter(|_| world.version == 0 || world.control.is_some());
+    findings.extend(known.filter_map(|region| view.of_region(region, thresholds.silence)));
+    findings.extend(seen.regions.iter().filter_map(|region| view.unleased(region)));
+    Some(findings)
+}
+
+/// The world as the region tells it that knows most.
+struct View<'a> {
+    seen: &'a Seen,
+    asked: &'a SeenRegion,
+    world: &'a Regions,
+}
+
+impl View<'_> {
+    fn look(&self) -> String {
+        remedy::sojourn("region status --watch", self.asked)
+    }
+
+    /// Brings a region back: starts it, or mends its connection if it runs.
+    fn bring_back(&self, name: &str) -> String {
+        match self.seen.region(name) {
+            Some(_) => remedy::connect_regions(self.seen, self.asked),
+            None => remedy::start_region(name, self.seen, self.asked),
+        }
+    }
+
+    /// Whether the regions can agree on anything.
+    fn agreement(&self) -> Option<Finding> {
+        let Self { seen, asked, world } = self;
+        if world.version == 0 && world.regions.is_empty() {
+            let problem = "The regions of the world have not all met yet: none could take over for another.".to_owned();
+            return Some(kinds::UNGUARDED.warning("control group", problem, self.look()));
+        }
+        if world.version == 0 || world.control.is_some() {
+            return None;
+        }
+        let members = world.regions.iter().filter(|region| region.phase != "forgotten");
+        let lost = members.map(|region| &region.region).find(|name| seen.region(name).is_none());
+        let remedy =
+            lost.map_or_else(|| remedy::connect_regions(seen, asked), |name| remedy::start_region(name, seen, asked));
+        if is_automatic(world) {
+            let problem = format!(
+                "The control group has no leader that answers {}: regions stop answering when their leases end.",
+                asked.name()
+            );
+            return Some(kinds::NO_CONTROL_LEADER.critical("control group", problem, remedy));
+        }
+        let problem = format!(
+            "The control group has no leader that answers {}: neither namespaces nor regions can be changed.",
+            asked.name()
+        );
+        Some(kinds::NO_CONTROL_LEADER.warning("control group", problem, remedy))
+    }
+
+    /// A region that shall write, with a leader whose lease has ended.
+    fn unleased(&self, region: &SeenRegion) -> Option<Finding> {
+        let leads = |node: &str| region.shards().any(|shard| shard.leader.as_deref() == Some(node));
+        let has_none =
+            |node: &&SeenNode| node.figures.named("sojourn_lease_remaining_seconds").any(|lease| lease.value == 0.0);
+        let node = &self.seen.nodes.iter().filter(has_none).find(|node| leads(&node.node))?.node;
+        let problem =
+            format!("{node} has no valid lease: the sessions of its shards cannot be used until other regions answer.");
+        Some(kinds::NO_LEASE.critical(region.name(), problem, remedy::connect_regions(self.seen, region)))
+    }
+
+    fn of_region(&self, region: &RegionStatus, silence_ms: u64) -> Option<Finding> {
+        let (name, world) = (&region.region, self.world);
+        let settles = || {
+            let problem = format!("{name} is back and settles what it had written last; others write its sessions.");
+            Some(kinds::REGION_SETTLES.warning(name, problem, self.look()))
+        };
+        match region.phase.as_str() {
+            "serving" => self.silence(region, silence_ms).or_else(|| {
+                let has_none = world.version > 0 && is_automatic(world) && !region.leased;
+                let problem = format!("{name} does not write under leases yet, so nobody would take over for it.");
+                has_none.then(|| kinds::UNGUARDED.warning(name, problem, self.look()))
+            }),
+            "fenced" | "gathering" | "catching_up" => {
+                let problem = format!("Nobody writes the sessions of {name} until another region has taken over.");
+                Some(kinds::REGION_CHANGES.critical(name, problem, self.look()))
+            }
+            "open" if self.is_back(region, silence_ms) => settles(),
+            "open" => {
+                let mut writers: Vec<&str> = region.acting.iter().map(|acts| acts.region.as_str()).collect();
+                writers.dedup();
+                let risk = if may_lose_another(world) { "" } else { " No other region may be lost until it is back." };
+                let state = match self.seen.region(name) {
+                    Some(_) => "runs, but the other regions do not hear it",
+                    None => "is lost",
+                };
+                let problem = format!("{name} {state}; {} writes its sessions.{risk}", writers.join(" and "));
+                Some(kinds::REGION_AWAY.critical(name, problem, self.bring_back(name)))
+            }
+            "returning" if region.diverged || region.way_back == "copying" => settles(),
+            "returning" => {
+                let problem = format!("{name} is back, and others still write its sessions.");
+                let failback = remedy::sojourn(&format!("region failback {}", remedy::word(name)), self.asked);
+                Some(kinds::REGION_BACK.warning(name, problem, failback))
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether a region is heard again that others still take for lost.
+    fn is_back(&self, region: &RegionStatus, silence_ms: u64) -> bool {
+        let is_heard = region.silent_ms.is_some_and(|silent| silent <= silence_ms);
+        is_heard && (self.seen.is_from_within || self.seen.region(&region.region).is_some())
+    }
+
+    /// A region that the control group does not hear. With leases others take over by themselves, else a person decides.
+    fn silence(&self, region: &RegionStatus, silence_ms: u64) -> Option<Finding> {
+        // The control group's leader hears every region several times a second.
+        let (name, silent) = (&region.region, region.silent_ms.filter(|silent| *silent > silence_ms)?);
+        let since = about(silent);
+        let Some(here) = self.seen.region(name) else {
+            // Who writes without leases may still do so, whatever the others have agreed on.
+            if is_automatic(self.world) && region.leased {
+                let problem =
+                    format!("The control group has not heard {name} for {since}: no other region may be lost.");
+                return Some(kinds::REGION_UNHEARD.warning(name, problem, self.bring_back(name)));
+            }
+            let problem = format!(
+                "{name} has not been heard for {since}, and nobody takes over unless you say so. Make sure that it is \
+                 down."
+            );
+            let failover = format!("region failover {} --force", remedy::word(name));
+            return Some(kinds::REGION_SILENT.critical(name, problem, remedy::sojourn(&failover, self.asked)));
+        };
+        let voter = here.status.members.iter().find(|member| Some(member.id) == region.voter);
+        if let Some(voter) = voter.filter(|voter| voter.state == "down") {
+            let problem = format!(
+                "The control group has not heard {}, which votes for {name}, for {since}: no region may be lost.",
+                voter.node
+            );
+            return Some(kinds::REGION_UNHEARD.warning(name, problem, remedy::start(voter, self.seen)));
+        }
+        let problem = format!(
+            "{name} runs, but the other regions have not heard it for {since}: the connection between them is cut."
+        );
+        // Without leases it goes on serving its users.
+        let severity = if is_automatic(self.world) { Severity::Critical } else { Severity::Warning };
+        Some(kinds::REGION_UNHEARD.found(severity, name, problem, remedy::connect_regions(self.seen, self.asked)))
+    }
+}
+
+fn is_automatic(world: &Regions) -> bool {
+    world.failover == "automatic"
+}
+
+/// Whether more than half of the regions would be left.
+fn may_lose_another(world: &Regions) -> bool {
+    let members = world.regions.iter().filter(|region| region.phase != "forgotten");
+    let away = members.clone().filter(|region| region.away).count();
+    2 * (away + 1) < members.count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::healthy;
+
+    /// What is found if `change` was made to the world as all regions know it.
+    fn found(change: impl Fn(&mut Regions)) -> Vec<Finding> {
+        let mut seen = healthy::world();
+        // `apac` does not answer.
+        seen.regions.truncate(2);
+        seen.regions.iter_mut().filter_map(|region| region.world.as_mut()).for_each(change);
+        judge(&seen, &Thresholds::usual()).expect("known")
+    }
+
+    #[test]
+    fn a_lost_region_is_said_until_it_writes_again() {
+        let phase = |phase: &'static str, diverged: bool| {
+            found(move |world| {
+                let apac = &mut world.regions[2];
+                (apac.phase, apac.diverged, apac.away) = (phase.to_owned(), diverged, phase == "open");
+                apac.acting[0].region = "eu".to_owned();
+            })
+        };
+        assert!(phase("gathering", false)[0].problem.starts_with("Nobody writes the sessions of apac"));
+        let open = &phase("open", true)[0];
+        assert_eq!(open.severity, Severity::Critical);
+        assert_eq!(open.problem, "apac is lost; eu writes its sessions. No other region may be lost until it is back.");
+        assert!(phase("returning", true)[0].remedy.starts_with("sojourn region status --watch"));
+        assert_eq!(phase("returning", false)[0].remedy, "sojourn region failback apac --node 10.0.0.1:7402");
+        assert!(phase("forgotten", false).is_empty());
+    }
+
+    #[test]
+    fn a_silent_region_is_taken_over_by_itself_or_by_a_person() {
+        let silent = |failover: &'static str| {
+            found(move |world| {
+                failover.clone_into(&mut world.failover);
+                world.regions[2].silent_ms = Some(42_000);
+            })
+        };
+        let automatic = &silent("automatic")[0];
+        assert_eq!(automatic.severity, Severity::Warning);
+        assert!(automatic.problem.contains("has not heard apac for 42s"), "{automatic:?}");
+        let operator = &silent("operator")[0];
+        assert_eq!(operator.severity, Severity::Critical);
+        assert!(operator.remedy.starts_with("sojourn region failover apac --force "), "{operator:?}");
+        let unleased = found(|world| {
+            let apac = &mut world.regions[2];
+            (apac.silent_ms, apac.leased) = (Some(42_000), false);
+        });
+        assert_eq!(unleased[0], *operator, "as after a failover without a majority");
+    }
+
+    #[test]
+    fn a_region_that_is_cut_off_is_told_from_one_whose_voter_is_down() {
+        let mut seen = healthy::world();
+        for member in &mut seen.regions[0].status.members {
+            member.addresses.http = "127.0.0.1:7402".to_owned();
+        }
+        seen.regions[0].world.as_mut().expect("known").regions[1].silent_ms = Some(6_000);
+        let judged = |seen: &Seen| judge(seen, &Thresholds::usual()).expect("known").remove(0);
+        let cut = judged(&seen);
+        assert!(cut.problem.starts_with("eu runs, but the other regions have not heard it for 6s"), "{cut:?}");
+        assert_eq!(cut.remedy, "sojourn dev wan heal");
+        healthy::stop(&mut seen, "eu-0");
+        assert_eq!(judged(&seen).remedy, "ssh 10.1.0.1 sudo systemctl start sojourn");
+    }
+
+    #[test]
+    fn a_lost_region_that_runs_is_connected_and_not_started() {
+        let mut seen = healthy::world();
+        for member in &mut seen.regions[0].status.members {
+            member.addresses.http = "127.0.0.1:7402".to_owned();
+        }
+        let apac = &mut seen.regions[0].world.as_mut().expect("known").regions[2];
+        (apac.phase, apac.away, apac.silent_ms) = ("open".to_owned(), true, Some(27_000));
+        apac.acting[0].region = "eu".to_owned();
+        let judged = |seen: &Seen| judge(seen, &Thresholds::usual()).expect("known").remove(0);
+        let cut = judged(&seen);
+        assert!(cut.problem.starts_with("apac runs, but the other regions do not hear it; eu writes"), "{cut:?}");
+        assert_eq!((cut.severity, cut.remedy.as_str()), (Severity::Critical, "sojourn dev wan heal"));
+        seen.regions[0].world.as_mut().expect("known").regions[2].silent_ms = Some(20);
+        assert!(judged(&seen).problem.starts_with("apac is back and settles"));
+    }
+
+    #[test]
+    fn without_a_control_group_leases_end() {
+        let found = found(|world| {
+            world.control = None;
+            world.regions[2].phase = "returning".to_owned();
+        });
+        assert_eq!((found[0].severity, found.len()), (Severity::Critical, 1));
+        assert!(found[0].problem.contains("when their leases end"), "{found:?}");
+    }
+}

@@ -1,0 +1,103 @@
+//! Settings that contradict each other, or the world.
+
+use super::{kinds, namespaces, remedy, thresholds::Thresholds};
+use sojourn_core::{
+    control::AUTOMATIC_REGIONS_MIN,
+    policy::{FieldsFormat, Policy},
+};
+use sojourn_gateway::{
+    health::{Finding, Seen, SeenRegion},
+    http::api::Namespace,
+    notation::{show_duration, show_size},
+};
+
+pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
+    let (asked, world) = seen.world()?;
+    let mut findings = Vec::new();
+    for region in &seen.regions {
+        for contradiction in region.world.iter().flat_map(|world| &world.contradictions) {
+            let problem = format!("In {}, {contradiction}.", region.name());
+            findings.push(kinds::CONTRADICTION.warning(
+                region.name(),
+                problem,
+                remedy::sojourn("namespace list", region),
+            ));
+        }
+    }
+    let regions = world.regions.iter().filter(|region| region.phase != "forgotten").count();
+    if world.version > 0 && world.failover == "automatic" && regions < AUTOMATIC_REGIONS_MIN {
+        let problem =
+            format!("Losses shall be met by leases, but with {regions} regions nobody can take over by itself.");
+        let remedy = remedy::sojourn("region policy --failover operator", asked);
+        findings.push(kinds::CONTRADICTION.warning("region policy", problem, remedy));
+    }
+    // All regions have the namespaces of the world.
+    let namespaces = asked.namespaces.iter().flatten();
+    findings.extend(namespaces.flat_map(|namespace| of_namespace(namespace, regions.saturating_sub(1), asked)));
+    Some(findings)
+}
+
+fn of_namespace(namespace: &Namespace, others: usize, asked: &SeenRegion) -> Vec<Finding> {
+    let (name, policy) = (&namespace.namespace, namespaces::policy(namespace));
+    let Policy { idle_timeout_ms, idle_timeout_ms_max, size_warn_bytes, size_bytes_max, .. } = policy;
+    let reads_json = !policy.user_path.is_empty() || !policy.label_paths.is_empty();
+    let rules = [
+        (
+            idle_timeout_ms_max > 0 && idle_timeout_ms > idle_timeout_ms_max,
+            "idle_timeout is longer than idle_timeout_max allows",
+            format!("--idle-timeout {}", show_duration(idle_timeout_ms_max)),
+        ),
+        (
+            size_warn_bytes >= size_bytes_max,
+            "sessions are refused before anybody is warned, because size_warn is not below size_max",
+            format!("--size-warn {}", show_size(size_bytes_max / 2)),
+        ),
+        (
+            reads_json && policy.fields == FieldsFormat::Opaque,
+            "user and labels are looked for in JSON, but fields is opaque",
+            "--fields json".to_owned(),
+        ),
+        (
+            usize::from(policy.ack_regions) > others,
+            "writes wait for more other regions than there are, because of ack, and fail",
+            format!("--ack {}", if others == 0 { "local" } else { "geo" }),
+        ),
+    ];
+    let broken = rules.into_iter().filter(|(is_broken, ..)| *is_broken);
+    let found = broken.map(|(_, problem, flag)| {
+        let remedy = remedy::sojourn(&format!("namespace set {name} {flag}"), asked);
+        kinds::CONTRADICTION.warning(&format!("namespace {name}"), format!("Namespace {name}: {problem}."), remedy)
+    });
+    found.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::healthy;
+
+    #[test]
+    fn each_contradiction_names_the_setting_that_ends_it() {
+        let mut seen = healthy::world();
+        for region in &mut seen.regions {
+            let settings = &mut region.namespaces.as_mut().expect("known")[0].settings;
+            let wrong = [("idle_timeout_max", "10m"), ("size_max", "20KiB"), ("fields", "opaque"), ("ack", "3")];
+            settings.extend(wrong.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        }
+        let found = judge(&seen, &Thresholds::usual()).expect("known");
+        let remedies: Vec<&str> = found.iter().filter_map(|it| it.remedy.split(" --node").next()).collect();
+        let set = |flag: &str| format!("sojourn namespace set shop {flag}");
+        let expected = ["--idle-timeout 10m", "--size-warn 10KiB", "--fields json", "--ack geo"].map(set);
+        assert_eq!(remedies, expected);
+    }
+
+    #[test]
+    fn leases_need_three_regions() {
+        let mut seen = healthy::world();
+        for region in &mut seen.regions {
+            region.world.as_mut().expect("known").regions.truncate(2);
+        }
+        let found = judge(&seen, &Thresholds::usual()).expect("known");
+        assert!(found[0].remedy.starts_with("sojourn region policy --failover operator"), "{found:?}");
+    }
+}

@@ -1,0 +1,91 @@
+//! From when on something is unwell.
+
+use clap::Parser;
+use sojourn_gateway::notation::parse_duration;
+
+/// The thresholds, each a flag.
+#[derive(Clone, Debug, Parser)]
+#[command(next_help_heading = "Thresholds (WARNING,CRITICAL where there are two)")]
+pub struct Thresholds {
+    /// How far a node's clock may be from the others; after more than a second it leads nothing
+    #[arg(long, value_name = "DURATION", default_value = "500ms", value_parser = duration)]
+    pub clock: u64,
+    /// How much of a disk must be free; 20 GiB are always enough
+    #[arg(long, value_name = "PERCENT,PERCENT", default_value = "15,5", value_parser = percents)]
+    pub disk_free: Levels,
+    /// How long certificates must still be good for
+    #[arg(long, value_name = "DURATION,DURATION", default_value = "14d,3d", value_parser = durations)]
+    pub certificate: Levels,
+    /// For how long a region or a replica that runs may not be heard by the others
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = duration)]
+    pub silence: u64,
+    /// How old copies of other regions' sessions may be
+    #[arg(long, value_name = "DURATION,DURATION", default_value = "5s,1m", value_parser = durations)]
+    pub lag: Levels,
+    /// How long one request in a hundred may take
+    #[arg(long, value_name = "DURATION", default_value = "500ms", value_parser = duration)]
+    pub slow: u64,
+    /// How many log entries a replica may be behind its leader
+    #[arg(long, value_name = "ENTRIES", default_value_t = 10_000)]
+    pub behind: u64,
+    /// How many sessions a region may gain in ten minutes, if that is half as many again
+    #[arg(long, value_name = "SESSIONS", default_value_t = 10_000)]
+    pub flood: u64,
+    /// How long a migration may copy nothing
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]
+    pub stuck: u64,
+    /// How old the newest backup may be
+    #[arg(long, value_name = "DURATION,DURATION", default_value = "2d,7d", value_parser = durations)]
+    pub backup_age: Levels,
+}
+
+impl Thresholds {
+    /// The thresholds that hold if nobody says anything else.
+    pub fn usual() -> Self {
+        Self::parse_from(["sojourn"])
+    }
+}
+
+/// Where warnings begin, and where something is critical.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Levels {
+    /// Where warnings begin.
+    pub warning: u64,
+    /// Where something is critical.
+    pub critical: u64,
+}
+
+/// Reads a duration in ms.
+pub fn duration(text: &str) -> Result<u64, String> {
+    parse_duration(text).ok_or_else(|| "give a duration such as 30s, 10m or 14d".to_owned())
+}
+
+fn durations(text: &str) -> Result<Levels, String> {
+    levels(text, parse_duration).ok_or_else(|| "give two durations such as 14d,3d".to_owned())
+}
+
+fn percents(text: &str) -> Result<Levels, String> {
+    let percent = |text: &str| text.parse::<u64>().ok().filter(|percent| *percent <= 100);
+    levels(text, percent).ok_or_else(|| "give two percentages such as 15,5".to_owned())
+}
+
+fn levels(text: &str, parse: impl Fn(&str) -> Option<u64>) -> Option<Levels> {
+    let (warning, critical) = text.split_once(',')?;
+    Some(Levels { warning: parse(warning)?, critical: parse(critical)? })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn thresholds_are_read_from_flags() {
+        let set =
+            Thresholds::try_parse_from(["sojourn", "--lag", "1s,2m", "--disk-free", "30,10"]).expect("understood");
+        assert_eq!(set.lag, Levels { warning: 1_000, critical: 120_000 });
+        assert_eq!((set.disk_free.warning, set.clock), (30, Thresholds::usual().clock));
+        for wrong in [["--lag", "1s"], ["--lag", "1,2"], ["--disk-free", "101,5"], ["--clock", "1"]] {
+            assert!(Thresholds::try_parse_from([&["sojourn"], &wrong[..]].concat()).is_err(), "{wrong:?}");
+        }
+    }
+}

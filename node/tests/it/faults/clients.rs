@@ -1,0 +1,176 @@
+//! Faults that clients and settings bring about.
+
+use super::{Fault, Ward};
+use crate::{
+    dev::{World, until},
+    ports::free_ports,
+};
+use std::{
+    io::{BufRead, BufReader, Write},
+    net::TcpStream,
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread,
+    time::Duration,
+};
+
+pub fn at_one_node(directory: &Path) -> Vec<&'static str> {
+    let data_dir = directory.join(".data/dev");
+    let ward =
+        Ward::new(World::start_with(free_ports(100), &data_dir, &["--regions", "na", "--nodes", "1"]), directory);
+    ward.world.set_default(&[("fields", "json"), ("user_path", "user")]);
+    let faults: [Fault<'_>; 8] = [
+        ("too many sessions", |ward| a_namespace_is_full(ward, "--max-sessions", "3")),
+        ("too many bytes", |ward| a_namespace_is_full(ward, "--max-bytes", "20B")),
+        ("save of 3 MB", a_save_is_huge),
+        ("hash beyond its limit", a_hash_outgrows_its_limit),
+        ("timeouts that contradict each other", timeouts_contradict),
+        ("sizes that contradict each other", sizes_contradict),
+        ("flood", sessions_flood_in),
+        ("refused logins", logins_fail),
+    ];
+    ward.go_through(faults)
+}
+
+/// Requests that go on until this is dropped.
+pub struct Visits(Arc<AtomicBool>);
+
+impl Drop for Visits {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Visits {
+    /// Sends `first`, then what `request` makes of one number after the other. Each is answered in one line.
+    pub fn begin(port: u16, first: &str, request: fn(usize) -> String) -> Self {
+        const AT_ONCE: usize = 30;
+        let is_over = Arc::new(AtomicBool::new(false));
+        let visits = Self(is_over.clone());
+        let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("connected");
+        stream.write_all(first.as_bytes()).expect("written");
+        thread::spawn(move || {
+            let mut answers = BufReader::new(stream.try_clone().expect("cloned")).lines();
+            for from in (0..).step_by(AT_ONCE).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+                stream.write_all((from..from + AT_ONCE).map(request).collect::<String>().as_bytes()).expect("written");
+                answers.by_ref().take(AT_ONCE).for_each(drop);
+                thread::sleep(Duration::from_millis(100));
+            }
+        });
+        visits
+    }
+}
+
+fn set(ward: &Ward<'_>, settings: &[&str]) {
+    ward.world.done(&[&["namespace", "set", "default"], settings].concat());
+}
+
+fn ask(ward: &Ward<'_>, words: &[&str]) -> String {
+    let bulks: String = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+    ward.ask_all(format!("*{}\r\n{bulks}", words.len()).as_bytes(), 1).remove(0)
+}
+
+fn a_namespace_is_full(ward: &Ward<'_>, limit: &str, most: &str) {
+    set(ward, &[limit, most]);
+    let mut count = 0..;
+    let mut log_in = || ask(ward, &["SET", &format!("{limit}:{:?}", count.next()), r#"{"user":7}"#, "EX", "3600"]);
+    until("nobody can log in", || log_in().starts_with("-OOM"));
+    ward.mend(
+        ("critical", "namespace_full"),
+        "Nobody can log in to default",
+        &format!("sojourn namespace set default {limit} "),
+    );
+    until("a user can log in", || log_in() == "+OK");
+    set(ward, &[limit, "none"]);
+}
+
+fn a_save_is_huge(ward: &Ward<'_>) {
+    let save = |bytes| ask(ward, &["SET", "ada's", &format!(r#"{{"user":"ada","cart":"{}"}}"#, "x".repeat(bytes))]);
+    assert!(save(10) == "+OK" && save(3_000_000).starts_with("-ERR"));
+    let problem = "of the user ada in default was refused: it had 2.9 MiB, and 1.0 MiB are allowed. Its largest fields: cart (2.9 MiB)";
+    assert!(ward.mend(("warning", "saves_refused"), problem, "sojourn session list ").contains(" ada "));
+    // The application keeps less now, though more than the namespace wants.
+    set(ward, &["--size-max", "200KiB"]);
+    assert!(save(300_000).starts_with("-ERR"));
+    ward.mend(
+        ("warning", "saves_refused"),
+        "of the user ada in default was refused: it had 293",
+        "sojourn namespace set ",
+    );
+    assert_eq!(save(300_000), "+OK");
+}
+
+/// Only its shard knows how large it would be.
+fn a_hash_outgrows_its_limit(ward: &Ward<'_>) {
+    let add = |field| ask(ward, &["HSET", "hash", field, &"x".repeat(300_000)]);
+    assert!(add("one") == ":1" && add("two").starts_with("-ERR"));
+    ward.mend(
+        ("warning", "saves_refused"),
+        "fields: one (293.0 KiB), two",
+        "sojourn namespace set default --size-max 1MiB ",
+    );
+    assert_eq!(add("two"), ":1");
+}
+
+fn timeouts_contradict(ward: &Ward<'_>) {
+    set(ward, &["--idle-timeout", "3h", "--idle-timeout-max", "2h"]);
+    ward.mend(
+        ("warning", "contradiction"),
+        "idle_timeout is longer",
+        "sojourn namespace set default --idle-timeout 2h ",
+    );
+}
+
+fn sizes_contradict(ward: &Ward<'_>) {
+    set(ward, &["--size-warn", "2MiB"]);
+    ward.mend(
+        ("warning", "contradiction"),
+        "refused before anybody is warned",
+        "sojourn namespace set default --size-warn ",
+    );
+}
+
+fn sessions_flood_in(ward: &Ward<'_>) {
+    ward.world.done(&["user", "create", "crawler", "--grant", "default:write"]);
+    let token = ward.world.done(&["user", "token", "crawler", "one"]).out;
+    let token = token.split_whitespace().find(|word| word.starts_with("sojourn_")).expect("a token");
+    for (id, value) in [("user", r#"{"user":"ada"}"#), ("guest", "{}"), ("buyer", "{}")] {
+        assert_eq!(ask(ward, &["SET", id, value, "EX", "3600"]), "+OK");
+    }
+    let login = format!("AUTH crawler {token}\r\n");
+    let _flood = Visits::begin(ward.world.base_port + 1, &login, |visit| format!("SET visit:{visit} {{}} EX 3600\r\n"));
+    let said = ward.named(("warning", "flood"), " Most saves come from crawler at 127.0.0.1, ");
+    assert_eq!(
+        [ask(ward, &["EXPIRE", "guest", "3600"]), ask(ward, &["SET", "buyer", r#"{"cart":1}"#, "KEEPTTL"])],
+        [":1", "+OK"]
+    );
+    let slower = said["problem"].as_str().and_then(|problem| problem.split('`').nth(1)).expect("a line");
+    ward.paste(&format!("{slower} --node 127.0.0.1:{}", ward.port()));
+    assert!(ward.paste(said["remedy"].as_str().expect("a line")).ends_with(" sessions have ended.\n"));
+    assert_eq!(
+        [ask(ward, &["EXISTS", "user", "guest", "buyer"]), ask(ward, &["EXISTS", "visit:0", "visit:99"])],
+        [":3", ":0"]
+    );
+    ward.is_well("though the crawler goes on");
+}
+
+fn logins_fail(ward: &Ward<'_>) {
+    thread::scope(|scope| {
+        let port = ward.world.base_port + 1;
+        for _ in 0..25 {
+            scope.spawn(move || {
+                let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("connected");
+                stream.write_all(b"AUTH crawler outdated\r\n").expect("written");
+                assert!(
+                    BufReader::new(stream).lines().next().expect("answered").expect("text").starts_with("-WRONGPASS")
+                );
+            });
+        }
+    });
+    let said = ward.named(("warning", "guessing"), "refused 25 logins, 25 of them from 127.0.0.1");
+    // They share a line, which takes up to ten seconds.
+    until("the audit log says as whom", || ward.paste(said["remedy"].as_str().expect("a line")).contains("crawler"));
+}

@@ -1,0 +1,386 @@
+//! Faults, one after the other. `sojourn doctor`, `cluster status`, the dashboard, the log and the metrics name each of them alike, and
+//! what they say is pasted into a shell and mends it.
+
+mod clients;
+
+use crate::{
+    dev::{Said, World, http_get, until, until_seen},
+    ports::free_ports,
+};
+use rustix::thread::{UnshareFlags, unshare_unsafe};
+use serde_json::Value;
+use std::{
+    cell::Cell,
+    env,
+    fs::{self, File},
+    io::{BufRead, BufReader, Read, Write},
+    net::TcpStream,
+    os::unix::fs::symlink,
+    path::Path,
+    process::Command,
+    thread,
+    time::Instant,
+};
+
+const SOJOURN: &str = env!("CARGO_BIN_EXE_sojourn");
+
+/// Only the disk that is filled on purpose may be full, and how quick this machine is, is not the question.
+const DOCTOR: [&str; 5] = ["doctor", "--output=json", "--lasting=500ms", "--disk-free=2,1", "--slow=1m"];
+
+/// The room on the disk of `na-0`: its log takes up to half of it.
+const DISK: &str = "size=512m";
+
+type Fault<'a> = (&'static str, fn(&Ward<'a>));
+
+#[test]
+fn faults_are_named_alike_everywhere_and_mended_by_what_is_said() {
+    let worlds: [fn(&Path) -> Vec<&'static str>; 3] = [in_a_region, in_three_regions, clients::at_one_node];
+    // Each world waits for most of the time.
+    let mended = thread::scope(|scope| {
+        let worlds = worlds.map(|world| scope.spawn(move || world(tempfile::tempdir().expect("a directory").path())));
+        worlds.map(|world| world.join().expect("all are mended")).concat()
+    });
+    assert!(mended.len() == 21 || env::var_os("CI").is_none(), "{mended:?}");
+}
+
+fn in_a_region(directory: &Path) -> Vec<&'static str> {
+    let disk = directory.join("disk");
+    fs::create_dir(&disk).expect("created");
+    let is_small = mount(&disk);
+    assert!(is_small || env::var_os("CI").is_none(), "CI needs root, to mount a small disk");
+    let (data_dir, own) = (directory.join(".data/dev"), disk.join("sojourn"));
+    for place in [&data_dir, &own] {
+        fs::create_dir_all(place).expect("created");
+    }
+    symlink(own, data_dir.join("na-0")).expect("linked");
+    let ward = Ward::new(World::start_with(free_ports(100), &data_dir, &["--regions", "na"]), directory);
+    let full: [Fault<'_>; 2] = [("full disk", a_disk_is_full), ("full log", a_log_is_full)];
+    if !is_small {
+        eprintln!("SKIPPED: a full disk and a full log; only root may mount a small one");
+    }
+    let others: [Fault<'_>; 6] = [
+        ("dead node", |ward| a_node_is_silent(ward, "kill")),
+        ("frozen node", |ward| a_node_is_silent(ward, "stop")),
+        ("paused rebalancing", rebalancing_is_paused),
+        ("wrong clock", a_clock_is_wrong),
+        ("unbalanced leads", leads_are_unbalanced),
+        ("lost quorum", a_quorum_is_lost),
+    ];
+    ward.go_through(others.into_iter().chain(full.into_iter().filter(|_| is_small)))
+}
+
+fn in_three_regions(directory: &Path) -> Vec<&'static str> {
+    certify(directory, &["init"]);
+    certify(directory, &["node", "world"]);
+    let mut dev = Command::new(SOJOURN);
+    for (key, file) in [("CERTIFICATE", "world.pem"), ("KEY", "world.key"), ("AUTHORITY", "authority.pem")] {
+        dev.env(format!("SOJOURN_TLS_{key}"), directory.join("certs").join(file));
+    }
+    let data_dir = directory.join(".data/dev");
+    let ward = Ward::new(World::start_in(dev, free_ports(300), &data_dir, &["--nodes", "1"]), directory);
+    let faults: [Fault<'_>; 5] = [
+        ("certificate near its end", a_certificate_ends_soon),
+        ("authority near its end", the_authority_ends_soon),
+        ("lagging stream", a_stream_lags),
+        ("cut region", a_region_is_cut_off),
+        ("lost region", a_region_is_lost),
+    ];
+    ward.go_through(faults)
+}
+
+/// Mounts a small disk that only this thread and what it starts can see. It ends with them.
+fn mount(disk: &Path) -> bool {
+    // SAFETY: this thread goes on sharing its open files.
+    #[allow(unsafe_code)]
+    let unshared = unsafe { unshare_unsafe(UnshareFlags::NEWNS) };
+    let mount =
+        |arguments: &[&str]| Command::new("mount").args(arguments).status().is_ok_and(|status| status.success());
+    let disk = disk.to_str().expect("text");
+    unshared.is_ok() && mount(&["--make-rprivate", "/"]) && mount(&["-t", "tmpfs", "-o", DISK, "sojourn", disk])
+}
+
+fn certify(directory: &Path, arguments: &[&str]) {
+    let made = Command::new(SOJOURN).arg("certs").args(arguments).current_dir(directory).output().expect("ran");
+    assert!(made.status.success(), "{made:?}");
+}
+
+/// A world, and somebody who knows nothing of it but what the doctor says.
+struct Ward<'a> {
+    world: World<'a>,
+    /// Where `sojourn dev` was started.
+    directory: &'a Path,
+    /// The region whose first node is looked at.
+    region: Cell<&'static str>,
+}
+
+impl<'a> Ward<'a> {
+    fn new(world: World<'a>, directory: &'a Path) -> Self {
+        Self { world, directory, region: Cell::new("na") }
+    }
+
+    /// Brings about one fault after the other, each in a world that is well. Returns those that were mended.
+    fn go_through(&self, faults: impl IntoIterator<Item = Fault<'a>>) -> Vec<&'static str> {
+        self.is_well("before anything happens");
+        let mended = faults.into_iter().map(|(fault, happens)| {
+            happens(self);
+            self.is_well(fault);
+            fault
+        });
+        mended.collect()
+    }
+
+    fn doctor(&self) -> (i32, Vec<Value>) {
+        let Said { code, out, err } = self.world.run(&DOCTOR);
+        let mut said: Value = serde_json::from_str(&out).unwrap_or_else(|_| panic!("{out}{err}"));
+        (code, serde_json::from_value(said["findings"].take()).expect("a list"))
+    }
+
+    /// The HTTP port of the node that is looked at.
+    fn port(&self) -> u16 {
+        let before = ["na", "eu", "apac"].iter().take_while(|region| **region != self.region.get()).count();
+        self.world.base_port + 100 * u16::try_from(before).expect("small") + 2
+    }
+
+    /// The alerts in the first message that the dashboard gets.
+    fn on_the_dashboard(&self) -> Vec<Value> {
+        let mut stream = BufReader::new(TcpStream::connect(("127.0.0.1", self.port())).expect("connected"));
+        let request = "GET /v1/live HTTP/1.1\r\nHost: localhost\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\
+                       Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n";
+        stream.get_mut().write_all(request.as_bytes()).expect("written");
+        stream.by_ref().lines().map_while(Result::ok).find(String::is_empty);
+        // So long is the head of a frame of 126 bytes to 64 KiB.
+        stream.read_exact(&mut [0; 4]).expect("a frame");
+        let mut picture: Value =
+            serde_json::Deserializer::from_reader(stream).into_iter().next().expect("one").expect("JSON");
+        serde_json::from_value(picture["alerts"].take()).expect("a list")
+    }
+
+    /// Waits until nobody has anything to say.
+    fn is_well(&self, after: &str) {
+        until_seen(&format!("all is well: {after}"), || {
+            let figures = http_get(self.port(), "/metrics").expect("answered");
+            let is_of_machine = |line: &str| line.contains("kind=\"slow\"") || line.contains("kind=\"disk_fills\"");
+            match figures.lines().find(|line| line.starts_with("sojourn_finding{") && !is_of_machine(line)) {
+                Some(found) if !found.contains("region_back") => return Err(found.to_owned()),
+                _ => {}
+            }
+            let (code, findings) = self.doctor();
+            // On a busy machine others may have begun to act for a region, which takes over again when somebody says so.
+            for finding in findings.iter().filter(|finding| finding["kind"] == "region_back") {
+                self.paste(finding["remedy"].as_str().expect("a line"));
+            }
+            if code == 0 { Ok(()) } else { Err(format!("{findings:?}")) }
+        });
+    }
+
+    /// Waits until all places name a problem of this kind. Returns what the doctor says of it.
+    fn named(&self, (severity, kind): (&str, &str), problem: &str) -> Value {
+        let (began, mut said) = (Instant::now(), Value::Null);
+        let is_it = |finding: &Value, sentence: &str| {
+            let says = finding[sentence].as_str().is_some_and(|named| named.contains(problem));
+            says && finding["kind"] == kind && finding["severity"] == severity
+        };
+        // First where it is found although nobody looks.
+        let figure = format!("kind=\"{kind}\",severity=\"{severity}\"}} 1");
+        until(&figure, || {
+            thread::sleep(std::time::Duration::from_millis(100));
+            http_get(self.port(), "/metrics").expect("answered").contains(&figure)
+        });
+        eprintln!("{kind} ({problem}): found after {:.1?}", began.elapsed());
+        let (node, log) = (format!("127.0.0.1:{}", self.port()), format!(".data/dev/{}-0.log", self.region.get()));
+        until_seen(problem, || {
+            let (code, findings) = self.doctor();
+            said = findings.iter().find(|finding| is_it(finding, "problem")).ok_or(format!("{findings:?}"))?.clone();
+            assert!(code == 2 || code == 1 && severity == "warning", "{code}: {said}");
+            let alerts = self.on_the_dashboard();
+            let is_same = |alert: &Value| {
+                is_it(alert, "what") && ["about", "runbook"].iter().all(|same| alert[same] == said[same])
+            };
+            let alert = alerts.iter().find(|alert| is_same(alert)).ok_or(format!("on the dashboard: {alerts:?}"))?;
+            let status = self.world.run(&["cluster", "status", "--node", &node]).out;
+            let is_told = status.contains(problem) && status.contains(alert["mend"].as_str().expect("a line"));
+            if is_told { Ok(()) } else { Err(status) }
+        });
+        let log = fs::read_to_string(self.directory.join(log)).expect("a log");
+        let level = if severity == "warning" { "WARN" } else { "ERROR" };
+        assert!(
+            log.lines().any(|line| line.contains(level) && line.contains(&format!("\"{kind}\""))),
+            "{kind} in {log}"
+        );
+        said
+    }
+
+    /// The same, and does what the doctor says, which begins with `remedy`. Returns what that prints.
+    fn mend(&self, what: (&str, &str), problem: &str, remedy: &str) -> String {
+        let said = self.named(what, problem);
+        let line = said["remedy"].as_str().expect("a line");
+        assert!(line.starts_with(remedy), "{problem}: {line}");
+        self.paste(line)
+    }
+
+    fn paste(&self, line: &str) -> String {
+        let programs = Path::new(SOJOURN).parent().expect("a directory").display().to_string();
+        let mut shell = Command::new("/bin/sh");
+        let shell = shell.args(["-c", line]).current_dir(self.directory).env("PATH", programs + ":/usr/bin:/bin");
+        let mut printed = String::new();
+        // While a leader is looked for, a person does it once more.
+        until_seen(line, || {
+            let pasted = shell.output().expect("ran");
+            // A file may go while `du` looks at it.
+            if !pasted.status.success() && !line.starts_with("du ") {
+                return Err(format!("{pasted:?}"));
+            }
+            printed = String::from_utf8(pasted.stdout).expect("text");
+            Ok(())
+        });
+        printed
+    }
+
+    fn dev(&self, act: &[&str]) {
+        let said = self.world.dev(act);
+        assert_eq!(said.code, 0, "{said:?}");
+    }
+
+    /// A figure of the first node.
+    fn figure(&self, name: &str) -> f64 {
+        let figures = http_get(self.world.base_port + 2, "/metrics").expect("answered");
+        let value = figures.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
+        value.unwrap_or_else(|| panic!("no {name} in {figures}"))
+    }
+
+    /// Sends requests to the first node as a Redis client does, and waits for as many answers.
+    fn ask_all(&self, requests: &[u8], count: usize) -> Vec<String> {
+        let mut stream = TcpStream::connect(("127.0.0.1", self.world.base_port + 1)).expect("connected");
+        stream.write_all(requests).expect("written");
+        BufReader::new(stream).lines().take(count).map(|line| line.expect("answered")).collect()
+    }
+}
+
+fn a_node_is_silent(ward: &Ward<'_>, how: &str) {
+    ward.dev(&[how, "na-2"]);
+    let problem = "na-2 does not answer. Until that is over, na-0 and na-1 must not be lost.";
+    ward.mend(("warning", "node_down"), problem, "sojourn dev start na-2");
+}
+
+fn a_clock_is_wrong(ward: &Ward<'_>) {
+    ward.dev(&["clock", "na-1", "--ahead", "2h"]);
+    ward.mend(("warning", "clock_off"), "The clock of na-1 is ", "sojourn dev clock na-1");
+}
+
+fn rebalancing_is_paused(ward: &Ward<'_>) {
+    ward.world.done(&["cluster", "rebalance", "--pause"]);
+    ward.mend(("warning", "rebalance_paused"), "Rebalancing of na is paused", "sojourn cluster rebalance --resume ");
+}
+
+fn leads_are_unbalanced(ward: &Ward<'_>) {
+    ward.world.done(&["cluster", "drain", "na-1"]);
+    ward.mend(
+        ("warning", "leads"),
+        "Leads are unbalanced: na-1 leads nothing",
+        "sojourn cluster drain na-1 --undo --node ",
+    );
+    until("na-1 leads again", || {
+        let status = ward.world.json(&["cluster", "members"]);
+        let members = status["members"].as_array().expect("a list");
+        members.iter().any(|member| member["node"] == "na-1" && member["leads"] != Value::Array(Vec::new()))
+    });
+}
+
+fn a_quorum_is_lost(ward: &Ward<'_>) {
+    ward.dev(&["kill", "na-1"]);
+    ward.dev(&["kill", "na-2"]);
+    let visits = clients::Visits::begin(ward.world.base_port + 1, "", |_| "SET visit v\r\n".to_owned());
+    ward.named(("critical", "no_leader"), "of na have no leader: their sessions can be neither read nor written");
+    ward.mend(("critical", "requests_fail"), "% of all: shard ", "sojourn dev start na-1");
+    drop(visits);
+    ward.mend(("warning", "node_down"), "na-2 does not answer", "sojourn dev start na-2");
+}
+
+/// The file that fills the disk of `na-0`, as one does that nobody rotates.
+const LARGE: &str = "access.log";
+
+fn fill_the_disk(ward: &Ward<'_>) {
+    // An idle node has one file of its log in use and one ready. While it makes that, its disk is not full for long.
+    until("the node prepares nothing", || ward.figure("sojourn_log_room_bytes") > 6e7);
+    let mut file = File::create(ward.directory.join("disk").join(LARGE)).expect("created");
+    let lines = vec![b'x'; 1 << 20];
+    while file.write_all(&lines).is_ok() {}
+}
+
+/// Deletes what a list of large files names.
+fn delete(listed: &str) {
+    let mut paths = listed.lines().filter_map(|line| line.split_once('\t')).map(|(_size, path)| path);
+    let large = paths.find(|path| path.ends_with(LARGE)).unwrap_or_else(|| panic!("not in {listed}"));
+    fs::remove_file(large).expect("deleted");
+}
+
+fn a_disk_is_full(ward: &Ward<'_>) {
+    fill_the_disk(ward);
+    delete(&ward.mend(("critical", "disk_fills"), "The disk of na-0 has ", "du -ahx "));
+}
+
+/// What has been written cannot be saved on a full disk, so the log has to keep it.
+fn a_log_is_full(ward: &Ward<'_>) {
+    const COUNT: usize = 8;
+    fill_the_disk(ward);
+    let value = "x".repeat(1_000_000);
+    let set = |number: usize| format!("*3\r\n$3\r\nSET\r\n$7\r\nlarge:{number}\r\n$1000000\r\n{value}\r\n");
+    let requests = (0..COUNT).map(set).collect::<String>();
+    until("the log of na-0 is full", || {
+        ward.ask_all(requests.as_bytes(), COUNT);
+        ward.figure("sojourn_log_space_refused") == 1.0
+    });
+    delete(&ward.mend(("critical", "disk_full"), "na-0 has no room for its log and refuses writes", "du -ahx "));
+    until("writes are taken again", || ward.ask_all(requests.as_bytes(), COUNT).iter().all(|answer| answer == "+OK"));
+}
+
+fn a_certificate_ends_soon(ward: &Ward<'_>) {
+    certify(ward.directory, &["node", "world", "--days", "2"]);
+    ward.mend(("critical", "certificate"), "The certificate tls of na-0 ends in ", "sojourn certs renew --dir /");
+}
+
+fn the_authority_ends_soon(ward: &Ward<'_>) {
+    certify(ward.directory, &["renew", "--within", "40000d", "--days", "20"]);
+    ward.mend(("warning", "certificate"), "The certificate authority of na-0 ends in ", "sojourn certs renew --dir /");
+}
+
+/// The regions, that of the control group's leader first.
+fn regions(ward: &Ward<'_>) -> [&'static str; 3] {
+    let mut status = Value::Null;
+    until("the control group has a leader", || {
+        status = ward.world.json(&["region", "status"]);
+        status["control"]["leader"].is_object()
+    });
+    let mut regions = ["na", "eu", "apac"];
+    regions.sort_by_key(|region| status["control"]["leader"]["region"] != *region);
+    regions
+}
+
+fn a_stream_lags(ward: &Ward<'_>) {
+    let [_, one, other] = regions(ward);
+    ward.region.set(other);
+    ward.dev(&["wan", "set", &format!("{one}-{other}"), "--delay", "2s"]);
+    let problem = format!("{other} has copies of {one}'s sessions that are ");
+    ward.mend(("warning", "lag"), &problem, &format!("sojourn dev wan heal {one}-{other} --fully"));
+}
+
+fn a_region_is_cut_off(ward: &Ward<'_>) {
+    let [leader, other, cut] = regions(ward);
+    for reached in [leader, other] {
+        ward.dev(&["wan", "cut", &format!("{cut}-{reached}")]);
+    }
+    ward.region.set(cut);
+    ward.named(("critical", "no_lease"), "has no valid lease");
+    ward.region.set(leader);
+    ward.mend(("critical", "region_away"), " writes its sessions.", "sojourn dev wan heal");
+}
+
+fn a_region_is_lost(ward: &Ward<'_>) {
+    let [leader, others @ ..] = regions(ward);
+    // The doctor finds the others through the first region.
+    let lost = others.into_iter().find(|region| *region != "na").expect("one");
+    ward.region.set(leader);
+    ward.dev(&["kill", lost]);
+    ward.mend(("critical", "region_away"), &format!("{lost} is lost; "), &format!("sojourn dev start {lost}"));
+    ward.mend(("warning", "region_back"), &format!("{lost} is back, "), &format!("sojourn region failback {lost}"));
+}
