@@ -18,7 +18,7 @@ const callers = new Table("Clients", [
   ["Client", ({ address, user }) => (user ? `${user} at ${address}` : address)],
   ["Requests/s", ({ per_s }) => count(per_s), true],
   ["Saves/s", ({ saves_per_s }) => count(saves_per_s), true],
-  ["Redis connections", ({ connections }) => count(connections), true],
+  ["Connections", ({ connections }) => count(connections), true],
   ["In", ({ namespace }) => namespace],
 ], () => redraw());
 

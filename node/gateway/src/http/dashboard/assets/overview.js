@@ -28,7 +28,7 @@ function line(title, things) {
 
 export function overview(picture) {
   const regions = (picture.world?.regions ?? []).filter(({ phase }) => phase !== "forgotten").map((region) => {
-    const [name, state] = [region.region, stateOf(region)];
+    const [name, state] = [region.region, stateOf(region, picture.world)];
     const silent = picture.elsewhere[name]?.silent.length;
     return { name, state: state || (silent ? `${silent} down` : ""), health: worst(name, picture) ?? (state || silent ? "warning" : "well") };
   });

@@ -27,9 +27,11 @@ const PHASES = {
 };
 
 /** What is unusual about a region, in a word or two; empty if nothing is. */
-export const stateOf = ({ phase, silent_ms }) => PHASES[phase] || (silent_ms > 5_000 ? "silent" : "");
-
-const isWell = (region) => !stateOf(region);
+export function stateOf({ region, phase, silent_ms }, { here, control }) {
+  // Only the control group's leader knows how the others are.
+  if (!control && region !== here && phase !== "forgotten") return "unknown";
+  return PHASES[phase] || (silent_ms > 5_000 ? "silent" : "");
+}
 
 /** A region does not lag behind itself. */
 const lag = ({ region }, { world, lags_ms }) => (region === world.here ? null : lags_ms[region]);
@@ -41,9 +43,10 @@ function mark(region, picture) {
   if (!at) return null;
   const [x, y] = place(at);
   const behind = lag(region, picture);
-  const state = isWell(region) ? (region.region === picture.world.here ? "here" : behind === undefined ? "" : `${old(behind)} behind`) : stateOf(region);
+  const unusual = stateOf(region, picture.world);
+  const state = unusual || (region.region === picture.world.here ? "here" : behind === undefined ? "" : `${old(behind)} behind`);
   // Towards the edge a name is written to the left of its mark.
-  const classes = [!isWell(region) && "critical", x > COLUMNS * 0.7 && "left"].filter(Boolean).join(" ");
+  const classes = [unusual && "critical", x > COLUMNS * 0.7 && "left"].filter(Boolean).join(" ");
   return h("li", { key: region.region, class: classes || null, at: `${(x * 100) / COLUMNS}% ${(y * 100) / ROWS}%` },
     h("b", null, region.region), h("span", null, state));
 }
@@ -53,8 +56,8 @@ const writers = ({ region, acting }) => {
   return names.length === 0 ? "nobody" : names[0] === region && names.length === 1 ? "itself" : names.join(", ");
 };
 
-const lease = ({ phase, leased, silent_ms }, { failover }) =>
-  failover !== "automatic" ? "not needed" : phase !== "serving" ? "ended" : !leased ? "not yet" : !(silent_ms >= 2000) ? "valid" : `renewed ${span(silent_ms)} ago`;
+const lease = ({ phase, leased, silent_ms }, { failover, control }) =>
+  failover !== "automatic" ? "not needed" : !control ? "unknown" : phase !== "serving" ? "ended" : !leased ? "not yet" : !(silent_ms >= 2000) ? "valid" : `renewed ${span(silent_ms)} ago`;
 
 /** What a region does, if it tells. Reads and writes of this one are told apart elsewhere. */
 function load({ region }, { world, stats, elsewhere }) {
@@ -66,13 +69,13 @@ function load({ region }, { world, stats, elsewhere }) {
 function acts({ row: region, picture }) {
   if (region.phase === "returning") return failBack(region.region);
   if (region.phase !== "serving") return null;
-  if (!isWell(region)) return failOver(region.region);
+  if (stateOf(region, picture.world)) return failOver(region.region);
   return region.draining ? undrainRegion(region.region) : drainRegion(region.region);
 }
 
 const regions = new Table("Regions", [
   ["Region", ({ row }) => row.region],
-  ["State", ({ row }) => stateOf(row) || (row.draining && "draining")],
+  ["State", ({ row, picture }) => stateOf(row, picture.world) || (row.draining && "draining")],
   ["Written by", ({ row }) => writers(row)],
   ["Epoch", ({ row }) => count(row.epoch), true],
   ["Lease", ({ row, picture }) => lease(row, picture.world)],
