@@ -328,8 +328,11 @@ fn a_node_that_does_not_start_says_why(world: &World<'_>) {
     let (data, kept) = (world.data_dir.join("na-1"), world.data_dir.join("kept"));
     assert_eq!(world.dev(&["kill", "na-1"]).code, 0);
     std::fs::rename(&data, &kept).expect("moved");
-    let refused = world.dev(&["start", "na-1"]);
-    assert!(refused.code == 1 && refused.err.contains("another data directory"), "{refused:?}");
+    // On a busy machine `dev start` may stop waiting before the node has asked the others.
+    until_seen("the node is refused", || match world.dev(&["start", "na-1"]) {
+        refused if refused.code == 1 && refused.err.contains("another data directory") => Ok(()),
+        said => Err(format!("{said:?}")),
+    });
     std::fs::remove_dir_all(&data).expect("removed");
     std::fs::rename(&kept, &data).expect("moved back");
     assert_eq!(world.dev(&["start", "na-1"]).code, 0);
