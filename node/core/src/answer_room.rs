@@ -22,18 +22,7 @@ impl AnswerRoom {
     /// # Errors
     /// It would answer contents, of which the steps before it have answered too many.
     pub fn check(&self, op: &Op) -> Result<(), Refusal> {
-        let answers = match op {
-            Op::Read { projection } => projection.needs_fields(),
-            Op::Set { get, .. } => *get,
-            Op::GetDelete
-            | Op::GetExpire { .. }
-            | Op::ListPop { .. }
-            | Op::ListMove { .. }
-            | Op::SetPop { .. }
-            | Op::SortedPop { .. } => true,
-            _other => false,
-        };
-        if answers && self.used > CONTENTS_BYTES_MAX { Err(Refusal::AnswersTooLarge) } else { Ok(()) }
+        if op.answers_contents() && self.used > CONTENTS_BYTES_MAX { Err(Refusal::AnswersTooLarge) } else { Ok(()) }
     }
 
     /// Adds the answer of a step.

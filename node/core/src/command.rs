@@ -628,24 +628,6 @@ impl Command {
 }
 
 impl Op {
-    /// Whether the operation concerns the shard rather than a session, so that its outcome says nothing about a
-    /// session.
-    pub fn is_of_shard(&self) -> bool {
-        matches!(
-            self,
-            Self::Absorb { .. }
-                | Self::Promise { .. }
-                | Self::Assume { .. }
-                | Self::CaughtUp { .. }
-                | Self::Adopt { .. }
-                | Self::StartOver
-                | Self::Slot { .. }
-                | Self::TakeSlots { .. }
-                | Self::LearnRevocations { .. }
-                | Self::ForgetRevocations { .. }
-        )
-    }
-
     /// Adds the keys that the operation names besides its own.
     pub(crate) fn push_keys<'a>(&'a self, keys: &mut Vec<&'a Key>) {
         match self {

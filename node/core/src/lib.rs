@@ -23,6 +23,7 @@ pub mod merge;
 pub mod migration;
 pub mod minted_ids;
 pub mod node_count;
+mod operations;
 mod outcome;
 pub mod placement;
 pub mod policy;

@@ -46,7 +46,7 @@ pub(super) fn adds_stored(op: &Op) -> bool {
     }
 }
 
-/// Says it for every operation, so that none is forgotten.
+/// An operation that stores contents needs a line here, which says where it has them.
 pub(super) fn contents_of(op: &mut Op) -> Contents<'_> {
     match op {
         Op::Set { value, .. } | Op::ListSet { element: value, .. } => Contents::Values(std::slice::from_mut(value)),
@@ -59,59 +59,11 @@ pub(super) fn contents_of(op: &mut Op) -> Contents<'_> {
             let View { kind, fields, .. } = &mut **view;
             Contents::Fields(*kind, fields)
         }
-        Op::Append { .. }
-        | Op::SetRange { .. }
-        | Op::Increment { .. }
-        | Op::IncrementFloat { .. }
-        | Op::HashIncrement { .. }
-        | Op::HashIncrementFloat { .. }
-        | Op::CompareDelete { .. }
-        | Op::CompareExpire { .. }
-        | Op::ListRemove { .. }
-        | Op::ListInsert { .. }
-        | Op::ListMove { .. }
-        | Op::Rename { .. }
-        | Op::Login { .. }
-        | Op::Copy { .. } => Contents::Computed,
         Op::Exec { steps, .. } => Contents::Steps(steps),
-        Op::Touch
-        | Op::Read { .. }
-        | Op::GetDelete
-        | Op::GetExpire { .. }
-        | Op::HashRemove { .. }
-        | Op::SetAdd { .. }
-        | Op::SetRemove { .. }
-        | Op::SetPop { .. }
-        | Op::SortedAdd { .. }
-        | Op::SortedIncrement { .. }
-        | Op::SortedRemove { .. }
-        | Op::SortedRemoveByScore { .. }
-        | Op::SortedRemoveByRank { .. }
-        | Op::SortedPop { .. }
-        | Op::ListPop { .. }
-        | Op::ListTrim { .. }
-        | Op::SetExpiry { .. }
-        | Op::Destroy
-        | Op::Move { .. }
-        | Op::Revoke { .. }
-        | Op::Clear { .. } => Contents::None,
-        // The edge has made these itself.
-        Op::Prepared { .. } | Op::Edit { .. } | Op::Recast { .. } => Contents::None,
-        // These come from nodes, not from clients.
-        Op::Expire { .. }
-        | Op::Extend { .. }
-        | Op::LearnRevocations { .. }
-        | Op::ForgetRevocations { .. }
-        | Op::Absorb { .. }
-        | Op::Promise { .. }
-        | Op::Assume { .. }
-        | Op::CaughtUp { .. }
-        | Op::Settle { .. }
-        | Op::Release { .. }
-        | Op::Swept { .. }
-        | Op::StartOver
-        | Op::Adopt { .. }
-        | Op::Slot { .. }
-        | Op::TakeSlots { .. } => Contents::None,
+        op if op.computes() => Contents::Computed,
+        op => {
+            assert!(!op.stores_contents(), "the edge does not know where the contents of {} are", op.kind());
+            Contents::None
+        }
     }
 }

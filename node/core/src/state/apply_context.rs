@@ -9,6 +9,7 @@ use crate::{
     expiry::Times,
     ids::{Key, RegionId, Stamp},
     migration::NOTES,
+    operations::Family,
     policy::TOMBSTONE_MS_MIN,
     session::{Body, Fields, Incarnation, Kind, Life, Owner, Record, Used, Version},
     stored_form,
@@ -42,44 +43,20 @@ impl ApplyContext<'_> {
         if let Some(outcome) = self.end_departed(key, &op) {
             return Ok(outcome);
         }
+        match op.family() {
+            Family::Session => self.session_op(key, op),
+            Family::Life => self.life_op(key, op),
+            Family::String => self.string_op(key, op),
+            Family::Hash => self.hash_op(key, op),
+            Family::Set => self.set_op(key, op),
+            Family::Sorted => self.sorted_op(key, op),
+            Family::List => self.list_op(key, op),
+            Family::Own => self.own_op(key, op),
+        }
+    }
+
+    fn own_op(&mut self, key: &Key, op: Op) -> Result<Outcome, Refusal> {
         match op {
-            Op::Create { .. }
-            | Op::Put { .. }
-            | Op::Patch { .. }
-            | Op::Touch
-            | Op::Rename { .. }
-            | Op::Login { .. }
-            | Op::Copy { .. }
-            | Op::CopyIn { .. } => self.session_op(key, op),
-            Op::Destroy | Op::Expire { .. } | Op::Extend { .. } | Op::SetExpiry { .. } | Op::Restore { .. } => {
-                self.life_op(key, op)
-            }
-            Op::Set { .. }
-            | Op::Append { .. }
-            | Op::SetRange { .. }
-            | Op::Increment { .. }
-            | Op::IncrementFloat { .. }
-            | Op::GetDelete
-            | Op::GetExpire { .. }
-            | Op::CompareDelete { .. }
-            | Op::CompareExpire { .. } => self.string_op(key, op),
-            Op::HashSet { .. } | Op::HashRemove { .. } | Op::HashIncrement { .. } | Op::HashIncrementFloat { .. } => {
-                self.hash_op(key, op)
-            }
-            Op::SetAdd { .. } | Op::SetRemove { .. } | Op::SetPop { .. } => self.set_op(key, op),
-            Op::SortedAdd { .. }
-            | Op::SortedIncrement { .. }
-            | Op::SortedRemove { .. }
-            | Op::SortedRemoveByScore { .. }
-            | Op::SortedRemoveByRank { .. }
-            | Op::SortedPop { .. } => self.sorted_op(key, op),
-            Op::ListPush { .. }
-            | Op::ListPop { .. }
-            | Op::ListSet { .. }
-            | Op::ListTrim { .. }
-            | Op::ListRemove { .. }
-            | Op::ListInsert { .. }
-            | Op::ListMove { .. } => self.list_op(key, op),
             Op::Read { projection } => Ok(self.read(key, &projection)),
             Op::Exec { watched, steps } => Ok(self.exec(&watched, steps)),
             Op::Prepared { seen, steps } => self.prepared(&seen, steps),
@@ -104,6 +81,7 @@ impl ApplyContext<'_> {
             Op::Adopt { mode_version } => Ok(self.adopt(mode_version)),
             Op::Slot { slot, step } => self.slot_step(slot, step),
             Op::TakeSlots { number, page } => self.take_slots(number, *page),
+            _other => Err(Refusal::WrongKind),
         }
     }
 

@@ -6,7 +6,7 @@
 
 use super::State;
 use crate::{
-    command::{Command, MoveStep, Op},
+    command::{Command, Op},
     ids::Key,
     query::Query,
     session::{Body, Fields, Incarnation, Record, Version},
@@ -177,7 +177,7 @@ impl State {
         if let Op::ListMove { to, .. } = op {
             found.extend(self.cold(to).map(|cold| (cold.key.clone(), cold)));
         }
-        if let Some(cold) = needs_fields(op).then(|| self.cold(key)).flatten() {
+        if let Some(cold) = op.needs_fields().then(|| self.cold(key)).flatten() {
             found.insert(cold.key.clone(), cold);
         }
     }
@@ -191,74 +191,4 @@ impl State {
 fn cold_as(key: &Key, record: &Record) -> Option<ColdSession> {
     let Record { incarnation, version, .. } = *record;
     record.is_cold().then(|| ColdSession { key: key.clone(), incarnation, version })
-}
-
-/// Whether an operation reads the fields of its session.
-fn needs_fields(op: &Op) -> bool {
-    match op {
-        Op::Create { .. }
-        | Op::CopyIn { .. }
-        | Op::Touch
-        | Op::Destroy
-        | Op::Expire { .. }
-        | Op::Extend { .. }
-        | Op::SetExpiry { .. }
-        | Op::Restore { .. }
-        | Op::Exec { .. }
-        | Op::Prepared { .. }
-        | Op::Revoke { .. }
-        | Op::LearnRevocations { .. }
-        | Op::ForgetRevocations { .. }
-        | Op::Clear { .. }
-        | Op::Absorb { .. }
-        | Op::Promise { .. }
-        | Op::Assume { .. }
-        | Op::CaughtUp { .. }
-        | Op::Adopt { .. }
-        // The fields of the orphans' sessions are needed: see `collect_cold`.
-        | Op::Settle { .. }
-        | Op::Release { .. }
-        | Op::Swept { .. }
-        | Op::StartOver
-        | Op::Slot { .. }
-        | Op::TakeSlots { .. } => false,
-        Op::Set { get, .. } => *get,
-        Op::Move { step } => matches!(step, MoveStep::Depart { .. }),
-        Op::Read { projection } => projection.needs_fields(),
-        Op::Put { .. }
-        | Op::Patch { .. }
-        | Op::Rename { .. }
-        | Op::Login { .. }
-        | Op::Copy { .. }
-        | Op::Edit { .. }
-        | Op::Recast { .. }
-        | Op::Append { .. }
-        | Op::SetRange { .. }
-        | Op::Increment { .. }
-        | Op::IncrementFloat { .. }
-        | Op::GetDelete
-        | Op::GetExpire { .. }
-        | Op::CompareDelete { .. }
-        | Op::CompareExpire { .. }
-        | Op::HashSet { .. }
-        | Op::HashRemove { .. }
-        | Op::HashIncrement { .. }
-        | Op::HashIncrementFloat { .. }
-        | Op::SetAdd { .. }
-        | Op::SetRemove { .. }
-        | Op::SetPop { .. }
-        | Op::SortedAdd { .. }
-        | Op::SortedIncrement { .. }
-        | Op::SortedRemove { .. }
-        | Op::SortedRemoveByScore { .. }
-        | Op::SortedRemoveByRank { .. }
-        | Op::SortedPop { .. }
-        | Op::ListPush { .. }
-        | Op::ListPop { .. }
-        | Op::ListSet { .. }
-        | Op::ListTrim { .. }
-        | Op::ListRemove { .. }
-        | Op::ListInsert { .. }
-        | Op::ListMove { .. } => true,
-    }
 }

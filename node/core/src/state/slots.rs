@@ -149,7 +149,7 @@ impl State {
             // Rights may change only once it is certain which shard has the frozen slots.
             return self.is_frozen().then_some(Refusal::SlotMoved { to: None });
         }
-        if super::streams::concerns_no_session(op) {
+        if op.concerns_no_session() {
             return None;
         }
         let mut keys = vec![key];

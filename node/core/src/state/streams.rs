@@ -30,7 +30,7 @@ impl State {
     /// operation would change, or would order those of a session that it would create. This includes tombstones: as
     /// long as one exists, one region decides whether the id may be used again.
     pub fn elsewhere(&self, key: &Key, op: &Op) -> Option<Refusal> {
-        if concerns_no_session(op) || self.is_alone() {
+        if op.concerns_no_session() || self.is_alone() {
             return None;
         }
         let mut keys = vec![key];
@@ -182,28 +182,6 @@ impl State {
         let theirs = self.in_span(span).filter(|(_, record)| !self.orders(record));
         theirs.map(|(key, _)| key).nth(count).cloned()
     }
-}
-
-/// Whether the key of an operation only selects the shard. Operations on whole namespaces are carried out in every
-/// region and shard; the others concern the shard itself.
-pub(super) fn concerns_no_session(op: &Op) -> bool {
-    matches!(
-        op,
-        Op::Revoke { .. }
-            | Op::LearnRevocations { .. }
-            | Op::ForgetRevocations { .. }
-            | Op::Clear { .. }
-            | Op::Absorb { .. }
-            | Op::Promise { .. }
-            | Op::Assume { .. }
-            | Op::CaughtUp { .. }
-            | Op::Adopt { .. }
-            | Op::Settle { .. }
-            | Op::Swept { .. }
-            | Op::StartOver
-            | Op::Slot { .. }
-            | Op::TakeSlots { .. }
-    )
 }
 
 /// Whether the key's slot is in `slots`.

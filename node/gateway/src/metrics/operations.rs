@@ -109,50 +109,10 @@ pub fn kind_of_query(query: &Query) -> Kind {
 }
 
 pub fn kind_of_op(op: &Op) -> Kind {
-    kind(match op {
-        Op::Create { .. } | Op::Restore { .. } | Op::Copy { .. } | Op::CopyIn { .. } => "create",
-        Op::Put { .. } => "put",
-        Op::Patch { .. } | Op::Edit { .. } | Op::Recast { .. } => "patch",
-        Op::Touch | Op::Extend { .. } => "touch",
-        Op::Rename { .. } | Op::Login { .. } | Op::Move { .. } => "rename",
-        Op::Destroy | Op::GetDelete | Op::CompareDelete { .. } | Op::Expire { .. } => "destroy",
-        Op::Set { .. } => "set",
-        Op::Append { .. } | Op::SetRange { .. } | Op::Increment { .. } | Op::IncrementFloat { .. } => "string",
-        Op::HashSet { .. } | Op::HashRemove { .. } | Op::HashIncrement { .. } | Op::HashIncrementFloat { .. } => "hash",
-        Op::SetAdd { .. }
-        | Op::SetRemove { .. }
-        | Op::SetPop { .. }
-        | Op::SortedAdd { .. }
-        | Op::SortedIncrement { .. }
-        | Op::SortedRemove { .. }
-        | Op::SortedRemoveByScore { .. }
-        | Op::SortedRemoveByRank { .. }
-        | Op::SortedPop { .. }
-        | Op::ListPush { .. }
-        | Op::ListPop { .. }
-        | Op::ListSet { .. }
-        | Op::ListTrim { .. }
-        | Op::ListRemove { .. }
-        | Op::ListInsert { .. }
-        | Op::ListMove { .. } => "members",
-        Op::GetExpire { .. } | Op::CompareExpire { .. } | Op::SetExpiry { .. } => "deadline",
-        Op::Read { .. } => "get",
-        Op::Exec { steps, .. } | Op::Prepared { steps, .. } => return kind_of_steps(steps),
-        Op::Revoke { .. } | Op::LearnRevocations { .. } => "revoke",
-        Op::Clear { .. } => "clear",
-        Op::Absorb { .. } => "absorb",
-        Op::Promise { .. }
-        | Op::Assume { .. }
-        | Op::CaughtUp { .. }
-        | Op::Adopt { .. }
-        | Op::Settle { .. }
-        | Op::Release { .. }
-        | Op::Swept { .. }
-        | Op::StartOver
-        | Op::ForgetRevocations { .. }
-        | Op::Slot { .. }
-        | Op::TakeSlots { .. } => "rights",
-    })
+    match op {
+        Op::Exec { steps, .. } | Op::Prepared { steps, .. } => kind_of_steps(steps),
+        op => kind(op.kind()),
+    }
 }
 
 /// The kind of a transaction: that of its only write, or `exec` if it has several.

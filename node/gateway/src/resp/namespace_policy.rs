@@ -52,7 +52,7 @@ fn for_each_session<'a>(key: &'a Key, op: &'a Op, visit: &mut impl FnMut(&'a Key
 }
 
 fn visit_one<'a>(key: &'a Key, op: &'a Op, visit: &mut impl FnMut(&'a Key, Role)) {
-    visit(key, if creates(op) { Role::Created } else { Role::Known });
+    visit(key, if op.may_create() { Role::Created } else { Role::Known });
     match op {
         Op::Rename { to, .. } | Op::Login { to, .. } => visit(to, Role::Renamed),
         Op::Copy { to, .. } | Op::ListMove { to, .. } => visit(to, Role::Created),
@@ -67,28 +67,6 @@ pub fn saves(writes: &[Command]) -> u64 {
         for_each_session(key, op, &mut |_, role| count += u64::from(role == Role::Created));
     }
     count
-}
-
-/// Whether a write may create the session that it addresses.
-fn creates(op: &Op) -> bool {
-    matches!(
-        op,
-        Op::Create { .. }
-            | Op::Set { .. }
-            | Op::Append { .. }
-            | Op::SetRange { .. }
-            | Op::Increment { .. }
-            | Op::IncrementFloat { .. }
-            | Op::HashSet { .. }
-            | Op::HashIncrement { .. }
-            | Op::HashIncrementFloat { .. }
-            | Op::SetAdd { .. }
-            | Op::SortedAdd { .. }
-            | Op::SortedIncrement { .. }
-            | Op::ListPush { only_existing: false, .. }
-            | Op::Restore { .. }
-            | Op::CopyIn { .. }
-    )
 }
 
 /// Prepares a string for storage. Also returns its user and labels, if the namespace extracts them from values.
