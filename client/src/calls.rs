@@ -208,7 +208,7 @@ impl Client {
                     return Ok(answer);
                 }
                 Err(Tried::Final(error, meaning)) => {
-                    nodes.is_heard(address);
+                    nodes.note_word(address);
                     return Err((error, meaning));
                 }
                 Err(Tried::Trouble(trouble, text)) => {
@@ -219,7 +219,7 @@ impl Client {
             match trouble {
                 Trouble::Unreachable => nodes.failed(address),
                 Trouble::Later { .. } => {
-                    nodes.is_heard(address);
+                    nodes.note_word(address);
                     nodes.is_outdated(address);
                     patience.on_put_off(nodes.region_of(address), boot_time());
                 }
@@ -317,7 +317,7 @@ impl Client {
                             break;
                         }
                         Err(Tried::Trouble(Trouble::Unreachable, _)) => client.nodes().failed(address),
-                        Err(_) => client.nodes().is_heard(address),
+                        Err(_) => client.nodes().note_word(address),
                     }
                 }
                 client.nodes().asked(&inquiry);

@@ -237,7 +237,7 @@ impl Nodes {
     }
 
     /// Notes that a node said something, even if it was a refusal.
-    pub fn is_heard(&self, address: &str) {
+    pub fn note_word(&self, address: &str) {
         self.state.lock().answering.on_word(address);
     }
 

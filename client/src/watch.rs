@@ -184,7 +184,7 @@ impl Changes {
     fn noted(&self, address: &str, tried: Tried) -> Tried {
         match tried {
             Tried::Trouble(..) => self.client.nodes().failed(address),
-            Tried::Final(..) => self.client.nodes().is_heard(address),
+            Tried::Final(..) => self.client.nodes().note_word(address),
         }
         tried
     }

@@ -28,7 +28,7 @@ pub fn conclude(tallies: &[Tally], directory: &Path) -> anyhow::Result<()> {
         let name = tally.target.name;
         for (number, Finding { fault, input }) in (1..).zip(&tally.findings) {
             let file = directory.join(format!("{name}-{number}.hex"));
-            fs::create_dir_all(directory).and_then(|()| fs::write(&file, hex(input) + "\n"))?;
+            fs::create_dir_all(directory).and_then(|()| fs::write(&file, hex::encode(input) + "\n"))?;
             let file = file.display();
             writeln!(wrong, "{name} {}\n  chaos-tests fuzz --target {name} --input {file}", fault.what)?;
         }
@@ -76,24 +76,12 @@ pub fn repeated(tallies: &[Tally]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Bytes as text in hexadecimal.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// The input in a file.
 ///
 /// # Errors
 /// There is no such file, or it is not hexadecimal.
 pub fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
     let text = fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
-    unhex(text.trim())
+    hex::decode(text.trim())
         .with_context(|| format!("{} is not hexadecimal: give a file that this command wrote", file.display()))
-}
-
-/// The bytes of a text in hexadecimal.
-pub fn unhex(text: &str) -> Option<Vec<u8>> {
-    let digits: Option<Vec<u8>> = text.chars().map(|digit| Some(digit.to_digit(16)? as u8)).collect();
-    let digits = digits.filter(|digits| digits.len().is_multiple_of(2))?;
-    Some(digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect())
 }

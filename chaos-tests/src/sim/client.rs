@@ -242,7 +242,7 @@ impl Client {
         match refused {
             None => Tried::Told(outcomes),
             Some((times, why)) if times == count => Tried::Nothing(why),
-            // Parts of the bundle went to different shards.
+            // Parts of the batch went to different shards.
             Some(_) => Tried::Unknown,
         }
     }

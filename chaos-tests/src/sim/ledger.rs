@@ -32,7 +32,7 @@ pub struct Call {
 /// A question and its answer.
 #[derive(Clone, Debug)]
 pub enum Asked {
-    /// A bundle of writes; the outcomes are `None` if they are unknown.
+    /// A batch of writes; the outcomes are `None` if they are unknown.
     Write {
         /// What was asked.
         commands: Vec<Command>,

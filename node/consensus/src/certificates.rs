@@ -12,7 +12,7 @@ mod client_tls;
 mod description;
 
 pub use client_tls::{ClientTls, ClientTlsOptions, Protocol};
-pub use description::{AUTHORITY_WARNED_DAYS, Description, WARNED_DAYS};
+pub use description::Description;
 
 use parking_lot::RwLock;
 use rustls::{

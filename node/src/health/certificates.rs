@@ -2,7 +2,6 @@
 
 use super::{kinds, remedy::word, thresholds::Thresholds};
 use crate::address::remote_host;
-use sojourn_consensus::certificates::AUTHORITY_WARNED_DAYS;
 use sojourn_gateway::{
     health::{Figure, Finding, Seen, SeenNode, Severity},
     notation::{about, show_duration},
@@ -15,6 +14,9 @@ const EXPIRES: &str = "sojourn_certificate_expires_seconds";
 /// Where the manual keeps the key of the authority.
 pub const AUTHORITY: &str = "/etc/sojourn/authority";
 
+/// An authority's certificate has to be carried to all clients as well, so its end is told earlier.
+const AUTHORITY_WARNED_MS: u64 = 30 * 86_400_000;
+
 /// `sojourn certs renew` leaves certificates alone that are good for longer, unless it is told another time.
 const RENEWED_MS: u64 = 30 * 86_400_000;
 
@@ -26,7 +28,7 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
             let left_ms = (figure.value * 1_000.0) as u64;
             let left_ms = left_ms.saturating_sub(seen.now_ms);
             let warning = thresholds.certificate.warning;
-            let warning = if is_authority(figure) { warning.max(AUTHORITY_WARNED_DAYS * 86_400_000) } else { warning };
+            let warning = if is_authority(figure) { warning.max(AUTHORITY_WARNED_MS) } else { warning };
             let severity = match left_ms {
                 left if left < thresholds.certificate.critical => Severity::Critical,
                 left if left < warning => Severity::Warning,

@@ -1,10 +1,7 @@
 //! What Redis clients send: requests and payloads of `RESTORE`. Patterns, too, which come in requests and queries.
 
 use super::Target;
-use crate::{
-    fuzz::{mutation::Corpus, report::unhex},
-    resp::encode,
-};
+use crate::{fuzz::mutation::Corpus, resp::encode};
 use sojourn_core::{
     Fields, Kind, glob,
     ids::ID_BYTES_MAX,
@@ -115,7 +112,7 @@ fn payloads() -> Corpus {
         let payload = dump(*kind, fields);
         [&payload[..payload.len() - NO_CHECKSUM.len()], &NO_CHECKSUM].concat()
     });
-    let of_redis = REDIS.iter().filter_map(|payload| Some([&unhex(payload)?[..], &NO_CHECKSUM].concat()));
+    let of_redis = REDIS.iter().filter_map(|payload| Some([&hex::decode(payload).ok()?[..], &NO_CHECKSUM].concat()));
     Corpus { inputs: own.chain(of_redis).collect(), words: &["1.5", "-inf", "nan"] }
 }
 

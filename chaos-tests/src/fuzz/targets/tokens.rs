@@ -1,7 +1,7 @@
 //! Texts that clients bring back: minted session ids and tokens. And the hashes by which their passwords are checked.
 
 use super::{Target, grown::grown};
-use crate::fuzz::{mutation::Corpus, report::hex};
+use crate::fuzz::mutation::Corpus;
 use sojourn_cluster::api::passwords;
 use sojourn_core::{
     NamespaceId, RegionId, Slot, Token,
@@ -59,7 +59,7 @@ fn hashes() -> Corpus {
 /// Only takes the hash apart: to compute one takes long, as it should.
 fn take_apart(input: &[u8]) -> bool {
     let Some((rounds, salt, hash)) = str::from_utf8(input).ok().and_then(passwords::parse) else { return false };
-    let again = format!("pbkdf2-sha256${rounds}${}${}", hex(&salt), hex(&hash));
+    let again = format!("pbkdf2-sha256${rounds}${}${}", hex::encode(&salt), hex::encode(hash));
     assert!(passwords::parse(&again) == Some((rounds, salt, hash)), "a hash is not read as it was written");
     true
 }

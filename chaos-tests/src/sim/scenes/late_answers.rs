@@ -39,7 +39,7 @@ async fn depose(player: &mut Player, number: u64, key: &Key, leader: usize) {
             world.network.hush(from, to, hushed);
         }
     };
-    // Reads are confirmed one bundle after the other. Those of clients would hold up the one that matters.
+    // Reads are confirmed one batch after the other. Those of clients would hold up the one that matters.
     world.reserve(Some(leader));
     tokio::time::sleep(READ_WITHIN).await;
     hush(true, &others, true);

@@ -5,9 +5,7 @@ use crate::region::{
     admin::bulk::{BulkOperation, BulkOutcome},
     backend::Unavailable,
 };
-use sojourn_core::{
-    Answer, Command, Key, Op, Outcome, Query, Request, Slot, minted_ids::id_in, state::ENDED_PER_APPLY_MAX,
-};
+use sojourn_core::{Command, Key, Op, Outcome, Request, Slot, minted_ids::id_in, state::ENDED_PER_APPLY_MAX};
 use sojourn_proto::sessions::{
     Failure,
     answers::{Cleared, Total},
@@ -25,22 +23,8 @@ impl Api {
     /// A shard does not answer.
     pub async fn count(&self, scope: &NamespaceScope<'_>, call: List) -> Result<Total, Failure> {
         let filter = (call.filter)(self.backend.now_ms());
-        let answers = self.read_everywhere(&Query::Count { namespace: scope.id(), filter }).await?;
-        let sum = answers.into_iter().fold(Total::default(), |sum, answer| match answer {
-            Answer::Total { sessions, bytes, .. } => {
-                Total { sessions: sum.sessions + sessions, bytes: sum.bytes + bytes }
-            }
-            Answer::Record(_)
-            | Answer::Seen { .. }
-            | Answer::Elsewhere(_)
-            | Answer::EndedElsewhere(_)
-            | Answer::Page { .. }
-            | Answer::Epoch(_)
-            | Answer::Revocations(_)
-            | Answer::SlotMoved { .. }
-            | Answer::Slots(_) => sum,
-        });
-        Ok(sum)
+        let counted = self.backend.count_sessions(scope.id(), filter).await?;
+        Ok(Total { sessions: counted.sessions, bytes: counted.bytes })
     }
 
     /// Ends all sessions of the namespace that were created before this call.

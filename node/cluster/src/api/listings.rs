@@ -2,7 +2,7 @@
 //! move, except in listings by deadline.
 
 use super::{Api, NamespaceScope};
-use crate::region::backend::{Backend, Read, Unavailable};
+use crate::region::backend::Backend;
 use sojourn_core::{
     Answer, NamespaceId, Query, ShardId, Slot, SlotTable,
     ids::SLOTS,
@@ -108,21 +108,13 @@ impl Pages {
     ) -> Result<Option<(Vec<Line>, Option<Cursor>)>, Failure> {
         let (namespace, filter, count) = (self.namespace, self.filter.clone(), self.page_size);
         let query = Query::Scan { namespace, filter, from: Some(from), count, until };
-        let answer = self.backend.read(vec![Read { shard: Some(shard), query }]).await.pop();
-        match answer.unwrap_or(Err(Unavailable::Loading))? {
+        match self.backend.read_one(Some(shard), query).await? {
             Answer::Page { lines, next } => Ok(Some((lines, next))),
             Answer::SlotMoved { .. } => {
                 tokio::time::sleep(SLOTS_PAUSE).await;
                 Ok(None)
             }
-            Answer::Record(_)
-            | Answer::Seen { .. }
-            | Answer::Elsewhere(_)
-            | Answer::EndedElsewhere(_)
-            | Answer::Total { .. }
-            | Answer::Epoch(_)
-            | Answer::Revocations(_)
-            | Answer::Slots(_) => Err(Failure::Loading),
+            _other => Err(Failure::Loading),
         }
     }
 }

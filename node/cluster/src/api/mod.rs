@@ -24,7 +24,7 @@ pub use watch::Watcher;
 
 use crate::{
     region::{
-        backend::{Backend, LOGIN_SINCE, Read, Topology, Unavailable},
+        backend::{Backend, LOGIN_SINCE, Topology, Unavailable},
         requests::quota::Quota,
     },
     world::routing::home_choice::HomeChooser,
@@ -88,17 +88,9 @@ impl Api {
                 return Ok(got);
             }
         }
-        match self.read(None, Query::GetSince { key, projection, token }).await? {
+        match self.backend.read_one(None, Query::GetSince { key, projection, token }).await? {
             Answer::Seen { view, token, age_ms } => Ok(Got { id, view, token, age_ms }),
-            Answer::Record(_)
-            | Answer::Elsewhere(_)
-            | Answer::EndedElsewhere(_)
-            | Answer::Page { .. }
-            | Answer::Total { .. }
-            | Answer::Epoch(_)
-            | Answer::Revocations(_)
-            | Answer::SlotMoved { .. }
-            | Answer::Slots(_) => Err(Failure::Loading),
+            _other => Err(Failure::Loading),
         }
     }
 
@@ -113,7 +105,9 @@ impl Api {
         if !self.may_use(scope, LOGIN_SINCE) {
             return None;
         }
-        let Ok(Answer::Seen { view, token: Some(token), age_ms }) = self.read(None, query).await else { return None };
+        let Ok(Answer::Seen { view, token: Some(token), age_ms }) = self.backend.read_one(None, query).await else {
+            return None;
+        };
         let shows_all = seen.is_none_or(|seen| token.joined(seen) == token);
         (age_ms <= stale_ms && shows_all).then(|| Got { id: id.into(), view, token: Some(token), age_ms })
     }
@@ -122,19 +116,6 @@ impl Api {
     /// what speaks of single sessions only.
     fn may_use(&self, scope: &NamespaceScope<'_>, since: u8) -> bool {
         self.backend.written_format() >= since && scope.policy().moving.migration.is_none()
-    }
-
-    async fn read(&self, shard: Option<ShardId>, query: Query) -> Result<Answer, Failure> {
-        let answer = self.backend.read(vec![Read { shard, query }]).await.pop();
-        Ok(answer.unwrap_or(Err(Unavailable::Loading))?)
-    }
-
-    /// Sends a query to all shards and returns their answers.
-    async fn read_everywhere(&self, query: &Query) -> Result<Vec<Answer>, Failure> {
-        let shards = self.shards();
-        let reads = shards.keys().map(|shard| Read { shard: Some(*shard), query: query.clone() }).collect();
-        let answers: Result<Vec<Answer>, Unavailable> = self.backend.read(reads).await.into_iter().collect();
-        Ok(answers?)
     }
 
     /// All shards that hold slots, each with its first slot.

@@ -38,7 +38,7 @@ impl Api {
     /// Once a revocation is acknowledged, every shard has it. So one shard is asked, always the same one for a user.
     async fn read_of(&self, user: &[u8], query: Query) -> Result<Answer, Failure> {
         let shard = self.backend.region().slots.shard(Slot::of(user));
-        self.read(Some(shard), query).await
+        Ok(self.backend.read_one(Some(shard), query).await?)
     }
 
     /// The owner of a new session.
@@ -68,8 +68,7 @@ impl Api {
         if given.revocation_epoch.is_some() || given.user.is_empty() {
             return self.owner(scope, Some(given)).await;
         }
-        let query = Query::Get { key: key.clone(), projection: Projection::Summary };
-        let Answer::Record(view) = self.read(None, query).await? else { return Err(Failure::Loading) };
+        let view = self.backend.read_session(key.clone(), Projection::Summary).await?;
         let current = view.and_then(|view| view.owner).filter(|owner| owner.user == given.user);
         let revocation_epoch = current.map(|owner| owner.revocation_epoch);
         self.owner(scope, Some(OwnerGiven { revocation_epoch, ..given })).await

@@ -1,10 +1,7 @@
 //! Calls that write one session.
 
 use super::{Api, NamespaceScope};
-use crate::{
-    region::backend::{LOGIN_SINCE, Unavailable},
-    world::routing::home_choice::HomeRequest,
-};
+use crate::{region::backend::LOGIN_SINCE, world::routing::home_choice::HomeRequest};
 use sojourn_core::{
     Command, Expiry, Fields, Key, Kind, Op, Outcome, Owner, Projection, Refusal, Request, Rules, Slot, Stamp, Token,
     Version,
@@ -159,8 +156,7 @@ impl Api {
         let made_at = made_at.unwrap_or_else(|| self.backend.now_ms());
         let request = request.map_or_else(Request::default, |request| scope.scoped(request, made_at));
         let command = Command { request, key: key.clone(), rules, touched: None, op };
-        let outcome = self.backend.write(vec![command]).await.pop();
-        match outcome.unwrap_or(Err(Unavailable::Loading))? {
+        match self.backend.write_one(command).await? {
             Outcome::Refused(refusal) => Err(refusal.into()),
             outcome => Ok(outcome),
         }

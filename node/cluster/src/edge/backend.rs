@@ -170,7 +170,7 @@ impl Edge {
             let op = Op::Prepared { seen: std::mem::take(&mut plan.seen), steps };
             let Command { request, key, rules, .. } = &command;
             let written = Command { request: *request, key: key.clone(), rules: *rules, touched: None, op };
-            match self.node.write(vec![written]).await.pop().unwrap_or(Err(Unavailable::Loading))? {
+            match self.node.write_one(written).await? {
                 Outcome::Refused(Refusal::Unprepared) => {}
                 Outcome::Refused(Refusal::UsedBefore { keys }) => used.extend(keys),
                 Outcome::Refused(Refusal::CrossSlot) => return self.move_apart(command).await,

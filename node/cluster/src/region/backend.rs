@@ -4,11 +4,14 @@ use super::{
     admin::bulk::{BulkOperation, BulkOutcome},
     requests::turns::Turn,
 };
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt};
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{
-    Answer, Command, Fields, Key, Kind, NamespaceId, NodeId, Outcome, Query, RegionId, ShardId, Slot, SlotTable, Stamp,
+    Answer, Command, Fields, Key, Kind, NamespaceId, NodeId, Outcome, Projection, Query, RegionId, ShardId, Slot,
+    SlotTable, Stamp, View,
+    query::Filter,
     region::{Member, RegionCommand, RegionOutcome, RegionState},
+    state::Usage,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -115,6 +118,16 @@ impl Topology {
         &self.region.slots
     }
 
+    /// The shards that hold slots.
+    pub fn holding(&self) -> BTreeSet<ShardId> {
+        self.slots().shards().chunk_by(|one, other| one == other).filter_map(|run| run.first()).copied().collect()
+    }
+
+    /// A read of `query` from each of them.
+    pub fn of_all_shards(&self, query: &Query) -> Vec<Read> {
+        self.holding().into_iter().map(|shard| Read { shard: Some(shard), query: query.clone() }).collect()
+    }
+
     /// The member that leads `shard`, if known.
     pub fn leader(&self, shard: ShardId) -> Option<&Member> {
         let leader = self.shards.get(&shard)?.leader?;
@@ -161,6 +174,41 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Linearizable reads; one result each, in order.
     fn read(&self, reads: Vec<Read>) -> BoxFuture<'static, Vec<Result<Answer, Unavailable>>>;
+
+    /// One write.
+    fn write_one(&self, command: Command) -> BoxFuture<'static, Result<Outcome, Unavailable>> {
+        Box::pin(self.write(vec![command]).map(only))
+    }
+
+    /// One read: see [`Read`].
+    fn read_one(&self, shard: Option<ShardId>, query: Query) -> BoxFuture<'static, Result<Answer, Unavailable>> {
+        Box::pin(self.read(vec![Read { shard, query }]).map(only))
+    }
+
+    /// The session under a key, if there is one.
+    fn read_session(
+        &self,
+        key: Key,
+        projection: Projection,
+    ) -> BoxFuture<'static, Result<Option<Box<View>>, Unavailable>> {
+        Box::pin(self.read_one(None, Query::Get { key, projection }).map(|answer| match answer? {
+            Answer::Record(view) => Ok(view),
+            _other => Err(Unavailable::Loading),
+        }))
+    }
+
+    /// How many sessions of a namespace pass a filter, in all shards.
+    fn count_sessions(&self, namespace: NamespaceId, filter: Filter) -> BoxFuture<'static, Result<Usage, Unavailable>> {
+        let reads = self.topology().of_all_shards(&Query::Count { namespace, filter });
+        Box::pin(self.read(reads).map(|answers| {
+            answers.into_iter().try_fold(Usage::default(), |sum, answer| match answer? {
+                Answer::Total { sessions, bytes, .. } => {
+                    Ok(Usage { sessions: sum.sessions + sessions, bytes: sum.bytes + bytes })
+                }
+                _other => Err(Unavailable::Loading),
+            })
+        }))
+    }
 
     /// Waits until no other node works out changes of a session in this slot, and this node has the next turn. For those who write
     /// what they have worked out only if the session is unchanged: without turns, whoever is beside the shard's leader always comes
@@ -228,4 +276,9 @@ pub trait Backend: Send + Sync + 'static {
 
     /// 64 unguessable bits.
     fn random_u64(&self) -> u64;
+}
+
+/// The result of the only request of a call.
+fn only<T>(mut results: Vec<Result<T, Unavailable>>) -> Result<T, Unavailable> {
+    results.pop().unwrap_or(Err(Unavailable::Loading))
 }

@@ -157,15 +157,15 @@ impl Inner {
             return reply.refuse("a cut message");
         };
         let version = reply.version().unwrap_or(self.written().now());
-        let bundle = match WriteBatch::received(version, count, body) {
-            Ok(bundle) => bundle,
+        let batch = match WriteBatch::received(version, count, body) {
+            Ok(batch) => batch,
             Err(error) => return reply.refuse(&error.to_string()),
         };
         let Some(held) = self.shards.get(ShardId(shard)) else {
             return reply.send(&[&rpc_messages::encode_answer::<Vec<Outcome>>(&Err(WriteError::NotLeader))]);
         };
         // Queued before the task is spawned, so that the writes that one node forwards keep their order.
-        let outcomes = self.write_here(&held, reach, bundle);
+        let outcomes = self.write_here(&held, reach, batch);
         let served = reply.served("write");
         drop(spawn(served.run(async move {
             reply.send(&[&rpc_messages::encode_answer_in(version, &outcomes.await)]);

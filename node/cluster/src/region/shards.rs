@@ -46,11 +46,11 @@ impl Shard {
     pub fn write(
         &self,
         region: &RegionState,
-        bundle: WriteBatch,
+        batch: WriteBatch,
     ) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
         let acks = self.geo_acks.clone();
-        let wanted = RequiredAcks::by(region, &bundle).map(|wanted| (wanted, acks.begin()));
-        let (written, group) = (self.proposer.enqueue_at(bundle), self.group.clone());
+        let wanted = RequiredAcks::by(region, &batch).map(|wanted| (wanted, acks.begin()));
+        let (written, group) = (self.proposer.enqueue_at(batch), self.group.clone());
         async move {
             let began = trace::now();
             let (index, outcomes) = written.await?;

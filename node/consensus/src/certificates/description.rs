@@ -6,11 +6,6 @@ use x509_parser::{
     prelude::{FromDer, X509Certificate},
 };
 
-/// How many days before its end people are told of a certificate. An authority's has to be carried to all clients as well.
-pub const WARNED_DAYS: u64 = 14;
-/// See [`WARNED_DAYS`].
-pub const AUTHORITY_WARNED_DAYS: u64 = 30;
-
 /// A certificate's contents, as far as they matter here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {

@@ -165,14 +165,14 @@ impl Entry {
 pub fn encode<'a>(
     version: u8,
     stamp: Stamp,
-    bundles: impl Iterator<Item = &'a WriteBatch> + Clone,
+    batches: impl Iterator<Item = &'a WriteBatch> + Clone,
 ) -> Result<Proposal, WireError> {
     let mut out = Writer::of_container(version);
-    out.reserve(bundles.clone().map(|bundle| bundle.bytes.len()).sum::<usize>() + 16);
+    out.reserve(batches.clone().map(|batch| batch.bytes.len()).sum::<usize>() + 16);
     stamp.put(&mut out);
-    put_varint(bundles.clone().map(|bundle| u64::from(bundle.count)).sum(), &mut out);
-    for bundle in bundles {
-        out.extend_from_slice(&bundle.bytes_in(version)?);
+    put_varint(batches.clone().map(|batch| u64::from(batch.count)).sum(), &mut out);
+    for batch in batches {
+        out.extend_from_slice(&batch.bytes_in(version)?);
     }
     out.finish().map(|bytes| Proposal(bytes.into()))
 }

@@ -124,12 +124,12 @@ impl Claim {
 
 impl Sessions {
     /// The claim for the outcomes of a batch.
-    pub fn claim_of(&self, leases: &Leases, bundle: &WriteBatch) -> Claim {
-        match bundle.settles() {
+    pub fn claim_of(&self, leases: &Leases, batch: &WriteBatch) -> Claim {
+        match batch.settles() {
             // The shard that acts for this home region answers, even if one of the sessions has moved to another home
             // region since.
             Some(home) => self.claim_on(leases, |_| vec![Some(home)]),
-            None => self.claim(leases, bundle.keys()),
+            None => self.claim(leases, batch.keys()),
         }
     }
 

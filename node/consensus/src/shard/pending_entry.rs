@@ -8,7 +8,7 @@ use tokio::{sync::oneshot, time::Instant};
 /// A batch and the channel for its outcomes.
 pub struct Waiting {
     /// The batch.
-    pub bundle: WriteBatch,
+    pub batch: WriteBatch,
     /// The leases that its outcomes depend on, if any.
     pub claim: Option<Claim>,
     /// Where they go.
@@ -22,7 +22,7 @@ pub type Logged = (Option<u64>, Vec<Outcome>);
 #[derive(Default)]
 pub struct PendingEntry {
     /// The batches, in order.
-    pub bundles: VecDeque<Waiting>,
+    pub batches: VecDeque<Waiting>,
     /// How many commands they have.
     pub commands: usize,
     /// Their size.
@@ -36,25 +36,25 @@ pub struct PendingEntry {
 impl PendingEntry {
     /// Adds a batch, which waits for at most `patience` if no client waits for it.
     pub fn push(&mut self, waiting: Waiting, patience: Duration) {
-        if waiting.bundle.is_patient() {
+        if waiting.batch.is_patient() {
             self.due.get_or_insert_with(|| Instant::now() + patience);
         } else {
             self.urgent += 1;
         }
-        self.commands += waiting.bundle.count() as usize;
-        self.bytes += waiting.bundle.bytes().len();
-        self.bundles.push_back(waiting);
+        self.commands += waiting.batch.count() as usize;
+        self.bytes += waiting.batch.bytes().len();
+        self.batches.push_back(waiting);
     }
 
     /// Takes out the first batch.
     pub fn pop(&mut self) -> Option<Waiting> {
-        let waiting = self.bundles.pop_front()?;
-        self.commands -= waiting.bundle.count() as usize;
-        self.bytes -= waiting.bundle.bytes().len();
-        if !waiting.bundle.is_patient() {
+        let waiting = self.batches.pop_front()?;
+        self.commands -= waiting.batch.count() as usize;
+        self.bytes -= waiting.batch.bytes().len();
+        if !waiting.batch.is_patient() {
             self.urgent -= 1;
         }
-        if self.bundles.is_empty() {
+        if self.batches.is_empty() {
             self.due = None;
         }
         Some(waiting)
@@ -74,9 +74,9 @@ mod tests {
     const PATIENCE: Duration = Duration::from_millis(10);
 
     fn waiting(is_patient: bool) -> Waiting {
-        let bundle = WriteBatch::new(&[]);
-        let bundle = if is_patient { bundle.patient() } else { bundle };
-        Waiting { bundle, claim: None, answer: oneshot::channel().0 }
+        let batch = WriteBatch::new(&[]);
+        let batch = if is_patient { batch.patient() } else { batch };
+        Waiting { batch, claim: None, answer: oneshot::channel().0 }
     }
 
     #[tokio::test(start_paused = true)]

@@ -69,19 +69,19 @@ impl Proposals {
         let mut in_flight = FuturesUnordered::new();
         let mut gathering = None;
         loop {
-            while let Ok(bundle) = arrivals.try_recv() {
-                held.push(bundle, self.options.patience);
+            while let Ok(batch) = arrivals.try_recv() {
+                held.push(batch, self.options.patience);
             }
             while self.may_propose(&held, in_flight.len(), gathering.as_ref()) {
                 gathering = None;
                 // Which deadlines are logged before a write follows from the state, so that has to be complete.
                 let leads = self.group.has_applied_earlier_terms().await;
-                let (bundles, waiters) = self.take_entry(&mut held);
+                let (batches, waiters) = self.take_entry(&mut held);
                 if !leads {
                     self.waiting.fetch_sub(waiters.iter().map(|waiter| waiter.count as u64).sum(), Ordering::Relaxed);
                     refuse_all(waiters, WriteError::NotLeader);
-                } else if !bundles.is_empty() {
-                    in_flight.extend(self.propose(&bundles, waiters).await);
+                } else if !batches.is_empty() {
+                    in_flight.extend(self.propose(&batches, waiters).await);
                 }
             }
             let gathered = gathering.as_ref().map(|gathering: &Gathering| gathering.until);
@@ -94,7 +94,7 @@ impl Proposals {
                     gathering = self.gather(answered, &held);
                 }
                 arrival = arrivals.recv() => match arrival {
-                    Some(bundle) => held.push(bundle, self.options.patience),
+                    Some(batch) => held.push(batch, self.options.patience),
                     None => return,
                 },
                 () = sleep_until(patience.unwrap_or_else(Instant::now)), if patience.is_some() => gathering = None,
@@ -108,7 +108,7 @@ impl Proposals {
         let is_complete = gathering.is_none_or(|gathering| held.commands >= gathering.commands);
         let is_awaited = held.may_wait_until().is_none_or(|due| due <= Instant::now());
         let is_due = is_large || in_flight == 0 && is_complete && is_awaited;
-        !held.bundles.is_empty() && is_due && in_flight < entries_in_flight_max
+        !held.batches.is_empty() && is_due && in_flight < entries_in_flight_max
     }
 
     /// Decides whether the next entry should wait after one with `answered` commands is complete. It then waits for
@@ -123,38 +123,38 @@ impl Proposals {
     /// because the node was paused, are refused: logged now, they would look newer than what another region wrote in
     /// the meantime.
     fn take_entry(&self, held: &mut PendingEntry) -> (Vec<WriteBatch>, Vec<Waiter>) {
-        let (mut bundles, mut waiters, mut commands, mut bytes) = (Vec::new(), Vec::new(), 0, 0);
-        while let Some(next) = held.bundles.front() {
-            let (more, more_bytes) = (next.bundle.count() as usize, next.bundle.bytes().len());
+        let (mut batches, mut waiters, mut commands, mut bytes) = (Vec::new(), Vec::new(), 0, 0);
+        while let Some(next) = held.batches.front() {
+            let (more, more_bytes) = (next.batch.count() as usize, next.batch.bytes().len());
             let full = commands + more > self.options.commands_per_entry_max
                 || bytes + more_bytes > self.options.entry_bytes_max;
-            if full && !bundles.is_empty() {
+            if full && !batches.is_empty() {
                 break;
             }
-            let Some(Waiting { bundle, claim, answer }) = held.pop() else { break };
+            let Some(Waiting { batch, claim, answer }) = held.pop() else { break };
             let upheld = claim.as_ref().map_or(Ok(()), |claim| self.group.machine().uphold(&self.leases, claim));
             if let Err(lapsed) = upheld {
-                self.waiting.fetch_sub(u64::from(bundle.count()), Ordering::Relaxed);
+                self.waiting.fetch_sub(u64::from(batch.count()), Ordering::Relaxed);
                 refuse_all(vec![Waiter { count: more, claim, answer }], lapsed);
                 continue;
             }
             commands += more;
             bytes += more_bytes;
             waiters.push(Waiter { count: more, claim, answer });
-            bundles.push(bundle);
+            batches.push(batch);
         }
-        (bundles, waiters)
+        (batches, waiters)
     }
 
     /// Proposes an entry. The returned future completes when its callers are answered, with the number of their
     /// commands.
     async fn propose(
         &mut self,
-        bundles: &[WriteBatch],
+        batches: &[WriteBatch],
         waiters: Vec<Waiter>,
     ) -> Option<impl Future<Output = usize> + Send + use<>> {
-        let count: u64 = bundles.iter().map(|bundle| u64::from(bundle.count())).sum();
-        let bytes: u64 = bundles.iter().map(|bundle| bundle.bytes().len() as u64).sum();
+        let count: u64 = batches.iter().map(|batch| u64::from(batch.count())).sum();
+        let bytes: u64 = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
         let Some(room) = self.log.reserve(&[bytes], self.options.log_room_bytes_min) else {
             self.waiting.fetch_sub(count, Ordering::Relaxed);
             refuse_all(waiters, WriteError::NoRoom);
@@ -168,11 +168,11 @@ impl Proposals {
         if let Some(term) = term {
             machine.touches.lead(term, self.last_stamp);
         }
-        let keys = bundles.iter().flat_map(WriteBatch::keys).cloned().collect();
+        let keys = batches.iter().flat_map(WriteBatch::keys).cloned().collect();
         let (ahead, ticket) = machine.touches.begin_write(self.last_stamp, &machine.state, keys);
         let ahead_count = ahead.len();
         let ahead = WriteBatch::new(&ahead);
-        let batches = std::iter::once(&ahead).chain(bundles);
+        let batches = std::iter::once(&ahead).chain(batches);
         // Whatever the version does not have was refused before.
         let Ok(Proposal(proposal)) = entry::encode(self.options.written.now(), self.last_stamp, batches) else {
             self.waiting.fetch_sub(count, Ordering::Relaxed);

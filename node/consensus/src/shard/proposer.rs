@@ -150,28 +150,28 @@ impl Proposer {
     ///
     /// # Errors
     /// See [`WriteError`].
-    pub async fn write(&self, bundle: WriteBatch) -> Result<Vec<Outcome>, WriteError> {
-        self.enqueue(bundle).await
+    pub async fn write(&self, batch: WriteBatch) -> Result<Vec<Outcome>, WriteError> {
+        self.enqueue(batch).await
     }
 
     /// Like [`Proposer::write`], but the batch is queued before this method returns, so batches are logged in the
     /// order of the calls. The exception are batches of mere touches, which are answered without logging if possible.
-    pub fn enqueue(&self, bundle: WriteBatch) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
-        self.enqueue_at(bundle).map_ok(|(_, outcomes)| outcomes)
+    pub fn enqueue(&self, batch: WriteBatch) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
+        self.enqueue_at(batch).map_ok(|(_, outcomes)| outcomes)
     }
 
     /// Like [`Proposer::enqueue`], but also returns the index of the log entry; `None` if nothing was logged.
-    pub fn enqueue_at(&self, bundle: WriteBatch) -> impl Future<Output = Result<Logged, WriteError>> + Send + use<> {
-        let queued = match bundle.touches().cloned() {
-            Some(touches) => Queued::Later(Box::new(self.clone()), bundle, touches),
-            None => Queued::Now(self.push(bundle)),
+    pub fn enqueue_at(&self, batch: WriteBatch) -> impl Future<Output = Result<Logged, WriteError>> + Send + use<> {
+        let queued = match batch.touches().cloned() {
+            Some(touches) => Queued::Later(Box::new(self.clone()), batch, touches),
+            None => Queued::Now(self.push(batch)),
         };
         async move {
             let answered = match queued {
                 Queued::Now(answered) => answered,
-                Queued::Later(proposer, bundle, touches) => match proposer.touch(&bundle, &touches).await? {
+                Queued::Later(proposer, batch, touches) => match proposer.touch(&batch, &touches).await? {
                     Some(outcomes) => return Ok((None, outcomes)),
-                    None => proposer.push(bundle),
+                    None => proposer.push(batch),
                 },
             };
             answered?.await.unwrap_or(Err(WriteError::Stopped))
@@ -179,13 +179,13 @@ impl Proposer {
     }
 
     /// Answers touches from memory if that is possible; `None` if they have to be logged.
-    async fn touch(&self, bundle: &WriteBatch, touches: &[Command]) -> Result<Option<Vec<Outcome>>, WriteError> {
+    async fn touch(&self, batch: &WriteBatch, touches: &[Command]) -> Result<Option<Vec<Outcome>>, WriteError> {
         if !self.reads.confirm().await {
             return Err(WriteError::NotLeader);
         }
         let machine = self.group.machine();
         let now = self.lead()?;
-        let claim = machine.claim(&self.leases, bundle.keys());
+        let claim = machine.claim(&self.leases, batch.keys());
         let answered = machine.touches.answer(now, &machine.state, touches);
         if answered.is_some() {
             machine.uphold(&self.leases, &claim)?;
@@ -209,8 +209,8 @@ impl Proposer {
     /// # Errors
     /// See [`WriteError`]; whatever was not done is due again next time.
     pub async fn run_leader_tasks(&self) -> Result<bool, WriteError> {
-        let Some((bundle, more)) = self.group.machine().due_commands(self.lead()?) else { return Ok(false) };
-        self.write(bundle).await.map(|_| more)
+        let Some((batch, more)) = self.group.machine().due_commands(self.lead()?) else { return Ok(false) };
+        self.write(batch).await.map(|_| more)
     }
 
     /// Logs all deadlines that are only in memory, before another node becomes the leader.
@@ -227,20 +227,20 @@ impl Proposer {
         }
     }
 
-    fn push(&self, bundle: WriteBatch) -> Result<Answered, WriteError> {
-        bundle.bytes_in(self.written.now()).map_err(|_| WriteError::NotYet)?;
+    fn push(&self, batch: WriteBatch) -> Result<Answered, WriteError> {
+        batch.bytes_in(self.written.now()).map_err(|_| WriteError::NotYet)?;
         let machine = self.group.machine();
-        let claim = bundle.needs_lease().then(|| machine.claim_of(&self.leases, &bundle));
+        let claim = batch.needs_lease().then(|| machine.claim_of(&self.leases, &batch));
         if let Some(claim) = &claim {
             machine.uphold(&self.leases, claim)?;
         }
-        let count = u64::from(bundle.count());
+        let count = u64::from(batch.count());
         if self.waiting.fetch_add(count, Ordering::Relaxed) + count > self.commands_waiting_max {
             self.waiting.fetch_sub(count, Ordering::Relaxed);
             return Err(WriteError::Overloaded);
         }
         let (answer, answered) = oneshot::channel();
-        self.queue.send(Waiting { bundle, claim, answer }).map_err(|_| WriteError::Stopped)?;
+        self.queue.send(Waiting { batch, claim, answer }).map_err(|_| WriteError::Stopped)?;
         Ok(answered)
     }
 }

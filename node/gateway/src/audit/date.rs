@@ -1,31 +1,12 @@
 //! Times as people read them.
 
-const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+use time::{Duration, OffsetDateTime};
 
 /// A time in ms since the Unix epoch as `2026-12-31T23:59:59.123Z` (RFC 3339).
 pub fn rfc3339(ms: u64) -> String {
-    let ((year, month, day), ms) = (date(ms / DAY_MS), ms % DAY_MS);
-    let (hours, minutes, seconds) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60);
-    format!("{year:04}-{month:02}-{day:02}T{hours:02}:{minutes:02}:{seconds:02}.{:03}Z", ms % 1_000)
-}
-
-/// Year, month and day so many days after 1 January 1970.
-fn date(mut days: u64) -> (u64, u64, u64) {
-    let is_leap = |year: u64| year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400));
-    let mut year = 1970;
-    while days >= 365 + u64::from(is_leap(year)) {
-        days -= 365 + u64::from(is_leap(year));
-        year += 1;
-    }
-    let mut month = 1;
-    for length in [31, 28 + u64::from(is_leap(year)), 31, 30, 31, 30, 31, 31, 30, 31, 30] {
-        if days < length {
-            break;
-        }
-        days -= length;
-        month += 1;
-    }
-    (year, month, days + 1)
+    let at = OffsetDateTime::UNIX_EPOCH.saturating_add(Duration::milliseconds(i64::try_from(ms).unwrap_or(i64::MAX)));
+    let (hours, minutes, seconds, ms) = at.to_hms_milli();
+    format!("{}T{hours:02}:{minutes:02}:{seconds:02}.{ms:03}Z", at.date())
 }
 
 #[cfg(test)]

@@ -230,7 +230,7 @@ impl Link {
     /// Of a line with its line feed.
     pub(super) fn of(number: u64, text: &[u8]) -> Self {
         let hash = Sha256::digest(text);
-        Self { number, hash: hash.iter().map(|byte| format!("{byte:02x}")).collect() }
+        Self { number, hash: hex::encode(hash) }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Metrics of the state that the regions have agreed on, as this node knows it.
 
-use prometheus::{GaugeVec, IntGauge, IntGaugeVec, Opts, Registry};
+use super::maker::{Maker, signed};
+use prometheus::{GaugeVec, IntGauge, IntGaugeVec, Registry};
 use sojourn_cluster::{
     region::RegionNode,
     world::control::{Agreement, Control},
@@ -19,34 +20,22 @@ pub(super) struct ControlFigures {
 
 impl ControlFigures {
     pub fn new(registry: &Registry, control: Control) -> prometheus::Result<Self> {
-        let of_region = |name, help| IntGaugeVec::new(Opts::new(name, help), &["region"]);
-        let version = IntGauge::new(
-            "control_version",
-            "The version of what the world agrees on, as far as this node knows; 0 for nothing.",
-        )?;
-        let is_leader = IntGauge::new("control_is_leader", "Whether this node leads the control group.")?;
-        let epoch = of_region("region_epoch", "The epoch under which a region's sessions are written.")?;
-        let served = of_region("region_served", "Whether somebody writes to a region's sessions.")?;
-        let away = of_region("region_away", "Whether a region was fenced and has not come back.")?;
-        let lease = Opts::new(
-            "lease_remaining_seconds",
-            "For how long this node may write a region's sessions if its lease is not renewed. Only where leases are needed.",
-        );
-        let lease = GaugeVec::new(lease, &["region"])?;
-        registry.register(Box::new(lease.clone()))?;
-        for gauge in [&version, &is_leader] {
-            registry.register(Box::new(gauge.clone()))?;
-        }
-        for gauges in [&epoch, &served, &away] {
-            registry.register(Box::new(gauges.clone()))?;
-        }
-        Ok(Self { control, version, is_leader, epoch, served, away, lease })
+        let make = Maker(registry);
+        Ok(Self {
+            control,
+            version: make.gauge("control_version", "The version of what the world agrees on, as far as this node knows; 0 for nothing.")?,
+            is_leader: make.gauge("control_is_leader", "Whether this node leads the control group.")?,
+            epoch: make.gauges("region_epoch", &["region"], "The epoch under which a region's sessions are written.")?,
+            served: make.gauges("region_served", &["region"], "Whether somebody writes to a region's sessions.")?,
+            away: make.gauges("region_away", &["region"], "Whether a region was fenced and has not come back.")?,
+            lease: make.numbers("lease_remaining_seconds", &["region"], "For how long this node may write a region's sessions if its lease is not renewed. Only where leases are needed.")?,
+        })
     }
 
     pub fn take(&self, node: &RegionNode) {
         self.is_leader.set(i64::from(self.control.leads()));
         let Some(state) = self.control.watch().borrow().clone() else { return };
-        self.version.set(i64::try_from(state.version).unwrap_or(i64::MAX));
+        self.version.set(signed(state.version));
         let (here, ..) = node.identity();
         // Another region may have taken over since.
         self.lease.reset();

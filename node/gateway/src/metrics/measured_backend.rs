@@ -11,7 +11,7 @@ use sojourn_cluster::region::{
 };
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{
-    Answer, Command, Fields, Key, Kind, NamespaceId, Outcome, Projection, Query, Refusal, RegionId, Slot, Stamp,
+    Answer, Command, Fields, Key, Kind, NamespaceId, Outcome, Projection, Refusal, RegionId, Slot, Stamp,
     region::{RegionCommand, RegionOutcome, RegionState},
 };
 use std::{
@@ -70,9 +70,8 @@ impl Drop for Waiting {
 
 /// The user of a session; empty if that cannot be said.
 async fn user_of(backend: &dyn Backend, key: Key) -> Box<[u8]> {
-    let read = Read { shard: None, query: Query::Get { key, projection: Projection::Summary } };
-    let Some(Ok(Answer::Record(Some(view)))) = backend.read(vec![read]).await.pop() else { return Box::default() };
-    view.owner.map(|owner| owner.user).unwrap_or_default()
+    let view = backend.read_session(key, Projection::Summary).await.ok().flatten();
+    view.and_then(|view| view.owner).map(|owner| owner.user).unwrap_or_default()
 }
 
 impl Backend for Measured {

@@ -1,6 +1,7 @@
 //! Metrics for Prometheus: counts and durations of operations, and the node's state at the time of the scrape.
 
 mod control;
+mod maker;
 mod measured_backend;
 mod node;
 mod operations;
@@ -16,7 +17,7 @@ use control::ControlFigures;
 use node::Scraped;
 use operations::Operations;
 use parking_lot::Mutex;
-use prometheus::{Encoder, IntGaugeVec, Opts, Registry, TextEncoder};
+use prometheus::{Encoder, IntGaugeVec, Registry, TextEncoder};
 use remote_regions::RemoteGauges;
 use sojourn_cluster::{region::RegionNode, world::control::Control};
 use std::sync::Arc;
@@ -49,10 +50,8 @@ impl Metrics {
         let scraped = Scraped::new(&registry)?;
         let abroad = abroad.map(|abroad| RemoteGauges::new(&registry, abroad)).transpose()?;
         let control = control.map(|control| ControlFigures::new(&registry, control)).transpose()?;
-        let findings =
-            Opts::new("finding", "1 for each thing that this node finds unwell; `sojourn doctor` says more.");
-        let findings = IntGaugeVec::new(findings, &["kind", "severity", "about"])?;
-        registry.register(Box::new(findings.clone()))?;
+        let help = "1 for each thing that this node finds unwell; `sojourn doctor` says more.";
+        let findings = maker::Maker(&registry).gauges("finding", &["kind", "severity", "about"], help)?;
         Ok(Self { registry, operations, scraped, abroad, control, node, findings, alerts: Mutex::default() })
     }
 

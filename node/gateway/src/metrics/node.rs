@@ -1,10 +1,13 @@
 //! The node's state at the time of a scrape: groups, log, sessions, process.
 
-use super::process::Process;
+use super::{
+    maker::{Maker, raise, signed},
+    process::Process,
+};
 use parking_lot::Mutex;
 use prometheus::{
-    Gauge, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
-    core::{Atomic, AtomicF64, AtomicU64, GenericCounter},
+    Gauge, IntCounterVec, IntGauge, IntGaugeVec, Registry,
+    core::{AtomicF64, AtomicU64, GenericCounter},
 };
 use sojourn_cluster::{
     edge::resealing::SealingStatus,
@@ -71,41 +74,6 @@ struct ProcessGauges {
     cpu: GenericCounter<AtomicF64>,
     files: IntGauge,
     threads: IntGauge,
-}
-
-/// Creates metrics and registers them.
-struct Maker<'a>(&'a Registry);
-
-impl Maker<'_> {
-    fn gauge(&self, name: &str, help: &str) -> prometheus::Result<IntGauge> {
-        let gauge = IntGauge::new(name, help)?;
-        self.0.register(Box::new(gauge.clone()))?;
-        Ok(gauge)
-    }
-
-    fn gauges(&self, name: &str, labels: &[&str], help: &str) -> prometheus::Result<IntGaugeVec> {
-        let gauges = IntGaugeVec::new(Opts::new(name, help), labels)?;
-        self.0.register(Box::new(gauges.clone()))?;
-        Ok(gauges)
-    }
-
-    fn number(&self, name: &str, help: &str) -> prometheus::Result<Gauge> {
-        let gauge = Gauge::new(name, help)?;
-        self.0.register(Box::new(gauge.clone()))?;
-        Ok(gauge)
-    }
-
-    fn counters(&self, name: &str, labels: &[&str], help: &str) -> prometheus::Result<IntCounterVec> {
-        let counters = IntCounterVec::new(Opts::new(name, help), labels)?;
-        self.0.register(Box::new(counters.clone()))?;
-        Ok(counters)
-    }
-
-    fn counter<P: Atomic + 'static>(&self, name: &str, help: &str) -> prometheus::Result<GenericCounter<P>> {
-        let counter = GenericCounter::new(name, help)?;
-        self.0.register(Box::new(counter.clone()))?;
-        Ok(counter)
-    }
 }
 
 impl Scraped {
@@ -309,18 +277,4 @@ impl Scraped {
 fn name_of(topology: &Topology, namespace: NamespaceId) -> String {
     let known = topology.region.namespaces.get(&namespace);
     known.map_or_else(|| namespace.0.to_string(), |namespace| namespace.name.clone())
-}
-
-/// Raises a counter to the total that its source reports. A source's total never decreases.
-pub(super) fn raise<P: Atomic>(counter: &GenericCounter<P>, total: P::T)
-where
-    P::T: PartialOrd + std::ops::Sub<Output = P::T>,
-{
-    if total > counter.get() {
-        counter.inc_by(total - counter.get());
-    }
-}
-
-fn signed(number: u64) -> i64 {
-    i64::try_from(number).unwrap_or(i64::MAX)
 }

@@ -57,4 +57,3 @@ mod writer;
 pub use connection::REPLY_BYTES_MAX;
 pub use server::{Permissions, RespOptions, Server, serve};
 pub(crate) use session::numbered_name;
-use sojourn_cluster::region::requests::quota;

@@ -49,7 +49,7 @@ impl Run<'_> {
                 return self.refuse(error);
             }
         };
-        let silent = self.is_silent();
+        let silent = self.take_silence();
         if let Some(now) = now {
             self.session.client.note_use(now, index);
         }
@@ -97,7 +97,7 @@ impl Run<'_> {
 
     /// Refuses a request before it is known what it asks for.
     pub fn refuse(&mut self, error: Error) {
-        let silent = self.is_silent();
+        let silent = self.take_silence();
         call::break_transaction(self.session);
         self.fail(CommandInfo { spec: commands::unknown(), silent, words: 0, bytes: 0 }, error);
     }
@@ -198,8 +198,8 @@ impl Run<'_> {
         }
     }
 
-    /// Whether to suppress the reply to the next command.
-    fn is_silent(&mut self) -> bool {
+    /// Whether to suppress the reply to the next command, which uses up a `CLIENT REPLY SKIP`.
+    fn take_silence(&mut self) -> bool {
         match self.session.reply_mode {
             ReplyMode::On => false,
             ReplyMode::Off => true,

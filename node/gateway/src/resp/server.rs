@@ -8,7 +8,6 @@ use super::{
     pauses::{self, Pauses},
     primary::Primary,
     proxy_protocol,
-    quota::Quota,
     saves::Saves,
     stats::Stats,
     subscriptions::Hub,
@@ -23,7 +22,10 @@ use crate::{
 };
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use sojourn_cluster::region::backend::{Backend, Read, Topology};
+use sojourn_cluster::region::{
+    backend::{Backend, Read, Topology},
+    requests::quota::Quota,
+};
 use sojourn_consensus::certificates::Protocol;
 use sojourn_core::{Query, ShardId, policy::Namespace};
 use std::{
@@ -224,7 +226,8 @@ impl Server {
 
     /// A read of `query` from each shard that this node speaks for.
     pub fn of_own_shards(&self, query: &Query) -> Vec<Read> {
-        let (topology, mut reads) = (self.topology(), super::quota::of_all_shards(&self.backend, query));
+        let topology = self.topology();
+        let mut reads = topology.of_all_shards(query);
         reads.retain(|read| read.shard.is_none_or(|shard| self.speaks_for(&topology, shard)));
         reads
     }

@@ -239,14 +239,14 @@ async fn atomically(
     let may_be_apart = watched.is_empty() && !backend.other_regions().is_empty();
     let apart = may_be_apart.then(|| steps.clone());
     let started = Instant::now();
-    let outcome = backend.write(vec![command((key, Op::Exec { watched, steps }))]).await.pop();
+    let outcome = backend.write_one(command((key, Op::Exec { watched, steps }))).await;
     // What is logged together takes the same time. The rest was timed when it was planned.
     let took = started.elapsed();
     let is_logged = |told: &StepReply| matches!(told, StepReply::Write(..) | StepReply::Read(..));
     for (spec, _) in told.iter().filter(|(_, told)| is_logged(told)) {
         run.server.stats.per_command.add_time(spec, 1, took);
     }
-    match (outcome.unwrap_or(Err(Unavailable::Loading))?, apart) {
+    match (outcome?, apart) {
         (Outcome::Nothing, _) => {
             run.reply.null_array();
             return Ok(false);

@@ -1,12 +1,7 @@
 //! Reads and writes sessions for commands that take several steps, under the same rules as all others.
 
 use super::{
-    call::Call,
-    command_plan::{self, unexpected},
-    error::Error,
-    namespace_policy,
-    server::Server,
-    session::SelectedNamespace,
+    call::Call, command_plan::unexpected, error::Error, namespace_policy, server::Server, session::SelectedNamespace,
 };
 use sojourn_cluster::region::backend::Read;
 use sojourn_core::{Answer, Command, Key, Op, Outcome, Projection, Query, Request, View};
@@ -34,11 +29,7 @@ impl Writer {
     /// # Errors
     /// The region was not available.
     pub async fn read(&self, key: &Key, projection: Projection) -> Result<Option<Box<View>>, Error> {
-        match self.server.backend.read(vec![command_plan::get(key.clone(), projection)]).await.pop() {
-            Some(Ok(Answer::Record(view))) => Ok(view),
-            Some(Err(unavailable)) => Err(unavailable.into()),
-            Some(Ok(_)) | None => unexpected(),
-        }
+        Ok(self.server.backend.read_session(key.clone(), projection).await?)
     }
 
     /// Writes the session under `key`.
@@ -51,11 +42,9 @@ impl Writer {
         let command = Command { request: Request::default(), key: key.clone(), rules, touched: None, op };
         let excess = namespace_policy::excess(server, namespace, std::slice::from_ref(&command));
         namespace_policy::check_all_exist(server, namespace, excess).await?;
-        match server.backend.write(vec![command]).await.pop() {
-            Some(Ok(Outcome::Refused(refusal))) => Err(refusal.into()),
-            Some(Ok(outcome)) => Ok(outcome),
-            Some(Err(unavailable)) => Err(unavailable.into()),
-            None => unexpected(),
+        match server.backend.write_one(command).await? {
+            Outcome::Refused(refusal) => Err(refusal.into()),
+            outcome => Ok(outcome),
         }
     }
 }

@@ -79,8 +79,8 @@ impl LeaderShard {
             op: Op::Absorb { absorbed: Box::new(absorbed) },
         });
         let written = command.map(|command| {
-            let bundle = WriteBatch::new(&[command]);
-            self.held.proposer.enqueue(if is_awaited { bundle } else { bundle.patient() })
+            let batch = WriteBatch::new(&[command]);
+            self.held.proposer.enqueue(if is_awaited { batch } else { batch.patient() })
         });
         async move { written.map_err(|_| WriteError::Stopped)?.await?.pop().ok_or(WriteError::Stopped) }
     }

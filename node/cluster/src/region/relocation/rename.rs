@@ -5,11 +5,11 @@
 //! `sojourn_core::state`.
 
 use crate::region::{
-    backend::{Backend, Read, Unavailable},
+    backend::{Backend, Unavailable},
     node::{Inner, RegionNode},
 };
 use sojourn_core::{
-    Answer, Command, Key, Op, Outcome, Projection, Query, Refusal, Request, Rules, Stamp, Version, View,
+    Command, Key, Op, Outcome, Projection, Refusal, Request, Rules, Stamp, Version, View,
     command::MoveStep,
     state::{Departure, Meanwhile, REPEATED_MS_MAX},
 };
@@ -79,7 +79,7 @@ async fn copy_and_destroy(
 ) -> Result<Outcome, Unavailable> {
     let mut refusal = Refusal::Busy;
     for tries in 0..COPIES_MAX {
-        let Some(view) = read(backend, from, Projection::Whole).await? else {
+        let Some(view) = backend.read_session(from.clone(), Projection::Whole).await? else {
             if tries == 0 {
                 return Ok(Outcome::Refused(Refusal::Missing));
             }
@@ -193,15 +193,7 @@ pub(crate) async fn run_moves(node: Weak<Inner>) {
 }
 
 async fn lives(backend: &Arc<dyn Backend>, key: &Key) -> Result<bool, Unavailable> {
-    Ok(read(backend, key, Projection::Summary).await?.is_some())
-}
-
-async fn read(backend: &Arc<dyn Backend>, key: &Key, projection: Projection) -> Result<Option<Box<View>>, Unavailable> {
-    let query = Query::Get { key: key.clone(), projection };
-    match backend.read(vec![Read { shard: None, query }]).await.pop().transpose()? {
-        Some(Answer::Record(view)) => Ok(view),
-        _other => Err(Unavailable::Loading),
-    }
+    Ok(backend.read_session(key.clone(), Projection::Summary).await?.is_some())
 }
 
 async fn step(backend: &Arc<dyn Backend>, rules: Rules, key: &Key, step: MoveStep) -> Result<Outcome, Unavailable> {
@@ -210,5 +202,5 @@ async fn step(backend: &Arc<dyn Backend>, rules: Rules, key: &Key, step: MoveSte
 
 async fn write(backend: &Arc<dyn Backend>, rules: Rules, key: &Key, op: Op) -> Result<Outcome, Unavailable> {
     let command = Command { request: Request::default(), key: key.clone(), rules, touched: None, op };
-    backend.write(vec![command]).await.pop().unwrap_or(Err(Unavailable::Loading))
+    backend.write_one(command).await
 }

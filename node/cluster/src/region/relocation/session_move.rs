@@ -6,7 +6,7 @@
 
 use crate::region::{
     RegionNode,
-    backend::{Backend, Read, Unavailable},
+    backend::{Backend, Unavailable},
     remote::ForwardScope,
 };
 use sojourn_core::{Answer, Command, Key, Op, Outcome, Projection, Query, Refusal, RegionId, Request, policy::Policy};
@@ -96,7 +96,7 @@ impl RegionNode {
             Some(router) if region != here => router.regions.read(region, key.clone(), Projection::Summary).await,
             Some(_) | None => {
                 let query = Query::GetAtHome { key: key.clone(), projection: Projection::Summary };
-                self.read(vec![Read { shard: None, query }]).await.pop().unwrap_or(Err(Unavailable::Loading))
+                self.read_one(None, query).await
             }
         };
         // A session that has ended since has arrived, too.

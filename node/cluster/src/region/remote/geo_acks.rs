@@ -46,13 +46,13 @@ impl RequiredAcks {
     /// neither may writes wait that are settled for a region which has returned. That region takes in what became of
     /// its writes before it calls them settled, and until then it follows no region that acts for it. So two such
     /// regions would wait for each other.
-    pub fn by(region: &RegionState, bundle: &WriteBatch) -> Option<Self> {
-        if !bundle.needs_lease() || bundle.settles().is_some() {
+    pub fn by(region: &RegionState, batch: &WriteBatch) -> Option<Self> {
+        if !batch.needs_lease() || batch.settles().is_some() {
             return None;
         }
         let regions_of = |namespace| region.namespaces.get(&namespace).map_or(0, |found| found.policy.ack_regions);
         let mut wanted = Self { slots: BTreeSet::new(), regions: 0 };
-        for key in bundle.keys() {
+        for key in batch.keys() {
             let regions = regions_of(key.namespace());
             if regions > 0 {
                 wanted.regions = wanted.regions.max(regions);

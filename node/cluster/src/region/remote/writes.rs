@@ -170,15 +170,15 @@ impl Inner {
         self: &Arc<Self>,
         held: &Arc<Shard>,
         reach: ForwardScope,
-        bundle: WriteBatch,
+        batch: WriteBatch,
     ) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
-        let Some(router) = self.router.get().filter(|router| router.is_too_early(held, &bundle)) else {
-            return Either::Left(self.write_now(held, reach, bundle));
+        let Some(router) = self.router.get().filter(|router| router.is_too_early(held, &batch)) else {
+            return Either::Left(self.write_now(held, reach, batch));
         };
         let (inner, router, held) = (self.clone(), router.clone(), held.clone());
         Either::Right(Box::pin(async move {
-            router.until_in_time(&held, &bundle).await;
-            inner.write_now(&held, reach, bundle).await
+            router.until_in_time(&held, &batch).await;
+            inner.write_now(&held, reach, batch).await
         }))
     }
 
@@ -186,7 +186,7 @@ impl Inner {
         self: &Arc<Self>,
         held: &Arc<Shard>,
         reach: ForwardScope,
-        bundle: WriteBatch,
+        batch: WriteBatch,
     ) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
         let age = RequestAge::new(&self.env);
         let is_here = |router: &SessionRouter, key: &Key| router.place(held, key) == OrderedBy::Here;
@@ -194,29 +194,28 @@ impl Inner {
             Ok(router) => router,
             Err(error) => return Either::Left(Either::Left(std::future::ready(Err(error)))),
         };
-        let uncovered =
-            router.filter(|_| bundle.needs_lease()).and_then(|router| router.uncovered(held, bundle.keys()));
+        let uncovered = router.filter(|_| batch.needs_lease()).and_then(|router| router.uncovered(held, batch.keys()));
         if let Some(home) = uncovered {
             return Either::Left(Either::Left(std::future::ready(Err(WriteError::NotActing(home)))));
         }
         let router = router.filter(|_| reach == ForwardScope::World);
-        if let Some(outcomes) = router.and_then(|_| slot_moved_outcomes(held, &bundle)) {
+        if let Some(outcomes) = router.and_then(|_| slot_moved_outcomes(held, &batch)) {
             return Either::Left(Either::Left(std::future::ready(Ok(outcomes))));
         }
-        let Some(router) = router.filter(|router| !bundle.keys().iter().all(|key| is_here(router, key))) else {
-            let written = held.write(&self.system.machine().now(), bundle.clone());
+        let Some(router) = router.filter(|router| !batch.keys().iter().all(|key| is_here(router, key))) else {
+            let written = held.write(&self.system.machine().now(), batch.clone());
             if reach == ForwardScope::World {
-                bundle.keys().iter().for_each(|key| self.note_use(held, self.options.region, key));
+                batch.keys().iter().for_each(|key| self.note_use(held, self.options.region, key));
             }
             let (inner, held) = (self.clone(), held.clone());
             return Either::Left(Either::Right(async move {
-                inner.as_ordered(&held, reach, bundle, written.await?, &age).await
+                inner.as_ordered(&held, reach, batch, written.await?, &age).await
             }));
         };
         let (router, held) = (router.clone(), held.clone());
         Either::Right(async move {
-            let written = router.write(&held, bundle.commands(), &age).await?;
-            router.still_answers(&held, bundle.keys()).await.map(|()| written)
+            let written = router.write(&held, batch.commands(), &age).await?;
+            router.still_answers(&held, batch.keys()).await.map(|()| written)
         })
     }
 
@@ -227,15 +226,15 @@ impl Inner {
         &self,
         held: &Shard,
         reach: ForwardScope,
-        bundle: WriteBatch,
+        batch: WriteBatch,
         mut outcomes: Vec<Outcome>,
         age: &RequestAge,
     ) -> Result<Vec<Outcome>, WriteError> {
         if let [Outcome::Refused(Refusal::Busy)] = outcomes[..]
-            && let [Command { key, op: Op::Release { .. }, .. }] = &bundle.commands()[..]
+            && let [Command { key, op: Op::Release { .. }, .. }] = &batch.commands()[..]
         {
             self.settle(held, key).await?;
-            outcomes = held.write(&self.system.machine().now(), bundle.clone()).await?;
+            outcomes = held.write(&self.system.machine().now(), batch.clone()).await?;
         }
         let Some(router) = self.router.get().filter(|_| reach == ForwardScope::World) else { return Ok(outcomes) };
         let is_elsewhere =
@@ -243,12 +242,12 @@ impl Inner {
         if !outcomes.iter().any(is_elsewhere) {
             return Ok(outcomes);
         }
-        for (outcome, command) in outcomes.iter_mut().zip(bundle.commands()) {
+        for (outcome, command) in outcomes.iter_mut().zip(batch.commands()) {
             if let Outcome::Refused(refusal @ (Refusal::Elsewhere { .. } | Refusal::Fenced { .. })) = outcome {
                 *outcome = router.follow_up(held, refusal.clone(), command, age).await?;
             }
         }
-        router.still_answers(held, bundle.keys()).await.map(|()| outcomes)
+        router.still_answers(held, batch.keys()).await.map(|()| outcomes)
     }
 }
 
@@ -256,11 +255,11 @@ impl Inner {
 ///
 /// Nothing is logged to find that out. By the time that an entry is applied, the slot may have arrived without the
 /// copy of a session that is still on its way from another region, and the shard would take that session for missing.
-fn slot_moved_outcomes(held: &Shard, bundle: &WriteBatch) -> Option<Vec<Outcome>> {
+fn slot_moved_outcomes(held: &Shard, batch: &WriteBatch) -> Option<Vec<Outcome>> {
     held.group.machine().audit(|state| {
-        let is_astray = bundle.keys().iter().any(|key| !state.serves(key.slot()));
+        let is_astray = batch.keys().iter().any(|key| !state.serves(key.slot()));
         let moved = |command: Command| Refusal::SlotMoved { to: state.served_by(command.key.slot()) };
-        is_astray.then(|| bundle.commands().into_iter().map(moved).map(Outcome::Refused).collect())
+        is_astray.then(|| batch.commands().into_iter().map(moved).map(Outcome::Refused).collect())
     })
 }
 

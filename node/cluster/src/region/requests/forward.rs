@@ -185,11 +185,11 @@ impl Inner {
         self: &Arc<Self>,
         shard: ShardId,
         lead: KnownLeader,
-        (reach, bundle): (ForwardScope, &WriteBatch),
+        (reach, batch): (ForwardScope, &WriteBatch),
     ) -> Result<Vec<Outcome>, WriteError> {
         if lead.node == self.options.node {
             let written = match self.shards.get(shard) {
-                Some(held) => self.write_here(&held, reach, bundle.clone()).await,
+                Some(held) => self.write_here(&held, reach, batch.clone()).await,
                 None => Err(WriteError::NotLeader),
             };
             return self.tried(shard, lead, written);
@@ -199,8 +199,8 @@ impl Inner {
             ForwardScope::Region => rpc_messages::WRITE_AT_HOME,
         };
         let version = self.written().now();
-        let commands = bundle.bytes_in(version).map_err(|_| WriteError::NotYet)?;
-        let parts: [&[u8]; 3] = [&rpc_messages::shard_head(shard), &bundle.count().to_le_bytes(), &commands];
+        let commands = batch.bytes_in(version).map_err(|_| WriteError::NotYet)?;
+        let parts: [&[u8]; 3] = [&rpc_messages::shard_head(shard), &batch.count().to_le_bytes(), &commands];
         let rpc = self.rpc.writing(version);
         let answer = rpc.call(lead.node, Lane::Fast, service, &parts, TRY_TIMEOUT_MAX).await;
         self.forwarded(shard, lead, version, answer)
@@ -359,15 +359,15 @@ impl Inner {
         commands: &[Command],
         age: &RequestAge,
     ) -> Result<Vec<Outcome>, Unavailable> {
-        let bundle = WriteBatch::new(commands);
-        if bundle.bytes().len() > WRITTEN_AT_ONCE_MIB_MAX << 20 {
+        let batch = WriteBatch::new(commands);
+        if batch.bytes().len() > WRITTEN_AT_ONCE_MIB_MAX << 20 {
             let text = format!(
                 "more than {WRITTEN_AT_ONCE_MIB_MAX} MiB cannot be written to a shard at once; split the write"
             );
             return Err(Unavailable::Refused(text));
         }
         let pace = self.backpressure.of(shard);
-        let Some(_room) = waiting(Reason::Room, pace.room(bundle.count(), bundle.bytes().len())).await else {
+        let Some(_room) = waiting(Reason::Room, pace.room(batch.count(), batch.bytes().len())).await else {
             return Err(Unavailable::Overloaded { requests_max: COMMANDS_UNDER_WAY_MAX.into() });
         };
         // An attempt that may have been applied must not be followed by one that waits for the next region to act.
@@ -376,7 +376,7 @@ impl Inner {
             let is_again = attempts.fetch_add(1, Ordering::Relaxed) > 0 && reach == ForwardScope::World;
             match self.router.get().filter(|router| is_again && router.is_failing_back()) {
                 Some(router) => Either::Left(ready(Err(WriteError::NotActing(router.here)))),
-                None => Either::Right(self.write_once(shard, lead, (reach, &bundle))),
+                None => Either::Right(self.write_once(shard, lead, (reach, &batch))),
             }
         };
         self.retry_at_leader(shard, &pace, Some(age), once).await

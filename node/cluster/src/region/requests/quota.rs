@@ -3,11 +3,11 @@
 //! Counting reads all shards, so it runs in the background, at most once a second and only while something is
 //! written. A namespace can therefore exceed its limit by what is created within a second.
 
-use crate::region::backend::{Backend, Read, Topology};
+use crate::region::backend::Backend;
 use parking_lot::Mutex;
-use sojourn_core::{Answer, NamespaceId, Query, ShardId, policy::Policy, query::Filter};
+use sojourn_core::{NamespaceId, policy::Policy, query::Filter, state::Usage};
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::HashMap,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -44,34 +44,13 @@ impl Quota {
     }
 }
 
-/// A read of `query` from every shard.
-pub fn of_all_shards(backend: &Arc<dyn Backend>, query: &Query) -> Vec<Read> {
-    let shards = shards(&backend.topology());
-    shards.into_iter().map(|shard| Read { shard: Some(shard), query: query.clone() }).collect()
-}
-
-/// All shards that hold a slot.
-pub fn shards(topology: &Topology) -> BTreeSet<ShardId> {
-    topology.slots().shards().chunk_by(|a, b| a == b).filter_map(|run| run.first()).copied().collect()
-}
-
 async fn count(quota: Arc<Quota>, backend: Arc<dyn Backend>, namespace: NamespaceId) {
-    let query = Query::Count { namespace, filter: Filter::default() };
-    let answers = backend.read(of_all_shards(&backend, &query)).await;
-    let mut sum = Some((0, 0));
-    for answer in answers {
-        sum = match (sum, answer) {
-            (Some((all, all_bytes)), Ok(Answer::Total { sessions, bytes, .. })) => {
-                Some((all + sessions, all_bytes + bytes))
-            }
-            _ => None,
-        };
-    }
+    let sum = backend.count_sessions(namespace, Filter::default()).await;
     let mut totals = quota.0.lock();
     let total = totals.entry(namespace).or_default();
     total.counting = false;
     total.read_at = Some(Instant::now());
-    if let Some((sessions, bytes)) = sum {
+    if let Ok(Usage { sessions, bytes }) = sum {
         (total.sessions, total.bytes) = (sessions, bytes);
     }
 }

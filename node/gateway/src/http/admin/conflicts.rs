@@ -92,16 +92,8 @@ pub(super) async fn of_session(node: &Node, key: &Key) -> Result<Vec<Conflict>, 
 
 /// The number of entries, if all shards answer within `patience`.
 pub(super) async fn count(node: &Node, patience: Duration) -> Option<u64> {
-    let counted = async {
-        let mut entries = 0;
-        for shard in shards(node) {
-            let query = Query::Count { namespace: JOURNAL, filter: Filter::default() };
-            let Ok(Answer::Total { sessions, .. }) = read(node, Some(shard), query).await else { return None };
-            entries += sessions;
-        }
-        Some(entries)
-    };
-    tokio::time::timeout(patience, counted).await.ok().flatten()
+    let counted = tokio::time::timeout(patience, node.backend.count_sessions(JOURNAL, Filter::default())).await;
+    Some(counted.ok()?.ok()?.sessions)
 }
 
 /// The filter of a listing.

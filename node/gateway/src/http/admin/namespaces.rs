@@ -14,9 +14,8 @@ use axum::{
     extract::{Path, State},
     http::StatusCode,
 };
-use sojourn_cluster::region::requests::quota::of_all_shards;
 use sojourn_core::{
-    Answer, Command, Key, Op, Outcome, Query, Request, Slot,
+    Command, Key, Op, Outcome, Request, Slot,
     ids::NEVER,
     minted_ids::id_in,
     policy::{self, Policy},
@@ -68,13 +67,10 @@ async fn free_database(node: &Node, name: &str, policy: &Policy) -> Result<(), H
     let Some(owner) = find(node, &unnamed).ok().filter(|owner| owner.policy.database == policy.database) else {
         return Ok(());
     };
-    let count = Query::Count { namespace: owner.id, filter: Filter::default() };
-    for answer in node.backend.read(of_all_shards(&node.backend, &count)).await {
-        if !matches!(answer?, Answer::Total { sessions: 0, .. }) {
-            let error = format!("clients use that database already: the namespace {unnamed} has their sessions");
-            let mend = format!("use {unnamed}, or take the number from it: sojourn namespace set {unnamed} --db none");
-            return Err(HttpError::new(StatusCode::CONFLICT, &error, &mend));
-        }
+    if node.backend.count_sessions(owner.id, Filter::default()).await?.sessions > 0 {
+        let error = format!("clients use that database already: the namespace {unnamed} has their sessions");
+        let mend = format!("use {unnamed}, or take the number from it: sojourn namespace set {unnamed} --db none");
+        return Err(HttpError::new(StatusCode::CONFLICT, &error, &mend));
     }
     agree(node, RegionCommand::DropNamespace { name: unnamed }).await.map(drop)
 }
@@ -117,7 +113,7 @@ async fn clear_shards(node: &Node, namespace: &policy::Namespace) -> Result<(), 
         let op = Op::Clear { namespace: namespace.id, before: NEVER, count_max: CLEAR_COUNT };
         let rules = namespace.policy.rules(false);
         let command = Command { request: Request::default(), key, rules, touched: None, op };
-        while let Some(Outcome::Count(count)) = node.backend.write(vec![command.clone()]).await.pop().transpose()? {
+        while let Outcome::Count(count) = node.backend.write_one(command.clone()).await? {
             if count.unsigned_abs() < CLEAR_COUNT {
                 break;
             }

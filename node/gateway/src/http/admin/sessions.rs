@@ -12,7 +12,6 @@ use crate::{
 use axum::{Extension, Json, extract::State, http::StatusCode};
 use sojourn_cluster::{
     api::revocations::{self, Revoked},
-    region::backend::Read,
     world::control::Agreement,
 };
 use sojourn_consensus::trace;
@@ -45,9 +44,7 @@ pub async fn get(State(node): State<Node>, body: Body<Find>) -> Result<Json<Foun
     let key = Key::new(namespaces::find(&node, &namespace)?.id, &unescape(&id))?;
     trace::name_session(&key);
     let projection = if values { Projection::Whole } else { Projection::Summary };
-    let Answer::Record(view) = read(&node, None, Query::Get { key, projection }).await? else {
-        return Err(other_version());
-    };
+    let view = node.backend.read_session(key, projection).await?;
     let now = node.backend.now_ms();
     let shown = |view: Box<View>| Session::of((id, region_name(&node, view.home)), &view, values, now);
     Ok(Json(Found { session: view.map(shown) }))
@@ -104,14 +101,8 @@ pub async fn count(
         return Err(HttpError::new(StatusCode::FORBIDDEN, error, "count by user, label or deadline"));
     }
     let namespace = namespaces::find(&node, &which.namespace)?.id;
-    let query = Query::Count { namespace, filter: filter(&node, which) };
-    let reads = shards(&node).into_iter().map(|shard| Read { shard: Some(shard), query: query.clone() });
-    let mut counted = Counted { sessions: 0, bytes: 0 };
-    for answer in node.backend.read(reads.collect()).await {
-        let Answer::Total { sessions, bytes, .. } = answer? else { return Err(other_version()) };
-        counted = Counted { sessions: counted.sessions + sessions, bytes: counted.bytes + bytes };
-    }
-    Ok(Json(counted))
+    let counted = node.backend.count_sessions(namespace, filter(&node, which)).await?;
+    Ok(Json(Counted { sessions: counted.sessions, bytes: counted.bytes }))
 }
 
 pub async fn list(State(node): State<Node>, body: Body<List>) -> Result<Json<Page>, HttpError> {
@@ -164,7 +155,7 @@ fn filter(node: &Node, which: Which) -> Filter {
 
 /// The shards that hold slots.
 pub(super) fn shards(node: &Node) -> BTreeSet<ShardId> {
-    node.backend.topology().slots().shards().iter().copied().collect()
+    node.backend.topology().holding()
 }
 
 pub(super) fn begin(shard: ShardId) -> Place {
@@ -197,8 +188,7 @@ pub fn region_name(node: &Node, region: RegionId) -> String {
 }
 
 pub(super) async fn read(node: &Node, shard: Option<ShardId>, query: Query) -> Result<Answer, HttpError> {
-    let answer = node.backend.read(vec![Read { shard, query }]).await.pop();
-    answer.ok_or_else(other_version)?.map_err(HttpError::from)
+    Ok(node.backend.read_one(shard, query).await?)
 }
 
 /// Applies an operator's write. The audit log names the session by a keyed hash instead of its id.
@@ -209,7 +199,7 @@ async fn write(node: &Node, namespace: &Namespace, id: &[u8], what: &str, op: Op
     audit(node, namespace, id, what);
     let rules = namespace.policy.rules(minted);
     let command = Command { request: Request::default(), key, rules, touched: None, op };
-    match node.backend.write(vec![command]).await.pop().ok_or_else(other_version)?? {
+    match node.backend.write_one(command).await? {
         Outcome::Refused(refusal) => Err(refusal.into()),
         outcome => Ok(outcome),
     }

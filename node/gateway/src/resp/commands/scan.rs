@@ -13,7 +13,7 @@ use crate::resp::{
     server::Server,
     session::SelectedNamespace,
 };
-use sojourn_cluster::region::{admin::bulk::BulkOperation, backend::Read};
+use sojourn_cluster::region::admin::bulk::BulkOperation;
 use sojourn_core::{
     Answer, Command, Key, Kind, NamespaceId, Op, Outcome, Projection, Query, Request, ShardId, Slot, SlotTable, glob,
     ids::SLOTS,
@@ -162,15 +162,14 @@ async fn page(
         }
         let until = Slot::new(last);
         let query = Query::Scan { namespace, filter: filter.clone(), from: Some(from), count: left, until };
-        let answer = server.backend.read(vec![Read { shard: Some(shard), query }]).await.pop();
-        let (found, shard_next) = match answer.transpose()? {
-            Some(Answer::Page { lines, next }) => (lines, next),
-            Some(Answer::SlotMoved { .. }) => {
+        let (found, shard_next) = match server.backend.read_one(Some(shard), query).await? {
+            Answer::Page { lines, next } => (lines, next),
+            Answer::SlotMoved { .. } => {
                 // A slot has moved to another shard. Continue with the updated slot table.
                 tokio::time::sleep(SLOTS_PAUSE).await;
                 continue;
             }
-            Some(_) | None => return unexpected(),
+            _other => return unexpected(),
         };
         let is_short = (found.len() as u64) < left;
         // The shard may also return sessions of later slots, beyond this range. They are returned when the scan gets

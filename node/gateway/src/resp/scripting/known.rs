@@ -185,7 +185,7 @@ pub fn text(sha: &str) -> Option<&'static str> {
 
 /// The SHA-1 of a text in hexadecimal, as in `EVALSHA`.
 pub fn sha(text: &[u8]) -> String {
-    Sha1::digest(text).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha1::digest(text))
 }
 
 /// Normalises a script: removes comments, whitespace and semicolons, unifies quotes, turns strings into lower case,

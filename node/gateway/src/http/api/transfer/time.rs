@@ -9,7 +9,6 @@ use std::fmt;
 const MS_MIN: f64 = 1e11;
 
 const MINUTE_MS: i64 = 60_000;
-const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
 
 /// A time in ms since the Unix epoch. Also read from seconds and from ISO 8601 dates, which are UTC without a zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,22 +98,14 @@ impl serde::de::Visitor<'_> for Scalar {
 fn parse_date(text: &str) -> Option<Stamp> {
     let (date, rest) = text.trim().split_at_checked(10)?;
     let [year, month, day] = numbers(date, '-')?;
-    let is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    let days = match month {
-        2 => 28 + i64::from(is_leap),
-        4 | 6 | 9 | 11 => 30,
-        1..=12 => 31,
-        _ => return None,
-    };
-    if !(1..=days).contains(&day) {
-        return None;
-    }
+    let month = time::Month::try_from(u8::try_from(month).ok()?).ok()?;
+    let date = time::Date::from_calendar_date(i32::try_from(year).ok()?, month, u8::try_from(day).ok()?).ok()?;
     let ms = match rest.strip_prefix(['T', 't', ' ']) {
         Some(rest) => parse_clock(rest)?,
         None if rest.is_empty() => 0,
         None => return None,
     };
-    u64::try_from(days_since_1970(year, month, day) * DAY_MS + ms).ok()
+    u64::try_from(date.midnight().assume_utc().unix_timestamp() * 1_000 + ms).ok()
 }
 
 /// The time of a day and its zone, as ms after midnight in UTC.
@@ -154,18 +145,6 @@ fn numbers(text: &str, separator: char) -> Option<[i64; 3]> {
     let number = |part: &str| part.parse().ok().filter(|_| part.bytes().all(|byte| byte.is_ascii_digit()));
     let numbers: Option<Vec<i64>> = text.split(separator).map(number).collect();
     numbers?.try_into().ok()
-}
-
-/// Days from 1 January 1970 to a date of the Gregorian calendar.
-///
-/// Years are counted from March, so that the leap day is the last one: then the days before a month are a linear function
-/// of its number, rounded down.
-fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
-    /// Days from 1 March of the year 0 to 1 January 1970.
-    const BEFORE_1970: i64 = 719_468;
-    let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
-    365 * year + leap_days + (153 * month + 2) / 5 + day - 1 - BEFORE_1970
 }
 
 #[cfg(test)]

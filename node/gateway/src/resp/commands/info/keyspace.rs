@@ -1,6 +1,6 @@
 //! The last section of `INFO`: how many keys the databases have, and how many of them expire.
 
-use crate::resp::{call::Call, quota};
+use crate::resp::call::Call;
 use sojourn_cluster::region::backend::{Read, Topology, Unavailable};
 use sojourn_core::{
     Answer, NamespaceId, Query, Stamp,
@@ -18,7 +18,7 @@ pub fn reads(call: &Call<'_>, topology: &Topology) -> (Vec<u32>, Vec<Read>) {
         .map(|namespace| (namespace.policy.database.unwrap_or(0), namespace.id))
         .collect();
     shown.sort_unstable();
-    let shards = quota::shards(topology);
+    let shards = topology.holding();
     let count = |namespace: NamespaceId| Query::Count { namespace, filter: Filter::default() };
     let reads = shown
         .iter()
