@@ -1,6 +1,6 @@
 //! Regions that gain sessions so quickly that somebody has to stop it.
 
-use super::{by_stats, kinds, remedy, thresholds::Thresholds};
+use super::{by_troubles, kinds, remedy, thresholds::Thresholds};
 use sojourn_gateway::{
     health::{CallerLoad, Finding, Seen, SeenRegion},
     http::api::stats::{Stats, TurnoverStats},
@@ -13,7 +13,7 @@ const SECONDS: f64 = 600.0;
 const TIMES_USUAL: f64 = 8.0;
 
 pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
-    by_stats(seen, |region, stats| of_region(region, stats, thresholds.flood as f64))
+    by_troubles(seen, |region, stats| of_region(region, stats, thresholds.flood as f64))
 }
 
 fn of_region(region: &SeenRegion, stats: &Stats, flood: f64) -> Option<Finding> {

@@ -96,8 +96,8 @@ fn region(number: usize) -> SeenRegion {
         })),
         world: Some(read(regions(name))),
         upgrade: Some(read(json!({
-            "newest_format": 5, "finalized": true, "blocked_by": [],
-            "regions": REGIONS.map(|name| json!({ "region": name, "written_format": 5, "known_format": 5 })),
+            "newest_format": 10, "finalized": true, "blocked_by": [],
+            "regions": REGIONS.map(|name| json!({ "region": name, "written_format": 10, "known_format": 10 })),
         }))),
         migrations: Some(Vec::new()),
         namespaces: Some(vec![read(json!({

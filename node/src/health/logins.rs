@@ -1,6 +1,6 @@
 //! Logins that are refused again and again.
 
-use super::{by_stats, kinds, remedy, thresholds::Thresholds};
+use super::{by_troubles, kinds, remedy, thresholds::Thresholds};
 use sojourn_gateway::health::{Finding, Seen};
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 const GUESSES_MAX: u64 = 20;
 
 pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
-    by_stats(seen, |region, stats| {
+    by_troubles(seen, |region, stats| {
         let (mut count, mut by_address) = (0, BTreeMap::<_, u64>::new());
         for guesses in stats.troubles.values().filter_map(|troubles| troubles.guesses) {
             count += guesses.count;

@@ -88,6 +88,17 @@ fn by_stats<F: IntoIterator<Item = Finding>>(
     Some(known.flat_map(|(region, stats)| judge(region, stats)).collect())
 }
 
+/// Whether a region's nodes tell each other what goes wrong for their clients, which came with format 10.
+pub fn tells_troubles(region: &SeenRegion) -> bool {
+    let mut formats = region.upgrade.iter().flat_map(|upgrade| &upgrade.regions);
+    !formats.any(|formats| formats.region == region.name() && formats.written_format < 10)
+}
+
+/// As [`by_stats`], for what nodes of earlier builds do not tell: where nothing is found, nothing is known.
+fn by_troubles(seen: &Seen, judge: impl Fn(&SeenRegion, &Stats) -> Option<Finding>) -> Option<Vec<Finding>> {
+    by_stats(seen, judge).filter(|found| !found.is_empty() || seen.regions.iter().all(tells_troubles))
+}
+
 impl Judgement {
     /// Everything that is unwell with its topic, the worst first.
     pub fn findings(&self) -> impl Iterator<Item = (&'static str, &Finding)> {
@@ -140,6 +151,13 @@ mod tests {
         assert_eq!((judgement.well().len(), judgement.unknown()), (TOPICS.len(), vec![]));
         let nothing = judge(&Seen::default(), &Thresholds::usual());
         assert_eq!((nothing.worst(), nothing.well()), (None, vec![]), "who sees nothing calls nothing well");
+    }
+
+    #[test]
+    fn what_earlier_builds_do_not_tell_is_not_called_well() {
+        let mut seen = healthy::world();
+        seen.regions[0].upgrade.as_mut().expect("known").regions[0].written_format = 9;
+        assert_eq!(judge(&seen, &Thresholds::usual()).unknown(), ["requests", "floods", "logins"]);
     }
 
     #[test]

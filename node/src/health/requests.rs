@@ -1,7 +1,7 @@
 //! Requests that get no answer, whatever the cause.
 
 use super::{
-    Judge, by_stats, disks, kinds, leaders, migrations, nodes, regions, remedy, settings, thresholds::Thresholds,
+    Judge, by_troubles, disks, kinds, leaders, migrations, nodes, regions, remedy, settings, thresholds::Thresholds,
 };
 use sojourn_gateway::health::{Cause, Finding, Seen, Severity};
 
@@ -9,7 +9,7 @@ use sojourn_gateway::health::{Cause, Finding, Seen, Severity};
 const SECONDS: f64 = 10.0;
 
 pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
-    by_stats(seen, |region, stats| {
+    by_troubles(seen, |region, stats| {
         let failed = || stats.troubles.values().filter_map(|troubles| troubles.failed.as_ref());
         let (most, count) =
             (failed().max_by_key(|failed| failed.count)?, failed().map(|failed| failed.count).sum::<u64>());

@@ -7,7 +7,7 @@
 use crate::{
     address::remote_host,
     cli::client::Client,
-    health::{AUTHORITY, remedy::word},
+    health::{AUTHORITY, remedy::word, tells_troubles},
 };
 use anyhow::Context;
 use futures::future::join_all;
@@ -25,9 +25,6 @@ use tokio::time::timeout;
 
 /// How far apart `sojourn dev` puts the ports of two regions with neighbouring numbers.
 const DEV_REGION_STEP: i32 = 100;
-
-/// The format since which nodes tell each other of failed requests, refused logins and refused saves.
-const TROUBLES_SINCE: u64 = 10;
 
 /// Where the manual keeps the authority's key: in a directory of its own, or in the current one.
 const AUTHORITIES: [&str; 2] = [AUTHORITY, "certs"];
@@ -136,8 +133,7 @@ impl Asking<'_> {
             asked,
             status,
         };
-        let mut formats = region.upgrade.iter().flat_map(|upgrade| &upgrade.regions);
-        if formats.any(|formats| formats.region == name && formats.written_format < TROUBLES_SINCE) {
+        if !tells_troubles(&region) {
             unseen.push(format!(
                 "what fails for the clients of {name}: its nodes tell each other once the upgrade is ended"
             ));
