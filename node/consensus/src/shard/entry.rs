@@ -153,6 +153,7 @@ impl Entry {
             4..7 => Edition::Revised,
             7 => Edition::SecondRelease,
             8 => Edition::ThirdRelease,
+            9 => Edition::FourthRelease,
             _ => Edition::Current,
         }
     }

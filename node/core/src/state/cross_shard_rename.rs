@@ -131,6 +131,14 @@ pub struct Moves {
     pub closed: BTreeMap<(Stamp, Key), Version>,
 }
 
+impl Moves {
+    /// When the rename of this arrival was closed; `None` while its steps may still be repeated.
+    pub(super) fn closed_at(&self, from: &Key, arrival: &Arrival) -> Option<Stamp> {
+        let mut closed = self.closed.iter();
+        closed.find_map(|((stamp, key), version)| (key == from && *version == arrival.version).then_some(*stamp))
+    }
+}
+
 impl ApplyContext<'_> {
     pub(super) fn move_op(&mut self, key: &Key, step: MoveStep) -> Result<Outcome, Refusal> {
         self.forget_closed();

@@ -147,6 +147,8 @@ pub enum Edition {
     SecondRelease,
     /// Those of format 8.
     ThirdRelease,
+    /// Those of format 9.
+    FourthRelease,
     /// Those of this build.
     #[default]
     Current,

@@ -33,7 +33,7 @@ pub(super) fn sum(left: f64, right: f64, edition: Edition) -> Result<Box<[u8]>, 
     }
     let decimals = match edition {
         Edition::Release | Edition::Revised => DECIMALS_MAX,
-        Edition::SecondRelease | Edition::ThirdRelease | Edition::Current => {
+        Edition::SecondRelease | Edition::ThirdRelease | Edition::FourthRelease | Edition::Current => {
             decimals(left).max(decimals(right)).min(DECIMALS_MAX)
         }
     };

@@ -6,7 +6,7 @@
 //! an entry in `holds` was never moved. Any shard would serve it, but only the shard that got it when the region was
 //! founded is asked for it. So a shard without moves needs only an empty map.
 
-use super::{Arrival, Departure, Revocation, State, apply_context::ApplyContext, dirty_records::Part};
+use super::{Arrival, Departure, Edition, Revocation, State, apply_context::ApplyContext, dirty_records::Part};
 use crate::{
     change_feed::FeedBounds,
     command::{Op, Outcome, Refusal},
@@ -222,21 +222,14 @@ impl State {
         let departures = departures.into_iter().filter_map(|key| moves.departures.remove_entry(&key)).collect();
         let arrivals: Vec<Key> =
             moves.arrivals.iter().filter(|(_, arrival)| arrival.slot == slot).map(|(key, _)| key.clone()).collect();
-        let closed = |from: &Key, arrival: &Arrival| {
-            let same =
-                |entry: &(&(Stamp, Key), &crate::session::Version)| entry.0.1 == *from && *entry.1 == arrival.version;
-            moves.closed.iter().find(same).map(|((stamp, _), _)| *stamp)
-        };
-        let closed: Vec<Option<Stamp>> =
-            arrivals.iter().map(|from| moves.arrivals.get(from).and_then(|arrival| closed(from, arrival))).collect();
         let mut taken = Vec::with_capacity(arrivals.len());
-        for (from, closed) in arrivals.into_iter().zip(closed) {
+        for from in arrivals {
+            let Some(arrival) = moves.arrivals.remove(&from) else { continue };
+            let closed = moves.closed_at(&from, &arrival);
             if let Some(closed) = closed {
                 moves.closed.remove(&(closed, from.clone()));
             }
-            if let Some(arrival) = moves.arrivals.remove(&from) {
-                taken.push((from, arrival, closed));
-            }
+            taken.push((from, arrival, closed));
         }
         let given = keys_of(&self.given, slot);
         let given = given.into_iter().filter_map(|key| self.given.remove_entry(&key)).collect();
@@ -277,6 +270,14 @@ impl State {
         self.moves.departures.extend(departures);
         self.given.extend(given);
         for (from, arrival, closed) in arrivals {
+            // This shard may have the note of a later rename from the same id, into another slot. Without it, that
+            // session would arrive again if the step is repeated.
+            let later = |known: &Arrival| {
+                (self.moves.closed_at(&from, known).is_none(), known.version) > (closed.is_none(), arrival.version)
+            };
+            if self.edition > Edition::FourthRelease && self.moves.arrivals.get(&from).is_some_and(later) {
+                continue;
+            }
             if let Some(closed) = closed {
                 self.moves.closed.insert((closed, from.clone()), arrival.version);
             }

@@ -97,9 +97,11 @@ impl State {
     pub(super) fn may_predate_a_sweep(&self, asked: Stamp) -> bool {
         match self.edition {
             Edition::Release => asked < self.swept_at,
-            Edition::Revised | Edition::SecondRelease | Edition::ThirdRelease | Edition::Current => {
-                asked <= self.swept_at
-            }
+            Edition::Revised
+            | Edition::SecondRelease
+            | Edition::ThirdRelease
+            | Edition::FourthRelease
+            | Edition::Current => asked <= self.swept_at,
         }
     }
 }

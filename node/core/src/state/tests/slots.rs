@@ -3,9 +3,10 @@
 use super::*;
 use crate::{
     ShardId, Slot,
+    command::MoveStep,
     query::SlotsFrom,
     slot_move::{MoveGoal, Next, SlotMove, SlotState, SlotStep, plan},
-    state::{SlotPage, index::Index},
+    state::{Edition, SlotPage, index::Index},
 };
 use std::collections::BTreeSet;
 
@@ -243,6 +244,32 @@ fn a_slot_takes_along_all_that_belongs_to_it() {
     assert!(source.askers(slot()).is_empty());
     assert!(source.slots.aside.is_empty() && target.slots.aside.is_empty());
     shards.check();
+}
+
+#[test]
+fn the_note_of_an_earlier_rename_does_not_replace_that_of_a_later_one_where_its_slot_goes() {
+    for (edition, returns) in [(Edition::Current, false), (Edition::FourthRelease, true)] {
+        let mut elsewhere = State::new(RegionId(0), 1);
+        let [first, second] = [T, T + 1].map(|stamp| {
+            run(&mut elsewhere, stamp, "from", set("v", Expiry::Default));
+            get(&elsewhere, stamp, "from").expect("it lives")
+        });
+        let arrive = |view: &crate::View| {
+            let view = Box::new(view.clone());
+            Op::Move { step: MoveStep::Arrive { from: key("from"), replace: true, view } }
+        };
+        let mut shards = Shards::new();
+        let [source, target] = &mut shards.both;
+        target.edition = edition;
+        run(source, T, IDS[0], arrive(&first));
+        run(source, T, IDS[0], Op::Move { step: MoveStep::Forget { from: key("from"), version: first.version } });
+        run(target, T, "later", arrive(&second));
+        run(target, T, "later", Op::Destroy);
+        carried(&mut shards);
+        let target = &mut shards.both[1];
+        run(target, T + 99, "later", arrive(&second));
+        assert_eq!(get(target, T + 99, "later").is_some(), returns, "{edition:?}");
+    }
 }
 
 #[test]
