@@ -83,6 +83,11 @@ impl Copies {
     async fn pull(&mut self, world: &World, shard: ShardId, bounds: FeedBounds) -> bool {
         let copy = self.shards.entry(shard).or_default();
         let Some((running, sessions)) = leader(world, shard) else { return false };
+        // A node that only believes to lead may lack what was written before the copy began. The nodes that send to other
+        // regions confirm that they lead before each page.
+        if matches!(&copy.stage, Stage::Copying { since, .. } if sessions.feed_end().index < since.index) {
+            return false;
+        }
         let stage = copy.stage.clone();
         let pulled = running.life.spawn(async move {
             match stage {
