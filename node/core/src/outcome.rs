@@ -135,8 +135,8 @@ pub enum Refusal {
         /// The current epoch, as promised by this shard.
         epoch: u32,
     },
-    /// The request was carried out before, and its answer was too large to be remembered for a retry.
-    #[error("the request was carried out before, but its answer was too large to be kept; read the session")]
+    /// The request was carried out before, but its answer is not kept, mostly because it was too large.
+    #[error("the request was carried out before, but its answer is no longer kept; read the session")]
     AnswerForgotten,
     /// The steps before this one in a transaction have answered so much that this one may not answer contents, too.
     #[error("the commands of this transaction read more than 64 MiB together: read less in one")]

@@ -132,10 +132,9 @@ pub struct Moves {
 }
 
 impl Moves {
-    /// When the rename of this arrival was closed; `None` while its steps may still be repeated.
-    pub(super) fn closed_at(&self, from: &Key, arrival: &Arrival) -> Option<Stamp> {
-        let mut closed = self.closed.iter();
-        closed.find_map(|((stamp, key), version)| (key == from && *version == arrival.version).then_some(*stamp))
+    /// When the rename of this version was closed. Goes through all that were closed lately.
+    pub(super) fn closed_at(&self, from: &Key, version: Version) -> Option<Stamp> {
+        self.closed.iter().find_map(|((stamp, key), closed)| (key == from && *closed == version).then_some(*stamp))
     }
 }
 
@@ -144,6 +143,10 @@ impl ApplyContext<'_> {
         self.forget_closed();
         match step {
             MoveStep::Depart { to, replace } => self.depart(key, to, replace),
+            MoveStep::Arrive { from, view, .. } if self.is_overtaken(&from, view.version) => {
+                Err(Refusal::AnswerForgotten)
+            }
+            MoveStep::Recall { from, version } if self.is_overtaken(&from, version) => Ok(Outcome::Count(0)),
             MoveStep::Arrive { from, replace, view } => self.arrive(key, from, replace, *view),
             MoveStep::Settle { version, arrived } => self.settle(key, version, arrived),
             MoveStep::Recall { from, version } => self.recall(key, from, version),
@@ -163,6 +166,15 @@ impl ApplyContext<'_> {
                 Ok(Outcome::Done)
             }
         }
+    }
+
+    /// Whether a rename is closed, and its note has given way to that of the next one from the same id. A step that was
+    /// held up until then must neither create the session again nor replace that note.
+    fn is_overtaken(&self, from: &Key, version: Version) -> bool {
+        let moves = &self.state.moves;
+        self.state.edition > Edition::FourthRelease
+            && moves.arrivals.get(from).is_some_and(|known| known.version != version)
+            && moves.closed_at(from, version).is_some()
     }
 
     fn depart(&mut self, key: &Key, to: Key, replace: bool) -> Result<Outcome, Refusal> {

@@ -225,7 +225,7 @@ impl State {
         let mut taken = Vec::with_capacity(arrivals.len());
         for from in arrivals {
             let Some(arrival) = moves.arrivals.remove(&from) else { continue };
-            let closed = moves.closed_at(&from, &arrival);
+            let closed = moves.closed_at(&from, arrival.version);
             if let Some(closed) = closed {
                 moves.closed.remove(&(closed, from.clone()));
             }
@@ -273,15 +273,16 @@ impl State {
             // This shard may have the note of a later rename from the same id, into another slot. Without it, that
             // session would arrive again if the step is repeated.
             let later = |known: &Arrival| {
-                (self.moves.closed_at(&from, known).is_none(), known.version) > (closed.is_none(), arrival.version)
+                (self.moves.closed_at(&from, known.version).is_none(), known.version)
+                    > (closed.is_none(), arrival.version)
             };
-            if self.edition > Edition::FourthRelease && self.moves.arrivals.get(&from).is_some_and(later) {
-                continue;
-            }
+            let stays = self.edition > Edition::FourthRelease && self.moves.arrivals.get(&from).is_some_and(later);
             if let Some(closed) = closed {
                 self.moves.closed.insert((closed, from.clone()), arrival.version);
             }
-            self.moves.arrivals.insert(from, arrival);
+            if !stays {
+                self.moves.arrivals.insert(from, arrival);
+            }
         }
         if was_away {
             self.mark_slot_incomplete(slot, &held);

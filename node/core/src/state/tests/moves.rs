@@ -96,6 +96,28 @@ fn a_late_step_of_an_earlier_rename_does_not_keep_the_note_of_the_next_one() {
 }
 
 #[test]
+fn a_step_that_is_held_up_until_the_next_rename_from_its_id_brings_nothing_back() {
+    for (edition, returns) in [(Edition::Current, false), (Edition::FourthRelease, true)] {
+        let mut two = Two::new();
+        two.new.edition = edition;
+        let first = two.depart(true);
+        let mut second = first.clone();
+        second.version.sequence += 9;
+        two.arrive(T + 2, true, &first);
+        two.settle(&first, true);
+        two.put_away(&first);
+        assert_eq!(two.arrive(T + 6, true, &second), Outcome::Count(1));
+        run(&mut two.new, T + 7, "to", Op::Destroy);
+        two.arrive(T + 8, true, &first);
+        assert_eq!(get(&two.new, T + 8, "to").is_some(), returns, "{edition:?}");
+        let recall = MoveStep::Recall { from: key("from"), version: first.version };
+        run(&mut two.new, T + 9, "to", Op::Move { step: recall });
+        two.arrive(T + 10, true, &second);
+        assert_eq!(get(&two.new, T + 10, "to").is_some(), returns, "{edition:?}: the later rename, repeated");
+    }
+}
+
+#[test]
 fn a_session_that_may_not_arrive_gets_its_old_id_back() {
     let mut two = Two::new();
     run(&mut two.new, T, "to", set("taken", Expiry::Default));
