@@ -117,8 +117,9 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         }
     }
 
-    /// Serves the client until the connection ends.
-    pub async fn run(mut self) {
+    /// Serves the client until the connection ends. It borrows, because a future keeps room for each place to which a value moves, and
+    /// every idle client would pay for that.
+    pub async fn run(&mut self) {
         let end = self.serve().await;
         match end {
             Ok(()) | Err(End::Quietly) => {}

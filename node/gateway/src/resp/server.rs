@@ -204,11 +204,13 @@ impl Server {
         self.stats.connections.fetch_add(1, Relaxed);
         let (client, inbox) = Client::new(self.clients.next_id(), peer, self.address);
         let connected = self.clients.add(Arc::clone(&client));
-        let connection = Connection::new(stream, Arc::clone(&client), inbox, Arc::clone(self));
+        let mut connection = Connection::new(stream, Arc::clone(&client), inbox, Arc::clone(self));
         let followed = self.options.slow.as_ref().map(|slow| slow.connection()).unwrap_or_default();
         let run = async move {
             let _counted = (connected, place);
             connection.run().await;
+            // It leaves its channels before it is counted as gone.
+            drop(connection);
         };
         (client, followed.run(run))
     }
