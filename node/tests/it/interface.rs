@@ -79,6 +79,8 @@ async fn offered(recorded: &Lines) -> Lines {
         lines.insert(format!("exit {} {meaning}", said.code));
     }
     answers(&world, &mut lines);
+    // A node that is well tells nothing of what a finding looks like.
+    world.done(&["namespace", "set", "default", "--max-sessions", "1"]);
     let is_told = |line: &&String| line.starts_with("http GET ") || line.starts_with("metric ");
     for _again in 0..TRIES {
         routes(&world, &mut lines);
