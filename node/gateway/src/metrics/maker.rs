@@ -1,8 +1,7 @@
 //! Creates metrics and registers them.
 
 use prometheus::{
-    Gauge, GaugeVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
-    core::{Atomic, Collector, GenericCounter},
+    Counter, Gauge, GaugeVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, core::Collector,
 };
 
 /// Each of its methods fails if there is such a metric already.
@@ -30,22 +29,16 @@ impl Maker<'_> {
         self.registered(GaugeVec::new(Opts::new(name, help), labels)?)
     }
 
-    pub fn counter<P: Atomic + 'static>(&self, name: &str, help: &str) -> prometheus::Result<GenericCounter<P>> {
-        self.registered(GenericCounter::new(name, help)?)
+    pub fn counter(&self, name: &str, help: &str) -> prometheus::Result<IntCounter> {
+        self.registered(IntCounter::new(name, help)?)
+    }
+
+    pub fn seconds(&self, name: &str, help: &str) -> prometheus::Result<Counter> {
+        self.registered(Counter::new(name, help)?)
     }
 
     pub fn counters(&self, name: &str, labels: &[&str], help: &str) -> prometheus::Result<IntCounterVec> {
         self.registered(IntCounterVec::new(Opts::new(name, help), labels)?)
-    }
-}
-
-/// Raises a counter to the total that its source reports. A source's total never decreases.
-pub(super) fn raise<P: Atomic>(counter: &GenericCounter<P>, total: P::T)
-where
-    P::T: PartialOrd + std::ops::Sub<Output = P::T>,
-{
-    if total > counter.get() {
-        counter.inc_by(total - counter.get());
     }
 }
 

@@ -13,12 +13,11 @@ pub use operations::OperationFigures;
 pub use remote_regions::RemoteSources;
 
 use crate::health::{Alert, Symptoms};
-use control::ControlFigures;
-use node::Scraped;
+use maker::Maker;
+use node::Totals;
 use operations::Operations;
 use parking_lot::Mutex;
-use prometheus::{Encoder, IntGaugeVec, Registry, TextEncoder};
-use remote_regions::RemoteGauges;
+use prometheus::{Registry, TextEncoder};
 use sojourn_cluster::{region::RegionNode, world::control::Control};
 use std::sync::Arc;
 
@@ -27,14 +26,13 @@ const FINDINGS_MAX: usize = 50;
 
 /// The metrics of one node.
 pub struct Metrics {
+    /// What is counted as it happens. All other metrics are made anew for each scrape, so nothing stays of what has gone.
     registry: Registry,
     operations: Arc<Operations>,
-    scraped: Scraped,
-    abroad: Option<RemoteGauges>,
-    control: Option<ControlFigures>,
+    totals: Totals,
+    abroad: Option<RemoteSources>,
+    control: Option<Control>,
     node: RegionNode,
-    findings: IntGaugeVec,
-    /// Locked during a scrape, too: gauges are emptied before they are filled, which another scrape must not see.
     alerts: Mutex<Vec<Alert>>,
 }
 
@@ -46,13 +44,9 @@ impl Metrics {
     /// Two metrics have the same name, which is a bug.
     pub fn new(node: RegionNode, abroad: Option<RemoteSources>, control: Option<Control>) -> prometheus::Result<Self> {
         let registry = registry()?;
-        let operations = Arc::new(Operations::new(&registry)?);
-        let scraped = Scraped::new(&registry)?;
-        let abroad = abroad.map(|abroad| RemoteGauges::new(&registry, abroad)).transpose()?;
-        let control = control.map(|control| ControlFigures::new(&registry, control)).transpose()?;
-        let help = "1 for each thing that this node finds unwell; `sojourn doctor` says more.";
-        let findings = maker::Maker(&registry).gauges("finding", &["kind", "severity", "about"], help)?;
-        Ok(Self { registry, operations, scraped, abroad, control, node, findings, alerts: Mutex::default() })
+        let operations = Arc::new(Operations::new(&Maker(&registry))?);
+        let totals = Totals::new(&Maker(&registry))?;
+        Ok(Self { registry, operations, totals, abroad, control, node, alerts: Mutex::default() })
     }
 
     /// The node as protocol handlers use it, with every operation counted and timed. What goes wrong is noted in `symptoms`.
@@ -80,15 +74,21 @@ impl Metrics {
     /// # Errors
     /// A metric cannot be encoded, which is a bug.
     pub fn text(&self) -> prometheus::Result<String> {
-        let alerts = self.alerts.lock();
-        self.findings.reset();
-        for Alert { finding, .. } in alerts.iter().take(FINDINGS_MAX) {
-            self.findings.with_label_values(&[&finding.kind, finding.severity.name(), &finding.about]).set(1);
+        let scraped = registry()?;
+        let make = Maker(&scraped);
+        let help = "1 for each thing that this node finds unwell; `sojourn doctor` says more.";
+        let findings = make.gauges("finding", &["kind", "severity", "about"], help)?;
+        for Alert { finding, .. } in self.alerts.lock().iter().take(FINDINGS_MAX) {
+            findings.with_label_values(&[&finding.kind, finding.severity.name(), &finding.about]).set(1);
         }
-        self.scraped.take(&self.node);
-        self.abroad.iter().for_each(|abroad| abroad.take(&self.node));
-        self.control.iter().for_each(|control| control.take(&self.node));
-        text(&self.registry)
+        node::measure(&make, &self.totals, Some(&self.node))?;
+        if let Some(abroad) = &self.abroad {
+            abroad.measure(&make, &self.node)?;
+        }
+        if let Some(control) = &self.control {
+            control::measure(&make, control, &self.node)?;
+        }
+        text(&[&self.registry, &scraped])
     }
 }
 
@@ -98,16 +98,17 @@ impl Metrics {
 /// As [`Metrics::text`].
 pub fn text_of_starting_node() -> prometheus::Result<String> {
     let registry = registry()?;
-    Scraped::new(&registry)?.take_process();
-    text(&registry)
+    let make = Maker(&registry);
+    node::measure(&make, &Totals::new(&make)?, None)?;
+    text(&[&registry])
 }
 
 fn registry() -> prometheus::Result<Registry> {
     Registry::new_custom(Some("sojourn".to_owned()), None)
 }
 
-fn text(registry: &Registry) -> prometheus::Result<String> {
-    let mut text = Vec::new();
-    TextEncoder::new().encode(&registry.gather(), &mut text)?;
-    Ok(String::from_utf8_lossy(&text).into_owned())
+fn text(registries: &[&Registry]) -> prometheus::Result<String> {
+    let mut families: Vec<_> = registries.iter().flat_map(|registry| registry.gather()).collect();
+    families.sort_by(|one, other| one.name().cmp(other.name()));
+    TextEncoder::new().encode_to_string(&families)
 }

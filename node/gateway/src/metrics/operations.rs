@@ -1,6 +1,7 @@
 //! Counts operations by kind and result, and measures how long they take.
 
-use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, Opts, Registry, core::Metric};
+use super::maker::Maker;
+use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, core::Metric};
 use sojourn_core::{Key, Op, Outcome, Query};
 
 /// The kinds of operations. Similar commands share one, as Prometheus needs labels with few values.
@@ -48,15 +49,13 @@ pub struct OperationFigures {
 }
 
 impl Operations {
-    pub fn new(registry: &Registry) -> prometheus::Result<Self> {
+    pub(super) fn new(make: &Maker<'_>) -> prometheus::Result<Self> {
         let help = "Operations on sessions that gateways asked for, by kind and result.";
-        let counts = IntCounterVec::new(Opts::new("operations_total", help), &["operation", "result"])?;
+        let counts = make.counters("operations_total", &["operation", "result"], help)?;
         let help =
             "How long gateways waited for the region. Operations that a client sent together count once, as the first.";
         let options = HistogramOpts::new("operation_seconds", help).buckets(BOUNDS_S.to_vec());
-        let times = HistogramVec::new(options, &["operation"])?;
-        registry.register(Box::new(counts.clone()))?;
-        registry.register(Box::new(times.clone()))?;
+        let times = make.registered(HistogramVec::new(options, &["operation"])?)?;
         Ok(Self {
             counts: KINDS.iter().map(|kind| RESULTS.map(|result| counts.with_label_values(&[kind, &result]))).collect(),
             times: KINDS.iter().map(|kind| times.with_label_values(&[kind])).collect(),
