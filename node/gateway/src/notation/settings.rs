@@ -8,6 +8,12 @@ const DURATION: &str = "a duration such as 30m or 14d";
 const DURATION_OR_NONE: &str = "a duration such as 30m or 14d, or none";
 const SIZE: &str = "a size such as 100KiB";
 
+/// The words for the settings that are a choice.
+const AFTER_DESTROY: [(&str, AfterDestroy); 2] = [("create", AfterDestroy::Create), ("refuse", AfterDestroy::Refuse)];
+const FIELDS: [(&str, FieldsFormat); 2] = [("opaque", FieldsFormat::Opaque), ("json", FieldsFormat::Json)];
+const READS: [(&str, Reads); 2] = [("anywhere", Reads::Anywhere), ("home", Reads::Home)];
+const SAVES: [(&str, ConcurrentSaves); 2] = [("last", ConcurrentSaves::LastWins), ("merge", ConcurrentSaves::Merge)];
+
 /// The longest `wait_fresh`. Asking the home region takes less time than this from anywhere.
 const WAIT_FRESH_MS_MAX: u64 = 1_000;
 
@@ -19,7 +25,7 @@ pub const SETTINGS: &[Setting] = &[
         help: "How long a session may stay unused if its client does not say",
         form: DURATION_OR_NONE,
         show: |policy| or_none(policy.idle_timeout_ms, show_duration),
-        set: |policy, text| put(&mut policy.idle_timeout_ms, none_or(text, "none", parse_duration)),
+        set: |policy, text| put(&mut policy.idle_timeout_ms, none_or(text, parse_duration)),
     },
     Setting {
         name: "idle_timeout_max",
@@ -27,7 +33,7 @@ pub const SETTINGS: &[Setting] = &[
         help: "The longest idle timeout that a client may ask for",
         form: DURATION_OR_NONE,
         show: |policy| or_none(policy.idle_timeout_ms_max, show_duration),
-        set: |policy, text| put(&mut policy.idle_timeout_ms_max, none_or(text, "none", parse_duration)),
+        set: |policy, text| put(&mut policy.idle_timeout_ms_max, none_or(text, parse_duration)),
     },
     Setting {
         name: "absolute_timeout",
@@ -79,18 +85,8 @@ pub const SETTINGS: &[Setting] = &[
         value: "create|refuse",
         help: "What a SET on a destroyed session does",
         form: "create (as Redis does) or refuse",
-        show: |policy| match policy.after_destroy {
-            AfterDestroy::Create => "create".to_owned(),
-            AfterDestroy::Refuse => "refuse".to_owned(),
-        },
-        set: |policy, text| {
-            let after = match text {
-                "create" => Some(AfterDestroy::Create),
-                "refuse" => Some(AfterDestroy::Refuse),
-                _ => None,
-            };
-            put(&mut policy.after_destroy, after)
-        },
+        show: |policy| word(&AFTER_DESTROY, policy.after_destroy),
+        set: |policy, text| put(&mut policy.after_destroy, meaning(&AFTER_DESTROY, text)),
     },
     Setting {
         name: "size_warn",
@@ -122,7 +118,7 @@ pub const SETTINGS: &[Setting] = &[
         help: "Refuse to create sessions above this many",
         form: "a number, or none",
         show: |policy| or_none(policy.sessions_max, |count| count.to_string()),
-        set: |policy, text| put(&mut policy.sessions_max, none_or(text, "none", |text| text.parse().ok())),
+        set: |policy, text| put(&mut policy.sessions_max, none_or(text, |text| text.parse().ok())),
     },
     Setting {
         name: "max_bytes",
@@ -130,7 +126,7 @@ pub const SETTINGS: &[Setting] = &[
         help: "Refuse to create sessions above this size of all together",
         form: "a size such as 10GiB, or none",
         show: |policy| or_none(policy.bytes_max, show_size),
-        set: |policy, text| put(&mut policy.bytes_max, none_or(text, "none", parse_size)),
+        set: |policy, text| put(&mut policy.bytes_max, none_or(text, parse_size)),
     },
     Setting {
         name: "db",
@@ -148,18 +144,8 @@ pub const SETTINGS: &[Setting] = &[
         value: "opaque|json",
         help: "How values are read: json finds user, labels and fields to redact by their paths",
         form: "opaque or json",
-        show: |policy| match policy.fields {
-            FieldsFormat::Opaque => "opaque".to_owned(),
-            FieldsFormat::Json => "json".to_owned(),
-        },
-        set: |policy, text| {
-            let format = match text {
-                "opaque" => Some(FieldsFormat::Opaque),
-                "json" => Some(FieldsFormat::Json),
-                _ => None,
-            };
-            put(&mut policy.fields, format)
-        },
+        show: |policy| word(&FIELDS, policy.fields),
+        set: |policy, text| put(&mut policy.fields, meaning(&FIELDS, text)),
     },
     Setting {
         name: "user_path",
@@ -212,18 +198,8 @@ pub const SETTINGS: &[Setting] = &[
         value: "anywhere|home",
         help: "Where sessions are read: from any region's copy that is fresh enough, or always in the region that orders them",
         form: "anywhere or home",
-        show: |policy| match policy.reads {
-            Reads::Anywhere => "anywhere".to_owned(),
-            Reads::Home => "home".to_owned(),
-        },
-        set: |policy, text| {
-            let reads = match text {
-                "anywhere" => Some(Reads::Anywhere),
-                "home" => Some(Reads::Home),
-                _ => None,
-            };
-            put(&mut policy.reads, reads)
-        },
+        show: |policy| word(&READS, policy.reads),
+        set: |policy, text| put(&mut policy.reads, meaning(&READS, text)),
     },
     Setting {
         name: "wait_fresh",
@@ -246,18 +222,8 @@ pub const SETTINGS: &[Setting] = &[
         value: "last|merge",
         help: "What becomes of two saves of one session that cross: the last replaces the first, or each changes only the fields that it has changed (with fields = json)",
         form: "last (as in Redis) or merge",
-        show: |policy| match policy.concurrent_saves {
-            ConcurrentSaves::LastWins => "last".to_owned(),
-            ConcurrentSaves::Merge => "merge".to_owned(),
-        },
-        set: |policy, text| {
-            let saves = match text {
-                "last" => Some(ConcurrentSaves::LastWins),
-                "merge" => Some(ConcurrentSaves::Merge),
-                _ => None,
-            };
-            put(&mut policy.concurrent_saves, saves)
-        },
+        show: |policy| word(&SAVES, policy.concurrent_saves),
+        set: |policy, text| put(&mut policy.concurrent_saves, meaning(&SAVES, text)),
     },
     Setting {
         name: "compress",
@@ -283,12 +249,20 @@ fn put<T>(place: &mut T, value: Option<T>) -> Option<()> {
     Some(())
 }
 
+fn word<T: PartialEq>(words: &[(&str, T)], value: T) -> String {
+    words.iter().find(|(_, meant)| *meant == value).map_or("", |(word, _)| word).to_owned()
+}
+
+fn meaning<T: Copy>(words: &[(&str, T)], text: &str) -> Option<T> {
+    words.iter().find(|(word, _)| *word == text).map(|(_, meant)| *meant)
+}
+
 fn or_none(value: u64, show: fn(u64) -> String) -> String {
     if value == 0 { "none".to_owned() } else { show(value) }
 }
 
-fn none_or(text: &str, none: &str, parse: fn(&str) -> Option<u64>) -> Option<u64> {
-    if text == none { Some(0) } else { parse(text) }
+fn none_or(text: &str, parse: fn(&str) -> Option<u64>) -> Option<u64> {
+    if text == "none" { Some(0) } else { parse(text) }
 }
 
 fn list(text: &str) -> impl Iterator<Item = &str> {
