@@ -1,6 +1,6 @@
 //! What is configured, as a file that can be used again and as JSON, with where each value is from.
 
-use super::{Given, KEYS, Key, NodeConfig, Texts, environment_name, raw_values::Source};
+use super::{Given, KEYS, Key, NodeConfig, Texts, environment_name, source::Source};
 use serde_json::json;
 use sojourn_core::{control::FailoverMode, region::Addresses};
 use sojourn_storage::env::machine_memory_bytes;
@@ -102,12 +102,7 @@ impl NodeConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::ConfigFile;
-
-    fn given(pairs: &[(&str, &str)]) -> Given {
-        let texts: Texts = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        texts.into()
-    }
+    use crate::config::{ConfigFile, tests::texts};
 
     #[test]
     fn what_is_described_is_a_file_that_says_the_same() {
@@ -121,7 +116,7 @@ mod tests {
             ("listen.http", "127.0.0.1:9"),
             ("world.lease", "20s"),
         ];
-        let given = given(&pairs);
+        let given = Given::from(texts(&pairs));
         let derived = given.node().expect("a good configuration").derived();
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("node.toml");
@@ -144,7 +139,7 @@ mod tests {
     #[test]
     fn secrets_are_not_shown() {
         let [secret, before] = ["0123456789abcdef0123456789abcdef", "0123456789abcdef0123456789abcdee"];
-        let given = given(&[("world.secret", secret), ("world.secret_before", before)]);
+        let given = Given::from(texts(&[("world.secret", secret), ("world.secret_before", before)]));
         let json = describe_as_json(&given, Some(&Texts::new()));
         assert_eq!(json["world.secret"], json!({"value": null, "from": "--world-secret"}));
         assert_eq!(json["region.shards"], json!({"value": 4, "from": "default"}));

@@ -1,6 +1,6 @@
 //! The nodes of the region as the configuration lists them, which of them this one is, and where it therefore listens.
 
-use super::{ConfigError, Listen, forms, keys, places, raw_values::Source};
+use super::{ConfigError, Listen, forms, keys, places, source::Source};
 use sojourn_core::{
     NodeId,
     region::{Addresses, Member},

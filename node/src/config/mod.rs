@@ -15,6 +15,7 @@ mod members;
 mod places;
 mod raw_values;
 mod saved_text;
+mod source;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -27,13 +28,13 @@ pub use file::ConfigFile;
 pub use forms::Form;
 pub use geo::GeoConfig;
 pub use keys::{KEYS, Key, environment_name, flag_name};
-pub use raw_values::{Given, Texts, read_environment};
+pub use raw_values::{Given, read_environment};
+pub use source::Texts;
 pub use traces::TracingConfig;
 pub use world::{USUAL_REGIONS, WorldConfig, WorldSecret};
 
 use crate::telemetry::{LogFormat, LogOptions};
 use members::Members;
-use raw_values::Source;
 use sojourn_consensus::certificates::{ClientTlsOptions, Files};
 use sojourn_core::{
     NodeId, RegionId,
@@ -41,6 +42,7 @@ use sojourn_core::{
     routing::{Coordinates, coordinates_of_region},
 };
 use sojourn_gateway::notation::show_size;
+use source::Source;
 use std::{net::SocketAddr, num::NonZero, path::PathBuf};
 
 /// The least that the log may take: two segments.

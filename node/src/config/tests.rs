@@ -4,7 +4,7 @@ use super::*;
 
 const FOUNDERS: &str = "1:na-0=127.0.0.1:7403/127.0.0.1:7401/127.0.0.1:7400/127.0.0.1:7402";
 
-fn texts(pairs: &[(&str, &str)]) -> Texts {
+pub(super) fn texts(pairs: &[(&str, &str)]) -> Texts {
     pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 

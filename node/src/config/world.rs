@@ -200,13 +200,12 @@ impl WorldConfig {
 
 #[cfg(test)]
 mod tests {
-    use crate::config::{NodeConfig, Texts};
+    use crate::config::{NodeConfig, tests::texts};
     use sojourn_consensus::peers::OutboundProxy;
     use sojourn_core::control::FailoverMode;
 
     fn with(pairs: &[(&str, &str)]) -> Result<NodeConfig, String> {
-        let texts: Texts = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        NodeConfig::from_texts(&[&texts]).map_err(|error| error.to_string())
+        NodeConfig::from_texts(&[&texts(pairs)]).map_err(|error| error.to_string())
     }
 
     const REGIONS: (&str, &str) = ("world.regions", "0:na=127.0.0.1:7403, 1:eu=127.0.0.1:7503/127.0.0.1:7513");

@@ -1,6 +1,6 @@
 //! Regions that gain sessions so quickly that somebody has to stop it.
 
-use super::{by_troubles, kinds, remedy, thresholds::Thresholds};
+use super::{kinds, remedy, thresholds::Thresholds, topic::by_troubles};
 use sojourn_gateway::{
     health::{CallerLoad, Finding, Seen, SeenRegion},
     http::api::stats::{Stats, TurnoverStats},

@@ -1,6 +1,6 @@
 //! Requests that take long, and nodes that have too much to do.
 
-use super::{by_stats, kinds, remedy, thresholds::Thresholds};
+use super::{kinds, remedy, thresholds::Thresholds, topic::by_stats};
 use sojourn_gateway::health::{Finding, Seen};
 
 pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {

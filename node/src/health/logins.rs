@@ -1,6 +1,6 @@
 //! Logins that are refused again and again.
 
-use super::{by_troubles, kinds, remedy, thresholds::Thresholds};
+use super::{kinds, remedy, thresholds::Thresholds, topic::by_troubles};
 use sojourn_gateway::health::{Finding, Seen};
 use std::collections::BTreeMap;
 

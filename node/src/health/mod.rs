@@ -26,19 +26,16 @@ mod requests;
 mod secrets;
 mod settings;
 pub mod thresholds;
+mod topic;
 mod versions;
 
 pub use certificates::AUTHORITY;
+pub use topic::tells_troubles;
 
-use sojourn_gateway::{
-    health::{Finding, Seen, SeenRegion, Severity},
-    http::api::stats::Stats,
-};
+use sojourn_gateway::health::{Finding, Seen, Severity};
 use std::sync::LazyLock;
 use thresholds::Thresholds;
-
-/// Finds what is unwell about a topic; `None` if nothing is known about it.
-type Judge = fn(&Seen, &Thresholds) -> Option<Vec<Finding>>;
+use topic::Judge;
 
 /// All topics.
 const TOPICS: [(&str, Judge); 19] = [
@@ -76,27 +73,6 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Judgement {
 pub fn findings(seen: &Seen) -> Vec<Finding> {
     static USUAL: LazyLock<Thresholds> = LazyLock::new(Thresholds::usual);
     judge(seen, &USUAL).findings().map(|(_, finding)| finding.clone()).collect()
-}
-
-/// Judges each region by its sessions and requests; `None` if none has told them.
-fn by_stats<F: IntoIterator<Item = Finding>>(
-    seen: &Seen,
-    judge: impl Fn(&SeenRegion, &Stats) -> F,
-) -> Option<Vec<Finding>> {
-    let mut known = seen.regions.iter().filter_map(|region| Some((region, region.stats.as_ref()?))).peekable();
-    known.peek()?;
-    Some(known.flat_map(|(region, stats)| judge(region, stats)).collect())
-}
-
-/// Whether a region's nodes tell each other what goes wrong for their clients, which came with format 10.
-pub fn tells_troubles(region: &SeenRegion) -> bool {
-    let mut formats = region.upgrade.iter().flat_map(|upgrade| &upgrade.regions);
-    !formats.any(|formats| formats.region == region.name() && formats.written_format < 10)
-}
-
-/// As [`by_stats`], for what nodes of earlier builds do not tell: where nothing is found, nothing is known.
-fn by_troubles(seen: &Seen, judge: impl Fn(&SeenRegion, &Stats) -> Option<Finding>) -> Option<Vec<Finding>> {
-    by_stats(seen, judge).filter(|found| !found.is_empty() || seen.regions.iter().all(tells_troubles))
 }
 
 impl Judgement {

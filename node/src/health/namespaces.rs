@@ -1,6 +1,6 @@
 //! Namespaces at their limits: too many sessions, or too large ones.
 
-use super::{by_stats, kinds, remedy, thresholds::Thresholds};
+use super::{kinds, remedy, thresholds::Thresholds, topic::by_stats};
 use sojourn_core::policy::Policy;
 use sojourn_gateway::{
     health::{Finding, RefusedSave, Seen, SeenRegion},

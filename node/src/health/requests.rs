@@ -1,7 +1,9 @@
 //! Requests that get no answer, whatever the cause.
 
 use super::{
-    Judge, by_troubles, disks, kinds, leaders, migrations, nodes, regions, remedy, settings, thresholds::Thresholds,
+    disks, kinds, leaders, migrations, nodes, regions, remedy, settings,
+    thresholds::Thresholds,
+    topic::{Judge, by_troubles},
 };
 use sojourn_gateway::health::{Cause, Finding, Seen, Severity};
 
