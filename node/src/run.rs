@@ -179,7 +179,8 @@ impl Running {
             |protocol| client_tls.as_ref().map(|tls| PortTls { tls: tls.clone(), protocol, is_open: config.insecure });
         let connections = Arc::new(OpenConnections::new(config.address_connections_max));
         let http_options = (shares.http, port_tls(Protocol::Http), connections.clone());
-        let http = tokio::spawn(endpoint.clone().serve(listeners.http, http_options, is_set(stopped.clone())));
+        let http =
+            tokio::spawn(endpoint.clone().serve(listeners.http, http_options, Box::pin(is_set(stopped.clone()))));
         let geo = match &config.geo.database {
             Some(file) => Geo::open(&env, file).await?,
             None => Geo::built_in()?,
@@ -296,9 +297,8 @@ impl Running {
         let options = GrpcOptions {
             connections_max: shares.grpc,
             tls: port_tls(Protocol::Grpc),
-            audit: Some(audit.clone()),
-            slow: Some(slow.clone()),
-            ..GrpcOptions::default()
+            audit: audit.clone(),
+            slow: slow.clone(),
         };
         let grpc = sojourn_gateway::grpc::serve(listeners.grpc, (api, gatekeeper.clone()), options, closing.clone());
         let options = RespOptions {

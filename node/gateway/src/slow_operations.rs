@@ -2,11 +2,12 @@
 //!
 //! Redis's own `SLOWLOG` is apart from this: its tools set its limit, and empty it.
 
+use crate::http::api::SlowOperation;
 use axum::http::HeaderMap;
 use parking_lot::Mutex;
 use sojourn_cluster::region::backend::Backend;
 use sojourn_consensus::trace::{self, Served, TraceParent, Tracer, Wait};
-use sojourn_core::{Key, NamespaceId, Stamp};
+use sojourn_core::{Key, NamespaceId};
 use std::{collections::VecDeque, fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 /// How many slow operations are kept.
@@ -18,7 +19,7 @@ pub struct SlowOperations {
     /// How long an operation takes that is slow; none is if this is zero.
     slow_after: Duration,
     backend: Arc<dyn Backend>,
-    latest: Mutex<VecDeque<SlowOperation>>,
+    latest: Mutex<VecDeque<Noted>>,
 }
 
 /// What a client has asked for.
@@ -36,28 +37,9 @@ pub struct Operation {
     pub client: Option<SocketAddr>,
 }
 
-/// An operation that took long.
-#[derive(Clone, Debug)]
-pub struct SlowOperation {
-    /// When it ended.
-    pub at: Stamp,
-    /// How long it took.
-    pub took: Duration,
-    /// See [`Operation::protocol`].
-    pub protocol: &'static str,
-    /// See [`Operation::name`].
-    pub name: String,
-    /// The name of the namespace.
-    pub namespace: Option<String>,
-    /// The hash under which lists and the audit log show the session, too.
-    pub session: Option<String>,
-    /// The client's address.
-    pub client: Option<SocketAddr>,
-    /// For what it has waited, the longest first.
-    pub waits: Vec<Wait>,
-    /// The trace that it belongs to.
-    pub trace: Option<u128>,
-}
+/// An operation that took long, and for what it has waited, the longest first. The waits are put into it when it is shown,
+/// since the names of their nodes may be known only then.
+pub type Noted = (SlowOperation, Vec<Wait>);
 
 impl fmt::Debug for SlowOperations {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -96,30 +78,41 @@ impl SlowOperations {
         let key = key.or_else(|| story.session.take());
         let session = key.map(|key| format!("#{:016x}", region.mint_key.stand_in(key.namespace(), key.id())));
         let namespace = namespace.and_then(|id| region.namespaces.get(&id)).map(|namespace| namespace.name.clone());
+        let client = client.map(|client| client.to_string());
         if story.is_slow {
-            let (at, waits, trace) = (self.backend.now_ms(), story.waits.clone(), story.trace());
+            let waits = story.waits.clone();
             let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
             tracing::debug!(protocol, operation = name, namespace, session, took_ms, ?waits, "an operation was slow");
-            let (name, namespace, session) = (name.clone(), namespace.clone(), session.clone());
-            self.add(SlowOperation { at, took, protocol, name, namespace, session, client, waits, trace });
+            let slow = SlowOperation {
+                at: self.backend.now_ms(),
+                took_ms,
+                protocol: protocol.to_owned(),
+                operation: name.clone(),
+                namespace: namespace.clone(),
+                session: session.clone(),
+                client: client.clone(),
+                waits: Vec::new(),
+                trace: story.trace().map(|trace| format!("{trace:032x}")),
+            };
+            self.add((slow, waits));
         }
         let facts = [
             ("protocol", Some(protocol.to_owned())),
             ("namespace", namespace),
             ("session", session),
-            ("client", client.map(|client| client.to_string())),
+            ("client", client),
         ];
         story.tell(name, took, facts.into_iter().filter_map(|(fact, value)| Some((fact, value?))).collect());
     }
 
-    fn add(&self, slow: SlowOperation) {
+    fn add(&self, slow: Noted) {
         let mut latest = self.latest.lock();
         latest.push_front(slow);
         latest.truncate(KEPT);
     }
 
     /// The latest slow operations, the newest first.
-    pub fn latest(&self) -> Vec<SlowOperation> {
+    pub fn latest(&self) -> Vec<Noted> {
         self.latest.lock().iter().cloned().collect()
     }
 }

@@ -2,10 +2,7 @@
 //!
 //! Only the end of the newest file is ever changed: lines are added there, and what a crash left of a line is cut off.
 
-use super::{
-    AuditOptions,
-    line::{Draft, Entry, Line, Link, Target},
-};
+use super::line::{Draft, Entry, Line, Link, Target};
 use crate::notation::escape;
 use serde::Deserialize;
 use sojourn_storage::env::{Disk, DiskFile, Env};
@@ -28,6 +25,27 @@ const FILES: u64 = 16;
 
 /// How much of a file is searched for its last whole line, in bytes. More than is written at once.
 const TAIL_BYTES: u64 = 2 << 20;
+
+/// The size of the log, unless it is told another one.
+pub const BYTES_MAX: u64 = 256 << 20;
+
+/// Where the log of a node is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AuditOptions {
+    /// The directory, which nothing else uses.
+    pub directory: PathBuf,
+    /// The node's name.
+    pub node: String,
+    /// The size from which on the oldest lines are removed, in bytes.
+    pub bytes_max: u64,
+}
+
+impl AuditOptions {
+    /// Options with the default size.
+    pub fn new(directory: PathBuf, node: String) -> Self {
+        Self { directory, node, bytes_max: BYTES_MAX }
+    }
+}
 
 /// The files of the log by the number of their first line, oldest first.
 pub fn files(disk: &dyn Disk, directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {

@@ -20,7 +20,7 @@ const TEXT_CHARS_MAX: usize = 500;
 /// What an action concerns, by kind: `namespace`, `session`, `node` and so on. Sessions and their users are hashes.
 pub type Target = BTreeMap<String, String>;
 
-/// Who does something. It is read from a request's extensions.
+/// Who does something.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Who {
     /// The name, or [`Who::LOCAL`].

@@ -17,6 +17,7 @@ mod verify;
 mod writer;
 
 pub use actions::{Action, Kind};
+pub use chain::AuditOptions;
 pub use date::rfc3339;
 pub use ending::Ending;
 pub use line::{Entry, LOGIN, Line, Outcome, PORT, Target, Who};
@@ -36,29 +37,8 @@ use std::{
 use tokio::sync::{mpsc, oneshot};
 use writer::{End, Job};
 
-/// The size of the log, unless it is told another one.
-const BYTES_MAX: u64 = 256 << 20;
-
 /// How many lines wait to be written; whoever has another one waits, too.
 const QUEUE_MAX: usize = 1_024;
-
-/// Where the log of a node is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AuditOptions {
-    /// The directory, which nothing else uses.
-    pub directory: PathBuf,
-    /// The node's name.
-    pub node: String,
-    /// The size from which on the oldest lines are removed, in bytes.
-    pub bytes_max: u64,
-}
-
-impl AuditOptions {
-    /// Options with the default size.
-    pub fn new(directory: PathBuf, node: String) -> Self {
-        Self { directory, node, bytes_max: BYTES_MAX }
-    }
-}
 
 /// Why something is not in the log. [`AuditError::mend`] says what to do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,6 +1,6 @@
 //! The log on a disk that becomes full, loses power, or is written to by others.
 
-use super::*;
+use super::{chain::BYTES_MAX, *};
 use sojourn_storage::env::{
     PlantedBugs,
     simulated::{ManualClock, SimulatedDisk, VirtualEnv},

@@ -40,12 +40,12 @@ pub struct AuthLayer<S> {
 struct Door {
     api: Arc<Api>,
     gate: Arc<Gatekeeper>,
-    slow: Option<Arc<SlowOperations>>,
+    slow: Arc<SlowOperations>,
 }
 
 impl<S> AuthLayer<S> {
     /// Passes calls on to `service` if `api` accepts their credentials. Those that take long are noted in `slow`.
-    pub fn new(service: S, (api, gate): (Arc<Api>, Arc<Gatekeeper>), slow: Option<Arc<SlowOperations>>) -> Self {
+    pub fn new(service: S, (api, gate): (Arc<Api>, Arc<Gatekeeper>), slow: Arc<SlowOperations>) -> Self {
         Self { service, door: Door { api, gate, slow } }
     }
 }
@@ -78,7 +78,7 @@ where
         let copy = self.service.clone();
         let mut service = std::mem::replace(&mut self.service, copy);
         let door = self.door.clone();
-        let followed = door.slow.as_ref().map(|slow| slow.request(request.headers())).unwrap_or_default();
+        let followed = door.slow.request(request.headers());
         Box::pin(followed.run(async move {
             let name = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
             let caller = Caller::of(request.headers(), request.extensions(), |address| door.gate.trusts(address));
@@ -119,10 +119,8 @@ impl Door {
             }
             Err(status) => Err(status),
         };
-        if let Some(slow) = &self.slow {
-            let (protocol, key) = ("grpc", None);
-            slow.end(began.elapsed(), || Operation { protocol, name: name.to_owned(), namespace, key, client });
-        }
+        let (protocol, key) = ("grpc", None);
+        self.slow.end(began.elapsed(), || Operation { protocol, name: name.to_owned(), namespace, key, client });
         answered
     }
 }
@@ -153,7 +151,7 @@ impl Pipelined {
     where
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        let followed = self.door.slow.as_ref().map(|slow| slow.connection()).unwrap_or_default();
+        let followed = self.door.slow.connection();
         let caller = self.caller.for_call(timeout_ms, end_user);
         let handle = async |entered| {
             let mut request = Request::new(message);

@@ -26,35 +26,24 @@ use std::{sync::Arc, time::Duration};
 use tokio::{net::TcpListener, sync::watch};
 use tonic::transport::Server;
 
-/// Limits of the gRPC endpoint.
+/// Options of the gRPC endpoint.
 #[derive(Clone)]
 pub struct GrpcOptions {
     /// The most connections; more wait to be accepted.
     pub connections_max: usize,
-    /// Concurrent calls on one connection; more wait at the client.
-    pub calls_per_connection_max: u32,
-    /// How long running calls may take to finish when the node stops.
-    pub stop_within: Duration,
     /// The certificate for clients, if there is one.
     pub tls: Option<PortTls>,
     /// Where it is recorded who ends all sessions of a user or of a namespace.
-    pub audit: Option<Audit>,
+    pub audit: Audit,
     /// Where slow calls are noted.
-    pub slow: Option<Arc<SlowOperations>>,
+    pub slow: Arc<SlowOperations>,
 }
 
-impl Default for GrpcOptions {
-    fn default() -> Self {
-        Self {
-            connections_max: 20_000,
-            calls_per_connection_max: 256,
-            stop_within: Duration::from_secs(2),
-            tls: None,
-            audit: None,
-            slow: None,
-        }
-    }
-}
+/// Concurrent calls on one connection; more wait at the client.
+const CALLS_PER_CONNECTION_MAX: u32 = 256;
+
+/// How long running calls may take to finish when the node stops.
+const STOP_WITHIN: Duration = Duration::from_secs(2);
 
 /// HTTP/2 flow-control windows: bytes that a client may send before the node has read them, per call and per
 /// connection.
@@ -88,7 +77,7 @@ async fn serve_until(
     options: GrpcOptions,
     closing: watch::Receiver<bool>,
 ) -> Result<(), tonic::transport::Error> {
-    let GrpcOptions { connections_max, calls_per_connection_max, stop_within, tls, audit, slow } = options;
+    let GrpcOptions { connections_max, tls, audit, slow } = options;
     let service = SessionsServer::new(SessionsService::new(api.clone(), audit, closing.clone()))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
@@ -97,7 +86,7 @@ async fn serve_until(
     // There is nothing else here, so no router has to look for the service with each call.
     let service = AuthLayer::new(service, (api, gate), slow);
     let server = Server::builder()
-        .max_concurrent_streams(calls_per_connection_max)
+        .max_concurrent_streams(CALLS_PER_CONNECTION_MAX)
         .initial_stream_window_size(CALL_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_max_header_list_size(METADATA_BYTES_MAX)
@@ -110,7 +99,7 @@ async fn serve_until(
         () = is_set(closing) => {}
     }
     // Calls that take longer are cut off with their connections.
-    tokio::time::timeout(stop_within, server).await.unwrap_or(Ok(()))
+    tokio::time::timeout(STOP_WITHIN, server).await.unwrap_or(Ok(()))
 }
 
 /// What another port of the node tells a gRPC client: `clients` says whom that one is for.

@@ -24,7 +24,7 @@ use tonic::{Request, Response, Status, Streaming, async_trait};
 #[derive(Clone)]
 pub struct SessionsService {
     api: Arc<Api>,
-    audit: Option<Audit>,
+    audit: Audit,
     closing: watch::Receiver<bool>,
 }
 
@@ -32,14 +32,14 @@ type Answer<T> = Result<Response<T>, Status>;
 
 impl SessionsService {
     /// Serves calls from `api`. Streams end when `closing` is set.
-    pub fn new(api: Arc<Api>, audit: Option<Audit>, closing: watch::Receiver<bool>) -> Self {
+    pub fn new(api: Arc<Api>, audit: Audit, closing: watch::Receiver<bool>) -> Self {
         Self { api, audit, closing }
     }
 
     /// Has the audit log say how a call ends that concerns others than the user of one session.
     fn ending<Q>(&self, request: &Request<Q>, action: &'static str, users: &[(&'static str, &[u8])]) -> Option<Ending> {
-        let (audit, entered) = self.audit.clone().zip(request.extensions().get::<Authenticated>())?;
-        Some(Ending::new(audit, entered.entry(action, users)))
+        let entered = request.extensions().get::<Authenticated>()?;
+        Some(Ending::new(self.audit.clone(), entered.entry(action, users)))
     }
 
     /// The same for a new id with which a user begins or ceases to act as another one.
@@ -182,7 +182,7 @@ impl Sessions for SessionsService {
     }
 
     async fn topology(&self, request: Request<v1::TopologyRequest>) -> Answer<v1::TopologyResponse> {
-        self.answer(request, |api, _room, Nothing| Box::pin(future::ready(Ok(topology::ClusterView(api.topology())))))
+        self.answer(request, |api, _room, Nothing| Box::pin(future::ready(Ok(topology::response(api.topology())))))
             .await
     }
 

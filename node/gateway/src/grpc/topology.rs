@@ -6,25 +6,21 @@ use sojourn_proto::sessions::v1;
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The topology that this node knows, and the node's time.
-pub struct ClusterView(pub (Arc<Topology>, Stamp));
-
-impl From<ClusterView> for v1::TopologyResponse {
-    fn from(ClusterView((topology, now)): ClusterView) -> Self {
-        let Topology { region, this_node, coordinator: _, shards, elsewhere } = &*topology;
-        let range = |(first, last, shard): (u16, u16, ShardId)| v1::SlotRange {
-            first: first.into(),
-            last: last.into(),
-            shard: shard.0,
-        };
-        Self {
-            region: region.name.clone(),
-            node: this_node.0,
-            now_ms: now,
-            nodes: region.members.values().map(node).collect(),
-            slots: region.slots.ranges().into_iter().map(range).collect(),
-            shards: shards.iter().map(shard).collect(),
-            regions: elsewhere.iter().map(other).collect(),
-        }
+pub fn response((topology, now): (Arc<Topology>, Stamp)) -> v1::TopologyResponse {
+    let Topology { region, this_node, coordinator: _, shards, elsewhere } = &*topology;
+    let range = |(first, last, shard): (u16, u16, ShardId)| v1::SlotRange {
+        first: first.into(),
+        last: last.into(),
+        shard: shard.0,
+    };
+    v1::TopologyResponse {
+        region: region.name.clone(),
+        node: this_node.0,
+        now_ms: now,
+        nodes: region.members.values().map(node).collect(),
+        slots: region.slots.ranges().into_iter().map(range).collect(),
+        shards: shards.iter().map(shard).collect(),
+        regions: elsewhere.iter().map(other).collect(),
     }
 }
 

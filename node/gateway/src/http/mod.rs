@@ -4,6 +4,7 @@ mod admin;
 pub mod api;
 mod dashboard;
 mod metrics;
+mod node;
 mod probes;
 mod starting;
 
@@ -16,7 +17,6 @@ use crate::{
     metrics::Metrics,
     slow_operations::SlowOperations,
 };
-use admin::BrowserLogins;
 use axum::{
     Extension, Router,
     extract::{Request, State},
@@ -25,16 +25,15 @@ use axum::{
 };
 use dashboard::Watcher;
 use futures::future::{BoxFuture, FutureExt};
+use node::Node;
 use parking_lot::Mutex;
 use sojourn_cluster::{
-    region::{RegionNode, admin::Admin, backend::Backend, requests::quota::Quota},
+    region::RegionNode,
     world::{control::Control, routing::home_choice::HomeChooser},
 };
 use sojourn_consensus::certificates::Protocol;
-use sojourn_core::{NodeId, RegionId};
 use sojourn_migrate::Migrations;
 use std::{
-    collections::BTreeMap,
     convert::Infallible,
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
@@ -44,46 +43,6 @@ use tower_service::Service;
 
 /// How long requests may take to finish when the node stops.
 const STOP_WITHIN: Duration = Duration::from_secs(2);
-
-/// What the handlers work with.
-#[derive(Clone)]
-struct Node {
-    backend: Arc<dyn Backend>,
-    /// The same with values as they are stored.
-    stored: Arc<dyn Backend>,
-    admin: Arc<dyn Admin>,
-    metrics: Arc<Metrics>,
-    home_chooser: Arc<HomeChooser>,
-    migrations: Migrations,
-    /// The control group; `None` in a world of one region.
-    control: Option<Control>,
-    /// The sizes of namespaces, to enforce their limits.
-    quota: Arc<Quota>,
-    /// Checks logins.
-    gate: Arc<Gatekeeper>,
-    /// Who has logged in with a browser.
-    logins: Arc<BrowserLogins>,
-    /// See [`HttpOptions::open`].
-    open: bool,
-    /// What is done is recorded there first.
-    audit: Audit,
-    slow: Arc<SlowOperations>,
-    /// When the node had read its state.
-    started: Instant,
-    /// What the nodes of other regions are called, as far as these have told.
-    names: Arc<Mutex<BTreeMap<RegionId, BTreeMap<NodeId, String>>>>,
-}
-
-impl Node {
-    /// The name of a node of any region, if that is known.
-    fn name_of(&self, region: RegionId, node: NodeId) -> Option<String> {
-        let own = self.backend.region();
-        if region == own.region {
-            return Some(own.members.get(&node)?.name.clone());
-        }
-        self.names.lock().get(&region)?.get(&node).cloned()
-    }
-}
 
 /// Options of the HTTP endpoint.
 #[derive(Clone)]
@@ -169,18 +128,10 @@ impl Endpoint {
         self: Arc<Self>,
         listener: TcpListener,
         (connections_max, tls, open): (usize, Option<PortTls>, Arc<OpenConnections>),
-        stop: impl Future<Output = ()> + Send + 'static,
-    ) -> BoxFuture<'static, std::io::Result<()>> {
-        self.serve_until(listener, Port { protocol: Protocol::Http, connections_max, tls, open }, Box::pin(stop))
-    }
-
-    /// Boxed, so that connections are compiled in this crate and not where they are served.
-    fn serve_until(
-        self: Arc<Self>,
-        listener: TcpListener,
-        port: Port,
         stop: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, std::io::Result<()>> {
+        // Boxed, so that connections are compiled in this crate and not where they are served.
+        let port = Port { protocol: Protocol::Http, connections_max, tls, open };
         let starting = starting::routes(self.clone());
         let routes = Router::new().fallback(async move |request| self.answer(&starting, request).await);
         let service = routes.into_make_service_with_connect_info::<Peer>();

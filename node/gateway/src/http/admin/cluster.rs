@@ -8,7 +8,10 @@ use crate::http::{
 };
 use axum::{Extension, Json, extract::State, http::StatusCode};
 use sojourn_cluster::region::admin::status::GroupName;
-use sojourn_core::{NodeId, ShardId, region::Member};
+use sojourn_core::{
+    NodeId, ShardId,
+    region::{Member, RegionCommand, RegionOutcome},
+};
 use std::sync::Arc;
 
 const DONE: Json<Done> = Json(Done { done: true });
@@ -44,6 +47,14 @@ pub async fn transfer(State(node): State<Node>, body: Body<Transfer>) -> Answer<
     tracing::info!(target: "audit", group, to, "a lead is handed over");
     node.admin.transfer_leader(group_name(&group)?, node_id(&node, &to)?).await?;
     Ok(DONE)
+}
+
+/// Changes the region's agreed state.
+pub(super) async fn agree(node: &Node, command: RegionCommand) -> Result<RegionOutcome, HttpError> {
+    match node.backend.change_region(command).await? {
+        RegionOutcome::Refused(refusal) => Err(refusal.into()),
+        outcome => Ok(outcome),
+    }
 }
 
 pub(super) fn node_id(node: &Node, name: &str) -> Result<NodeId, HttpError> {

@@ -2,10 +2,7 @@
 //!
 //! Every region has a copy of every entry, so any node of any region answers for the world.
 
-use super::{
-    Body, HttpError, namespaces,
-    sessions::{begin, cursor, other_version, position_in, read, region_name, shards, stand_in},
-};
+use super::{Body, HttpError, error::other_version, namespaces, scan::Scan, sessions::stand_in};
 use crate::{
     http::{
         Node,
@@ -17,7 +14,7 @@ use axum::{Json, extract::State};
 use sojourn_core::{
     Answer, Fields, Key, NamespaceId, Projection, Query, ShardId,
     ids::NEVER,
-    query::{Cursor, Filter, Line},
+    query::{Filter, Line},
     state::{self, JOURNAL},
 };
 use std::time::Duration;
@@ -40,9 +37,9 @@ pub async fn list(State(node): State<Node>, body: Body<ListConflicts>) -> Result
     let namespace = namespace.map(|name| namespaces::find(&node, &name)).transpose()?.map(|namespace| namespace.id);
     let wanted = Wanted { namespace, user: user.map(|user| unescape(&user)) };
     let limit = limit.unwrap_or(LIMIT).clamp(1, LIMIT_MAX);
-    let shards: Vec<ShardId> = shards(&node).into_iter().collect();
-    let first = from.or(shards.first().map(|shard| begin(*shard)));
-    let mut page = Conflicts { conflicts: Vec::new(), now: node.backend.now_ms(), next: first };
+    // Entries come in the order in which they were written, since the scan is by deadline and all are kept for the same time.
+    let scan = Scan::new(&node, JOURNAL, Filter { expiring_before: Some(NEVER), ..Filter::default() });
+    let mut page = Conflicts { conflicts: Vec::new(), now: node.backend.now_ms(), next: from.or(scan.first()) };
     let (mut looked, mut bytes) = (0, 0);
     while let Some(place) = page.next {
         let left = limit.saturating_sub(page.conflicts.len() as u64);
@@ -50,13 +47,12 @@ pub async fn list(State(node): State<Node>, body: Body<ListConflicts>) -> Result
             break;
         }
         let shard = ShardId(place.shard);
-        let (lines, next) = lines(&node, place, left.min(AT_ONCE)).await?;
-        let after = shards.iter().find(|other| **other > shard).map(|shard| begin(*shard));
-        page.next = next.map(|cursor| position_in(shard, cursor)).or(after);
+        let (lines, next) = scan.page(place, left.min(AT_ONCE)).await?;
+        page.next = next;
         for line in lines {
             let key = Key::new(JOURNAL, &line.id)?;
             if bytes >= PAGE_BYTES_MAX {
-                page.next = Some(position_in(shard, position(&key, &line)));
+                page.next = Some(position(shard, &key, &line));
                 break;
             }
             looked += 1;
@@ -71,13 +67,10 @@ pub async fn list(State(node): State<Node>, body: Body<ListConflicts>) -> Result
 /// All entries about one session. They are in its slot.
 pub(super) async fn of_session(node: &Node, key: &Key) -> Result<Vec<Conflict>, HttpError> {
     let (slot, shard) = (key.slot().number(), node.backend.region().slots.shard(key.slot()));
-    let (mut found, mut next) = (Vec::new(), Some(Cursor { slot, ..Cursor::default() }));
-    while let Some(from) = next.filter(|from| from.slot == slot) {
-        let (filter, from) = (Filter::default(), Some(from));
-        let query = Query::Scan { namespace: JOURNAL, filter, from, count: AT_ONCE, until: None };
-        let Answer::Page { lines, next: after } = read(node, Some(shard), query).await? else {
-            return Err(other_version());
-        };
+    let scan = Scan::new(node, JOURNAL, Filter::default());
+    let (mut found, mut next) = (Vec::new(), Some(Place { shard: shard.0, slot, ..Place::default() }));
+    while let Some(from) = next.filter(|from| from.shard == shard.0 && from.slot == slot) {
+        let (lines, after) = scan.page(from, AT_ONCE).await?;
         for line in lines {
             let place = Key::new(JOURNAL, &line.id)?;
             if place.slot() == key.slot() {
@@ -110,27 +103,16 @@ impl Wanted {
     }
 }
 
-/// A range of a shard's entries, without their content. They come in the order in which they were written, since the
-/// scan is by deadline and all entries are kept for the same time.
-async fn lines(node: &Node, place: Place, count: u64) -> Result<(Vec<Line>, Option<Cursor>), HttpError> {
-    let filter = Filter { expiring_before: Some(NEVER), ..Filter::default() };
-    let query = Query::Scan { namespace: JOURNAL, filter, from: cursor(place), count, until: None };
-    match read(node, Some(ShardId(place.shard)), query).await? {
-        Answer::Page { lines, next } => Ok((lines, next)),
-        _other => Err(other_version()),
-    }
-}
-
 /// The position of an entry in the scan's order.
-fn position(key: &Key, line: &Line) -> Cursor {
+fn position(shard: ShardId, key: &Key, line: &Line) -> Place {
     let deadline = line.view.idle_deadline.min(line.view.absolute_deadline);
-    Cursor { deadline, slot: key.slot().number(), hash: key.hash() }
+    Place { shard: shard.0, deadline, slot: key.slot().number(), hash: key.hash() }
 }
 
 /// The content of an entry. `None` if it has expired in the meantime.
 async fn entry(node: &Node, shard: ShardId, key: Key) -> Result<Option<state::Conflict>, HttpError> {
     let query = Query::Get { key, projection: Projection::Whole };
-    match read(node, Some(shard), query).await? {
+    match node.backend.read_one(Some(shard), query).await? {
         Answer::Record(view) => Ok(view.and_then(|view| state::Conflict::from_fields(&view.fields))),
         _other => Err(other_version()),
     }
@@ -152,5 +134,5 @@ fn shown(node: &Node, mut conflict: state::Conflict, show_ids: bool, values: boo
     let (namespace, id) = (conflict.key.namespace(), conflict.key.id());
     let name = region.namespaces.get(&namespace).map_or_else(|| namespace.0.to_string(), |known| known.name.clone());
     let session = if show_ids { escape(id) } else { stand_in(&region.mint_key, namespace, id) };
-    Conflict::of(&conflict, (name, session), values, |region| region_name(node, region))
+    Conflict::of(&conflict, (name, session), values, |region| node.region_name(region))
 }

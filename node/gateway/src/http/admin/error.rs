@@ -10,6 +10,12 @@ use axum::{
 use sojourn_cluster::region::{admin::AdminError, backend::Unavailable};
 use sojourn_core::{Refusal, ids::KeyError, region::RegionRefusal};
 
+/// The body of a request, as a handler gets it.
+pub type Body<T> = Result<Json<T>, JsonRejection>;
+
+/// What most handlers return.
+pub type Answer<T> = Result<Json<T>, HttpError>;
+
 /// The answer to a request that failed.
 #[derive(Debug)]
 pub struct HttpError {
@@ -28,6 +34,15 @@ impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
         (self.status, Json(self.problem)).into_response()
     }
+}
+
+/// The error if a shard's answer is not of the kind that was asked for.
+pub fn other_version() -> HttpError {
+    HttpError::new(
+        StatusCode::BAD_GATEWAY,
+        "a node of another version answered with something else",
+        "bring all nodes to the same version",
+    )
 }
 
 /// Answers requests for unknown paths.

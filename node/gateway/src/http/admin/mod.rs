@@ -16,6 +16,7 @@ mod namespaces;
 mod prune;
 mod rebalance;
 mod revoke_others;
+mod scan;
 mod session_move;
 mod sessions;
 mod slots;
@@ -30,22 +31,16 @@ mod users;
 pub(super) use error::{HttpError, unknown_path};
 pub(super) use guard::caller;
 pub(super) use login::BrowserLogins;
-pub(super) use sessions::region_name;
 
 use super::Node;
 use axum::{
-    Json, Router,
-    extract::{DefaultBodyLimit, rejection::JsonRejection},
+    Router,
+    extract::DefaultBodyLimit,
     middleware,
     routing::{delete, get, patch, post},
 };
+use error::{Answer, Body};
 use sojourn_core::access::Role;
-
-/// The body of a request, as a handler gets it.
-type Body<T> = Result<Json<T>, JsonRejection>;
-
-/// What most handlers return.
-type Answer<T> = Result<Json<T>, HttpError>;
 
 /// All routes. [`guard::identify`] finds out who asks; each group of routes takes a role.
 pub(super) fn routes(node: &Node) -> Router<Node> {

@@ -1,6 +1,6 @@
 //! Namespaces and their settings.
 
-use super::{Body, HttpError};
+use super::{Answer, Body, HttpError, cluster::agree};
 use crate::{
     http::{
         Node,
@@ -30,11 +30,11 @@ pub async fn list(State(node): State<Node>) -> Json<Namespaces> {
     Json(Namespaces { namespaces })
 }
 
-pub async fn show(State(node): State<Node>, Path(name): Path<String>) -> Result<Json<Namespace>, HttpError> {
+pub async fn show(State(node): State<Node>, Path(name): Path<String>) -> Answer<Namespace> {
     Ok(Json(Namespace::from(&find(&node, &name)?)))
 }
 
-pub async fn create(State(node): State<Node>, body: Body<Create>) -> Result<Json<Created>, HttpError> {
+pub async fn create(State(node): State<Node>, body: Body<Create>) -> Answer<Created> {
     let Json(Create { namespace: name, settings, password_hash }) = body?;
     tracing::info!(target: "audit", namespace = name, "a namespace is created");
     let policy = changed(Policy::default(), &settings, password_hash)?;
@@ -47,11 +47,7 @@ pub async fn create(State(node): State<Node>, body: Body<Create>) -> Result<Json
     }
 }
 
-pub async fn set(
-    State(node): State<Node>,
-    Path(name): Path<String>,
-    body: Body<Change>,
-) -> Result<Json<Namespace>, HttpError> {
+pub async fn set(State(node): State<Node>, Path(name): Path<String>, body: Body<Change>) -> Answer<Namespace> {
     let Json(Change { settings, password_hash }) = body?;
     let old = find(&node, &name)?;
     tracing::info!(target: "audit", namespace = name, settings = ?settings.keys(), "a namespace is changed");
@@ -75,7 +71,7 @@ async fn free_database(node: &Node, name: &str, policy: &Policy) -> Result<(), H
     agree(node, RegionCommand::DropNamespace { name: unnamed }).await.map(drop)
 }
 
-pub async fn forget(State(node): State<Node>, Path(name): Path<String>) -> Result<Json<Done>, HttpError> {
+pub async fn forget(State(node): State<Node>, Path(name): Path<String>) -> Answer<Done> {
     tracing::info!(target: "audit", namespace = name, "a namespace is dropped");
     let namespace = find(&node, &name)?;
     agree(&node, RegionCommand::DropNamespace { name }).await?;
@@ -139,11 +135,4 @@ fn changed(
     }
     policy.password_hash = password_hash.unwrap_or(policy.password_hash);
     Ok(policy)
-}
-
-async fn agree(node: &Node, command: RegionCommand) -> Result<RegionOutcome, HttpError> {
-    match node.backend.change_region(command).await? {
-        RegionOutcome::Refused(refusal) => Err(refusal.into()),
-        outcome => Ok(outcome),
-    }
 }

@@ -1,16 +1,13 @@
 //! Ends the sessions that a flood has left behind: those of nobody, which were saved once and never used again.
 
-use super::{
-    Answer, Body, namespaces,
-    sessions::{begin, cursor, other_version, position_in, read, shards},
-};
+use super::{Answer, Body, namespaces, scan::Scan};
 use crate::http::{
     Node,
     api::{Prune, Pruned},
 };
 use axum::{Json, extract::State};
 use sojourn_core::{
-    Command, Key, Op, Outcome, Query, Request, ShardId,
+    Command, Key, Op, Outcome, Request,
     query::{Filter, Line, View},
 };
 
@@ -19,16 +16,11 @@ const AT_ONCE: u64 = 1_000;
 
 pub async fn prune(State(node): State<Node>, body: Body<Prune>) -> Answer<Pruned> {
     let Json(Prune { namespace, begun_within_ms, pattern, dry_run, from }) = body?;
-    let (namespace, shards) = (namespaces::find(&node, &namespace)?, shards(&node));
-    let Some(place) = from.or(shards.first().map(|shard| begin(*shard))) else { return Ok(Json(Pruned::default())) };
+    let namespace = namespaces::find(&node, &namespace)?;
     let filter = Filter { pattern: pattern.map(|pattern| pattern.into_bytes().into()), ..Filter::default() };
-    let shard = ShardId(place.shard);
-    let query = Query::Scan { namespace: namespace.id, filter, from: cursor(place), count: AT_ONCE, until: None };
-    let sojourn_core::Answer::Page { lines, next } = read(&node, Some(shard), query).await? else {
-        return Err(other_version());
-    };
-    let after = shards.iter().find(|other| **other > shard).map(|shard| begin(*shard));
-    let next = next.map(|cursor| position_in(shard, cursor)).or(after);
+    let scan = Scan::new(&node, namespace.id, filter);
+    let Some(place) = from.or(scan.first()) else { return Ok(Json(Pruned::default())) };
+    let (lines, next) = scan.page(place, AT_ONCE).await?;
     let (here, since) = (node.backend.region().region, node.backend.now_ms().saturating_sub(begun_within_ms));
     let mut commands = Vec::new();
     // Only its home knows whether a session was used.

@@ -1,7 +1,7 @@
 //! Moves a session to another home region.
 
 use super::{
-    Body, HttpError,
+    Answer, Body, HttpError,
     control::{named, world},
     namespaces,
     sessions::audit,
@@ -21,7 +21,7 @@ use sojourn_core::{
     policy::Namespace,
 };
 
-pub async fn move_session(State(node): State<Node>, body: Body<MoveSession>) -> Result<Json<MovedSession>, HttpError> {
+pub async fn move_session(State(node): State<Node>, body: Body<MoveSession>) -> Answer<MovedSession> {
     let Json(MoveSession { namespace, id, to }) = body?;
     let (id, namespace) = (unescape(&id), namespaces::find(&node, &namespace)?);
     let key = Key::new(namespace.id, &id)?;

@@ -1,29 +1,26 @@
 //! Requests about sessions: one by its id, or many by a filter.
 
-use super::{Body, HttpError, namespaces};
+use super::{Answer, Body, HttpError, error::other_version, namespaces, scan::Scan};
 use crate::{
     access::Caller,
     http::{
         Node,
-        api::{Counted, Destroyed, Find, Found, List, Page, Place, RevokeUser, RevokedUser, Session, SetTtl, Which},
+        api::{Counted, Destroyed, Find, Found, List, Page, RevokeUser, RevokedUser, Session, SetTtl, Which},
     },
     notation::{escape, unescape},
 };
 use axum::{Extension, Json, extract::State, http::StatusCode};
-use sojourn_cluster::{
-    api::revocations::{self, Revoked},
-    world::control::Agreement,
-};
+use sojourn_cluster::api::revocations::{self, Revoked};
 use sojourn_consensus::trace;
 use sojourn_core::{
-    Answer, Command, Key, NamespaceId, Op, Outcome, Projection, Query, RegionId, Request, ShardId,
+    Command, Key, NamespaceId, Op, Outcome, Projection, RegionId, Request,
     access::Role,
     command::{ExpireCondition, Expiry},
     minted_ids::{MintKey, Provenance},
     policy::Namespace,
-    query::{Cursor, Filter, Line, PAGE_COUNT_MAX, View},
+    query::{Filter, Line, PAGE_COUNT_MAX, View},
 };
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 /// Sessions per page: the default and the maximum.
 const LIMIT: u64 = 100;
@@ -39,18 +36,18 @@ const WAIT_MS_MAX: u64 = 10_000;
 /// How much longer the shards of this region may take.
 const REVOKE_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub async fn get(State(node): State<Node>, body: Body<Find>) -> Result<Json<Found>, HttpError> {
+pub async fn get(State(node): State<Node>, body: Body<Find>) -> Answer<Found> {
     let Json(Find { namespace, id, values }) = body?;
     let key = Key::new(namespaces::find(&node, &namespace)?.id, &unescape(&id))?;
     trace::name_session(&key);
     let projection = if values { Projection::Whole } else { Projection::Summary };
     let view = node.backend.read_session(key, projection).await?;
     let now = node.backend.now_ms();
-    let shown = |view: Box<View>| Session::of((id, region_name(&node, view.home)), &view, values, now);
+    let shown = |view: Box<View>| Session::of((id, node.region_name(view.home)), &view, values, now);
     Ok(Json(Found { session: view.map(shown) }))
 }
 
-pub async fn destroy(State(node): State<Node>, body: Body<Find>) -> Result<Json<Destroyed>, HttpError> {
+pub async fn destroy(State(node): State<Node>, body: Body<Find>) -> Answer<Destroyed> {
     let Json(Find { namespace, id, values: _ }) = body?;
     let namespace = namespaces::find(&node, &namespace)?;
     let outcome = write(&node, &namespace, &unescape(&id), "destroyed", Op::Destroy).await?;
@@ -58,7 +55,7 @@ pub async fn destroy(State(node): State<Node>, body: Body<Find>) -> Result<Json<
     Ok(Json(Destroyed { destroyed: count.unsigned_abs() }))
 }
 
-pub async fn revoke(State(node): State<Node>, body: Body<RevokeUser>) -> Result<Json<RevokedUser>, HttpError> {
+pub async fn revoke(State(node): State<Node>, body: Body<RevokeUser>) -> Answer<RevokedUser> {
     let Json(RevokeUser { namespace, user, wait_ms }) = body?;
     let (user, namespace) = (unescape(&user), namespaces::find(&node, &namespace)?);
     let wait_ms = wait_ms.unwrap_or(WAIT_MS);
@@ -76,12 +73,12 @@ pub async fn revoke(State(node): State<Node>, body: Body<RevokeUser>) -> Result<
     };
     let revoked = tokio::time::timeout(wait + REVOKE_TIMEOUT, revoking).await.map_err(late)??;
     let Revoked { epoch, destroyed, acknowledged, pending, bound_ms } = revoked;
-    let names = |regions: Vec<RegionId>| regions.into_iter().map(|region| region_name(&node, region)).collect();
+    let names = |regions: Vec<RegionId>| regions.into_iter().map(|region| node.region_name(region)).collect();
     let (acknowledged, pending) = (names(acknowledged), names(pending));
     Ok(Json(RevokedUser { revocation_epoch: epoch, destroyed, acknowledged, pending, bound_ms }))
 }
 
-pub async fn ttl(State(node): State<Node>, body: Body<SetTtl>) -> Result<Json<Found>, HttpError> {
+pub async fn ttl(State(node): State<Node>, body: Body<SetTtl>) -> Answer<Found> {
     let Json(SetTtl { namespace, id, ttl_ms }) = body?;
     let at = namespaces::find(&node, &namespace)?;
     let op = Op::SetExpiry { expiry: Expiry::After { ms: ttl_ms.max(1) }, condition: ExpireCondition::Always };
@@ -93,7 +90,7 @@ pub async fn count(
     State(node): State<Node>,
     Extension(caller): Extension<Caller>,
     body: Body<Which>,
-) -> Result<Json<Counted>, HttpError> {
+) -> Answer<Counted> {
     let Json(which) = body?;
     // Whoever may try patterns finds whole ids, letter by letter, and ids are credentials.
     if which.pattern.is_some() && caller.role < Role::Operator {
@@ -105,37 +102,30 @@ pub async fn count(
     Ok(Json(Counted { sessions: counted.sessions, bytes: counted.bytes }))
 }
 
-pub async fn list(State(node): State<Node>, body: Body<List>) -> Result<Json<Page>, HttpError> {
+pub async fn list(State(node): State<Node>, body: Body<List>) -> Answer<Page> {
     let Json(List { which, limit, from, show_ids, listed_as }) = body?;
     let namespace = namespaces::find(&node, &which.namespace)?.id;
     let limit = limit.unwrap_or(LIMIT).clamp(1, LIMIT_MAX);
-    let filter = filter(&node, which);
-    let shards: Vec<ShardId> = shards(&node).into_iter().collect();
+    let scan = Scan::new(&node, namespace, filter(&node, which));
     let region = node.backend.topology().region.clone();
     let name = |id: &[u8]| if show_ids { escape(id) } else { stand_in(&region.mint_key, namespace, id) };
-    let mut page = Page { sessions: Vec::new(), next: from.or(shards.first().map(|shard| begin(*shard))) };
+    let mut page = Page { sessions: Vec::new(), next: from.or(scan.first()) };
     let mut looked = 0;
     while let Some(place) = page.next {
         let left = limit.saturating_sub(page.sessions.len() as u64);
         if left == 0 || looked >= LOOKED_MAX {
             break;
         }
-        let shard = ShardId(place.shard);
-        let count = if listed_as.is_some() { LIMIT_MAX } else { left };
-        let query = Query::Scan { namespace, filter: filter.clone(), from: cursor(place), count, until: None };
-        let Answer::Page { mut lines, next } = read(&node, Some(shard), query).await? else {
-            return Err(other_version());
-        };
+        let (mut lines, next) = scan.page(place, if listed_as.is_some() { LIMIT_MAX } else { left }).await?;
         if let Some(wanted) = &listed_as {
             lines.retain(|line| stand_in(&region.mint_key, namespace, &line.id) == *wanted);
         }
         let now = node.backend.now_ms();
-        let shown = |Line { id, view }: &Line| Session::of((name(id), region_name(&node, view.home)), view, false, now);
+        let shown = |Line { id, view }: &Line| Session::of((name(id), node.region_name(view.home)), view, false, now);
         page.sessions.extend(lines.iter().map(shown));
-        let after = shards.iter().find(|other| **other > shard).map(|shard| begin(*shard));
         // Unless it is full, a page that ends before its shard does has looked at as many as it may.
-        looked += if next.is_some() { PAGE_COUNT_MAX } else { 0 };
-        page.next = next.map(|cursor| position_in(shard, cursor)).or(after);
+        looked += if next.is_some_and(|next| next.shard == place.shard) { PAGE_COUNT_MAX } else { 0 };
+        page.next = next;
     }
     Ok(Json(page))
 }
@@ -153,53 +143,21 @@ fn filter(node: &Node, which: Which) -> Filter {
     }
 }
 
-/// The shards that hold slots.
-pub(super) fn shards(node: &Node) -> BTreeSet<ShardId> {
-    node.backend.topology().holding()
-}
-
-pub(super) fn begin(shard: ShardId) -> Place {
-    position_in(shard, Cursor::default())
-}
-
-pub(super) fn position_in(shard: ShardId, cursor: Cursor) -> Place {
-    let Cursor { deadline, slot, hash } = cursor;
-    Place { shard: shard.0, deadline, slot, hash }
-}
-
-pub(super) fn cursor(place: Place) -> Option<Cursor> {
-    let Place { shard: _, deadline, slot, hash } = place;
-    Some(Cursor { deadline, slot, hash })
-}
-
 pub(super) fn stand_in(mint_key: &MintKey, namespace: NamespaceId, id: &[u8]) -> String {
     format!("#{:016x}", mint_key.stand_in(namespace, id))
 }
 
-/// A region's name; its number if this node does not know the name.
-pub fn region_name(node: &Node, region: RegionId) -> String {
-    let own = node.backend.region();
-    if region == own.region {
-        return own.name.clone();
-    }
-    let world = node.control.as_ref().and_then(|control| control.watch().borrow().clone());
-    let name = world.and_then(|world| world.regions.get(&region).map(|region| region.name.clone()));
-    name.unwrap_or_else(|| region.0.to_string())
+/// An operator's write. The audit log names the session by a keyed hash instead of its id.
+pub(super) fn command(node: &Node, namespace: &Namespace, key: Key, what: &str, op: Op) -> Command {
+    audit(node, namespace, key.id(), what);
+    let is_minted = matches!(node.backend.region().provenance(namespace.id, key.id()), Provenance::Minted(_));
+    Command { request: Request::default(), key, rules: namespace.policy.rules(is_minted), touched: None, op }
 }
 
-pub(super) async fn read(node: &Node, shard: Option<ShardId>, query: Query) -> Result<Answer, HttpError> {
-    Ok(node.backend.read_one(shard, query).await?)
-}
-
-/// Applies an operator's write. The audit log names the session by a keyed hash instead of its id.
 async fn write(node: &Node, namespace: &Namespace, id: &[u8], what: &str, op: Op) -> Result<Outcome, HttpError> {
     let key = Key::new(namespace.id, id)?;
     trace::name_session(&key);
-    let minted = matches!(node.backend.region().provenance(namespace.id, id), Provenance::Minted(_));
-    audit(node, namespace, id, what);
-    let rules = namespace.policy.rules(minted);
-    let command = Command { request: Request::default(), key, rules, touched: None, op };
-    match node.backend.write_one(command).await? {
+    match node.backend.write_one(command(node, namespace, key, what, op)).await? {
         Outcome::Refused(refusal) => Err(refusal.into()),
         outcome => Ok(outcome),
     }
@@ -208,12 +166,4 @@ async fn write(node: &Node, namespace: &Namespace, id: &[u8], what: &str, op: Op
 pub(super) fn audit(node: &Node, namespace: &Namespace, id: &[u8], what: &str) {
     let session = stand_in(&node.backend.topology().region.mint_key, namespace.id, id);
     tracing::info!(target: "audit", namespace = namespace.name, session, "a session is {what}");
-}
-
-pub(super) fn other_version() -> HttpError {
-    HttpError::new(
-        StatusCode::BAD_GATEWAY,
-        "a node of another version answered with something else",
-        "bring all nodes to the same version",
-    )
 }

@@ -1,13 +1,12 @@
 //! What took long at the node that is asked.
 
-use super::sessions::region_name;
 use crate::{
     connections::Peer,
     http::{
         Node,
         api::{SlowOperation, SlowOperations, Wait},
     },
-    slow_operations::{self, Operation},
+    slow_operations::{Noted, Operation},
 };
 use axum::{
     Json, Router,
@@ -30,19 +29,8 @@ async fn list(State(node): State<Node>) -> Json<SlowOperations> {
     Json(SlowOperations { node: node.audit.node().to_owned(), slow_after_ms, operations })
 }
 
-fn shown(node: &Node, slow: slow_operations::SlowOperation) -> SlowOperation {
-    let slow_operations::SlowOperation { at, took, protocol, name, namespace, session, client, waits, trace } = slow;
-    SlowOperation {
-        at,
-        took_ms: ms(took),
-        protocol: protocol.to_owned(),
-        operation: name,
-        namespace,
-        session,
-        client: client.map(|client| client.to_string()),
-        waits: waits.into_iter().map(|wait| waited(node, wait)).collect(),
-        trace: trace.map(|trace| format!("{trace:032x}")),
-    }
+fn shown(node: &Node, (slow, waits): Noted) -> SlowOperation {
+    SlowOperation { waits: waits.into_iter().map(|wait| waited(node, wait)).collect(), ..slow }
 }
 
 fn waited(node: &Node, trace::Wait { reason, node: at, took }: trace::Wait) -> Wait {
@@ -58,7 +46,7 @@ fn waited(node: &Node, trace::Wait { reason, node: at, took }: trace::Wait) -> W
             node.name_of(region, at).unwrap_or_else(|| at.0.to_string())
         }
     };
-    Wait { reason: reason.name().to_owned(), node: name, region: region.map(|id| region_name(node, id)), ms: ms(took) }
+    Wait { reason: reason.name().to_owned(), node: name, region: region.map(|id| node.region_name(id)), ms: ms(took) }
 }
 
 fn ms(duration: Duration) -> u64 {

@@ -1,14 +1,14 @@
 //! What became of a session, by what all regions know of it.
 
 use super::{
-    Body, HttpError, conflicts, namespaces,
-    sessions::{region_name, stand_in},
+    Answer, Body, conflicts, namespaces,
+    sessions::stand_in,
     trace_answer::{self, Origin, Story},
 };
 use crate::{
     http::{
         Node,
-        api::{SessionTrace, TraceSession, TracedRegion, TracedReplica},
+        api::{SessionTrace, TraceSession, TracedRegion, TracedReplica, life_name, version_name},
     },
     notation::{escape, unescape},
 };
@@ -24,7 +24,7 @@ use tokio::time::timeout;
 /// How long the journal of conflicts may take.
 const JOURNAL_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub async fn show(State(node): State<Node>, body: Body<TraceSession>) -> Result<Json<SessionTrace>, HttpError> {
+pub async fn show(State(node): State<Node>, body: Body<TraceSession>) -> Answer<SessionTrace> {
     let Json(TraceSession { namespace, id }) = body?;
     let (namespace, id) = (namespaces::find(&node, &namespace)?, unescape(&id));
     let key = Key::new(namespace.id, &id)?;
@@ -35,7 +35,7 @@ pub async fn show(State(node): State<Node>, body: Body<TraceSession>) -> Result<
         Provenance::Foreign => Origin::Chosen,
         Provenance::Forged => Origin::Forged,
     };
-    let name = |region| region_name(&node, region);
+    let name = |region| node.region_name(region);
     let known: Vec<(String, &RegionTrace)> =
         traces.iter().filter_map(|(region, trace)| Some((name(*region), trace.as_ref().ok()?))).collect();
     let story = Story::of(&known);
@@ -89,21 +89,11 @@ fn shown(region: String, trace: &Result<RegionTrace, Unavailable>, name: &impl F
 }
 
 fn replica_of(node: &str, known: Option<&KnownSession>, name: &impl Fn(RegionId) -> String) -> TracedReplica {
-    let state = match known.map(|known| known.life) {
-        None => "unknown",
-        Some(Life::Live) => "live",
-        Some(Life::Dead { expired: true, .. }) => "expired",
-        Some(Life::Dead { expired: false, .. }) => "destroyed",
-    };
-    let version = |known: &KnownSession| {
-        let version = known.view.version;
-        format!("{}.{}.{}", version.epoch, version.home_epoch, version.sequence)
-    };
     TracedReplica {
         node: node.to_owned(),
         leads: false,
-        state: state.to_owned(),
-        version: known.map(version),
+        state: known.map_or("unknown", |known| life_name(known.life)).to_owned(),
+        version: known.map(|known| version_name(known.view.version)),
         home: known.map(|known| name(known.view.home)),
         created_at: known.filter(|known| known.life == Life::Live).map(|known| known.view.incarnation.stamp),
         written_at: known.map(|known| known.view.written),

@@ -1,6 +1,6 @@
 //! Users and their rights.
 
-use super::{Body, HttpError};
+use super::{Answer, Body, HttpError, cluster::agree};
 use crate::http::{
     Node,
     api::{self, Done, SetUser, UserList},
@@ -12,7 +12,7 @@ use axum::{
 };
 use sojourn_core::{
     access::{ALL_NAMESPACES, ConnectionsMax, PASSWORDS_MAX, Right, Role, Token, User, UserRefusal},
-    region::{RegionCommand, RegionOutcome, RegionState},
+    region::{RegionCommand, RegionState},
 };
 
 pub async fn list(State(node): State<Node>) -> Json<UserList> {
@@ -20,29 +20,25 @@ pub async fn list(State(node): State<Node>) -> Json<UserList> {
     Json(UserList { users })
 }
 
-pub async fn create(State(node): State<Node>, body: Body<SetUser>) -> Result<Json<api::User>, HttpError> {
+pub async fn create(State(node): State<Node>, body: Body<SetUser>) -> Answer<api::User> {
     let Json(mut wish) = body?;
     let name = wish.name.take().ok_or_else(|| invalid("a user needs a name: say `name`"))?;
     put(&node, name, User::default(), wish).await
 }
 
-pub async fn set(
-    State(node): State<Node>,
-    Path(name): Path<String>,
-    body: Body<SetUser>,
-) -> Result<Json<api::User>, HttpError> {
+pub async fn set(State(node): State<Node>, Path(name): Path<String>, body: Body<SetUser>) -> Answer<api::User> {
     let Json(wish) = body?;
     let user = node.backend.region().users.get(&name).cloned();
     let user = user.ok_or_else(|| sojourn_core::region::RegionRefusal::from(UserRefusal::Unknown(name.clone())))?;
     put(&node, name, user, wish).await
 }
 
-pub async fn forget(State(node): State<Node>, Path(name): Path<String>) -> Result<Json<Done>, HttpError> {
+pub async fn forget(State(node): State<Node>, Path(name): Path<String>) -> Answer<Done> {
     agree(&node, RegionCommand::DropUser { name }).await?;
     Ok(Json(Done { done: true }))
 }
 
-async fn put(node: &Node, name: String, user: User, wish: SetUser) -> Result<Json<api::User>, HttpError> {
+async fn put(node: &Node, name: String, user: User, wish: SetUser) -> Answer<api::User> {
     let over = user.version;
     let user = changed(user, wish, &node.backend.region())?;
     let answer = shown(&name, &user);
@@ -94,15 +90,6 @@ fn changed(mut user: User, wish: SetUser, region: &RegionState) -> Result<User, 
     user.requests_per_s_max = requests_per_s_max.unwrap_or(user.requests_per_s_max);
     user.connections_max = connections_max.map_or(user.connections_max, ConnectionsMax);
     Ok(user)
-}
-
-async fn agree(node: &Node, command: RegionCommand) -> Result<(), HttpError> {
-    match node.backend.change_region(command).await? {
-        RegionOutcome::Refused(refusal) => Err(refusal.into()),
-        RegionOutcome::Done | RegionOutcome::Node(_) | RegionOutcome::Namespace(_) | RegionOutcome::SlotMove(_) => {
-            Ok(())
-        }
-    }
 }
 
 fn invalid(text: &str) -> HttpError {

@@ -14,7 +14,7 @@ use sojourn_core::{
 use std::collections::{BTreeMap, BTreeSet};
 
 /// `GET /v1/status`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Status {
     /// The region's name.
     pub region: String,
@@ -33,10 +33,8 @@ pub struct Status {
     /// once.
     pub advice: Option<Advice>,
     /// The other secret whose session ids the region accepts while `world.secret` changes: `next` or `before`.
-    #[serde(default)]
     pub other_secret: Option<String>,
     /// Since when the region signs ids with its present secret, in ms since the Unix epoch, as long as it accepts the one before.
-    #[serde(default)]
     pub secret_since: Option<u64>,
     /// What the answering node finds unwell, the worst first.
     #[serde(default)]
@@ -44,7 +42,7 @@ pub struct Status {
 }
 
 /// A node of the region.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Member {
     /// Its name.
     pub node: String,
@@ -70,14 +68,13 @@ pub struct Member {
     pub busy_percent: Option<f64>,
     /// How far its clock is ahead of the other nodes' clocks, in ms, or behind if negative, if it answered. More than a
     /// second away from them it leads nothing.
-    #[serde(default)]
     pub clock_ahead_ms: Option<i64>,
     /// The state of its log, if it answered.
     pub log: Option<Log>,
 }
 
 /// A node's addresses, each as `host:port`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Addresses {
     /// Other nodes.
     pub peers: String,
@@ -116,7 +113,6 @@ pub struct Group {
     /// Whether a change of its membership is under way.
     pub changing: bool,
     /// How many slots it holds; `None` for the system group.
-    #[serde(default)]
     pub slots: Option<u32>,
     /// Its replicas.
     pub replicas: Vec<Replica>,

@@ -2,34 +2,28 @@
 
 use super::{
     Place,
-    session::{field_name, kind_name, shown},
+    session::{field_name, kind_name, life_name, shown, version_name},
 };
 use crate::notation::escape;
 use serde::{Deserialize, Serialize};
-use sojourn_core::{Life, state};
+use sojourn_core::state;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// `POST /v1/regions/conflicts`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(default, deny_unknown_fields)]
 pub struct ListConflicts {
     /// Only entries of this namespace, by its name.
-    #[serde(default)]
     pub namespace: Option<String>,
     /// Only sessions that belonged to this user on either side.
-    #[serde(default)]
     pub user: Option<String>,
     /// The maximum number of entries; a page may have fewer.
-    #[serde(default)]
     pub limit: Option<u64>,
     /// Where to continue: `next` of the previous page.
-    #[serde(default)]
     pub from: Option<Place>,
     /// Whether to show session ids as they are, instead of keyed hashes.
-    #[serde(default)]
     pub show_ids: bool,
     /// Whether to include the fields of both sides.
-    #[serde(default)]
     pub values: bool,
 }
 
@@ -70,7 +64,7 @@ pub struct Conflict {
 }
 
 /// A session as one side had it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Side {
     /// Its home region.
     pub home: String,
@@ -128,19 +122,11 @@ impl Side {
             kind: kind_name(*kind).to_owned(),
             created_at: incarnation.stamp,
             written_at: *written,
-            version: format!("{}.{}.{}", version.epoch, version.home_epoch, version.sequence),
+            version: version_name(*version),
             user: owner.filter(|owner| !owner.user.is_empty()).map(|owner| escape(&owner.user)),
             labels: labels.map(|(name, value)| (escape(name), escape(value))).collect(),
             fields: fields.as_ref().filter(|_| with_fields).map(|fields| shown(*kind, fields)),
         }
-    }
-}
-
-fn life_name(life: Life) -> &'static str {
-    match life {
-        Life::Live => "live",
-        Life::Dead { expired: false, .. } => "destroyed",
-        Life::Dead { expired: true, .. } => "expired",
     }
 }
 
@@ -170,7 +156,7 @@ fn fields_that_differ(mine: &state::Side, theirs: &state::Side) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_core::{Fields, Incarnation, Key, Kind, NamespaceId, Owner, RegionId, Version};
+    use sojourn_core::{Fields, Incarnation, Key, Kind, Life, NamespaceId, Owner, RegionId, Version};
 
     fn side(sequence: u64, fields: &[(&str, &str)]) -> state::Side {
         let pairs = fields.iter().map(|(name, value)| (name.as_bytes().into(), value.as_bytes().into()));

@@ -36,7 +36,6 @@ pub struct Regions {
     #[serde(default)]
     pub contradictions: Vec<String>,
     /// How many conflicts the journal has; `None` if not all shards answer in time.
-    #[serde(default)]
     pub conflicts: Option<u64>,
     /// The regions, by number.
     pub regions: Vec<RegionStatus>,

@@ -10,10 +10,8 @@ use sojourn_core::{RegionId, control::ControlState, failover::heir_among};
 #[serde(deny_unknown_fields)]
 pub struct LossPolicy {
     /// Who decides that a region is lost: `automatic` or `operator`.
-    #[serde(default)]
     pub failover: Option<String>,
     /// How long leases last, in ms.
-    #[serde(default)]
     pub lease_ms: Option<u64>,
     /// How many ended sessions a region remembers for one that is away.
     #[serde(default, skip_serializing_if = "Option::is_none")]

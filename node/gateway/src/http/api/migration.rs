@@ -51,13 +51,11 @@ fn first_phase() -> u8 {
 
 /// `POST /v1/migrations/{namespace}/advance`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(default, deny_unknown_fields)]
 pub struct AdvanceMigration {
     /// The share of the sessions that both stores have in phase 2. There it changes the share only.
-    #[serde(default)]
     pub percent: Option<u8>,
     /// Whether to go on although something speaks against it.
-    #[serde(default)]
     pub force: bool,
 }
 
@@ -66,7 +64,6 @@ pub struct AdvanceMigration {
 #[serde(deny_unknown_fields)]
 pub struct RollBack {
     /// The phase to return to; the one before if it is not given.
-    #[serde(default)]
     pub to: Option<u8>,
 }
 
@@ -96,6 +93,5 @@ fn all() -> u64 {
 #[serde(deny_unknown_fields)]
 pub struct ListUnreadable {
     /// Where the last page ended; `None` to start.
-    #[serde(default)]
     pub from: Option<String>,
 }

@@ -42,6 +42,7 @@ pub use session::{
     Counted, Destroyed, Find, Found, List, MoveSession, MovedSession, Page, Place, Prune, Pruned, RevokeOthers,
     RevokeUser, RevokedUser, Session, SetTtl, Which,
 };
+pub(crate) use session::{life_name, version_name};
 pub use slots::{MoveSlots, ShardSlots, SlotMove, SlotsPlan, SlotsWanted, SpreadSlots, StopSlots};
 pub use slow::{SlowOperation, SlowOperations, Wait};
 pub use trace::{SessionTrace, TraceSession, TracedRegion, TracedReplica};

@@ -35,7 +35,6 @@ pub struct Create {
     #[serde(default)]
     pub settings: BTreeMap<String, String>,
     /// The hash of its password, as [`sojourn_cluster::api::passwords::hash`] makes it.
-    #[serde(default)]
     pub password_hash: Option<String>,
 }
 
@@ -54,7 +53,6 @@ pub struct Change {
     #[serde(default)]
     pub settings: BTreeMap<String, String>,
     /// The hash of a new password; an empty text removes the password.
-    #[serde(default)]
     pub password_hash: Option<String>,
 }
 

@@ -20,7 +20,7 @@ pub struct Advice {
 }
 
 /// `GET /v1/rebalance`, and what `POST /v1/rebalance/plan` answers.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rebalance {
     /// Whether rebalancing is paused.
     pub paused: bool,
@@ -39,7 +39,6 @@ pub struct Rebalance {
     #[serde(default)]
     pub kept: Vec<Kept>,
     /// How many nodes may fail at the same time after all this, whichever they are: each group then still has a majority.
-    #[serde(default)]
     pub spare_nodes: Option<u64>,
 }
 
@@ -73,7 +72,6 @@ pub struct Move {
     /// The voters after the change.
     pub to: Vec<String>,
     /// How many bytes the sessions of the shard have, if its leader tells.
-    #[serde(default)]
     pub bytes: Option<u64>,
 }
 

@@ -11,7 +11,7 @@ use sojourn_core::{
 };
 
 /// A region.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegionStatus {
     /// Its number.
     pub id: u16,
@@ -47,7 +47,6 @@ pub struct RegionStatus {
     #[serde(default)]
     pub way_back: String,
     /// If it returns by copy: how many ended sessions another region remembered for it when that was decided.
-    #[serde(default)]
     pub tombstones: Option<u64>,
     /// Whether its sessions are being moved to other regions.
     pub draining: bool,
@@ -56,7 +55,6 @@ pub struct RegionStatus {
     /// The number of the node that votes for it in the control group.
     pub voter: Option<u64>,
     /// Its name, if the answering node knows it.
-    #[serde(default)]
     pub voter_name: Option<String>,
     /// Regions that did not report before other regions took over. Writes that were acknowledged with `ack = geo` may
     /// exist only there.
@@ -70,10 +68,8 @@ pub struct RegionStatus {
     pub strays: Vec<Stray>,
     /// How many sessions have it as their home region, as counted in the answering region. `None` if not all shards
     /// answer in time.
-    #[serde(default)]
     pub homes: Option<u64>,
     /// Where its sessions will go, if it is being drained and they could be counted.
-    #[serde(default)]
     pub drain: Option<Draining>,
 }
 
@@ -139,25 +135,8 @@ impl RegionStatus {
             phase: "serving".to_owned(),
             epoch: sojourn_core::control::EPOCH_ALONE,
             acting: vec![acting],
-            cause: None,
-            since_ms: None,
-            answered: Vec::new(),
-            leased: false,
-            away: false,
-            diverged: false,
-            outlasted: false,
             way_back: way_name(WayBack::Merge).to_owned(),
-            tombstones: None,
-            draining: false,
-            silent_ms: None,
-            voter: None,
-            voter_name: None,
-            unheard: Vec::new(),
-            cut: Vec::new(),
-            orphans: None,
-            strays: Vec::new(),
-            homes: None,
-            drain: None,
+            ..Self::default()
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::notation::escape;
 use serde::{Deserialize, Serialize};
-use sojourn_core::{Fields, Kind, View, ids::NEVER, region::DEFAULT_NAMESPACE_NAME, state::list_place};
+use sojourn_core::{Fields, Kind, Life, Version, View, ids::NEVER, region::DEFAULT_NAMESPACE_NAME, state::list_place};
 use std::collections::BTreeMap;
 
 /// `POST /v1/sessions/get` and `/v1/sessions/destroy`. The id is a credential, so it is in the body and not in the
@@ -64,7 +64,6 @@ pub struct RevokeUser {
     /// The user.
     pub user: String,
     /// How long to wait for regions that do not answer, in ms: at most 10 000; 2000 if it is left out.
-    #[serde(default)]
     pub wait_ms: Option<u64>,
 }
 
@@ -112,19 +111,15 @@ pub struct SetTtl {
 
 /// `POST /v1/sessions/list`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(default, deny_unknown_fields)]
 pub struct List {
     /// The sessions to list.
-    #[serde(default)]
     pub which: Which,
     /// The maximum number of sessions; a page may have fewer.
-    #[serde(default)]
     pub limit: Option<u64>,
     /// Where to continue: `next` of the previous page.
-    #[serde(default)]
     pub from: Option<Place>,
     /// Whether to show session ids as they are, instead of keyed hashes.
-    #[serde(default)]
     pub show_ids: bool,
     /// Only the session that lists show as this keyed hash. Pages may be empty until it is found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -133,22 +128,17 @@ pub struct List {
 
 /// `POST /v1/sessions/count`, and the filter of a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(default, deny_unknown_fields)]
 pub struct Which {
     /// The namespace's name.
-    #[serde(default = "default_namespace")]
     pub namespace: String,
     /// Only sessions of this user.
-    #[serde(default)]
     pub user: Option<String>,
     /// Only sessions whose label of this name has this value.
-    #[serde(default)]
     pub label: Option<(String, String)>,
     /// Only sessions that expire within this time unless they are used.
-    #[serde(default)]
     pub expiring_within_ms: Option<u64>,
     /// Only sessions whose id matches this glob pattern.
-    #[serde(default)]
     pub pattern: Option<String>,
 }
 
@@ -174,13 +164,11 @@ pub struct Prune {
     /// Only those that began within this time.
     pub begun_within_ms: u64,
     /// Only those whose id matches this glob pattern.
-    #[serde(default)]
     pub pattern: Option<String>,
     /// Whether they are only counted.
     #[serde(default)]
     pub dry_run: bool,
     /// Where the last answer ended; `None` to start.
-    #[serde(default)]
     pub from: Option<Place>,
 }
 
@@ -282,7 +270,7 @@ impl Session {
             ttl_ms: ends_at.saturating_sub(now),
             ends_at_latest: view.absolute_deadline,
             idle_timeout_ms: (view.idle_deadline != NEVER && *idle_timeout_ms > 0).then_some(*idle_timeout_ms),
-            version: format!("{}.{}.{}", version.epoch, version.home_epoch, version.sequence),
+            version: version_name(*version),
             home,
             field_count: view.field_count,
             bytes: view.bytes,
@@ -309,6 +297,18 @@ pub(super) fn field(kind: Kind, value: &[u8]) -> String {
         (Kind::SortedSet, Ok(bits)) => f64::from_be_bytes(bits).to_string(),
         (Kind::SortedSet | Kind::String | Kind::Hash | Kind::Set | Kind::List, _) => escape(value),
     }
+}
+
+pub(crate) fn life_name(life: Life) -> &'static str {
+    match life {
+        Life::Live => "live",
+        Life::Dead { expired: false, .. } => "destroyed",
+        Life::Dead { expired: true, .. } => "expired",
+    }
+}
+
+pub(crate) fn version_name(version: Version) -> String {
+    format!("{}.{}.{}", version.epoch, version.home_epoch, version.sequence)
 }
 
 pub(super) fn kind_name(kind: Kind) -> &'static str {

@@ -81,13 +81,17 @@ fn file(headers: &HeaderMap, media_type: &'static str, tag: &str, text: &'static
     if known.split(',').any(|known| known.trim().trim_start_matches("W/") == tag) {
         return (StatusCode::NOT_MODIFIED, about).into_response();
     }
-    let safe = [
+    (about, safe(media_type), text).into_response()
+}
+
+/// The headers by which a browser takes a file for what it is, and for nothing else.
+fn safe(media_type: &'static str) -> [(header::HeaderName, &'static str); 4] {
+    [
         (header::CONTENT_TYPE, media_type),
         (header::CONTENT_SECURITY_POLICY, SECURITY_POLICY),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (header::REFERRER_POLICY, "no-referrer"),
-    ];
-    (about, safe, text).into_response()
+    ]
 }
 
 /// Whether somebody looks with a browser, and not with a program that wants plain text.

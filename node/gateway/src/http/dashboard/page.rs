@@ -1,6 +1,6 @@
 //! The page itself. Who may look finds the first number in it, before any script has run.
 
-use super::{HTML, SECURITY_POLICY, Watcher, plain};
+use super::{HTML, Watcher, plain, safe};
 use crate::{
     connections::Peer,
     http::{Node, admin},
@@ -25,19 +25,8 @@ pub async fn page(
     headers: HeaderMap,
 ) -> Response {
     let may_look = admin::caller(&node, &headers, address.ip()).await.is_ok_and(|caller| caller.role >= Role::Viewer);
-    match watcher.sessions().filter(|_| may_look) {
-        Some(sessions) => {
-            let about = [
-                (header::CONTENT_TYPE, HTML),
-                (header::CACHE_CONTROL, "no-store"),
-                (header::CONTENT_SECURITY_POLICY, SECURITY_POLICY),
-                (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-                (header::REFERRER_POLICY, "no-referrer"),
-            ];
-            (about, with_number(super::FILES[0].2, sessions)).into_response()
-        }
-        None => plain(&headers),
-    }
+    let Some(sessions) = watcher.sessions().filter(|_| may_look) else { return plain(&headers) };
+    ([(header::CACHE_CONTROL, "no-store")], safe(HTML), with_number(super::FILES[0].2, sessions)).into_response()
 }
 
 fn with_number(page: &str, sessions: u64) -> String {

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     health::{CallerLoad, Figures, Troubles},
     http::{
-        admin::{control, region_name, upgrade},
+        admin::{control, upgrade},
         api::Degrees,
     },
 };
@@ -120,7 +120,7 @@ impl Watcher {
     fn own_health(&self, failed: u64) -> Told {
         let (region, symptoms) = (self.region.region(), self.node.gate.symptoms());
         let troubles = Troubles {
-            failed: (failed > 0).then(|| symptoms.failed(failed, |region| region_name(&self.node, region))),
+            failed: (failed > 0).then(|| symptoms.failed(failed, |region| self.node.region_name(region))),
             guesses: self.node.gate.guesses(),
             refused_save: symptoms.refused_save(&region),
         };
@@ -177,11 +177,7 @@ impl Watcher {
 
     /// Where the regions are, as far as that is configured.
     fn places(&self) -> BTreeMap<String, Degrees> {
-        let place = |(region, _): (Region, _)| {
-            let at = region.coordinates?;
-            let [latitude, longitude] = [at.latitude_mdeg(), at.longitude_mdeg()].map(|mdeg| f64::from(mdeg) / 1_000.0);
-            Some((region.name, Degrees { latitude, longitude }))
-        };
+        let place = |(region, _): (Region, _)| Some((region.name, Degrees::from(region.coordinates?)));
         // The address does not matter, as all regions are considered for each.
         let explained = self.node.home_chooser.explain(Ipv4Addr::LOCALHOST.into());
         explained.regions.into_iter().filter_map(place).collect()

@@ -2,7 +2,7 @@
 
 use crate::http::{
     Node,
-    admin::{Body, HttpError, sessions},
+    admin::{Body, HttpError, error::other_version},
     api::{BackupHead, Create, ListRevocations, Namespace, Revocations, Revoked},
 };
 use axum::{Json, extract::State};
@@ -36,8 +36,8 @@ pub async fn revocations(
     let last = first.saturating_add(PARTS_PER_PAGE - 1);
     // Every shard knows those of all users.
     let of = RevocationsOf::Parts((first..=last).collect());
-    let Answer::Revocations(page) = sessions::read(&node, None, Query::Revocations { of }).await? else {
-        return Err(sessions::other_version());
+    let Answer::Revocations(page) = node.backend.read_one(None, Query::Revocations { of }).await? else {
+        return Err(other_version());
     };
     let region = node.backend.region();
     let shown = |UserRevocation { namespace, user, revocation }: UserRevocation| {

@@ -4,7 +4,7 @@
 use super::in_pieces;
 use crate::http::{
     Node,
-    admin::{Body, HttpError, namespaces, sessions},
+    admin::{Body, HttpError, error::other_version, namespaces},
     api::{ExportSessions, ExportedSessions, PortableSession},
 };
 use axum::{Json, extract::State, http::StatusCode};
@@ -69,7 +69,7 @@ async fn scan(
         let (shard, last) = run_of(&node.backend.region().slots, from.slot);
         let filter = Filter::default();
         let query = Query::Scan { namespace, filter, from: Some(from), count, until: Slot::new(last) };
-        match sessions::read(node, Some(shard), query).await? {
+        match node.backend.read_one(Some(shard), query).await? {
             Answer::Page { mut lines, next } => {
                 // The shard may also hold later slots, whose turn has not come.
                 lines.retain(|line| Slot::of(&line.id).number() <= last);
@@ -77,7 +77,7 @@ async fn scan(
                 return Ok((lines, next.filter(|next| next.slot <= last).or(after)));
             }
             Answer::SlotMoved { .. } => tokio::time::sleep(SLOTS_PAUSE).await,
-            _other => return Err(sessions::other_version()),
+            _other => return Err(other_version()),
         }
     }
 }
@@ -124,7 +124,7 @@ async fn read(
     let answers = in_pieces(node, reads, |piece| backend.read(piece)).await;
     let mut sessions = Vec::with_capacity(lines.len());
     for (line, answer) in lines.iter().zip(answers) {
-        let Answer::Record(view) = answer? else { return Err(sessions::other_version()) };
+        let Answer::Record(view) = answer? else { return Err(other_version()) };
         sessions.extend(view.map(|view| PortableSession::of(&line.id, &view, world)));
     }
     Ok(sessions)

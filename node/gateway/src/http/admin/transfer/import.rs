@@ -9,14 +9,11 @@ use super::{
 };
 use crate::http::{
     Node,
-    admin::{Body, HttpError, namespaces, sessions},
+    admin::{Body, HttpError, error::other_version, namespaces},
     api::{ImportSessions, Imported},
 };
 use axum::{Json, extract::State, http::StatusCode};
-use sojourn_cluster::{
-    region::backend::{COPY_IN_SINCE, LISTS_SINCE, Read},
-    world::control::Agreement,
-};
+use sojourn_cluster::region::backend::{COPY_IN_SINCE, LISTS_SINCE, Read};
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
     Answer, Command, Key, Kind, NamespaceId, Op, Outcome, Projection, Query, Refusal, Request, Rules, Slot,
@@ -40,7 +37,7 @@ pub async fn import(State(node): State<Node>, body: Body<ImportSessions>) -> Res
     }
     tracing::info!(target: "audit", namespace = namespace.name, count = sessions.len(), replace, "sessions are imported");
     let region = node.backend.region();
-    let world = node.control.as_ref().and_then(|control| control.watch().borrow().clone());
+    let world = node.world();
     let now = node.backend.now_ms();
     let keys = sealed.then_some(&*node.backend);
     let destination = Destination { region: &region, namespace: &namespace, world: world.as_deref(), now, keys };
@@ -82,7 +79,7 @@ async fn without_revoked(
     });
     let mut known: BTreeMap<Box<[u8]>, Revocation> = BTreeMap::new();
     for (user, answer) in users.iter().zip(node.backend.read(reads.collect()).await) {
-        let Answer::Revocations(page) = answer? else { return Err(sessions::other_version()) };
+        let Answer::Revocations(page) = answer? else { return Err(other_version()) };
         known.extend(page.known.into_iter().map(|one| (user.clone(), one.revocation)));
     }
     arrivals.retain_mut(|arrival| {
@@ -163,7 +160,7 @@ async fn write(
             Outcome::Count(_) => imported.written += 1,
             Outcome::Refused(Refusal::Destroyed) => imported.rejected.push(Reason::Destroyed.at(at)),
             Outcome::Refused(refusal) => imported.rejected.push(Reason::Refused(refusal.to_string()).at(at)),
-            _other => return Err(sessions::other_version()),
+            _other => return Err(other_version()),
         }
     }
     // Either another session came first, or the user was revoked.

@@ -19,19 +19,13 @@ pub struct ExportSessions {
     #[serde(default = "default_namespace")]
     pub namespace: String,
     /// The maximum number of sessions; a page may have fewer, or none.
-    #[serde(default)]
     pub limit: Option<u64>,
     /// Where to continue: `next` of the previous page, which is valid on every node.
-    #[serde(default)]
     pub from: Option<u64>,
     /// Whether values come as they are stored, so that nobody can read encrypted ones without their keys.
-    #[serde(default, skip_serializing_if = "is_false")]
+    // Left out if it is false, so that nodes of earlier versions understand the request.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sealed: bool,
-}
-
-/// Left out, so that nodes of earlier versions understand the request.
-fn is_false(flag: &bool) -> bool {
-    !flag
 }
 
 /// A page of an export.
@@ -54,7 +48,7 @@ pub struct ImportSessions {
     #[serde(default)]
     pub replace: bool,
     /// Whether values may be as they were stored under this namespace's name: see [`ExportSessions::sealed`].
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sealed: bool,
     /// The sessions.
     pub sessions: Vec<PortableSession>,
@@ -99,10 +93,9 @@ pub struct BackupHead {
 
 /// `POST /v1/revocations/list`: some of the users who were logged out everywhere.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(default, deny_unknown_fields)]
 pub struct ListRevocations {
     /// Where to continue: `next` of the previous page, which is valid on every node.
-    #[serde(default)]
     pub from: Option<u8>,
 }
 
