@@ -6,7 +6,9 @@ mod source;
 
 use super::{
     client::{Client, NodeArgs},
-    duration, output,
+    flags::duration,
+    machine::now_ms,
+    output,
 };
 use anyhow::bail;
 use clap::{Args, Subcommand};
@@ -15,11 +17,7 @@ use sojourn_gateway::http::api::{
     audit::{Line, ListAudit, VerifiedAudit},
 };
 use source::{Source, merge};
-use std::{
-    io::{Write, stderr},
-    path::PathBuf,
-    time::{Duration, SystemTime},
-};
+use std::{path::PathBuf, time::Duration};
 
 pub use lines::Table;
 pub use source::Found;
@@ -101,9 +99,7 @@ struct Filters {
 impl Filters {
     fn query(self, after: Option<u64>, limit: usize) -> ListAudit {
         let Self { since, who, action } = self;
-        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let now_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-        ListAudit { after, limit: Some(limit), who, action, since: since.map(|ms| now_ms.saturating_sub(ms)) }
+        ListAudit { after, limit: Some(limit), who, action, since: since.map(|ms| now_ms().saturating_sub(ms)) }
     }
 }
 
@@ -151,9 +147,7 @@ async fn sources(client: Client, all: bool, query: &ListAudit) -> anyhow::Result
 
 fn tell_missing(nodes: &[String]) {
     if !nodes.is_empty() {
-        let text = format!("Without the lines of {}, which does not answer.\n", nodes.join(", "));
-        // A closed standard error is no reason to show nothing.
-        let _unseen = stderr().write_all(text.as_bytes());
+        output::say(&format!("Without the lines of {}, which does not answer.\n", nodes.join(", ")));
     }
 }
 
@@ -220,10 +214,10 @@ async fn verify(client: Client, all: bool) -> anyhow::Result<()> {
     let (clients, missing) = nodes(client, all).await?;
     let mut flaws: Vec<String> = missing.iter().map(|node| format!("{node} does not answer")).collect();
     for client in clients {
-        let report: VerifiedAudit = client.get("/v1/audit/verify").await?;
-        match &report.flaw {
-            Some(flaw) => flaws.push(format!("{}: {flaw}", report.node)),
-            None => output::print(&lines::checked(&report))?,
+        let verified: VerifiedAudit = client.get("/v1/audit/verify").await?;
+        match &verified.report.flaw {
+            Some(flaw) => flaws.push(format!("{}: {flaw}", verified.node)),
+            None => output::print(&lines::checked(&verified))?,
         }
     }
     if flaws.is_empty() { Ok(()) } else { bail!(flaws.join("\n")) }

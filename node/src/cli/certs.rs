@@ -1,8 +1,9 @@
 //! `sojourn certs`: creates a certificate authority for the nodes of a world, and their certificates.
 
 use super::{
-    duration,
-    output::{Align, Format, table},
+    flags::duration,
+    machine::now_ms,
+    output::{Format, table},
 };
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
@@ -18,7 +19,7 @@ use std::{
     net::IpAddr,
     os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime},
 };
 
 /// Make the certificates by which the nodes of a world know each other, and by which clients know them.
@@ -167,7 +168,7 @@ fn describe(file: &Path) -> anyhow::Result<Description> {
 
 /// The days until a certificate ends; negative once it has.
 fn days_left(certificate: &Description) -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let now = now_ms() / 1_000;
     (certificate.ends_at_s.cast_signed() - now.cast_signed()).div_euclid(DAY.as_secs().cast_signed())
 }
 
@@ -197,8 +198,7 @@ fn show(files: Vec<PathBuf>, output: Format) -> anyhow::Result<()> {
     };
     let all: Vec<Shown> = files.into_iter().map(read).collect::<anyhow::Result<_>>()?;
     output.print(&all, |all| {
-        let columns =
-            [("FILE", Align::Left), ("FOR", Align::Left), ("NAMES", Align::Left), ("DAYS LEFT", Align::Right)];
+        let columns = ["FILE", "FOR", "NAMES", ">DAYS LEFT"];
         let row = |Shown { file, purpose, names, days_left }: &Shown| {
             vec![file.clone(), (*purpose).to_owned(), names.join(", "), days_left.to_string()]
         };

@@ -362,6 +362,15 @@ fn answered_oddly(node: &str, status: StatusCode, bytes: &[u8]) -> String {
     }
 }
 
+/// Text as one segment of a path, or as a value in a query.
+pub fn encoded(text: &str) -> String {
+    let letter = |byte: u8| match byte {
+        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'_' | b'-' => char::from(byte).to_string(),
+        _ => format!("%{byte:02X}"),
+    };
+    text.bytes().map(letter).collect()
+}
+
 /// The address with a port.
 fn with_port(address: &str) -> String {
     match address.trim_matches(['[', ']']).parse::<IpAddr>() {

@@ -8,7 +8,7 @@ use super::{
     client::{Client, NodeArgs},
     consent::PlanArgs,
     doctor::problems,
-    output::{self, Align, table},
+    output::{self, joined, or_dash, table},
     rebalance::{self, RebalanceArgs},
     slots::{self, MoveSlotsArgs, SpreadArgs},
     upgrade::{self, UpgradeArgs},
@@ -140,14 +140,7 @@ async fn status(client: &Client) -> anyhow::Result<Status> {
 }
 
 fn groups(status: &Status) -> String {
-    let columns = [
-        ("GROUP", Align::Left),
-        ("LEADER", Align::Left),
-        ("TERM", Align::Right),
-        ("ENTRIES", Align::Right),
-        ("SLOTS", Align::Right),
-        ("FOLLOWERS", Align::Left),
-    ];
+    let columns = ["GROUP", "LEADER", ">TERM", ">ENTRIES", ">SLOTS", "FOLLOWERS"];
     let rows = status.groups.iter().map(|group| {
         let followers: Vec<String> = group
             .replicas
@@ -159,8 +152,8 @@ fn groups(status: &Status) -> String {
             group_label(&group.group),
             group.leader.clone().unwrap_or_else(|| "none".to_owned()),
             group.term.to_string(),
-            group.last.map_or_else(|| "-".to_owned(), |last| (last + 1).to_string()),
-            group.slots.map_or_else(|| "-".to_owned(), |slots| slots.to_string()),
+            or_dash(group.last.map(|last| (last + 1).to_string())),
+            or_dash(group.slots),
             followers.join(", "),
         ]
     });
@@ -206,20 +199,7 @@ fn follower(replica: &Replica) -> String {
 }
 
 fn members(status: &Status) -> String {
-    let columns = [
-        ("NODE", Align::Left),
-        ("ID", Align::Right),
-        ("STATE", Align::Left),
-        ("UP", Align::Right),
-        ("BUSY", Align::Right),
-        ("LEADS", Align::Left),
-        ("VOTES", Align::Right),
-        ("DISK", Align::Left),
-        ("REDIS CLIENTS", Align::Left),
-        ("GRPC", Align::Left),
-        ("HTTP", Align::Left),
-    ];
-    let dash = || "-".to_owned();
+    let columns = ["NODE", ">ID", "STATE", ">UP", ">BUSY", "LEADS", ">VOTES", "DISK", "REDIS CLIENTS", "GRPC", "HTTP"];
     let rows = status.members.iter().map(|member| {
         let Member { node, id, draining, addresses, up_ms, busy_percent, leads, votes_in, log, .. } = member;
         let notes = [draining.then(|| "draining".to_owned()), member.clock_ahead_ms.and_then(wrong_clock)];
@@ -228,11 +208,11 @@ fn members(status: &Status) -> String {
             node.clone(),
             id.to_string(),
             state,
-            up_ms.map_or_else(dash, about),
-            busy_percent.map_or_else(dash, |busy| format!("{busy:.1} %")),
-            if leads.is_empty() { dash() } else { leads.join(" ") },
+            or_dash(up_ms.map(about)),
+            or_dash(busy_percent.map(|busy| format!("{busy:.1} %"))),
+            joined(leads, " "),
             votes_in.len().to_string(),
-            log.map_or_else(dash, |log| if log.space_refused { "full" } else { "ok" }.to_owned()),
+            or_dash(log.map(|log| if log.space_refused { "full" } else { "ok" }.to_owned())),
             addresses.resp.clone(),
             addresses.grpc.clone(),
             addresses.http.clone(),
@@ -257,21 +237,16 @@ mod tests {
             node: node.to_owned(),
             id,
             state: state.to_owned(),
-            draining: false,
             addresses: Addresses {
                 peers: "a:3".to_owned(),
                 resp: "a:1".to_owned(),
                 grpc: "a:0".to_owned(),
                 http: "a:2".to_owned(),
             },
-            version: None,
             up_ms: (state != "down").then_some(61_000),
-            busy_percent: None,
             clock_ahead_ms: Some(3),
-            leads: vec![],
             votes_in: vec!["0".to_owned()],
-            learns: vec![],
-            log: None,
+            ..Member::default()
         };
         let replica = |node: &str, behind_entries, silent_ms| Replica {
             node: node.to_owned(),
@@ -282,13 +257,6 @@ mod tests {
         };
         Status {
             region: "na".to_owned(),
-            world: "7".to_owned(),
-            advice: None,
-            other_secret: None,
-            secret_since: None,
-            slot_moves: vec![],
-            findings: vec![],
-            answered_by: "na-0".to_owned(),
             members: vec![member("na-0", 1, "ready"), member("na-1", 2, "down")],
             groups: vec![Group {
                 group: "0".to_owned(),
@@ -299,6 +267,7 @@ mod tests {
                 slots: Some(4_096),
                 replicas: vec![replica("na-0", 0, 0), replica("na-1", 4, 75_000)],
             }],
+            ..Status::default()
         }
     }
 

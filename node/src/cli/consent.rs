@@ -13,7 +13,7 @@ use rustix::{process::getpid, termios::tcgetpgrp};
 use serde::Serialize;
 use std::{
     fs::File,
-    io::{IsTerminal, Write, stderr, stdin, stdout},
+    io::{IsTerminal, Write, stdin, stdout},
 };
 
 /// Whether to ask.
@@ -71,8 +71,7 @@ impl ConsentArgs {
 
     fn ask_for(self, expected: Expected<'_>, foreseen: &str) -> anyhow::Result<()> {
         if self.yes || !is_attended() {
-            // A closed standard error is no reason to stop.
-            let _unseen = stderr().write_all(foreseen.as_bytes());
+            output::say(foreseen);
             return Ok(());
         }
         let question = match expected {

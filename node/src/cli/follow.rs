@@ -2,7 +2,11 @@
 //!
 //! The work goes on whether somebody watches or not.
 
-use super::{client::Client, consent::is_attended, output};
+use super::{
+    client::Client,
+    consent::is_attended,
+    output::{self, OVERWRITE, bar, first_line},
+};
 use anyhow::Context;
 use clap::Args;
 use std::{
@@ -43,12 +47,6 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// For how long nobody has to answer.
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// How wide a full bar is.
-const BAR: u64 = 30;
-
-/// Ends a line that is written over: the cursor returns to its start, and the rest is cleared.
-const OVERWRITE: &str = "\r\x1b[K";
-
 impl FollowArgs {
     /// Looks again and again until it is over, if somebody watches or waits. If a node does not answer, another one is asked.
     ///
@@ -79,14 +77,14 @@ impl FollowArgs {
                     // Parts that are done may not be listed any more, and a bar only grows.
                     most = most.max(of);
                     let done = most.saturating_sub(of.saturating_sub(done));
-                    line(&Progress::Going { done, of: most, what }, is_bar)
+                    line(done, most, what, is_bar)
                 }
                 Err(error) if answered.elapsed() > PATIENCE => {
                     return Err(error).context("how far it is has not been known for minutes");
                 }
                 Err(error) => {
                     client.turn_to_another();
-                    format!("asking another node: {}", format!("{error:#}").lines().next().unwrap_or_default())
+                    format!("asking another node: {}", first_line(&error))
                 }
             };
             if is_bar {
@@ -102,14 +100,8 @@ impl FollowArgs {
     }
 }
 
-fn line(progress: &Progress, is_bar: bool) -> String {
-    match progress {
-        Progress::Going { done, of, what } if is_bar => {
-            let full = (done.min(of) * BAR).checked_div(*of).unwrap_or(0);
-            format!("[{}{}] {what}", "#".repeat(full as usize), "-".repeat((BAR - full) as usize))
-        }
-        Progress::Going { what, .. } | Progress::Over(what) => what.clone(),
-    }
+fn line(done: u64, of: u64, what: String, is_bar: bool) -> String {
+    if is_bar { format!("{} {what}", bar(done, of)) } else { what }
 }
 
 #[cfg(test)]
@@ -118,10 +110,10 @@ mod tests {
 
     #[test]
     fn a_bar_is_as_full_as_the_work_is_done() {
-        let at = |done, of| line(&Progress::Going { done, of, what: "some are left".to_owned() }, true);
+        let at = |done, of| line(done, of, "some are left".to_owned(), true);
         assert_eq!(at(0, 0), format!("[{}] some are left", "-".repeat(30)));
         assert_eq!(at(1, 2), format!("[{}{}] some are left", "#".repeat(15), "-".repeat(15)));
         assert_eq!(at(9, 3), format!("[{}] some are left", "#".repeat(30)));
-        assert_eq!(line(&Progress::Going { done: 1, of: 2, what: "some".to_owned() }, false), "some");
+        assert_eq!(line(1, 2, "some".to_owned(), false), "some");
     }
 }

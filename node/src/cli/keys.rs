@@ -3,13 +3,13 @@
 use super::{
     certs,
     client::{Client, NodeArgs},
-    output::{self, Align, table},
+    machine::{now_ms, random},
+    output::{self, joined, table},
     watch::Shown,
 };
 use anyhow::{Context, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::{Args, Subcommand};
-use rand::TryRngCore;
 use sojourn_cluster::edge::{
     Keys,
     key_ring::{KEY_BYTES, is_name},
@@ -22,7 +22,6 @@ use std::{
     fs,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
-    time::{SystemTime, UNIX_EPOCH},
 };
 
 const EXAMPLES: &str = "\
@@ -101,14 +100,11 @@ pub fn add(file: &Path, name: Option<String>) -> anyhow::Result<String> {
     } else {
         Keys::parse(&text).with_context(|| format!("{shown} is no key ring, and stays as it is"))?
     };
-    let name = match name {
-        Some(name) => name,
-        None => free(&present, &today()?),
-    };
+    let today = || rfc3339(now_ms()).split('T').next().unwrap_or_default().to_owned();
+    let name = name.unwrap_or_else(|| free(&present, &today()));
     ensure!(is_name(&name), "{name:?} cannot be the name of a key: use 1 to 32 letters, digits, `_`, `-` and `.`");
     ensure!(present.get(&name).is_none(), "{shown} has a key {name} already");
-    let mut secret = [0; KEY_BYTES];
-    rand::rngs::OsRng.try_fill_bytes(&mut secret).context("the operating system has no random numbers")?;
+    let secret = random::<KEY_BYTES>()?;
     certs::write(file, mode, &format!("{name} {}\n{text}", STANDARD.encode(secret)))?;
     Ok(name)
 }
@@ -120,25 +116,18 @@ fn free(keys: &Keys, name: &str) -> String {
     names.find(|name| keys.get(name).is_none()).unwrap_or_default()
 }
 
-fn today() -> anyhow::Result<String> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis();
-    let date = rfc3339(u64::try_from(now)?);
-    Ok(date.split('T').next().unwrap_or_default().to_owned())
-}
-
 fn shown(SealingKeys { keys, waiting, is_done }: &SealingKeys) -> String {
     if keys.is_empty() {
         return "No node has a key. `sojourn keys new FILE` makes one; name the file in `sealing.keys` on every node.\n".to_owned();
     }
-    let columns = [("KEY", Align::Left), ("ENCRYPTS", Align::Left), ("SESSIONS", Align::Right), ("NODES", Align::Left)];
+    let columns = ["KEY", "ENCRYPTS", ">SESSIONS", "NODES"];
     let row = |SealingKey { key, seals, sessions, missing_at, differs_at }: &SealingKey| {
         let nodes = match (missing_at.is_empty(), differs_at.is_empty()) {
             (true, true) => "all".to_owned(),
             (false, true) => format!("missing at {}", missing_at.join(", ")),
             (_, false) => format!("another key of this name at {}", differs_at.join(", ")),
         };
-        let seals = if seals.is_empty() { "-".to_owned() } else { seals.join(", ") };
-        vec![key.clone(), seals, sessions.to_string(), nodes]
+        vec![key.clone(), joined(seals, ", "), sessions.to_string(), nodes]
     };
     let mut text = table(&columns, keys.iter().map(row));
     if *waiting > 0 {

@@ -1,21 +1,18 @@
 //! `sojourn migrate`: moves the sessions of an application from another store to Sojourn, phase by phase, and back.
 
 use super::{
-    client::{Client, NodeArgs},
+    client::{Client, NodeArgs, encoded},
     consent::{ConsentArgs, is_attended},
+    flags::{Flags, Table},
     output::{self, Format},
     watch::Shown,
 };
-use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, Subcommand};
+use clap::{Arg, Args, Subcommand};
 use sojourn_gateway::http::api::{
     AdvanceMigration, BeginMigration, CheckStore, Done, ListUnreadable, MigrationList, MigrationStatus, PauseMigration,
     RollBack, StoreStatus, UnreadablePage, VerifyMigration,
 };
-use std::{
-    collections::BTreeMap,
-    io::{Write, stderr},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 mod show;
 
@@ -54,7 +51,7 @@ enum Act {
         /// The namespace, without sessions of its own
         namespace: String,
         #[command(flatten)]
-        store: StoreArgs,
+        store: Flags<OldStore>,
         /// 1, or 5 to move from Sojourn to that store by rolling back
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=5))]
         phase: u8,
@@ -135,8 +132,8 @@ enum Act {
 }
 
 /// The settings of the old store.
-#[derive(Debug, Default)]
-struct StoreArgs(BTreeMap<String, String>);
+#[derive(Debug)]
+struct OldStore;
 
 /// Settings that the nodes need and the store does not.
 const OWN: [(&str, &str, &str); 2] = [
@@ -148,33 +145,13 @@ const OWN: [(&str, &str, &str); 2] = [
     ("rate", "COUNT", "How many sessions are copied per second at most [no limit]"),
 ];
 
-fn settings() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
-    sojourn_migrate::SETTINGS.iter().map(|setting| (setting.name, setting.value, setting.help)).chain(OWN)
-}
-
-impl Args for StoreArgs {
-    fn augment_args(command: Command) -> Command {
-        settings().fold(command, |command, (name, value, help)| {
+impl Table for OldStore {
+    fn flags() -> impl Iterator<Item = Arg> {
+        let settings = sojourn_migrate::SETTINGS.iter().map(|setting| (setting.name, setting.value, setting.help));
+        settings.chain(OWN).map(|(name, value, help)| {
             let arg = Arg::new(name).long(name.replace('_', "-")).value_name(value).help(help);
-            command.arg(arg.help_heading("The old store").required(name == "url").allow_hyphen_values(true))
+            arg.help_heading("The old store").required(name == "url").allow_hyphen_values(true)
         })
-    }
-
-    fn augment_args_for_update(command: Command) -> Command {
-        Self::augment_args(command)
-    }
-}
-
-impl FromArgMatches for StoreArgs {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let given =
-            settings().filter_map(|(name, ..)| Some((name.to_owned(), matches.get_one::<String>(name)?.clone())));
-        Ok(Self(given.collect()))
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        *self = Self::from_arg_matches(matches)?;
-        Ok(())
     }
 }
 
@@ -185,9 +162,8 @@ impl FromArgMatches for StoreArgs {
 pub async fn run(args: MigrateArgs) -> anyhow::Result<()> {
     let client = Client::new(&args.node);
     let status: MigrationStatus = match args.act {
-        Act::Start { namespace, store: StoreArgs(store), phase, dry_run, force, consent, output } => {
-            let name = super::namespace::path("", &namespace);
-            let check = format!("/v1/migrations/check?phase={phase}&namespace={}", name.trim_start_matches('/'));
+        Act::Start { namespace, store: Flags { given: store, .. }, phase, dry_run, force, consent, output } => {
+            let check = format!("/v1/migrations/check?phase={phase}&namespace={}", encoded(&namespace));
             let found: StoreStatus = client.post(&check, &CheckStore { store: store.clone() }).await?;
             if dry_run {
                 return output.print(&found, |found| show::store(found) + "Nothing was changed.\n");
@@ -294,15 +270,14 @@ async fn follow(
         }
         if status.is_copying() && told.elapsed() >= TELL_EVERY {
             told = Instant::now();
-            // A closed standard error is no reason to stop.
-            let _unseen = writeln!(stderr(), "{}", show::round(&status));
+            output::say(&format!("{}\n", show::round(&status)));
         }
     }
     Ok(status)
 }
 
 fn path(namespace: &str, rest: &str) -> String {
-    format!("{}{rest}", super::namespace::path("/v1/migrations", namespace))
+    format!("/v1/migrations/{}{rest}", encoded(namespace))
 }
 
 #[cfg(test)]
@@ -325,7 +300,7 @@ mod tests {
         };
         let expected = [("url", "redis://cache"), ("client_prefix", ""), ("rate", "500")];
         assert_eq!((namespace.as_str(), phase), ("shop", 1));
-        assert_eq!(store.0, expected.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
+        assert_eq!(store.given, expected.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
         assert!(Typed::try_parse_from(["migrate", "start", "shop"]).is_err(), "a URL is needed");
     }
 }

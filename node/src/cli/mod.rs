@@ -11,8 +11,10 @@ mod config;
 mod consent;
 mod dev;
 mod doctor;
+mod flags;
 mod follow;
 mod keys;
+mod machine;
 mod manual;
 mod migrate;
 mod namespace;
@@ -36,7 +38,6 @@ mod watch;
 pub(crate) mod written_commands;
 
 use clap::{CommandFactory, Parser, Subcommand};
-use sojourn_gateway::notation::parse_duration;
 use std::ffi::OsString;
 
 const EXIT_CODES: &str = "\
@@ -137,11 +138,6 @@ fn in_order(mut words: Vec<OsString>) -> Vec<OsString> {
     let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
     words.splice(end..end, first);
     words
-}
-
-/// Reads a duration that is an argument, in ms.
-fn duration(text: &str) -> Result<u64, String> {
-    parse_duration(text).ok_or_else(|| "give a duration such as 30m, 1h30m or 14d".to_owned())
 }
 
 /// Runs a command that only sends requests and waits for answers, for which one thread is enough.

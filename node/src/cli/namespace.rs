@@ -1,18 +1,18 @@
 //! `sojourn namespace`: applications and the settings of their sessions.
 
 use super::{
-    client::{Client, NodeArgs},
+    client::{Client, NodeArgs, encoded},
     consent::{ConsentArgs, or_why_not},
-    output::{self, Align, table},
+    flags::{Flags, Table},
+    output::{self, table},
     password,
     watch::Shown,
 };
-use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, Subcommand};
+use clap::{Arg, Args, Subcommand};
 use sojourn_gateway::{
     http::api::{Change, Counted, Create, Created, Done, Namespace, Namespaces, Which},
     notation::{SETTINGS, about_bytes},
 };
-use std::collections::BTreeMap;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -42,7 +42,7 @@ enum Act {
         /// Its name: 1 to 64 letters, digits, `_` or `-`
         name: String,
         #[command(flatten)]
-        settings: Settings,
+        settings: Flags<Settings>,
         #[command(flatten)]
         password: password::PasswordArgs,
     },
@@ -51,7 +51,7 @@ enum Act {
         /// Its name
         name: String,
         #[command(flatten)]
-        settings: Settings,
+        settings: Flags<Settings>,
         #[command(flatten)]
         password: password::PasswordArgs,
         /// Remove the password: then only clients on the nodes' own machines are accepted
@@ -76,41 +76,21 @@ enum Act {
     },
 }
 
-/// The given settings, by name.
-#[derive(Debug, Default)]
-struct Settings(BTreeMap<String, String>);
+/// The settings of a namespace.
+#[derive(Debug)]
+struct Settings;
 
-impl Args for Settings {
-    fn augment_args(command: Command) -> Command {
-        SETTINGS.iter().fold(command, |command, setting| {
+impl Table for Settings {
+    fn flags() -> impl Iterator<Item = Arg> {
+        SETTINGS.iter().map(|setting| {
             let default = (setting.show)(&sojourn_core::policy::Policy::default());
             let default = if default.is_empty() { String::new() } else { format!(" [if never set: {default}]") };
-            command.arg(
-                Arg::new(setting.name)
-                    .long(setting.name.replace('_', "-"))
-                    .value_name(setting.value)
-                    .help_heading("Settings, with durations such as 30m or 14d and sizes such as 100KiB")
-                    .help(format!("{}{default}", setting.help)),
-            )
+            Arg::new(setting.name)
+                .long(setting.name.replace('_', "-"))
+                .value_name(setting.value)
+                .help_heading("Settings, with durations such as 30m or 14d and sizes such as 100KiB")
+                .help(format!("{}{default}", setting.help))
         })
-    }
-
-    fn augment_args_for_update(command: Command) -> Command {
-        Self::augment_args(command)
-    }
-}
-
-impl FromArgMatches for Settings {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let given = SETTINGS
-            .iter()
-            .filter_map(|setting| Some((setting.name.to_owned(), matches.get_one::<String>(setting.name)?.clone())));
-        Ok(Self(given.collect()))
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        *self = Self::from_arg_matches(matches)?;
-        Ok(())
     }
 }
 
@@ -121,7 +101,7 @@ impl FromArgMatches for Settings {
 pub async fn run(args: NamespaceArgs) -> anyhow::Result<()> {
     let client = Client::new(&args.node);
     match args.act {
-        Act::Create { name, settings: Settings(settings), password } => {
+        Act::Create { name, settings: Flags { given: settings, .. }, password } => {
             let body = Create { namespace: name.clone(), settings, password_hash: password.hash()? };
             let open = body.password_hash.is_none();
             let Created { id } = client.post("/v1/namespaces", &body).await?;
@@ -132,18 +112,18 @@ pub async fn run(args: NamespaceArgs) -> anyhow::Result<()> {
             };
             output::print(&format!("Namespace {name} is created, with number {id}.{note}\n"))
         }
-        Act::Set { name, settings: Settings(settings), password, no_password } => {
+        Act::Set { name, settings: Flags { given: settings, .. }, password, no_password } => {
             let password_hash = if no_password { Some(String::new()) } else { password.hash()? };
             anyhow::ensure!(
                 !settings.is_empty() || password_hash.is_some(),
                 "nothing to change: name a setting; `sojourn namespace set --help` lists them"
             );
             let body = Change { settings, password_hash };
-            let changed: Namespace = client.patch(&path("/v1/namespaces", &name), &body).await?;
+            let changed: Namespace = client.patch(&path(&name), &body).await?;
             output::print(&details(&changed))
         }
         Act::Show { name, shown } => {
-            let path = path("/v1/namespaces", &name);
+            let path = path(&name);
             shown.run(&client, async |client: &Client| client.get(&path).await, details).await
         }
         Act::List(shown) => {
@@ -160,7 +140,7 @@ pub async fn run(args: NamespaceArgs) -> anyhow::Result<()> {
             if name != "default" {
                 consent.ask_for_name(&name, &or_why_not(counted.map(|counted| dropped(&name, counted)))?)?;
             }
-            let Done { .. } = client.delete(&path("/v1/namespaces", &name)).await?;
+            let Done { .. } = client.delete(&path(&name)).await?;
             output::print(&format!("Namespace {name} is dropped.\n"))
         }
     }
@@ -178,26 +158,12 @@ fn dropped(name: &str, Counted { sessions, bytes }: Counted) -> String {
     format!("{name} will be gone with its settings and its password. {ended}\n")
 }
 
-/// The path of a namespace, with characters escaped that no valid name has.
-pub fn path(under: &str, name: &str) -> String {
-    let letters = name.bytes().map(|byte| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'_' | b'-' => char::from(byte).to_string(),
-        byte => format!("%{byte:02X}"),
-    });
-    format!("{under}/{}", letters.collect::<String>())
+fn path(name: &str) -> String {
+    format!("/v1/namespaces/{}", encoded(name))
 }
 
 fn lines(namespaces: &[Namespace]) -> String {
-    let columns = [
-        ("NAMESPACE", Align::Left),
-        ("DB", Align::Right),
-        ("PASSWORD", Align::Left),
-        ("IDLE TIMEOUT", Align::Right),
-        ("TOUCH", Align::Right),
-        ("SIZE MAX", Align::Right),
-        ("SESSIONS MAX", Align::Right),
-        ("FIELDS", Align::Left),
-    ];
+    let columns = ["NAMESPACE", ">DB", "PASSWORD", ">IDLE TIMEOUT", ">TOUCH", ">SIZE MAX", ">SESSIONS MAX", "FIELDS"];
     let rows = namespaces.iter().map(|namespace| {
         let setting = |name: &str| namespace.settings.get(name).cloned().unwrap_or_default();
         vec![
@@ -243,7 +209,7 @@ mod tests {
             panic!("another command")
         };
         let expected = [("idle_timeout", "30m"), ("redact", "password")].map(|(k, v)| (k.to_owned(), v.to_owned()));
-        assert_eq!((name.as_str(), settings.0), ("shop", BTreeMap::from(expected)));
+        assert_eq!((name.as_str(), settings.given), ("shop", expected.into()));
     }
 
     #[test]
@@ -258,7 +224,7 @@ mod tests {
 
     #[test]
     fn an_odd_name_stays_one_path_segment() {
-        assert_eq!(path("/v1/namespaces", "shop-1"), "/v1/namespaces/shop-1");
-        assert_eq!(path("/v1/namespaces", "../x?y"), "/v1/namespaces/%2E%2E%2Fx%3Fy");
+        assert_eq!(path("shop-1"), "/v1/namespaces/shop-1");
+        assert_eq!(path("../x?y"), "/v1/namespaces/%2E%2E%2Fx%3Fy");
     }
 }

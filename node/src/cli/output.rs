@@ -7,6 +7,9 @@ use comfy_table::{CellAlignment, Table, presets};
 use serde::Serialize;
 use std::io::{ErrorKind, Write};
 
+/// Ends a line that is written over: the cursor returns to its start, and the rest is cleared.
+pub const OVERWRITE: &str = "\r\x1b[K";
+
 /// The output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Format {
@@ -53,38 +56,60 @@ pub fn print(text: &str) -> anyhow::Result<()> {
     }
 }
 
+/// Says something to people on standard error, since standard output is for data. If that is closed, it is no reason to stop.
+pub fn say(text: &str) {
+    let _unseen = std::io::stderr().write_all(text.as_bytes());
+}
+
 /// The rows and columns of the terminal; `None` if standard output is none.
 pub fn terminal_size() -> Option<(usize, usize)> {
     let size = rustix::termios::tcgetwinsize(std::io::stdout()).ok()?;
     Some((usize::from(size.ws_row), usize::from(size.ws_col))).filter(|(rows, columns)| *rows > 0 && *columns > 0)
 }
 
-/// The heading and the alignment of a column.
-pub type Column = (&'static str, Align);
-
-/// The alignment of a column.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Align {
-    /// For words.
-    Left,
-    /// For numbers.
-    Right,
+/// A table without borders, with two spaces between the columns. A `>` before a heading aligns its column to the right, as in
+/// `format!`: that is for numbers.
+pub fn table(headings: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
+    let mut table = Table::new();
+    table.load_preset(presets::NOTHING).set_header(headings.iter().map(|heading| heading.trim_start_matches('>')));
+    table.add_rows(rows);
+    for (column, heading) in table.column_iter_mut().zip(headings) {
+        column.set_padding((0, 2));
+        column.set_cell_alignment(if heading.starts_with('>') { CellAlignment::Right } else { CellAlignment::Left });
+    }
+    table.lines().map(|line| format!("{}\n", line.trim_end())).collect()
 }
 
-/// A table without borders, with two spaces between the columns.
-pub fn table(columns: &[Column], rows: impl IntoIterator<Item = Vec<String>>) -> String {
-    let mut table = Table::new();
-    table.load_preset(presets::NOTHING).set_header(columns.iter().map(|(heading, _)| *heading));
-    table.add_rows(rows);
-    for (column, (_, align)) in table.column_iter_mut().zip(columns) {
-        column.set_padding((0, 2));
-        column.set_cell_alignment(match align {
-            Align::Left => CellAlignment::Left,
-            Align::Right => CellAlignment::Right,
-        });
-    }
-    let lines = table.lines().map(|line| format!("{}\n", line.trim_end()));
-    lines.collect()
+/// A cell of a table, with a dash for what there is not.
+pub fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+/// A cell with several words, or a dash.
+pub fn joined(words: &[String], separator: &str) -> String {
+    or_dash((!words.is_empty()).then(|| words.join(separator)))
+}
+
+/// `1 node`, `2 nodes`.
+pub fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// A bar that is as full as the work is done.
+pub fn bar(done: u64, of: u64) -> String {
+    const WIDTH: u64 = 30;
+    let full = (done.min(of) * WIDTH).checked_div(of).unwrap_or(0);
+    format!("[{}{}]", "#".repeat(full as usize), "-".repeat((WIDTH - full) as usize))
+}
+
+/// What went wrong, without advice.
+pub fn first_line(error: &anyhow::Error) -> String {
+    format!("{error:#}").lines().next().unwrap_or_default().to_owned()
+}
+
+/// A line for each thing that could not be looked at.
+pub fn not_looked_at(unseen: &[String]) -> String {
+    unseen.iter().map(|what| format!("Not looked at: {what}\n")).collect()
 }
 
 /// Formats a value as a document of YAML.

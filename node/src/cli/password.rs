@@ -1,11 +1,11 @@
 //! Reads passwords from a prompt, standard input or the environment, but never from the command line, which every
 //! process on the machine can read. Only a slow hash of the password is sent to the node.
 
+use super::{machine::random, output::say};
 use anyhow::{Context, ensure};
-use rand::TryRngCore;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use sojourn_cluster::api::passwords;
-use std::io::{IsTerminal, stderr, stdin};
+use std::io::{IsTerminal, stdin};
 
 /// The environment variable that may contain the password.
 const VARIABLE: &str = "SOJOURN_NAMESPACE_PASSWORD";
@@ -28,9 +28,7 @@ impl PasswordArgs {
             return Ok(None);
         }
         let password = new_secret(VARIABLE)?;
-        let mut salt = [0; 16];
-        rand::rngs::OsRng.try_fill_bytes(&mut salt).context("the operating system has no random numbers")?;
-        Ok(Some(passwords::hash(password.as_bytes(), &salt)))
+        Ok(Some(passwords::hash(password.as_bytes(), &random::<16>()?)))
     }
 }
 
@@ -65,20 +63,15 @@ fn ask() -> anyhow::Result<String> {
 
 /// Reads a line without showing it on the terminal.
 fn hidden(prompt: &str) -> anyhow::Result<String> {
-    write_error(prompt);
+    say(prompt);
     let shown = tcgetattr(stdin())?;
     let mut unseen = shown.clone();
     unseen.local_modes.remove(LocalModes::ECHO);
     tcsetattr(stdin(), OptionalActions::Now, &unseen)?;
     let line = line();
     tcsetattr(stdin(), OptionalActions::Now, &shown)?;
-    write_error("\n");
+    say("\n");
     line
-}
-
-fn write_error(text: &str) {
-    // The password can be read even if the prompt cannot be written.
-    let _unseen = std::io::Write::write_all(&mut stderr(), text.as_bytes());
 }
 
 fn line() -> anyhow::Result<String> {

@@ -1,12 +1,7 @@
 //! `sojourn cluster rebalance` and `advice`: shows what is moved between nodes and shards, what would be moved, and
 //! how many nodes the region should have.
 
-use super::{
-    client::Client,
-    cluster::group_label,
-    output::{Align, table},
-    watch::Shown,
-};
+use super::{client::Client, cluster::group_label, output::table, watch::Shown};
 use clap::Args;
 use sojourn_gateway::{
     http::api::{Advice, Coming, Done, Kept, Lead, Move, Rebalance, SetRebalancing, SlotMove, Status},
@@ -125,7 +120,7 @@ pub(super) fn page(rebalance: &Rebalance) -> String {
     if rows.is_empty() {
         return format!("Rebalancing: {state}{limit}. All is where it should be.\n");
     }
-    let columns = [("WHEN", Align::Left), ("GROUP", Align::Left), ("WHAT", Align::Left)];
+    let columns = ["WHEN", "GROUP", "WHAT"];
     format!("Rebalancing: {state}{limit}.\n\n{}", table(&columns, rows.into_iter()))
 }
 
@@ -167,16 +162,6 @@ mod tests {
         ] {
             assert!(text.contains(line), "{text}");
         }
-        let idle = Rebalance {
-            paused: false,
-            bytes_per_s_max: None,
-            coming: vec![],
-            moves: vec![],
-            leads: vec![],
-            slot_moves: vec![],
-            kept: vec![],
-            spare_nodes: None,
-        };
-        assert_eq!(page(&idle), "Rebalancing: going on. All is where it should be.\n");
+        assert_eq!(page(&Rebalance::default()), "Rebalancing: going on. All is where it should be.\n");
     }
 }

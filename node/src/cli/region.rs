@@ -9,7 +9,7 @@ mod status;
 
 use super::{
     client::{Client, NodeArgs},
-    output::{Align, table},
+    output::{or_dash, table},
     watch::Shown,
 };
 use clap::{Args, Subcommand};
@@ -99,25 +99,24 @@ fn explained(route: &Route) -> String {
     let Route {
         address, country, coordinates, measured_from, table_region: _, region, reason, regions, database, ..
     } = route;
-    let dash = || "-".to_owned();
     let place = coordinates.map(|Degrees { latitude, longitude }| {
         let from = measured_from.as_deref().map(|from| if from == "country" { " (middle of the country)" } else { "" });
         format!("{latitude:.3},{longitude:.3}{}", from.unwrap_or_default())
     });
     let facts = [
         ("address", address.clone()),
-        ("country", country.clone().unwrap_or_else(dash)),
-        ("coordinates", place.unwrap_or_else(dash)),
+        ("country", or_dash(country.as_ref())),
+        ("coordinates", or_dash(place)),
         ("home", region.clone().unwrap_or_else(|| "none".to_owned())),
         ("why", reason.clone()),
         ("database", database_line(database)),
     ];
     let facts: String = facts.iter().map(|(name, value)| format!("{name:<13}{value}\n")).collect();
-    let columns = [("REGION", Align::Left), ("DISTANCE", Align::Right), ("NEW SESSIONS", Align::Left)];
+    let columns = ["REGION", ">DISTANCE", "NEW SESSIONS"];
     let rows = regions.iter().map(|candidate| {
         vec![
             candidate.region.clone(),
-            candidate.distance_km.map_or_else(dash, |km| format!("{km} km")),
+            or_dash(candidate.distance_km.map(|km| format!("{km} km"))),
             if candidate.takes_new { "yes" } else { "no" }.to_owned(),
         ]
     });

@@ -1,82 +1,54 @@
 //! `sojourn serve`: runs one node, configured by a file, the environment and flags.
 
+use super::flags::{Flags, Table};
 use crate::{
-    config::{self, Given, KEYS, Texts, environment_name, flag_name},
+    config::{self, Given, KEYS, environment_name, flag_name},
     wrong_clock,
 };
 use anyhow::Context;
-use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches};
+use clap::{Arg, Args};
 use sojourn_storage::env::RealEnv;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-/// The arguments of `sojourn serve`.
-#[derive(Debug)]
+/// Run one node.
+///
+/// Every key of the configuration is a flag here, a variable in the environment and a key in the file; a flag wins over the
+/// environment, the environment over the file. An unknown key is an error. `sojourn config check` says what is wrong with a file.
+#[derive(Debug, Args)]
 pub struct ServeArgs {
-    config: Option<PathBuf>,
+    /// Read this TOML file
+    #[arg(long, value_name = "FILE")]
+    config: Option<String>,
+    /// Print all keys with the values that would hold, as TOML, and exit
+    #[arg(long)]
     print_config: bool,
+    // Set by `sojourn dev`: the node ends when its parent process, which has this pid, ends.
+    #[arg(long, hide = true)]
     parent: Option<i32>,
+    // Set by `sojourn dev`: this file says by how much the node's clock is wrong.
+    #[arg(long, hide = true)]
     clock: Option<PathBuf>,
-    flags: Texts,
+    #[command(flatten)]
+    keys: Flags<Keys>,
 }
 
-const ABOUT: &str = "Run one node";
+/// The keys of the configuration.
+#[derive(Debug)]
+struct Keys;
 
-const LONG_ABOUT: &str = "Run one node.\n\nEvery key of the configuration is a flag here, a variable in the environment \
-                          and a key in the file; a flag wins over the environment, the environment over the file. An \
-                          unknown key is an error. `sojourn config check` says what is wrong with a file.";
-
-impl clap::Args for ServeArgs {
-    fn augment_args(command: Command) -> Command {
-        let command = command
-            .about(ABOUT)
-            .long_about(LONG_ABOUT)
-            .arg(Arg::new("config").long("config").value_name("FILE").help("Read this TOML file"))
-            .arg(
-                Arg::new("print_config")
-                    .long("print-config")
-                    .action(ArgAction::SetTrue)
-                    .help("Print all keys with the values that would hold, as TOML, and exit"),
-            )
-            // Set by `sojourn dev`: the node ends when its parent process, which has this pid, ends.
-            .arg(Arg::new("parent").long("parent").hide(true).value_parser(clap::value_parser!(i32)))
-            // Set by `sojourn dev`: this file says by how much the node's clock is wrong.
-            .arg(Arg::new("clock").long("clock").hide(true).value_parser(clap::value_parser!(PathBuf)));
-        KEYS.iter().fold(command, |command, key| {
+impl Table for Keys {
+    fn flags() -> impl Iterator<Item = Arg> {
+        KEYS.iter().map(|key| {
             let default = key.default.map(|value| format!(", default {value}")).unwrap_or_default();
-            let help = format!("{} [{}{default}]", key.help, environment_name(key.name));
-            command.arg(
-                Arg::new(key.name)
-                    .long(flag_name(key.name))
-                    .value_name("VALUE")
-                    .help(help)
-                    .help_heading("Keys of the configuration")
-                    // Switches may be given without a value: `--insecure`.
-                    .num_args(if key.is_switch() { 0..=1 } else { 1..=1 })
-                    .default_missing_value("true"),
-            )
+            Arg::new(key.name)
+                .long(flag_name(key.name))
+                .value_name("VALUE")
+                .help(format!("{} [{}{default}]", key.help, environment_name(key.name)))
+                .help_heading("Keys of the configuration")
+                // Switches may be given without a value: `--insecure`.
+                .num_args(if key.is_switch() { 0..=1 } else { 1..=1 })
+                .default_missing_value("true")
         })
-    }
-
-    fn augment_args_for_update(command: Command) -> Command {
-        Self::augment_args(command)
-    }
-}
-
-impl FromArgMatches for ServeArgs {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let flag = |key: &config::Key| Some((key.name.to_owned(), matches.get_one::<String>(key.name)?.clone()));
-        Ok(Self {
-            config: matches.get_one::<String>("config").map(PathBuf::from),
-            print_config: matches.get_flag("print_config"),
-            parent: matches.get_one("parent").copied(),
-            clock: matches.get_one("clock").cloned(),
-            flags: KEYS.iter().filter_map(flag).collect(),
-        })
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        *self = Self::from_arg_matches(matches)?;
-        Ok(())
     }
 }
 
@@ -85,7 +57,7 @@ impl FromArgMatches for ServeArgs {
 /// # Errors
 /// The configuration has an error, or something keeps the node from running.
 pub fn run(args: &ServeArgs) -> anyhow::Result<()> {
-    let given = Given::read(args.flags.clone(), args.config.as_deref())?;
+    let given = Given::read(args.keys.given.clone(), args.config.as_deref().map(Path::new))?;
     let config = given.node()?;
     if args.print_config {
         return super::output::print(&config::describe(&given, Some(&config.derived())));

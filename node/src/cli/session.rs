@@ -5,10 +5,10 @@ mod trace;
 
 use super::{
     client::{Client, NodeArgs},
-    duration,
-    output::{self, Align, Format, table},
-    stats::{self, StatsArgs},
-    watch::WatchArgs,
+    flags::duration,
+    output::{self, Format, counted, joined, or_dash, table},
+    stats,
+    watch::{Shown, WatchArgs},
 };
 use anyhow::bail;
 use clap::{Args, Subcommand};
@@ -93,7 +93,7 @@ enum Act {
         watch: WatchArgs,
     },
     /// Show how many sessions each namespace has, and how large they are
-    Stats(StatsArgs),
+    Stats(Shown),
     /// End a session for good; whoever had it is logged out
     Destroy {
         /// Its id
@@ -220,7 +220,7 @@ pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
             };
             watch.run(answer).await
         }
-        Act::Stats(args) => stats::run(client, args).await,
+        Act::Stats(shown) => stats::run(client, shown).await,
         Act::Prune(args) => prune::run(client, namespace, args).await,
         Act::Destroy { id } => {
             let body = Find { namespace: namespace.clone(), id, values: false };
@@ -320,20 +320,12 @@ fn lines(page: &Page) -> String {
     if page.sessions.is_empty() {
         return "No sessions.\n".to_owned();
     }
-    let columns = [
-        ("SESSION", Align::Left),
-        ("USER", Align::Left),
-        ("LABELS", Align::Left),
-        ("KIND", Align::Left),
-        ("SIZE", Align::Right),
-        ("AGE", Align::Right),
-        ("ENDS IN", Align::Right),
-    ];
+    let columns = ["SESSION", "USER", "LABELS", "KIND", ">SIZE", ">AGE", ">ENDS IN"];
     let rows = page.sessions.iter().map(|session| {
         let now = session.ends_at.saturating_sub(session.ttl_ms);
         vec![
             session.id.clone(),
-            session.user.clone().unwrap_or_else(|| "-".to_owned()),
+            or_dash(session.user.as_ref()),
             labels(session),
             session.kind.clone(),
             about_bytes(session.bytes),
@@ -347,19 +339,18 @@ fn lines(page: &Page) -> String {
 
 fn labels(session: &Session) -> String {
     let pairs: Vec<String> = session.labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    if pairs.is_empty() { "-".to_owned() } else { pairs.join(" ") }
+    joined(&pairs, " ")
 }
 
 fn count_line(Counted { sessions, bytes }: Counted) -> String {
     let average = bytes.checked_div(sessions).map(|average| format!(", {} each", about_bytes(average)));
-    let noun = if sessions == 1 { "session" } else { "sessions" };
-    format!("{sessions} {noun}, {}{}\n", about_bytes(bytes), average.unwrap_or_default())
+    format!("{}, {}{}\n", counted(sessions, "session"), about_bytes(bytes), average.unwrap_or_default())
 }
 
 fn revocation(revoked: &RevokedUser) -> String {
     let RevokedUser { revocation_epoch: _, destroyed, acknowledged, pending, bound_ms } = revoked;
-    let noun = if *destroyed == 1 { "session" } else { "sessions" };
-    let ended = format!("{destroyed} {noun} ended. The user is logged out in {}.\n", acknowledged.join(", "));
+    let sessions = counted(*destroyed, "session");
+    let ended = format!("{sessions} ended. The user is logged out in {}.\n", acknowledged.join(", "));
     if pending.is_empty() {
         return ended;
     }
@@ -384,13 +375,12 @@ fn ends(session: &Session) -> String {
 fn details(session: &Session) -> String {
     let now = session.ends_at.saturating_sub(session.ttl_ms);
     let ago = |stamp: u64| format!("{} ago", about(now.saturating_sub(stamp)));
-    let s = if session.field_count == 1 { "" } else { "s" };
     let facts = [
         ("session", session.id.clone()),
-        ("user", session.user.clone().unwrap_or_else(|| "-".to_owned())),
+        ("user", or_dash(session.user.as_ref())),
         ("labels", labels(session)),
         ("kind", session.kind.clone()),
-        ("size", format!("{} in {} field{s}", about_bytes(session.bytes), session.field_count)),
+        ("size", format!("{} in {}", about_bytes(session.bytes), counted(session.field_count, "field"))),
         ("created", ago(session.created_at)),
         ("written", ago(session.written_at)),
         ("life", ends(session)),

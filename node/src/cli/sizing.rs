@@ -2,7 +2,7 @@
 
 mod model;
 
-use super::output::{Align, Format, table};
+use super::output::{Format, counted, table};
 use anyhow::Context;
 use clap::{Args, value_parser};
 use model::{Decision, Demand, Limit, Machine, NODES_MAX, REPLICAS, Sizing, WORLD_NODES_MAX, smallest, with_nodes};
@@ -113,7 +113,7 @@ fn page(args: &SizingArgs, sizing: &Sizing) -> String {
         Decision::Memory => format!("{nodes} nodes with {machine}: fewer have too little memory"),
         Decision::Processors => format!("{nodes} nodes with {machine}: fewer are too busy"),
         Decision::Given => {
-            let nodes = if *nodes == 1 { "1 node".to_owned() } else { format!("{nodes} nodes") };
+            let nodes = counted(*nodes, "node");
             let risk = if sizing.nodes < REPLICAS { ", too few to survive the loss of one" } else { "" };
             format!("{nodes} with {} processors, as you say{risk}", args.cores)
         }
@@ -155,7 +155,7 @@ fn per_s(bytes: u64) -> String {
 
 fn facts<const COUNT: usize>(heading: &'static str, facts: [(&str, String); COUNT]) -> String {
     let rows = facts.into_iter().map(|(name, value)| vec![name.to_owned(), value]);
-    table(&[(heading, Align::Left), ("", Align::Right)], rows)
+    table(&[heading, ">"], rows)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use super::{
     client::Client,
     consent::{ConsentArgs, PlanArgs},
     follow::{FollowArgs, Progress},
-    output::{self, Align, table},
+    output::{self, table},
 };
 use clap::Args;
 use sojourn_gateway::http::api::{
@@ -136,7 +136,7 @@ fn foreseen(plan: &SlotsPlan) -> String {
 }
 
 fn page(SlotsPlan { shards }: &SlotsPlan) -> String {
-    let columns = [("SHARD", Align::Right), ("SLOTS NOW", Align::Right), ("THEN", Align::Right)];
+    let columns = [">SHARD", ">SLOTS NOW", ">THEN"];
     let row = |ShardSlots { shard, now, then }: &ShardSlots| vec![shard.to_string(), now.to_string(), then.to_string()];
     table(&columns, shards.iter().map(row))
 }
@@ -193,16 +193,7 @@ mod tests {
     #[test]
     fn slots_are_on_their_way_until_none_is_left() {
         let one = |left| SlotMove { number: 3, from: 0, to: 1, slots: 10, left, stopped: false, waits: false };
-        let moves = |slot_moves, paused| Rebalance {
-            paused,
-            bytes_per_s_max: None,
-            coming: Vec::new(),
-            moves: Vec::new(),
-            leads: Vec::new(),
-            slot_moves,
-            kept: Vec::new(),
-            spare_nodes: None,
-        };
+        let moves = |slot_moves, paused| Rebalance { paused, slot_moves, ..Rebalance::default() };
         let going = |what: &str| Progress::Going { done: 12, of: 20, what: what.to_owned() };
         assert_eq!(progress(&moves(vec![one(0), one(8)], false)), going("8 slots are left"));
         let held = "8 slots are left; rebalancing is paused, `sojourn cluster rebalance --resume` goes on";

@@ -3,7 +3,7 @@
 use super::{
     audit::nodes,
     client::{Client, NodeArgs},
-    output::{Align, Format, table},
+    output::{Format, first_line, joined, not_looked_at, or_dash, say, table},
     watch::WatchArgs,
 };
 use anyhow::ensure;
@@ -15,7 +15,6 @@ use sojourn_gateway::{
     http::api::{SlowOperation, SlowOperations, Wait},
     notation::escape,
 };
-use std::io::{Write, stderr};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -66,13 +65,13 @@ pub async fn run(args: SlowArgs) -> anyhow::Result<()> {
                     is_answered = true;
                     lines.extend(operations.into_iter().map(|slow| Line { node: node.clone(), slow }));
                 }
-                Err(error) => missing.extend(format!("{error:#}").lines().next().map(str::to_owned)),
+                Err(error) => missing.push(first_line(&error)),
             }
         }
         ensure!(is_answered, "no node tells what was slow\n  {}", missing.join("\n  "));
         if output != Format::Table {
             // The list for programs has no place for it.
-            let _unseen = stderr().write_all(not_looked_at(&missing).as_bytes());
+            say(&not_looked_at(&missing));
         }
         lines.sort_by_key(|line| std::cmp::Reverse(line.slow.at));
         lines.truncate(limit);
@@ -82,17 +81,7 @@ pub async fn run(args: SlowArgs) -> anyhow::Result<()> {
 }
 
 fn page(lines: &[Line], missing: &[String]) -> String {
-    let columns = [
-        ("ENDED", Align::Left),
-        ("NODE", Align::Left),
-        ("TOOK", Align::Right),
-        ("OPERATION", Align::Left),
-        ("NAMESPACE", Align::Left),
-        ("SESSION", Align::Left),
-        ("CLIENT", Align::Left),
-        ("WAITED FOR", Align::Left),
-    ];
-    let or_none = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
+    let columns = ["ENDED", "NODE", ">TOOK", "OPERATION", "NAMESPACE", "SESSION", "CLIENT", "WAITED FOR"];
     let rows = lines.iter().map(|Line { node, slow }| {
         vec![
             rfc3339(slow.at),
@@ -100,18 +89,14 @@ fn page(lines: &[Line], missing: &[String]) -> String {
             format!("{} ms", slow.took_ms),
             // Clients choose the paths of their requests.
             format!("{} {}", slow.protocol, escape(slow.operation.as_bytes())),
-            or_none(&slow.namespace),
-            or_none(&slow.session),
-            or_none(&slow.client),
+            or_dash(slow.namespace.as_ref()),
+            or_dash(slow.session.as_ref()),
+            or_dash(slow.client.as_ref()),
             waited(node, &slow.waits),
         ]
     });
     let lines = if lines.is_empty() { "Nothing was slow.\n".to_owned() } else { table(&columns, rows) };
     lines + &not_looked_at(missing)
-}
-
-fn not_looked_at(missing: &[String]) -> String {
-    missing.iter().map(|why| format!("Not looked at: {why}\n")).collect()
 }
 
 /// Waits in words. `served_by` is the node that the client has asked.
@@ -138,8 +123,7 @@ fn waited(served_by: &str, waits: &[Wait]) -> String {
         let at = if region.is_none() && node == served_by { String::new() } else { format!(" at {place}") };
         format!("{what}{at} {ms} ms")
     });
-    let shown: Vec<String> = shown.collect();
-    if shown.is_empty() { "-".to_owned() } else { shown.join(", ") }
+    joined(&shown.collect::<Vec<_>>(), ", ")
 }
 
 #[cfg(test)]

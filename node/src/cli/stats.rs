@@ -1,24 +1,12 @@
 //! `sojourn session stats`: how many sessions each namespace of the region has, how large they are, and what is asked of them.
 
-use super::{
-    client::Client,
-    output::{Align, table},
-    watch::Shown,
-};
+use super::{client::Client, output::table, watch::Shown};
 use anyhow::ensure;
-use clap::Args;
 use serde::Serialize;
 use sojourn_gateway::{
     http::api::stats::{NamespaceStats, Stats},
     notation::about_bytes,
 };
-
-/// The arguments of `session stats`.
-#[derive(Clone, Copy, Debug, Args)]
-pub struct StatsArgs {
-    #[command(flatten)]
-    shown: Shown,
-}
 
 /// The sessions of a namespace.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -42,7 +30,7 @@ struct Shares {
 ///
 /// # Errors
 /// Nobody tells how many sessions a shard has, so the sums would be wrong.
-pub async fn run(client: &Client, args: StatsArgs) -> anyhow::Result<()> {
+pub async fn run(client: &Client, shown: Shown) -> anyhow::Result<()> {
     let ask = async |client: &Client| {
         let stats: Stats = client.get("/v1/stats").await?;
         let (told, all) = (stats.turnover.shards, stats.turnover.shards_of);
@@ -52,7 +40,7 @@ pub async fn run(client: &Client, args: StatsArgs) -> anyhow::Result<()> {
         );
         Ok(Shares { lines: lines(&stats), operations: operations(&stats) })
     };
-    args.shown.run(client, ask, page).await
+    shown.run(client, ask, page).await
 }
 
 fn lines(stats: &Stats) -> Vec<Line> {
@@ -76,8 +64,7 @@ fn page(Shares { lines, operations }: &Shares) -> String {
     if lines.is_empty() {
         return format!("No namespace has sessions.\n{operations}");
     }
-    let columns =
-        [("NAMESPACE", Align::Left), ("SESSIONS", Align::Right), ("SIZE", Align::Right), ("AVERAGE", Align::Right)];
+    let columns = ["NAMESPACE", ">SESSIONS", ">SIZE", ">AVERAGE"];
     let rows = lines.iter().map(|Line { namespace, sessions, bytes, average_bytes }| {
         vec![namespace.clone(), sessions.to_string(), about_bytes(*bytes), about_bytes(*average_bytes)]
     });

@@ -5,7 +5,7 @@
 use super::{
     client::{Client, NodeArgs},
     doctor::{gather::gather, problems, rates::Rates},
-    output::{Align, table, terminal_size},
+    output::{counted, joined, not_looked_at, or_dash, table, terminal_size},
     watch::WatchArgs,
 };
 use crate::health::{Judgement, judge, thresholds::Thresholds};
@@ -71,7 +71,7 @@ fn page(seen: &Seen, found: &Judgement, rates: &AllRates) -> String {
     if !seen.regions.is_empty() {
         parts.extend([regions(seen, rates), nodes(seen, rates), shards(seen)]);
     }
-    parts.extend(seen.unseen.iter().map(|what| format!("Not looked at: {what}\n")).reduce(|text, line| text + &line));
+    parts.extend((!seen.unseen.is_empty()).then(|| not_looked_at(&seen.unseen)));
     parts.join("\n")
 }
 
@@ -82,26 +82,16 @@ fn headline(seen: &Seen, rates: &AllRates) -> String {
     let members = seen.regions.iter().flat_map(|region| &region.status.members);
     let ready = members.clone().filter(|member| member.state == "ready").count();
     let all = rates.values().fold(Rates::default(), Rates::and);
-    let count = |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
     format!(
         "{}, {ready} of {} ready, {:.0} operations a second\n",
-        count(seen.regions.len(), "region"),
-        count(members.count(), "node"),
+        counted(seen.regions.len() as u64, "region"),
+        counted(members.count() as u64, "node"),
         all.operations
     )
 }
 
 fn regions(seen: &Seen, rates: &AllRates) -> String {
-    let columns = [
-        ("REGION", Align::Left),
-        ("PHASE", Align::Left),
-        ("SESSIONS", Align::Right),
-        ("SIZE", Align::Right),
-        ("OPS/S", Align::Right),
-        ("P50", Align::Right),
-        ("P99", Align::Right),
-        ("LAG", Align::Right),
-    ];
+    let columns = ["REGION", "PHASE", ">SESSIONS", ">SIZE", ">OPS/S", ">P50", ">P99", ">LAG"];
     let rows = seen.regions.iter().map(|region| {
         let name = region.name();
         let nodes = || seen.nodes.iter().filter(move |node| node.region.as_deref() == Some(name));
@@ -111,7 +101,7 @@ fn regions(seen: &Seen, rates: &AllRates) -> String {
         let phase = region.world.iter().flat_map(|world| &world.regions).find(|known| known.region == name);
         vec![
             name.to_owned(),
-            phase.map_or_else(dash, |known| known.phase.replace('_', " ")),
+            or_dash(phase.map(|known| known.phase.replace('_', " "))),
             format!("{:.0}", sum("sojourn_sessions")),
             about_bytes(sum("sojourn_session_bytes") as u64),
             format!("{:.0}", rate.operations),
@@ -124,17 +114,7 @@ fn regions(seen: &Seen, rates: &AllRates) -> String {
 }
 
 fn nodes(seen: &Seen, rates: &AllRates) -> String {
-    let columns = [
-        ("NODE", Align::Left),
-        ("STATE", Align::Left),
-        ("UP", Align::Right),
-        ("BUSY", Align::Right),
-        ("MEMORY", Align::Right),
-        ("CLIENTS", Align::Right),
-        ("OPS/S", Align::Right),
-        ("P99", Align::Right),
-        ("LEADS", Align::Left),
-    ];
+    let columns = ["NODE", "STATE", ">UP", ">BUSY", ">MEMORY", ">CLIENTS", ">OPS/S", ">P99", "LEADS"];
     let rows = seen.regions.iter().flat_map(|region| &region.status.members).map(|member| {
         let Member { node, state, up_ms, busy_percent, leads, .. } = member;
         let figures = seen.nodes.iter().find(|known| known.node == *node).map(|known| &known.figures);
@@ -143,26 +123,20 @@ fn nodes(seen: &Seen, rates: &AllRates) -> String {
         vec![
             node.clone(),
             state.clone(),
-            up_ms.map_or_else(dash, about),
-            busy_percent.map_or_else(dash, |busy| format!("{busy:.0} %")),
-            figure("sojourn_process_resident_memory_bytes").map_or_else(dash, |bytes| about_bytes(bytes as u64)),
-            figure("sojourn_resp_connections").map_or_else(dash, |clients| format!("{clients:.0}")),
-            rate.map_or_else(dash, |rate| format!("{:.0}", rate.operations)),
+            or_dash(up_ms.map(about)),
+            or_dash(busy_percent.map(|busy| format!("{busy:.0} %"))),
+            or_dash(figure("sojourn_process_resident_memory_bytes").map(|bytes| about_bytes(bytes as u64))),
+            or_dash(figure("sojourn_resp_connections").map(|clients| format!("{clients:.0}"))),
+            or_dash(rate.map(|rate| format!("{:.0}", rate.operations))),
             latency(rate.and_then(|rate| rate.quantile(0.99))),
-            if leads.is_empty() { dash() } else { leads.join(" ") },
+            joined(leads, " "),
         ]
     });
     table(&columns, rows)
 }
 
 fn shards(seen: &Seen) -> String {
-    let columns = [
-        ("SHARD", Align::Left),
-        ("LEADER", Align::Left),
-        ("SLOTS", Align::Right),
-        ("SESSIONS", Align::Right),
-        ("BEHIND", Align::Right),
-    ];
+    let columns = ["SHARD", "LEADER", ">SLOTS", ">SESSIONS", ">BEHIND"];
     let shards = seen.regions.iter().flat_map(|region| region.shards().map(move |group| (region, group)));
     let rows = shards.map(|(region, group)| {
         let Group { group, leader, slots, replicas, .. } = group;
@@ -173,9 +147,9 @@ fn shards(seen: &Seen) -> String {
         vec![
             format!("{} {group}", region.name()),
             leader.clone().unwrap_or_else(|| "none".to_owned()),
-            slots.map_or_else(dash, |slots| slots.to_string()),
+            or_dash(*slots),
             format!("{:.0}", total(sessions)),
-            behind.map_or_else(dash, |entries| entries.to_string()),
+            or_dash(behind),
         ]
     });
     table(&columns, rows)
@@ -186,16 +160,12 @@ fn total(values: impl Iterator<Item = f64>) -> f64 {
     values.reduce(|sum, value| sum + value).unwrap_or_default()
 }
 
-fn dash() -> String {
-    "-".to_owned()
-}
-
 fn latency(seconds: Option<f64>) -> String {
-    seconds.map_or_else(dash, |seconds| match seconds * 1_000.0 {
+    or_dash(seconds.map(|seconds| match seconds * 1_000.0 {
         ms if ms < 10.0 => format!("{ms:.1} ms"),
         ms if ms < 1_000.0 => format!("{ms:.0} ms"),
         ms => format!("{:.1} s", ms / 1_000.0),
-    })
+    }))
 }
 
 /// Cuts what has no room, so that the page does not scroll.

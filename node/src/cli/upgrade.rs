@@ -3,7 +3,7 @@
 use super::{
     client::Client,
     consent::ConsentArgs,
-    output::{self, Align, table},
+    output::{self, table},
     watch::Shown,
 };
 use clap::{Args, Subcommand};
@@ -42,7 +42,7 @@ pub async fn run(client: &Client, args: UpgradeArgs) -> anyhow::Result<()> {
 }
 
 fn page(upgrade: &Upgrade) -> String {
-    let columns = [("REGION", Align::Left), ("WRITES FORMAT", Align::Right), ("NODES KNOW", Align::Right)];
+    let columns = ["REGION", ">WRITES FORMAT", ">NODES KNOW"];
     let rows = upgrade
         .regions
         .iter()
@@ -73,7 +73,7 @@ pub async fn plan(client: &Client, shown: Shown) -> anyhow::Result<()> {
 }
 
 fn order(turns: &[Turn]) -> String {
-    let columns = [("NODE", Align::Left), ("LEADS", Align::Right)];
+    let columns = ["NODE", ">LEADS"];
     let rows = turns.iter().map(|turn| {
         vec![turn.node.clone(), format!("{}{}", turn.leads, if turn.leads_system { ", system" } else { "" })]
     });

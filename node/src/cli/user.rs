@@ -1,19 +1,17 @@
 //! `sojourn user`: who may use a world, and for what.
 
 use super::{
-    client::{Client, NodeArgs},
-    duration,
-    namespace::path,
-    output::{self, Align, table},
+    client::{Client, NodeArgs, encoded},
+    flags::duration,
+    machine::{now_ms, random},
+    output::{self, joined, or_dash, table},
     password,
     watch::Shown,
 };
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use clap::{Args, Subcommand, ValueEnum};
-use rand::TryRngCore;
 use sojourn_cluster::api::user_secrets;
 use sojourn_gateway::http::api::{Done, NewToken, SetUser, User, UserList};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -137,12 +135,6 @@ impl Rights {
     }
 }
 
-fn random<const BYTES: usize>() -> anyhow::Result<[u8; BYTES]> {
-    let mut random = [0; BYTES];
-    rand::rngs::OsRng.try_fill_bytes(&mut random).context("the operating system has no random numbers")?;
-    Ok(random)
-}
-
 /// Runs the command.
 ///
 /// # Errors
@@ -159,21 +151,20 @@ pub async fn run(args: UserArgs) -> anyhow::Result<()> {
         Act::Set { name, rights, only_new_password } => {
             let wish = SetUser { drop_old_passwords: only_new_password, ..rights.wish()? };
             ensure!(wish != SetUser::default(), "nothing to change: `sojourn user set --help` says what can be");
-            let user: User = client.patch(&path("/v1/users", &name), &wish).await?;
+            let user: User = client.patch(&path(&name), &wish).await?;
             output::print(&table_of(&[user]))
         }
         Act::Token { user, name, drop: true, .. } => {
             let wish = SetUser { drop_token: Some(name.clone()), ..SetUser::default() };
-            let _: User = client.patch(&path("/v1/users", &user), &wish).await?;
+            let _: User = client.patch(&path(&user), &wish).await?;
             output::print(&format!("The token {name} of {user} does not work any more.\n"))
         }
         Act::Token { user, name, lifetime_ms, drop: false } => {
             let token = user_secrets::token(&user, &random()?);
-            let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis();
-            let ends_at = u64::try_from(now)?.saturating_add(lifetime_ms);
+            let ends_at = now_ms().saturating_add(lifetime_ms);
             let hash = user_secrets::hash_token(token.as_bytes());
             let wish = SetUser { token: Some(NewToken { name, hash, ends_at }), ..SetUser::default() };
-            let _: User = client.patch(&path("/v1/users", &user), &wish).await?;
+            let _: User = client.patch(&path(&user), &wish).await?;
             output::print(&format!("{token}\n"))
         }
         Act::List(shown) => {
@@ -184,10 +175,14 @@ pub async fn run(args: UserArgs) -> anyhow::Result<()> {
             shown.run(&client, ask, |users: &Vec<User>| table_of(users)).await
         }
         Act::Drop { name } => {
-            let Done { .. } = client.delete(&path("/v1/users", &name)).await?;
+            let Done { .. } = client.delete(&path(&name)).await?;
             output::print(&format!("The user {name} is removed.\n"))
         }
     }
+}
+
+fn path(name: &str) -> String {
+    format!("/v1/users/{}", encoded(name))
 }
 
 fn next_steps(name: &str) -> String {
@@ -195,26 +190,17 @@ fn next_steps(name: &str) -> String {
 }
 
 fn table_of(users: &[User]) -> String {
-    let columns = [
-        ("USER", Align::Left),
-        ("ROLE", Align::Left),
-        ("SESSIONS", Align::Left),
-        ("PASSWORDS", Align::Right),
-        ("TOKENS", Align::Left),
-        ("REQUESTS/S", Align::Right),
-        ("CONNECTIONS", Align::Right),
-    ];
+    let columns = ["USER", "ROLE", "SESSIONS", ">PASSWORDS", "TOKENS", ">REQUESTS/S", ">CONNECTIONS"];
     let rows = users.iter().map(|user| {
         let grants = user.grants.iter().map(|(namespace, right)| format!("{namespace}:{right}"));
         let tokens = user.tokens.keys().cloned().collect::<Vec<_>>();
-        let or_none = |text: String| if text.is_empty() { "-".to_owned() } else { text };
-        let limit = |max: u32| if max == 0 { "-".to_owned() } else { max.to_string() };
+        let limit = |max: u32| or_dash((max > 0).then_some(max));
         vec![
             user.user.clone(),
             user.role.clone(),
-            or_none(grants.collect::<Vec<_>>().join(",")),
+            joined(&grants.collect::<Vec<_>>(), ","),
             user.passwords.to_string(),
-            or_none(tokens.join(",")),
+            joined(&tokens, ","),
             limit(user.requests_per_s_max),
             limit(user.connections_max),
         ]

@@ -8,7 +8,7 @@ use clap::Args;
 use serde::Serialize;
 use std::{
     cell::RefCell,
-    io::{IsTerminal, Write, stderr, stdout},
+    io::{IsTerminal, stdout},
     time::Duration,
 };
 
@@ -55,9 +55,7 @@ impl WatchArgs {
                 (Ok(text), false) => output::print(&text)?,
                 (Err(error), true) => output::print(&format!("{CLEAR}{error:#}\n"))?,
                 // Programs that read the answers could not tell it from one.
-                (Err(error), false) => {
-                    let _unseen = stderr().write_all(format!("{error:#}\n").as_bytes());
-                }
+                (Err(error), false) => output::say(&format!("{error:#}\n")),
             }
         }
     }

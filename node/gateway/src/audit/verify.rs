@@ -7,6 +7,7 @@ use super::{
     chain::{REMOVE, THROUGH, files},
     line::{Line, Link},
 };
+use serde::{Deserialize, Serialize};
 use sojourn_storage::env::Disk;
 use std::{io, path::Path};
 
@@ -77,21 +78,22 @@ impl Checker {
 }
 
 /// The result of a check.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     /// How many lines are in order.
     pub lines: u64,
     /// The number of the first one; 0 if there is none.
     pub first: u64,
-    /// When that was written.
+    /// When that was written; empty if there is no line.
     pub since: String,
     /// The number of the last one.
     pub last: u64,
-    /// The SHA-256 of the last one.
+    /// The SHA-256 of the last one. Noted elsewhere, it shows later that the log was not written anew.
     pub hash: String,
     /// Whether the first one is the first of all, or follows what the log has removed itself.
     pub is_begin_known: bool,
     /// The first line that is not in order, and why.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub flaw: Option<String>,
 }
 

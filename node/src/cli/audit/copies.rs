@@ -35,7 +35,7 @@ pub fn verify(mut files: Vec<PathBuf>) -> anyhow::Result<Vec<VerifiedAudit>> {
             }
         }
     }
-    Ok(nodes.into_iter().map(|(node, checker)| VerifiedAudit::of(&node, checker.report())).collect())
+    Ok(nodes.into_iter().map(|(node, checker)| VerifiedAudit { node, report: checker.report() }).collect())
 }
 
 fn first_line(path: &Path) -> Option<Line> {

@@ -1,8 +1,9 @@
 //! Lines of the audit log as people and spreadsheets read them.
 
 use super::source::Found;
-use crate::cli::output::{Align, table};
+use crate::cli::output::table;
 use sojourn_gateway::{
+    audit::Report,
     http::api::audit::{Line, Outcome, VerifiedAudit},
     notation::escape,
 };
@@ -42,7 +43,7 @@ impl Table {
         let wide = |row: [String; HEADINGS.len()]| {
             row.iter().zip(self.widths).map(|(cell, width)| format!("{cell:<width$}")).collect()
         };
-        let text = table(&HEADINGS.map(|heading| (heading, Align::Left)), rows.into_iter().map(wide));
+        let text = table(&HEADINGS, rows.into_iter().map(wide));
         if is_first { text } else { text.split_once('\n').map_or("", |(_headings, lines)| lines).to_owned() }
     }
 }
@@ -105,8 +106,8 @@ fn cell(text: &str) -> String {
 }
 
 /// The result of a check that found nothing wrong.
-pub fn checked(report: &VerifiedAudit) -> String {
-    let VerifiedAudit { node, lines, first, since, last, hash, is_begin_known, flaw: _ } = report;
+pub fn checked(VerifiedAudit { node, report }: &VerifiedAudit) -> String {
+    let Report { lines, first, since, last, hash, is_begin_known, flaw: _ } = report;
     if *lines == 0 {
         return format!("{node}: there are no lines yet.\n");
     }

@@ -1,6 +1,6 @@
 //! The lines of several nodes, read page by page and put in the order of their times.
 
-use crate::cli::client::Client;
+use crate::cli::client::{Client, encoded};
 use anyhow::{Context, ensure};
 use sojourn_gateway::http::api::audit::{AuditPage, Line, ListAudit};
 use std::collections::VecDeque;
@@ -83,21 +83,12 @@ fn path(query: &ListAudit) -> String {
     let given = [
         ("after", after.as_ref().map(number)),
         ("limit", limit.map(|limit| limit.to_string())),
-        ("who", who.as_deref().map(encode)),
-        ("action", action.as_deref().map(encode)),
+        ("who", who.as_deref().map(encoded)),
+        ("action", action.as_deref().map(encoded)),
         ("since", since.as_ref().map(number)),
     ];
     let given = given.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?)));
     format!("/v1/audit?{}", given.collect::<Vec<_>>().join("&"))
-}
-
-/// Text as it may be in the query of a URL.
-fn encode(text: &str) -> String {
-    let letter = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(letter).collect()
 }
 
 #[cfg(test)]

@@ -5,7 +5,8 @@ use crate::cli::{
     client::Client,
     consent::{ConsentArgs, PlanArgs, or_why_not},
     follow::{FollowArgs, Progress},
-    output, rebalance,
+    output::{self, counted},
+    rebalance,
 };
 use clap::Args;
 use sojourn_gateway::{
@@ -110,10 +111,12 @@ fn progress(status: &Status, node: &str, kept: &BTreeSet<String>, all: u64) -> P
         0 if kept.is_empty() => Progress::Over(format!(
             "{node} holds nothing any more: stop it, then forget it with `sojourn cluster remove-node {node}`"
         )),
-        0 => Progress::Over(format!("{node} leads nothing any more and keeps {}", count(kept.len(), "replica"))),
+        0 => {
+            Progress::Over(format!("{node} leads nothing any more and keeps {}", counted(kept.len() as u64, "replica")))
+        }
         left => {
             let replicas = member.votes_in.iter().filter(|group| !kept.contains(*group)).count();
-            let what = [count(member.leads.len(), "lead"), count(replicas, "replica")].join(" and ");
+            let what = [counted(member.leads.len() as u64, "lead"), counted(replicas as u64, "replica")].join(" and ");
             let leaves = |group: &str| !kept.contains(group) && member.votes_in.iter().any(|voted| voted == group);
             let what = match remains::of(status, &member.node, leaves).as_str() {
                 "" => format!("{what} left at {node}"),
@@ -132,7 +135,7 @@ fn foreseen(node: &str, moves: &Rebalance, status: &Status) -> String {
     let mut lines = vec![match (leads.as_slice(), is_led("system")) {
         ([], false) => format!("{node} leads nothing."),
         ([], true) => format!("{node} hands over the lead of the system group."),
-        (heirs, _) => format!("{node} hands {} to {}, at once.", count(heirs.len(), "lead"), names(heirs)),
+        (heirs, _) => format!("{node} hands {} to {}, at once.", counted(heirs.len() as u64, "lead"), names(heirs)),
     }];
     let leaving: Vec<&Move> = moves.moves.iter().filter(|one| one.from.iter().any(|from| from == node)).collect();
     let takers: Vec<&str> = leaving.iter().flat_map(|one| new_in(one)).collect();
@@ -209,10 +212,6 @@ fn spare_line(spare: u64, when: &str) -> String {
         1 => format!("One node may fail at any time {when}."),
         spare => format!("{spare} nodes may fail at the same time {when}."),
     }
-}
-
-fn count(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// `1 replica moves`, `2 replicas move`.

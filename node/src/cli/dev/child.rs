@@ -1,6 +1,7 @@
 //! Runs one node of the world as a child process.
 
 use super::plan::{Plan, PlannedNode};
+use crate::config::flag_name;
 use anyhow::Context;
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
@@ -14,7 +15,7 @@ use tokio::{
     sync::mpsc,
 };
 
-/// Starts the node. Its output goes to its log file.
+/// Starts the node, which ends when this process does. Its output goes to its log file.
 ///
 /// # Errors
 /// The binary cannot be started or the log file not written.
@@ -24,7 +25,9 @@ pub fn start(plan: &Plan, node: &PlannedNode) -> anyhow::Result<Child> {
     let log = log.with_context(|| format!("cannot write {}", path.display()))?;
     let program = std::env::current_exe().context("cannot find this program's file")?;
     Command::new(program)
-        .args(plan.arguments(node, std::process::id()))
+        .args(["serve", "--parent", &std::process::id().to_string(), "--clock"])
+        .arg(plan.clock_file(node))
+        .args(plan.settings(node).into_iter().flat_map(|(key, value)| [format!("--{}", flag_name(&key)), value]))
         .envs(plan.environment())
         .env("NOTIFY_SOCKET", plan.notify_socket(node))
         .stdin(Stdio::null())

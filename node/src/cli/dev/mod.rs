@@ -12,6 +12,7 @@ mod world;
 
 use super::{
     keys,
+    machine::random,
     output::{self, Format},
 };
 use anyhow::{Context, anyhow, ensure};
@@ -19,7 +20,6 @@ use clap::{Args, Subcommand};
 use control::{Reply, Request};
 use directory::{DataDir, Founded};
 use plan::{BASE_PORT, NODES_MAX, Plan};
-use rand::TryRngCore;
 use std::{
     path::{Path, PathBuf},
     time::Duration,
@@ -135,10 +135,8 @@ pub fn run(args: DevArgs) -> anyhow::Result<()> {
             return each(&args.data_dir, node, |node| Request::Clock { node, ahead_ms });
         }
         Some(Act::Start { node }) => return each(&args.data_dir, node, |node| Request::Start { node }),
-        Some(Act::Wan(act)) => {
-            let (ask, format) = act.request();
-            (Request::Wan { ask }, format)
-        }
+        Some(Act::Wan(wan::Act::Show { output })) => (Request::Wan { ask: wan::Ask::Show }, *output),
+        Some(Act::Wan(wan::Act::Change(ask))) => (Request::Wan { ask: ask.clone() }, Format::Table),
     };
     match (control::ask(&args.data_dir, &request)?, format) {
         (Reply::Nodes(nodes), format) => format.print(&nodes, |nodes| page::status(nodes)),
@@ -227,8 +225,6 @@ fn planned(founded: &Founded, data_dir: &DataDir) -> anyhow::Result<Plan> {
 }
 
 fn fresh_world() -> anyhow::Result<String> {
-    let mut bytes = [0; 16];
-    rand::rngs::OsRng.try_fill_bytes(&mut bytes).context("the operating system has no random numbers")?;
     // Not 0, which means that the region has not been founded.
-    Ok(format!("{:x}", u128::from_le_bytes(bytes).max(1)))
+    Ok(format!("{:x}", u128::from_le_bytes(random()?).max(1)))
 }

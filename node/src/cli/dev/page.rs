@@ -2,7 +2,7 @@
 
 use super::{control::NodeLine, plan::Plan};
 use crate::{
-    cli::output::{Align, table},
+    cli::output::{or_dash, table},
     health::remedy::word,
 };
 use std::{
@@ -123,13 +123,7 @@ pub fn at(data_dir: &Path) -> String {
 }
 
 fn addresses(nodes: &[NodeLine]) -> String {
-    let columns = [
-        ("  NODE", Align::Left),
-        ("REDIS CLIENTS", Align::Left),
-        ("GRPC", Align::Left),
-        ("HTTP", Align::Left),
-        ("PID", Align::Right),
-    ];
+    let columns = ["  NODE", "REDIS CLIENTS", "GRPC", "HTTP", ">PID"];
     let pid = |node: &NodeLine| node.pid.map(|pid| pid.to_string()).unwrap_or_default();
     let rows = nodes.iter().map(|node| {
         vec![format!("  {}", node.node), node.resp.clone(), node.grpc.clone(), node.http.clone(), pid(node)]
@@ -139,20 +133,12 @@ fn addresses(nodes: &[NodeLine]) -> String {
 
 /// The output of `dev status`.
 pub fn status(nodes: &[NodeLine]) -> String {
-    let columns = [
-        ("NODE", Align::Left),
-        ("STATE", Align::Left),
-        ("PID", Align::Right),
-        ("STARTS", Align::Right),
-        ("REDIS CLIENTS", Align::Left),
-        ("HTTP", Align::Left),
-        ("", Align::Left),
-    ];
+    let columns = ["NODE", "STATE", ">PID", ">STARTS", "REDIS CLIENTS", "HTTP", ""];
     let rows = nodes.iter().map(|node| {
         vec![
             node.node.clone(),
             node.state.clone(),
-            node.pid.map_or_else(|| "-".to_owned(), |pid| pid.to_string()),
+            or_dash(node.pid),
             node.starts.to_string(),
             node.resp.clone(),
             node.http.clone(),

@@ -1,6 +1,6 @@
 //! The layout of a world on this machine: names, ports, directories and flags. Pure.
 
-use crate::config::{USUAL_REGIONS, environment_name};
+use crate::config::{Texts, USUAL_REGIONS, environment_name};
 use std::path::{Path, PathBuf};
 
 /// The first port of a world.
@@ -166,8 +166,9 @@ impl Plan {
         (cores / self.nodes.len().max(1)).max(1)
     }
 
-    /// The arguments to start this binary as this node. The node ends when the process `parent` does.
-    pub fn arguments(&self, node: &PlannedNode, parent: u32) -> Vec<String> {
+    /// The keys of a node's configuration that follow from the layout. They are given as flags and not in a file, because the
+    /// variables that nodes inherit from `sojourn dev` would override a file.
+    pub fn settings(&self, node: &PlannedNode) -> Texts {
         let at = |port: u16| format!("127.0.0.1:{port}");
         let founders = self.of_region(&node.region).map(|PlannedNode { id, name, ports, region: _ }| {
             let Ports { grpc, resp, http, peers } = *ports;
@@ -177,27 +178,23 @@ impl Plan {
             let entrances: Vec<String> = self.of_region(region).map(|node| at(node.ports.peers)).collect();
             format!("{}:{}={}", region.id, region.name, entrances.join("/"))
         });
-        let flags = [
-            ("--parent", parent.to_string()),
-            ("--clock", self.clock_file(node).display().to_string()),
-            ("--node-id", node.id.to_string()),
-            ("--node-name", node.name.clone()),
-            ("--node-data-dir", self.directory(node).display().to_string()),
-            ("--node-threads", self.threads_per_node().to_string()),
-            ("--region-id", node.region.id.to_string()),
-            ("--region-name", node.region.name.clone()),
-            ("--world-regions", regions.collect::<Vec<_>>().join(",")),
-            ("--region-world", format!("{:x}", self.world)),
-            ("--region-founders", founders.collect::<Vec<_>>().join(",")),
-            ("--listen-grpc", at(node.ports.grpc)),
-            ("--listen-resp", at(node.ports.resp)),
-            ("--listen-http", at(node.ports.http)),
-            ("--listen-peers", at(node.ports.peers)),
+        let settings = [
+            ("node.id", node.id.to_string()),
+            ("node.name", node.name.clone()),
+            ("node.data_dir", self.directory(node).display().to_string()),
+            ("node.threads", self.threads_per_node().to_string()),
+            ("region.id", node.region.id.to_string()),
+            ("region.name", node.region.name.clone()),
+            ("world.regions", regions.collect::<Vec<_>>().join(",")),
+            ("region.world", format!("{:x}", self.world)),
+            ("region.founders", founders.collect::<Vec<_>>().join(",")),
+            ("listen.grpc", at(node.ports.grpc)),
+            ("listen.resp", at(node.ports.resp)),
+            ("listen.http", at(node.ports.http)),
+            ("listen.peers", at(node.ports.peers)),
         ];
-        let way_out = self.proxy_port(&node.region).map(|port| ("--world-proxy", at(port)));
-        std::iter::once("serve".to_owned())
-            .chain(flags.into_iter().chain(way_out).flat_map(|(flag, value)| [flag.to_owned(), value]))
-            .collect()
+        let way_out = self.proxy_port(&node.region).map(|port| ("world.proxy", at(port)));
+        settings.into_iter().chain(way_out).map(|(key, value)| (key.to_owned(), value)).collect()
     }
 }
 
@@ -214,14 +211,11 @@ mod tests {
     }
 
     #[test]
-    fn a_nodes_arguments_are_understood_by_serve() {
+    fn a_nodes_settings_are_understood_by_serve() {
         let regions = ["na", "eu"].map(str::to_owned);
         let plan = Plan::new(Path::new("/tmp/world"), 7, &regions, 7400, 3).expect("a plan");
-        let arguments = plan.arguments(&plan.nodes[4], 42);
-        assert_eq!(arguments[0], "serve");
-        let pairs = arguments[1..].chunks(2).filter(|pair| !["--parent", "--clock"].contains(&&*pair[0]));
-        let known = |flag: &str| crate::config::KEYS.iter().find(|key| flag == format!("--{}", flag_of(key)));
-        let texts = pairs.map(|pair| (known(&pair[0]).expect("a key").name.to_owned(), pair[1].clone())).collect();
+        let texts = plan.settings(&plan.nodes[4]);
+        assert!(texts.keys().all(|name| crate::config::KEYS.iter().any(|key| key.name == name)), "{texts:?}");
         let environment = crate::config::read_environment(plan.environment().into_iter());
         let config = crate::config::NodeConfig::from_texts(&[&texts, &environment]).expect("a configuration");
         let name = config.name_of(config.id);
@@ -232,9 +226,5 @@ mod tests {
             sojourn_consensus::peers::OutboundProxy::Proxy("127.0.0.1:7599".to_owned())
         );
         assert_eq!(plan.ports_of(&plan.regions[1]), 7500..7599);
-    }
-
-    fn flag_of(key: &crate::config::Key) -> String {
-        crate::config::flag_name(key.name)
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{control::Reply, plan::Plan};
 use crate::{
-    cli::output::{Align, Format, table},
+    cli::output::{Format, table},
     wan::{Link, NoPair, Pair, Report, Wan},
 };
 use anyhow::{Context, ensure};
@@ -69,19 +69,31 @@ pub enum Act {
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
+    #[command(flatten)]
+    Change(Ask),
+}
+
+/// What the running world is asked about its links.
+#[derive(Clone, Debug, PartialEq, Eq, Subcommand, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Ask {
+    /// Returns the state of the links.
+    #[command(skip)]
+    Show,
     /// Change a link; options that are not given stay as they are
     Set {
         /// Two regions, such as na-eu
         pair: PairName,
         /// How long bytes take, each way, such as 80ms
-        #[arg(long, value_name = "DURATION", value_parser = duration, required_unless_present_any = ["jitter", "limit"])]
-        delay: Option<u64>,
+        #[arg(long = "delay", value_name = "DURATION", value_parser = duration)]
+        #[arg(required_unless_present_any = ["jitter_ms", "bytes_per_s_max"])]
+        delay_ms: Option<u64>,
         /// How much the delay varies, up or down
-        #[arg(long, value_name = "DURATION", value_parser = duration)]
-        jitter: Option<u64>,
+        #[arg(long = "jitter", value_name = "DURATION", value_parser = duration)]
+        jitter_ms: Option<u64>,
         /// The most bytes a second, each way, such as 10MiB; 0 for no limit
-        #[arg(long, value_name = "SIZE", value_parser = size)]
-        limit: Option<u64>,
+        #[arg(long = "limit", value_name = "SIZE", value_parser = size)]
+        bytes_per_s_max: Option<u64>,
         /// Only from the first region to the second
         #[arg(long)]
         one_way: bool,
@@ -107,66 +119,6 @@ pub enum Act {
         /// Two regions, such as na-eu
         pair: PairName,
     },
-}
-
-/// An [`Act`], as it is sent to the running world.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Ask {
-    /// Returns the state of the links.
-    Show,
-    /// Changes a link.
-    Set {
-        /// Which link.
-        pair: PairName,
-        /// The new delay in ms.
-        delay_ms: Option<u64>,
-        /// The new jitter in ms.
-        jitter_ms: Option<u64>,
-        /// The new limit in bytes per second; 0 for none.
-        bytes_per_s_max: Option<u64>,
-        /// Whether to change only the direction from the first region to the second.
-        one_way: bool,
-    },
-    /// Cuts a link.
-    Cut {
-        /// Which link.
-        pair: PairName,
-        /// Whether to cut only the direction from the first region to the second.
-        one_way: bool,
-    },
-    /// Undoes cuts.
-    Heal {
-        /// Which link; all by default.
-        pair: Option<PairName>,
-        /// Whether to take away delays and limits, too.
-        fully: bool,
-    },
-    /// Breaks the open connections of a link.
-    Drop {
-        /// Which link.
-        pair: PairName,
-    },
-}
-
-impl Act {
-    /// The request to the running world, and the format for its reply.
-    pub fn request(&self) -> (Ask, Format) {
-        let ask = match self {
-            Self::Show { output } => return (Ask::Show, *output),
-            Self::Set { pair, delay, jitter, limit, one_way } => Ask::Set {
-                pair: pair.clone(),
-                delay_ms: *delay,
-                jitter_ms: *jitter,
-                bytes_per_s_max: *limit,
-                one_way: *one_way,
-            },
-            Self::Cut { pair, one_way } => Ask::Cut { pair: pair.clone(), one_way: *one_way },
-            Self::Heal { pair, fully } => Ask::Heal { pair: pair.clone(), fully: *fully },
-            Self::Drop { pair } => Ask::Drop { pair: pair.clone() },
-        };
-        (ask, Format::Table)
-    }
 }
 
 /// One direction of a link in the output of `dev wan show`.
@@ -201,16 +153,7 @@ impl From<Report> for LinkLine {
 
 /// The output of `dev wan show`.
 pub fn links(lines: &[LinkLine]) -> String {
-    let columns = [
-        ("FROM", Align::Left),
-        ("TO", Align::Left),
-        ("DELAY", Align::Right),
-        ("JITTER", Align::Right),
-        ("LIMIT", Align::Right),
-        ("STATE", Align::Left),
-        ("CONNECTIONS", Align::Right),
-        ("CARRIED", Align::Right),
-    ];
+    let columns = ["FROM", "TO", ">DELAY", ">JITTER", ">LIMIT", "STATE", ">CONNECTIONS", ">CARRIED"];
     let rows = lines.iter().map(|line| {
         vec![
             line.from.clone(),

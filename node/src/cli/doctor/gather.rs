@@ -6,7 +6,7 @@
 
 use crate::{
     address::remote_host,
-    cli::client::Client,
+    cli::{client::Client, machine::now_ms, output::first_line},
     health::{AUTHORITY, remedy::word, tells_troubles},
 };
 use anyhow::Context;
@@ -16,11 +16,7 @@ use sojourn_gateway::{
     health::{Figures, Seen, SeenNode, SeenRegion},
     http::api::{Member, MigrationList, Namespaces, Rebalance, RegionStatus, Regions, Status, Upgrade, stats::Stats},
 };
-use std::{
-    collections::BTreeSet,
-    path::Path,
-    time::{Duration, SystemTime},
-};
+use std::{collections::BTreeSet, path::Path, time::Duration};
 use tokio::time::timeout;
 
 /// How far apart `sojourn dev` puts the ports of two regions with neighbouring numbers.
@@ -35,10 +31,9 @@ const TRUSTED: &str = "/etc/sojourn/authority.pem";
 /// Asks the nodes of `client` and those that they know. Nobody is waited for longer than `patience`.
 pub async fn gather(client: &Client, patience: Duration) -> Seen {
     let asking = Asking { client, secured: client.trusting(Path::new(TRUSTED)), patience };
-    let now_ms = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
     let is_authority = |directory: &&str| Path::new(directory).join("authority.key").exists();
     let authority = Some(AUTHORITIES.into_iter().find(is_authority).unwrap_or(AUTHORITIES[1]).to_owned());
-    let mut seen = Seen { now_ms: u64::try_from(now_ms).unwrap_or(u64::MAX), authority, ..Seen::default() };
+    let mut seen = Seen { now_ms: now_ms(), authority, ..Seen::default() };
     let failed = asking.look_at(client.nodes().to_vec(), &mut seen).await;
     // Most of these addresses are guesses, so nobody has to answer there.
     let _nobody = asking.look_at(neighbours_in_dev(&seen), &mut seen).await;
@@ -161,11 +156,6 @@ impl Asking<'_> {
         let answer = timeout(self.patience, answer).await;
         answer.with_context(|| format!("{address} did not answer within {:?}", self.patience))?
     }
-}
-
-/// What went wrong, without advice.
-fn first_line(error: &anyhow::Error) -> String {
-    format!("{error:#}").lines().next().unwrap_or_default().to_owned()
 }
 
 /// The regions of which no node was asked.

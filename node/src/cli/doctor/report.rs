@@ -117,8 +117,7 @@ fn table(state: State, found: &Judgement, unseen: &[String]) -> String {
     if state != State::Unknown && !unknown.is_empty() {
         text += &format!("Nothing is known of: {}.\n", unknown.join(", "));
     }
-    unseen.iter().for_each(|what| text += &format!("Not looked at: {what}\n"));
-    text
+    text + &output::not_looked_at(unseen)
 }
 
 const NOBODY: &str =
@@ -165,14 +164,13 @@ fn nagios(state: State, found: &Judgement, unseen: &[String]) -> String {
     };
     let otherwise = if state == State::Unknown { "no region could be looked at" } else { "nothing is unwell" };
     let worst = found.findings().next().map_or(otherwise, |(_, finding)| finding.problem.as_str());
-    let unseen: String = unseen.iter().map(|what| format!("Not looked at: {what}\n")).collect();
     let (critical, warnings) = (count(found, Severity::Critical), count(found, Severity::Warning));
     let no_numbers = |text: &str| text.replace('|', "/");
     format!(
         "SOJOURN {name} - {} | critical={critical} warning={warnings}\n{}{}",
         no_numbers(worst),
         no_numbers(&problems(found.findings().map(|(_, finding)| finding))),
-        no_numbers(&unseen)
+        no_numbers(&output::not_looked_at(unseen))
     )
 }
 

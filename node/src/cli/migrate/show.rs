@@ -1,14 +1,12 @@
 //! Migrations for people.
 
+use crate::cli::output;
 use sojourn_core::migration::Phase;
 use sojourn_gateway::{
     http::api::{MigrationList, MigrationStatus, StoreStatus},
     notation::{about, about_bytes, show_duration},
 };
 use std::fmt::Write;
-
-/// How wide a full bar is.
-const BAR: u64 = 30;
 
 /// How many of the sessions are named that the old store does not take.
 const REFUSED_NAMED: usize = 10;
@@ -130,14 +128,12 @@ pub fn round(MigrationStatus { progress, .. }: &MigrationStatus) -> String {
 /// A bar with the rate and the time that is left.
 fn bar(seen: u64, total: u64, took_ms: u64) -> String {
     let total = total.max(seen);
-    let done = (seen * BAR).checked_div(total).unwrap_or(0);
     let rate = (seen * 1_000).checked_div(took_ms).unwrap_or(0);
     let left = match (total - seen).checked_div(rate) {
         Some(seconds) => format!(", {} left", show_duration(seconds * 1_000)),
         None => String::new(),
     };
-    let (full, empty) = ("#".repeat(done as usize), "-".repeat((BAR - done) as usize));
-    format!("[{full}{empty}] {seen} of about {total} looked at, {rate}/s{left}")
+    format!("{} {seen} of about {total} looked at, {rate}/s{left}", output::bar(seen, total))
 }
 
 /// What a store says before sessions move.

@@ -2,7 +2,7 @@
 
 use crate::cli::{
     client::Client,
-    output::{self, Align, Format, table},
+    output::{self, Format, table},
 };
 use clap::Args;
 use sojourn_gateway::{
@@ -42,28 +42,28 @@ pub async fn run(client: &Client, args: ConflictsArgs) -> anyhow::Result<()> {
     let left = if limit == 0 { u64::MAX } else { limit };
     let values = output != Format::Table;
     let list = ListConflicts { namespace, user, limit: None, from: None, show_ids, values };
-    match output {
-        Format::Json => export(client, list, left).await,
-        Format::Table | Format::Yaml => {
-            let mut all = Conflicts { conflicts: Vec::new(), now: 0, next: None };
-            let mut pages = Pages { client, list, left, begun: false };
-            while let Some(page) = pages.next().await? {
-                all.conflicts.extend(page.conflicts);
-                (all.now, all.next) = (page.now, page.next);
-            }
-            output.print(&all.conflicts, |_| lines(all.clone()))
-        }
+    if output == Format::Json {
+        return export(client, list, left).await;
     }
+    let mut all = Conflicts { conflicts: Vec::new(), now: 0, next: None };
+    let take = |page: Conflicts| {
+        all.conflicts.extend(page.conflicts);
+        (all.now, all.next) = (page.now, page.next);
+        Ok(())
+    };
+    pages(client, list, left, take).await?;
+    output.print(&all.conflicts, |_| lines(all.clone()))
 }
 
 /// Prints all entries as one JSON list, page by page, since both values of many sessions may not fit into memory.
 async fn export(client: &Client, list: ListConflicts, left: u64) -> anyhow::Result<()> {
-    let mut pages = Pages { client, list, left, begun: false };
     let mut first = true;
-    while let Some(page) = pages.next().await? {
+    let take = |page: Conflicts| {
         output::print(&listed(&page.conflicts, first)?)?;
         first &= page.conflicts.is_empty();
-    }
+        Ok(())
+    };
+    pages(client, list, left, take).await?;
     output::print(if first { "[]\n" } else { "\n]\n" })
 }
 
@@ -79,25 +79,21 @@ fn listed(conflicts: &[Conflict], mut first: bool) -> anyhow::Result<String> {
     Ok(text)
 }
 
-/// Requests one page after the other, until the limit or the end is reached.
-struct Pages<'a> {
-    client: &'a Client,
-    list: ListConflicts,
-    left: u64,
-    begun: bool,
-}
-
-impl Pages<'_> {
-    async fn next(&mut self) -> anyhow::Result<Option<Conflicts>> {
-        if self.left == 0 || self.begun && self.list.from.is_none() {
-            return Ok(None);
+/// Hands over one page after the other, until there were `left` entries or the end is reached.
+async fn pages(
+    client: &Client,
+    mut list: ListConflicts,
+    mut left: u64,
+    mut take: impl FnMut(Conflicts) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    loop {
+        list.limit = Some(left);
+        let page: Conflicts = client.post("/v1/regions/conflicts", &list).await?;
+        (left, list.from) = (left.saturating_sub(page.conflicts.len() as u64), page.next);
+        take(page)?;
+        if left == 0 || list.from.is_none() {
+            return Ok(());
         }
-        self.begun = true;
-        self.list.limit = Some(self.left);
-        let page: Conflicts = self.client.post("/v1/regions/conflicts", &self.list).await?;
-        self.left = self.left.saturating_sub(page.conflicts.len() as u64);
-        self.list.from = page.next;
-        Ok(Some(page))
     }
 }
 
@@ -105,15 +101,7 @@ fn lines(mut page: Conflicts) -> String {
     if page.conflicts.is_empty() {
         return "No conflicts.\n".to_owned();
     }
-    let columns = [
-        ("WHEN", Align::Right),
-        ("HOME", Align::Left),
-        ("NAMESPACE", Align::Left),
-        ("SESSION", Align::Left),
-        ("USER", Align::Left),
-        ("KEPT", Align::Left),
-        ("DIFFERS", Align::Left),
-    ];
+    let columns = [">WHEN", "HOME", "NAMESPACE", "SESSION", "USER", "KEPT", "DIFFERS"];
     // The entries are in order within each shard only.
     page.conflicts.sort_by_key(|conflict| conflict.at);
     let rows = page.conflicts.iter().map(|conflict| row(page.now, conflict));
@@ -144,7 +132,6 @@ mod tests {
     use super::*;
     use clap::Parser;
     use sojourn_gateway::http::api::{Place, Side};
-    use std::collections::BTreeMap;
 
     #[derive(Parser)]
     struct Line {
@@ -153,17 +140,6 @@ mod tests {
     }
 
     fn conflict(at: u64, kept: &str, differs: &[&str]) -> Conflict {
-        let side = Side {
-            home: "na".to_owned(),
-            life: "live".to_owned(),
-            kind: "hash".to_owned(),
-            created_at: 1,
-            written_at: 2,
-            version: "1.0.5".to_owned(),
-            user: Some("7".to_owned()),
-            labels: BTreeMap::new(),
-            fields: None,
-        };
         Conflict {
             at,
             namespace: "default".to_owned(),
@@ -172,7 +148,7 @@ mod tests {
             epoch: 4,
             kept: kept.to_owned(),
             differs: differs.iter().map(|name| (*name).to_owned()).collect(),
-            mine: side,
+            mine: Side { user: Some("7".to_owned()), ..Side::default() },
             theirs: None,
         }
     }

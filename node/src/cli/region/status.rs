@@ -1,7 +1,7 @@
 //! The output of `sojourn region status`.
 
 use super::drain;
-use crate::cli::output::{Align, table};
+use crate::cli::output::{or_dash, table};
 use sojourn_gateway::{
     http::api::{Acts, Cut, Orphans, RegionStatus, Regions, Stray, Voter},
     notation::{about, show_duration},
@@ -10,16 +10,7 @@ use std::collections::BTreeMap;
 
 /// A table with one line per region, followed by details about some of them.
 pub fn regions(status: &Regions) -> String {
-    let columns = [
-        ("REGION", Align::Left),
-        ("PHASE", Align::Left),
-        ("EPOCH", Align::Right),
-        ("WRITTEN BY", Align::Left),
-        ("LEASES", Align::Left),
-        ("HEARD", Align::Left),
-        ("VOTER", Align::Left),
-        ("NOTES", Align::Left),
-    ];
+    let columns = ["REGION", "PHASE", ">EPOCH", "WRITTEN BY", "LEASES", "HEARD", "VOTER", "NOTES"];
     let rows = status.regions.iter().map(|region| row(status, region));
     let details: String = status.regions.iter().map(details).chain(contradictions(status)).collect();
     let details = format!("{details}{}", conflicts(status.conflicts));
@@ -72,15 +63,13 @@ fn voter_name(status: &Regions, region: &str, node: u64) -> String {
 }
 
 fn row(status: &Regions, region: &RegionStatus) -> Vec<String> {
-    let dash = || "-".to_owned();
-    let mut notes = Vec::new();
     let marks = [
         (region.region == status.here, "answers"),
         (region.away, "away"),
         (region.diverged, "diverged"),
         (region.draining, "draining"),
     ];
-    notes.extend(marks.iter().filter(|(holds, _)| *holds).map(|(_, note)| (*note).to_owned()));
+    let notes: Vec<&str> = marks.iter().filter(|(holds, _)| *holds).map(|(_, note)| *note).collect();
     let leases = match (status.failover.as_str(), region.leased) {
         (_, true) => "yes",
         ("automatic", false) => "not yet",
@@ -92,8 +81,8 @@ fn row(status: &Regions, region: &RegionStatus) -> Vec<String> {
         region.epoch.to_string(),
         written_by(&region.acting),
         leases.to_owned(),
-        region.silent_ms.map_or_else(dash, heard),
-        region.voter.map_or_else(dash, |node| voter_name(status, &region.region, node)),
+        or_dash(region.silent_ms.map(heard)),
+        or_dash(region.voter.map(|node| voter_name(status, &region.region, node))),
         notes.join(", "),
     ]
 }
@@ -156,8 +145,7 @@ fn way_back(region: &RegionStatus) -> Option<String> {
             Some(format!("others remembered {count} ended sessions for it, which is more than they keep, {COPY}"))
         }
         ("copying", _) => Some("it copies what the others have; then it may take over again".to_owned()),
-        ("copy", None) => Some(format!("it was away for longer than the others remember what was destroyed, {COPY}")),
-        _ if region.outlasted => {
+        (way_back, _) if way_back == "copy" || region.outlasted => {
             Some(format!("it was away for longer than the others remember what was destroyed, {COPY}"))
         }
         _ => None,

@@ -1,6 +1,6 @@
 //! `sojourn session prune`: ends the sessions that a flood has left.
 
-use crate::cli::{client::Client, consent::ConsentArgs, duration, output};
+use crate::cli::{client::Client, consent::ConsentArgs, flags::duration, output};
 use clap::Args;
 use sojourn_gateway::{
     http::api::{Prune, Pruned},

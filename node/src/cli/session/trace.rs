@@ -3,7 +3,7 @@
 use crate::cli::{
     audit::{Found, Table, about_sessions},
     client::Client,
-    output::{self, Align, Format, table},
+    output::{self, Format, or_dash, table},
 };
 use serde::Serialize;
 use sojourn_gateway::{
@@ -77,35 +77,25 @@ fn page(trace: &SessionTrace) -> String {
 }
 
 fn replicas(regions: &[TracedRegion], ago: &impl Fn(u64) -> String) -> String {
-    let columns = [
-        ("REGION", Align::Left),
-        ("NODE", Align::Left),
-        ("STATE", Align::Left),
-        ("VERSION", Align::Left),
-        ("HOME", Align::Left),
-        ("CHANGED", Align::Right),
-        ("USED", Align::Right),
-        ("BEHIND", Align::Right),
-    ];
+    let columns = ["REGION", "NODE", "STATE", "VERSION", "HOME", ">CHANGED", ">USED", ">BEHIND"];
     let rows = regions.iter().flat_map(|region| region.replicas.iter().map(move |replica| row(region, replica, ago)));
     table(&columns, rows)
 }
 
 fn row(region: &TracedRegion, replica: &TracedReplica, ago: &impl Fn(u64) -> String) -> Vec<String> {
     let TracedReplica { node, leads, state, version, home, written_at, used_at, behind_entries, .. } = replica;
-    let text = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
     let copied = region.copied_ms.filter(|_| *leads).map(|ms| format!("up to {ms} ms"));
     let lacks = behind_entries.filter(|lacks| *lacks > 0).map(|lacks| format!("{lacks} entries"));
     vec![
         region.region.clone(),
         format!("{node}{}", if *leads { " (leads)" } else { "" }),
         state.clone(),
-        text(version.clone()),
-        text(home.clone()),
-        text(written_at.map(ago)),
+        or_dash(version.clone()),
+        or_dash(home.clone()),
+        or_dash(written_at.map(ago)),
         // The time of a session that has ended is that of its end.
-        text(used_at.filter(|_| state == "live").map(ago)),
-        text(copied.or(lacks)),
+        or_dash(used_at.filter(|_| state == "live").map(ago)),
+        or_dash(copied.or(lacks)),
     ]
 }
 

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::cli::{
     client::{Client, NodeArgs},
+    machine::now_ms,
     output,
 };
 use clap::{Args, Subcommand};
@@ -17,10 +18,7 @@ use sojourn_gateway::{
     http::api::{BackupHead, ListRevocations, Revocations},
     notation::{about, about_bytes},
 };
-use std::{
-    path::{Path, PathBuf},
-    time::SystemTime,
-};
+use std::path::{Path, PathBuf};
 
 /// Write all namespaces with their settings, passwords' hashes, sessions and revocations to a file
 ///
@@ -122,7 +120,5 @@ fn verify(path: &Path) -> anyhow::Result<()> {
 
 /// When and where a backup was begun, in words.
 pub fn origin(head: &BackupHead) -> String {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let age_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX).saturating_sub(head.at);
-    format!("begun {} ago in region {}", about(age_ms), head.region)
+    format!("begun {} ago in region {}", about(now_ms().saturating_sub(head.at)), head.region)
 }

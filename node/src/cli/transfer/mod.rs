@@ -13,7 +13,10 @@ mod progress;
 pub mod restore;
 mod tally;
 
-use super::client::{Client, Refused};
+use super::{
+    client::{Client, Refused},
+    output,
+};
 use futures::{StreamExt, TryStreamExt, stream};
 use sojourn_gateway::http::api::{
     Counted, ExportSessions, ExportedSessions, ImportSessions, Imported, MigrationList, PortableSession, Which,
@@ -39,11 +42,10 @@ pub struct QuietArgs {
 }
 
 impl QuietArgs {
-    /// Says something to people. Standard output is for data.
+    /// Says something to people, unless they want none of it.
     fn say(self, text: &str) {
         if !self.quiet {
-            // The work is done, whether anybody reads of it or not.
-            let _unseen = std::io::Write::write_all(&mut std::io::stderr(), text.as_bytes());
+            output::say(text);
         }
     }
 }
@@ -55,7 +57,7 @@ async fn tell_of_moves(client: &Client, is_meant: impl Fn(&str) -> bool) {
     for status in migrations.iter().filter(|status| is_meant(&status.namespace) && !status.is_all_here()) {
         let (name, phase, url) =
             (&status.namespace, status.current_phase, status.store.get("url").map_or("", String::as_str));
-        QuietArgs { quiet: false }.say(&format!(
+        output::say(&format!(
             "Mind: {name} is in phase {phase} of a migration, and its sessions are in {url}. This has only those that were copied so far.\n"
         ));
     }
@@ -70,7 +72,7 @@ async fn repeated<T>(ask: impl AsyncFn() -> anyhow::Result<T>) -> anyhow::Result
             Err(error) if may_pass(&error) && begun.elapsed() < PATIENCE => {
                 if !is_told && begun.elapsed() > UNTOLD {
                     is_told = true;
-                    QuietArgs { quiet: false }.say(&format!("Trying again: {error:#}\n"));
+                    output::say(&format!("Trying again: {error:#}\n"));
                 }
                 tokio::time::sleep(PAUSE).await;
             }

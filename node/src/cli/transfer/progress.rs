@@ -1,6 +1,7 @@
 //! A line on the terminal that says how far a long run is.
 
 use super::QuietArgs;
+use crate::cli::output::OVERWRITE;
 use sojourn_gateway::notation::about;
 use std::{
     io::{IsTerminal, stderr},
@@ -9,9 +10,6 @@ use std::{
 
 /// How often the line changes.
 const EVERY: Duration = Duration::from_millis(200);
-
-/// Ends a line that is written over: the cursor returns to its start, and the rest is cleared.
-const OVERWRITE: &str = "\r\x1b[K";
 
 /// The progress of a run.
 #[derive(Debug)]

@@ -8,16 +8,19 @@ use super::{
     progress::Progress,
     tally::Tally,
 };
-use crate::cli::client::{Client, NodeArgs};
+use crate::cli::{
+    client::{Client, NodeArgs},
+    output,
+};
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use sojourn_core::policy::Policy;
 use sojourn_gateway::{
     http::api::{BackupHead, Change, Create, Created, ImportSessions, Namespace, Namespaces, PortableSession, Text},
-    notation::SETTINGS,
+    notation::{SETTINGS, Setting},
 };
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     io::{BufRead, IsTerminal, stdin},
     path::{Path, PathBuf},
 };
@@ -129,7 +132,7 @@ fn confirm(origin: &str) -> anyhow::Result<()> {
          it remembers destroyed ids for five minutes at least, and revoked users for a day at least."
     );
     ensure!(stdin().is_terminal(), "{warning}\n  add --accept-revived if that is what you want");
-    QuietArgs { quiet: false }.say(&format!("{warning}\nRestore it? [y/N] "));
+    output::say(&format!("{warning}\nRestore it? [y/N] "));
     let mut answer = String::new();
     stdin().lock().read_line(&mut answer)?;
     ensure!(matches!(answer.trim(), "y" | "Y" | "yes"), "nothing was restored");
@@ -169,13 +172,9 @@ fn differs(known: &Namespace, wanted: &Create) -> bool {
 /// Whether nobody has changed a namespace since it was created, as `default` in a world that was just founded.
 fn is_untouched(namespace: &Namespace) -> bool {
     let policy = Policy::default();
-    let changed: BTreeSet<&str> = SETTINGS
-        .iter()
-        .filter(|setting| namespace.settings.get(setting.name) != Some(&(setting.show)(&policy)))
-        .map(|setting| setting.name)
-        .collect();
+    let is_usual = |setting: &Setting| namespace.settings.get(setting.name) == Some(&(setting.show)(&policy));
     // The number for SELECT is not a matter of taste: `default` has one from the start.
-    !namespace.has_password && changed.iter().all(|name| *name == "db")
+    !namespace.has_password && SETTINGS.iter().all(|setting| setting.name == "db" || is_usual(setting))
 }
 
 #[cfg(test)]

@@ -2,8 +2,8 @@
 
 use super::{HttpError, sessions::stand_in};
 use crate::{
+    access::Caller,
     audit::{Action, Audit, AuditError, Entry, Fields, Kind, Outcome, Wanted, Who, target},
-    connections::Peer,
     http::{
         Node,
         api::{
@@ -14,10 +14,10 @@ use crate::{
     notation::unescape,
 };
 use axum::{
-    Json, Router,
+    Extension, Json, Router,
     body::{Body, Bytes, to_bytes},
     extract::{
-        ConnectInfo, Query, RawPathParams, Request, State,
+        Query, RawPathParams, Request, State,
         rejection::{QueryRejection, RawPathParamsRejection},
     },
     http::StatusCode,
@@ -26,7 +26,6 @@ use axum::{
     routing::get,
 };
 use futures::{StreamExt, stream};
-use std::net::Ipv4Addr;
 
 /// How much of a request is read to find out what it concerns, in bytes. All requests but imports are smaller.
 const HEAD_BYTES_MAX: usize = 2 << 20;
@@ -55,12 +54,13 @@ async fn show(
 }
 
 async fn verify(State(node): State<Node>) -> Result<Json<VerifiedAudit>, HttpError> {
-    Ok(Json(VerifiedAudit::of(node.audit.node(), node.audit.verify().await?)))
+    Ok(Json(VerifiedAudit { node: node.audit.node().to_owned(), report: node.audit.verify().await? }))
 }
 
 /// Records what a request does. Without a line in the log, nothing is changed and no contents are shown.
 pub(super) async fn record(
     State(node): State<Node>,
+    Extension(caller): Extension<Caller>,
     path: Result<RawPathParams, RawPathParamsRejection>,
     request: Request,
     next: Next,
@@ -68,7 +68,8 @@ pub(super) async fn record(
     let Some(action) = Action::of(request.method().as_str(), request.uri().path()) else {
         return Ok(next.run(request).await);
     };
-    let who = who(&request);
+    let name = caller.name.as_deref().unwrap_or(Who::LOCAL).to_owned();
+    let who = Who { name, role: caller.role.name().to_owned(), address: caller.address };
     let (request, head) = peek(request).await;
     let fields = Fields::of(&head);
     let are_nameless = fields.are_nameless();
@@ -121,17 +122,6 @@ async fn carry_out(
             Ok(response)
         }
     }
-}
-
-/// Who asks. The guard says so; otherwise it is somebody on this machine.
-fn who(request: &Request) -> Who {
-    let address = || request.extensions().get().map(|ConnectInfo(peer): &ConnectInfo<Peer>| peer.address.ip());
-    let local = || Who {
-        name: Who::LOCAL.to_owned(),
-        role: "admin".to_owned(),
-        address: address().unwrap_or(Ipv4Addr::LOCALHOST.into()),
-    };
-    request.extensions().get().cloned().unwrap_or_else(local)
 }
 
 /// Reads the beginning of the body, and gives the request back with all of it.

@@ -7,7 +7,6 @@
 use super::HttpError;
 use crate::{
     access::{Caller, Credentials, NotLoggedIn, TooManyConnections},
-    audit::Who,
     connections::Peer,
     http::Node,
 };
@@ -34,8 +33,6 @@ pub async fn identify(
     if let Some((name, user)) = caller.name.as_ref().and_then(|name| Some((name, region.users.get(&**name)?))) {
         visitors.note(node.gate.connections(), name, user.connections_max, Protocol::Http)?;
     }
-    let name = caller.name.as_deref().unwrap_or(Who::LOCAL).to_owned();
-    request.extensions_mut().insert(Who { name, role: caller.role.name().to_owned(), address: caller.address });
     request.extensions_mut().insert(caller);
     Ok(next.run(request).await)
 }

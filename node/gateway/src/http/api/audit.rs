@@ -50,27 +50,7 @@ impl AuditPage {
 pub struct VerifiedAudit {
     /// The node.
     pub node: String,
-    /// How many lines are in order.
-    pub lines: u64,
-    /// The number of the first one.
-    pub first: u64,
-    /// When that was written; empty if there is no line.
-    pub since: String,
-    /// The number of the last one.
-    pub last: u64,
-    /// The SHA-256 of the last one. Noted elsewhere, it shows later that the log was not written anew.
-    pub hash: String,
-    /// Whether the first one is the first of all, or follows lines that the log has removed itself to make room.
-    pub is_begin_known: bool,
-    /// The first line that is not in order, and why.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub flaw: Option<String>,
-}
-
-impl VerifiedAudit {
-    /// The result for the log of `node`.
-    pub fn of(node: &str, report: Report) -> Self {
-        let Report { lines, first, since, last, hash, is_begin_known, flaw } = report;
-        Self { node: node.to_owned(), lines, first, since, last, hash, is_begin_known, flaw }
-    }
+    /// What was found in its log.
+    #[serde(flatten)]
+    pub report: Report,
 }

@@ -20,14 +20,11 @@ fn region() -> Status {
 fn moves(moves: Vec<Move>, kept: &[&str], spare_nodes: u64) -> Rebalance {
     let kept = Kept { node: "na-2".to_owned(), groups: names_of(kept) };
     Rebalance {
-        paused: false,
-        bytes_per_s_max: None,
-        coming: Vec::new(),
         moves,
         leads: vec![Lead { group: "0".to_owned(), from: Some("na-2".to_owned()), to: "na-0".to_owned() }],
-        slot_moves: Vec::new(),
         kept: Some(kept).filter(|kept| !kept.groups.is_empty()).into_iter().collect(),
         spare_nodes: Some(spare_nodes),
+        ..Rebalance::default()
     }
 }
 

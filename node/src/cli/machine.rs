@@ -1,0 +1,17 @@
+//! The clock and the random numbers of the machine on which a command runs.
+
+use anyhow::Context;
+use rand::TryRngCore;
+use std::time::UNIX_EPOCH;
+
+/// The time in ms since the Unix epoch.
+pub fn now_ms() -> u64 {
+    u64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Bytes that nobody can guess.
+pub fn random<const BYTES: usize>() -> anyhow::Result<[u8; BYTES]> {
+    let mut random = [0; BYTES];
+    rand::rngs::OsRng.try_fill_bytes(&mut random).context("the operating system has no random numbers")?;
+    Ok(random)
+}
