@@ -167,11 +167,7 @@ fn encode(rows: &Rows) -> Vec<u8> {
 }
 
 fn read(disk: &dyn Disk, path: &Path) -> io::Result<Rows> {
-    let file = disk.open(path, false)?;
-    let mut bytes = vec![0; usize::try_from(file.length()?).map_err(io::Error::other)?];
-    let read = file.read_at(0, &mut bytes)?;
-    bytes.truncate(read);
-    decode(&bytes).ok_or_else(|| {
+    decode(&disk.read(path, u64::MAX)?).ok_or_else(|| {
         let text = format!(
             "the checkpoint {} is damaged; stop the node, remove it from the region with `sojourn cluster remove-node`, \
              and let it join again with an empty data directory",

@@ -11,6 +11,11 @@ pub trait Clock: Send + Sync + 'static {
     /// Time since boot, including the time the machine was suspended; never goes back.
     fn boot(&self) -> Duration;
 
+    /// The same in milliseconds.
+    fn boot_ms(&self) -> u64 {
+        u64::try_from(self.boot().as_millis()).unwrap_or(u64::MAX)
+    }
+
     /// CPU time that this process has used so far; `None` where it is not measured.
     fn processor_time(&self) -> Option<Duration> {
         None
@@ -48,13 +53,13 @@ const SLEW_DIVISOR: u64 = 10;
 impl SlewedClock {
     /// Starts at the current wall time of `clock`.
     pub fn start(clock: &dyn Clock) -> Self {
-        Self { anchor: Mutex::new(Anchor { boot_ms: boot_ms(clock), slewed_ms: clock.wall_ms(), follows_wall: true }) }
+        Self { anchor: Mutex::new(Anchor { boot_ms: clock.boot_ms(), slewed_ms: clock.wall_ms(), follows_wall: true }) }
     }
 
     /// Goes on from `now_ms`. For a node that finds out that the time of its region is another one.
     pub fn set_ms(&self, clock: &dyn Clock, now_ms: u64) {
         let mut anchor = self.anchor.lock();
-        (anchor.boot_ms, anchor.slewed_ms) = (boot_ms(clock), now_ms);
+        (anchor.boot_ms, anchor.slewed_ms) = (clock.boot_ms(), now_ms);
     }
 
     /// Says whether to approach the machine's wall clock. One that is known to be wrong is not followed.
@@ -64,7 +69,7 @@ impl SlewedClock {
 
     /// The slewed wall time in milliseconds since the Unix epoch.
     pub fn read_ms(&self, clock: &dyn Clock) -> u64 {
-        let (boot_ms, wall_ms) = (boot_ms(clock), clock.wall_ms());
+        let (boot_ms, wall_ms) = (clock.boot_ms(), clock.wall_ms());
         let mut anchor = self.anchor.lock();
         let elapsed_ms = boot_ms.saturating_sub(anchor.boot_ms);
         let expected_ms = anchor.slewed_ms + elapsed_ms;
@@ -76,10 +81,6 @@ impl SlewedClock {
         (anchor.boot_ms, anchor.slewed_ms) = (boot_ms, slewed_ms);
         slewed_ms
     }
-}
-
-fn boot_ms(clock: &dyn Clock) -> u64 {
-    u64::try_from(clock.boot().as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -66,10 +66,10 @@ impl State {
         Ok(overhead)
     }
 
-    pub fn save_vote(&mut self, group: GroupId, vote: Bytes, options: &LogOptions) -> io::Result<Queue<'_>> {
+    pub fn save_vote(&mut self, group: GroupId, vote: Bytes, options: &LogOptions) -> io::Result<Accepted> {
         let overhead = self.check_small(vote.len(), options.reserve_bytes() / 2, options)?;
         self.groups.entry(group).or_default().vote = Some(vote.clone());
-        Ok(Queue { state: self, record: Record { group, kind: Kind::Vote, index: 0, payload: vote }, overhead })
+        Ok(Accepted { record: Record { group, kind: Kind::Vote, index: 0, payload: vote }, overhead })
     }
 
     /// The committed value is only a hint for recovery. If the log has failed, or there is no space beside
@@ -88,7 +88,7 @@ impl State {
         }
     }
 
-    pub fn truncate_after(&mut self, id: GroupId, index: Option<u64>, options: &LogOptions) -> io::Result<Queue<'_>> {
+    pub fn truncate_after(&mut self, id: GroupId, index: Option<u64>, options: &LogOptions) -> io::Result<Accepted> {
         let overhead = self.check_small(0, options.reserve_bytes() / 2, options)?;
         let group = self.groups.entry(id).or_default();
         if let (Some(index), Some((purged, _))) = (index, &group.purged)
@@ -99,20 +99,16 @@ impl State {
         self.cached_bytes -= group.truncate_after(index);
         let kind = if index.is_some() { Kind::TruncateAfter } else { Kind::TruncateAll };
         let record = Record { group: id, kind, index: index.unwrap_or(0), payload: Bytes::new() };
-        Ok(Queue { state: self, record, overhead })
+        Ok(Accepted { record, overhead })
     }
 
-    pub fn remove(&mut self, group: GroupId, options: &LogOptions) -> io::Result<Queue<'_>> {
+    pub fn remove(&mut self, group: GroupId, options: &LogOptions) -> io::Result<Accepted> {
         let overhead = self.check_small(0, options.reserve_bytes() / 2, options)?;
         if let Some(removed) = self.groups.remove(&group) {
             self.cached_bytes -= removed.cached_bytes();
         }
         self.owed_purges.remove(&group);
-        Ok(Queue {
-            state: self,
-            record: Record { group, kind: Kind::Remove, index: 0, payload: Bytes::new() },
-            overhead,
-        })
+        Ok(Accepted { record: Record { group, kind: Kind::Remove, index: 0, payload: Bytes::new() }, overhead })
     }
 
     pub fn purge(&mut self, id: GroupId, index: u64, purged_id: Bytes, options: &LogOptions) {
@@ -142,14 +138,7 @@ impl State {
 }
 
 /// An accepted record that still has to be queued together with its callback.
-pub(super) struct Queue<'a> {
-    state: &'a mut State,
-    record: Record,
-    overhead: u64,
-}
-
-impl Queue<'_> {
-    pub fn push(self, done: Done) {
-        self.state.push(self.record, 0, self.overhead, Some(done));
-    }
+pub(super) struct Accepted {
+    pub record: Record,
+    pub overhead: u64,
 }

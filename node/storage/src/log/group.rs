@@ -1,7 +1,8 @@
 //! The log of one Raft group.
 
 use super::{
-    Done, GroupId, Handle, LogFailure, Shared,
+    Done, GroupId, Handle, LogFailure, LogOptions, Shared,
+    accept::Accepted,
     entry_index::{EntryLocation, GroupIndex},
     error::Refused,
     format::{Kind, RECORD_HEADER_BYTES, decode_record},
@@ -9,6 +10,7 @@ use super::{
 };
 use crate::env::DiskFile;
 use bytes::Bytes;
+use parking_lot::MutexGuard;
 use std::{
     io,
     ops::Range,
@@ -95,10 +97,7 @@ impl GroupLog {
         }
         let shared = self.shared();
         {
-            let mut state = shared.state.lock();
-            if state.queue_owed_purges(&shared.options) {
-                shared.writer_wake.notify_one();
-            }
+            let mut state = self.lock_after_purges();
             state.check_append(self.group, &entries, &shared.options)?;
             state.take_append(self.group, entries, &shared.options, done);
         }
@@ -108,38 +107,21 @@ impl GroupLog {
 
     /// Saves a vote, of at most [`super::STATE_VALUE_BYTES_MAX`] bytes.
     pub fn save_vote(&self, vote: Bytes, done: Done) {
-        let options = &self.shared().options;
-        self.queue(done, |state, done| match state.save_vote(self.group, vote, options) {
-            Ok(queue) => {
-                queue.push(done);
-                Ok(())
-            }
-            Err(error) => Err((error, done)),
-        });
+        self.queue(done, |state, options| state.save_vote(self.group, vote, options));
     }
 
     /// Saves how far the group has committed. It is written together with the next other operation, or when the log
     /// closes.
     pub fn save_committed(&self, committed: Bytes) {
         let shared = self.shared();
-        let mut state = shared.state.lock();
-        if state.queue_owed_purges(&shared.options) {
-            shared.writer_wake.notify_one();
-        }
+        let mut state = self.lock_after_purges();
         let promised_bytes = shared.promised_bytes.load(Relaxed);
         state.save_committed(self.group, committed, promised_bytes, &shared.options);
     }
 
     /// Removes the entries above `index`, or all if `None`.
     pub fn truncate_after(&self, index: Option<u64>, done: Done) {
-        let options = &self.shared().options;
-        self.queue(done, |state, done| match state.truncate_after(self.group, index, options) {
-            Ok(queue) => {
-                queue.push(done);
-                Ok(())
-            }
-            Err(error) => Err((error, done)),
-        });
+        self.queue(done, |state, options| state.truncate_after(self.group, index, options));
     }
 
     /// Removes the entries up to `upto_index`, even if the log does not have all of them yet: the next entry then has
@@ -167,14 +149,7 @@ impl GroupLog {
 
     /// Removes the group from the log; its id may be used again.
     pub fn remove(&self, done: Done) {
-        let options = &self.shared().options;
-        self.queue(done, |state, done| match state.remove(self.group, options) {
-            Ok(queue) => {
-                queue.push(done);
-                Ok(())
-            }
-            Err(error) => Err((error, done)),
-        });
+        self.queue(done, |state, options| state.remove(self.group, options));
     }
 
     /// Reads entries from `from` (inclusive) to `to_exclusive` or the end of the log. Stops when `bytes_max` are
@@ -253,21 +228,31 @@ impl GroupLog {
     }
 
     /// Runs an operation under the lock. If it is refused, `done` gets the error after the lock is released.
-    fn queue(&self, done: Done, operation: impl FnOnce(&mut State, Done) -> Result<(), (io::Error, Done)>) {
+    fn queue(&self, done: Done, operation: impl FnOnce(&mut State, &LogOptions) -> io::Result<Accepted>) {
         let shared = self.shared();
-        let refused = {
-            let mut state = shared.state.lock();
-            // Purges that wait for space go first. They need less space than anything else, so nothing can overtake
-            // them.
-            if state.queue_owed_purges(&shared.options) {
+        let mut state = self.lock_after_purges();
+        match operation(&mut state, &shared.options) {
+            Ok(Accepted { record, overhead }) => {
+                state.push(record, 0, overhead, Some(done));
+                drop(state);
                 shared.writer_wake.notify_one();
             }
-            operation(&mut state, done)
-        };
-        match refused {
-            Ok(()) => shared.writer_wake.notify_one(),
-            Err((error, done)) => done(Err(error)),
+            Err(error) => {
+                drop(state);
+                done(Err(error));
+            }
         }
+    }
+
+    /// Takes the lock for an operation. Purges that wait for space go first. They need less space than anything else,
+    /// so nothing can overtake them.
+    fn lock_after_purges(&self) -> MutexGuard<'_, State> {
+        let shared = self.shared();
+        let mut state = shared.state.lock();
+        if state.queue_owed_purges(&shared.options) {
+            shared.writer_wake.notify_one();
+        }
+        state
     }
 }
 

@@ -1,8 +1,12 @@
 //! Clocks for tests: one that is advanced by hand, and one that follows tokio's virtual time.
 
-use crate::env::{Clock, Random, Spawn, Work, simulated_u64, spawn};
+use super::SimulatedDisk;
+use crate::env::{Clock, Env, PlantedBugs, Random, Spawn, Work, simulated_u64, spawn};
 use std::{
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 use tokio::time::Instant;
@@ -52,11 +56,17 @@ impl VirtualEnv {
     pub fn start() -> Self {
         Self { start: Instant::now() }
     }
+
+    /// The environment of a node with this disk, whose boot clock starts now.
+    pub fn on(disk: &SimulatedDisk) -> Env {
+        let (seams, disk) = (Arc::new(Self::start()), Arc::new(disk.clone()));
+        Env { clock: seams.clone(), disk, spawn: seams.clone(), random: seams, planted_bugs: PlantedBugs::default() }
+    }
 }
 
 impl Clock for VirtualEnv {
     fn wall_ms(&self) -> u64 {
-        1_000_000 + u64::try_from(self.boot().as_millis()).expect("a short test")
+        1_000_000 + self.boot_ms()
     }
 
     fn boot(&self) -> Duration {

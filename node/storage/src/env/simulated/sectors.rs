@@ -55,26 +55,20 @@ impl Content {
         self.durable.resize(pending.length, 0);
         for (sector, write, bytes) in pending.sectors {
             store(&mut self.durable, sector, &bytes);
-            if self.dirty.get(&sector) == Some(&write) {
-                self.dirty.remove(&sector);
-            }
+            self.clean(sector, write);
         }
     }
 
     /// A failed sync as on Linux: any part may have reached the disk, and all of it is marked clean afterwards.
     pub fn fail_sync(&mut self, pending: Pending, random: &mut StdRng) {
-        let mut lost = Vec::new();
-        let Pending { sectors, length } = pending;
-        for (sector, write, bytes) in sectors {
-            if random.random() {
-                lost.push((sector, write, bytes));
-            } else {
-                self.durable.resize(self.durable.len().max(length), 0);
+        for (sector, write, bytes) in pending.sectors {
+            let is_lost: bool = random.random();
+            if !is_lost {
+                self.durable.resize(self.durable.len().max(pending.length), 0);
                 store(&mut self.durable, sector, &bytes);
-                self.clean(sector, write);
             }
+            self.clean(sector, write);
         }
-        lost.into_iter().for_each(|(sector, write, _)| self.clean(sector, write));
     }
 
     fn clean(&mut self, sector: usize, write: u64) {
