@@ -31,7 +31,7 @@ impl PeerClocks {
 
     /// The body of the notice for a frame that begins now: `own clock ms u64 | receiver's clock ms u64`.
     pub fn head(&self, to: NodeId) -> [[u8; 8]; 2] {
-        let own_ms = self.own_ms();
+        let own_ms = self.own.boot_ms();
         let theirs_ms = self.ahead_ms.lock().get(&to).map_or(UNKNOWN_MS, |ahead_ms| own_ms.wrapping_add(*ahead_ms));
         [own_ms.to_le_bytes(), theirs_ms.to_le_bytes()]
     }
@@ -40,7 +40,7 @@ impl PeerClocks {
     /// could not know. The next frame to that peer lets it know.
     pub fn is_late(&self, from: NodeId, head: &[u8]) -> bool {
         let ([theirs, own], []) = head.as_chunks::<8>() else { return true };
-        let own_ms = self.own_ms();
+        let own_ms = self.own.boot_ms();
         self.ahead_ms.lock().insert(from, u64::from_le_bytes(*theirs).wrapping_sub(own_ms));
         // A clock that was ahead is that of this machine before it was started again.
         own_ms.abs_diff(u64::from_le_bytes(*own)) > ON_THE_WAY_MS_MAX
@@ -50,10 +50,6 @@ impl PeerClocks {
     pub fn forget(&self, peer: NodeId) {
         self.ahead_ms.lock().remove(&peer);
     }
-
-    fn own_ms(&self) -> u64 {
-        u64::try_from(self.own.boot().as_millis()).unwrap_or(u64::MAX)
-    }
 }
 
 #[cfg(test)]
@@ -62,7 +58,7 @@ mod tests {
     use crate::peers::{Lane, Reply, Rpc, RpcOptions, Service, simulated::SimulatedNetwork};
     use bytes::Bytes;
     use sojourn_storage::env::{
-        Env, PlantedBugs, simulate,
+        Env, simulate,
         simulated::{ManualClock, SimulatedDisk, VirtualEnv},
     };
     use std::time::Duration;
@@ -81,12 +77,11 @@ mod tests {
     async fn a_request_that_lay_while_machines_slept_is_late_and_the_next_is_not() {
         simulate(1);
         let network = SimulatedNetwork::default();
-        let seams = Arc::new(VirtualEnv::start());
+        let env = VirtualEnv::on(&SimulatedDisk::new(1));
         let start = |node, boot_ms| {
             let clock = Arc::new(ManualClock::default());
             clock.set_boot_ms(boot_ms);
-            let (disk, spawn, random) = (Arc::new(SimulatedDisk::new(1)), seams.clone(), seams.clone());
-            let env = Env { clock: clock.clone(), disk, spawn, random, planted_bugs: PlantedBugs::default() };
+            let env = Env { clock: clock.clone(), ..env.clone() };
             let rpc = Rpc::new(env, Arc::new(network.node(node)), RpcOptions::default());
             rpc.serve(Arc::new(Judge));
             network.attach(node, Some(rpc.receiver()));

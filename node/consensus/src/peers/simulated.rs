@@ -342,7 +342,7 @@ mod tests {
     use super::*;
     use crate::peers::{CallError, Reply, Rpc, RpcOptions, Service};
     use sojourn_storage::env::{
-        Env, PlantedBugs, simulate,
+        Env, simulate,
         simulated::{SimulatedDisk, VirtualEnv},
     };
 
@@ -354,10 +354,6 @@ mod tests {
             if let Inbound::Lost { to, lane } = inbound {
                 self.0.send((to, lane)).unwrap();
             }
-        }
-
-        fn asked(&self, _question: Bytes) -> BoxFuture<'static, Option<Vec<u8>>> {
-            Box::pin(std::future::ready(None))
         }
     }
 
@@ -379,6 +375,12 @@ mod tests {
         }
     }
 
+    fn start(network: &SimulatedNetwork, env: &Env, node: NodeId, options: RpcOptions) -> Rpc {
+        let rpc = Rpc::new(env.clone(), Arc::new(network.node(node)), options);
+        network.attach(node, Some(rpc.receiver()));
+        rpc
+    }
+
     /// Passes requests to the test, which answers them later.
     struct Later(mpsc::UnboundedSender<Reply>);
 
@@ -392,15 +394,8 @@ mod tests {
     async fn an_answer_to_a_call_of_the_life_before_is_not_taken_for_another() {
         simulate(1);
         let (network, wait) = (SimulatedNetwork::default(), Duration::from_secs(1));
-        let seams = Arc::new(VirtualEnv::start());
-        let start = |node| {
-            let disk = Arc::new(SimulatedDisk::new(1));
-            let (clock, spawn, random) = (seams.clone(), seams.clone(), seams.clone());
-            let env = Env { clock, disk, spawn, random, planted_bugs: PlantedBugs::default() };
-            let rpc = Rpc::new(env, Arc::new(network.node(node)), RpcOptions::default());
-            network.attach(node, Some(rpc.receiver()));
-            rpc
-        };
+        let env = VirtualEnv::on(&SimulatedDisk::new(1));
+        let start = |node| start(&network, &env, node, RpcOptions::default());
         let [asking, asked] = [1, 2].map(NodeId);
         let (later, mut replies) = mpsc::unbounded_channel();
         let other = start(asked);
@@ -426,16 +421,8 @@ mod tests {
     async fn a_caller_whose_answer_finds_no_room_is_told_at_once() {
         simulate(2);
         let network = SimulatedNetwork::default();
-        let seams = Arc::new(VirtualEnv::start());
-        let start = |node| {
-            let disk = Arc::new(SimulatedDisk::new(1));
-            let (clock, spawn, random) = (seams.clone(), seams.clone(), seams.clone());
-            let env = Env { clock, disk, spawn, random, planted_bugs: PlantedBugs::default() };
-            let options = RpcOptions { outbox_bytes_max: 100 };
-            let rpc = Rpc::new(env, Arc::new(network.node(node)), options);
-            network.attach(node, Some(rpc.receiver()));
-            rpc
-        };
+        let env = VirtualEnv::on(&SimulatedDisk::new(1));
+        let start = |node| start(&network, &env, node, RpcOptions { outbox_bytes_max: 100 });
         let (later, mut replies) = mpsc::unbounded_channel();
         let [asking, asked] = [1, 2].map(NodeId).map(start);
         asked.serve(Arc::new(Later(later)));

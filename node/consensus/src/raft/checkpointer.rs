@@ -9,7 +9,9 @@
 //! is sent.
 
 use super::{
+    GroupOptions,
     append_pacing::AppendPacing,
+    network::{decode, encode},
     replica_tombstone::ReplicaTombstone,
     snapshot::{Snapshot, SnapshotFile},
     snapshot_file::SnapshotReader,
@@ -17,6 +19,7 @@ use super::{
     state_machine::{Loading, Machine},
     types::{Applied, LogEntry, LogId, StoredMembership, Types, malformed},
 };
+use futures::future::BoxFuture;
 use openraft::{
     EntryPayload,
     alias::{SnapshotMetaOf, SnapshotOf},
@@ -44,17 +47,6 @@ pub const POSITION_KEY: &[u8] = &[0];
 
 /// The key of the row with the [`ReplicaTombstone`]; it survives when all other rows are replaced or removed.
 const PAST_KEY: &[u8] = &[0, 1];
-
-/// Limits for how far the engine may fall behind the state machine. Each write varies them randomly, see `PATIENCE`.
-#[derive(Clone, Debug)]
-pub struct CheckpointOptions {
-    /// Changes are written once they amount to this many bytes.
-    pub unsaved_bytes_max: u64,
-    /// Changes are written after this many entries. A restart applies at most about this many entries again.
-    pub unsaved_entries_max: u64,
-    /// Changes are written after this time at the latest.
-    pub unsaved_age_max: Duration,
-}
 
 /// How long to wait before retrying a write that failed because the disk was full.
 pub(super) const NO_ROOM_PAUSE: Duration = Duration::from_secs(1);
@@ -98,7 +90,7 @@ pub(super) struct Checkpointer<M> {
     engine: Arc<dyn Engine>,
     group: GroupId,
     log: GroupLog,
-    options: CheckpointOptions,
+    options: GroupOptions,
     machine: Arc<M>,
     outgoing: Arc<SnapshotSender>,
     node: NodeId,
@@ -128,7 +120,7 @@ pub(super) struct CheckpointerParts {
     pub group: GroupId,
     pub log: Log,
     pub snapshots: PathBuf,
-    pub options: CheckpointOptions,
+    pub options: GroupOptions,
 }
 
 impl<M: Machine> Checkpointer<M> {
@@ -142,7 +134,7 @@ impl<M: Machine> Checkpointer<M> {
             view.scan(&[], M::Loading::KEY_END, &mut |key, value| {
                 match key {
                     POSITION_KEY => position = Position::from(&decode_position(value)?),
-                    PAST_KEY => past = postcard::from_bytes(value).map_err(io::Error::other)?,
+                    PAST_KEY => past = decode(value)?,
                     _ => loading.take(key, value)?,
                 }
                 Ok(())
@@ -180,19 +172,9 @@ impl<M: Machine> Checkpointer<M> {
         &self.machine
     }
 
-    /// The number of the group.
-    pub fn group(&self) -> GroupId {
-        self.group
-    }
-
     /// How long changes may wait at most until the next write.
     pub fn age_max(&self) -> Duration {
         self.options.unsaved_age_max * self.patience.load(Relaxed) / 1000
-    }
-
-    /// The position up to which entries are applied.
-    pub fn applied(&self) -> Position {
-        self.position.lock().clone()
     }
 
     /// The id of the last applied entry.
@@ -252,17 +234,6 @@ impl<M: Machine> Checkpointer<M> {
         }
     }
 
-    /// Triggers a write if enough has changed.
-    pub fn wake_if_due(&self) {
-        let behind = self.position.lock().index().saturating_sub(self.durable.lock().index());
-        let patience = |bound: u64| bound.saturating_mul(self.patience.load(Relaxed).into()) / 1000;
-        let due = behind >= patience(self.options.unsaved_entries_max)
-            || self.machine.unsaved_bytes() >= patience(self.options.unsaved_bytes_max);
-        if due {
-            self.wake.notify_one();
-        }
-    }
-
     /// The tombstone of the replica that was on this node before this one.
     pub fn tombstone(&self) -> ReplicaTombstone {
         self.tombstone.lock().clone()
@@ -271,7 +242,7 @@ impl<M: Machine> Checkpointer<M> {
     /// Durably stores a tombstone for this replica, which is about to be removed.
     pub async fn remember(&self, past: ReplicaTombstone) -> io::Result<()> {
         let _writing = self.writing.lock().await;
-        let (engine, group, row) = (self.engine.clone(), self.group, encode_past(&past)?);
+        let (engine, group, row) = (self.engine.clone(), self.group, encode(&past)?);
         let written = async move { engine.write(group, vec![(PAST_KEY.to_vec(), Some(row))]).await };
         blocking(&self.env, "engine-remember", written).await?;
         *self.tombstone.lock() = past;
@@ -284,7 +255,7 @@ impl<M: Machine> Checkpointer<M> {
         let _writing = self.writing.lock().await;
         *self.position.lock() = Position::default();
         *self.durable.lock() = Position::default();
-        let (engine, group, past) = (self.engine.clone(), self.group, encode_past(&self.tombstone())?);
+        let (engine, group, past) = (self.engine.clone(), self.group, encode(&self.tombstone())?);
         let erased = async move {
             let mut replacement = engine.replace(group)?;
             replacement.put(PAST_KEY, &past)?;
@@ -326,18 +297,6 @@ impl<M: Machine> Checkpointer<M> {
         saved.map(|()| true)
     }
 
-    /// Whether the log is kept although the engine has its content, so that a replica that is being sent a snapshot
-    /// can get the entries after it. Only as long as there is space for the log to grow.
-    pub fn holds_log(&self) -> bool {
-        self.outgoing.is_sending() && !self.log.is_out_of_space()
-    }
-
-    /// A snapshot that tells openraft up to where the log may be purged, which is what the engine has.
-    pub fn checkpoint(&self) -> SnapshotOf<Types, Snapshot> {
-        let position = if self.purges_ahead() { self.applied() } else { self.durable.lock().clone() };
-        self.promise(position.meta())
-    }
-
     /// The last index that could be purged if no entries were kept for slow followers; `None` if nothing can be
     /// purged. Groups share the segments of the log, so an idle group must not keep the entries of the others alive.
     pub fn purgeable(&self) -> Option<u64> {
@@ -349,12 +308,6 @@ impl<M: Machine> Checkpointer<M> {
     /// A planted bug: the log is purged before the engine has its content.
     pub fn purges_ahead(&self) -> bool {
         self.env.planted_bugs.purge_ahead_of_engine
-    }
-
-    /// The snapshot to send to a replica: the existing file, or a new one made from what the engine has.
-    pub fn snapshot(&self) -> Option<SnapshotOf<Types, Snapshot>> {
-        let meta = self.outgoing.pinned().unwrap_or_else(|| self.durable.lock().meta());
-        meta.last_log_id.is_some().then(|| self.promise(meta))
     }
 
     fn promise(&self, meta: SnapshotMetaOf<Types>) -> SnapshotOf<Types, Snapshot> {
@@ -403,7 +356,7 @@ impl<M: Machine> Checkpointer<M> {
     async fn install_file(&self, meta: &SnapshotMetaOf<Types>, file: &SnapshotFile) -> io::Result<()> {
         let (engine, group, mut loading, source) =
             (self.engine.clone(), self.group, self.machine.loading(), file.clone());
-        let past = encode_past(&self.tombstone())?;
+        let past = encode(&self.tombstone())?;
         let _writing = self.writing.lock().await;
         if self.stopping.load(Relaxed) {
             return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the replica has stopped"));
@@ -433,6 +386,74 @@ impl<M: Machine> Checkpointer<M> {
     }
 }
 
+/// What openraft asks of a [`Checkpointer`]. It has no type parameter, so that openraft is compiled once and not for
+/// each kind of group.
+pub(super) trait AnyCheckpointer: Send + Sync + 'static {
+    /// The number of the group.
+    fn group(&self) -> GroupId;
+
+    /// The position up to which entries are applied.
+    fn applied(&self) -> Position;
+
+    /// Triggers a write if enough has changed.
+    fn wake_if_due(&self);
+
+    /// Whether the log is kept although the engine has its content, so that a replica that is being sent a snapshot
+    /// can get the entries after it. Only as long as there is space for the log to grow.
+    fn holds_log(&self) -> bool;
+
+    /// A snapshot that tells openraft up to where the log may be purged, which is what the engine has.
+    fn checkpoint(&self) -> SnapshotOf<Types, Snapshot>;
+
+    /// The snapshot to send to a replica: the existing file, or a new one made from what the engine has.
+    fn snapshot(&self) -> Option<SnapshotOf<Types, Snapshot>>;
+
+    fn apply(&self, entry: LogEntry) -> BoxFuture<'_, io::Result<Applied>>;
+    fn install<'a>(&'a self, meta: &'a SnapshotMetaOf<Types>, snapshot: Snapshot) -> BoxFuture<'a, io::Result<()>>;
+}
+
+impl<M: Machine> AnyCheckpointer for Checkpointer<M> {
+    fn group(&self) -> GroupId {
+        self.group
+    }
+
+    fn applied(&self) -> Position {
+        self.position.lock().clone()
+    }
+
+    fn wake_if_due(&self) {
+        let behind = self.position.lock().index().saturating_sub(self.durable.lock().index());
+        let patience = |bound: u64| bound.saturating_mul(self.patience.load(Relaxed).into()) / 1000;
+        let due = behind >= patience(self.options.snapshot_entries)
+            || self.machine.unsaved_bytes() >= patience(self.options.unsaved_bytes_max);
+        if due {
+            self.wake.notify_one();
+        }
+    }
+
+    fn holds_log(&self) -> bool {
+        self.outgoing.is_sending() && !self.log.is_out_of_space()
+    }
+
+    fn checkpoint(&self) -> SnapshotOf<Types, Snapshot> {
+        let position = if self.purges_ahead() { self.applied() } else { self.durable.lock().clone() };
+        self.promise(position.meta())
+    }
+
+    fn snapshot(&self) -> Option<SnapshotOf<Types, Snapshot>> {
+        let meta = self.outgoing.pinned().unwrap_or_else(|| self.durable.lock().meta());
+        meta.last_log_id.is_some().then(|| self.promise(meta))
+    }
+
+    fn apply(&self, entry: LogEntry) -> BoxFuture<'_, io::Result<Applied>> {
+        Box::pin(self.apply(entry))
+    }
+
+    fn install<'a>(&'a self, meta: &'a SnapshotMetaOf<Types>, snapshot: Snapshot) -> BoxFuture<'a, io::Result<()>> {
+        Box::pin(self.install(meta, snapshot))
+    }
+}
+
 fn patience(env: &Env) -> u32 {
     let span = u64::from(PATIENCE.end() - PATIENCE.start() + 1);
     PATIENCE.start() + (env.random.next_u64() % span) as u32
@@ -444,13 +465,9 @@ fn encode_position(meta: &SnapshotMetaOf<Types>) -> io::Result<Vec<u8>> {
     postcard::to_extend(meta, vec![POSITION_VERSION]).map_err(io::Error::other)
 }
 
-fn encode_past(past: &ReplicaTombstone) -> io::Result<Vec<u8>> {
-    postcard::to_stdvec(past).map_err(io::Error::other)
-}
-
 fn decode_position(bytes: &[u8]) -> io::Result<SnapshotMetaOf<Types>> {
     match bytes.split_first() {
-        Some((&POSITION_VERSION, rest)) => postcard::from_bytes(rest).map_err(io::Error::other),
+        Some((&POSITION_VERSION, rest)) => decode(rest),
         Some(_) | None => Err(malformed("a checkpoint of another format")),
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     calls::{self, Core},
-    checkpointer::{Checkpointer, CheckpointerParts, NO_ROOM_PAUSE},
+    checkpointer::{AnyCheckpointer, Checkpointer, CheckpointerParts, NO_ROOM_PAUSE},
     log_store::LogStore,
     log_times::LogTimes,
     network::Links,
@@ -45,7 +45,6 @@ use std::{
         Arc, Weak,
         atomic::{AtomicBool, Ordering},
     },
-    time::Duration,
 };
 use tokio::sync::{Mutex, oneshot};
 
@@ -83,13 +82,9 @@ pub struct RunningGroup<M: Machine> {
     pub(super) log: Log,
     pub(super) log_times: Arc<LogTimes>,
     pub(super) group: GroupId,
-    log_room_bytes_min: u64,
-    pub(super) confirm_timeout: Duration,
+    pub(super) options: GroupOptions,
     /// A planted bug: see [`PlantedBugs::reads_confirmed_by_position`](sojourn_storage::env::PlantedBugs).
     pub(super) confirms_by_position: bool,
-    pub(super) usual_silence: Duration,
-    keep_log_bytes_max: u64,
-    keep_entries: u64,
     /// Whether the replica has everything that it had before it was removed and came back.
     has_all: AtomicBool,
     may_lead: AtomicBool,
@@ -103,17 +98,10 @@ impl<M: Machine> RunningGroup<M> {
     pub async fn start(parts: GroupParts, machine: Arc<M>, inbox: &RaftServer) -> io::Result<Arc<Self>> {
         let GroupParts { node, group, log, rpc, env, engine, snapshots, options } = parts;
         let incoming = Mutex::new(SnapshotReceiver::new(env.clone(), snapshots.clone()));
-        let support = VoteHistory::new(env.clock.clone());
+        let vote_history = VoteHistory::new(env.clock.clone());
         let confirms_by_position = env.planted_bugs.reads_confirmed_by_position;
-        let keeper = CheckpointerParts {
-            node,
-            env,
-            engine,
-            group,
-            log: log.clone(),
-            snapshots,
-            options: options.checkpoint_options(),
-        };
+        let keeper =
+            CheckpointerParts { node, env, engine, group, log: log.clone(), snapshots, options: options.clone() };
         let keeper = Arc::new(Checkpointer::open(keeper, machine).await?);
         check_whole(group, keeper.applied().index(), &log)?;
         let mut store = LogStore::new(log.group(group)).for_followers_with(options.log_room_bytes_min);
@@ -127,25 +115,18 @@ impl<M: Machine> RunningGroup<M> {
         let links = Links::new(rpc.clone(), group, keeper.pace.clone(), &options);
         let log_times = store.times().clone();
         let raft = calls::start(node.0, config, links, store, adapter).await?;
-        let usual_silence = options.usual_silence();
-        let GroupOptions { log_room_bytes_min, confirm_timeout, keep_log_bytes_max, keep_entries, .. } = options;
-        let late = SlowVoters::default();
         let running = Arc::new(Self {
             raft,
             checkpointer: keeper,
             rpc,
-            late,
-            vote_history: support,
+            late: SlowVoters::default(),
+            vote_history,
             incoming,
             log,
             log_times,
             group,
-            log_room_bytes_min,
-            confirm_timeout,
+            options,
             confirms_by_position,
-            usual_silence,
-            keep_log_bytes_max,
-            keep_entries,
             has_all: AtomicBool::new(has_all),
             may_lead: AtomicBool::new(true),
         });
@@ -264,8 +245,8 @@ impl<M: Machine> RunningGroup<M> {
     async fn purge(&self) {
         // A group that keeps old entries also keeps every later segment of the shared log. So when the log is large
         // or the disk is full, no group keeps any.
-        let tight = self.log.used_bytes() > self.keep_log_bytes_max.min(self.log.bytes_max() / 2);
-        let kept = if tight || self.log.is_out_of_space() { 0 } else { self.keep_entries };
+        let tight = self.log.used_bytes() > self.options.keep_log_bytes_max.min(self.log.bytes_max() / 2);
+        let kept = if tight || self.log.is_out_of_space() { 0 } else { self.options.keep_entries };
         let purgeable = self.checkpointer.purgeable().and_then(|index| index.checked_sub(kept));
         if let Some(index) = purgeable {
             let _stopping = self.raft.trigger().purge_log(index).await;
@@ -437,7 +418,7 @@ impl<M: Machine> Group for RunningGroup<M> {
             return true;
         }
         let lengths: Vec<u64> = entries.iter().map(|entry| payload_bytes(entry) as u64).collect();
-        let Some(room) = self.log.reserve(&lengths, self.log_room_bytes_min) else { return false };
+        let Some(room) = self.log.reserve(&lengths, self.options.log_room_bytes_min) else { return false };
         for entry in entries {
             if let EntryPayload::Normal(Proposal(bytes)) = &mut entry.payload {
                 *bytes = room.held_by(std::mem::take(bytes));

@@ -176,7 +176,7 @@ impl<M: Machine> RunningGroup<M> {
             let figures = FollowerFigures {
                 matched,
                 behind_entries: last.map_or(0, |last| last + 1).saturating_sub(matched.map_or(0, |index| index + 1)),
-                silent_ms: heard.map(|at| at.elapsed().saturating_sub(self.usual_silence).as_millis() as u64),
+                silent_ms: heard.map(|at| at.elapsed().saturating_sub(self.options.usual_silence()).as_millis() as u64),
             };
             (NodeId(*node), figures)
         };

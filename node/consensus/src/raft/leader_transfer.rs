@@ -106,7 +106,7 @@ impl<M: Machine> RunningGroup<M> {
         self.check_transfer_target(to)?;
         let term = self.leading_term().ok_or(NotTransferred::NotLeader)?;
         // The target is asked, elected and heard of: as many round trips as `confirm_timeout` allows for.
-        let patience = TAKE_OVER_TIMEOUT.max(self.confirm_timeout);
+        let patience = TAKE_OVER_TIMEOUT.max(self.options.confirm_timeout);
         // A task of its own, since whoever asks may not wait for that long.
         drop(spawn(step_down(self.raft().clone(), term, to, patience)));
         let mut metrics = self.raft().metrics();

@@ -35,7 +35,6 @@ mod vote_history;
 mod watch;
 
 pub use agreed_state::{Agreed, AgreedState, LoadingState, Watcher, encode_change};
-pub use checkpointer::CheckpointOptions;
 pub use group::{Group, GroupParts, RunningGroup};
 pub use group_status::{BEHIND_ENTRIES_MAX, FollowerFigures, GroupFigures, Role, SILENT_MS_MAX};
 pub use leader_transfer::NotTransferred;

@@ -268,24 +268,20 @@ const LENGTH_BYTES: usize = 4;
 /// # Errors
 /// It is cut, or written by another version.
 pub fn decode_append(body: &mut Bytes) -> io::Result<AppendEntriesRequest<Types>> {
-    let head = take_sized(body)?;
+    const CUT: &str = "a cut message between nodes";
+    let head = take_sized(body, CUT)?;
     let (vote, prev_log_id, leader_commit): (Vote, Option<LogId>, Option<LogId>) = decode(&head)?;
     let mut entries = Vec::new();
     while !body.is_empty() {
-        entries.push(decode_entry(&take_sized(body)?)?);
+        entries.push(decode_entry(&take_sized(body, CUT)?)?);
     }
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
-fn take_sized(body: &mut Bytes) -> io::Result<Bytes> {
-    if body.len() < LENGTH_BYTES {
-        return Err(malformed("a cut message between nodes"));
-    }
-    let length = body.get_u32_le() as usize;
-    if body.len() < length {
-        return Err(malformed("a cut message between nodes"));
-    }
-    Ok(body.split_to(length))
+/// Takes bytes that have their length before them. `cut` is the error if they are not all there.
+pub(super) fn take_sized(body: &mut Bytes, cut: &str) -> io::Result<Bytes> {
+    let length = body.try_get_u32_le().ok().map(|length| length as usize).filter(|length| *length <= body.len());
+    Ok(body.split_to(length.ok_or_else(|| malformed(cut))?))
 }
 
 #[cfg(test)]

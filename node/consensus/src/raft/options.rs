@@ -1,6 +1,5 @@
 //! Timeouts and limits of Raft groups, and the openraft configuration made from them.
 
-use super::checkpointer::CheckpointOptions;
 use openraft::{Config, SnapshotPolicy};
 use sojourn_storage::log::GroupId;
 use std::{io, sync::Arc, time::Duration};
@@ -94,13 +93,5 @@ impl GroupOptions {
             ..Config::default()
         };
         config.validate().map(Arc::new).map_err(io::Error::other)
-    }
-
-    pub(super) fn checkpoint_options(&self) -> CheckpointOptions {
-        CheckpointOptions {
-            unsaved_bytes_max: self.unsaved_bytes_max,
-            unsaved_entries_max: self.snapshot_entries,
-            unsaved_age_max: self.unsaved_age_max,
-        }
     }
 }

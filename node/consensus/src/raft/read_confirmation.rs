@@ -210,7 +210,7 @@ impl<M: Machine> RunningGroup<M> {
     /// Asks `node` whether its last vote is still for this node.
     async fn ask_vote(&self, node: NodeId, question: &[u8]) -> bool {
         let group = self.group.to_le_bytes();
-        let call = self.rpc.call(node, Lane::Fast, service::CONFIRM, &[&group, question], self.confirm_timeout);
+        let call = self.rpc.call(node, Lane::Fast, service::CONFIRM, &[&group, question], self.options.confirm_timeout);
         let asked = Instant::now();
         let answer = call.await;
         let mut late = self.late.0.lock();

@@ -5,7 +5,7 @@
 
 use super::{
     Group,
-    network::{decode, decode_append, service},
+    network::{decode, decode_append, encode, service, take_sized},
     snapshot::{PieceAnswer, PieceHead, Snapshot},
     types::{LeaderId, Types, Vote},
 };
@@ -15,14 +15,14 @@ use futures::{StreamExt, stream::BoxStream};
 use openraft::{
     alias::SnapshotOf,
     errors::Fatal,
-    raft::{AppendEntriesRequest, StreamAppendResult, TransferLeaderRequest, VoteRequest},
+    raft::{AppendEntriesRequest, StreamAppendResult},
 };
 use parking_lot::Mutex;
-use serde::Serialize;
 use sojourn_core::NodeId;
 use sojourn_storage::log::GroupId;
 use std::{
     collections::{BTreeMap, VecDeque},
+    io,
     sync::{Arc, Weak},
 };
 use tokio::sync::mpsc;
@@ -149,7 +149,7 @@ async fn run_appends(group: Arc<dyn Group>, mut arrivals: mpsc::UnboundedReceive
                     match result {
                         Some(Ok(result)) => {
                             let rejected = result.is_err();
-                            respond(reply, &result);
+                            respond(reply, encode(&result));
                             if rejected { break }
                         }
                         Some(Err(_)) | None => {
@@ -173,57 +173,32 @@ async fn run_appends(group: Arc<dyn Group>, mut arrivals: mpsc::UnboundedReceive
 }
 
 async fn answer(group: Arc<dyn Group>, number: u8, body: Bytes, reply: Reply) {
-    match number {
-        service::VOTE => match decode::<VoteRequest<Types>>(&body) {
-            Ok(request) => match group.vote(request).await {
-                Ok(response) => respond(reply, &response),
-                Err(error) => reply.refuse(&error.to_string()),
-            },
-            Err(error) => reply.refuse(&error.to_string()),
-        },
-        service::PRE_VOTE => match decode::<VoteRequest<Types>>(&body) {
-            Ok(request) => match group.pre_vote(request).await {
-                Ok(response) => respond(reply, &response),
-                Err(error) => reply.refuse(&error.to_string()),
-            },
-            Err(error) => reply.refuse(&error.to_string()),
-        },
-        service::TRANSFER => match decode::<TransferLeaderRequest<Types>>(&body) {
-            Ok(request) => match group.transfer(request).await {
-                Ok(response) => respond(reply, &response),
-                Err(error) => reply.refuse(&error.to_string()),
-            },
-            Err(error) => reply.refuse(&error.to_string()),
-        },
-        _snapshot => match take_piece(&*group, body).await {
-            Ok(answer) => respond(reply, &answer),
-            Err(error) => reply.refuse(&error.to_string()),
-        },
-    }
+    let answered = async {
+        match number {
+            service::VOTE => encode(&group.vote(decode(&body)?).await.map_err(io::Error::other)?),
+            service::PRE_VOTE => encode(&group.pre_vote(decode(&body)?).await.map_err(io::Error::other)?),
+            service::TRANSFER => encode(&group.transfer(decode(&body)?).await.map_err(io::Error::other)?),
+            _snapshot => encode(&take_piece(&*group, body).await?),
+        }
+    };
+    respond(reply, answered.await);
 }
 
-async fn take_piece(group: &dyn Group, mut body: Bytes) -> std::io::Result<PieceAnswer> {
-    if body.len() < 4 {
-        return Err(super::malformed("a cut piece of a snapshot"));
-    }
-    let head_length = body.get_u32_le() as usize;
-    if body.len() < head_length {
-        return Err(super::malformed("a cut piece of a snapshot"));
-    }
-    let head: PieceHead = decode(&body.split_to(head_length))?;
+async fn take_piece(group: &dyn Group, mut body: Bytes) -> io::Result<PieceAnswer> {
+    let head: PieceHead = decode(&take_sized(&mut body, "a cut piece of a snapshot")?)?;
     let taken = group.incoming().lock().await.take(&head, body).await?;
     match taken {
         Err(next) => Ok(PieceAnswer::Continue(next)),
         Ok(snapshot) => {
             let snapshot = SnapshotOf::<Types, _> { meta: head.meta, snapshot: Snapshot::Arrived(snapshot) };
-            let response = group.install(head.vote, snapshot).await.map_err(std::io::Error::other)?;
+            let response = group.install(head.vote, snapshot).await.map_err(io::Error::other)?;
             Ok(PieceAnswer::Finished(response.vote))
         }
     }
 }
 
-fn respond<T: Serialize>(reply: Reply, value: &T) {
-    match postcard::to_stdvec(value) {
+fn respond(reply: Reply, answer: io::Result<Vec<u8>>) {
+    match answer {
         Ok(bytes) => reply.send(&[&bytes]),
         Err(error) => reply.refuse(&error.to_string()),
     }

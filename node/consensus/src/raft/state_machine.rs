@@ -5,7 +5,7 @@
 //! applied again.
 
 use super::{
-    checkpointer::{Checkpointer, Position},
+    checkpointer::{AnyCheckpointer, Checkpointer, Position},
     snapshot::Snapshot,
     types::{Applied, LogEntry, Proposal, StoredMembership, Types},
 };
@@ -18,7 +18,6 @@ use openraft::{
 use sojourn_storage::{
     engine::Rows,
     env::{EntryId, tasks},
-    log::GroupId,
 };
 use std::{future::Future, io, sync::Arc};
 
@@ -100,52 +99,6 @@ pub trait Loading: Send + 'static {
 
     /// Builds the state after all rows were added; this may take long.
     fn complete(self) -> Self::Loaded;
-}
-
-/// A [`Checkpointer`] without its type parameter, so that openraft is compiled once and not for each kind of group.
-trait AnyCheckpointer: Send + Sync + 'static {
-    fn group(&self) -> GroupId;
-    fn applied(&self) -> Position;
-    fn apply(&self, entry: LogEntry) -> BoxFuture<'_, io::Result<Applied>>;
-    fn wake_if_due(&self);
-    fn holds_log(&self) -> bool;
-    fn checkpoint(&self) -> SnapshotOf<Types, Snapshot>;
-    fn snapshot(&self) -> Option<SnapshotOf<Types, Snapshot>>;
-    fn install<'a>(&'a self, meta: &'a SnapshotMetaOf<Types>, snapshot: Snapshot) -> BoxFuture<'a, io::Result<()>>;
-}
-
-impl<M: Machine> AnyCheckpointer for Checkpointer<M> {
-    fn group(&self) -> GroupId {
-        self.group()
-    }
-
-    fn applied(&self) -> Position {
-        self.applied()
-    }
-
-    fn apply(&self, entry: LogEntry) -> BoxFuture<'_, io::Result<Applied>> {
-        Box::pin(self.apply(entry))
-    }
-
-    fn wake_if_due(&self) {
-        self.wake_if_due();
-    }
-
-    fn holds_log(&self) -> bool {
-        self.holds_log()
-    }
-
-    fn checkpoint(&self) -> SnapshotOf<Types, Snapshot> {
-        self.checkpoint()
-    }
-
-    fn snapshot(&self) -> Option<SnapshotOf<Types, Snapshot>> {
-        self.snapshot()
-    }
-
-    fn install<'a>(&'a self, meta: &'a SnapshotMetaOf<Types>, snapshot: Snapshot) -> BoxFuture<'a, io::Result<()>> {
-        Box::pin(self.install(meta, snapshot))
-    }
 }
 
 /// Implements openraft's state machine.

@@ -2,7 +2,10 @@
 
 mod checkpointer;
 
-use super::{Applied, GroupOptions, GroupParts, Loading, Machine, Proposal, RaftServer, RunningGroup, Unsaved};
+use super::{
+    Applied, GroupOptions, GroupParts, Loading, Machine, Proposal, RaftServer, RunningGroup, Unsaved,
+    checkpointer::AnyCheckpointer,
+};
 use crate::peers::{Reply, Rpc, RpcOptions, Service, simulated::SimulatedNetwork};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -11,7 +14,7 @@ use sojourn_core::{NodeId, placement::Step};
 use sojourn_storage::{
     engine::{FileEngine, Rows},
     env::{
-        EntryId, Env, Life, Observer, PlantedBugs, simulate,
+        EntryId, Life, Observer, simulate,
         simulated::{SimulatedDisk, VirtualEnv},
     },
     log::{GroupId, Log, LogEntry as StoredEntry, LogOptions},
@@ -103,14 +106,7 @@ const GROUP: u32 = 1;
 
 async fn start(network: &SimulatedNetwork, disk: &SimulatedDisk, id: u64, snapshot_entries: u64) -> Node {
     let id = NodeId(id);
-    let seams = Arc::new(VirtualEnv::start());
-    let env = Env {
-        clock: seams.clone(),
-        disk: Arc::new(disk.clone()),
-        spawn: seams.clone(),
-        random: seams,
-        planted_bugs: PlantedBugs::default(),
-    };
+    let env = VirtualEnv::on(disk);
     let options = LogOptions { segment_bytes: 256 << 10, log_bytes_max: 8 << 20, ..LogOptions::new("/log") };
     let on_fatal = Arc::new(|failure| panic!("{failure}"));
     let log = Log::open(&env, options, on_fatal).await.expect("a log");

@@ -96,7 +96,9 @@ impl<M: Machine> RunningGroup<M> {
         let group = self.group.to_le_bytes();
         let mut asked: FuturesUnordered<_> = others
             .into_iter()
-            .map(|node| self.rpc.call(node, Lane::Fast, service::SUPPORT, &[&group, &question], self.confirm_timeout))
+            .map(|node| {
+                self.rpc.call(node, Lane::Fast, service::SUPPORT, &[&group, &question], self.options.confirm_timeout)
+            })
             .collect();
         let mut shortest = self.vote_history.since_earlier_leader(vote.leader_id())?;
         let mut missing = needed;
@@ -179,7 +181,7 @@ mod tests {
             let voter = |_| Voter { support: VoteHistory::new(clock.clone()), vote: (0, 0) };
             let mut voters: Vec<Voter> = (0..5).map(voter).collect();
             let (mut elected, mut confirmed): (Vec<(u64, u64)>, Vec<((u64, u64), u64)>) = (Vec::new(), Vec::new());
-            let now_ms = || u64::try_from(clock.boot().as_millis()).unwrap_or_default();
+            let now_ms = || clock.boot_ms();
             let is_asked = |whom: u8, at: usize| whom & (1 << at) != 0;
             for (term, act) in (1_u64..).zip(acts) {
                 match act {

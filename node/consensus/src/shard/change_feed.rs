@@ -120,12 +120,7 @@ impl Sessions {
     /// The engine does not return fields that it should have.
     pub async fn copy_page(&self, span: &Span, bounds: FeedBounds) -> io::Result<CopyPage> {
         let page = self.state.read().copy_page(span, bounds);
-        let mut records = Vec::with_capacity(page.records.len());
-        for (key, record) in page.records {
-            let record = if record.is_cold() { self.whole(&key).await? } else { Some(record) };
-            records.extend(record.map(|record| (key, record)));
-        }
-        Ok(CopyPage { records, ..page })
+        Ok(CopyPage { records: self.with_fields(page.records).await?, ..page })
     }
 
     /// A page of this shard's records for a home region, with all fields: see
@@ -141,7 +136,7 @@ impl Sessions {
         bounds: FeedBounds,
     ) -> io::Result<HeldPage> {
         let page = self.state.read().held_page(home, since, span, bounds);
-        self.with_fields(page).await
+        Ok(HeldPage { records: self.with_fields(page.records).await?, ..page })
     }
 
     /// A page of what others have to settle for a home region for which they act under an epoch, with all fields: see
@@ -157,16 +152,16 @@ impl Sessions {
         bounds: FeedBounds,
     ) -> io::Result<HeldPage> {
         let page = self.state.read().unsettled_page(home, since, span, bounds);
-        self.with_fields(page).await
+        Ok(HeldPage { records: self.with_fields(page.records).await?, ..page })
     }
 
-    async fn with_fields(&self, page: HeldPage) -> io::Result<HeldPage> {
-        let mut records = Vec::with_capacity(page.records.len());
-        for (key, record) in page.records {
+    async fn with_fields(&self, page: Vec<(Key, Arc<Record>)>) -> io::Result<Vec<(Key, Arc<Record>)>> {
+        let mut records = Vec::with_capacity(page.len());
+        for (key, record) in page {
             let record = if record.is_cold() { self.whole(&key).await? } else { Some(record) };
             records.extend(record.map(|record| (key, record)));
         }
-        Ok(HeldPage { records, ..page })
+        Ok(records)
     }
 
     /// The sessions changed by entries after `index`, counting only changes that are sent to followers. `None` if

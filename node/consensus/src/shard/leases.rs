@@ -38,7 +38,7 @@ impl Leases {
 
     /// This machine's `CLOCK_BOOTTIME` in milliseconds. Must be read before a lease is requested.
     pub fn now_ms(&self) -> u64 {
-        u64::try_from(self.clock.boot().as_millis()).unwrap_or(u64::MAX)
+        self.clock.boot_ms()
     }
 
     /// Records that a lease of `lease_ms`, requested at `sent_ms`, was granted.

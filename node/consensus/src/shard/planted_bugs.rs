@@ -11,39 +11,33 @@ pub(super) struct Planted {
     clock: Arc<SlewedClock>,
 }
 
-impl Planted {
-    fn in_state(&self) -> state::PlantedBugs {
-        state::PlantedBugs {
-            update_creates: self.env.planted_bugs.update_creates,
-            touch_past_absolute: self.env.planted_bugs.touch_past_absolute,
-            rename_keeps_both: self.env.planted_bugs.rename_keeps_both,
-            pieces_in_any_order: self.env.planted_bugs.pieces_in_any_order,
-            page_drops_beyond_its_span: self.env.planted_bugs.page_drops_beyond_its_span,
-            turned_slots_stand: self.env.planted_bugs.turned_slots_stand,
-            tombstones_by_window: self.env.planted_bugs.tombstones_by_window,
-            tombstones_by_deadline: self.env.planted_bugs.tombstones_by_deadline,
-            fences_by_term_alone: self.env.planted_bugs.fences_by_term_alone,
-            epoch_lowered_by_travel: self.env.planted_bugs.epoch_lowered_by_travel,
-            other_ways_revive: self.env.planted_bugs.other_ways_revive,
-            destroy_misses_departures: self.env.planted_bugs.destroy_misses_departures,
-            releases_hide_orphans: self.env.planted_bugs.releases_hide_orphans,
-            answers_share_room: self.env.planted_bugs.answers_share_room,
-            late_pages_drop: self.env.planted_bugs.late_pages_drop,
-            revoked_at: self.env.planted_bugs.revokes_by_wall_clock.then(BTreeMap::new),
-            sequence: None,
-        }
-    }
-}
-
 impl Sessions {
     /// Adds the bugs that `env` asks for, if any.
     #[must_use]
     pub fn plant(mut self, env: &Env, clock: Arc<SlewedClock>) -> Self {
-        if env.planted_bugs != PlantedBugs::default() {
-            let planted = Planted { env: env.clone(), clock };
-            self.state.get_mut().plants = planted.in_state();
-            self.touches.writes_end_grace = env.planted_bugs.writes_end_grace;
-            self.planted = Some(planted);
+        let bugs = env.planted_bugs;
+        if bugs != PlantedBugs::default() {
+            self.state.get_mut().plants = state::PlantedBugs {
+                update_creates: bugs.update_creates,
+                touch_past_absolute: bugs.touch_past_absolute,
+                rename_keeps_both: bugs.rename_keeps_both,
+                pieces_in_any_order: bugs.pieces_in_any_order,
+                page_drops_beyond_its_span: bugs.page_drops_beyond_its_span,
+                turned_slots_stand: bugs.turned_slots_stand,
+                tombstones_by_window: bugs.tombstones_by_window,
+                tombstones_by_deadline: bugs.tombstones_by_deadline,
+                fences_by_term_alone: bugs.fences_by_term_alone,
+                epoch_lowered_by_travel: bugs.epoch_lowered_by_travel,
+                other_ways_revive: bugs.other_ways_revive,
+                destroy_misses_departures: bugs.destroy_misses_departures,
+                releases_hide_orphans: bugs.releases_hide_orphans,
+                answers_share_room: bugs.answers_share_room,
+                late_pages_drop: bugs.late_pages_drop,
+                revoked_at: bugs.revokes_by_wall_clock.then(BTreeMap::new),
+                sequence: None,
+            };
+            self.touches.writes_end_grace = bugs.writes_end_grace;
+            self.planted = Some(Planted { env: env.clone(), clock });
         }
         self
     }

@@ -28,7 +28,7 @@ impl ProposerClock {
     pub fn now_ms(&self, group: &RunningGroup<Sessions>, term: Option<u64>) -> Stamp {
         let last = group.machine().last_stamp();
         let mut log = self.log.lock();
-        let boot_ms = u64::try_from(self.env.clock.boot().as_millis()).unwrap_or(u64::MAX);
+        let boot_ms = self.env.clock.boot_ms();
         if let Some(term) = term.filter(|term| *term != log.0) {
             *log = (term, LogClock::start(boot_ms));
         }

@@ -139,10 +139,6 @@ impl Inner {
         self.peers.lock().get(&id).cloned()
     }
 
-    fn now_ms(&self) -> u64 {
-        u64::try_from(self.env.clock.boot().as_millis()).unwrap_or(u64::MAX)
-    }
-
     /// Sends the frames of one lane the way that is taken, until nobody can queue any more.
     async fn send(self: Arc<Self>, peer: Arc<Peer>, lane: Lane, mut frames: mpsc::Receiver<Bytes>) {
         loop {
@@ -151,12 +147,12 @@ impl Inner {
                 way = peer.until(|route| route.has_unsent(lane).then_some(route.way)) => way,
                 frame = frames.recv() => {
                     let Some(frame) = frame else { break };
-                    peer.change(|route| route.keep(lane, frame, self.now_ms()));
+                    peer.change(|route| route.keep(lane, frame, self.env.clock.boot_ms()));
                     continue;
                 }
             };
             let Some(next) = self.peer(way.first_stop(peer.id)) else {
-                peer.change(|route| route.take(Way::Direct, self.now_ms()));
+                peer.change(|route| route.take(Way::Direct, self.env.clock.boot_ms()));
                 continue;
             };
             tokio::select! {
@@ -198,7 +194,7 @@ impl Inner {
                 turn = turn.wrapping_add(1);
                 self.search(&peer, turn).await;
             }
-            let through = peer.route.lock().lasting_detour(self.now_ms());
+            let through = peer.route.lock().lasting_detour(self.env.clock.boot_ms());
             self.roster.note_detour(peer.id, through);
             sleep(PROBE_PAUSE).await;
         }
@@ -215,15 +211,15 @@ impl Inner {
     /// Takes the first way that answers.
     async fn search(&self, peer: &Peer, turn: u64) {
         let mut ways = self.detours(peer.id, turn);
-        peer.change(|route| route.doubt(ways.first().copied(), self.now_ms()));
+        peer.change(|route| route.doubt(ways.first().copied(), self.env.clock.boot_ms()));
         ways.insert(0, Way::Direct);
         if !self.is_answered(peer, &ways, SEARCH_TIMEOUT).await {
-            peer.change(|route| route.take(Way::Direct, self.now_ms()));
+            peer.change(|route| route.take(Way::Direct, self.env.clock.boot_ms()));
         }
     }
 
     async fn is_answered(&self, peer: &Peer, ways: &[Way], patience: Duration) -> bool {
-        let sent_ms = self.now_ms();
+        let sent_ms = self.env.clock.boot_ms();
         ways.iter().for_each(|way| self.tell(peer.id, *way, &Message::Probe { sent_ms }));
         timeout(patience, peer.until(|route| route.is_answered_since(sent_ms).then_some(()))).await.is_ok()
     }
@@ -250,7 +246,7 @@ impl Inner {
             // From an earlier build.
             None => self.hand_up(Inbound::Frame { from, lane, bytes }),
             Some(Message::Frame { number, frame }) => {
-                let now_ms = self.now_ms();
+                let now_ms = self.env.clock.boot_ms();
                 if peer.is_none_or(|peer| peer.change(|route| route.receive(lane, number, way, now_ms))) {
                     self.hand_up(Inbound::Frame { from, lane, bytes: frame });
                 }
@@ -260,7 +256,9 @@ impl Inner {
                 self.tell(from, way, &Message::Answer { sent_ms, received });
             }
             Some(Message::Answer { sent_ms, received }) => {
-                peer.inspect(|peer| peer.change(|route| route.hear(way, received, (sent_ms, self.now_ms()))));
+                peer.inspect(|peer| {
+                    peer.change(|route| route.hear(way, received, (sent_ms, self.env.clock.boot_ms())))
+                });
             }
             Some(Message::PassOn { to, frame }) if way == Way::Direct => {
                 self.post(to, lane, Message::Passed { from, frame }.to_frame());

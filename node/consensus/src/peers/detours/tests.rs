@@ -4,7 +4,7 @@ use crate::peers::{
     simulated::{SimulatedNetwork, Weather},
 };
 use sojourn_storage::env::{
-    PlantedBugs, simulate,
+    simulate,
     simulated::{SimulatedDisk, VirtualEnv},
 };
 use tokio::time::Instant;
@@ -34,17 +34,15 @@ struct Node {
 /// One node in each of three regions that are 40 ms apart. Those of the regions in `earlier` know no detours.
 async fn world(earlier: &[u16]) -> (SimulatedNetwork, [Node; 3]) {
     simulate(1);
-    let (network, seams) = (SimulatedNetwork::far(), Arc::new(VirtualEnv::start()));
+    let (network, env) = (SimulatedNetwork::far(), VirtualEnv::on(&SimulatedDisk::new(1)));
     network.set_weather(Weather { delay_us_min: 38_000, delay_us_max: 42_000, ..Weather::default() });
     let number = |region| RemoteRoster::number(RegionId(region), NodeId(1));
     let nodes = [0, 1, 2].map(|region| {
-        let (clock, spawn, random, disk) =
-            (seams.clone(), seams.clone(), seams.clone(), Arc::new(SimulatedDisk::new(1)));
-        let env = Env { clock, disk, spawn, random, planted_bugs: PlantedBugs::default() };
         let (id, roster, echo) = (number(region), Arc::<RemoteRoster>::default(), Arc::<Echo>::default());
         let direct: Arc<dyn Network> = Arc::new(network.node(id));
         let detours = (!earlier.contains(&region)).then(|| Detours::new(env.clone(), direct.clone(), roster.clone()));
-        let rpc = Rpc::new(env, detours.clone().map_or(direct, |detours| Arc::new(detours)), RpcOptions::default());
+        let rpc =
+            Rpc::new(env.clone(), detours.clone().map_or(direct, |detours| Arc::new(detours)), RpcOptions::default());
         rpc.serve(echo.clone());
         network.attach(id, Some(detours.map_or(rpc.receiver(), |detours| detours.receiver(rpc.receiver()))));
         (0..3).filter(|other| *other != region).for_each(|other| rpc.keep_open(number(other)));

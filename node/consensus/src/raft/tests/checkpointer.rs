@@ -3,8 +3,8 @@
 
 use super::{GROUP, Lines, VirtualEnv, line};
 use crate::raft::{
-    LogEntry, LogId, PIECE_BYTES, PieceHead, Snapshot, SnapshotReceiver, Types, Vote,
-    checkpointer::{CheckpointOptions, Checkpointer, CheckpointerParts},
+    GroupOptions, LogEntry, LogId, PIECE_BYTES, PieceHead, Snapshot, SnapshotReceiver, Types, Vote,
+    checkpointer::{AnyCheckpointer, Checkpointer, CheckpointerParts},
     snapshot::SnapshotFile,
 };
 use bytes::Bytes;
@@ -17,13 +17,14 @@ use openraft::{
 use sojourn_core::NodeId;
 use sojourn_storage::{
     engine::{Engine, FileEngine, FjallEngine},
-    env::{Env, PlantedBugs, RealEnv, simulate, simulated::SimulatedDisk, simulated_u64},
+    env::{Env, RealEnv, simulate, simulated::SimulatedDisk, simulated_u64},
     log::{Log, LogOptions},
 };
 use std::{io, path::Path, sync::Arc, time::Duration};
 
-fn options() -> CheckpointOptions {
-    CheckpointOptions { unsaved_bytes_max: 1 << 20, unsaved_entries_max: 100, unsaved_age_max: Duration::from_secs(1) }
+fn options() -> GroupOptions {
+    let unsaved_age_max = Duration::from_secs(1);
+    GroupOptions { unsaved_bytes_max: 1 << 20, snapshot_entries: 100, unsaved_age_max, ..GroupOptions::default() }
 }
 
 async fn open(env: Env, engine: Arc<dyn Engine>, directory: &Path) -> io::Result<(Checkpointer<Lines>, Log)> {
@@ -43,19 +44,8 @@ async fn open(env: Env, engine: Arc<dyn Engine>, directory: &Path) -> io::Result
     Ok((Checkpointer::open(parts, Arc::new(Lines::default())).await?, log))
 }
 
-fn env_on(disk: &SimulatedDisk) -> Env {
-    let seams = Arc::new(VirtualEnv::start());
-    Env {
-        clock: seams.clone(),
-        disk: Arc::new(disk.clone()),
-        spawn: seams.clone(),
-        random: seams,
-        planted_bugs: PlantedBugs::default(),
-    }
-}
-
 async fn open_simulated(disk: &SimulatedDisk) -> io::Result<(Checkpointer<Lines>, Log)> {
-    let env = env_on(disk);
+    let env = VirtualEnv::on(disk);
     let engine = Arc::new(FileEngine::open(env.disk.clone(), "/engine".as_ref())?);
     open(env, engine, "/".as_ref()).await
 }
@@ -169,7 +159,7 @@ async fn a_snapshot_waits_for_room_until_there_is_some_or_the_replica_stops() {
         let (meta, file) = outgoing.file(None).await.expect("a file");
         let disk = SimulatedDisk::new(2);
         let (follower, log) = open_simulated(&disk).await.expect("a keeper");
-        let mut incoming = SnapshotReceiver::new(env_on(&disk), "/snapshots".into());
+        let mut incoming = SnapshotReceiver::new(VirtualEnv::on(&disk), "/snapshots".into());
         let (_, whole) = transfer(&file, &meta, &mut incoming, u64::MAX).await;
         disk.set_capacity_bytes(disk.used_bytes());
         let mut installing = Box::pin(follower.install(&meta, Snapshot::Arrived(whole.expect("a whole snapshot"))));

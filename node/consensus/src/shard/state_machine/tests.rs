@@ -7,7 +7,7 @@ use sojourn_proto::wire::{FORMAT_VERSION_MIN, encode_container};
 use sojourn_storage::{
     engine::{Storage, StorageOptions},
     env::{
-        Env, PlantedBugs, Work,
+        Env, Work,
         simulated::{ManualClock, SimulatedDisk, VirtualEnv},
     },
 };
@@ -53,14 +53,8 @@ fn set() -> Command {
 
 /// An empty shard in which touches are logged once a minute, and its engine.
 fn shard(kept: &Arc<Kept>) -> (Storage, Sessions) {
-    let (clock, disk) = (Arc::new(ManualClock::default()), Arc::new(SimulatedDisk::new(1)));
-    let env = Env {
-        clock,
-        disk,
-        spawn: kept.clone(),
-        random: Arc::new(VirtualEnv::start()),
-        planted_bugs: PlantedBugs::default(),
-    };
+    let clock = Arc::new(ManualClock::default());
+    let env = Env { clock, spawn: kept.clone(), ..VirtualEnv::on(&SimulatedDisk::new(1)) };
     let storage = Storage::open(&env, &StorageOptions::simulated("/engine")).expect("an empty disk");
     let (intervals, notices) = (Arc::new(|_, _| 60_000), broadcast::channel(1).0);
     let machine = Sessions::new(ShardId(0), RegionId(0), 1, intervals, storage.part(1), notices, kept.clone());
@@ -179,14 +173,11 @@ async fn sessions_that_are_not_needed_any_more_are_given_away() {
 
 #[tokio::test(start_paused = true)]
 async fn a_revocation_has_a_row_and_is_written_once() {
-    let disk = Arc::new(SimulatedDisk::new(1));
-    let seams = Arc::new(VirtualEnv::start());
-    let planted_bugs = PlantedBugs::default();
-    let env = Env { clock: seams.clone(), disk, spawn: seams.clone(), random: seams.clone(), planted_bugs };
+    let env = VirtualEnv::on(&SimulatedDisk::new(1));
     let storage = Storage::open(&env, &StorageOptions::simulated("/engine")).expect("an empty disk");
     let machine = || {
         let (intervals, notices) = (Arc::new(|_, _| 0), broadcast::channel(1).0);
-        Sessions::new(ShardId(0), RegionId(0), 1, intervals, storage.part(1), notices, seams.clone())
+        Sessions::new(ShardId(0), RegionId(0), 1, intervals, storage.part(1), notices, env.spawn.clone())
     };
     let revoke = |machine: &Sessions, index, user: &str| {
         let op = Op::Revoke { user: user.as_bytes().into(), epoch: 7, count_max: 1 };
