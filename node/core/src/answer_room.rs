@@ -40,24 +40,19 @@ impl AnswerRoom {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Command, Condition, Expiry, Key, NamespaceId, Projection, RegionId, Request, State, policy::Policy};
+    use crate::{
+        Expiry, Projection, RegionId, State,
+        samples::{command, key, set},
+    };
 
     #[test]
     fn steps_answer_little_more_than_a_client_may_be_sent() {
         let mut state = State::new(RegionId(0), 1);
-        let key = |id: &str| Key::new(NamespaceId(0), id.as_bytes()).expect("an id");
-        let mut run = |op| {
-            let (request, rules) = (Request::default(), Policy::default().rules(false));
-            state.apply(1_000_000, Command { request, key: key("large"), rules, touched: None, op }, &mut Vec::new())
-        };
-        let set = |value: Vec<u8>| {
-            let (expiry, condition) = (Expiry::Default, Condition::Always);
-            Op::Set { value: value.into(), expiry, condition, get: false, owner: None }
-        };
-        assert_eq!(run(set(vec![0; 1_000_000])), Outcome::Done);
+        let mut run = |op| state.apply(1_000_000, command("large", op), &mut Vec::new());
+        assert_eq!(run(set(&"x".repeat(1_000_000), Expiry::Default)), Outcome::Done);
         let read = |projection| (key("large"), Op::Read { projection });
         let mut steps = vec![read(Projection::Whole); 100];
-        steps.extend([(key("small"), set(vec![0])), read(Projection::Summary)]);
+        steps.extend([(key("small"), set("x", Expiry::Default)), read(Projection::Summary)]);
         let outcome = run(Op::Exec { watched: Vec::new(), steps });
         let Outcome::Many(outcomes) = outcome else { panic!("not carried out") };
         let (answered, refused) = outcomes[..100].split_at(68);

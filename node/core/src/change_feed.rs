@@ -67,7 +67,7 @@ pub enum FeedAnswer {
 }
 
 /// The change feed of one shard; see the [module documentation](self).
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Feed {
     id: FeedId,
     bytes_max: u64,
@@ -96,8 +96,7 @@ impl Feed {
     /// The feed of a shard without entries. It keeps at most `bytes_max` bytes, or only the last entry if that is
     /// larger.
     pub fn new(id: FeedId, bytes_max: u64) -> Self {
-        let (entries, turns, needed) = Default::default();
-        Self { id, bytes_max, bytes: 0, entries, after: 0, last: 0, turned: 0, turns, needed, needed_bytes_max: 0 }
+        Self { id, bytes_max, ..Self::default() }
     }
 
     /// Keeps the changes after `index` for a follower, up to `bytes_max` in all. Without them it has to copy the whole shard, and
@@ -213,23 +212,17 @@ fn bytes_of(effect: &Effect) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Command, Condition, Expiry, NamespaceId, Op, RegionId, Request, State, policy::Policy};
+    use crate::{
+        Expiry, RegionId, State,
+        samples::{command, set, slot},
+    };
 
     const FEED: FeedId = FeedId(7);
 
     /// The effects of setting a value of so many bytes.
     fn effects(state: &mut State, bytes: usize) -> Vec<Effect> {
-        let op = Op::Set {
-            value: vec![b'x'; bytes].into(),
-            expiry: Expiry::Default,
-            condition: Condition::Always,
-            get: false,
-            owner: None,
-        };
-        let key = Key::new(NamespaceId(0), b"s").expect("an id");
-        let rules = Policy::default().rules(false);
         let mut effects = Vec::new();
-        state.apply(1, Command { request: Request::default(), key, rules, touched: None, op }, &mut effects);
+        state.apply(1, command("s", set(&"x".repeat(bytes), Expiry::Default)), &mut effects);
         effects
     }
 
@@ -317,7 +310,6 @@ mod tests {
     #[test]
     fn nobody_is_told_of_both_sides_of_a_turn_at_once() {
         let mut feed = feed(1 << 20);
-        let slot = |number| Slot::new(number).expect("a slot");
         feed.note_slot_change(17, [slot(5), slot(7)]);
         feed.note_slot_change(20, [slot(5)]);
         feed.push(21, 21, Vec::new());

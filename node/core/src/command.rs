@@ -86,6 +86,16 @@ pub enum Condition {
     IfPresent,
 }
 
+impl Condition {
+    pub(crate) fn is_met(self, exists: bool) -> bool {
+        match self {
+            Self::Always => true,
+            Self::IfAbsent => !exists,
+            Self::IfPresent => exists,
+        }
+    }
+}
+
 /// The condition of `EXPIRE` and related commands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ExpireCondition {

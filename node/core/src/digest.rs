@@ -46,10 +46,7 @@ fn shape(record: &Record) -> [u64; 9] {
 
 /// The contribution of a live session to its slot's sum.
 pub(crate) fn share(key: &Key, record: &Record) -> u64 {
-    let mut mixed = mix_bytes(u64::from(key.namespace().0), key.id());
-    for word in shape(record) {
-        mixed = mix(mixed, word);
-    }
+    let mut mixed = shape(record).into_iter().fold(name(key), mix);
     let Some(Owner { user, revocation_epoch, labels }) = record.owner.as_deref() else { return mixed };
     mixed = mix(mix_bytes(mixed, user), *revocation_epoch);
     labels.iter().fold(mixed, |mixed, (name, value)| mix_bytes(mix_bytes(mixed, name), value))

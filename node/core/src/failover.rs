@@ -184,10 +184,9 @@ pub fn heir_among(state: &ControlState, home: &Region, answers: impl Fn(RegionId
         .filter(|other| other.id != home.id && other.phase == Phase::Serving && answers(other.id));
     let rank = |other: &Region| {
         let preferred = home.heirs.iter().position(|heir| *heir == other.id).unwrap_or(usize::MAX);
-        let away_km = home.place.zip(other.place).map_or(u32::MAX, |(one, two)| one.distance_km(two));
         // If a region acted that has unsettled writes for this home region, there would be no other region to settle
         // them with.
-        (home.is_unsettled(other.id), other.draining, preferred, away_km, other.id)
+        (home.is_unsettled(other.id), other.draining, preferred, home.distance_km(other), other.id)
     };
     able.min_by_key(|other| rank(other)).map(|other| other.id)
 }

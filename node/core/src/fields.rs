@@ -127,13 +127,15 @@ impl Fields {
 
     /// The name and value at a position in name order.
     pub fn at(&self, position: usize) -> Option<(&[u8], &[u8])> {
-        if position >= self.len() {
-            return None;
-        }
+        (position < self.len()).then(|| self.pair(position))
+    }
+
+    /// The same for a position below [`Self::len`].
+    fn pair(&self, position: usize) -> (&[u8], &[u8]) {
         match &self.0 {
-            Repr::Value(value) => Some((&[], value)),
-            Repr::Many(packed) => Some(packed.pair(position)),
-            Repr::Large(blocks) => Some(blocks.pair(position)),
+            Repr::Value(value) => (&[], value),
+            Repr::Many(packed) => packed.pair(position),
+            Repr::Large(blocks) => blocks.pair(position),
         }
     }
 
@@ -192,7 +194,7 @@ impl Fields {
 
     /// Names and values in name order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&[u8], &[u8])> + ExactSizeIterator + Clone {
-        Pairs { fields: self, left: 0..self.len() }
+        (0..self.len()).map(move |position| self.pair(position))
     }
 
     /// The bytes of all names and values, and two for each field.
@@ -244,32 +246,6 @@ impl Ord for Fields {
         self.iter().cmp(other.iter())
     }
 }
-
-#[derive(Clone)]
-struct Pairs<'a> {
-    fields: &'a Fields,
-    left: std::ops::Range<usize>,
-}
-
-impl<'a> Iterator for Pairs<'a> {
-    type Item = (&'a [u8], &'a [u8]);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        self.left.next().and_then(|at| self.fields.at(at))
-    }
-
-    fn size_hint(&self) -> (usize, Option<usize>) {
-        self.left.size_hint()
-    }
-}
-
-impl DoubleEndedIterator for Pairs<'_> {
-    fn next_back(&mut self) -> Option<Self::Item> {
-        self.left.next_back().and_then(|at| self.fields.at(at))
-    }
-}
-
-impl ExactSizeIterator for Pairs<'_> {}
 
 #[cfg(test)]
 mod tests;

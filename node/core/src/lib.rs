@@ -34,6 +34,8 @@ pub mod region;
 pub mod region_drain;
 pub mod routing;
 mod rules;
+#[cfg(test)]
+mod samples;
 pub mod session;
 pub mod slot_move;
 pub mod slot_set;

@@ -56,13 +56,7 @@ impl Phase {
 
     /// The number, 1 to 5.
     pub fn number(self) -> u8 {
-        match self {
-            Self::Relayed => 1,
-            Self::Sampled => 2,
-            Self::Copied => 3,
-            Self::Switched => 4,
-            Self::Alone => 5,
-        }
+        self as u8 + 1
     }
 
     /// The phase with this number.

@@ -79,10 +79,7 @@ impl MintKey {
         let mut bytes = [0; CLAIMS_BYTES + MAC_BYTES];
         bytes[..CLAIMS_BYTES].copy_from_slice(&claims);
         bytes[CLAIMS_BYTES..].copy_from_slice(&mac[..MAC_BYTES]);
-        let mut id = encode_base64(&bytes);
-        let suffix = suffix(&id, slot);
-        id.extend(suffix);
-        id.into()
+        id_after(&bytes, slot).into()
     }
 
     /// Where `id` comes from.

@@ -180,11 +180,16 @@ pub enum Query {
 impl Query {
     /// The session that is asked for; `None` if the query is about several.
     pub fn key(&self) -> Option<&Key> {
+        self.session().map(|(key, _)| key)
+    }
+
+    /// The same with the part of it that is asked for.
+    pub(crate) fn session(&self) -> Option<(&Key, &Projection)> {
         match self {
-            Self::Get { key, .. }
-            | Self::GetAtHome { key, .. }
-            | Self::GetCopy { key, .. }
-            | Self::GetSince { key, .. } => Some(key),
+            Self::Get { key, projection }
+            | Self::GetAtHome { key, projection }
+            | Self::GetCopy { key, projection }
+            | Self::GetSince { key, projection, .. } => Some((key, projection)),
             Self::Scan { .. }
             | Self::Count { .. }
             | Self::CountSlot { .. }

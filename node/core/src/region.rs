@@ -447,27 +447,20 @@ impl RegionState {
                 self.replicas = replicas;
                 self.placement = placement::found(&self.members, (0..shard_count).map(ShardId), replicas);
                 self.as_founded = self.placement.keys().copied().collect();
-                Ok(RegionOutcome::Done)
             }
-            RegionCommand::AddMember { name, addresses, disk } => self.add_member(name, addresses, disk),
+            RegionCommand::AddMember { name, addresses, disk } => return self.add_member(name, addresses, disk),
             RegionCommand::AdmitMember { id, disk } => {
-                let member = self.member(id)?;
-                if *member.disk.get_or_insert(disk) == disk {
-                    Ok(RegionOutcome::Done)
-                } else {
-                    Err(RegionRefusal::DiskChanged(id))
+                if *self.member(id)?.disk.get_or_insert(disk) != disk {
+                    return Err(RegionRefusal::DiskChanged(id));
                 }
             }
             RegionCommand::Place { group, over, voters } => {
                 let members = voters.iter().all(|voter| self.members.contains_key(voter));
-                match self.placement.get_mut(&group) {
-                    Some(placed) if *placed == over && members && !voters.is_empty() => {
-                        *placed = voters;
-                        self.as_founded.remove(&group);
-                        Ok(RegionOutcome::Done)
-                    }
-                    Some(_) | None => Err(RegionRefusal::Placement),
+                if self.placement.get(&group) != Some(&over) || !members || voters.is_empty() {
+                    return Err(RegionRefusal::Placement);
                 }
+                self.placement.insert(group, voters);
+                self.as_founded.remove(&group);
             }
             RegionCommand::Delegate { over, voter, mark } => {
                 self.member(voter)?;
@@ -476,65 +469,35 @@ impl RegionState {
                 }
                 let mark = self.delegate.map_or(mark, |delegate| delegate.mark);
                 self.delegate = Some(Delegate { voter, mark });
-                Ok(RegionOutcome::Done)
             }
-            RegionCommand::MoveMember { id, addresses } => {
-                self.member(id)?.addresses = addresses;
-                Ok(RegionOutcome::Done)
-            }
-            RegionCommand::DrainMember { id, draining } => {
-                self.member(id)?.draining = draining;
-                Ok(RegionOutcome::Done)
-            }
+            RegionCommand::MoveMember { id, addresses } => self.member(id)?.addresses = addresses,
+            RegionCommand::DrainMember { id, draining } => self.member(id)?.draining = draining,
             RegionCommand::RemoveMember { id } => {
                 self.members.remove(&id).ok_or(RegionRefusal::UnknownNode(id))?;
-                Ok(RegionOutcome::Done)
             }
             RegionCommand::SetRebalancing { paused, bytes_per_s_max } => {
                 let now = &mut self.rebalancing;
                 now.paused = paused.unwrap_or(now.paused);
                 now.bytes_per_s_max = bytes_per_s_max.unwrap_or(now.bytes_per_s_max);
-                Ok(RegionOutcome::Done)
             }
-            RegionCommand::CreateNamespace { name, policy } => self.create_namespace(name, policy),
-            RegionCommand::SetNamespace { name, policy } => self.set_namespace(name, policy),
-            RegionCommand::DropNamespace { name } => self.drop_namespace(&name),
-            RegionCommand::AdoptNamespaces { version, namespaces } => {
-                self.adopt_namespaces(version, namespaces);
-                Ok(RegionOutcome::Done)
-            }
+            RegionCommand::CreateNamespace { name, policy } => return self.create_namespace(name, policy),
+            RegionCommand::SetNamespace { name, policy } => return self.set_namespace(name, policy),
+            RegionCommand::DropNamespace { name } => return self.drop_namespace(&name),
+            RegionCommand::AdoptNamespaces { version, namespaces } => self.adopt_namespaces(version, namespaces),
             RegionCommand::ForgetNamespace { id } => {
                 self.adopted.dropped.remove(&id);
-                Ok(RegionOutcome::Done)
             }
-            RegionCommand::PutUser { name, over, user } => {
-                access::put_user(&mut self.users, name, over, *user)?;
-                Ok(RegionOutcome::Done)
-            }
-            RegionCommand::DropUser { name } => {
-                access::drop_user(&mut self.users, &name)?;
-                Ok(RegionOutcome::Done)
-            }
-            RegionCommand::AdoptUsers { version, users } => {
-                self.adopt_users(version, users);
-                Ok(RegionOutcome::Done)
-            }
-            RegionCommand::MoveSlots { from, to, first, last } => self.move_slots((from, to), (first, last)),
-            RegionCommand::SpreadSlots { over } => self.spread_slots(over),
-            RegionCommand::ServeSlots { number, slots } => {
-                self.serve_slots(number, &slots);
-                Ok(RegionOutcome::Done)
-            }
-            RegionCommand::CloseSlots { number, slots } => {
-                self.close_slots(number, &slots);
-                Ok(RegionOutcome::Done)
-            }
-            RegionCommand::GiveSlotsUp { number } => self.give_slots_up(number),
-            RegionCommand::ChangeMintKeys { over, key, other } => {
-                self.change_mint_keys(&over, key, other);
-                Ok(RegionOutcome::Done)
-            }
+            RegionCommand::PutUser { name, over, user } => access::put_user(&mut self.users, name, over, *user)?,
+            RegionCommand::DropUser { name } => access::drop_user(&mut self.users, &name)?,
+            RegionCommand::AdoptUsers { version, users } => self.adopt_users(version, users),
+            RegionCommand::MoveSlots { from, to, first, last } => return self.move_slots((from, to), (first, last)),
+            RegionCommand::SpreadSlots { over } => return self.spread_slots(over),
+            RegionCommand::ServeSlots { number, slots } => self.serve_slots(number, &slots),
+            RegionCommand::CloseSlots { number, slots } => self.close_slots(number, &slots),
+            RegionCommand::GiveSlotsUp { number } => self.give_slots_up(number)?,
+            RegionCommand::ChangeMintKeys { over, key, other } => self.change_mint_keys(&over, key, other),
         }
+        Ok(RegionOutcome::Done)
     }
 
     /// The node that should replace the current delegate to the world's control group, if any. The delegate stays

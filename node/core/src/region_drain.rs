@@ -42,7 +42,7 @@ pub fn destination(
 ) -> Result<RegionId, Stays> {
     let home = world.regions.get(&from).filter(|home| home.phase == Phase::Serving).ok_or(Stays::NotActing)?;
     let mut others = world.regions.values().filter(|other| other.id != from && may_hold(world, other.id, namespace));
-    let rank = |other: &&Region| (Some(other.id) != used_from, away_km(home, other), other.id);
+    let rank = |other: &&Region| (Some(other.id) != used_from, home.distance_km(other), other.id);
     let taking = others.clone().filter(|other| takes_in(world, other.id, namespace));
     match taking.min_by_key(rank) {
         Some(other) => Ok(other.id),
@@ -54,11 +54,6 @@ pub fn destination(
 fn may_hold(world: &ControlState, region: RegionId, namespace: NamespaceId) -> bool {
     let residency = world.namespaces.get(&namespace).map_or(&Residency::Anywhere, |known| &known.policy.residency);
     residency.allows(region)
-}
-
-/// Regions without a known position count as the farthest.
-fn away_km(one: &Region, other: &Region) -> u32 {
-    one.place.zip(other.place).map_or(u32::MAX, |(one, other)| one.distance_km(other))
 }
 
 /// What draining will do with a region's sessions.

@@ -95,12 +95,8 @@ impl Deref for SlotSet {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::SLOTS;
+    use crate::{ids::SLOTS, samples::slot};
     use std::collections::BTreeSet;
-
-    fn slot(number: u16) -> Slot {
-        Slot::new(number).expect("a slot")
-    }
 
     fn set(ranges: &[(u16, u16)]) -> SlotSet {
         SlotSet::of(ranges.iter().map(|(first, last)| (slot(*first), slot(*last))))

@@ -104,7 +104,7 @@ fn number<T: TryFrom<u64>>(parts: &mut Split<'_, char>) -> Result<T, BadToken> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::session::{Body, Fields, Kind, Used};
+    use crate::samples::live_record;
 
     fn token(stamp: u64, sequence: u64, ended: bool) -> Token {
         let version = Version { epoch: 1, home_epoch: 0, sequence };
@@ -118,20 +118,7 @@ mod tests {
 
     fn copy(Token { incarnation, version, ended }: Token) -> Record {
         let life = if ended { Life::Dead { at: 0, collect_at: 9, expired: false } } else { Life::Live };
-        Record {
-            incarnation,
-            version,
-            home: RegionId(2),
-            kind: Kind::Hash,
-            life: life.into(),
-            written: 0,
-            idle_timeout_ms: 0,
-            idle_deadline: 9,
-            absolute_deadline: 9,
-            owner: None,
-            body: Body::Hot(Fields::new()),
-            used: Used::default(),
-        }
+        Record { incarnation, version, life: life.into(), ..live_record() }
     }
 
     #[test]

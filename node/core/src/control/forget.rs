@@ -20,7 +20,7 @@
 //! ([`Step::Emptied`](super::Step::Emptied)). From there on it has nothing that could bring anything back, and is
 //! waited for like any other region while it copies. Before that, no other region follows it or lets itself be followed.
 
-use super::{ControlOutcome, ControlRefusal, ControlState, Phase, Region};
+use super::{ControlRefusal, ControlState, Phase, Region};
 use crate::{
     ids::{RegionId, Stamp},
     tombstones::Return,
@@ -101,12 +101,7 @@ impl ControlState {
     }
 
     /// The others stop keeping tombstones for a region, so it has to return by copy.
-    pub(super) fn outrun(
-        &mut self,
-        id: RegionId,
-        tombstones: u64,
-        since: Stamp,
-    ) -> Result<ControlOutcome, ControlRefusal> {
+    pub(super) fn outrun(&mut self, id: RegionId, tombstones: u64, since: Stamp) -> Result<(), ControlRefusal> {
         self.refuse_forgotten(id)?;
         let region = self.region(id)?;
         // One that is back, but was away for longer than tombstones stand, asks for this itself.
@@ -124,15 +119,15 @@ impl ControlState {
         }
         self.expect_nothing_of(id);
         self.region_mut(id)?.way_back = WayBack::Copy { tombstones, since };
-        Ok(ControlOutcome::Done)
+        Ok(())
     }
 
     /// Takes a region out of the world that is gone for good. Its sessions keep it as their home region, for which
     /// others act.
-    pub(super) fn forget_region(&mut self, id: RegionId, since: Stamp) -> Result<ControlOutcome, ControlRefusal> {
+    pub(super) fn forget_region(&mut self, id: RegionId, since: Stamp) -> Result<(), ControlRefusal> {
         let region = self.region(id)?;
         if region.is_forgotten() {
-            return Ok(ControlOutcome::Done);
+            return Ok(());
         }
         if !region.is_replaced() {
             return Err(ControlRefusal::NotGone(id));
@@ -150,7 +145,7 @@ impl ControlState {
         (region.away, region.draining, region.voter, region.orphans) = (false, false, None, None);
         region.entrances.clear();
         region.clients.clear();
-        Ok(ControlOutcome::Done)
+        Ok(())
     }
 
     fn expect_nothing_of(&mut self, id: RegionId) {

@@ -8,7 +8,7 @@
 //! part of the state's version and of every epoch that is drawn from then on: of two states, or of two epochs, the one
 //! of the higher founding is the higher one.
 
-use super::{Cause, ControlOutcome, ControlRefusal, ControlState, Handover, Phase, Region};
+use super::{Cause, ControlRefusal, ControlState, Handover, Phase, Region};
 use crate::ids::{NodeId, RegionId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -125,12 +125,12 @@ impl ControlState {
     }
 
     /// The first change in a group that was founded anew.
-    pub(super) fn go_on_from(&mut self, state: Self) -> Result<ControlOutcome, ControlRefusal> {
+    pub(super) fn go_on_from(&mut self, state: Self) -> Result<(), ControlRefusal> {
         if self.world != 0 || state.world == 0 {
             return Err(ControlRefusal::World(self.world));
         }
         *self = state;
-        Ok(ControlOutcome::Done)
+        Ok(())
     }
 
     /// Begins a handover once more, under a new epoch. The regions that do not answer might complete the old one.

@@ -15,9 +15,7 @@
 //! A failback is the same procedure with the home region as the only one named. It waits until the home region's own
 //! orphaned writes are settled; otherwise they would survive as if they had just been written.
 
-use super::{
-    Cause, ControlOutcome, ControlRefusal, ControlState, Handover, Phase, Region, Report, Step, Successors, WayBack,
-};
+use super::{Cause, ControlRefusal, ControlState, Handover, Phase, Region, Report, Step, Successors, WayBack};
 use crate::{
     ids::{RegionId, Stamp},
     lease::assumed_ms,
@@ -43,7 +41,7 @@ impl ControlState {
         self.regions.values().filter_map(Region::handover).any(|handover| handover.cause == Cause::Failback)
     }
 
-    pub(super) fn fence(&mut self, lost: RegionId, cause: Cause, at: Stamp) -> Result<ControlOutcome, ControlRefusal> {
+    pub(super) fn fence(&mut self, lost: RegionId, cause: Cause, at: Stamp) -> Result<(), ControlRefusal> {
         self.region(lost)?;
         if cause == Cause::Failback || (cause == Cause::Lost && !self.is_automatic(lost)) {
             return Err(ControlRefusal::NotAutomatic(lost));
@@ -69,10 +67,10 @@ impl ControlState {
             }
         }
         self.region_mut(lost)?.away = true;
-        Ok(ControlOutcome::Done)
+        Ok(())
     }
 
-    pub(super) fn fail_back(&mut self, home: RegionId, at: Stamp) -> Result<ControlOutcome, ControlRefusal> {
+    pub(super) fn fail_back(&mut self, home: RegionId, at: Stamp) -> Result<(), ControlRefusal> {
         let region = self.region(home)?;
         if !matches!(region.phase, Phase::Returning(_)) {
             return Err(ControlRefusal::Phase(home));
@@ -80,8 +78,7 @@ impl ControlState {
         if !region.may_act_again() {
             return Err(ControlRefusal::NotReconciled(home));
         }
-        self.unseat(home, Cause::Failback, at)?;
-        Ok(ControlOutcome::Done)
+        self.unseat(home, Cause::Failback, at)
     }
 
     /// Takes the right to act for a home region from everybody and draws a new epoch.
@@ -108,7 +105,7 @@ impl ControlState {
     }
 
     /// Applies one step of a handover. Repeating a step is harmless or refused.
-    pub(super) fn step(&mut self, home: RegionId, epoch: u32, step: Step) -> Result<ControlOutcome, ControlRefusal> {
+    pub(super) fn step(&mut self, home: RegionId, epoch: u32, step: Step) -> Result<(), ControlRefusal> {
         let region = self.region(home)?;
         if region.epoch != epoch {
             return Err(ControlRefusal::NotActing { home, epoch: region.epoch });
@@ -152,7 +149,7 @@ impl ControlState {
             }
             Step::Stray { by, under, acted } => self.take_in_stray(home, by, under, acted)?,
         }
-        Ok(ControlOutcome::Done)
+        Ok(())
     }
 
     /// Confirms that no region writes under an earlier epoch any more.

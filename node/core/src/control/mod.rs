@@ -16,6 +16,8 @@ mod handover;
 mod namespaces;
 mod region;
 mod regions;
+#[cfg(test)]
+pub(crate) mod samples;
 mod successors;
 #[cfg(test)]
 mod tests;
@@ -193,48 +195,36 @@ impl ControlState {
 
     fn change(&mut self, command: ControlCommand) -> Result<ControlOutcome, ControlRefusal> {
         match command {
-            ControlCommand::Found { world } => self.found(world),
+            ControlCommand::Found { world } => self.found(world)?,
             ControlCommand::Join { region, mark, name, entrances, place, voter } => {
-                self.join(region, mark, name, entrances, place, voter)
+                return self.join(region, mark, name, entrances, place, voter);
             }
             ControlCommand::Amend { region, entrances, place, heirs, voter } => {
-                self.amend(region, entrances, place, heirs, voter)
+                self.amend(region, entrances, place, heirs, voter)?;
             }
             ControlCommand::TellClients { region, clients } => {
                 self.refuse_forgotten(region)?;
                 self.region_mut(region)?.clients = clients;
-                Ok(ControlOutcome::Done)
             }
-            ControlCommand::Drain { region, draining } => {
-                self.region_mut(region)?.draining = draining;
-                Ok(ControlOutcome::Done)
-            }
-            ControlCommand::SetFailover { mode, lease_ms } => self.set_failover(mode, lease_ms),
-            ControlCommand::Adopt { region, mode_version } => self.adopt(region, mode_version),
-            ControlCommand::SetRouting { over, countries, fallback } => self.set_routing(over, countries, fallback),
-            ControlCommand::CreateNamespace { name, policy } => self.create_namespace(name, *policy),
-            ControlCommand::SetNamespace { name, over, policy } => self.set_namespace(name, over, *policy),
-            ControlCommand::BringNamespace { namespace } => self.bring_namespace(*namespace),
-            ControlCommand::DropNamespace { name } => self.drop_namespace(&name),
-            ControlCommand::Fence { region, cause, at } => self.fence(region, cause, at),
-            ControlCommand::Failback { region, at } => self.fail_back(region, at),
-            ControlCommand::Handover { home, epoch, step } => self.step(home, epoch, step),
-            ControlCommand::Outrun { region, tombstones, at } => self.outrun(region, tombstones, at),
-            ControlCommand::Forget { region, at } => self.forget_region(region, at),
-            ControlCommand::KeepTombstones { count_max } => {
-                self.failover.tombstones_max = Some(count_max);
-                Ok(ControlOutcome::Done)
-            }
-            ControlCommand::PutUser { name, over, user } => {
-                access::put_user(&mut self.users, name, over, *user)?;
-                Ok(ControlOutcome::Done)
-            }
-            ControlCommand::DropUser { name } => {
-                access::drop_user(&mut self.users, &name)?;
-                Ok(ControlOutcome::Done)
-            }
-            ControlCommand::GoOnFrom { state } => self.go_on_from(*state),
+            ControlCommand::Drain { region, draining } => self.region_mut(region)?.draining = draining,
+            ControlCommand::SetFailover { mode, lease_ms } => self.set_failover(mode, lease_ms)?,
+            ControlCommand::Adopt { region, mode_version } => self.adopt(region, mode_version)?,
+            ControlCommand::SetRouting { over, countries, fallback } => self.set_routing(over, countries, fallback)?,
+            ControlCommand::CreateNamespace { name, policy } => return self.create_namespace(name, *policy),
+            ControlCommand::SetNamespace { name, over, policy } => return self.set_namespace(name, over, *policy),
+            ControlCommand::BringNamespace { namespace } => return self.bring_namespace(*namespace),
+            ControlCommand::DropNamespace { name } => return self.drop_namespace(&name),
+            ControlCommand::Fence { region, cause, at } => self.fence(region, cause, at)?,
+            ControlCommand::Failback { region, at } => self.fail_back(region, at)?,
+            ControlCommand::Handover { home, epoch, step } => self.step(home, epoch, step)?,
+            ControlCommand::Outrun { region, tombstones, at } => self.outrun(region, tombstones, at)?,
+            ControlCommand::Forget { region, at } => self.forget_region(region, at)?,
+            ControlCommand::KeepTombstones { count_max } => self.failover.tombstones_max = Some(count_max),
+            ControlCommand::PutUser { name, over, user } => access::put_user(&mut self.users, name, over, *user)?,
+            ControlCommand::DropUser { name } => access::drop_user(&mut self.users, &name)?,
+            ControlCommand::GoOnFrom { state } => self.go_on_from(*state)?,
         }
+        Ok(ControlOutcome::Done)
     }
 
     /// The region that orders writes to the sessions of `home` in `slot`; `None` during a handover.

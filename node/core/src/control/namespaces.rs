@@ -79,15 +79,24 @@ impl ControlState {
         name: String,
         policy: WorldPolicy,
     ) -> Result<ControlOutcome, ControlRefusal> {
+        self.add_namespace(NamespaceId(self.next_namespace), name, policy)
+    }
+
+    /// Adds a namespace under a number that is free.
+    fn add_namespace(
+        &mut self,
+        id: NamespaceId,
+        name: String,
+        policy: WorldPolicy,
+    ) -> Result<ControlOutcome, ControlRefusal> {
         if !policy::is_namespace_name(&name) {
             return Err(ControlRefusal::BadNamespaceName(name));
         }
         if self.namespace(&name).is_ok() {
             return Err(ControlRefusal::NamespaceExists(name));
         }
-        let id = NamespaceId(self.next_namespace);
         self.check_policy(id, &policy)?;
-        self.next_namespace += 1;
+        self.next_namespace = self.next_namespace.max(id.0.saturating_add(1));
         self.namespaces.insert(id, WorldNamespace { id, name, policy, version: 1 });
         Ok(ControlOutcome::Namespace(id))
     }
@@ -98,11 +107,9 @@ impl ControlState {
         over: Option<u64>,
         policy: WorldPolicy,
     ) -> Result<ControlOutcome, ControlRefusal> {
-        let WorldNamespace { id, version, .. } = *self.namespace(&name)?;
-        if over.is_some_and(|over| over != version) {
-            return Err(ControlRefusal::Changed { now: version });
-        }
-        if !self.namespace(&name)?.policy.policy.moving.accepts(&policy.policy.moving) {
+        let known = self.namespace(&name)?;
+        let (id, version) = (known.id, known.version);
+        if over.is_some_and(|over| over != version) || !known.policy.policy.moving.accepts(&policy.policy.moving) {
             return Err(ControlRefusal::Changed { now: version });
         }
         self.check_policy(id, &policy)?;
@@ -119,17 +126,7 @@ impl ControlState {
         if self.namespaces.contains_key(&id) || self.dropped_namespaces.contains(&id) {
             return Err(ControlRefusal::NamespaceNumberUsed(id));
         }
-        if !policy::is_namespace_name(&name) {
-            return Err(ControlRefusal::BadNamespaceName(name));
-        }
-        if self.namespace(&name).is_ok() {
-            return Err(ControlRefusal::NamespaceExists(name));
-        }
-        let policy = WorldPolicy { policy, residency: Residency::default() };
-        self.check_policy(id, &policy)?;
-        self.next_namespace = self.next_namespace.max(id.0.saturating_add(1));
-        self.namespaces.insert(id, WorldNamespace { id, name, policy, version: 1 });
-        Ok(ControlOutcome::Namespace(id))
+        self.add_namespace(id, name, WorldPolicy { policy, residency: Residency::default() })
     }
 
     pub(super) fn drop_namespace(&mut self, name: &str) -> Result<ControlOutcome, ControlRefusal> {

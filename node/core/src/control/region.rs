@@ -209,6 +209,11 @@ impl Region {
         fenced_at.is_some_and(|at| plan_return(at, now, foreign_ms_min) == Return::Copy)
     }
 
+    /// How far another region is away. Regions without a known position count as the farthest.
+    pub(crate) fn distance_km(&self, other: &Self) -> u32 {
+        self.place.zip(other.place).map_or(u32::MAX, |(one, other)| one.distance_km(other))
+    }
+
     /// The handover that is under way, if any.
     pub fn handover(&self) -> Option<&Handover> {
         match &self.phase {

@@ -14,12 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 const NAME_BYTES_MAX: usize = 32;
 
 impl ControlState {
-    pub(super) fn found(&mut self, world: u128) -> Result<ControlOutcome, ControlRefusal> {
+    pub(super) fn found(&mut self, world: u128) -> Result<(), ControlRefusal> {
         if world == 0 || (self.world != 0 && self.world != world) {
             return Err(ControlRefusal::World(self.world));
         }
         self.world = world;
-        Ok(ControlOutcome::Done)
+        Ok(())
     }
 
     pub(super) fn join(
@@ -81,7 +81,7 @@ impl ControlState {
         place: Option<Coordinates>,
         heirs: Vec<RegionId>,
         voter: Option<NodeId>,
-    ) -> Result<ControlOutcome, ControlRefusal> {
+    ) -> Result<(), ControlRefusal> {
         let others = heirs.iter().all(|heir| *heir != id && self.regions.contains_key(heir));
         if !others || heirs.iter().collect::<BTreeSet<_>>().len() != heirs.len() {
             return Err(ControlRefusal::BadHeirs);
@@ -92,10 +92,10 @@ impl ControlState {
         region.place = place;
         region.heirs = heirs;
         region.voter = voter;
-        Ok(ControlOutcome::Done)
+        Ok(())
     }
 
-    pub(super) fn set_failover(&mut self, mode: FailoverMode, lease_ms: u64) -> Result<ControlOutcome, ControlRefusal> {
+    pub(super) fn set_failover(&mut self, mode: FailoverMode, lease_ms: u64) -> Result<(), ControlRefusal> {
         if !(LEASE_MS_MIN..=LEASE_MS_MAX).contains(&lease_ms) {
             return Err(ControlRefusal::BadLease(lease_ms));
         }
@@ -105,10 +105,10 @@ impl ControlState {
         // Leases that were granted before keep their length.
         let granted_ms = self.failover.granted_ms();
         self.regions.values_mut().for_each(|region| region.lease_ms_max = region.lease_ms_max.max(granted_ms));
-        Ok(ControlOutcome::Done)
+        Ok(())
     }
 
-    pub(super) fn adopt(&mut self, id: RegionId, mode_version: u64) -> Result<ControlOutcome, ControlRefusal> {
+    pub(super) fn adopt(&mut self, id: RegionId, mode_version: u64) -> Result<(), ControlRefusal> {
         let now = self.failover.mode_version;
         let region = self.region_mut(id)?;
         // The version counts, not the mode: after two changes the mode has the same name but is a new one.
@@ -116,7 +116,7 @@ impl ControlState {
             return Err(ControlRefusal::Changed { now });
         }
         region.adopted = Some(mode_version);
-        Ok(ControlOutcome::Done)
+        Ok(())
     }
 
     pub(super) fn set_routing(
@@ -124,13 +124,13 @@ impl ControlState {
         over: u64,
         countries: BTreeMap<String, RegionId>,
         fallback: Option<RegionId>,
-    ) -> Result<ControlOutcome, ControlRefusal> {
+    ) -> Result<(), ControlRefusal> {
         let now = self.routing.version;
         if over != now {
             return Err(ControlRefusal::Changed { now });
         }
         countries.values().chain(&fallback).try_for_each(|region| self.region(*region).map(|_| ()))?;
         self.routing = Routing { version: now + 1, countries, fallback };
-        Ok(ControlOutcome::Done)
+        Ok(())
     }
 }

@@ -58,10 +58,7 @@ impl Successors {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn slot(number: u16) -> Slot {
-        Slot::new(number).expect("a slot")
-    }
+    use crate::samples::slot;
 
     #[test]
     fn every_slot_has_one_region() {

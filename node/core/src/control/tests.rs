@@ -3,9 +3,9 @@
 mod founding;
 mod ways;
 
-use super::*;
+use super::{samples::*, *};
 use crate::{
-    ids::{ShardId, Stamp},
+    ids::ShardId,
     lease::assumed_ms,
     policy::{Namespace, Policy},
     reconciliation::Tally,
@@ -76,7 +76,7 @@ fn any_cause() -> impl Strategy<Value = Cause> {
 fn any_ask() -> impl Strategy<Value = Ask> {
     let mode = prop_oneof![3 => Just(FailoverMode::Automatic), 1 => Just(FailoverMode::Operator)];
     let command = prop_oneof![
-        2 => (0_u128..6).prop_map(|mark| join(mark, &format!("r{mark}"))),
+        2 => (0_u16..6).prop_map(|number| join(number, &format!("r{number}"), None)),
         2 => (mode, 500_u64..20_000).prop_map(|(mode, lease_ms)| ControlCommand::SetFailover { mode, lease_ms }),
         4 => (any_region(), 0_u64..4).prop_map(|(region, mode_version)| ControlCommand::Adopt { region, mode_version }),
         1 => (any_region(), any::<bool>()).prop_map(|(region, draining)| ControlCommand::Drain { region, draining }),
@@ -93,35 +93,9 @@ fn any_ask() -> impl Strategy<Value = Ask> {
     ]
 }
 
-fn join(mark: u128, name: &str) -> ControlCommand {
-    let region = RegionId(u16::try_from(mark).expect("a small mark"));
-    ControlCommand::Join { region, mark, name: name.to_owned(), entrances: BTreeSet::new(), place: None, voter: None }
-}
-
-fn step(state: &ControlState, home: RegionId, step: Step) -> ControlCommand {
-    let epoch = state.regions.get(&home).map_or(0, |home| home.epoch);
-    ControlCommand::Handover { home, epoch, step }
-}
-
-/// A world with this number of regions.
-fn world(regions: u16) -> ControlState {
-    let mut state = ControlState::default();
-    assert_eq!(state.apply(ControlCommand::Found { world: 7 }), ControlOutcome::Done);
-    for region in 0..regions {
-        let outcome = state.apply(join(u128::from(region), &format!("r{region}")));
-        assert_eq!(outcome, ControlOutcome::Region(RegionId(region)));
-    }
-    state
-}
-
 /// A world whose regions are failed over automatically.
 fn automatic(regions: u16) -> ControlState {
-    let mut state = world(regions);
-    state.apply(ControlCommand::SetFailover { mode: FailoverMode::Automatic, lease_ms: 10_000 });
-    for region in (0..regions).map(RegionId) {
-        assert_eq!(state.apply(ControlCommand::Adopt { region, mode_version: 1 }), ControlOutcome::Done);
-    }
-    state
+    leased(world(regions), 10_000)
 }
 
 /// Every region that ever acted, by home region, first slot of a range, and epoch.
@@ -157,26 +131,6 @@ fn check(before: &ControlState, state: &ControlState, acted: &mut Acted) {
     }
 }
 
-fn onward(state: &ControlState, home: RegionId, by: RegionId) -> Option<ControlCommand> {
-    let region = state.regions.get(&home)?;
-    let taken = match &region.phase {
-        Phase::Serving => return None,
-        Phase::Fenced(_) => Step::Waited { quiet_ms: u64::MAX },
-        Phase::Gathering(handover) if 2 * handover.reports.len() <= state.regions.len() => {
-            Step::Report { region: by, report: Report::new() }
-        }
-        Phase::Gathering(_) => Step::Name { successors: Successors::one(by) },
-        Phase::CatchingUp { successors, .. } => Step::Ready { region: successors.of(Slot::new(0)?) },
-        Phase::Open(_) => Step::Return,
-        Phase::Returning(_) if region.diverged && region.orphans.is_none() => {
-            Step::Settled { by: home, orphans: Tally::default() }
-        }
-        Phase::Returning(_) if region.diverged => Step::Reconciled,
-        Phase::Returning(_) => return Some(ControlCommand::Failback { region: home, at: AT }),
-    };
-    Some(step(state, home, taken))
-}
-
 fn drive(mut state: ControlState, asks: Vec<Ask>) -> ControlState {
     let mut acted = Acted::new();
     for ask in asks {
@@ -208,9 +162,9 @@ proptest! {
 
     #[test]
     fn at_most_one_region_acts_for_a_home_slot_and_epoch_whatever_is_asked(
-        regions in 0_u16..6, leased in any::<bool>(), asks in proptest::collection::vec(any_ask(), 0..120),
+        regions in 0_u16..6, is_leased in any::<bool>(), asks in proptest::collection::vec(any_ask(), 0..120),
     ) {
-        let state = if leased { automatic(regions) } else { world(regions) };
+        let state = if is_leased { automatic(regions) } else { world(regions) };
         drive(state, asks);
     }
 }
@@ -238,15 +192,15 @@ fn random_commands_get_far() {
 #[test]
 fn regions_are_told_apart_by_their_mark_and_no_number_or_name_is_used_twice() {
     let mut state = world(2);
-    assert_eq!(state.apply(join(1, "r1")), ControlOutcome::Region(RegionId(1)), "it asks again");
+    assert_eq!(state.apply(join(1, "r1", None)), ControlOutcome::Region(RegionId(1)), "it asks again");
     let taken = ControlOutcome::Refused(ControlRefusal::RegionNameTaken("r1".into()));
-    assert_eq!(state.apply(join(9, "r1")), taken);
-    let ControlCommand::Join { name, entrances, place, voter, .. } = join(1, "r7") else { panic!("a join") };
+    assert_eq!(state.apply(join(9, "r1", None)), taken);
+    let ControlCommand::Join { name, entrances, place, voter, .. } = join(1, "r7", None) else { panic!("a join") };
     let anew = ControlCommand::Join { region: RegionId(1), mark: 7, name, entrances, place, voter };
     let taken = ControlRefusal::RegionNumberTaken { region: RegionId(1), name: "r1".into() };
     assert_eq!(state.apply(anew), ControlOutcome::Refused(taken), "founded anew, or a second one under one number");
-    assert_eq!(state.apply(join(40, "r40")), ControlOutcome::Region(RegionId(40)), "numbers need not be close");
-    assert!(matches!(state.apply(join(9, "R 9")), ControlOutcome::Refused(ControlRefusal::BadRegionName(_))));
+    assert_eq!(state.apply(join(40, "r40", None)), ControlOutcome::Region(RegionId(40)), "numbers need not be close");
+    assert!(matches!(state.apply(join(9, "R 9", None)), ControlOutcome::Refused(ControlRefusal::BadRegionName(_))));
     assert!(matches!(
         state.apply(ControlCommand::Found { world: 8 }),
         ControlOutcome::Refused(ControlRefusal::World(7))
@@ -317,5 +271,3 @@ fn report(entries: &[(u16, u64, u64)]) -> Report {
     };
     entries.iter().map(reach).collect()
 }
-
-const AT: Stamp = 2_000;

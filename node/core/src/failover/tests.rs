@@ -5,36 +5,20 @@ mod world;
 
 use super::*;
 use crate::{
-    control::{ControlOutcome, FailoverMode, Report},
+    control::{
+        ControlOutcome, FailoverMode, Report,
+        samples::{APAC, EU, NA, gather, hand_to, leased, take, world_at},
+    },
     routing::Coordinates,
 };
 use std::collections::BTreeSet;
 
-const NA: RegionId = RegionId(0);
-const EU: RegionId = RegionId(1);
-const APAC: RegionId = RegionId(2);
 const LEASE_MS: u64 = 10_000;
 
 fn automatic(regions: u16, lease_ms: u64) -> ControlState {
-    let mut state = ControlState::default();
-    state.apply(ControlCommand::Found { world: 7 });
     let places = [(40_713, -74_006), (51_507, -128), (1_352, 103_820), (50_110, 8_682), (-33_869, 151_209)];
-    for (number, (latitude, longitude)) in (0..regions).zip(places) {
-        state.apply(ControlCommand::Join {
-            region: RegionId(number),
-            mark: u128::from(number),
-            name: format!("r{number}"),
-            entrances: BTreeSet::new(),
-            place: Coordinates::new(latitude, longitude),
-            voter: None,
-        });
-    }
-    state.apply(ControlCommand::SetFailover { mode: FailoverMode::Automatic, lease_ms });
-    for region in (0..regions).map(RegionId) {
-        let outcome = state.apply(ControlCommand::Adopt { region, mode_version: 1 });
-        assert_eq!(outcome, ControlOutcome::Done);
-    }
-    state
+    let places = places.map(|(latitude, longitude)| Coordinates::new(latitude, longitude));
+    leased(world_at(places.into_iter().take(regions.into())), lease_ms)
 }
 
 /// The observations of a leader since time 0 that has just heard from all regions except those in `silent`, to which
@@ -114,26 +98,15 @@ fn a_region_that_has_just_joined_or_taken_over_again_has_a_lease_long_to_ask_for
 fn one_that_is_back_begins_where_nobody_is_left_to_act_for_it() {
     // EU acts for the others, is declared lost as well, and then all of them answer.
     let mut state = automatic(3, LEASE_MS);
-    let step = |state: &mut ControlState, home: RegionId, step: Step| {
-        let epoch = state.regions[&home].epoch;
-        assert_eq!(state.apply(ControlCommand::Handover { home, epoch, step }), ControlOutcome::Done);
-    };
-    let decide = |state: &mut ControlState, home| {
-        step(state, home, Step::Waited { quiet_ms: u64::MAX });
-        for region in [NA, EU, APAC] {
-            step(state, home, Step::Report { region, report: Report::new() });
-        }
-    };
     for lost in [NA, APAC] {
         state.regions.get_mut(&NA).expect("a region").away = false;
         state.apply(ControlCommand::Fence { region: lost, cause: Cause::Lost, at: 0 });
-        decide(&mut state, lost);
-        step(&mut state, lost, Step::Name { successors: Successors::one(EU) });
-        step(&mut state, lost, Step::Ready { region: EU });
+        gather(&mut state, lost, [NA, EU, APAC]);
+        hand_to(&mut state, lost, EU);
     }
     state.regions.values_mut().for_each(|region| region.away = false);
     state.apply(ControlCommand::Fence { region: EU, cause: Cause::Lost, at: 0 });
-    [NA, EU, APAC].into_iter().for_each(|home| decide(&mut state, home));
+    [NA, EU, APAC].into_iter().for_each(|home| gather(&mut state, home, [NA, EU, APAC]));
     let named = next(&state, &observed(&state, &[], over_ms()));
     let Some(ControlCommand::Handover { home, epoch, step: Step::Name { successors } }) = named else {
         panic!("{named:?}");
@@ -201,9 +174,7 @@ fn whoever_may_still_write_is_waited_for() {
     let last = RegionId(4);
     let mut seen = observed(&state, &[NA], over_ms());
     assert_eq!(named(&state, &seen), None, "two of five");
-    let epoch = state.regions[&NA].epoch;
-    let step = Step::Report { region: RegionId(3), report: Report::new() };
-    state.apply(ControlCommand::Handover { home: NA, epoch, step });
+    take(&mut state, NA, Step::Report { region: RegionId(3), report: Report::new() });
     assert_eq!(named(&state, &seen), None, "a session may have travelled to the fifth, or it may hold more");
     seen.grants = observed(&state, &[NA, last], over_ms()).grants;
     assert_eq!(named(&state, &seen), Some(EU));
@@ -213,25 +184,19 @@ fn whoever_may_still_write_is_waited_for() {
 fn a_home_that_was_about_to_take_over_and_cannot_is_not_waited_for_for_ever() {
     let mut state = automatic(3, LEASE_MS);
     gathering(&mut state, &[EU, APAC]);
-    let epoch = |state: &ControlState| state.regions[&NA].epoch;
-    let step = |state: &mut ControlState, step| {
-        let command = ControlCommand::Handover { home: NA, epoch: epoch(state), step };
-        assert_eq!(state.apply(command), ControlOutcome::Done);
-    };
-    step(&mut state, Step::Name { successors: Successors::one(EU) });
-    step(&mut state, Step::Ready { region: EU });
-    step(&mut state, Step::Return);
-    step(&mut state, Step::Settled { by: NA, orphans: Default::default() });
-    step(&mut state, Step::Reconciled);
+    hand_to(&mut state, NA, EU);
+    take(&mut state, NA, Step::Return);
+    take(&mut state, NA, Step::Settled { by: NA, orphans: Default::default() });
+    take(&mut state, NA, Step::Reconciled);
     assert_eq!(state.apply(ControlCommand::Failback { region: NA, at: 0 }), ControlOutcome::Done);
     for region in [EU, APAC] {
-        step(&mut state, Step::Report { region, report: Report::new() });
+        take(&mut state, NA, Step::Report { region, report: Report::new() });
     }
     let mut seen = observed(&state, &[NA], over_ms());
     seen.changed_ms.insert(NA, over_ms() - 1_999);
     assert_eq!(named(&state, &seen), None);
     seen.changed_ms.insert(NA, over_ms() - 2_000);
     assert_eq!(named(&state, &seen), Some(EU));
-    step(&mut state, Step::Report { region: NA, report: Report::new() });
+    take(&mut state, NA, Step::Report { region: NA, report: Report::new() });
     assert_eq!(named(&state, &seen), Some(NA));
 }

@@ -3,7 +3,7 @@
 mod homes;
 
 use super::*;
-use crate::{Body, Fields, Incarnation, Kind, Used, ids::NEVER, merge::merge};
+use crate::{ids::NEVER, merge::merge, samples::live_record};
 use proptest::prelude::*;
 
 const POLICY: TravelPolicy = TravelPolicy { uses_min: 4, times_home: 3, half_life_ms: 1_000 };
@@ -59,20 +59,7 @@ proptest! {
 
 fn record(version: (u32, u32, u64), home: u16) -> Record {
     let (epoch, home_epoch, sequence) = version;
-    Record {
-        incarnation: Incarnation { stamp: 1, region: HOME },
-        version: Version { epoch, home_epoch, sequence },
-        home: RegionId(home),
-        kind: Kind::Hash,
-        life: Life::Live.into(),
-        written: 1,
-        idle_timeout_ms: 0,
-        idle_deadline: NEVER,
-        absolute_deadline: 1_000,
-        owner: None,
-        body: Body::Hot(Fields::new()),
-        used: Used::default(),
-    }
+    Record { version: Version { epoch, home_epoch, sequence }, home: RegionId(home), ..live_record() }
 }
 
 #[test]

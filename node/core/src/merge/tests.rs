@@ -1,7 +1,9 @@
 //! The laws of merging, for all small cases and for random ones.
 
 use super::merge;
-use crate::{Body, Fields, Incarnation, Kind, Life, Owner, Record, RegionId, Used, Version, ids::NEVER};
+use crate::{
+    Body, Fields, Incarnation, Kind, Life, Owner, Record, RegionId, Version, ids::NEVER, samples::live_record,
+};
 use proptest::prelude::*;
 
 fn record(incarnation: u64, sequence: u64, life: Life) -> Record {
@@ -10,16 +12,13 @@ fn record(incarnation: u64, sequence: u64, life: Life) -> Record {
     Record {
         incarnation: Incarnation { stamp: incarnation, region: RegionId(0) },
         version: Version { epoch: 1, home_epoch: 0, sequence },
-        home: RegionId(0),
         kind: Kind::String,
         life: life.into(),
         written: sequence,
         idle_timeout_ms: 10,
         idle_deadline: 50,
-        absolute_deadline: 1_000,
-        owner: None,
         body: Body::Hot(body),
-        used: Used::default(),
+        ..live_record()
     }
 }
 

@@ -1,28 +1,13 @@
 //! Plans reach their goal from any starting point, and never lead to a group without a majority.
 
 use super::*;
-use crate::{ids::SlotTable, region::Addresses};
+use crate::{
+    ids::SlotTable,
+    samples::{member, region},
+};
 
 fn nodes(numbers: impl IntoIterator<Item = u64>) -> BTreeSet<NodeId> {
     numbers.into_iter().map(NodeId).collect()
-}
-
-fn region(node_count: u64, shard_count: u32) -> RegionState {
-    let member = |id| Member {
-        id: NodeId(id),
-        name: format!("n{id}"),
-        addresses: Addresses::default(),
-        draining: false,
-        disk: Some(u128::from(id)),
-    };
-    let members: BTreeMap<NodeId, Member> = (1..=node_count).map(|id| (NodeId(id), member(id))).collect();
-    let placement = found(&members, (0..shard_count).map(ShardId), 3);
-    RegionState { world: 1, members, placement, ..RegionState::default() }
-}
-
-fn join(region: &mut RegionState, id: u64) {
-    let member = Member { id: NodeId(id), disk: Some(u128::from(id)), ..region.members[&NodeId(1)].clone() };
-    region.members.insert(NodeId(id), member);
 }
 
 /// Follows the plan to its end, with every group settled immediately.
@@ -57,7 +42,7 @@ fn three_nodes_hold_everything_and_lead_two_one_one() {
 #[test]
 fn a_fourth_node_takes_its_share_and_a_drained_one_gives_everything_away() {
     let mut region = region(3, 4);
-    join(&mut region, 4);
+    region.members.extend([member(4)]);
     settle(&mut region);
     assert_eq!(spread(&region), [3, 3, 3, 3]);
     region.members.get_mut(&NodeId(2)).expect("a member").draining = true;
@@ -81,7 +66,7 @@ fn each_node_has_its_part_of_the_sessions_while_a_region_grows_and_shrinks() {
     };
     for id in 4..=9 {
         let before = region.placement.clone();
-        join(&mut region, id);
+        region.members.extend([member(id)]);
         settle(&mut region);
         check(&region);
         let moved = region.placement.iter().filter(|(group, voters)| busy(group) && before[*group] != **voters).count();
@@ -99,7 +84,7 @@ fn each_node_has_its_part_of_the_sessions_while_a_region_grows_and_shrinks() {
 #[test]
 fn replicas_are_evened_out_one_after_the_other() {
     let mut region = region(3, 4);
-    join(&mut region, 4);
+    region.members.extend([member(4)]);
     let all: BTreeSet<GroupName> = region.placement.keys().copied().collect();
     let (group, voters) = plan_place(&region, &all).expect("node 4 takes its share");
     region.placement.insert(group, voters);
@@ -113,7 +98,7 @@ fn replicas_are_evened_out_one_after_the_other() {
 #[test]
 fn what_leaves_a_node_waits_for_no_group_to_settle() {
     let (mut region, none) = (region(9, 9), BTreeSet::new());
-    join(&mut region, 10);
+    region.members.extend([member(10)]);
     assert_eq!(plan_place(&region, &none), None, "what is only evened out waits");
     region.members.remove(&NodeId(10));
     region.members.get_mut(&NodeId(9)).expect("a member").draining = true;
@@ -155,7 +140,7 @@ fn a_removed_node_is_replaced_or_at_least_not_waited_for() {
     region.members.remove(&NodeId(3));
     settle(&mut region);
     assert!(region.placement.values().all(|voters| *voters == nodes([1, 2])));
-    join(&mut region, 4);
+    region.members.extend([member(4)]);
     settle(&mut region);
     assert!(region.placement.values().all(|voters| *voters == nodes([1, 2, 4])));
 }
@@ -163,7 +148,7 @@ fn a_removed_node_is_replaced_or_at_least_not_waited_for() {
 #[test]
 fn nothing_is_given_to_a_node_that_has_not_come_yet() {
     let mut region = region(3, 4);
-    join(&mut region, 4);
+    region.members.extend([member(4)]);
     region.members.get_mut(&NodeId(4)).expect("a member").disk = None;
     assert_eq!(settle(&mut region), 0);
 }

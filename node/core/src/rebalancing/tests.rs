@@ -1,28 +1,17 @@
 use super::*;
 use crate::{
-    placement::found,
-    region::{Addresses, Member, RegionCommand, RegionOutcome},
+    region::{RegionCommand, RegionOutcome},
+    samples::{member, region},
 };
-
-fn member(id: u64) -> (NodeId, Member) {
-    let (addresses, name, disk) = (Addresses::default(), format!("n{id}"), Some(u128::from(id)));
-    (NodeId(id), Member { id: NodeId(id), name, addresses, draining: false, disk })
-}
 
 /// The forecast while all nodes answer.
 fn foresee(region: &RegionState) -> Forecast {
     super::foresee(region, &BTreeSet::new())
 }
 
-fn region(nodes: u64) -> RegionState {
-    let members = (1..=nodes).map(member).collect();
-    let placement = found(&members, (0..4).map(ShardId), 3);
-    RegionState { world: 1, members, placement, ..RegionState::default() }
-}
-
 #[test]
 fn what_is_foreseen_is_what_happens() {
-    let mut region = region(3);
+    let mut region = region(3, 4);
     assert_eq!(foresee(&region).moves, [], "all is as it should be");
     region.members.extend([member(4)]);
     let foreseen = foresee(&region);
@@ -39,7 +28,7 @@ fn what_is_foreseen_is_what_happens() {
 
 #[test]
 fn while_it_is_held_up_only_what_is_missing_is_replaced() {
-    let mut region = region(4);
+    let mut region = region(4, 4);
     let settled = region.placement.keys().copied().collect();
     let pause = |paused| RegionCommand::SetRebalancing { paused: Some(paused), bytes_per_s_max: None };
     assert_eq!(region.apply(pause(true)), RegionOutcome::Done);
@@ -58,14 +47,14 @@ fn while_it_is_held_up_only_what_is_missing_is_replaced() {
 
 #[test]
 fn what_nobody_can_take_stays_and_is_foreseen() {
-    let mut few = region(3);
+    let mut few = region(3, 4);
     few.apply(RegionCommand::DrainMember { id: NodeId(2), draining: true });
     let foreseen = foresee(&few);
     let all: BTreeSet<GroupName> = few.placement.keys().copied().collect();
     assert_eq!((foreseen.moves, foreseen.kept), (Vec::new(), BTreeMap::from([(NodeId(2), all)])));
     assert!(foreseen.leaders.values().all(|leader| *leader != NodeId(2)), "its leads go all the same");
 
-    let mut enough = region(4);
+    let mut enough = region(4, 4);
     enough.apply(RegionCommand::DrainMember { id: NodeId(2), draining: true });
     let foreseen = foresee(&enough);
     assert!(foreseen.kept.is_empty() && !foreseen.moves.is_empty());
@@ -77,7 +66,7 @@ fn what_nobody_can_take_stays_and_is_foreseen() {
 
 #[test]
 fn a_silent_node_leads_nothing_and_is_one_that_has_failed() {
-    let region = region(3);
+    let region = region(3, 4);
     let silent = BTreeSet::from([NodeId(1)]);
     let foreseen = super::foresee(&region, &silent);
     assert!(foreseen.leaders.values().all(|leader| *leader != NodeId(1)), "{foreseen:?}");
@@ -87,7 +76,7 @@ fn a_silent_node_leads_nothing_and_is_one_that_has_failed() {
 
 #[test]
 fn settings_change_one_by_one() {
-    let mut region = region(3);
+    let mut region = region(3, 4);
     let set = |paused, bytes_per_s_max| RegionCommand::SetRebalancing { paused, bytes_per_s_max };
     region.apply(set(None, Some(7)));
     region.apply(set(Some(true), None));

@@ -4,10 +4,9 @@ mod shards;
 
 use super::*;
 use crate::{
-    Body, Command, Condition, Expiry, Fields, Incarnation, Key, Kind, NamespaceId, Op, RegionId, Request, State, Used,
+    Body, Command, Condition, Expiry, Fields, Incarnation, Key, Kind, NamespaceId, Op, RegionId, Request, State,
     Version,
-    ids::NEVER,
-    policy::Policy,
+    samples::{self, live_record, records},
     state::{Effect, Right},
 };
 use proptest::prelude::*;
@@ -24,16 +23,11 @@ fn record(incarnation: Stamp, version: (u32, u64), life: Life) -> Record {
     Record {
         incarnation: Incarnation { stamp: incarnation, region: RegionId(0) },
         version: Version { epoch, home_epoch: 0, sequence },
-        home: RegionId(0),
         kind: Kind::String,
         life: life.into(),
-        written: 1,
         idle_timeout_ms: 10,
-        idle_deadline: NEVER,
-        absolute_deadline: 1_000,
-        owner: None,
         body: Body::Hot(if life == Life::Live { fields } else { Fields::new() }),
-        used: Used::default(),
+        ..live_record()
     }
 }
 
@@ -150,14 +144,9 @@ fn act(state: &mut State, deeds: &[(u8, Deed)]) -> Vec<Effect> {
             Op::Expire { deadline, .. } => stamp.max(*deadline),
             _other => stamp,
         };
-        let rules = Policy::default().rules(false);
-        state.apply(stamp, Command { request: Request::default(), key, rules, touched: None, op }, &mut effects);
+        state.apply(stamp, Command { key, ..samples::command("any", op) }, &mut effects);
     }
     effects
-}
-
-fn records(state: &State) -> BTreeMap<Key, Record> {
-    state.records(None).map(|(key, record)| (key.clone(), (**record).clone())).collect()
 }
 
 /// The state of a region that takes over with these records.

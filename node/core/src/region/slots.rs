@@ -198,10 +198,10 @@ impl RegionState {
         }
     }
 
-    pub(super) fn give_slots_up(&mut self, number: u64) -> Result<RegionOutcome, RegionRefusal> {
+    pub(super) fn give_slots_up(&mut self, number: u64) -> Result<(), RegionRefusal> {
         let wanted = self.slot_moves.wanted.get_mut(&number).ok_or(RegionRefusal::UnknownSlotMove(number))?;
         wanted.given_up = true;
-        Ok(RegionOutcome::Done)
+        Ok(())
     }
 }
 

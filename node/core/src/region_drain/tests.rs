@@ -2,38 +2,22 @@
 
 use super::*;
 use crate::{
-    control::{Cause, ControlCommand, ControlOutcome, WorldPolicy},
-    ids::NodeId,
+    control::{
+        Cause, ControlCommand, ControlOutcome, WorldPolicy,
+        samples::{APAC, EU, NA, done, world_at},
+    },
     region::DEFAULT_NAMESPACE,
     routing::Coordinates,
 };
 use proptest::prelude::*;
-use std::collections::BTreeSet;
-
-const NA: RegionId = RegionId(0);
-const EU: RegionId = RegionId(1);
-const APAC: RegionId = RegionId(2);
 
 /// A world whose regions are on the equator, at these longitudes in degrees east.
 fn world(degrees: &[Option<i32>]) -> ControlState {
-    let mut world = ControlState::default();
-    world.apply(ControlCommand::Found { world: 7 });
-    for (number, east) in (0_u16..).zip(degrees) {
-        let joined = world.apply(ControlCommand::Join {
-            region: RegionId(number),
-            mark: u128::from(number) + 1,
-            name: format!("r{number}"),
-            entrances: BTreeSet::new(),
-            place: east.and_then(|east| Coordinates::new(0, 1_000 * east)),
-            voter: Some(NodeId(1)),
-        });
-        assert_eq!(joined, ControlOutcome::Region(RegionId(number)));
-    }
-    world
+    world_at(degrees.iter().map(|east| east.and_then(|east| Coordinates::new(0, 1_000 * east))))
 }
 
 fn drain(world: &mut ControlState, region: RegionId) {
-    assert_eq!(world.apply(ControlCommand::Drain { region, draining: true }), ControlOutcome::Done);
+    done(world, ControlCommand::Drain { region, draining: true });
 }
 
 fn pin(world: &mut ControlState, regions: &[RegionId]) -> NamespaceId {

@@ -1,11 +1,9 @@
 mod laws;
 
 use super::*;
+use crate::control::samples::{APAC, EU, NA};
 use std::net::IpAddr;
 
-const NA: RegionId = RegionId(0);
-const EU: RegionId = RegionId(1);
-const APAC: RegionId = RegionId(2);
 const NAMES: [(&str, RegionId); 3] = [("na", NA), ("eu", EU), ("apac", APAC)];
 
 fn number_of(name: &str) -> Option<RegionId> {

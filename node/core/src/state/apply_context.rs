@@ -173,6 +173,14 @@ impl ApplyContext<'_> {
         self.state.ended.push(Ended { key: key.clone(), before: old, is_revoked });
     }
 
+    /// Destroys the live session under `key`, and tells watchers of it as `event`.
+    pub fn end_as(&mut self, key: &Key, event: Event) {
+        self.end(key, false);
+        if let Some(effect) = self.effects.last_mut() {
+            effect.event = event;
+        }
+    }
+
     /// The incarnation of a session that is created under `key` or renamed to it: later than all earlier ones. Other
     /// regions may still have a tombstone that was dropped here, and it must not end a newer session.
     pub fn next_incarnation(&self, key: &Key) -> Incarnation {
@@ -206,27 +214,39 @@ impl ApplyContext<'_> {
         times: Times,
         event: Event,
     ) -> Result<Arc<Record>, Refusal> {
-        let Contents { kind, fields, owner } = contents;
         let home = self.home()?;
-        self.check_owner(key, owner.as_deref())?;
-        self.check_size(kind, &fields)?;
+        self.check_owner(key, contents.owner.as_deref())?;
+        self.check_size(contents.kind, &contents.fields)?;
         let old = self.state.records.get(key).map(|old| old.version);
         self.check_unused(key)?;
-        let record = Record {
-            incarnation: self.next_incarnation(key),
-            version: self.next_version(key, home, old.unwrap_or_default()),
+        let incarnation = self.next_incarnation(key);
+        let version = self.next_version(key, home, old.unwrap_or_default());
+        Ok(self.place(key, self.live_record(incarnation, version, home, contents, times), event))
+    }
+
+    /// The record of a live session that is written now.
+    pub fn live_record(
+        &self,
+        incarnation: Incarnation,
+        version: Version,
+        home: RegionId,
+        contents: Contents,
+        times: Times,
+    ) -> Record {
+        Record {
+            incarnation,
+            version,
             home,
-            kind,
+            kind: contents.kind,
             life: Life::Live.into(),
             written: self.stamp,
             idle_timeout_ms: times.idle_timeout_ms,
             idle_deadline: times.idle_deadline,
             absolute_deadline: times.absolute_deadline,
-            owner,
-            body: Body::Hot(fields),
+            owner: contents.owner,
+            body: Body::Hot(contents.fields),
             used: Used::default(),
-        };
-        Ok(self.place(key, record, event))
+        }
     }
 
     /// Stores a record under `key`, replacing any other.
@@ -279,22 +299,8 @@ impl ApplyContext<'_> {
         times: Times,
         event: Event,
     ) -> Arc<Record> {
-        let Contents { kind, fields, owner } = contents;
-        let record = Record {
-            incarnation: old.incarnation,
-            version: self.next_version(key, old.home, old.version),
-            home: old.home,
-            kind,
-            life: Life::Live.into(),
-            written: self.stamp,
-            idle_timeout_ms: times.idle_timeout_ms,
-            idle_deadline: times.idle_deadline,
-            absolute_deadline: times.absolute_deadline,
-            owner,
-            body: Body::Hot(fields),
-            used: Used::default(),
-        };
-        self.place(key, record, event)
+        let version = self.next_version(key, old.home, old.version);
+        self.place(key, self.live_record(old.incarnation, version, old.home, contents, times), event)
     }
 
     /// Changes the times of a live session. They are part of the body, so this creates a new version.

@@ -8,7 +8,7 @@
 //! region's changes than any region that did: what it has beyond the cut are orphans of the lost region, including
 //! sessions that have moved to this home region, and it acknowledges nothing before they are settled.
 
-use super::{Edition, HomeEpochs, State, apply_context::ApplyContext, streams::covers, write_rights::RecordSender};
+use super::{Edition, HomeEpochs, State, apply_context::ApplyContext, write_rights::RecordSender};
 use crate::{
     change_feed::FeedBounds,
     change_stream::{HeldPage, Span},
@@ -68,7 +68,7 @@ impl State {
                 break;
             }
             last = Some(key.clone());
-            if record.written >= since && covers(slots, key) && is_wanted(key, record) {
+            if record.written >= since && slots.contains(key.slot()) && is_wanted(key, record) {
                 bytes += record.body_bytes();
                 page.records.push((key.clone(), record.clone()));
             }

@@ -140,19 +140,8 @@ impl State {
         if self.warmth.cold == 0 {
             return Vec::new();
         }
-        let keys = queries.into_iter().filter_map(|query| match query {
-            Query::Get { key, projection }
-            | Query::GetAtHome { key, projection }
-            | Query::GetCopy { key, projection }
-            | Query::GetSince { key, projection, .. } => projection.needs_fields().then_some(key),
-            Query::Scan { .. }
-            | Query::Count { .. }
-            | Query::CountSlot { .. }
-            | Query::RevocationEpoch { .. }
-            | Query::Revocations { .. }
-            | Query::Random { .. }
-            | Query::Slots { .. } => None,
-        });
+        let sessions = queries.into_iter().filter_map(Query::session);
+        let keys = sessions.filter(|(_, projection)| projection.needs_fields()).map(|(key, _)| key);
         let cold: BTreeMap<&Key, ColdSession> =
             keys.filter_map(|key| Some((key, cold_as(key, self.records.get(key)?)?))).collect();
         cold.into_values().collect()

@@ -9,12 +9,16 @@
 //! A session that is destroyed under its old id before `Settle` counts as destroyed before the rename: see `departed`.
 //! If it has arrived by then, `Recall` ends it there.
 
-use super::{ANSWER_MS_MAX, Edition, Event, apply_context::ApplyContext};
+use super::{
+    ANSWER_MS_MAX, Edition, Event,
+    apply_context::{ApplyContext, Contents},
+};
 use crate::{
     command::{Outcome, Refusal, Rules},
+    expiry::Times,
     ids::{Key, Slot, Stamp},
     query::{Projection, View},
-    session::{Body, Incarnation, Life, Record, Version},
+    session::{Incarnation, Record, Version},
 };
 use std::collections::BTreeMap;
 
@@ -185,10 +189,7 @@ impl ApplyContext<'_> {
         }
         let view = Box::new(View::of(&record, &Projection::Whole, record.idle_deadline)?);
         if !self.state.plants.rename_keeps_both {
-            self.end(key, false);
-            if let Some(effect) = self.effects.last_mut() {
-                effect.event = Event::RenameFrom;
-            }
+            self.end_as(key, Event::RenameFrom);
         }
         let (rules, version, since) = (self.command_rules, record.version, self.stamp);
         let (kept, meanwhile) = (Some(view.clone()), Meanwhile::Nothing);
@@ -262,21 +263,10 @@ impl ApplyContext<'_> {
         let old = self.state.records.get(key).map(|old| old.version);
         let home = self.state.region;
         let sequence = self.next_version(key, home, old.unwrap_or_default()).sequence;
-        let record = Record {
-            incarnation: self.next_incarnation(key),
-            version: Version { epoch: self.epoch_after(home, version), sequence, ..version },
-            home,
-            kind,
-            life: Life::Live.into(),
-            written: self.stamp,
-            idle_timeout_ms,
-            idle_deadline,
-            absolute_deadline,
-            owner,
-            body: Body::Hot(fields),
-            used: Default::default(),
-        };
-        self.limited(key, record)
+        let version = Version { epoch: self.epoch_after(home, version), sequence, ..version };
+        let times = Times { idle_timeout_ms, idle_deadline, absolute_deadline };
+        let contents = Contents { kind, fields, owner };
+        self.limited(key, self.live_record(self.next_incarnation(key), version, home, contents, times))
     }
 
     fn forget_closed(&mut self) {

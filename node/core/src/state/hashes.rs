@@ -90,12 +90,7 @@ impl ApplyContext<'_> {
         let record = held.record.as_deref();
         let times = self.times(Expiry::Keep, record);
         match (record, fields.is_empty()) {
-            (Some(_), true) => {
-                self.end(key, false);
-                if let Some(effect) = self.effects.last_mut() {
-                    effect.event = Event::Emptied(event);
-                }
-            }
+            (Some(_), true) => self.end_as(key, Event::Emptied(event)),
             (Some(record), false) => {
                 self.check_change(kind, held.fields()?, &fields)?;
                 let contents = Contents { kind, fields, owner: record.owner.clone() };

@@ -5,12 +5,16 @@
 //! with the home region, and expires by itself. Its id is derived from its subject, so a conflict that is found twice
 //! is recorded once.
 
-use super::{Event, State, apply_context::ApplyContext};
+use super::{
+    Event, State,
+    apply_context::{ApplyContext, Contents},
+};
 use crate::{
+    expiry::Times,
     ids::{Key, NEVER, NamespaceId, RegionId, Stamp},
     minted_ids::id_after,
     reconciliation::prevails,
-    session::{Body, Fields, Incarnation, Kind, Life, Owner, Record, Used, Version},
+    session::{Body, Fields, Incarnation, Kind, Life, Owner, Record, Version},
 };
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -221,20 +225,11 @@ impl ApplyContext<'_> {
     /// Records a conflict in the journal, with `home` as the entry's home region, unless it is recorded already.
     pub(super) fn journal(&mut self, home: RegionId, conflict: &Conflict) {
         let Some(key) = conflict.entry().filter(|key| !self.state.records.contains_key(key)) else { return };
-        let record = Record {
-            incarnation: Incarnation { stamp: self.stamp, region: self.state.region },
-            version: self.next_version(&key, home, Version::default()),
-            home,
-            kind: Kind::Hash,
-            life: Life::Live.into(),
-            written: self.stamp,
-            idle_timeout_ms: 0,
-            idle_deadline: NEVER,
-            absolute_deadline: self.stamp.saturating_add(CONFLICT_MS),
-            owner: None,
-            body: Body::Hot(conflict.fields()),
-            used: Used::default(),
-        };
-        self.place(&key, record, Event::Changed("hset"));
+        let incarnation = Incarnation { stamp: self.stamp, region: self.state.region };
+        let version = self.next_version(&key, home, Version::default());
+        let contents = Contents { kind: Kind::Hash, fields: conflict.fields(), owner: None };
+        let absolute_deadline = self.stamp.saturating_add(CONFLICT_MS);
+        let times = Times { idle_timeout_ms: 0, idle_deadline: NEVER, absolute_deadline };
+        self.place(&key, self.live_record(incarnation, version, home, contents, times), Event::Changed("hset"));
     }
 }

@@ -31,12 +31,8 @@ impl State {
         count: u64,
     ) -> Answer {
         let mut lines = Vec::new();
-        let next = self.page(namespace, filter, from, count, |key, record| {
-            let is_listed = self.is_alive(now, touched, key, record) && passes(touched, filter, key, record);
-            if is_listed {
-                lines.extend(line(touched, key, record));
-            }
-            is_listed
+        let next = self.page((now, touched), namespace, filter, from, count, |key, record| {
+            lines.extend(line(touched, key, record));
         });
         Answer::Page { lines, next }
     }
@@ -52,26 +48,23 @@ impl State {
         from: Option<Cursor>,
     ) -> (Usage, Option<Cursor>) {
         let mut counted = Usage::default();
-        let next = self.page(namespace, filter, from, PAGE_COUNT_MAX, |key, record| {
-            let is_counted = self.is_alive(now, touched, key, record) && passes(touched, filter, key, record);
-            if is_counted {
-                counted.sessions += 1;
-                counted.bytes += record.body_bytes();
-            }
-            is_counted
+        let next = self.page((now, touched), namespace, filter, from, PAGE_COUNT_MAX, |_, record| {
+            counted.sessions += 1;
+            counted.bytes += record.body_bytes();
         });
         (counted, next)
     }
 
-    /// Looks at the records from `from` on until `look` has taken `count` of them, but at no more than
-    /// [`PAGE_COUNT_MAX`]. Returns where to continue.
+    /// Passes the live sessions that match the filter to `take`, from `from` on, until it has `count` of them. Looks at
+    /// no more than [`PAGE_COUNT_MAX`] records. Returns where to continue.
     fn page(
         &self,
+        (now, touched): (Stamp, Touched<'_>),
         namespace: NamespaceId,
         filter: &Filter,
         from: Option<Cursor>,
         count: u64,
-        mut look: impl FnMut(&Key, &Arc<Record>) -> bool,
+        mut take: impl FnMut(&Key, &Record),
     ) -> Option<Cursor> {
         let (mut looked, mut taken, mut last) = (0, 0, None);
         let count = count.clamp(1, PAGE_COUNT_MAX);
@@ -82,7 +75,10 @@ impl State {
             }
             looked += 1;
             last = Some(here);
-            taken += u64::from(look(key, record));
+            if self.is_alive(now, touched, key, record) && passes(touched, filter, key, record) {
+                take(key, record);
+                taken += 1;
+            }
         }
         None
     }

@@ -31,12 +31,8 @@ pub(super) fn sum(left: f64, right: f64, edition: Edition) -> Result<Box<[u8]>, 
     if !sum.is_finite() {
         return Err(Refusal::NotFinite);
     }
-    let decimals = match edition {
-        Edition::Release | Edition::Revised => DECIMALS_MAX,
-        Edition::SecondRelease | Edition::ThirdRelease | Edition::FourthRelease | Edition::Current => {
-            decimals(left).max(decimals(right)).min(DECIMALS_MAX)
-        }
-    };
+    let needed = decimals(left).max(decimals(right)).min(DECIMALS_MAX);
+    let decimals = if edition >= Edition::SecondRelease { needed } else { DECIMALS_MAX };
     let (shortest, rounded) = (format!("{sum}"), format!("{sum:.decimals$}"));
     let text = if shortest.len() <= rounded.len() { shortest } else { rounded };
     let text = if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { &text };

@@ -4,7 +4,7 @@
 //! same. An operation that comes here without that, because a node does not know yet how the namespace's values are stored, is
 //! refused: it would compute with an encrypted value.
 
-use super::{Edition, Event, apply_context::ApplyContext, streams::told_as};
+use super::{Edition, Event, apply_context::ApplyContext, sessions::patched, streams::told_as};
 use crate::{
     command::{Op, Outcome, Refusal},
     ids::Key,
@@ -72,10 +72,8 @@ impl ApplyContext<'_> {
         seen: &[(Key, Option<Version>)],
         steps: Vec<(Key, Op)>,
     ) -> Result<Outcome, Refusal> {
-        for (key, version) in seen {
-            if self.live(key).map(|record| record.version) != *version {
-                return Err(Refusal::Unprepared);
-            }
+        if !self.are_unchanged(seen) {
+            return Err(Refusal::Unprepared);
         }
         let used = seen.iter().filter(|(key, version)| version.is_none() && self.check_unused(key).is_err());
         let keys: Vec<Key> = used.map(|(key, _)| key.clone()).collect();
@@ -110,8 +108,7 @@ impl ApplyContext<'_> {
         remove: &[Box<[u8]>],
     ) -> Result<Outcome, Refusal> {
         let held = self.held(key, kind)?;
-        let fields = held.fields()?.with(set);
-        let fields = if remove.is_empty() { fields } else { fields.without(remove.iter().map(|name| &**name)) };
+        let fields = patched(held.fields()?, set, remove);
         // As watchers in other regions are told, who do not know either which command it was.
         let event = match kind {
             Kind::String => "set",

@@ -35,10 +35,7 @@ impl View {
             }
             (Body::Cold { .. }, _) => return Err(Refusal::NotHere),
         };
-        let field_count = match &record.body {
-            Body::Hot(fields) => fields.len() as u64,
-            Body::Cold { field_count, .. } => *field_count,
-        };
+
         Ok(Self {
             kind: record.kind,
             incarnation: record.incarnation,
@@ -49,7 +46,7 @@ impl View {
             idle_deadline,
             absolute_deadline: record.absolute_deadline,
             owner: record.owner.clone(),
-            field_count,
+            field_count: record.field_count(),
             bytes: record.body_bytes(),
             fields,
         })
@@ -108,21 +105,12 @@ impl State {
             return None;
         }
         let slot = match query {
-            Query::Get { key, .. }
-            | Query::GetAtHome { key, .. }
-            | Query::GetCopy { key, .. }
-            | Query::GetSince { key, .. } => key.slot(),
             Query::CountSlot { slot, .. } => *slot,
             Query::Scan { from, until: Some(until), .. } => {
                 let first = Slot::new(from.unwrap_or_default().slot)?;
                 return (!self.serves_all(first, *until)).then_some(Answer::SlotMoved { to: None });
             }
-            Query::Scan { until: None, .. }
-            | Query::Count { .. }
-            | Query::RevocationEpoch { .. }
-            | Query::Revocations { .. }
-            | Query::Random { .. }
-            | Query::Slots { .. } => return None,
+            other => other.key()?.slot(),
         };
         (!self.serves(slot)).then(|| Answer::SlotMoved { to: self.served_by(slot) })
     }

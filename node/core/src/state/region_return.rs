@@ -10,10 +10,10 @@
 //! have: see [`crate::control::WayBack`].
 
 use super::{
-    ENDED_PER_APPLY_MAX, Edition, Event, State,
+    ENDED_PER_APPLY_MAX, Edition, State,
     apply_context::ApplyContext,
     journal::{Conflict, JOURNAL, Side},
-    streams::{ended, told_as},
+    streams::told_as,
 };
 use crate::{
     command::{Op, Outcome, Refusal},
@@ -22,7 +22,6 @@ use crate::{
     session::{Life, Record},
     tombstones::Return,
 };
-use std::sync::Arc;
 
 /// The maximum number of orphans that one entry settles.
 pub const ORPHANS_PER_APPLY_MAX: usize = 512;
@@ -89,15 +88,8 @@ impl ApplyContext<'_> {
         // A page that was asked for before may hold what is dropped now.
         self.state.swept_at = self.stamp;
         let gone = self.state.records.iter().take(ENDED_PER_APPLY_MAX as usize);
-        let gone: Vec<(Key, Arc<Record>)> = gone.map(|(key, record)| (key.clone(), record.clone())).collect();
-        for (key, record) in &gone {
-            if record.life == Life::Live {
-                // Watchers must not rely on their copies any more.
-                self.place(key, ended(record, self.stamp), Event::Expired);
-            }
-            self.state.forget(key);
-        }
-        Ok(Outcome::Count(gone.len() as i64))
+        let gone = gone.map(|(key, record)| (key.clone(), record.clone())).collect();
+        Ok(Outcome::Count(self.drop_records(gone)))
     }
 }
 

@@ -16,7 +16,7 @@ fn written(record: &Record) -> Outcome {
     Outcome::Written { incarnation: record.incarnation, version: record.version, deadline: record.deadline() }
 }
 
-fn patched(old: &Fields, set: &Fields, remove: &[Box<[u8]>]) -> Fields {
+pub(super) fn patched(old: &Fields, set: &Fields, remove: &[Box<[u8]>]) -> Fields {
     let fields = old.with(set);
     if remove.is_empty() { fields } else { fields.without(remove.iter().map(|name| &**name)) }
 }
@@ -38,10 +38,10 @@ impl ApplyContext<'_> {
                 Ok(written(&record))
             }
             Op::Put { fields, if_version, expiry, owner } => {
-                self.update(key, if_version, expiry, owner, "put", |_| Ok(fields))
+                self.update(key, if_version, expiry, owner, "put", |_| fields)
             }
             Op::Patch { set, remove, if_version, expiry, owner } => {
-                self.update(key, if_version, expiry, owner, "hset", |old| Ok(patched(old, &set, &remove)))
+                self.update(key, if_version, expiry, owner, "hset", |old| patched(old, &set, &remove))
             }
             Op::Touch => {
                 let record = self.live(key).ok_or(Refusal::Gone)?;
@@ -57,7 +57,7 @@ impl ApplyContext<'_> {
                 if *key == to || !self.make_way(&to, false)? {
                     return Err(Refusal::Exists);
                 }
-                self.update(key, if_version, expiry, owner, "hset", |old| Ok(patched(old, &set, &remove)))?;
+                self.update(key, if_version, expiry, owner, "hset", |old| patched(old, &set, &remove))?;
                 self.rename(key, &to, false)?;
                 self.state.record(&to).map(|record| written(record)).ok_or(Refusal::Gone)
             }
@@ -75,11 +75,11 @@ impl ApplyContext<'_> {
         expiry: Expiry,
         owner: Option<Box<Owner>>,
         event: &'static str,
-        change: impl FnOnce(&Fields) -> Result<Fields, Refusal>,
+        change: impl FnOnce(&Fields) -> Fields,
     ) -> Result<Outcome, Refusal> {
         let Some(record) = self.live(key) else {
             if self.state.plants.update_creates {
-                let (fields, times) = (change(&Fields::new())?, self.times(expiry, None));
+                let (fields, times) = (change(&Fields::new()), self.times(expiry, None));
                 let contents = Contents { kind: Kind::Hash, fields, owner };
                 return Ok(written(&*self.create(key, contents, times, Event::Changed(event))?));
             }
@@ -93,7 +93,7 @@ impl ApplyContext<'_> {
             return Err(Refusal::WrongKind);
         }
         self.check_owner(key, owner.as_deref())?;
-        let fields = change(Self::fields(&record)?)?;
+        let fields = change(Self::fields(&record)?);
         let times = Times::rolled(self.stamp, &self.rules, expiry, &record);
         let plain = fields.len() == 1 && fields.get(b"").is_some();
         let kind = if plain { record.kind } else { Kind::Hash };
@@ -113,10 +113,7 @@ impl ApplyContext<'_> {
             return Ok(Outcome::Count(0));
         }
         let moved = self.under(to, &record);
-        self.end(key, false);
-        if let Some(effect) = self.effects.last_mut() {
-            effect.event = Event::RenameFrom;
-        }
+        self.end_as(key, Event::RenameFrom);
         self.place(to, moved, Event::RenameTo);
         Ok(Outcome::Count(1))
     }

@@ -11,7 +11,7 @@ use crate::{
     change_feed::FeedBounds,
     command::{Op, Outcome, Refusal},
     digest,
-    ids::{Key, NamespaceId, RegionId, SLOTS, ShardId, Slot, Stamp, position},
+    ids::{Key, NamespaceId, RegionId, ShardId, Slot, Stamp, position},
     session::{Life, Record},
     slot_move::{Contents, SlotRefusal, SlotState, SlotStep},
 };
@@ -89,8 +89,7 @@ pub(super) struct Slots {
 /// The range of keys of one slot.
 fn span(slot: Slot) -> (Bound<Key>, Bound<Key>) {
     let lowest = |number| Slot::new(number).map(|slot| Key::lowest(position(slot, NamespaceId(0), 0)));
-    let after = slot.number() + 1;
-    let end = if after < SLOTS { lowest(after).map_or(Bound::Unbounded, Bound::Excluded) } else { Bound::Unbounded };
+    let end = lowest(slot.number() + 1).map_or(Bound::Unbounded, Bound::Excluded);
     (lowest(slot.number()).map_or(Bound::Unbounded, Bound::Included), end)
 }
 
@@ -351,9 +350,7 @@ impl ApplyContext<'_> {
                 self.state.unfollow(slot);
                 after = hold.after(step, self.state.contents(slot)).map_err(Refusal::Slot)?;
             }
-            SlotStep::Thaw { .. } => {
-                self.state.bring_back(slot, !hold.serves());
-            }
+            SlotStep::Thaw { .. } => self.state.bring_back(slot, !hold.serves()),
             SlotStep::Adopt { contents, .. } => {
                 // Time never goes backwards in a slot.
                 self.state.last_stamp = contents.stamp.max(self.state.last_stamp);

@@ -106,7 +106,6 @@ impl State {
         let index = Index::of(&records);
         let answers = AnswerStore::of(answers);
         let (revocations, sequences) = (Revocations::of(revocations), sequences.into_iter().collect());
-        let (leftovers, collected, ended, unsaved, is_elsewhere, edition, plants) = Default::default();
         let mut state = Self {
             region,
             rights,
@@ -117,7 +116,6 @@ impl State {
             records,
             sequences,
             revocations,
-            leftovers,
             answers,
             moves,
             given,
@@ -125,13 +123,8 @@ impl State {
             unfollowed,
             slots,
             index,
-            collected,
-            ended,
-            unsaved,
             warmth,
-            is_elsewhere,
-            edition,
-            plants,
+            ..Self::default()
         };
         state.leftovers = state.find_leftovers();
         state

@@ -2,7 +2,7 @@
 
 use super::apply_context::ApplyContext;
 use crate::{
-    command::{Condition, Op, Outcome, Refusal, ScoreRules},
+    command::{Op, Outcome, Refusal, ScoreRules},
     ids::Key,
     session::{Fields, Kind},
 };
@@ -153,12 +153,7 @@ impl<'a> Draft<'a> {
         score: impl FnOnce(f64) -> Result<f64, Refusal>,
     ) -> Result<Scored, Refusal> {
         let old = self.changed.get(&member).copied().or_else(|| self.held.get(&member).map(decode_score));
-        let allowed = match rules.condition {
-            Condition::Always => true,
-            Condition::IfAbsent => old.is_none(),
-            Condition::IfPresent => old.is_some(),
-        };
-        if !allowed {
+        if !rules.condition.is_met(old.is_some()) {
             return Ok(Scored::Refused);
         }
         let new = score(old.unwrap_or(0.0))?;

@@ -8,7 +8,7 @@ use crate::{
     change_stream::{Absorbed, CopyPage, Piece, Progress, Span},
     command::{Op, Outcome, Refusal},
     digest::is_alike,
-    ids::{Key, NamespaceId, RegionId, Slot, Stamp, position},
+    ids::{Key, NamespaceId, RegionId, Stamp, position},
     merge::merge,
     session::{Body, Fields, Kind, Life, Record},
     slot_set::SlotSet,
@@ -184,11 +184,6 @@ impl State {
     }
 }
 
-/// Whether the key's slot is in `slots`.
-pub(super) fn covers(slots: &[(Slot, Slot)], key: &Key) -> bool {
-    slots.iter().any(|(first, last)| (*first..=*last).contains(&key.slot()))
-}
-
 impl ApplyContext<'_> {
     pub(super) fn absorb(&mut self, absorbed: Absorbed) -> Result<Outcome, Refusal> {
         let Absorbed { source, as_of, believed, piece } = absorbed;
@@ -316,10 +311,15 @@ impl ApplyContext<'_> {
                 && !self.state.may_be_on_its_way(self.stamp, theirs, record)
         };
         let gone = self.state.in_span(span).filter(|(key, record)| unknown(key, record));
-        let gone: Vec<(Key, Arc<Record>)> = gone.map(|(key, record)| (key.clone(), record.clone())).collect();
+        let gone = gone.map(|(key, record)| (key.clone(), record.clone())).collect();
+        self.drop_records(gone)
+    }
+
+    /// Removes records without leaving tombstones; returns their number.
+    pub(super) fn drop_records(&mut self, gone: Vec<(Key, Arc<Record>)>) -> i64 {
         for (key, record) in &gone {
             if record.life == Life::Live {
-                // Watchers get an event for the end of the session.
+                // Watchers must not rely on their copies any more.
                 self.place(key, ended(record, self.stamp), Event::Expired);
             }
             self.state.forget(key);
@@ -381,7 +381,7 @@ pub(super) fn told_as(record: &Record) -> Event {
 }
 
 /// The record of a session that ended at an unknown time.
-pub(super) fn ended(record: &Record, stamp: Stamp) -> Record {
+fn ended(record: &Record, stamp: Stamp) -> Record {
     let life = Life::Dead { at: stamp, collect_at: stamp, expired: true }.into();
     Record { life, owner: None, ..record.with_body(Body::Hot(Fields::new())) }
 }

@@ -16,13 +16,9 @@ impl ApplyContext<'_> {
     pub(super) fn string_op(&mut self, key: &Key, op: Op) -> Result<Outcome, Refusal> {
         match op {
             Op::Set { value, expiry, condition, get, owner } => self.set(key, value, expiry, condition, get, owner),
-            Op::Append { value } => self.edit(key, "append", |text| {
-                text.extend_from_slice(&value);
-                Ok(())
-            }),
-            Op::SetRange { offset, value } if value.is_empty() => {
+            Op::Append { value } => self.edit(key, "append", |text| text.extend_from_slice(&value)),
+            Op::SetRange { value, .. } if value.is_empty() => {
                 let record = self.live_kind(key, Kind::String)?;
-                let _unused = offset;
                 Ok(Outcome::Count(record.map_or(0, |record| value_of(&record).len() as i64)))
             }
             Op::SetRange { offset, value } => {
@@ -37,7 +33,6 @@ impl ApplyContext<'_> {
                         text.resize(end, 0);
                     }
                     text[start..end].copy_from_slice(&value);
-                    Ok(())
                 })
             }
             Op::Increment { by } => {
@@ -102,12 +97,7 @@ impl ApplyContext<'_> {
             (None, true) => Outcome::Nothing,
             (_, false) => Outcome::Done,
         };
-        let met = match condition {
-            Condition::Always => true,
-            Condition::IfAbsent => current.is_none(),
-            Condition::IfPresent => current.is_some(),
-        };
-        if !met {
+        if !condition.is_met(current.is_some()) {
             return Ok(if get { old } else { Outcome::Nothing });
         }
         let (fields, times) = (Fields::value(value), self.times(expiry, current.as_deref()));
@@ -125,25 +115,18 @@ impl ApplyContext<'_> {
         match &current {
             Some(record) => {
                 self.check_owner(key, contents.owner.as_deref())?;
-                self.rewrite(key, record, contents, times, event)?;
+                self.rewrite(key, record, contents, times, event)?
             }
-            None => {
-                self.create(key, contents, times, event)?;
-            }
-        }
+            None => self.create(key, contents, times, event)?,
+        };
         Ok(old)
     }
 
     /// Changes the value of a string, starting from an empty one if there is no live session. Answers its new length.
-    fn edit(
-        &mut self,
-        key: &Key,
-        event: &'static str,
-        change: impl FnOnce(&mut Vec<u8>) -> Result<(), Refusal>,
-    ) -> Result<Outcome, Refusal> {
+    fn edit(&mut self, key: &Key, event: &'static str, change: impl FnOnce(&mut Vec<u8>)) -> Result<Outcome, Refusal> {
         let record = self.live_kind(key, Kind::String)?;
         let mut text = record.as_deref().map(|record| text_of(record).to_vec()).unwrap_or_default();
-        change(&mut text)?;
+        change(&mut text);
         self.check_made(&text)?;
         let length = text.len() as i64;
         self.write_value(key, record.as_deref(), text.into(), event)?;

@@ -19,14 +19,17 @@ mod travels;
 mod unsettled;
 mod walks;
 
-use super::{Effect, State};
+use super::{Effect, HomeEpochs, State};
 use crate::{
     Answer, Command, Condition, Expiry, Fields, Key, Kind, NamespaceId, Op, Outcome, Owner, Projection, Query, Refusal,
     RegionId, Request, Rules,
+    change_feed::{FeedCursor, FeedId},
+    change_stream::{Absorbed, Piece, Source},
     command::{ExpireCondition, ListEnd, ScoreRules},
     ids::NEVER,
     merge::merge,
     policy::Policy,
+    samples::{command, key, records, set},
     session::{Life, Record},
 };
 use proptest::prelude::*;
@@ -39,21 +42,48 @@ fn rules() -> Rules {
     Policy::default().rules(false)
 }
 
-fn key(id: &str) -> Key {
-    Key::new(NAMESPACE, id.as_bytes()).expect("a good id")
-}
-
 fn bytes(text: &str) -> Box<[u8]> {
     text.as_bytes().into()
 }
 
-fn run(state: &mut State, stamp: u64, id: &str, op: Op) -> Outcome {
-    let command = Command { request: Request::default(), key: key(id), rules: rules(), touched: None, op };
+fn apply(state: &mut State, stamp: u64, command: Command) -> Outcome {
     state.apply(stamp, command, &mut Vec::new())
 }
 
-fn set(value: &str, expiry: Expiry) -> Op {
-    Op::Set { value: bytes(value), expiry, condition: Condition::Always, get: false, owner: None }
+fn run(state: &mut State, stamp: u64, id: &str, op: Op) -> Outcome {
+    apply(state, stamp, command(id, op))
+}
+
+/// The same with the changes that it makes.
+fn run_with_effects(state: &mut State, stamp: u64, id: &str, op: Op) -> (Outcome, Vec<Effect>) {
+    let mut effects = Vec::new();
+    (state.apply(stamp, command(id, op), &mut effects), effects)
+}
+
+/// The state after a restart from a snapshot.
+fn restored(state: &State) -> State {
+    let all = state.records.iter().chain(&state.slots.aside);
+    State::restore(state.meta(), all.map(|(key, record)| (key.clone(), (**record).clone())))
+}
+
+fn cursor(index: usize) -> FeedCursor {
+    FeedCursor { feed: FeedId(1), index: index as u64 }
+}
+
+fn changes(after: usize, next: usize, effects: &[Effect]) -> Piece {
+    let records = effects.iter().map(|effect| (effect.key.clone(), (*effect.record).clone())).collect();
+    Piece::Changes { after: cursor(after), next: cursor(next), records, turned: crate::SlotSet::default() }
+}
+
+fn absorbing(source: Source, as_of: u64, believed: HomeEpochs, piece: Piece) -> Op {
+    Op::Absorb { absorbed: Box::new(Absorbed { source, as_of, believed, piece }) }
+}
+
+/// Creates a session whose login has read this revocation epoch of its user.
+fn create_for(user: &str, revocation_epoch: u64, expiry: Expiry) -> Op {
+    let owner = Some(Box::new(Owner { user: bytes(user), revocation_epoch, labels: BTreeMap::new() }));
+    let fields = Fields::from_pairs([(bytes("a"), bytes("1"))]);
+    Op::Create { kind: Kind::Hash, fields, expiry, absolute_deadline: None, owner }
 }
 
 fn create(expiry: Expiry) -> Op {
@@ -104,10 +134,7 @@ fn an_update_never_creates_and_a_touch_never_revives() {
 fn a_touch_moves_the_idle_deadline_on_and_never_past_the_absolute_one() {
     let mut state = State::new(RegionId(0), 1);
     let rules = Rules { absolute_moves: false, absolute_ms: 1500, ..rules() };
-    let mut with = |stamp, op| {
-        let command = Command { request: Request::default(), key: key("s"), rules, touched: None, op };
-        state.apply(stamp, command, &mut Vec::new())
-    };
+    let mut with = |stamp, op| apply(&mut state, stamp, Command { rules, ..command("s", op) });
     let Outcome::Written { incarnation, version, deadline } = with(T, create(Expiry::After { ms: 1000 })) else {
         panic!("created")
     };
@@ -122,8 +149,7 @@ fn a_touch_moves_the_idle_deadline_on_and_never_past_the_absolute_one() {
 fn what_the_leader_knows_of_a_touch_counts_before_the_operation() {
     let mut state = State::new(RegionId(0), 1);
     run(&mut state, T, "s", create(Expiry::After { ms: 1000 }));
-    let late =
-        |touched| Command { request: Request::default(), key: key("s"), rules: rules(), touched, op: patch("b", "2") };
+    let late = |touched| Command { touched, ..command("s", patch("b", "2")) };
     let mut other = State::new(RegionId(0), 1);
     run(&mut other, T, "s", create(Expiry::After { ms: 1000 }));
     assert_eq!(other.apply(T + 1200, late(None), &mut Vec::new()), Outcome::Refused(Refusal::Gone));
@@ -181,13 +207,12 @@ fn a_repeated_request_answers_the_same_and_changes_nothing() {
     let mut state = State::new(RegionId(0), 1);
     let increment = |sequence, settled| {
         let request = Request { origin: 9, sequence, settled };
-        Command { request, key: key("n"), rules: rules(), touched: None, op: Op::Increment { by: 1 } }
+        Command { request, ..command("n", Op::Increment { by: 1 }) }
     };
     assert_eq!(state.apply(T, increment(1, 1), &mut Vec::new()), Outcome::Count(1));
     assert_eq!(state.apply(T, increment(2, 1), &mut Vec::new()), Outcome::Count(2));
     assert_eq!(state.apply(T, increment(1, 1), &mut Vec::new()), Outcome::Count(1));
-    let records: Vec<_> = state.records(None).map(|(key, record)| (key.clone(), (**record).clone())).collect();
-    let mut state = State::restore(state.meta(), records);
+    let mut state = restored(&state);
     assert_eq!(state.apply(T, increment(2, 1), &mut Vec::new()), Outcome::Count(2), "after a snapshot too");
     assert_eq!(state.apply(T, increment(3, 3), &mut Vec::new()), Outcome::Count(3));
     assert_eq!(state.apply(T, increment(2, 3), &mut Vec::new()), Outcome::Refused(Refusal::Gone), "settled");
@@ -197,10 +222,7 @@ fn a_repeated_request_answers_the_same_and_changes_nothing() {
 #[test]
 fn revoking_ends_a_users_sessions_and_refuses_logins_that_read_the_old_epoch() {
     let mut state = State::new(RegionId(0), 1);
-    let login = |epoch| {
-        let owner = Some(Box::new(Owner { user: bytes("u"), revocation_epoch: epoch, labels: BTreeMap::new() }));
-        Op::Create { kind: Kind::Hash, fields: Fields::new(), expiry: Expiry::Default, absolute_deadline: None, owner }
-    };
+    let login = |epoch| create_for("u", epoch, Expiry::Default);
     run(&mut state, T, "one", login(0));
     run(&mut state, T, "two", login(0));
     run(&mut state, T, "other", create(Expiry::Default));
@@ -253,9 +275,7 @@ fn a_session_that_is_too_large_is_refused_with_its_largest_fields() {
     let mut state = State::new(RegionId(0), 1);
     run(&mut state, T, "s", create(Expiry::Default));
     let rules = Rules { size_bytes_max: 100, ..rules() };
-    let op = patch("big", &"x".repeat(200));
-    let command = Command { request: Request::default(), key: key("s"), rules, touched: None, op };
-    match state.apply(T, command, &mut Vec::new()) {
+    match apply(&mut state, T, Command { rules, ..command("s", patch("big", &"x".repeat(200))) }) {
         Outcome::Refused(Refusal::TooLarge { bytes_max, largest, .. }) => {
             assert_eq!((bytes_max, &*largest[0].0), (100, &b"big"[..]));
         }
@@ -472,9 +492,7 @@ proptest! {
     #[test]
     fn indexes_are_what_the_records_say(history in any_history()) {
         let (state, _, _) = replay(&history);
-        let records: Vec<_> = state.records(None).map(|(key, record)| (key.clone(), (**record).clone())).collect();
-        let again = State::restore(state.meta(), records);
-        prop_assert_eq!(&state.index, &again.index);
+        prop_assert_eq!(&state.index, &restored(&state).index);
     }
 
     #[test]

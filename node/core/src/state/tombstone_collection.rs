@@ -95,14 +95,7 @@ impl State {
     /// Data that was requested at the very stamp of the collection may have been requested before it: then the request
     /// is repeated. In the first release no two entries had the same stamp.
     pub(super) fn may_predate_a_sweep(&self, asked: Stamp) -> bool {
-        match self.edition {
-            Edition::Release => asked < self.swept_at,
-            Edition::Revised
-            | Edition::SecondRelease
-            | Edition::ThirdRelease
-            | Edition::FourthRelease
-            | Edition::Current => asked <= self.swept_at,
-        }
+        if self.edition == Edition::Release { asked < self.swept_at } else { asked <= self.swept_at }
     }
 }
 

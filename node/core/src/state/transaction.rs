@@ -11,10 +11,8 @@ use crate::{
 
 impl ApplyContext<'_> {
     pub(super) fn exec(&mut self, watched: &[(Key, Option<Version>)], steps: Vec<(Key, Op)>) -> Outcome {
-        for (key, version) in watched {
-            if self.live(key).map(|record| record.version) != *version {
-                return Outcome::Nothing;
-            }
+        if !self.are_unchanged(watched) {
+            return Outcome::Nothing;
         }
         let (mut room, is_bounded) = (AnswerRoom::default(), self.state.edition >= Edition::SecondRelease);
         let run = steps.into_iter().map(|(key, op)| {
@@ -28,6 +26,11 @@ impl ApplyContext<'_> {
             outcome
         });
         Outcome::Many(run.collect())
+    }
+
+    /// Whether these sessions still have these versions; `None` stands for no live session.
+    pub(super) fn are_unchanged(&mut self, seen: &[(Key, Option<Version>)]) -> bool {
+        seen.iter().all(|(key, version)| self.live(key).map(|record| record.version) == *version)
     }
 
     pub(super) fn read(&mut self, key: &Key, projection: &Projection) -> Outcome {

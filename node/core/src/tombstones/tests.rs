@@ -4,23 +4,11 @@ mod histories;
 mod world;
 
 use super::*;
-use crate::{Body, Fields, Incarnation, Kind, Used, Version, ids::NEVER};
+use crate::{Incarnation, Version, ids::NEVER, samples::live_record};
 
-fn record(incarnation: Stamp, life: Life, absolute_deadline: Stamp) -> Record {
-    Record {
-        incarnation: Incarnation { stamp: incarnation, region: RegionId(0) },
-        version: Version { epoch: 1, home_epoch: 0, sequence: 1 },
-        home: RegionId(0),
-        kind: Kind::Hash,
-        life: life.into(),
-        written: incarnation,
-        idle_timeout_ms: 0,
-        idle_deadline: NEVER,
-        absolute_deadline,
-        owner: None,
-        body: Body::Hot(Fields::new()),
-        used: Used::default(),
-    }
+fn record(stamp: Stamp, life: Life, absolute_deadline: Stamp) -> Record {
+    let incarnation = Incarnation { stamp, region: RegionId(0) };
+    Record { incarnation, life: life.into(), written: stamp, absolute_deadline, ..live_record() }
 }
 
 const DAY_MS: u64 = 24 * 60 * 60_000;

@@ -3,10 +3,6 @@
 use super::*;
 use crate::ids::NodeId;
 
-const NA: RegionId = RegionId(0);
-const EU: RegionId = RegionId(1);
-const APAC: RegionId = RegionId(2);
-
 /// What a group agrees on first that `by` has founded anew from `state`, while it reaches only `answering`.
 fn anew(state: &ControlState, by: RegionId, answering: &[RegionId]) -> ControlState {
     let answering = answering.iter().copied().collect();
@@ -19,18 +15,9 @@ fn anew(state: &ControlState, by: RegionId, answering: &[RegionId]) -> ControlSt
 
 /// `by` acts for `home` after a person has given it up.
 fn taken_over(mut state: ControlState, home: RegionId, by: RegionId) -> ControlState {
-    let fence = ControlCommand::Fence { region: home, cause: Cause::Operator { force: true }, at: 9 };
-    assert_eq!(state.apply(fence), ControlOutcome::Done);
-    let steps = [
-        Step::Waited { quiet_ms: u64::MAX },
-        Step::Report { region: by, report: Report::new() },
-        Step::Name { successors: Successors::one(by) },
-        Step::Ready { region: by },
-    ];
-    for taken in steps {
-        let command = step(&state, home, taken);
-        assert_eq!(state.apply(command.clone()), ControlOutcome::Done, "{command:?}");
-    }
+    done(&mut state, ControlCommand::Fence { region: home, cause: Cause::Operator { force: true }, at: 9 });
+    gather(&mut state, home, [by]);
+    hand_to(&mut state, home, by);
     assert_eq!(state.regions[&home].holders(), [by].into());
     state
 }
@@ -78,10 +65,7 @@ fn of_two_sides_that_go_on_alone_one_wins_in_everything_that_is_drawn() {
 fn a_handover_begins_again_because_the_other_side_may_complete_it() {
     let mut before = automatic(3);
     before.apply(ControlCommand::Fence { region: NA, cause: Cause::Lost, at: 9 });
-    let waited = step(&before, NA, Step::Waited { quiet_ms: u64::MAX });
-    before.apply(waited);
-    let report = step(&before, NA, Step::Report { region: EU, report: Report::new() });
-    assert_eq!(before.apply(report), ControlOutcome::Done);
+    gather(&mut before, NA, [EU]);
     let after = anew(&before, EU, &[EU]);
     let handover = after.regions[&NA].handover().expect("it is not over");
     assert!(after.regions[&NA].epoch > before.regions[&NA].epoch && handover.reports.is_empty());

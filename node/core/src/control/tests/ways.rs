@@ -2,31 +2,6 @@
 
 use super::*;
 
-const NA: RegionId = RegionId(0);
-const EU: RegionId = RegionId(1);
-const APAC: RegionId = RegionId(2);
-
-fn done(state: &mut ControlState, command: ControlCommand) {
-    assert_eq!(state.apply(command.clone()), ControlOutcome::Done, "{command:?}");
-}
-
-fn refused(state: &mut ControlState, command: ControlCommand) -> ControlRefusal {
-    match state.apply(command) {
-        ControlOutcome::Refused(refusal) => refusal,
-        other => panic!("{other:?}"),
-    }
-}
-
-fn take(state: &mut ControlState, home: RegionId, taken: Step) {
-    let command = step(state, home, taken);
-    done(state, command);
-}
-
-fn refuse(state: &mut ControlState, home: RegionId, taken: Step) -> ControlRefusal {
-    let command = step(state, home, taken);
-    refused(state, command)
-}
-
 fn fence(region: RegionId, cause: Cause) -> ControlCommand {
     ControlCommand::Fence { region, cause, at: AT }
 }
@@ -46,8 +21,7 @@ fn lost() -> ControlState {
     take(&mut state, NA, Step::Waited { quiet_ms: assumed_ms(10_000) });
     take(&mut state, NA, answers(EU, &[(0, 90, 95)]));
     take(&mut state, NA, answers(APAC, &[(0, 93, 93)]));
-    take(&mut state, NA, Step::Name { successors: Successors::one(EU) });
-    take(&mut state, NA, Step::Ready { region: EU });
+    hand_to(&mut state, NA, EU);
     state
 }
 
@@ -106,8 +80,7 @@ fn a_region_that_returns_takes_over_only_when_its_orphans_are_settled() {
     // The region that acted reports itself, so no lease has to be waited out and nothing can be missing.
     take(&mut state, NA, answers(EU, &[(1, 70, 70)]));
     take(&mut state, NA, answers(NA, &[(1, 60, 66)]));
-    take(&mut state, NA, Step::Name { successors: Successors::one(NA) });
-    take(&mut state, NA, Step::Ready { region: NA });
+    hand_to(&mut state, NA, NA);
     let na = &state.regions[&NA];
     assert_eq!((acting(&state, NA), &na.phase, na.orphans), (Some(NA), &Phase::Serving, Some(orphans)));
     assert!(na.cut.is_empty() && na.unheard.is_empty() && !na.diverged);
@@ -129,8 +102,7 @@ fn who_was_lost_while_it_acted_for_another_home_has_to_settle_what_it_wrote() {
         !state.regions[&NA].may_take_in(EU, NA, epoch),
         "it is not known yet who acts, and so not what there is to settle"
     );
-    take(&mut state, NA, Step::Name { successors: Successors::one(NA) });
-    take(&mut state, NA, Step::Ready { region: NA });
+    hand_to(&mut state, NA, NA);
     let na = &state.regions[&NA];
     assert_eq!((&na.phase, na.is_unsettled(EU), na.is_unsettled(APAC)), (&Phase::Serving, true, false));
     assert_eq!([EU, APAC].map(|by| na.may_take_in(by, NA, epoch)), [false, true]);
@@ -183,8 +155,7 @@ fn who_acts_for_others_and_is_lost_leaves_both_homes_to_new_hands() {
                 take(&mut state, home, answers(answering, &[(lost.0, 9, 9)]));
             }
             let heir = RegionId(lost.0 + 1);
-            take(&mut state, home, Step::Name { successors: Successors::one(heir) });
-            take(&mut state, home, Step::Ready { region: heir });
+            hand_to(&mut state, home, heir);
         }
     }
     assert_eq!((acting(&state, NA), acting(&state, EU)), (Some(APAC), Some(APAC)));
@@ -204,8 +175,7 @@ fn an_heir_that_is_lost_before_it_acts_is_replaced_under_the_same_epoch() {
     take(&mut state, NA, Step::Name { successors: Successors::one(EU) });
     done(&mut state, fence(EU, Cause::Lost));
     assert_eq!(refuse(&mut state, NA, Step::Name { successors: Successors::one(EU) }), ControlRefusal::NotAble(EU));
-    take(&mut state, NA, Step::Name { successors: Successors::one(APAC) });
-    take(&mut state, NA, Step::Ready { region: APAC });
+    hand_to(&mut state, NA, APAC);
     assert_eq!(state.acting(NA, Slot::of(b"s")), Some(Acting { region: APAC, epoch }));
     assert_eq!(state.regions[&NA].unheard, BTreeSet::from([EU]), "a write may be known there and nowhere else");
 }
@@ -219,8 +189,7 @@ fn two_regions_are_never_failed_over_without_a_person() {
     done(&mut state, fence(NA, Cause::Operator { force: true }));
     take(&mut state, NA, Step::Waited { quiet_ms: 0 });
     take(&mut state, NA, answers(EU, &[(0, 9, 9)]));
-    take(&mut state, NA, Step::Name { successors: Successors::one(EU) });
-    take(&mut state, NA, Step::Ready { region: EU });
+    hand_to(&mut state, NA, EU);
     assert_eq!(acting(&state, NA), Some(EU));
 }
 

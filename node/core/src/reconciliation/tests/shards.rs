@@ -6,6 +6,7 @@ use crate::{
     Outcome, Refusal, ShardId,
     change_feed::{FeedBounds, FeedCursor, FeedId},
     change_stream::{Absorbed, Source, Span},
+    samples::{command, conflicts},
     state::{Conflict, HomeEpochs, JOURNAL, ORPHANS_PER_APPLY_MAX},
     tombstones::Return,
 };
@@ -17,9 +18,7 @@ const ALL: FeedBounds = FeedBounds { entries_max: usize::MAX, bytes_max: u64::MA
 
 fn run(state: &mut State, request: u64, op: Op) -> Outcome {
     let request = Request { origin: request, sequence: 1, settled: 0 };
-    let rules = Policy::default().rules(false);
-    let stamp = state.last_stamp();
-    state.apply(stamp, Command { request, key: key(0), rules, touched: None, op }, &mut Vec::new())
+    state.apply(state.last_stamp(), Command { request, ..command("a", op) }, &mut Vec::new())
 }
 
 fn copy(from: &State, to: &mut State, replaces: bool) {
@@ -65,15 +64,6 @@ fn tally(outcome: Outcome) -> Tally {
 
 fn sessions(state: &State) -> BTreeMap<Key, Record> {
     records(state).into_iter().filter(|(key, _)| key.namespace() != JOURNAL).collect()
-}
-
-fn conflicts(state: &State) -> Vec<Conflict> {
-    let found = state.conflicts(None, usize::MAX).into_iter();
-    let conflicts = found.map(|(_, key)| match &state.record(&key).expect("listed").body {
-        Body::Hot(fields) => Conflict::from_fields(fields).expect("an entry"),
-        Body::Cold { .. } => panic!("nothing is cold here"),
-    });
-    conflicts.collect()
 }
 
 proptest! {

@@ -1,12 +1,6 @@
 use super::*;
+use crate::control::samples::world;
 use proptest::prelude::*;
-
-/// A world without regions.
-fn world() -> ControlState {
-    let mut world = ControlState::default();
-    assert_eq!(world.apply(ControlCommand::Found { world: 7 }), ControlOutcome::Done);
-    world
-}
 
 fn policy(idle_timeout_ms: u64) -> Policy {
     Policy { idle_timeout_ms, ..Policy::default() }
@@ -62,7 +56,7 @@ fn named(region: &RegionState, name: &str) -> Option<(u32, u64)> {
 
 #[test]
 fn a_region_has_what_the_world_has_and_destroys_what_it_drops() {
-    let (mut region, mut world) = (region(&[]), world());
+    let (mut region, mut world) = (region(&[]), world(0));
     create(&mut world, "shop", policy(1));
     create(&mut world, "blog", policy(2));
     settle(&mut region, &mut world);
@@ -81,7 +75,7 @@ fn a_region_has_what_the_world_has_and_destroys_what_it_drops() {
 
 #[test]
 fn what_comes_late_or_again_changes_nothing() {
-    let (mut region, mut world) = (region(&[]), world());
+    let (mut region, mut world) = (region(&[]), world(0));
     create(&mut world, "shop", policy(1));
     let early = region.next_adoption(&world).expect("news");
     create(&mut world, "blog", policy(2));
@@ -98,7 +92,7 @@ fn what_comes_late_or_again_changes_nothing() {
 
 #[test]
 fn what_a_region_had_of_its_own_becomes_the_worlds() {
-    let (mut na, mut eu, mut world) = (region(&["shop", "blog"]), region(&[]), world());
+    let (mut na, mut eu, mut world) = (region(&["shop", "blog"]), region(&[]), world(0));
     na.apply(RegionCommand::DropNamespace { name: "shop".into() });
     let changed = Policy { password_hash: "hash".into(), database: Some(0), ..policy(7) };
     na.apply(RegionCommand::SetNamespace { name: "default".into(), policy: changed.clone() });
@@ -117,7 +111,7 @@ fn what_a_region_had_of_its_own_becomes_the_worlds() {
 
 #[test]
 fn two_regions_that_had_the_same_have_one_and_what_differs_stays_until_somebody_decides() {
-    let (mut na, mut eu, mut world) = (region(&["shop", "blog"]), region(&["shop", "blog"]), world());
+    let (mut na, mut eu, mut world) = (region(&["shop", "blog"]), region(&["shop", "blog"]), world(0));
     eu.apply(RegionCommand::SetNamespace { name: "blog".into(), policy: policy(8) });
     let changed = |idle_timeout_ms| Policy { database: Some(0), ..policy(idle_timeout_ms) };
     na.apply(RegionCommand::SetNamespace { name: "default".into(), policy: changed(1) });
@@ -160,7 +154,7 @@ fn what_is_in_the_way_stays_until_it_is_dropped() {
         }),
     ];
     for (what, theirs, policy, mut region) in cases {
-        let mut world = world();
+        let mut world = world(0);
         create(&mut world, theirs, policy);
         let own = region.namespaces.values().next_back().expect("one").clone();
         settle(&mut region, &mut world);
@@ -178,7 +172,7 @@ fn what_is_in_the_way_stays_until_it_is_dropped() {
 
 #[test]
 fn what_the_world_has_dropped_is_not_brought_back() {
-    let (mut region, mut world) = (region(&["shop"]), world());
+    let (mut region, mut world) = (region(&["shop"]), world(0));
     create(&mut world, "wiki", policy(1));
     drop_from(&mut world, "wiki");
     settle(&mut region, &mut world);
@@ -192,7 +186,7 @@ proptest! {
     /// with the same number for a namespace mean the same one.
     #[test]
     fn regions_that_join_lose_nothing(na in own(), eu in own(), ops in proptest::collection::vec((0_u8..3, 0_usize..4), 0..8)) {
-        let mut world = world();
+        let mut world = world(0);
         let mut regions = [of(&na), of(&eu)];
         let had: Vec<_> = regions.iter().map(|region| region.namespaces.clone()).collect();
         // The first round adds each region's namespaces, the second adopts those of the other.

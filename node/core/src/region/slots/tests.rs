@@ -1,12 +1,8 @@
 use super::*;
-use crate::region::RegionCommand;
+use crate::{region::RegionCommand, samples::slot};
 
 const FROM: ShardId = ShardId(0);
 const TO: ShardId = ShardId(1);
-
-fn slot(number: u16) -> Slot {
-    Slot::new(number).expect("a slot")
-}
 
 fn set(numbers: &[u16]) -> BTreeSet<Slot> {
     numbers.iter().map(|number| slot(*number)).collect()

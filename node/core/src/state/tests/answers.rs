@@ -7,12 +7,7 @@ use crate::{
 };
 
 fn named(origin: u64, sequence: u64, id: &str, op: Op) -> Command {
-    let request = Request { origin, sequence, settled: 0 };
-    Command { request, key: key(id), rules: rules(), touched: None, op }
-}
-
-fn apply(state: &mut State, stamp: u64, command: Command) -> Outcome {
-    state.apply(stamp, command, &mut Vec::new())
+    Command { request: Request { origin, sequence, settled: 0 }, ..command(id, op) }
 }
 
 #[test]

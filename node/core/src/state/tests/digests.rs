@@ -16,8 +16,7 @@ fn differing(source: &State, follower: &State) -> Vec<Slot> {
 
 /// The follower with one record changed, or removed if `change` returns `None`.
 fn with(follower: &State, key: &Key, change: impl FnOnce(Record) -> Option<Record>) -> State {
-    let mut records: BTreeMap<Key, Record> =
-        follower.records(None).map(|(key, record)| (key.clone(), (**record).clone())).collect();
+    let mut records = records(follower);
     let changed = change(records.remove(key).expect("it is there"));
     records.extend(changed.map(|record| (key.clone(), record)));
     State::restore(follower.meta(), records)

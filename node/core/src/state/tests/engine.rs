@@ -1,7 +1,7 @@
 //! A state whose fields are evicted and loaded again behaves like one that keeps them all in memory.
 
-use super::{T, any_history, bytes, key, patch, replay, run, set};
-use crate::{Body, Command, Expiry, Fields, Key, Record, RegionId, Request, Rules, State, policy::Policy};
+use super::{T, any_history, bytes, command, key, patch, replay, run, set};
+use crate::{Body, Command, Expiry, Fields, Key, Record, RegionId, State};
 use proptest::prelude::*;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -116,11 +116,13 @@ fn fields_that_were_fetched_for_an_earlier_body_are_not_believed() {
     state.take_unsaved();
     state.saved();
     chill(&mut state);
-    let rules: Rules = Policy::default().rules(false);
-    let command = |op| Command { request: Request::default(), key: key("s"), rules, touched: None, op };
-    let needs = state.cold_for_commands([&command(patch("a", "1"))]);
+    let needs = state.cold_for_commands([&command("s", patch("a", "1"))]);
     assert_eq!(needs.len(), 1);
-    assert_eq!(state.cold_for_commands([&command(set("new", Expiry::Default))]), [], "an overwrite needs no fields");
+    assert_eq!(
+        state.cold_for_commands([&command("s", set("new", Expiry::Default))]),
+        [],
+        "an overwrite needs no fields"
+    );
     run(&mut state, T, "s", set("new", Expiry::Default));
     state.take_unsaved();
     state.saved();
@@ -150,14 +152,7 @@ fn what_is_held_stays_however_little_memory_there_is() {
 #[test]
 fn fields_are_loaded_for_a_slot_that_the_same_entry_begins_to_serve() {
     let (mut state, mut shelf, key) = (State::new(RegionId(0), 1), Shelf::default(), key("a"));
-    let rules = Policy::default().rules(false);
-    let count = Command {
-        request: Request::default(),
-        key: key.clone(),
-        rules,
-        touched: None,
-        op: crate::Op::Increment { by: 1 },
-    };
+    let count = command("a", crate::Op::Increment { by: 1 });
     state.apply(T, count.clone(), &mut Vec::new());
     shelf.save(&mut state);
     chill(&mut state);

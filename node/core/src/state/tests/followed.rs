@@ -1,13 +1,13 @@
 //! Cursors cover exactly the slots that their sources had, when slots move on either side.
 
 use super::{
-    streams::{SOURCE, absorb, changes, copy, records_of},
+    streams::{SOURCE, absorb, copy, records_of},
     *,
 };
 use crate::{
     Slot, SlotSet, SlotTable,
-    change_feed::{FeedBounds, FeedCursor, FeedId},
-    change_stream::{Absorbed, Piece, Progress, Source, Span},
+    change_feed::FeedBounds,
+    change_stream::{Progress, Span},
     ids::ShardId,
     slot_move::{SlotMove, SlotRefusal, SlotState, SlotStep},
 };
@@ -30,29 +30,28 @@ fn only(id: &str) -> SlotSet {
 fn followed() -> (State, State, Vec<Effect>) {
     let (mut source, mut follower) = (State::new(SOURCE.region, 1), State::new(HERE, 1));
     for id in ["goes", "stays"] {
-        run(&mut source, T, id, set_op("1"));
+        run(&mut source, T, id, set("1", Expiry::Default));
     }
     copy(&source, &mut follower, T, 0, 9);
-    let mut effects = Vec::new();
-    for id in ["goes", "stays"] {
-        let command =
-            Command { request: Request::default(), key: key(id), rules: rules(), touched: None, op: set_op("2") };
-        source.apply(T + 1, command, &mut effects);
-    }
-    (source, follower, effects)
+    let effects = ["goes", "stays"].map(|id| run_with_effects(&mut source, T + 1, id, set("2", Expiry::Default)).1);
+    (source, follower, effects.concat())
 }
 
-fn set_op(value: &str) -> Op {
-    let (expiry, condition) = (Expiry::Default, Condition::Always);
-    Op::Set { value: value.as_bytes().into(), expiry, condition, get: false, owner: None }
+/// The source's first two changes, after which it has given the slot of `goes` away, or taken it in again.
+fn turning(effects: &[Effect]) -> Piece {
+    let Piece::Changes { after, next, records, .. } = changes(0, 2, effects) else { panic!("changes") };
+    Piece::Changes { after, next, records, turned: only("goes") }
+}
+
+fn incomplete(follower: &State) -> Vec<RegionId> {
+    follower.incomplete_regions().map(|(region, _)| region).collect()
 }
 
 /// A page of some slots, requested at the follower's current cursor.
 fn page(source: &State, at: usize, slots: &SlotSet) -> Piece {
     let span = Span { after: None, until: None, slots: slots.clone() };
     let page = source.copy_page(&span, FeedBounds { entries_max: 9, bytes_max: u64::MAX });
-    let begin = FeedCursor { feed: FeedId(1), index: at as u64 };
-    page.into_piece(begin, span, false)
+    page.into_piece(cursor(at), span, false)
 }
 
 #[test]
@@ -64,11 +63,7 @@ fn a_slot_that_its_source_has_let_go_is_not_told_by_it_any_more() {
     assert_eq!(absorb(&mut follower, T, Piece::Bounded { slots: left.clone() }), Outcome::Count(0));
     let progress = follower.progress(SOURCE);
     assert_eq!((progress.slots.clone(), progress.cursor.map(|cursor| cursor.index)), (left, Some(1)));
-    assert_eq!(
-        follower.incomplete_regions().map(|(region, _)| region).collect::<Vec<_>>(),
-        [SOURCE.region],
-        "nobody is known to speak for it"
-    );
+    assert_eq!(incomplete(&follower), [SOURCE.region], "nobody is known to speak for it");
     assert_eq!(absorb(&mut follower, T, changes(1, 2, &effects[..1])), Outcome::Nothing, "of a slot that was let go");
     assert_eq!(absorb(&mut follower, T, changes(1, 2, &effects[1..])), Outcome::Count(1));
     // The slot's new shard is followed separately; in this test it is the same shard again.
@@ -81,11 +76,10 @@ fn a_slot_that_its_source_has_let_go_is_not_told_by_it_any_more() {
 #[test]
 fn a_slot_that_its_source_let_go_and_took_in_again_is_copied_anew() {
     let (source, mut follower, effects) = followed();
-    let Piece::Changes { after, next, records, .. } = changes(0, 2, &effects) else { panic!("changes") };
-    let piece = Piece::Changes { after, next, records, turned: only("goes") };
+    let piece = turning(&effects);
     assert_eq!(absorb(&mut follower, T, piece), Outcome::Count(2), "what came before that is taken in");
     assert!(!follower.progress(SOURCE).slots.contains(key("goes").slot()));
-    assert_eq!(follower.incomplete_regions().map(|(region, _)| region).collect::<Vec<_>>(), [SOURCE.region]);
+    assert_eq!(incomplete(&follower), [SOURCE.region]);
     assert!(matches!(absorb(&mut follower, T, page(&source, 2, &only("goes"))), Outcome::Count(0)));
     assert!(follower.progress(SOURCE).slots.contains(key("goes").slot()));
     assert_eq!(follower.incomplete_regions().next(), None);
@@ -97,14 +91,9 @@ fn a_slot_that_was_copied_from_who_took_it_in_lacks_nothing_when_who_let_it_go_s
     // This test uses one state for both shards of the source's region, so the new shard sends the same records for
     // the slot as the old one.
     let other = Source { shard: ShardId(9), ..SOURCE };
-    let from_other = |follower: &mut State, piece: Piece| {
-        let believed = [(SOURCE.region, 1)].into();
-        let absorbed = Box::new(Absorbed { source: other, as_of: T, believed, piece });
-        run(follower, T, "absorb", Op::Absorb { absorbed })
-    };
-    assert!(matches!(from_other(&mut follower, page(&source, 0, &only("goes"))), Outcome::Count(_)));
-    let Piece::Changes { after, next, records, .. } = changes(0, 2, &effects) else { panic!("changes") };
-    let piece = Piece::Changes { after, next, records, turned: only("goes") };
+    let copied = absorbing(other, T, source.acts(), page(&source, 0, &only("goes")));
+    assert!(matches!(run(&mut follower, T, "absorb", copied), Outcome::Count(_)));
+    let piece = turning(&effects);
     assert!(matches!(absorb(&mut follower, T, piece), Outcome::Count(_)));
     assert_eq!(follower.incomplete_regions().next(), None);
     assert_eq!(follower.progress(other).slots, only("goes"));
@@ -116,7 +105,7 @@ fn a_copy_that_skips_what_a_source_told_last_of_a_slot_leaves_the_region_behind(
     let anew = page(&source, 2, &only("stays"));
     assert!(matches!(absorb(&mut follower, T, anew), Outcome::Count(_)));
     assert_eq!(follower.progress(SOURCE).slots, only("stays"));
-    assert_eq!(follower.incomplete_regions().map(|(region, _)| region).collect::<Vec<_>>(), [SOURCE.region]);
+    assert_eq!(incomplete(&follower), [SOURCE.region]);
 }
 
 #[test]
@@ -131,25 +120,19 @@ fn what_another_region_told_before_a_slot_came_is_not_counted_on_until_it_was_co
     assert_eq!(follower.served(&SlotTable::even(1), ShardId(0)), all.without(&only("goes")));
     assert_eq!(absorb(&mut follower, T, changes(0, 1, &effects[..1])), Outcome::Nothing, "it is told where it goes");
     assert_eq!(absorb(&mut follower, T, page(&source, 0, &only("goes"))), Outcome::Nothing);
-    let Piece::Changes { after, next, records, .. } = changes(0, 2, &effects[1..]) else { panic!("changes") };
-    let piece = Piece::Changes { after, next, records, turned: only("goes") };
+    let piece = turning(&effects[1..]);
     assert_eq!(absorb(&mut follower, T + 5, piece), Outcome::Count(1));
     assert_eq!(follower.incomplete_regions().next(), None, "it is no business of this shard's any more");
     assert_eq!(step(&mut follower, slot, SlotStep::Thaw { number: 1 }), Outcome::Done);
 
     assert_eq!(follower.served(&SlotTable::even(1), ShardId(0)), all);
-    assert_eq!(
-        follower.incomplete_regions().map(|(region, _)| region).collect::<Vec<_>>(),
-        [SOURCE.region],
-        "it lacks what was told meanwhile"
-    );
+    assert_eq!(incomplete(&follower), [SOURCE.region], "it lacks what was told meanwhile");
     let held = |follower: &mut State| {
         let holders = [SOURCE.region].into();
         run(follower, T, "anywhere", Op::Promise { home: SOURCE.region, epoch: 9, holders });
         follower.rights()[&SOURCE.region].missing_since
     };
-    let mut early =
-        State::restore(follower.meta(), follower.records(None).map(|(key, record)| (key.clone(), (**record).clone())));
+    let mut early = restored(&follower);
     assert_eq!(held(&mut early), Some(T), "what is known to be here is what was when it was frozen");
     assert_eq!(absorb(&mut follower, T + 5, page(&source, 2, &only("goes"))), Outcome::Count(1));
     assert_eq!(follower.incomplete_regions().next(), None);
@@ -222,20 +205,18 @@ fn outlives_a_late_page(planted: bool) -> bool {
     follower.plants.late_pages_drop = planted;
     let slot = only("goes");
     // The source took the slot in (again) behind entry 2, so it is copied from there before anything later is told.
-    let Piece::Changes { after, next, records, .. } = changes(0, 2, &effects) else { panic!("changes") };
-    absorb(&mut follower, T + 1, Piece::Changes { after, next, records, turned: slot.clone() });
+    absorb(&mut follower, T + 1, turning(&effects));
     assert!(!follower.progress(SOURCE).slots.contains(key("goes").slot()));
     let begin = follower.progress(SOURCE).cursor.expect("followed").index as usize;
     let late = page(&source, begin, &slot);
     // Meanwhile the slot has moved on to another shard, which is copied from, and tells of a session that was created since.
     let mut next = State::new(SOURCE.region, 1);
     for id in ["goes", "{goes}new"] {
-        run(&mut next, T + 2, id, set_op("3"));
+        run(&mut next, T + 2, id, set("3", Expiry::Default));
     }
     let other = Source { shard: ShardId(9), ..SOURCE };
-    let piece = page(&next, 0, &slot);
-    let absorbed = Box::new(Absorbed { source: other, as_of: T + 2, believed: [(SOURCE.region, 1)].into(), piece });
-    assert!(matches!(run(&mut follower, T + 2, "absorb", Op::Absorb { absorbed }), Outcome::Count(_)));
+    let copied = absorbing(other, T + 2, next.acts(), page(&next, 0, &slot));
+    assert!(matches!(run(&mut follower, T + 2, "absorb", copied), Outcome::Count(_)));
     assert!(follower.record(&key("{goes}new")).is_some(), "and its region is told so (ack = geo)");
     // The page arrives; then the old shard says for which slots it speaks.
     absorb(&mut follower, T + 3, late);

@@ -10,11 +10,6 @@ fn key_of(namespace: u32, number: u8) -> Key {
     Key::new(NamespaceId(namespace), format!("s{number}").as_bytes()).expect("a good id")
 }
 
-fn does(state: &mut State, stamp: u64, key: Key, op: Op) -> Outcome {
-    let command = Command { request: Request::default(), key, rules: rules(), touched: None, op };
-    state.apply(stamp, command, &mut Vec::new())
-}
-
 /// What happens to a session between two pages.
 #[derive(Clone, Copy, Debug)]
 enum Happens {
@@ -39,7 +34,7 @@ fn happen(state: &mut State, stamp: u64, (namespace, number, happens): (u32, u8,
         Happens::Leaves => Op::Release { to: RegionId(1) },
     };
     // Some operations are on sessions that do not exist, or have moved to another region.
-    drop(does(state, stamp, key_of(namespace, number), op));
+    drop(apply(state, stamp, Command { key: key_of(namespace, number), ..command("any", op) }));
 }
 
 fn at_home(state: &State, wanted: &BTreeSet<u32>) -> BTreeSet<Key> {

@@ -154,11 +154,8 @@ fn a_list_that_has_become_too_large_can_be_emptied() {
         Op::ListPush { elements, end: ListEnd::Tail, only_existing: false }
     };
     run(&mut state, T, "{x}jobs", push(&["1", "2", &"x".repeat(200)]));
-    let mut ask = |op| {
-        let rules = Rules { size_bytes_max: 100, ..rules() };
-        let command = Command { request: Request::default(), key: key("{x}jobs"), rules, touched: None, op };
-        state.apply(T, command, &mut Vec::new())
-    };
+    let rules = Rules { size_bytes_max: 100, ..rules() };
+    let mut ask = |op| apply(&mut state, T, Command { rules, ..command("{x}jobs", op) });
     let shift = Op::ListMove { to: key("{x}taken"), end: ListEnd::Head, to_end: ListEnd::Tail };
     assert_eq!(ask(shift), Outcome::Bytes(bytes("1")));
     assert_eq!(ask(Op::ListPop { count: 1, end: ListEnd::Head }), Outcome::Members(vec![bytes("2")]));
@@ -187,8 +184,7 @@ fn a_list_that_is_too_large_names_the_places_of_its_largest_elements() {
     let elements = vec![bytes("small"), bytes(&"x".repeat(200))];
     let op = Op::ListPush { elements, end: ListEnd::Tail, only_existing: false };
     let rules = Rules { size_bytes_max: 100, ..rules() };
-    let command = Command { request: Request::default(), key: key("l"), rules, touched: None, op };
-    match state.apply(T, command, &mut Vec::new()) {
+    match apply(&mut state, T, Command { rules, ..command("l", op) }) {
         Outcome::Refused(Refusal::TooLarge { largest, .. }) => assert_eq!(&*largest[0].0, b"1"),
         other => panic!("{other:?}"),
     }

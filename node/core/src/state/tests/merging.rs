@@ -28,9 +28,7 @@ proptest! {
     #[test]
     fn copies_that_saw_the_same_changes_agree_with_the_original(history in any_history(), seed in any::<u64>()) {
         let (state, _, effects) = replay(&history);
-        let original: BTreeMap<Key, Record> =
-            state.records(None).map(|(key, record)| (key.clone(), (**record).clone())).collect();
-        prop_assert_eq!(copy_of(&effects, seed), original);
+        prop_assert_eq!(copy_of(&effects, seed), records(&state));
     }
 }
 

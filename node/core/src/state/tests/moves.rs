@@ -70,8 +70,7 @@ fn steps_that_are_repeated_or_late_change_nothing() {
     assert_eq!(get(&two.new, T + 4, "to"), None, "what was destroyed stays so");
     two.settle(&view, true);
     two.put_away(&view);
-    let records: Vec<_> = two.new.records(None).map(|(key, record)| (key.clone(), (**record).clone())).collect();
-    two.new = State::restore(two.new.meta(), records);
+    two.new = restored(&two.new);
     assert_eq!(two.arrive(T + 5, true, &view), Outcome::Count(1), "a step that was held up on its way");
     assert_eq!(get(&two.new, T + 5, "to"), None);
     run(&mut two.new, T + 5 + ANSWER_MS_MAX, "x", Op::Move { step: MoveStep::Close { version: view.version } });

@@ -92,11 +92,7 @@ fn nor_under_one_whose_session_expired_and_left_no_tombstone() {
 fn a_namespace_may_say_the_same_of_other_ids() {
     let refuse = Policy { after_destroy: crate::policy::AfterDestroy::Refuse, ..Policy::default() };
     let mut state = State::new(RegionId(0), 1);
-    let mut ask = |id: &str, op| {
-        let command =
-            Command { request: Request::default(), key: key(id), rules: refuse.rules(false), touched: None, op };
-        state.apply(T, command, &mut Vec::new())
-    };
+    let mut ask = |id: &str, op| apply(&mut state, T, Command { rules: refuse.rules(false), ..command(id, op) });
     ask("s", set("v", Expiry::Default));
     ask("s", Op::Destroy);
     let again = vec![(key("s"), set("again", Expiry::Default))];
@@ -133,8 +129,7 @@ fn commands_of_the_first_release_keep_their_meaning() {
     state.edition = Edition::Release;
     let rules = Rules { minted_ids: Default::default(), ..rules() };
     let op = Op::Exec { watched: Vec::new(), steps: vec![(key(&id), set("again", Expiry::Default))] };
-    let command = Command { request: Request::default(), key: key(&id), rules, touched: None, op };
-    assert_eq!(state.apply(T, command, &mut Vec::new()), Outcome::Many(vec![Outcome::Done]));
+    assert_eq!(apply(&mut state, T, Command { rules, ..command(&id, op) }), Outcome::Many(vec![Outcome::Done]));
 }
 
 #[test]

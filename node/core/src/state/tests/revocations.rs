@@ -39,10 +39,7 @@ fn revoke(state: &mut State, stamp: u64, until: u64) -> u64 {
 }
 
 fn login(state: &mut State, stamp: u64, id: &str, revocation_epoch: u64) -> Outcome {
-    let owner = Some(Box::new(Owner { user: bytes("u"), revocation_epoch, labels: BTreeMap::new() }));
-    let fields = Fields::new();
-    let op = Op::Create { kind: Kind::Hash, fields, expiry: Expiry::Never, absolute_deadline: None, owner };
-    run(state, stamp, id, op)
+    run(state, stamp, id, create_for("u", revocation_epoch, Expiry::Never))
 }
 
 fn login_epoch(state: &State) -> u64 {
@@ -119,10 +116,7 @@ proptest! {
                     let news = known[from].clone();
                     known[to].extend(news);
                 }
-                Step::Restart(at) => {
-                    let records = states[at].records(None).map(|(key, record)| (key.clone(), (**record).clone()));
-                    states[at] = State::restore(states[at].meta(), records.collect::<Vec<_>>());
-                }
+                Step::Restart(at) => states[at] = restored(&states[at]),
             }
         }
         for (from, to) in [(0, 1), (1, 2), (2, 1), (1, 0)] {

@@ -3,12 +3,15 @@
 
 use super::*;
 use crate::{
-    Record, ShardId,
-    change_feed::{FeedBounds, FeedCursor, FeedId},
-    change_stream::{Absorbed, Piece, Source, Span},
-    control::{Cause, ControlCommand, ControlState, Phase, Report, Step, Successors},
+    ShardId,
+    change_feed::FeedBounds,
+    change_stream::Span,
+    control::{
+        Cause, ControlCommand,
+        samples::{onward, world},
+    },
     session::Version,
-    state::{HomeEpochs, Right},
+    state::Right,
 };
 use std::collections::BTreeSet;
 
@@ -38,10 +41,6 @@ fn tell_as_of(state: &mut State, as_of: u64, (from, believed): (RegionId, HomeEp
     outcome
 }
 
-pub(super) fn cursor(index: u64) -> FeedCursor {
-    FeedCursor { feed: FeedId(1), index }
-}
-
 /// Copies everything whose writes `from` orders, in one page.
 pub(super) fn copy(from: &State, to: &mut State, replaces: bool) -> Outcome {
     let span = Span::all_after(None);
@@ -52,20 +51,12 @@ pub(super) fn copy(from: &State, to: &mut State, replaces: bool) -> Outcome {
 }
 
 /// The next changes of `from`, each with its own index.
-pub(super) fn changes(from: u64, effects: &[Effect]) -> Piece {
-    let records = effects.iter().map(|effect| (effect.key.clone(), (*effect.record).clone())).collect();
-    Piece::Changes {
-        after: cursor(from),
-        next: cursor(from + effects.len() as u64),
-        records,
-        turned: crate::SlotSet::default(),
-    }
+pub(super) fn changes(from: usize, effects: &[Effect]) -> Piece {
+    super::changes(from, from + effects.len(), effects)
 }
 
 pub(super) fn does(state: &mut State, stamp: u64, id: &str, op: Op) -> Vec<Effect> {
-    let mut effects = Vec::new();
-    let command = Command { request: Request::default(), key: key(id), rules: rules(), touched: None, op };
-    let outcome = state.apply(stamp, command, &mut effects);
+    let (outcome, mut effects) = run_with_effects(state, stamp, id, op);
     assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
     effects.retain(|effect| effect.told);
     effects
@@ -80,10 +71,6 @@ pub(super) fn held(from: &State, home: RegionId, epoch: u32, since: u64) -> Piec
     assert_eq!(page.until, None);
     let records = page.records.into_iter().map(|(key, record)| (key, (*record).clone())).collect();
     Piece::Held { asked: u64::MAX, home, epoch, records }
-}
-
-pub(super) fn records(state: &State) -> BTreeMap<Key, Record> {
-    state.records(None).map(|(key, record)| (key.clone(), (**record).clone())).collect()
 }
 
 /// Three regions and a session of the first one. The other two have received a different number of its writes.
@@ -208,26 +195,20 @@ fn leaves_late(heir_writes: bool) {
         crate::follow_user::release(&record, AP, 1, 99, T + 5).expect("it goes")
     };
     let released = left(&na);
-    let piece = || Piece::Changes {
-        after: cursor(1),
-        next: cursor(2),
+    let piece = |after| Piece::Changes {
+        after: cursor(after),
+        next: cursor(after + 1),
         records: vec![(key("s"), released.clone())],
         turned: crate::SlotSet::default(),
     };
-    assert_eq!(tell(&mut ap, NA, na.acts(), piece()), fenced(NA, 5), "the new home has promised, too");
+    assert_eq!(tell(&mut ap, NA, na.acts(), piece(1)), fenced(NA, 5), "the new home has promised, too");
     copy(&State::new(AP, 3), &mut eu, false);
-    let piece = Piece::Changes {
-        after: cursor(0),
-        next: cursor(1),
-        records: vec![(key("s"), released.clone())],
-        turned: crate::SlotSet::default(),
-    };
-    assert_eq!(tell(&mut eu, AP, ap.acts(), piece.clone()), fenced(NA, 5), "it may be decided yet");
+    assert_eq!(tell(&mut eu, AP, ap.acts(), piece(0)), fenced(NA, 5), "it may be decided yet");
     run(&mut eu, T + 5, "any", Op::Assume { home: NA, epoch: 5 });
     if heir_writes {
         does(&mut eu, T + 6, "s", set("eu", Expiry::Default));
     }
-    assert_eq!(tell(&mut eu, AP, ap.acts(), piece), Outcome::Count(i64::from(!heir_writes)));
+    assert_eq!(tell(&mut eu, AP, ap.acts(), piece(0)), Outcome::Count(i64::from(!heir_writes)));
     assert_eq!(eu.record(&key("s")).expect("it lives").home, if heir_writes { NA } else { AP });
     run(&mut na, T + 9, "any", promise(NA, 5));
 }
@@ -340,41 +321,11 @@ fn any_acts() -> impl Strategy<Value = Vec<Act>> {
     proptest::collection::vec(act, 0..80)
 }
 
-fn onward(world: &ControlState, home: RegionId, by: RegionId) -> Option<ControlCommand> {
-    let region = &world.regions[&home];
-    let step = match &region.phase {
-        Phase::Serving => return None,
-        Phase::Fenced(_) => Step::Waited { quiet_ms: u64::MAX },
-        Phase::Gathering(handover) if 2 * handover.reports.len() <= 3 => {
-            Step::Report { region: by, report: Report::new() }
-        }
-        Phase::Gathering(_) => Step::Name { successors: Successors::one(by) },
-        Phase::CatchingUp { successors, .. } => Step::Ready { region: successors.of(crate::Slot::of(b"s")) },
-        Phase::Open(_) => Step::Return,
-        Phase::Returning(_) if region.diverged && region.orphans.is_none() => {
-            Step::Settled { by: home, orphans: Default::default() }
-        }
-        Phase::Returning(_) if region.diverged => Step::Reconciled,
-        Phase::Returning(_) => return Some(ControlCommand::Failback { region: home, at: T }),
-    };
-    Some(ControlCommand::Handover { home, epoch: region.epoch, step })
-}
-
-fn world_of_three() -> (ControlState, Vec<State>) {
-    let mut world = ControlState::default();
-    world.apply(ControlCommand::Found { world: 7 });
-    for number in 0..3 {
-        let (region, mark, name) = (RegionId(number), u128::from(number), format!("r{number}"));
-        world.apply(ControlCommand::Join { region, mark, name, entrances: BTreeSet::new(), place: None, voter: None });
-    }
-    let states = world.regions.values().map(|region| State::new(region.id, region.epoch)).collect();
-    (world, states)
-}
-
 proptest! {
     #[test]
     fn for_each_home_and_epoch_one_region_writes_and_no_promise_is_undone(acts in any_acts()) {
-        let (mut world, mut states) = world_of_three();
+        let mut world = world(3);
+        let mut states: Vec<State> = world.regions.values().map(|region| State::new(region.id, region.epoch)).collect();
         let (mut stamp, mut wrote) = (T, BTreeMap::<(RegionId, u32), RegionId>::new());
         for act in acts {
             stamp += 1;
@@ -401,10 +352,7 @@ proptest! {
                 }
                 Act::Write(region, id) => {
                     let state = &mut states[usize::from(region)];
-                    let mut effects = Vec::new();
-                    let (key, op) = (key(&id.to_string()), set("v", Expiry::Default));
-                    let command = Command { request: Request::default(), key, rules: rules(), touched: None, op };
-                    state.apply(stamp, command, &mut effects);
+                    let (_, effects) = run_with_effects(state, stamp, &id.to_string(), set("v", Expiry::Default));
                     for Effect { record, told, .. } in effects {
                         prop_assert!(told);
                         let epoch = state.acts_for(record.home).expect("who writes acts");
@@ -418,7 +366,7 @@ proptest! {
                 }
                 Act::Restart(region) => {
                     let state = &mut states[usize::from(region)];
-                    let again = State::restore(state.meta(), records(state));
+                    let again = restored(state);
                     prop_assert_eq!(again.meta(), state.meta());
                     *state = again;
                 }

@@ -30,11 +30,6 @@ struct Shards {
     wish: MoveGoal,
 }
 
-fn restored(state: &State) -> State {
-    let all = state.records.iter().chain(&state.slots.aside);
-    State::restore(state.meta(), all.map(|(key, record)| (key.clone(), (**record).clone())))
-}
-
 impl Shards {
     fn new() -> Self {
         let [one, other, alone] = [(); 3].map(|()| State::new(RegionId(0), 1));
@@ -146,18 +141,10 @@ impl Shards {
 }
 
 fn ops() -> impl Strategy<Value = Op> {
-    let owner = |user: &str| Owner { user: bytes(user), revocation_epoch: 0, labels: BTreeMap::new() };
-    let create = Op::Create {
-        kind: Kind::Hash,
-        fields: Fields::from_pairs([(bytes("a"), bytes("1"))]),
-        expiry: Expiry::After { ms: 50 },
-        absolute_deadline: None,
-        owner: Some(Box::new(owner("ann"))),
-    };
     prop_oneof![
         Just(set("v", Expiry::After { ms: 30 })),
         Just(set("w", Expiry::Default)),
-        Just(create),
+        Just(create_for("ann", 0, Expiry::After { ms: 50 })),
         Just(patch("b", "2")),
         Just(Op::Touch),
         Just(Op::Destroy),
@@ -275,16 +262,7 @@ fn the_note_of_an_earlier_rename_does_not_replace_that_of_a_later_one_where_its_
 #[test]
 fn what_was_seen_to_be_revoked_stays_so_where_the_revocation_has_not_come_yet() {
     let mut shards = Shards::new();
-    let owner = Owner { user: bytes("ann"), revocation_epoch: 0, labels: BTreeMap::new() };
-    let fields = Fields::from_pairs([(bytes("a"), bytes("1"))]);
-    let create = |owner: &Owner| Op::Create {
-        kind: Kind::Hash,
-        fields: fields.clone(),
-        expiry: Expiry::Default,
-        absolute_deadline: None,
-        owner: Some(Box::new(owner.clone())),
-    };
-    shards.write(0, create(&owner), 10);
+    shards.write(0, create_for("ann", 0, Expiry::Default), 10);
     // No session is destroyed yet: only the epoch ends it.
     let revoke = Op::Revoke { user: bytes("ann"), epoch: 1, count_max: 0 };
     run(&mut shards.both[0], T + 5, "anywhere", revoke.clone());

@@ -1,28 +1,12 @@
 //! A region that follows another has all sessions whose writes that one orders, and does not change them itself.
 
 use super::*;
-use crate::{
-    Record, ShardId,
-    change_feed::{FeedBounds, FeedCursor, FeedId},
-    change_stream::{Absorbed, Piece, Source, Span},
-    state::{Conflict, HomeEpochs},
-};
+use crate::{Record, ShardId, change_feed::FeedBounds, change_stream::Span, samples::conflicts};
 
 pub(super) const SOURCE: Source = Source { region: RegionId(0), shard: ShardId(3) };
 
-fn cursor(index: usize) -> FeedCursor {
-    FeedCursor { feed: FeedId(1), index: index as u64 }
-}
-
 pub(super) fn absorb(state: &mut State, stamp: u64, piece: Piece) -> Outcome {
-    let believed = HomeEpochs::from([(SOURCE.region, 1)]);
-    let absorbed = Box::new(Absorbed { source: SOURCE, as_of: stamp, believed, piece });
-    run(state, stamp, "absorb", Op::Absorb { absorbed })
-}
-
-pub(super) fn changes(after: usize, next: usize, effects: &[Effect]) -> Piece {
-    let records = effects.iter().map(|effect| (effect.key.clone(), (*effect.record).clone())).collect();
-    Piece::Changes { after: cursor(after), next: cursor(next), records, turned: crate::SlotSet::default() }
+    run(state, stamp, "absorb", absorbing(SOURCE, stamp, [(SOURCE.region, 1)].into(), piece))
 }
 
 /// Takes a full copy in pages of `count` records, like a follower.
@@ -83,15 +67,8 @@ proptest! {
 
 #[test]
 fn what_another_region_orders_is_written_there_and_ends_there() {
-    let (mut source, mut effects) = (State::new(RegionId(0), 1), Vec::new());
-    let created = Command {
-        request: Request::default(),
-        key: key("s"),
-        rules: rules(),
-        touched: None,
-        op: create(Expiry::After { ms: 100 }),
-    };
-    source.apply(T, created, &mut effects);
+    let mut source = State::new(RegionId(0), 1);
+    run(&mut source, T, "s", create(Expiry::After { ms: 100 }));
     let mut follower = State::new(RegionId(1), 1);
     copy(&source, &mut follower, T, 1, 10);
     let elsewhere = Outcome::Refused(Refusal::Elsewhere { home: RegionId(0) });
@@ -131,16 +108,13 @@ fn of_two_regions_that_create_one_id_both_keep_the_same_one() {
     absorb(&mut eu, T + 9, page(&na));
     assert_eq!(value(&eu, T + 9, "s").as_deref(), Some("eu"), "the later one");
     let source = Source { region: RegionId(1), ..SOURCE };
-    let absorbed = Box::new(Absorbed { source, as_of: T, believed: eu.acts(), piece: page(&eu) });
-    run(&mut na, T + 9, "absorb", Op::Absorb { absorbed });
+    run(&mut na, T + 9, "absorb", absorbing(source, T, eu.acts(), page(&eu)));
     assert_eq!(value(&na, T + 9, "s").as_deref(), Some("eu"));
     assert_eq!(run(&mut na, T + 10, "s", Op::Destroy), Outcome::Refused(Refusal::Elsewhere { home: RegionId(1) }));
     // The region that orders the remaining session records the other one in the journal, once, and replicates the
     // entry.
     assert_eq!((eu.conflicts(None, 9).len(), na.conflicts(None, 9)), (1, eu.conflicts(None, 9)));
-    let (_, entry) = eu.conflicts(None, 9).remove(0);
-    let crate::Body::Hot(fields) = &eu.record(&entry).expect("listed").body else { panic!("it is cold") };
-    let conflict = Conflict::from_fields(fields).expect("an entry");
+    let conflict = conflicts(&eu).remove(0);
     assert_eq!((conflict.key, conflict.home, conflict.epoch), (key("s"), RegionId(0), 0));
     let lost = conflict.mine.fields.expect("they are nowhere else");
     assert_eq!((lost.get(b""), conflict.theirs.and_then(|theirs| theirs.fields)), (Some(&b"na"[..]), None));

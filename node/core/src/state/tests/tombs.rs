@@ -3,8 +3,7 @@
 use super::*;
 use crate::{
     ShardId,
-    change_feed::{FeedCursor, FeedId},
-    change_stream::{Absorbed, Piece, Source, Span},
+    change_stream::Span,
     reconciliation::Orphaned,
     state::Edition,
     tombstones::{CLOCK_SLACK_MS, Collectable, Return},
@@ -85,18 +84,13 @@ fn those_that_must_stay_keep_none_from_going() {
     }
     run(&mut state, T + 21, "last", create(Expiry::After { ms: 5_000 }));
     let minted = crate::Rules { absolute_ms: 30_000, absolute_moves: false, tombstone_ms: 30_000, ..rules() };
-    let command = |op| Command { request: Request::default(), key: key("short"), rules: minted, touched: None, op };
-    state.apply(T + 22, command(create(Expiry::Default)), &mut Vec::new());
-    state.apply(T + 23, command(Op::Destroy), &mut Vec::new());
+    apply(&mut state, T + 22, Command { rules: minted, ..command("short", create(Expiry::Default)) });
+    apply(&mut state, T + 23, Command { rules: minted, ..command("short", Op::Destroy) });
     let later = T + 23 + rules().tombstone_ms + CLOCK_SLACK_MS;
     run(&mut state, later, "other", Op::Destroy);
     assert!(state.record(&key("short")).is_none(), "its deadline has passed");
     assert!(state.record(&key("id0")).is_some());
-    let again = State::restore(
-        state.meta(),
-        state.records(None).map(|(key, record)| (key.clone(), (**record).clone())).collect::<Vec<_>>(),
-    );
-    assert_eq!(again.index, state.index);
+    assert_eq!(restored(&state).index, state.index);
 }
 
 #[test]
@@ -122,29 +116,14 @@ const SOURCE: Source = Source { region: THERE, shard: ShardId(0) };
 
 /// Applies a piece from the other region.
 fn take_in(state: &mut State, stamp: u64, piece: Piece) -> Outcome {
-    let believed = BTreeMap::from([(THERE, 5)]);
-    run(
-        state,
-        stamp,
-        "any",
-        Op::Absorb { absorbed: Box::new(Absorbed { source: SOURCE, as_of: stamp, believed, piece }) },
-    )
+    run(state, stamp, "any", absorbing(SOURCE, stamp, [(THERE, 5)].into(), piece))
 }
 
 /// The only page of an empty copy that was started at `begin`.
-fn page(asked: u64, begin: u64) -> Piece {
+fn page(asked: u64, begin: usize) -> Piece {
     let (span, homes) = (Span::all_after(None), BTreeMap::from([(THERE, 5)]));
-    let begin = FeedCursor { feed: FeedId(1), index: begin };
-    Piece::Page {
-        asked,
-        begin,
-        span,
-        homes,
-        replaces: false,
-        records: Vec::new(),
-        elsewhere: Vec::new(),
-        held: BTreeMap::new(),
-    }
+    let (records, elsewhere, held) = Default::default();
+    Piece::Page { asked, begin: cursor(begin), span, homes, replaces: false, records, elsewhere, held }
 }
 
 #[test]

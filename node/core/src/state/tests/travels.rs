@@ -1,11 +1,7 @@
 //! Sessions move between home regions, and have exactly one at any time.
 
 use super::*;
-use crate::{
-    ShardId,
-    change_feed::{FeedBounds, FeedCursor, FeedId},
-    change_stream::{Absorbed, Piece, Source, Span},
-};
+use crate::{ShardId, change_feed::FeedBounds, change_stream::Span};
 
 /// Three regions that replicate all changes to each other with any delay.
 struct World {
@@ -15,10 +11,6 @@ struct World {
     /// How many changes each region has received from each other one.
     taken: BTreeMap<(usize, usize), usize>,
     stamp: u64,
-}
-
-fn cursor(index: usize) -> FeedCursor {
-    FeedCursor { feed: FeedId(1), index: index as u64 }
 }
 
 impl World {
@@ -46,8 +38,7 @@ impl World {
 
     fn take(&mut self, by: usize, from: usize, (as_of, piece): (u64, Piece)) {
         let source = Source { region: RegionId(from as u16), shard: ShardId(0) };
-        let absorbed = Absorbed { source, as_of, believed: self.states[from].acts(), piece };
-        let outcome = self.does(by, "absorb", Op::Absorb { absorbed: Box::new(absorbed) });
+        let outcome = self.does(by, "absorb", absorbing(source, as_of, self.states[from].acts(), piece));
         assert!(matches!(outcome, Outcome::Count(_) | Outcome::Nothing), "{outcome:?}");
     }
 
@@ -64,17 +55,14 @@ impl World {
         let some: Vec<(u64, Effect)> = self.told[from].iter().skip(begun).take(count).cloned().collect();
         let end = begun + some.len();
         let as_of = some.last().map_or(0, |(stamp, _)| *stamp);
-        let records = some.into_iter().map(|(_, effect)| (effect.key, (*effect.record).clone())).collect();
-        let turned = crate::SlotSet::default();
-        self.take(by, from, (as_of, Piece::Changes { after: cursor(begun), next: cursor(end), records, turned }));
+        let effects: Vec<Effect> = some.into_iter().map(|(_, effect)| effect).collect();
+        self.take(by, from, (as_of, changes(begun, end, &effects)));
         self.taken.insert((by, from), end);
     }
 
     fn does(&mut self, region: usize, id: &str, op: Op) -> Outcome {
         self.stamp += 1;
-        let mut effects = Vec::new();
-        let command = Command { request: Request::default(), key: key(id), rules: rules(), touched: None, op };
-        let outcome = self.states[region].apply(self.stamp, command, &mut effects);
+        let (outcome, mut effects) = run_with_effects(&mut self.states[region], self.stamp, id, op);
         effects.retain(|effect| effect.told);
         self.told[region].extend(effects.into_iter().map(|effect| (self.stamp, effect)));
         outcome
@@ -145,8 +133,7 @@ fn a_session_that_went_before_anybody_followed_comes_with_the_copy() {
     let page = from.copy_page(&span, FeedBounds { entries_max: 9, bytes_max: 1 << 20 });
     let piece = page.into_piece(cursor(1), span, false);
     let source = Source { region: RegionId(0), shard: ShardId(0) };
-    let absorbed = Absorbed { source, as_of: T, believed: from.acts(), piece };
-    assert_eq!(run(&mut to, T, "any", Op::Absorb { absorbed: Box::new(absorbed) }), Outcome::Count(1));
+    assert_eq!(run(&mut to, T, "any", absorbing(source, T, from.acts(), piece)), Outcome::Count(1));
     assert_eq!(run(&mut to, T + 2, "s", set("w", Expiry::Default)), Outcome::Done);
     assert_eq!(value(&to, T + 2, "s").as_deref(), Some("w"));
 }
@@ -186,8 +173,7 @@ fn a_request_that_came_before_its_session_is_done_when_it_is_asked_again() {
     world.pull(1, 0, 1);
     let ask = |state: &mut State| {
         let request = Request { origin: 9, sequence: 1, settled: 1 };
-        let (key, op) = (key("s"), Op::Increment { by: 1 });
-        state.apply(T, Command { request, key, rules: rules(), touched: None, op }, &mut Vec::new())
+        apply(state, T, Command { request, ..command("s", Op::Increment { by: 1 }) })
     };
     assert_eq!(ask(&mut world.states[1]), Outcome::Refused(Refusal::Elsewhere { home: RegionId(0) }));
     world.does(0, "s", Op::Release { to: RegionId(1) });
@@ -221,20 +207,18 @@ fn a_session_does_not_go_while_an_answer_may_be_asked_for_again() {
     let mut state = State::new(RegionId(0), 1);
     let asks = |state: &mut State, sequence, settled| {
         let request = Request { origin: 9, sequence, settled };
-        let (key, op) = (key("s"), Op::Increment { by: 1 });
-        state.apply(T, Command { request, key, rules: rules(), touched: None, op }, &mut Vec::new())
+        apply(state, T, Command { request, ..command("s", Op::Increment { by: 1 }) })
     };
     assert_eq!(asks(&mut state, 1, 1), Outcome::Count(1));
     let release = || Op::Release { to: RegionId(1) };
     assert_eq!(run(&mut state, T, "s", release()), Outcome::Refused(Refusal::Busy));
-    let records: Vec<_> = state.records(None).map(|(key, record)| (key.clone(), (**record).clone())).collect();
-    let mut again = State::restore(state.meta(), records);
+    let mut again = restored(&state);
     assert_eq!(run(&mut again, T, "s", release()), Outcome::Refused(Refusal::Busy));
     assert_eq!((state.askers(key("s").slot()), state.askers(key("other").slot())), (vec![9], vec![]));
     // The sender's next request says what it has received; so does a delayed copy of an old request, which has no
     // other effect.
     let request = Request { origin: 9, sequence: 0, settled: 2 };
-    let late = Command { request, key: key("s"), rules: rules(), touched: None, op: Op::Destroy };
+    let late = Command { request, ..command("s", Op::Destroy) };
     assert_eq!(state.apply(T, late, &mut Vec::new()), Outcome::Refused(Refusal::Gone));
     assert_eq!(value(&state, T, "s").as_deref(), Some("1"));
     assert!(state.askers(key("s").slot()).is_empty());

@@ -2,14 +2,15 @@
 //! once.
 
 use super::{
-    rights::{ALL, AP, EU, NA, changes, copy, does, fenced, held, parted, parted_acting, promise, records, tell},
+    rights::{ALL, AP, EU, NA, changes, copy, does, fenced, held, parted, parted_acting, promise, tell},
     *,
 };
 use crate::{
-    Body, Record,
+    Record,
     change_stream::Span,
     reconciliation::{Orphaned, Tally},
-    state::{Conflict, Edition, HomeEpochs, JOURNAL},
+    samples::conflicts,
+    state::{Edition, JOURNAL},
     tombstones::Return,
 };
 use std::collections::BTreeSet;
@@ -114,8 +115,7 @@ fn what_a_region_wrote_is_settled_once_somebody_acts_however_often_it_asked_befo
     let mut settle = |stamp| {
         let request = Request { origin: 9, sequence: 1, settled: 0 };
         let op = Op::Settle { by: NA, home: NA, epoch: 2, how: Return::Merge, orphans: vec![orphan.clone()] };
-        let command = Command { request, key: key("s"), rules: rules(), touched: None, op };
-        let outcome = eu.apply(stamp, command, &mut Vec::new());
+        let outcome = apply(&mut eu, stamp, Command { request, ..command("s", op) });
         run(&mut eu, stamp, "any", Op::Assume { home: NA, epoch: 5 });
         outcome
     };
@@ -125,16 +125,22 @@ fn what_a_region_wrote_is_settled_once_somebody_acts_however_often_it_asked_befo
     assert_eq!(settle(T + 9), settled, "and counted once");
 }
 
+/// The first region gives its session to the third one, which writes to it. The second one hears of neither.
+fn taken_in_beyond_the_cut() -> (State, State, Vec<Effect>) {
+    let [mut na, mut eu, mut ap] = [NA, EU, AP].map(|region| State::new(region, 1 + u32::from(region.0)));
+    run(&mut na, T, "s", set("old", Expiry::Default));
+    copy(&na, &mut eu, false);
+    copy(&na, &mut ap, false);
+    let told = does(&mut na, T + 5, "s", Op::Release { to: AP });
+    assert_eq!(tell(&mut ap, NA, na.acts(), changes(0, &told)), Outcome::Count(1));
+    let written = does(&mut ap, T + 6, "s", set("ap", Expiry::Default));
+    (eu, ap, written)
+}
+
 #[test]
 fn a_session_that_was_taken_in_beyond_the_cut_is_settled_by_the_heir() {
     for heir_writes in [false, true] {
-        let [mut na, mut eu, mut ap] = [NA, EU, AP].map(|region| State::new(region, 1 + u32::from(region.0)));
-        run(&mut na, T, "s", set("old", Expiry::Default));
-        copy(&na, &mut eu, false);
-        copy(&na, &mut ap, false);
-        let told = does(&mut na, T + 5, "s", Op::Release { to: AP });
-        assert_eq!(tell(&mut ap, NA, na.acts(), changes(0, &told)), Outcome::Count(1));
-        let written = does(&mut ap, T + 6, "s", set("ap", Expiry::Default));
+        let (mut eu, mut ap, written) = taken_in_beyond_the_cut();
         assert_eq!(written[0].record.home, AP);
         // No region that answered had received this write.
         run(&mut eu, T + 9, "any", promise(NA, 5));
@@ -148,10 +154,7 @@ fn a_session_that_was_taken_in_beyond_the_cut_is_settled_by_the_heir() {
             |(key, record): (Key, std::sync::Arc<Record>)| Orphaned { key, mine: (*record).clone(), base: None };
         let orphans: Vec<Orphaned> = held.into_iter().map(orphan).collect();
         assert_eq!(orphans.len(), 1);
-        let settle = Op::Settle { by: NA, home: NA, epoch: 5, how: Return::Merge, orphans };
-        let mut effects = Vec::new();
-        let command = Command { request: Request::default(), key: key("s"), rules: rules(), touched: None, op: settle };
-        let Outcome::Settled(tally) = eu.apply(T + 11, command, &mut effects) else { panic!("it acts") };
+        let (tally, effects) = settles(&mut eu, T + 11, NA, orphans);
         assert_eq!((tally.fast_forwarded, tally.journaled), if heir_writes { (0, 1) } else { (1, 0) });
         copy(&State::new(EU, 2), &mut ap, false);
         if heir_writes {
@@ -175,21 +178,14 @@ fn orphans(state: &State, home: RegionId, epoch: u32, since: u64) -> Vec<Orphane
 }
 
 fn settles(heir: &mut State, stamp: u64, home: RegionId, orphans: Vec<Orphaned>) -> (Tally, Vec<Effect>) {
-    let mut effects = Vec::new();
     let op = Op::Settle { by: NA, home, epoch: 5, how: Return::Merge, orphans };
-    let command = Command { request: Request::default(), key: key("s"), rules: rules(), touched: None, op };
-    let Outcome::Settled(tally) = heir.apply(stamp, command, &mut effects) else { panic!("it acts") };
+    let (Outcome::Settled(tally), effects) = run_with_effects(heir, stamp, "s", op) else { panic!("it acts") };
     (tally, effects)
 }
 
 /// The values that lost, by the journal of this region.
 fn lost(state: &State) -> Vec<String> {
-    let found = state.conflicts(None, usize::MAX).into_iter();
-    let conflicts = found.map(|(_, key)| match &state.record(&key).expect("listed").body {
-        Body::Hot(fields) => Conflict::from_fields(fields).expect("an entry"),
-        Body::Cold { .. } => panic!("nothing is cold here"),
-    });
-    let losers = conflicts.map(|conflict| {
+    let losers = conflicts(state).into_iter().map(|conflict| {
         let (mine, theirs) = (conflict.is_mine_kept(), conflict.theirs.clone());
         let loser = if mine { theirs.expect("it lost") } else { conflict.mine };
         String::from_utf8_lossy(loser.fields.expect("written down").get(b"").unwrap_or_default()).into_owned()
@@ -208,7 +204,7 @@ fn what_was_written_before_a_session_was_given_away_beyond_the_cut_is_settled_to
             does(&mut eu, T + 8, "s", set("since", Expiry::Default));
         }
         run(&mut na, T + 9, "any", Op::Promise { home: NA, epoch: 5, holders: BTreeSet::new() });
-        let mut na = State::restore(na.meta(), records(&na));
+        let mut na = restored(&na);
         let left = orphans(&na, NA, 5, T + 5);
         assert_eq!(left.iter().map(|orphan| &orphan.key).collect::<Vec<_>>(), [&key("s")]);
         let (tally, told) = settles(&mut eu, T + 10, NA, left);
@@ -273,28 +269,15 @@ fn a_region_that_goes_on_writing_to_what_it_was_given_keeps_no_other_waiting() {
 #[test]
 fn two_regions_that_both_order_a_session_agree_when_they_hear_of_each_other() {
     for heir_writes in [false, true] {
-        let [mut na, mut eu, mut ap] = [NA, EU, AP].map(|region| State::new(region, 1 + u32::from(region.0)));
-        run(&mut na, T, "s", set("old", Expiry::Default));
-        copy(&na, &mut eu, false);
-        copy(&na, &mut ap, false);
-        let told = does(&mut na, T + 5, "s", Op::Release { to: AP });
-        assert_eq!(tell(&mut ap, NA, na.acts(), changes(0, &told)), Outcome::Count(1));
-        let of_ap = does(&mut ap, T + 6, "s", set("ap", Expiry::Default));
+        let (mut eu, mut ap, of_ap) = taken_in_beyond_the_cut();
         run(&mut eu, T + 9, "any", promise(NA, 5));
         run(&mut eu, T + 9, "any", Op::Assume { home: NA, epoch: 5 });
         let of_eu = if heir_writes { does(&mut eu, T + 10, "s", set("eu", Expiry::Default)) } else { Vec::new() };
         copy(&State::new(AP, 3), &mut eu, false);
         copy(&State::new(EU, 2), &mut ap, false);
-        let mut effects = Vec::new();
-        let absorbed = crate::change_stream::Absorbed {
-            source: crate::change_stream::Source { region: AP, shard: crate::ShardId(0) },
-            as_of: T,
-            believed: ap.acts(),
-            piece: changes(0, &of_ap),
-        };
-        let op = Op::Absorb { absorbed: Box::new(absorbed) };
-        let command = Command { request: Request::default(), key: key("s"), rules: rules(), touched: None, op };
-        assert_eq!(eu.apply(T + 11, command, &mut effects), Outcome::Count(i64::from(!heir_writes)));
+        let op = absorbing(Source { region: AP, shard: crate::ShardId(0) }, T, ap.acts(), changes(0, &of_ap));
+        let (outcome, effects) = run_with_effects(&mut eu, T + 11, "s", op);
+        assert_eq!(outcome, Outcome::Count(i64::from(!heir_writes)));
         assert!(effects.iter().all(|effect| effect.told), "its followers believe only who acts");
         assert_eq!(tell(&mut ap, EU, eu.acts(), changes(0, &of_eu)), Outcome::Count(i64::from(heir_writes)));
         let last = if heir_writes { "eu" } else { "ap" };

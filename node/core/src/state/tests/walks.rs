@@ -163,9 +163,7 @@ fn a_revoked_user_is_gone_at_once_although_sessions_are_destroyed_step_by_step()
         run(&mut state, T + 2, left[2], login("u", "guest", 5, Expiry::Default)),
         Outcome::Written { .. }
     ));
-    let records: Vec<_> = state.records(None).map(|(key, record)| (key.clone(), (**record).clone())).collect();
-    let restored = State::restore(state.meta(), records);
-    assert_eq!(restored.leftovers().collect::<Vec<_>>(), [(NAMESPACE, &b"u"[..], 5)]);
+    assert_eq!(restored(&state).leftovers().collect::<Vec<_>>(), [(NAMESPACE, &b"u"[..], 5)]);
     for expected in [30, 30, 7, 0] {
         assert_eq!(run(&mut state, T + 3, "x", revoke.clone()), Outcome::Count(expected));
     }
