@@ -1,7 +1,8 @@
 //! The applications of `deploy/examples`: their packages, their processes, and what they want Sojourn to know.
 
+pub use crate::process::run;
 use crate::process::{Child, Launch, Region, Request, free_addresses, tool, wait_until, workspace};
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use parking_lot::Mutex;
 use sojourn_gateway::http::api::{Change, Namespace};
 use std::{
@@ -72,17 +73,6 @@ pub fn install(directory: &Path, locked: &str, steps: &[(&OsStr, &[&str])]) -> a
         run(Command::new(program).args(*arguments).current_dir(directory))?;
     }
     Ok(fs::write(stamp, wanted)?)
-}
-
-/// Runs a program to its end; what it printed.
-///
-/// # Errors
-/// It fails; the text has what it said.
-pub fn run(command: &mut Command) -> anyhow::Result<String> {
-    let output = command.output().with_context(|| format!("cannot run {command:?}"))?;
-    let [out, complaint] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
-    ensure!(output.status.success(), "{command:?} ends with {}:\n{out}{complaint}", output.status);
-    Ok(out)
 }
 
 /// Starts an application, which learns from `PORT` where to listen and shows that address when it does.

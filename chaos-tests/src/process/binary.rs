@@ -1,5 +1,6 @@
-//! Finds the programs that are run: our own, never a stale one, and those of others.
+//! Finds the `sojourn` that is run, and never a stale one.
 
+use super::workspace;
 use anyhow::{Context, bail};
 use std::{
     env, fs,
@@ -43,11 +44,6 @@ impl Profile {
             Self::Dist => "dist",
         }
     }
-}
-
-/// The workspace that this crate was built from.
-pub fn workspace() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().map(Path::to_owned).unwrap_or_default()
 }
 
 /// The `sojourn` binary, at least as new as its sources: the one that `SOJOURN_BIN` names, or the workspace's own, built
@@ -109,13 +105,4 @@ fn sources_changed() -> anyhow::Result<SystemTime> {
         }
     }
     Ok(newest)
-}
-
-/// Another's program: from the folder that `SOJOURN_PEERS` names (default `target/peers`), from `PATH`, or from where
-/// Debian puts servers.
-pub fn tool(name: &str) -> Option<PathBuf> {
-    let own = env::var_os("SOJOURN_PEERS").map_or_else(|| workspace().join("target/peers"), PathBuf::from);
-    let path = env::var_os("PATH").unwrap_or_default();
-    let places = std::iter::once(own).chain(env::split_paths(&path)).chain(["/usr/sbin".into(), "/usr/bin".into()]);
-    places.map(|place| place.join(name)).find(|program| program.is_file())
 }

@@ -1,24 +1,15 @@
-//! Real processes: servers that are started, watched, hurt and always ended.
-//!
-//! Nothing started here outlives this process: a [`Child`] is killed when it is dropped, and the kernel kills it when this
-//! process dies in any other way.
+//! Regions and worlds of real processes: nodes that are started, watched, hurt and always ended.
 
 mod binary;
-mod child;
-mod http;
-mod ports;
-mod probe;
 mod region;
 mod secured;
-mod usage;
 mod world;
 
-pub use binary::{Profile, sojourn_binary, tool, workspace};
-pub use child::{Child, Launch};
-pub use http::{Request, Response, http_get};
-pub use ports::free_addresses;
-pub use probe::{until_done, wait_until};
+pub use binary::{Profile, sojourn_binary};
 pub use region::{Lead, Node, Region, RegionOptions};
 pub use secured::{PASSWORD, SecuredRegion, USER};
-pub use usage::{Usage, context_switches, cpu_times, forget_peak, usage};
+pub use sojourn_test_kit::{
+    Child, Launch, PATIENCE, Request, Response, Usage, context_switches, cpu_times, forget_peak, free_addresses,
+    http_get, required, run, servers, tool, until_done, usage, wait_until, workspace,
+};
 pub use world::{World, WorldOptions};

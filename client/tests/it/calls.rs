@@ -261,7 +261,7 @@ const OPEN_SESAME: &str = "pbkdf2-sha256$1$\
 #[tokio::test]
 async fn namespaces_open_to_their_password_only() {
     let region = shared().await;
-    region.namespace("locked", Policy { password_hash: OPEN_SESAME.to_owned(), ..Policy::default() }).await;
+    region.create_namespace("locked", Policy { password_hash: OPEN_SESAME.to_owned(), ..Policy::default() }).await;
     let locked = |password: Option<&str>| {
         let builder = region.builder("locked");
         let builder = match password {

@@ -31,8 +31,8 @@ async fn count_up(client: Client, id: SessionId, stop: Arc<AtomicBool>) -> u64 {
 
 #[tokio::test]
 async fn every_acknowledged_count_is_found_while_nodes_die_and_return() {
-    let mut region = Region::start("counting", 4).await;
-    region.namespace("c", Policy::default()).await;
+    let mut region = Region::start_sharded(4).await;
+    region.create_namespace("c", Policy::default()).await;
     let client = region.builder("c").deadline(SOON).connect().await.expect("connected");
     let stop = Arc::new(AtomicBool::new(false));
     let mut counters = Vec::new();
@@ -79,8 +79,8 @@ async fn created(region: &Region, node: usize, create: &v1::CreateRequest) -> v1
 
 #[tokio::test]
 async fn a_repeated_create_is_the_same_session_through_every_node_and_leader() {
-    let mut region = Region::start("repeated", 1).await;
-    region.namespace("r", Policy::default()).await;
+    let mut region = Region::start_sharded(1).await;
+    region.create_namespace("r", Policy::default()).await;
     let client = region.builder("r").connect().await.expect("connected");
     let topology = raw::client(&region, 0).await.topology(request("r", v1::TopologyRequest {})).await;
     let create = v1::CreateRequest {
@@ -117,8 +117,8 @@ async fn a_repeated_create_is_the_same_session_through_every_node_and_leader() {
 
 #[tokio::test]
 async fn without_a_quorum_calls_end_by_their_deadline_and_go_on_when_it_is_back() {
-    let mut region = Region::start("quorum", 1).await;
-    region.namespace("q", Policy::default()).await;
+    let mut region = Region::start_sharded(1).await;
+    region.create_namespace("q", Policy::default()).await;
     let hasty = connect_hasty(region.builder("q").deadline(Duration::from_secs(1))).await;
     let patient = region.builder("q").connect().await.expect("connected");
     let id = patient.create(NewSession::new().field("a", "1")).await.expect("created").id;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 #[tokio::test]
 async fn a_login_is_done_in_one_call_or_not_at_all() {
     let region = shared().await;
-    region.namespace("logins", Policy::default()).await;
+    region.create_namespace("logins", Policy::default()).await;
     let calls = Arc::new(Mutex::new(Vec::new()));
     let heard = Arc::clone(&calls);
     let observe = move |call: &Call<'_>| heard.lock().push((call.name, call.tries, call.error.is_some()));

@@ -11,8 +11,6 @@ mod namespaces;
 mod near;
 mod outage;
 mod pipeline;
-#[path = "../../../node/tests/it/ports.rs"]
-mod ports;
 mod raw;
 mod region;
 mod regions;
@@ -20,8 +18,6 @@ mod shifts;
 mod stores;
 mod tokens;
 mod travel;
-#[path = "../../../node/tests/it/unsynced.rs"]
-mod unsynced;
 mod visits;
 mod watching;
 mod web;

@@ -7,6 +7,7 @@ use sojourn_core::{
     policy::Policy,
     region::{DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_NAME, RegionCommand, RegionOutcome, RegionRefusal},
 };
+use sojourn_test_kit::eventually;
 use std::{
     sync::LazyLock,
     time::{Duration, Instant},
@@ -19,7 +20,7 @@ const HEARD_MAX: Duration = Duration::from_secs(3);
 
 #[tokio::test]
 async fn a_namespace_of_one_region_is_there_in_all() {
-    let [mut na, mut eu, mut apac] = Region::start_world("namespaces", [("na", 2), ("eu", 1), ("apac", 1)]).await;
+    let [mut na, mut eu, mut apac] = Region::start_world([("na", 2), ("eu", 1), ("apac", 1)]).await;
 
     let shop = created_here_it_is_used_there(&na, [&eu, &apac]).await;
     changed_there_it_is_changed_here(&na, &apac).await;
@@ -61,7 +62,7 @@ fn policy(idle_timeout_ms: u64) -> Policy {
 }
 
 async fn created_here_it_is_used_there(na: &Region, others: [&Region; 2]) -> NamespaceId {
-    na.namespace("shop", policy(3_600_000)).await;
+    na.create_namespace("shop", policy(3_600_000)).await;
     let shop = na.state().namespace("shop").expect("known where it was created");
     for region in others {
         region.until(|state| state.namespace("shop") == Ok(shop)).await;
@@ -103,42 +104,38 @@ async fn changed_there_it_is_changed_here(na: &Region, apac: &Region) {
 }
 
 async fn dropped_anywhere_it_is_gone_everywhere(regions: [&Region; 3], shop: NamespaceId) {
-    let began = Instant::now();
-    while regions.iter().any(|region| region.sessions(shop) == 0) {
-        assert!(began.elapsed() < SOON, "there are sessions to destroy, or copies of them");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("there are sessions to destroy, or copies of them", async || {
+        regions.iter().all(|region| region.sessions(shop) > 0)
+    })
+    .await;
     let [_, eu, _] = regions;
     eu.change(RegionCommand::DropNamespace { name: "shop".to_owned() }).await;
     for region in regions {
         region.until(|state| state.namespace("shop").is_err() && state.adopted.dropped.is_empty()).await;
         assert!(region.redis(0, &[AUTH])[0].starts_with("-"), "nobody gets in any more");
     }
-    let began = Instant::now();
-    while regions.iter().any(|region| region.sessions(shop) > 0) {
-        assert!(began.elapsed() < SOON, "its sessions are destroyed in time");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    regions[2].namespace("shop", policy(1)).await;
+    eventually("its sessions are destroyed in time", async || regions.iter().all(|region| region.sessions(shop) == 0))
+        .await;
+    regions[2].create_namespace("shop", policy(1)).await;
     let anew = regions[2].state().namespace("shop").expect("created anew");
     assert!(anew > shop, "its number is not used again");
 }
 
 #[tokio::test]
 async fn what_a_region_had_before_it_joined_becomes_the_worlds() {
-    let [mut na, mut eu] = Region::prepare_world("joining", [("na", 1), ("eu", 1)]);
+    let [mut na, mut eu] = Region::prepare_world([("na", 1), ("eu", 1)]);
     let others = [na.part_from_world(), eu.part_from_world()];
     na.revive_all().await;
     na.until_ready().await;
-    na.namespace("shop", policy(5)).await;
+    na.create_namespace("shop", policy(5)).await;
     na.stop_all().await;
     eu.revive_all().await;
     eu.until_ready().await;
     let default = Policy { database: Some(0), idle_timeout_ms: 7, ..Policy::default() };
     eu.change(RegionCommand::SetNamespace { name: DEFAULT_NAMESPACE_NAME.to_owned(), policy: default.clone() }).await;
-    eu.namespace("wiki", Policy { idle_timeout_ms: 1, ..Policy::default() }).await;
+    eu.create_namespace("wiki", Policy { idle_timeout_ms: 1, ..Policy::default() }).await;
     eu.change(RegionCommand::DropNamespace { name: "wiki".to_owned() }).await;
-    eu.namespace("blog", Policy { idle_timeout_ms: 2, ..Policy::default() }).await;
+    eu.create_namespace("blog", Policy { idle_timeout_ms: 2, ..Policy::default() }).await;
     eu.stop_all().await;
 
     na.join_world(&others[0]);

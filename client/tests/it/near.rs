@@ -4,6 +4,7 @@ use crate::region::{Region, SOON, connect_hasty, shared};
 use futures::future::join;
 use sojourn_client::{Call, Client, Error, NewSession, Patch, Session, SessionId};
 use sojourn_core::policy::Policy;
+use sojourn_test_kit::eventually;
 use std::{
     sync::{
         Arc,
@@ -27,16 +28,12 @@ async fn get(client: &Client, id: &SessionId) -> Option<Session> {
 
 /// Reads until the answer comes from the cache: then it has an age, which an answer of the session's home has not.
 async fn until_kept(client: &Client, id: &SessionId) {
-    let began = Instant::now();
-    while get(client, id).await.expect("it lives").age_ms == 0 {
-        assert!(began.elapsed() < SOON, "it is kept in time");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    eventually("it is kept in time", async || get(client, id).await.expect("it lives").age_ms > 0).await;
 }
 
 #[tokio::test]
 async fn a_near_cache_forgets_what_changes_elsewhere() {
-    let mut region = Region::start("near", 2).await;
+    let mut region = Region::start_sharded(2).await;
     let builder = region.builder("default").deadline(Duration::from_secs(5));
     let near = connect_hasty(builder.near_cache(1 << 20, 10 * SOON)).await;
     let other = region.builder("default").connect().await.expect("connected");
@@ -45,10 +42,10 @@ async fn a_near_cache_forgets_what_changes_elsewhere() {
         until_kept(&near, &id).await;
         let count = count.to_string();
         other.patch(&id, Patch::new().set("a", &count)).await.expect("patched");
-        let began = Instant::now();
-        while get(&near, &id).await.expect("it lives").text("a") != Some(count.as_str()) {
-            assert!(began.elapsed() < SOON, "the change is told in time");
-        }
+        eventually("the change is told in time", async || {
+            get(&near, &id).await.expect("it lives").text("a") == Some(count.as_str())
+        })
+        .await;
     }
     until_kept(&near, &id).await;
     let began = Instant::now();
@@ -62,26 +59,19 @@ async fn a_near_cache_forgets_what_changes_elsewhere() {
     assert_eq!(region.redis(0, &["SET {r}:old old", "SET {r}:new new"]), ["+OK", "+OK"]);
     until_kept(&near, &place).await;
     region.redis(0, &["RENAME {r}:new {r}:old"]);
-    let began = Instant::now();
-    while get(&near, &place).await.expect("it lives").text("") != Some("new") {
-        assert!(began.elapsed() < SOON, "the other session is told in time");
-    }
+    eventually("the other session is told in time", async || {
+        get(&near, &place).await.expect("it lives").text("") == Some("new")
+    })
+    .await;
 
     until_kept(&near, &id).await;
     other.revoke("ada").await.expect("revoked");
-    let began = Instant::now();
-    while get(&near, &id).await.is_some() {
-        assert!(began.elapsed() < SOON, "the end is told in time");
-    }
+    eventually("the end is told in time", async || get(&near, &id).await.is_none()).await;
 
     let id = other.create(NewSession::new()).await.expect("created").id;
     until_kept(&near, &id).await;
     region.kill_all();
-    let began = Instant::now();
-    while near.get(&id).await.is_ok() {
-        assert!(began.elapsed() < SOON, "silence ends the cache in time");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("silence ends the cache in time", async || near.get(&id).await.is_err()).await;
     let silent = near.get(&id).await;
     assert!(matches!(silent, Err(Error::Unavailable { .. })), "{silent:?}");
 }
@@ -89,7 +79,7 @@ async fn a_near_cache_forgets_what_changes_elsewhere() {
 #[tokio::test]
 async fn a_near_cache_keeps_what_its_application_changes_and_nobody_else() {
     let region = shared().await;
-    region.namespace("own", Policy::default()).await;
+    region.create_namespace("own", Policy::default()).await;
     let asked = Arc::new(AtomicU32::new(0));
     let counted = Arc::clone(&asked);
     let count_reads = move |call: &Call<'_>| {

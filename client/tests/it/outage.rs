@@ -36,7 +36,7 @@ async fn choose(session: Session) -> Result<String, SessionError> {
 
 #[tokio::test]
 async fn without_a_store_an_application_says_so_or_goes_on() {
-    let mut region = Region::start("outage", 1).await;
+    let mut region = Region::start_sharded(1).await;
     let client = connect_hasty(region.builder("default").deadline(Duration::from_secs(2))).await;
     let layer = SojournLayer::new(client).without_https();
     let degraded = |recovery| {
@@ -101,7 +101,7 @@ async fn without_a_store_an_application_says_so_or_goes_on() {
 
 #[tokio::test]
 async fn visitors_of_a_lost_region_stay_logged_in_and_keep_their_carts() {
-    let [mut na, eu] = Region::start_world("lost-home", [("na", 2), ("eu", 1)]).await;
+    let [mut na, eu] = Region::start_world([("na", 2), ("eu", 1)]).await;
     let client = connect_hasty(Client::builder([na.address(0), eu.address(0)]).deadline(crate::region::SOON)).await;
     let in_na = na.builder("default").connect().await.expect("connected");
     let mut visitor = Browser::new(&app(SojournLayer::new(in_na).without_https()));

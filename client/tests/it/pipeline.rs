@@ -15,7 +15,7 @@ use tonic::{Code, Status};
 /// Sends calls in messages of two, and returns the answers in the order of the calls.
 async fn exchange(calls: Vec<v1::Call>) -> Vec<Result<Response, Status>> {
     let region = shared().await;
-    region.namespace("pipeline", Policy::default()).await;
+    region.create_namespace("pipeline", Policy::default()).await;
     let calls = calls.into_iter().enumerate().map(|(at, call)| v1::Call { id: at as u64, ..call });
     let calls: Vec<v1::Call> = calls.collect();
     let messages: Vec<_> = calls.chunks(2).map(|calls| v1::PipelineRequest { calls: calls.to_vec() }).collect();

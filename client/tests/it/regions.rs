@@ -37,7 +37,7 @@ async fn until_told(region: &Region, other: &str) {
 
 #[tokio::test]
 async fn a_client_goes_on_in_the_next_region_and_comes_back() {
-    let [mut na, eu] = Region::start_two("nearest").await;
+    let [mut na, eu] = Region::start_two().await;
     until_told(&na, "eu").await;
     let client = Client::builder([na.address(0)]).deadline(SOON).connect().await.expect("connected");
     let began = Instant::now();
@@ -63,7 +63,7 @@ async fn a_client_goes_on_in_the_next_region_and_comes_back() {
     until_at(&client, "na").await;
 
     // One node alone answers, but cannot do what is asked.
-    na.stop(1..3).await;
+    na.stop_nodes(1..3).await;
     let id = client.create(NewSession::new().field("a", "1")).await.expect("created in the next region").id;
     assert!(eu.orders(id.expose()).await);
     until_at(&client, "eu").await;

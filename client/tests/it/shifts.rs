@@ -6,6 +6,7 @@ use crate::{
 };
 use sojourn_client::{NewSession, SessionId};
 use sojourn_core::{ShardId, Slot, region::RegionCommand};
+use sojourn_test_kit::eventually;
 use std::{
     sync::{
         Arc,
@@ -24,7 +25,7 @@ async fn shift(region: &Region, slot: Slot, shards: u32) {
 
 #[tokio::test]
 async fn slots_move_in_both_regions_while_their_sessions_are_used_from_both() {
-    let [na, eu] = Region::start_two("shifts").await;
+    let [na, eu] = Region::start_two().await;
     let connect = async |region: &Region| region.builder("default").deadline(SOON).connect().await.expect("connected");
     let clients = [connect(&na).await, connect(&eu).await];
     let ids = ["{shifts}na", "{shifts}eu", "{shifts}ended", "stays"].map(SessionId::new);
@@ -65,20 +66,16 @@ async fn slots_move_in_both_regions_while_their_sessions_are_used_from_both() {
     for client in &clients {
         for (id, total) in ids.iter().zip(&total) {
             let total = total.load(Ordering::Relaxed).to_string();
-            let began = Instant::now();
-            while client.get(id).await.expect("read").expect("it lives").text("count") != Some(&*total) {
-                assert!(began.elapsed() < SOON, "all counts arrive");
-            }
+            eventually("all counts arrive", async || {
+                client.get(id).await.expect("read").expect("it lives").text("count") == Some(&*total)
+            })
+            .await;
         }
         assert_eq!(client.get(&ids[2]).await, Ok(None));
     }
     // Each follows whoever serves the slot in the other one: a copy is there again without being asked for.
     for (region, id) in [(&na, &ids[1]), (&eu, &ids[0])] {
-        let began = Instant::now();
-        while !region.has_copy(id.expose()) {
-            assert!(began.elapsed() < SOON, "the copy comes in time");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        eventually("the copy comes in time", async || region.has_copy(id.expose())).await;
     }
     assert_eq!((na.mended(), eu.mended()), (0, 0), "no copy differed");
 }

@@ -13,7 +13,7 @@ const STALE_AFTER: Duration = Duration::from_millis(1_100);
 
 #[tokio::test]
 async fn whoever_passes_a_token_along_never_sees_less() {
-    let [mut na, eu, apac] = Region::start_world("tokens", [("na", 2), ("eu", 3), ("apac", 1)]).await;
+    let [mut na, eu, apac] = Region::start_world([("na", 2), ("eu", 3), ("apac", 1)]).await;
     let clients = [connect(&na).await, connect(&eu).await, connect(&apac).await];
 
     for home in 0..3 {

@@ -9,6 +9,7 @@ use sojourn_core::{
     policy::Policy,
     region::{DEFAULT_NAMESPACE_NAME, RegionCommand},
 };
+use sojourn_test_kit::eventually;
 use std::{
     sync::{
         Arc,
@@ -30,7 +31,7 @@ fn id(name: &str) -> SessionId {
 
 #[tokio::test]
 async fn sessions_move_while_they_are_used() {
-    let [mut na, eu, apac] = Region::start_world("travel", [("na", 2), ("eu", 3), ("apac", 1)]).await;
+    let [mut na, eu, apac] = Region::start_world([("na", 2), ("eu", 3), ("apac", 1)]).await;
     let clients = [connect(&na).await, connect(&eu).await, connect(&apac).await];
     no_count_is_lost_and_no_read_goes_back([&na, &eu, &apac], &clients).await;
     what_is_over_does_not_come_back([&na, &eu, &apac], &clients).await;
@@ -122,10 +123,10 @@ async fn no_count_is_lost_and_no_read_goes_back(regions: [&Region; 3], clients: 
     let total = total.load(Ordering::Relaxed).to_string();
     for client in clients {
         // Also who has not seen what the others were told last.
-        let began = Instant::now();
-        while client.get(&counted).await.expect("read").expect("it lives").text("count") != Some(&*total) {
-            assert!(began.elapsed() < SOON, "all counts arrive");
-        }
+        eventually("all counts arrive", async || {
+            client.get(&counted).await.expect("read").expect("it lives").text("count") == Some(&*total)
+        })
+        .await;
     }
     assert_eq!(found(regions[2], &counted, RegionId(1)).await, Ok(Moved::AtHome));
 }
@@ -140,10 +141,8 @@ async fn what_is_over_does_not_come_back(regions: [&Region; 3], clients: &[Clien
             tokio::join!(regions[2].move_session(ended.expose(), RegionId(to)), asked.destroy(&ended));
         assert_eq!(destroyed, Ok(true), "{moved:?}");
         for client in clients {
-            let began = Instant::now();
-            while client.get(&ended).await.expect("read").is_some() {
-                assert!(began.elapsed() < SOON, "it is over everywhere in time");
-            }
+            eventually("it is over everywhere in time", async || client.get(&ended).await.expect("read").is_none())
+                .await;
         }
         assert_eq!(found(regions[0], &ended, RegionId(2)).await, Err(NotMoved::Gone));
         for client in clients {

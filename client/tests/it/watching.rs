@@ -95,8 +95,8 @@ async fn told_once(stream: &mut Stream, written: BTreeSet<Bytes>) -> Bytes {
 
 #[tokio::test]
 async fn a_watch_goes_on_through_the_death_of_leaders_and_of_its_own_node() {
-    let mut region = Region::start("watching", 2).await;
-    region.namespace("w", Policy::default()).await;
+    let mut region = Region::start_sharded(2).await;
+    region.create_namespace("w", Policy::default()).await;
     let client = region.builder("w").connect().await.expect("connected");
     let leader = region.leader(0);
     // Two shards have two leaders at most.

@@ -160,7 +160,7 @@ async fn a_session_begins_with_its_first_value_and_the_browser_is_told_only_news
 #[tokio::test]
 async fn requests_at_the_same_time_lose_nothing() {
     let region = shared().await;
-    region.namespace("parallel", Policy::default()).await;
+    region.create_namespace("parallel", Policy::default()).await;
     // On a busy machine, the last of so many waits for long.
     let client = region.builder("parallel").deadline(SOON).connect().await.expect("connected");
     let mut browser = Browser::new(&app(SojournLayer::new(client.clone())));

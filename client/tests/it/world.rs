@@ -4,11 +4,12 @@ use crate::region::{Region, SOON};
 use sojourn_client::{Error, NewSession, Patch, Put, SessionId};
 use sojourn_cluster::region::admin::bulk::BulkOutcome;
 use sojourn_core::RegionId;
+use sojourn_test_kit::eventually;
 use std::time::{Duration, Instant};
 
 #[tokio::test]
 async fn sessions_of_one_region_are_used_and_ended_from_the_other() {
-    let [na, eu] = Region::start_two("world").await;
+    let [na, eu] = Region::start_two().await;
     let connect = async |region: &Region| region.builder("default").deadline(SOON).connect().await.expect("connected");
     let (in_na, in_eu) = (connect(&na).await, connect(&eu).await);
 
@@ -73,16 +74,15 @@ async fn sessions_of_one_region_are_used_and_ended_from_the_other() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     in_eu.clear().await.expect("cleared");
-    let began = Instant::now();
-    while in_na.count(Default::default()).await.expect("counted").sessions != 0 {
-        assert!(began.elapsed() < SOON, "both regions let all go in time");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    eventually("both regions let all go in time", async || {
+        in_na.count(Default::default()).await.expect("counted").sessions == 0
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn a_copy_that_was_lost_is_noticed_and_taken_anew() {
-    let [na, eu] = Region::start_two("digests").await;
+    let [na, eu] = Region::start_two().await;
     let in_na = na.builder("default").deadline(SOON).connect().await.expect("connected");
     let mut sessions = Vec::new();
     for number in 0..30 {
@@ -100,19 +100,9 @@ async fn a_copy_that_was_lost_is_noticed_and_taken_anew() {
     assert!(sessions.iter().all(|id| eu.has_copy(id.expose())));
 }
 
-/// Waits until something holds.
-async fn until(what: &str, holds: impl AsyncFn() -> bool) {
-    let began = Instant::now();
-    while !holds().await {
-        assert!(began.elapsed() < SOON, "{what}, in time");
-        // Nothing of it is an event of this test's.
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
-
 #[tokio::test]
 async fn tombstones_go_once_all_regions_know_of_them_and_not_before() {
-    let [na, mut eu] = Region::start_two("tombstones").await;
+    let [na, mut eu] = Region::start_two().await;
     let hold = async |na: &Region, eu: &Region| (na.tombstones().await, eu.tombstones().await) == (Some(1), Some(1));
     // A retry may still ask for this one.
     na.end_one(b"lasting", 60 * 60_000).await;
@@ -120,14 +110,14 @@ async fn tombstones_go_once_all_regions_know_of_them_and_not_before() {
         let region = if number % 2 == 0 { &na } else { &eu };
         region.end_one(format!("brief{number}").as_bytes(), 1).await;
     }
-    until("both regions forget all others", async || hold(&na, &eu).await).await;
+    eventually("both regions forget all others", async || hold(&na, &eu).await).await;
 
     eu.stop_all().await;
     for number in 0..20 {
         na.end_one(format!("alone{number}").as_bytes(), 1).await;
     }
     let (ended, left) = na.sweeps();
-    until("it is asked in vain", async || na.sweeps().1 >= left + 3).await;
+    eventually("it is asked in vain", async || na.sweeps().1 >= left + 3).await;
     let (began, mut held) = (Instant::now(), None);
     while held.is_none() {
         assert!(began.elapsed() < SOON, "all shards say it in time");
@@ -135,7 +125,7 @@ async fn tombstones_go_once_all_regions_know_of_them_and_not_before() {
     }
     assert_eq!((held, na.sweeps().0), (Some(21), ended), "a region is away");
     eu.revive_all().await;
-    until("both regions forget all others again", async || hold(&na, &eu).await).await;
+    eventually("both regions forget all others again", async || hold(&na, &eu).await).await;
     let lives = |region: &Region| (0..20).any(|number| region.has_copy(format!("alone{number}").as_bytes()));
     assert!(!lives(&na) && !lives(&eu));
 }

@@ -8,7 +8,9 @@ async fn a_wrong_port_names_the_right_one() {
     let region = shared().await;
     let right = region.address(0);
     let port = format!("at port {}", right.rsplit(':').next().expect("a port"));
-    for (wrong, clients) in region.other_addresses(0).into_iter().zip(["Redis clients", "HTTP"]) {
+    for (wrong, clients) in
+        [region.resp(0), region.http(0)].map(|address| address.to_string()).into_iter().zip(["Redis clients", "HTTP"])
+    {
         // A look at the port may take too long on a busy machine.
         let connect = async || Client::builder([&wrong]).deadline(SOON / 10).connect().await.err();
         let mut refused = connect().await;

@@ -1,9 +1,7 @@
 //! Writes that wait for another region (`ack = "geo"`), with real processes that are frozen and killed.
 
-use super::{
-    dev::{World, until},
-    ports::free_ports,
-};
+use super::dev::World;
+use sojourn_test_kit::{free_ports, until};
 use std::time::{Duration, Instant};
 
 /// Where the Redis port of node `node` of a region is, from the first port on.

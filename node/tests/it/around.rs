@@ -1,15 +1,12 @@
 //! What goes on around a node: signals, supervisors, Sentinel and cluster clients.
 
-use crate::{
-    dev::{World, until, until_seen},
-    ports::free_ports,
-};
+use crate::dev::World;
 use rustix::process::{Pid, Signal, kill_process};
+use sojourn_test_kit::{free_ports, until, until_seen};
 use std::{
     collections::BTreeSet,
     io::{BufRead, BufReader, Write},
     net::TcpStream,
-    process::Command,
     time::{Duration, Instant},
 };
 
@@ -82,7 +79,7 @@ fn no_second_node_may_stop(world: &World<'_>) {
 #[test]
 fn in_cluster_mode_each_key_counts_at_one_node() {
     let directory = tempfile::tempdir().expect("a directory");
-    let mut dev = Command::new(env!("CARGO_BIN_EXE_sojourn"));
+    let mut dev = crate::sojourn();
     dev.env("SOJOURN_RESP_CLUSTER", "true");
     let world = World::start_in(dev, free_ports(100), directory.path(), &["--regions", "na"]);
     for key in 0..20 {

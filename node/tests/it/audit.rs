@@ -1,16 +1,14 @@
 //! The audit log of running nodes: what people ask for is in it, without ids, and nothing is done that is not.
 
-use crate::{
-    dev::{Said, World, until},
-    ports::free_ports,
-};
+use crate::dev::World;
 use serde_json::Value;
+use sojourn_test_kit::{Attended, Said, free_ports, until};
 use std::{
     fs,
     io::{BufRead, BufReader},
     os::unix::fs::symlink,
     path::Path,
-    process::{Command, Stdio},
+    process::Stdio,
 };
 
 /// Nobody may find these in the log.
@@ -127,15 +125,13 @@ fn lines_of_all_nodes_come_in_one_order_and_can_be_checked(world: &World<'_>, di
 }
 
 fn new_lines_are_followed(world: &World<'_>) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_sojourn"));
+    let mut command = crate::sojourn();
     command.args(["audit", "show", "--follow", "--node", &format!("127.0.0.1:{}", world.base_port + 2)]);
-    let mut following = command.stdout(Stdio::piped()).spawn().expect("started");
-    let mut lines = BufReader::new(following.stdout.take().expect("piped")).lines().map_while(Result::ok);
+    let mut following = Attended::start(command.stdout(Stdio::piped()));
+    let mut lines = BufReader::new(following.0.stdout.take().expect("piped")).lines().map_while(Result::ok);
     assert!(lines.by_ref().any(|line| line.contains("namespace.create")), "what is there comes first");
     world.done(&["cluster", "rebalance", "--limit", "0"]);
     assert!(lines.by_ref().any(|line| line.contains("rebalance.set")), "then what happens");
-    following.kill().expect("ended");
-    following.wait().expect("ended");
 }
 
 fn a_changed_line_is_found(world: &World<'_>, log: &Path) {

@@ -1,42 +1,29 @@
 //! One file that a person writes for a whole region, as an editor on Windows saves it: what the commands say about it, and that the
 //! nodes found their region by it.
 
-use crate::{ports::free_ports, process::until_ready, wire};
+use crate::{process::until_ready, wire};
+use sojourn_test_kit::{Attended, Said, free_ports, said};
 use std::{
     fs,
     net::SocketAddr,
     path::Path,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
 };
 
 const NAMES: [&str; 3] = ["na-1", "na-2", "na-3"];
 const PORTS_PER_NODE: u16 = 4;
 
-/// Nodes that end with this value.
-struct Nodes(Vec<Child>);
-
-impl Drop for Nodes {
-    fn drop(&mut self) {
-        for node in &mut self.0 {
-            // It may have ended by itself.
-            let _ = node.kill();
-            let _ = node.wait();
-        }
-    }
-}
-
 fn sojourn(name: Option<&str>) -> Command {
-    let mut program = Command::new(env!("CARGO_BIN_EXE_sojourn"));
+    let mut program = crate::sojourn();
     program.env_remove("SOJOURN_NODE_NAME");
     program.envs(name.map(|name| ("SOJOURN_NODE_NAME", name)));
     program
 }
 
 /// The exit code of a command, and what it said.
-fn told(mut program: Command) -> (Option<i32>, String) {
-    let output = program.output().expect("it runs");
-    let said = [output.stdout, output.stderr].concat();
-    (output.status.code(), String::from_utf8_lossy(&said).into_owned())
+fn told(mut program: Command) -> (i32, String) {
+    let Said { code, out, err } = said(&mut program);
+    (code, out + &err)
 }
 
 /// Its ports are next to each other: for nodes, Redis clients, gRPC clients and HTTP.
@@ -63,20 +50,20 @@ async fn nodes_found_a_region_by_one_file() {
         told(program)
     };
     let (code, said) = ask(Some("na-2"), &["check"]);
-    assert!(code == Some(0) && said.contains("na-2 of region na"), "{said}");
+    assert!(code == 0 && said.contains("na-2 of region na"), "{said}");
     let (code, said) = ask(None, &["check"]);
-    assert!(code == Some(1) && said.contains("say which of the members this node is: na-1, na-2, na-3"), "{said}");
+    assert!(code == 1 && said.contains("say which of the members this node is: na-1, na-2, na-3"), "{said}");
     let (code, said) = ask(Some("na-2"), &["show", "--effective"]);
     let listens = format!("# resp = \"127.0.0.1:{}\"\n", first + PORTS_PER_NODE + 1);
-    assert!(code == Some(0) && said.contains(&listens), "{said}");
+    assert!(code == 0 && said.contains(&listens), "{said}");
     assert!(said.contains("name = \"na-2\" # SOJOURN_NODE_NAME\n") && said.contains("node.toml:2\n"), "{said}");
 
     let start = |name: &&str| {
         let mut program = sojourn(Some(*name));
         program.arg("serve").arg("--config").arg(&file).arg("--node-data-dir").arg(directory.path().join(name));
-        program.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("sojourn starts")
+        Attended::start(program.stdout(Stdio::null()).stderr(Stdio::null()))
     };
-    let _nodes = Nodes(NAMES.iter().map(start).collect());
+    let _nodes = NAMES.each_ref().map(start);
     let resp = |at: u16| SocketAddr::from(([127, 0, 0, 1], first + PORTS_PER_NODE * at + 1));
     for at in 0..3 {
         until_ready(resp(at)).await;

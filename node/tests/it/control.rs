@@ -1,10 +1,8 @@
 //! Three regions of real processes agree on who acts for whom.
 
-use super::{
-    dev::{World, until},
-    ports::free_ports,
-};
+use super::dev::World;
 use serde_json::Value;
+use sojourn_test_kit::{free_ports, until};
 use std::{
     io::{Read, Write},
     net::TcpStream,

@@ -1,12 +1,9 @@
 //! The dashboard in a real browser, before a real world of which nodes are killed.
 
-use crate::{
-    dev::{World, http_get, until, until_seen},
-    ports::free_ports,
-};
-use serde_json::Value;
+use crate::dev::World;
+use sojourn_test_kit::{free_ports, required, said, until};
 use std::{
-    env, fs,
+    fs,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -14,24 +11,9 @@ use std::{
 /// The files that click, and what they need of npm.
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/browser");
 
-/// What `GET path` answers, once it can be answered.
-fn json(world: &World<'_>, path: &str) -> Value {
-    let mut found = Value::Null;
-    until_seen(path, || {
-        let answer = http_get(world.base_port + 2, path).expect("answered");
-        let (head, body) = answer.split_once("\r\n\r\n").expect("a body");
-        if !head.starts_with("HTTP/1.1 200") {
-            return Err(answer);
-        }
-        found = serde_json::from_str(body).expect("JSON");
-        Ok(())
-    });
-    found
-}
-
 #[test]
 fn somebody_who_is_woken_sees_what_is_wrong_and_mends_it() {
-    let Some([node, npm, chromium]) = programs(["node", "npm", "chromium"]) else { return };
+    let [Some(node), Some(npm), Some(chromium)] = ["node", "npm", "chromium"].map(required) else { return };
     let scripts = installed(&npm);
     let directory = tempfile::tempdir().expect("a directory");
     let world = World::start_with(free_ports(100), directory.path(), &["--regions", "na"]);
@@ -45,38 +27,20 @@ fn somebody_who_is_woken_sees_what_is_wrong_and_mends_it() {
     }
 
     // Followers learn a moment later what a leader has acknowledged.
-    until("all sessions are counted", || json(&world, "/v1/stats")["sessions"] == 4);
-    let stats = json(&world, "/v1/stats");
+    until("all sessions are counted", || world.get("/v1/stats")["sessions"] == 4);
+    let stats = world.get("/v1/stats");
     let own = &stats["nodes"]["na-0"];
     assert_eq!(own["operations"]["set"]["ok"], 4, "{stats}");
     assert!(stats["average_bytes"].as_u64() > Some(10) && own["writes"]["p99_ms"].is_f64(), "{stats}");
     until("the figures are in the history", || {
-        let hour = json(&world, "/v1/stats/history?span=hour");
+        let hour = world.get("/v1/stats/history?span=hour");
         hour["figures"]["sessions"].as_array().expect("values").contains(&4.0.into())
     });
 
     let mut clicks = Command::new(node);
     clicks.arg(scripts.join("dashboard.mjs")).env("CHROMIUM", chromium).env("DATA_DIR", directory.path());
-    clicks
-        .env("SOJOURN", env!("CARGO_BIN_EXE_sojourn"))
-        .env("PAGE", format!("http://127.0.0.1:{}", world.base_port + 2));
-    let output = clicks.output().expect("ran");
-    let [out, err] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
-    assert!(output.status.success(), "after these steps:\n{out}\n{err}");
-    eprint!("{out}");
-}
-
-/// Where these programs are. Without one the test is skipped, except under CI.
-fn programs<const N: usize>(names: [&str; N]) -> Option<[PathBuf; N]> {
-    let path = env::var_os("PATH").unwrap_or_default();
-    let find = |name: &str| env::split_paths(&path).map(|directory| directory.join(name)).find(|file| file.is_file());
-    let found = names.map(find);
-    if let Some(missing) = found.iter().position(Option::is_none) {
-        eprintln!("skipped: {} is not installed", names[missing]);
-        assert!(env::var_os("CI").is_none(), "{} is not installed", names[missing]);
-        return None;
-    }
-    Some(found.map(Option::unwrap_or_default))
+    clicks.env("SOJOURN", crate::program()).env("PAGE", format!("http://127.0.0.1:{}", world.base_port + 2));
+    eprint!("{}", said(&mut clicks).done());
 }
 
 /// Copies the scripts to where their packages may be put, and installs these if others are there.
@@ -94,8 +58,7 @@ fn installed(npm: &Path) -> PathBuf {
     if fs::read(&stamp).is_ok_and(|installed| installed == wanted) {
         return to;
     }
-    let output = Command::new(npm).args(["ci", "--no-audit", "--no-fund"]).current_dir(&to).output().expect("ran");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    said(Command::new(npm).args(["ci", "--no-audit", "--no-fund"]).current_dir(&to)).done();
     fs::write(stamp, wanted).expect("written");
     to
 }

@@ -1,21 +1,16 @@
 //! `sojourn dev` and the admin commands as people type them: real processes, killed for real.
 
-use crate::ports::free_ports;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
+use sojourn_test_kit::{Attended, PATIENCE, Request, Response, Said, free_ports, said, until, until_seen};
 use std::{
-    io::{BufRead, BufReader, Read, Write},
+    io::{BufRead, BufReader, Write},
     net::TcpStream,
     path::Path,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     time::{Duration, Instant},
 };
-
-pub const SOJOURN: &str = env!("CARGO_BIN_EXE_sojourn");
-
-/// How long something that must happen may take on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
 
 /// For how long a node may refuse for now, on a busy machine.
 const REFUSED_MAX: Duration = Duration::from_secs(60);
@@ -28,17 +23,9 @@ const AGAIN: [&str; 4] = ["again", "no leader", "have not all met", "did not ans
 
 /// A running `sojourn dev`.
 pub struct World<'a> {
-    process: Child,
+    process: Attended,
     pub base_port: u16,
     data_dir: &'a Path,
-}
-
-/// What a command said.
-#[derive(Debug)]
-pub struct Said {
-    pub code: i32,
-    pub out: String,
-    pub err: String,
 }
 
 impl<'a> World<'a> {
@@ -49,14 +36,14 @@ impl<'a> World<'a> {
 
     /// As [`World::start`], with more arguments.
     pub fn start_with(base_port: u16, data_dir: &'a Path, more: &[&str]) -> Self {
-        Self::start_in(Command::new(SOJOURN), base_port, data_dir, more)
+        Self::start_in(crate::sojourn(), base_port, data_dir, more)
     }
 
     /// As [`World::start_with`], by a command that has the environment of the nodes.
     pub fn start_in(mut command: Command, base_port: u16, data_dir: &'a Path, more: &[&str]) -> Self {
         command.args(["dev", "--base-port", &base_port.to_string(), "--data-dir"]).arg(data_dir).args(more);
-        let mut process = command.stdout(Stdio::piped()).spawn().expect("started");
-        let mut lines = BufReader::new(process.stdout.take().expect("piped")).lines();
+        let mut process = Attended::start(command.stdout(Stdio::piped()));
+        let mut lines = BufReader::new(process.0.stdout.take().expect("piped")).lines();
         let ready = lines.by_ref().map_while(Result::ok).any(|line| line == "Ctrl-C ends all of it.");
         assert!(ready, "dev ended before it was ready");
         // What it says later must not fill the pipe.
@@ -67,7 +54,7 @@ impl<'a> World<'a> {
     /// Runs `sojourn` with these arguments against this world.
     pub fn run(&self, arguments: &[&str]) -> Said {
         let nodes = [2, 12, 22].map(|port| format!("127.0.0.1:{}", self.base_port + port)).join(",");
-        let mut command = Command::new(SOJOURN);
+        let mut command = crate::sojourn();
         command.args(arguments).env("SOJOURN_NODE", nodes).env("SOJOURN_NAMESPACE_PASSWORD", "secret");
         said(&mut command)
     }
@@ -110,9 +97,22 @@ impl<'a> World<'a> {
         }
     }
 
+    /// The JSON that the first node answers to `GET path`, once it can.
+    pub fn get(&self, path: &str) -> Value {
+        let answer = Request { timeout: PATIENCE, ..Request::get(path) };
+        let answer = answer.until_done(([127, 0, 0, 1], self.base_port + 2).into(), PATIENCE).expect("answered");
+        serde_json::from_str(&answer.body).expect("JSON")
+    }
+
+    /// Pastes a line into a shell that stands in `directory`, and that finds `sojourn`.
+    pub fn paste(&self, line: &str, directory: &Path) -> Said {
+        let path = format!("{}:/usr/bin:/bin", Path::new(&crate::program()).parent().expect("a directory").display());
+        said(Command::new("/bin/sh").args(["-c", line]).current_dir(directory).env("PATH", path))
+    }
+
     /// `sojourn dev <act>`.
     pub fn dev(&self, act: &[&str]) -> Said {
-        said(Command::new(SOJOURN).arg("dev").args(act).arg("--data-dir").arg(self.data_dir))
+        said(crate::sojourn().arg("dev").args(act).arg("--data-dir").arg(self.data_dir))
     }
 
     /// The processes of its nodes.
@@ -124,7 +124,7 @@ impl<'a> World<'a> {
     }
 
     fn signal(&self, signal: Signal) {
-        let pid = Pid::from_raw(i32::try_from(self.process.id()).expect("a pid")).expect("a pid");
+        let pid = Pid::from_raw(i32::try_from(self.process.0.id()).expect("a pid")).expect("a pid");
         kill_process(pid, signal).expect("signalled");
     }
 
@@ -173,34 +173,6 @@ fn is_for_now(answer: &str) -> bool {
     FOR_NOW.iter().any(|code| answer.starts_with(code))
 }
 
-impl Drop for World<'_> {
-    fn drop(&mut self) {
-        // Only a test that failed leaves it running.
-        let _ended = self.process.kill();
-        let _waited = self.process.wait();
-    }
-}
-
-fn said(command: &mut Command) -> Said {
-    let output = command.output().expect("ran");
-    let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
-    Said { code: output.status.code().unwrap_or(-1), out: text(output.stdout), err: text(output.stderr) }
-}
-
-pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    until_seen(what, || if holds() { Ok(()) } else { Err(String::new()) });
-}
-
-/// As [`until`]. A test that waits in vain shows what `look` has seen instead.
-pub fn until_seen(what: &str, mut look: impl FnMut() -> Result<(), String>) {
-    let began = Instant::now();
-    while let Err(seen) = look() {
-        assert!(began.elapsed() < PATIENCE, "still waiting: {what}\n{seen}");
-        // Another process's end is no event of ours.
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 fn is_running(pid: i32) -> bool {
     Path::new(&format!("/proc/{pid}")).exists()
 }
@@ -221,7 +193,7 @@ fn a_world_is_started_broken_mended_and_ended() {
 
     let pids = world.pids();
     world.signal(Signal::INT);
-    assert!(world.process.wait().expect("ended").success());
+    assert!(world.process.0.wait().expect("ended").success());
     assert!(pids.iter().all(|pid| !is_running(*pid)), "a node outlived Ctrl-C");
     drop(world);
 
@@ -240,7 +212,7 @@ fn only_one_world_at_a_time(world: &World<'_>) {
     let again = world.dev(&[]);
     assert!(again.code == 1 && again.err.contains("a world runs in"), "{again:?}");
     let elsewhere = tempfile::tempdir().expect("a directory");
-    let mut command = Command::new(SOJOURN);
+    let mut command = crate::sojourn();
     command.args(["dev", "--base-port", &world.base_port.to_string(), "--data-dir"]).arg(elsewhere.path());
     let taken = said(&mut command);
     assert!(taken.code == 1 && taken.err.contains("--base-port"), "{taken:?}");
@@ -371,48 +343,29 @@ fn misuse_is_told_apart_from_failure(world: &World<'_>) {
     assert!(unknown.code == 1 && unknown.err.contains("no node na-9"), "{unknown:?}");
     let refused = world.dev(&["kill", "na-9"]);
     assert!(refused.code == 1 && refused.err.contains("it has na-0, na-1, na-2"), "{refused:?}");
-    let nowhere = said(Command::new(SOJOURN).args(["cluster", "status", "--node", "127.0.0.1:1"]));
+    let nowhere = said(crate::sojourn().args(["cluster", "status", "--node", "127.0.0.1:1"]));
     assert!(nowhere.code == 1 && nowhere.err.contains("no node answers"), "{nowhere:?}");
 }
 
-/// A node of its own; it ends with this value.
-struct Founder(Child);
-
-impl Founder {
-    /// Founder `number` of three, whose ports follow `base`.
-    fn start(number: u16, base: u16, directory: &Path) -> Self {
-        let at = |node: u16, port: u16| format!("127.0.0.1:{}", base + 10 * node + port);
-        let founders: Vec<String> = (0..3)
-            .map(|node| {
-                let [grpc, resp, http, peers] = [0, 1, 2, 3].map(|port| at(node, port));
-                format!("{}:na-{node}={peers}/{resp}/{grpc}/{http}", node + 1)
-            })
-            .collect();
-        let mut command = Command::new(SOJOURN);
-        command.args(["serve", "--node-id", &(number + 1).to_string(), "--region-founders", &founders.join(",")]);
-        command.args(["--region-world", "7", "--log-format", "json"]);
-        command.arg("--node-data-dir").arg(directory.join(number.to_string()));
-        for (flag, port) in [("--listen-grpc", 0), ("--listen-resp", 1), ("--listen-http", 2), ("--listen-peers", 3)] {
-            command.args([flag, &at(number, port)]);
-        }
-        Self(command.stderr(Stdio::null()).spawn().expect("started"))
+/// Founder `number` of three, whose ports follow `base`.
+fn founder(number: u16, base: u16, directory: &Path) -> Attended {
+    let at = |node: u16, port: u16| format!("127.0.0.1:{}", base + 10 * node + port);
+    let founders =
+        (0..3).map(|node| format!("{}:na-{node}={}", node + 1, [3, 1, 0, 2].map(|port| at(node, port)).join("/")));
+    let founders = founders.collect::<Vec<_>>().join(",");
+    let mut command = crate::sojourn();
+    command.args(["serve", "--node-id", &(number + 1).to_string(), "--region-founders", &founders]);
+    command.args(["--region-world", "7", "--log-format", "json"]);
+    command.arg("--node-data-dir").arg(directory.join(number.to_string()));
+    for (flag, port) in [("--listen-grpc", 0), ("--listen-resp", 1), ("--listen-http", 2), ("--listen-peers", 3)] {
+        command.args([flag, &at(number, port)]);
     }
+    Attended::start(command.stderr(Stdio::null()))
 }
 
-impl Drop for Founder {
-    fn drop(&mut self) {
-        let _ended = self.0.kill();
-        let _waited = self.0.wait();
-    }
-}
-
-/// `GET path` without a client library.
-pub fn http_get(port: u16, path: &str) -> Option<String> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n\r\n").ok()?;
-    let mut text = String::new();
-    stream.read_to_string(&mut text).ok()?;
-    Some(text)
+/// `GET path` at a port of the loopback.
+pub fn http_get(port: u16, path: &str) -> Option<Response> {
+    Request { timeout: PATIENCE, ..Request::get(path) }.send(([127, 0, 0, 1], port).into()).ok()
 }
 
 #[test]
@@ -420,25 +373,27 @@ fn a_founder_says_what_it_waits_for_and_then_what_it_is() {
     let directory = tempfile::tempdir().expect("a directory");
     let base = free_ports(100) + 26;
     let get = |path: &str| http_get(base + 2, path);
-    let is = |path: &str, status: &str| get(path).is_some_and(|text| text.starts_with(&format!("HTTP/1.1 {status}")));
+    let is = |path: &str, status: u16| get(path).is_some_and(|answer| answer.status == status);
 
-    let _lone = Founder::start(0, base, directory.path());
-    until("the node lives", || is("/livez", "200"));
-    until("it says for whom it waits", || get("/readyz").is_some_and(|text| text.contains("na-2 at 127.0.0.1:")));
-    assert!(is("/readyz", "503"));
-    let figures = get("/metrics").expect("answered");
+    let _lone = founder(0, base, directory.path());
+    until("the node lives", || is("/livez", 200));
+    until("it says for whom it waits", || {
+        get("/readyz").is_some_and(|answer| answer.body.contains("na-2 at 127.0.0.1:"))
+    });
+    assert!(is("/readyz", 503));
+    let figures = get("/metrics").expect("answered").body;
     for name in ["sojourn_ready 0", "sojourn_process_open_fds"] {
         assert!(figures.contains(name), "{name} in {figures}");
     }
     let status = get("/v1/status").expect("answered");
-    assert!(status.starts_with("HTTP/1.1 503") && status.contains("a majority of the founders"), "{status}");
+    assert!(status.status == 503 && status.body.contains("a majority of the founders"), "{status:?}");
 
-    let _other = Founder::start(1, base, directory.path());
-    until("two of three found the region", || is("/readyz", "200"));
-    let figures = get("/metrics").expect("answered");
+    let _other = founder(1, base, directory.path());
+    until("two of three found the region", || is("/readyz", 200));
+    let figures = get("/metrics").expect("answered").body;
     for name in ["sojourn_ready 1", "sojourn_log_syncs_total", "sojourn_raft_term{group=\"0\"}"] {
         assert!(figures.contains(name), "{name} in {figures}");
     }
     let lost = get("/v1/nowhere").expect("answered");
-    assert!(lost.starts_with("HTTP/1.1 404") && lost.contains("GET / lists"), "{lost}");
+    assert!(lost.status == 404 && lost.body.contains("GET / lists"), "{lost:?}");
 }

@@ -1,20 +1,15 @@
 //! `sojourn doctor` with a healthy world and an unwell one. A real Prometheus watches both with the alerts and the dashboard of `deploy`.
 
-use crate::{
-    dev::{Said, World, until, until_seen},
-    ports::free_ports,
-    redis::find,
-};
+use crate::dev::World;
 use serde_json::Value;
 use sojourn_gateway::notation::parse_duration;
+use sojourn_test_kit::{Attended, Launch, Said, free_ports, required, run, said, servers::Server, until, until_seen};
 use std::{
-    env, fs,
+    fs,
     io::{BufRead, BufReader},
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
 };
-
-const SOJOURN: &str = env!("CARGO_BIN_EXE_sojourn");
 
 /// How many times as long alerts wait in earnest.
 const HASTE: u64 = 12;
@@ -26,23 +21,11 @@ fn deploy(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy").join(file)
 }
 
-/// A program of Debian's package `prometheus`.
-fn tool(name: &str) -> Option<PathBuf> {
-    let found = find(name);
-    assert!(found.is_some() || env::var_os("CI").is_none(), "CI needs {name}: apt-get install prometheus");
-    if found.is_none() {
-        eprintln!("SKIPPED: no {name} to try the alerts with; apt-get install prometheus");
-    }
-    found
-}
-
 #[test]
 fn alerts_fire_when_they_should() {
-    let Some(promtool) = tool("promtool") else { return };
+    let Some(promtool) = required("promtool") else { return };
     for arguments in [&["check", "config", "prometheus.yml"][..], &["test", "rules", "alerts.test.yml"]] {
-        let checked = Command::new(&promtool).args(arguments).current_dir(deploy("prometheus")).output().expect("ran");
-        let said = String::from_utf8_lossy(&[checked.stdout, checked.stderr].concat()).into_owned();
-        assert!(checked.status.success(), "{said}");
+        said(Command::new(&promtool).args(arguments).current_dir(deploy("prometheus"))).done();
     }
 }
 
@@ -133,13 +116,8 @@ fn a_page_shows_the_world(world: &World<'_>) {
 
 fn first_line_of_top(world: &World<'_>) -> String {
     let node = format!("127.0.0.1:{}", world.base_port + 2);
-    let mut top = Command::new(SOJOURN);
-    let mut top = top.args(["top", "--node", &node]).stdout(Stdio::piped()).spawn().expect("started");
-    let line = BufReader::new(top.stdout.take().expect("piped")).lines().next();
-    // It goes on until somebody ends it.
-    top.kill().expect("ended");
-    top.wait().expect("ended");
-    line.expect("a line").expect("text")
+    let mut top = Attended::start(crate::sojourn().args(["top", "--node", &node]).stdout(Stdio::piped()));
+    BufReader::new(top.0.stdout.take().expect("piped")).lines().next().expect("a line").expect("text")
 }
 
 fn no_alert_fires_and_every_panel_has_data(prometheus: &Prometheus, world: &World<'_>) {
@@ -190,10 +168,7 @@ fn the_remedy_mends_it(world: &World<'_>, node: &str, directory: &Path) {
         let (_, said) = doctor(world);
         if said["findings"][0]["remedy"] == *remedy { Ok(()) } else { Err(said.to_string()) }
     });
-    let programs = Path::new(SOJOURN).parent().expect("a directory");
-    let pasted = Command::new("/bin/sh").args(["-c", remedy]).current_dir(directory).env("PATH", programs).output();
-    let pasted = pasted.expect("ran");
-    assert!(pasted.status.success(), "{pasted:?}");
+    world.paste(remedy, directory).done();
     until_said("all is well again", &[], |said| said.code == 0, world);
 }
 
@@ -203,60 +178,37 @@ fn firing(prometheus: &Prometheus) -> String {
 
 /// A Prometheus that watches a world of `sojourn dev`; it ends with this value.
 struct Prometheus {
-    child: Child,
+    server: Server,
     promtool: PathBuf,
-    url: String,
-    _directory: tempfile::TempDir,
 }
 
 impl Prometheus {
     /// Starts one with the configuration and the alerts of `deploy`, but in haste.
     fn start(base_port: u16) -> Option<Self> {
-        let (program, promtool) = (tool("prometheus")?, tool("promtool")?);
-        let directory = tempfile::tempdir().expect("a directory");
+        let (program, promtool) = (required("prometheus")?, required("promtool")?);
         let read = |file: &str| fs::read_to_string(deploy("prometheus").join(file)).expect(file);
-        let write = |file: &str, text: String| fs::write(directory.path().join(file), text).expect("written");
         let mut config =
             read("prometheus.yml").replace("interval: 5s", "interval: 2s").replace("interval: 15s", "interval: 1s");
         for port in (0..3).flat_map(|region| (0..3).map(move |node| 100 * region + 10 * node + 2)) {
             config = config.replace(&format!("127.0.0.1:{}", 7400 + port), &format!("127.0.0.1:{}", base_port + port));
         }
-        write("prometheus.yml", config);
-        let hasty = read("alerts.yml").lines().map(in_haste).collect::<String>();
-        write("alerts.yml", hasty);
-        let address = format!("127.0.0.1:{}", free_ports(1));
-        let child = Command::new(program)
-            .current_dir(directory.path())
-            .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data", "--log.level=error"])
-            .arg(format!("--web.listen-address={address}"))
-            .spawn()
-            .expect("prometheus starts");
-        let prometheus = Self { child, promtool, url: format!("http://{address}"), _directory: directory };
-        until("Prometheus answers", || prometheus.query("vector(1)").is_some());
+        let server = Server::start(|address, directory| {
+            fs::write(directory.join("prometheus.yml"), config)?;
+            fs::write(directory.join("alerts.yml"), read("alerts.yml").lines().map(in_haste).collect::<String>())?;
+            Ok(Launch::new("prometheus", program, directory)
+                .arguments(["--config.file=prometheus.yml", "--storage.tsdb.path=data"])
+                .arguments([format!("--web.listen-address={address}")]))
+        });
+        let prometheus = Self { server: server.expect("it starts"), promtool };
+        prometheus.ask("vector(1)");
         Some(prometheus)
     }
 
     /// The series that a query gives, one a line.
     fn ask(&self, query: &str) -> String {
-        let mut answer = None;
-        until(query, || {
-            answer = self.query(query);
-            answer.is_some()
-        });
-        answer.unwrap_or_default()
-    }
-
-    fn query(&self, query: &str) -> Option<String> {
-        let asked = Command::new(&self.promtool).args(["query", "instant", &self.url, query]).output().expect("ran");
-        asked.status.success().then(|| String::from_utf8_lossy(&asked.stdout).trim().to_owned())
-    }
-}
-
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        let url = format!("http://{}", self.server.address);
+        let ask = || run(Command::new(&self.promtool).args(["query", "instant", &url, query]));
+        until_seen(query, || ask().map_err(|error| error.to_string())).trim().to_owned()
     }
 }
 

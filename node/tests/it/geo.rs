@@ -1,22 +1,19 @@
 //! Where addresses are, as an operator asks: with real database files and real addresses.
 
 use crate::process::Process;
-use std::{
-    path::Path,
-    process::{Command, Output},
-};
+use sojourn_test_kit::{Said, said};
+use std::path::Path;
 
 /// The database that is built in, as a file.
 const COUNTRIES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/geo/country.mmdb");
 
-fn sojourn(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_sojourn")).args(arguments).output().expect("sojourn runs")
+fn sojourn(arguments: &[&str]) -> Said {
+    said(crate::sojourn().args(arguments))
 }
 
 fn route(node: &Process, address: &str) -> serde_json::Value {
-    let output = sojourn(&["region", "route", address, "-o", "json", "--node", &node.http.to_string()]);
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    serde_json::from_slice(&output.stdout).expect("JSON")
+    let told = sojourn(&["region", "route", address, "-o", "json", "--node", &node.http.to_string()]).done();
+    serde_json::from_str(&told).expect("JSON")
 }
 
 #[tokio::test]
@@ -39,12 +36,10 @@ async fn an_operator_is_told_where_an_address_would_be_at_home() {
     assert_eq!(route(&node, "[::ffff:127.0.0.1]:5000")["why"], "placeless");
     // For people, too.
     let node_address = node.http.to_string();
-    let text = sojourn(&["region", "route", "2001:630::1", "--node", &node_address]);
-    let text = String::from_utf8_lossy(&text.stdout).into_owned();
+    let text = sojourn(&["region", "route", "2001:630::1", "--node", &node_address]).done();
     assert!(text.contains("why          the table sends GB to eu\n"), "{text}");
     let refused = sojourn(&["region", "route", "example.org", "--node", &node_address]);
-    assert_eq!(refused.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("\"example.org\" is no address"));
+    assert!(refused.refused().contains("\"example.org\" is no address"));
 }
 
 #[test]
@@ -60,8 +55,7 @@ fn a_database_that_cannot_be_used_keeps_a_node_from_starting() {
         let anywhere = ["--listen-grpc", "--listen-resp", "--listen-http", "--listen-peers"];
         let anywhere = anywhere.into_iter().flat_map(|flag| [flag, "127.0.0.1:0"]);
         let arguments = ["serve", "--node-data-dir", &data_dir, "--geo-database", &name];
-        let output = sojourn(&arguments.into_iter().chain(anywhere).collect::<Vec<_>>());
-        let error = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(output.status.code() == Some(1) && error.contains(&name) && error.contains(said), "{error}");
+        let error = sojourn(&arguments.into_iter().chain(anywhere).collect::<Vec<_>>()).refused();
+        assert!(error.contains(&name) && error.contains(said), "{error}");
     }
 }

@@ -1,10 +1,8 @@
 //! A region of real processes is lost, others act for it, and it comes back.
 
-use super::{
-    dev::{World, until},
-    ports::free_ports,
-};
+use super::dev::World;
 use serde_json::Value;
+use sojourn_test_kit::{free_ports, until};
 use std::time::{Duration, Instant};
 
 /// Where the Redis port of node `node` of a region is, from the first port on.

@@ -2,19 +2,18 @@
 //! messages, figures. This build must have all of it, and what it adds is recorded there.
 
 use crate::{
-    dev::{World, http_get, until},
-    ports::free_ports,
+    dev::{World, http_get},
     wire::{self, bulk, parts, shown},
 };
 use serde_json::{Value, json};
 use sojourn_node::{cli, config::KEYS};
 use sojourn_proto::sessions::{CLIENT_ADDRESS_METADATA, NAMESPACE_METADATA, PASSWORD_METADATA};
+use sojourn_test_kit::{PATIENCE, Request, free_ports, until};
 use std::{
     collections::BTreeSet,
     env, fs,
-    io::{Read, Write},
     iter::once,
-    net::{SocketAddr, TcpStream},
+    net::SocketAddr,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -186,17 +185,10 @@ fn files(directory: &Path) -> Vec<PathBuf> {
 }
 
 /// Asks the first node over HTTP: the status and, if it is JSON, the answer.
-fn ask(world: &World<'_>, method: &str, path: &str, body: &str) -> (String, Value) {
-    let (port, length) = (world.base_port + 2, body.len());
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("connected");
-    let headers = format!("Host: 127.0.0.1:{port}\r\nConnection: close\r\nContent-Type: application/json");
-    let request = format!("{method} {path} HTTP/1.1\r\n{headers}\r\nContent-Length: {length}\r\n\r\n{body}");
-    stream.write_all(request.as_bytes()).expect("asked");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("answered");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
-    let status = head.split(' ').nth(1).expect("a status");
-    (status.to_owned(), serde_json::from_str(body).unwrap_or_default())
+fn ask(world: &World<'_>, method: &str, path: &str, json: &str) -> (u16, Value) {
+    let request = Request { method, json, timeout: PATIENCE, ..Request::get(path) };
+    let answer = request.send(([127, 0, 0, 1], world.base_port + 2).into()).expect("answered");
+    (answer.status, serde_json::from_str(&answer.body).unwrap_or_default())
 }
 
 /// The names in an answer, with those that they are in.
@@ -247,7 +239,7 @@ fn answers(world: &World<'_>, lines: &mut Lines) {
         until(path, || {
             let (status, answer) = ask(world, "POST", &path.replace("{name}", NAMESPACE), &body.to_string());
             // A region may still be on its way.
-            let is_answered = status == "200";
+            let is_answered = status == 200;
             if is_answered {
                 names(&format!("http POST {path} gives "), &answer, lines);
             }
@@ -280,7 +272,7 @@ fn requests(world: &World<'_>, method: &str, path: &str, lines: &mut Lines) {
     if ["POST", "PATCH"].contains(&method) {
         // Whoever sends a name that nobody knows is told those that there are.
         let (status, refusal) = ask(world, method, &path, r#"{"?": 0}"#);
-        assert_eq!(status, "422", "{route} must refuse names that it does not know: {refusal}");
+        assert_eq!(status, 422, "{route} must refuse names that it does not know: {refusal}");
         let known = refusal["error"].as_str().expect("a text").split('`').skip(3).step_by(2);
         lines.extend(known.map(|name| format!("{route} takes {name}")));
     }
@@ -291,7 +283,7 @@ fn requests(world: &World<'_>, method: &str, path: &str, lines: &mut Lines) {
 fn metrics(world: &World<'_>, lines: &mut Lines) {
     let mut text = String::new();
     until("the regions follow each other", || {
-        text = http_get(world.base_port + 2, "/metrics").expect("answered");
+        text = http_get(world.base_port + 2, "/metrics").expect("answered").body;
         text.contains("sojourn_stream_lag_seconds{")
     });
     for line in text.lines().filter(|line| line.starts_with("sojourn_")) {

@@ -19,11 +19,8 @@ mod interface;
 mod migrating;
 mod operate;
 mod packages;
-mod ports;
 mod process;
-mod redis;
 mod refuse;
-mod region;
 mod released;
 mod resp;
 mod scripts;
@@ -32,8 +29,31 @@ mod secret;
 mod tls;
 mod traces;
 mod transfer;
-mod unsynced;
 mod users;
 mod wan;
 mod wire;
 mod world;
+
+use sojourn_test_kit::{
+    required,
+    servers::{self, Server},
+};
+use std::{env, process::Command};
+
+/// The program under test. `.ci/run` names the one that the README's first command has built, whose nodes leave a small machine far
+/// more time.
+fn program() -> String {
+    env::var("SOJOURN_BIN").unwrap_or_else(|_| env!("CARGO_BIN_EXE_sojourn").to_owned())
+}
+
+/// A command that runs it.
+fn sojourn() -> Command {
+    Command::new(program())
+}
+
+/// A real `redis-server` that is asked the same as Sojourn, where there is one.
+fn redis_server() -> Option<Server> {
+    required("redis-server")?;
+    let arguments = ["--save", "", "--enable-debug-command", "yes"];
+    Some(Server::start(|address, directory| servers::redis(address, directory, &arguments)).expect("it starts"))
+}

@@ -1,6 +1,7 @@
 //! What people are told who move sessions from another store.
 
-use crate::{dev::World, ports::free_ports};
+use crate::dev::World;
+use sojourn_test_kit::free_ports;
 
 #[test]
 fn a_dry_run_names_what_speaks_against_a_migration() {

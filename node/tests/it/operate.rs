@@ -1,10 +1,8 @@
 //! Commands that change a region, as a person at a terminal and as a script use them.
 
-use crate::{
-    dev::{Said, World, http_get, until, until_seen},
-    ports::free_ports,
-};
+use crate::dev::World;
 use serde_json::{Value, json};
+use sojourn_test_kit::{Said, free_ports, until, until_seen};
 use std::{
     io::Write,
     process::{Command, Stdio},
@@ -25,15 +23,13 @@ fn people_are_asked_scripts_are_told_and_both_see_the_whole_region() {
 /// Runs a line with `sojourn` at a terminal of its own, where somebody types this.
 fn at_terminal(world: &World<'_>, command: &str, typed: &str) -> Said {
     let nodes = format!("127.0.0.1:{},127.0.0.1:{}", world.base_port + 2, world.base_port + 12);
-    let line = command.replacen("sojourn", env!("CARGO_BIN_EXE_sojourn"), 1);
+    let line = command.replacen("sojourn", &crate::program(), 1);
     let mut terminal = Command::new("script");
     terminal.args(["--quiet", "--return", "--command", &line, "/dev/null"]).env("SOJOURN_NODE", nodes);
     terminal.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut running = terminal.spawn().expect("util-linux has it");
     running.stdin.take().expect("a pipe").write_all(typed.as_bytes()).expect("typed");
-    let output = running.wait_with_output().expect("it ends");
-    let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
-    Said { code: output.status.code().unwrap_or(-1), out: text(output.stdout), err: text(output.stderr) }
+    running.wait_with_output().expect("it ends").into()
 }
 
 fn is_draining(world: &World<'_>, node: &str) -> bool {
@@ -107,13 +103,10 @@ fn sessions_are_ended_as_they_are_listed(world: &World<'_>) {
 
 /// What a node tells of all, once it misses no others than these and all sessions are counted. It waits a second for each.
 fn stats(world: &World<'_>, silent: &[&str]) -> Value {
-    let mut told = Value::Null;
     until_seen("the node tells of all others", || {
-        let answer = http_get(world.base_port + 2, "/v1/stats").expect("answered");
-        told = serde_json::from_str(answer.split_once("\r\n\r\n").expect("a body").1).expect("JSON");
-        if told["silent"] == json!(silent) && told["sessions"] == 3 { Ok(()) } else { Err(told.to_string()) }
-    });
-    told
+        let told = world.get("/v1/stats");
+        if told["silent"] == json!(silent) && told["sessions"] == 3 { Ok(told) } else { Err(told.to_string()) }
+    })
 }
 
 fn figures_are_those_of_all_nodes(world: &World<'_>) {

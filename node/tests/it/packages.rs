@@ -1,5 +1,6 @@
 //! What `deploy` makes, installed and run: the scripts in `deploy/tests`, which can also be called by hand.
 
+use sojourn_test_kit::{Said, said, skip};
 use std::{path::Path, process::Command};
 
 /// The packages, the image, the Helm chart, and three regions by the page on deploying.
@@ -16,10 +17,8 @@ fn what_is_packed_is_installed_and_runs() {
 
 fn passes(script: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/tests").join(script);
-    let output = Command::new(path).env("SOJOURN_BIN", env!("CARGO_BIN_EXE_sojourn")).output().expect("it runs");
-    let said = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
-    match output.status.code() {
-        Some(SKIPPED) if std::env::var_os("CI").is_none() => eprintln!("SKIPPED: {script} {said}"),
-        code => assert_eq!(code, Some(0), "{script} says:\n{said}"),
+    match said(Command::new(path).env("SOJOURN_BIN", crate::program())) {
+        Said { code: SKIPPED, out, err } => skip(&format!("{script} {out}{err}")),
+        Said { code, out, err } => assert_eq!(code, 0, "{script} says:\n{out}{err}"),
     }
 }

@@ -1,24 +1,19 @@
 //! A node in a process of its own, for what can only be measured from outside.
 
-use crate::{ports::free_ports, wire};
+use crate::wire;
+use sojourn_test_kit::{Attended, eventually, free_ports};
 use std::{
     net::{Ipv4Addr, SocketAddr},
     path::Path,
-    process::{Child, Command, Stdio},
-    time::{Duration, Instant},
+    process::{Command, Stdio},
 };
-
-const SOJOURN: &str = env!("CARGO_BIN_EXE_sojourn");
 
 /// The answer to a client without a login, where the node wants one even on its own machine.
 const NO_LOGIN: &str = "-NOAUTH Authentication required.";
 
-/// How long a node may take to start on a busy machine.
-const START_TIMEOUT: Duration = Duration::from_secs(120);
-
 /// A region of one node; it ends with this value.
 pub struct Process {
-    child: Child,
+    child: Attended,
     /// Where it takes Redis clients.
     pub resp: SocketAddr,
     /// Where its administration is.
@@ -41,7 +36,7 @@ impl Process {
 
     /// The same with its administration at another address than the loopback.
     pub async fn start_at(http: Ipv4Addr, flags: &[&str]) -> Self {
-        let mut program = Command::new(SOJOURN);
+        let mut program = crate::sojourn();
         program.stderr(Stdio::null());
         Self::start_by(program, http, flags).await
     }
@@ -52,16 +47,15 @@ impl Process {
         let first = free_ports(4);
         let [peers, resp, grpc] = [0, 1, 2].map(|at| SocketAddr::from((Ipv4Addr::LOCALHOST, first + at)));
         let http = SocketAddr::from((http, first + 3));
-        let child = program
+        program
             .arg("serve")
             .args(["--node-data-dir", &directory.path().display().to_string()])
             .args(["--region-founders", &format!("1:alone={peers}/{resp}/{grpc}/{http}")])
             .args(["--listen-peers", &peers.to_string(), "--listen-resp", &resp.to_string()])
             .args(["--listen-grpc", &grpc.to_string(), "--listen-http", &http.to_string()])
             .args(flags)
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("sojourn starts");
+            .stdout(Stdio::null());
+        let child = Attended::start(&mut program);
         let process = Self { child, resp, http, grpc, _directory: directory };
         until_ready(process.resp).await;
         process
@@ -69,7 +63,7 @@ impl Process {
 
     /// How many files it has open.
     fn open_files(&self) -> usize {
-        let open = std::fs::read_dir(Path::new("/proc").join(self.child.id().to_string()).join("fd"));
+        let open = std::fs::read_dir(Path::new("/proc").join(self.child.0.id().to_string()).join("fd"));
         open.expect("the node runs").count()
     }
 
@@ -85,7 +79,7 @@ impl Process {
 
     /// What the kernel says of it after `name`: see proc_pid_status(5).
     fn status(&self, name: &str) -> String {
-        let status = std::fs::read_to_string(Path::new("/proc").join(self.child.id().to_string()).join("status"));
+        let status = std::fs::read_to_string(Path::new("/proc").join(self.child.0.id().to_string()).join("status"));
         let status = status.expect("the node runs");
         status.lines().find_map(|line| line.strip_prefix(name)).expect("a line of that name").trim().to_owned()
     }
@@ -93,17 +87,12 @@ impl Process {
 
 /// Waits until a node takes writes where it listens for Redis clients.
 pub async fn until_ready(resp: SocketAddr) {
-    let deadline = Instant::now() + START_TIMEOUT;
-    loop {
-        assert!(Instant::now() < deadline, "the node does not answer");
-        if tokio::net::TcpStream::connect(resp).await.is_ok() {
-            let mut client = wire::Client::connect(resp).await;
-            if ["+OK", NO_LOGIN].contains(&client.ask("SET ready yes").await.as_str()) {
-                return;
-            }
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    eventually("the node listens", async || tokio::net::TcpStream::connect(resp).await.is_ok()).await;
+    eventually("the node takes writes", async || {
+        let answer = wire::Client::connect(resp).await.ask("SET ready yes").await;
+        ["+OK", NO_LOGIN].contains(&answer.as_str())
+    })
+    .await;
 }
 
 /// Whoever reads the lines may have gone, and the disk that they are written to may be full, as that of the sessions may be.
@@ -113,7 +102,7 @@ async fn a_node_whose_log_lines_nobody_takes_keeps_sessions() {
     let (reader, pipe) = std::io::pipe().expect("a pipe");
     drop(reader);
     for log in [Stdio::from(full), Stdio::from(pipe)] {
-        let mut program = Command::new(SOJOURN);
+        let mut program = crate::sojourn();
         program.stderr(log);
         let node = Process::start_by(program, Ipv4Addr::LOCALHOST, &["--log-level", "debug"]).await;
         let mut client = wire::Client::connect(node.resp).await;
@@ -132,7 +121,9 @@ async fn a_node_takes_no_huge_pages() {
 async fn a_node_keeps_files_for_itself_whoever_connects() {
     const OPEN_FILES_MAX: usize = 300;
     let mut program = Command::new("sh");
-    program.args(["-c", &format!("ulimit -n {OPEN_FILES_MAX} && exec \"$0\" \"$@\""), SOJOURN]).stderr(Stdio::null());
+    program
+        .args(["-c", &format!("ulimit -n {OPEN_FILES_MAX} && exec \"$0\" \"$@\""), &crate::program()])
+        .stderr(Stdio::null());
     let node = Process::start_by(program, Ipv4Addr::LOCALHOST, &[]).await;
     let mut first = wire::Client::connect(node.resp).await;
     first.expect("PING", "+PONG").await;
@@ -176,12 +167,4 @@ async fn a_transaction_reads_no_more_than_a_reply_may_have() {
     let parts = wire::parts(&reply);
     assert_eq!(parts[67], b"$1\r\nv\r\n");
     assert!(parts[68].starts_with(b"-ERR the commands of this transaction read more"), "{}", wire::shown(parts[68]));
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }

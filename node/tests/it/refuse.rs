@@ -1,10 +1,8 @@
 //! A namespace that refuses ids that were destroyed (`after_destroy = "refuse"`), in three regions: whoever ended a session, and
 //! wherever somebody begins another one under its id.
 
-use super::{
-    dev::{World, until},
-    ports::free_ports,
-};
+use super::dev::World;
+use sojourn_test_kit::{free_ports, until};
 
 /// Where the Redis port of a region's only node is, from the first port on.
 const fn port(region: u16) -> u16 {

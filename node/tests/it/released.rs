@@ -1,14 +1,16 @@
 //! What people stored with an earlier build opens in this one, whole: the data of worlds of three regions. `tests/released`
 //! has one for each format, of the first release also one whose nodes were all killed while they wrote.
 
-use crate::{process::Process, unsynced};
+use crate::process::Process;
+use futures::future::try_join_all;
 use redis::{AsyncCommands, AsyncConnectionConfig, aio::MultiplexedConnection};
 use serde_json::{Value, json};
-use sojourn_node::{
-    config::{NodeConfig, Texts},
-    run::{Listeners, Running},
-};
+use sojourn_node::config::{NodeConfig, Texts};
 use sojourn_storage::env::{Clock, Env};
+use sojourn_test_kit::{
+    region::{NODES, Node, unsynced},
+    until_ok,
+};
 use std::{
     collections::BTreeMap,
     fs::File,
@@ -18,21 +20,16 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::runtime::{Builder, Runtime};
 
-/// Its members know each other by these ports. `ports.rs` gives them to no other test.
+/// Its members know each other by these ports. `free_ports` gives them to no other test.
 const BASE_PORT: u16 = 11_400;
 
 const REGIONS: [&str; 3] = ["na", "eu", "apac"];
-const NODES: usize = 3;
 
 /// 2026-12-27, 0:00 UTC, soon after the latest data was written: its sessions end 400 days later.
 const THAT_DAY_MS: u64 = 1_798_329_600_000;
 
-/// How long a world may take to answer on a busy machine.
-const SOON: Duration = Duration::from_secs(120);
-
-/// How long it may take to answer one question before that is asked again.
+/// How long a world may take to answer one question before that is asked again.
 const TRY_MAX: Duration = Duration::from_secs(20);
 
 /// The clock of this machine, set back to that day.
@@ -108,21 +105,9 @@ async fn opens(name: &str) {
     let expected = zstd::Decoder::new(read("json")).expect("zstd");
     let expected: BTreeMap<String, Value> = serde_json::from_reader(expected).expect("JSON");
 
-    let mut nodes: Vec<(Runtime, Running)> = Vec::new();
-    let starting = (0..REGIONS.len()).flat_map(|region| (0..NODES).map(move |node| (region, node)));
-    let starting = starting.map(|(region, node)| {
-        let config = config(data.path(), region, node);
-        // A runtime each, as nodes have.
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
-        let started = runtime.spawn(async move {
-            let listeners = Listeners::bind(&config.listen).await?;
-            Running::start_in(env(), config, listeners).await
-        });
-        (runtime, started)
-    });
-    for (runtime, started) in starting.collect::<Vec<_>>() {
-        nodes.push((runtime, started.await.expect("no panic").expect("it opens what the release wrote")));
-    }
+    let nodes = (0..REGIONS.len()).flat_map(|region| (0..NODES).map(move |node| (region, node)));
+    let starting = nodes.map(|(region, node)| Node::start(config(data.path(), region, node), env));
+    let nodes = try_join_all(starting).await.expect("it opens what the release wrote");
     for (region, region_name) in REGIONS.iter().enumerate() {
         let mut databases = BTreeMap::new();
         for (what, wanted) in &expected {
@@ -136,11 +121,7 @@ async fn opens(name: &str) {
         }
     }
     // A node whose files go away while it runs ends its process, which is this one.
-    let stopping = nodes.into_iter().map(async |(runtime, running)| {
-        runtime.spawn(running.stop()).await.expect("no panic").expect("it stops");
-        runtime.shutdown_background();
-    });
-    futures::future::join_all(stopping).await;
+    try_join_all(nodes.into_iter().map(Node::stop)).await.expect("they stop");
 }
 
 /// Unpacks a world. Its logs are large and mostly zeroes, which take neither time nor room as long as nobody writes them.
@@ -172,30 +153,18 @@ async fn connect(port: u16, database: &str) -> MultiplexedConnection {
     let client = redis::Client::open(format!("redis://127.0.0.1:{port}/{database}")).expect("an address");
     // By default answers have half a second.
     let config = AsyncConnectionConfig::new().set_connection_timeout(Some(TRY_MAX)).set_response_timeout(Some(TRY_MAX));
-    let began = Instant::now();
-    loop {
-        match client.get_multiplexed_async_connection_with_config(&config).await {
-            Ok(connection) => return connection,
-            Err(error) => assert!(began.elapsed() < SOON, "{error}"),
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    until_ok(async || client.get_multiplexed_async_connection_with_config(&config).await).await
 }
 
 /// What is under a key, written as the fixture has it.
 async fn find(connection: &mut MultiplexedConnection, kind: &str, key: &str) -> Value {
-    let began = Instant::now();
-    loop {
-        let error = match look(connection, kind, key).await {
-            Ok(found) => return found,
-            // A write to an id whose session was destroyed, in a namespace that refuses these.
-            Err(error) if kind == "refused" && error.to_string().contains("destroyed") => return Value::Null,
-            Err(error) => error,
-        };
-        // Shards have no leader yet, or regions have not met.
-        assert!(began.elapsed() < SOON, "{kind} {key}: {error}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    // Shards may have no leader yet, and regions may not have met.
+    until_ok(async || match look(connection, kind, key).await {
+        // A write to an id whose session was destroyed, in a namespace that refuses these.
+        Err(error) if kind == "refused" && error.to_string().contains("destroyed") => Ok(Value::Null),
+        found => found.map_err(|error| format!("{kind} {key}: {error}")),
+    })
+    .await
 }
 
 async fn look(connection: &mut MultiplexedConnection, kind: &str, key: &str) -> redis::RedisResult<Value> {

@@ -1,13 +1,12 @@
 //! Lua scripts, held beside those of Redis: small ones line by line, and those that frameworks send.
 
 use crate::{
-    redis::Redis,
-    region::{NODES, Region},
     resp::same::{Both, Compared, compare, region_like_redis, run_table},
     wire::{Client, bulk, request, shown},
 };
 use futures::future::join_all;
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
+use sojourn_test_kit::region::{NODES, Region};
 use std::{
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
     time::Instant,
@@ -173,7 +172,7 @@ fn eval<'a>(script: &'a str, count: &'a str, keys: &[&'a str], arguments: &[&'a 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn scripts_do_what_they_do_in_redis() {
-    let Some(redis) = Redis::start() else { return };
+    let Some(redis) = crate::redis_server() else { return };
     let region = region_like_redis().await;
     compare(&region, 0, &redis, compare_scripts).await;
     region.stop().await;

@@ -3,7 +3,7 @@
 //! Markers are written in every way that clients have, one of them plainly in another namespace. Where that one is found, the
 //! others would be, too. They are random, so compression leaves them as they are, but for that of backups, which are unpacked.
 
-use crate::{process::Process, region::Region, wire};
+use crate::{process::Process, wire};
 use parking_lot::Mutex;
 use sojourn_client::{Client, NewSession, Patch};
 use sojourn_cluster::{
@@ -18,6 +18,7 @@ use sojourn_core::{
     region::{DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_NAME, RegionCommand, RegionOutcome},
 };
 use sojourn_node::config::NodeConfig;
+use sojourn_test_kit::{eventually, region::Region};
 use std::{
     collections::BTreeMap,
     fs,
@@ -27,7 +28,6 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::Duration,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -38,11 +38,6 @@ use tokio::{
     process::Command,
     time::Instant,
 };
-
-const SOJOURN: &str = env!("CARGO_BIN_EXE_sojourn");
-
-/// How long nodes may take to notice something on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(180);
 
 #[tokio::test]
 async fn sealed_sessions_are_nowhere_to_be_read() {
@@ -72,7 +67,7 @@ async fn sealed_sessions_are_nowhere_to_be_read() {
     let change = RegionCommand::SetNamespace { name: DEFAULT_NAMESPACE_NAME.to_owned(), policy: sealed };
     let changed = region.node(0).edge().change_region(change).await.expect("agreed");
     assert!(!matches!(changed, RegionOutcome::Refused(_)), "{changed:?}");
-    until("all nodes encrypt", || (0..3).all(|at| sealing_key(region.node(at)) == "first")).await;
+    eventually("all nodes encrypt", async || (0..3).all(|at| sealing_key(region.node(at)) == "first")).await;
 
     let mut resp = wire::Client::connect(region.resp(1)).await;
     write(&mut resp, &secret).await;
@@ -113,7 +108,7 @@ async fn sealed_sessions_are_nowhere_to_be_read() {
 async fn nothing_is_sealed_without_keys() {
     let node = Process::start().await;
     let arguments = ["namespace", "set", "default", "--seal", "true", "--node", &node.http.to_string()];
-    let refused = Command::new(SOJOURN).args(arguments).output().await.expect("it runs");
+    let refused = Command::new(crate::program()).args(arguments).output().await.expect("it runs");
     let text = String::from_utf8_lossy(&refused.stderr);
     assert!(!refused.status.success() && text.contains("alone") && text.contains("sojourn keys new"), "{text}");
 }
@@ -212,12 +207,12 @@ async fn rotate(region: &Region, files: &Path) {
     let copy = |node: usize| fs::copy(files.join("keys-1"), files.join(format!("keys-{node}"))).expect("copied");
     copy(2);
     let has_both = |at: usize| region.node(at).key_ring().keys().marks().len() == 2;
-    until("two nodes have the second key", || has_both(0) && has_both(1)).await;
+    eventually("two nodes have the second key", async || has_both(0) && has_both(1)).await;
     assert_eq!(sealing_key(region.node(0)), "first", "the third node could not read what the second key encrypts");
     copy(3);
     let needs = |at: usize, key: &str| region.node(at).node_status().sealing.sessions.contains_key(key);
-    until("the second key encrypts", || (0..3).all(|at| sealing_key(region.node(at)) == "second")).await;
-    until("nothing needs the first key", || {
+    eventually("the second key encrypts", async || (0..3).all(|at| sealing_key(region.node(at)) == "second")).await;
+    eventually("nothing needs the first key", async || {
         let is_done = (0..3).all(|at| region.node(at).node_status().sealing.is_done);
         is_done && (0..3).all(|at| !needs(at, "first")) && (0..3).any(|at| needs(at, "second"))
     })
@@ -233,20 +228,12 @@ fn sealing_key(node: &RegionNode) -> String {
     node.region().namespaces[&DEFAULT_NAMESPACE].policy.envelope.key.clone()
 }
 
-async fn until(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
 async fn keys_new(file: &Path, name: &str) {
     sojourn(&["keys", "new", &file.display().to_string(), "--name", name]).await;
 }
 
 async fn sojourn(arguments: &[&str]) {
-    let said = Command::new(SOJOURN).args(arguments).output().await.expect("it runs");
+    let said = Command::new(crate::program()).args(arguments).output().await.expect("it runs");
     assert!(said.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&said.stderr));
 }
 

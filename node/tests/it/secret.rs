@@ -1,14 +1,9 @@
 //! A world gets another secret while its nodes run, by a change of the file that configures them. Nobody is logged out.
 
-use crate::{
-    dev::{http_get, until},
-    process::Process,
-};
+use crate::{dev::http_get, process::Process};
 use sojourn_client::{Client, NewSession, SessionId};
+use sojourn_test_kit::{PATIENCE, until};
 use std::{fs, time::Duration};
-
-/// How long a node may take to notice something on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
 
 #[tokio::test]
 async fn a_secret_is_replaced_while_sessions_are_used() {
@@ -19,7 +14,7 @@ async fn a_secret_is_replaced_while_sessions_are_used() {
     say(format!("world.secret = \"{old}\"\n"));
     let node = Process::start_with(&["--config", &file.display().to_string()]).await;
     let accepts = |other: &str| {
-        let status = http_get(node.http.port(), "/v1/status").expect("answered");
+        let status = http_get(node.http.port(), "/v1/status").expect("answered").body;
         status.contains(&format!("\"other_secret\":{other}"))
     };
     let client = Client::connect([node.grpc.to_string()]).await.expect("a client");

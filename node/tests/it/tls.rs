@@ -6,7 +6,8 @@ use sojourn_client::{Client, NewSession};
 use sojourn_consensus::certificates::{ClientTls, ClientTlsOptions, Protocol};
 use sojourn_gateway::client_stream::{ClientStream, PortTls};
 use sojourn_storage::env::RealEnv;
-use std::{fs, io::ErrorKind, process::Command};
+use sojourn_test_kit::said;
+use std::{fs, io::ErrorKind};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -14,9 +15,7 @@ use tokio::{
 
 /// Runs `sojourn certs` in a directory.
 pub fn certs(directory: &str, arguments: &[&str]) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_sojourn"));
-    let done = command.arg("certs").args(arguments).args(["--dir", directory]).output().expect("it runs");
-    assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+    said(crate::sojourn().arg("certs").args(arguments).args(["--dir", directory])).done();
 }
 
 #[tokio::test]

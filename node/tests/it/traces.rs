@@ -1,14 +1,11 @@
 //! Why something took long, where a request went, and what became of a session.
 
-use crate::{
-    dev::{SOJOURN, World, until, until_seen},
-    ports::free_ports,
-};
+use crate::dev::World;
 use serde_json::Value;
+use sojourn_test_kit::{free_ports, until, until_seen};
 use std::{
     io::{BufRead, BufReader, Read, Write},
     net::{TcpListener, TcpStream},
-    process::Command,
     sync::{Arc, Mutex},
     thread,
 };
@@ -75,7 +72,7 @@ fn parts_of(message: &Value) -> Vec<Part> {
 fn what_takes_long_and_what_ends_is_explained() {
     let (directory, collector) = (tempfile::tempdir().expect("a directory"), Collector::start());
     let variables = [("SOJOURN_TRACING_OTLP", &*collector.address), ("SOJOURN_TRACING_SHARE", "100%")];
-    let mut dev = Command::new(SOJOURN);
+    let mut dev = crate::sojourn();
     dev.envs(variables);
     let world = World::start_in(dev, free_ports(100), directory.path(), &["--regions", "na"]);
 

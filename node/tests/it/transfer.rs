@@ -1,11 +1,8 @@
 //! Sessions go into files and come back: in their own world, in another region of it, and in another world.
 
-use crate::{
-    dev::{Said, World, until},
-    ports::free_ports,
-    process::Process,
-};
+use crate::{dev::World, process::Process};
 use serde_json::Value;
+use sojourn_test_kit::{Said, free_ports, until};
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
 /// All kinds of sessions, by the commands that create them. The namespace finds users in values.

@@ -5,15 +5,15 @@ use crate::{
     tls::certs,
     wire::{ANSWER_TIMEOUT, Client, shown},
 };
+use sojourn_test_kit::{Said, said};
 use std::{
     net::Ipv4Addr,
-    process::{Command, Output},
     time::{Duration, Instant},
 };
 
 /// Runs `sojourn` as a user with a password, or as nobody. Runs it again if the node's disk stood still for so long that nobody led.
-fn sojourn(node: &Process, user: Option<(&str, &str)>, new_password: &str, arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_sojourn"));
+fn sojourn(node: &Process, user: Option<(&str, &str)>, new_password: &str, arguments: &[&str]) -> Said {
+    let mut command = crate::sojourn();
     command.args(arguments).args(["--node", &node.http.to_string()]).env("SOJOURN_NEW_PASSWORD", new_password);
     command.env("SOJOURN_NAMESPACE_PASSWORD", new_password);
     if let Some((user, password)) = user {
@@ -21,22 +21,11 @@ fn sojourn(node: &Process, user: Option<(&str, &str)>, new_password: &str, argum
     }
     let began = Instant::now();
     loop {
-        let output = command.output().expect("it runs");
-        let is_for_now = String::from_utf8_lossy(&output.stderr).contains("has no leader");
-        if !is_for_now || began.elapsed() > ANSWER_TIMEOUT {
+        let output = said(&mut command);
+        if !output.err.contains("has no leader") || began.elapsed() > ANSWER_TIMEOUT {
             return output;
         }
     }
-}
-
-fn done(output: &Output) -> String {
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
-fn refused(output: &Output) -> String {
-    assert_eq!(output.status.code(), Some(1), "{}", String::from_utf8_lossy(&output.stdout));
-    String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
 /// Creates the first user. The region may still be founding itself, and may have done it although it did not say so in time.
@@ -45,7 +34,7 @@ async fn create_admin(node: &Process, name: &str, password: &str) {
     loop {
         let created = sojourn(node, None, password, &["user", "create", name, "--role", "admin", "--password"]);
         // Once there is an admin, nobody gets in without a login.
-        if created.status.success() || String::from_utf8_lossy(&created.stderr).contains("needs a login") {
+        if created.code == 0 || created.err.contains("needs a login") {
             return;
         }
         assert!(began.elapsed() < ANSWER_TIMEOUT, "{created:?}");
@@ -59,28 +48,28 @@ const ROOT: Option<(&str, &str)> = Some(("root", "r00t"));
 async fn each_user_may_do_what_the_role_and_the_grants_say() {
     let node = Process::start_with(&["--trust-loopback", "false"]).await;
     create_admin(&node, "root", "r00t").await;
-    assert!(refused(&sojourn(&node, None, "", &["user", "list"])).contains("needs a login"));
-    assert!(refused(&sojourn(&node, Some(("root", "root")), "", &["user", "list"])).contains("is wrong"));
+    assert!(sojourn(&node, None, "", &["user", "list"]).refused().contains("needs a login"));
+    assert!(sojourn(&node, Some(("root", "root")), "", &["user", "list"]).refused().contains("is wrong"));
     for (name, rights) in [("ann", "viewer"), ("ada", "operator")] {
-        done(&sojourn(&node, ROOT, "pw", &["user", "create", name, "--role", rights, "--password"]));
+        sojourn(&node, ROOT, "pw", &["user", "create", name, "--role", rights, "--password"]).done();
     }
     for (name, grant) in [("shop", "default:write"), ("report", "default:read")] {
-        done(&sojourn(&node, ROOT, "pw", &["user", "create", name, "--grant", grant, "--password"]));
+        sojourn(&node, ROOT, "pw", &["user", "create", name, "--grant", grant, "--password"]).done();
     }
 
     // Roles, over HTTP.
     let (ann, ada) = (Some(("ann", "pw")), Some(("ada", "pw")));
-    assert!(done(&sojourn(&node, ann, "", &["cluster", "status"])).contains("alone"));
+    assert!(sojourn(&node, ann, "", &["cluster", "status"]).done().contains("alone"));
     let revoke = ["session", "revoke", "7"];
-    assert!(refused(&sojourn(&node, ann, "", &revoke)).contains("takes the role operator"));
-    assert!(done(&sojourn(&node, ada, "", &revoke)).contains("logged out"));
+    assert!(sojourn(&node, ann, "", &revoke).refused().contains("takes the role operator"));
+    assert!(sojourn(&node, ada, "", &revoke).done().contains("logged out"));
     let guess = ["session", "count", "--pattern", "a*"];
-    assert!(refused(&sojourn(&node, ann, "", &guess)).contains("takes the role operator"));
-    done(&sojourn(&node, ann, "", &guess[..2]));
-    done(&sojourn(&node, ada, "", &guess));
-    assert!(refused(&sojourn(&node, ada, "", &["user", "list"])).contains("takes the role admin"));
+    assert!(sojourn(&node, ann, "", &guess).refused().contains("takes the role operator"));
+    sojourn(&node, ann, "", &guess[..2]).done();
+    sojourn(&node, ada, "", &guess).done();
+    assert!(sojourn(&node, ada, "", &["user", "list"]).refused().contains("takes the role admin"));
     assert!(
-        refused(&sojourn(&node, Some(("shop", "pw")), "", &["cluster", "status"])).contains("takes the role viewer")
+        sojourn(&node, Some(("shop", "pw")), "", &["cluster", "status"]).refused().contains("takes the role viewer")
     );
 
     // Grants, over the Redis protocol.
@@ -105,7 +94,7 @@ async fn each_user_may_do_what_the_role_and_the_grants_say() {
         .await;
 
     // The password of a namespace opens that, and makes nobody an operator who comes from this machine.
-    done(&sojourn(&node, ROOT, "gate", &["namespace", "set", "default", "--password"]));
+    sojourn(&node, ROOT, "gate", &["namespace", "set", "default", "--password"]).done();
     let mut anybody = Client::connect(node.resp).await;
     anybody.expect("AUTH gate", "+OK").await;
     anybody.expect("GET cart", r"$6\r\napples").await;
@@ -114,30 +103,30 @@ async fn each_user_may_do_what_the_role_and_the_grants_say() {
     }
 
     // As many connections as permitted.
-    done(&sojourn(&node, ROOT, "", &["user", "set", "report", "--connections", "1"]));
+    sojourn(&node, ROOT, "", &["user", "set", "report", "--connections", "1"]).done();
     let mut second = Client::connect(node.resp).await;
     let refused = second.ask("AUTH report pw").await;
     assert!(refused.starts_with("-ERR the user report has as many connections"), "{refused}");
     report.expect("AUTH report pw", "+OK").await;
-    done(&sojourn(&node, ROOT, "", &["user", "set", "report", "--connections", "0"]));
+    sojourn(&node, ROOT, "", &["user", "set", "report", "--connections", "0"]).done();
 
     // As many requests as permitted, of which those in a transaction count once.
-    done(&sojourn(&node, ROOT, "", &["user", "set", "report", "--requests-per-second", "4"]));
+    sojourn(&node, ROOT, "", &["user", "set", "report", "--requests-per-second", "4"]).done();
     report.send_raw(b"MULTI\nGET cart\nGET cart\nEXEC\n").await;
     for reply in ["+OK", "+QUEUED", "+QUEUED", r"*2\r\n$6\r\napples\r\n$6\r\napples"] {
         assert_eq!(shown(&report.reply().await), reply);
     }
-    done(&sojourn(&node, ROOT, "", &["user", "set", "report", "--requests-per-second", "0"]));
+    sojourn(&node, ROOT, "", &["user", "set", "report", "--requests-per-second", "0"]).done();
 
     // A password is replaced without an outage, and a token needs none.
-    done(&sojourn(&node, ROOT, "pw2", &["user", "set", "shop", "--password"]));
+    sojourn(&node, ROOT, "pw2", &["user", "set", "shop", "--password"]).done();
     for password in ["pw", "pw2"] {
         Client::connect(node.resp).await.expect(&format!("AUTH shop {password}"), "+OK").await;
     }
-    done(&sojourn(&node, ROOT, "", &["user", "set", "shop", "--only-new-password"]));
+    sojourn(&node, ROOT, "", &["user", "set", "shop", "--only-new-password"]).done();
     let mut late = Client::connect(node.resp).await;
     late.expect("AUTH shop pw", "-WRONGPASS invalid username-password pair or user is disabled.").await;
-    let token = done(&sojourn(&node, ROOT, "", &["user", "token", "shop", "deploys", "--for", "1h"]));
+    let token = sojourn(&node, ROOT, "", &["user", "token", "shop", "deploys", "--for", "1h"]).done();
     late.expect(&format!("AUTH shop {}", token.trim()), "+OK").await;
     let nodes = || sojourn_client::Client::builder([node.grpc.to_string()]);
     let by_token = nodes().token(token.trim()).expect("a token").connect().await.expect("logged in");
@@ -148,14 +137,14 @@ async fn each_user_may_do_what_the_role_and_the_grants_say() {
     let refused_write = reader.destroy(&created.id).await.expect_err("report may only read").to_string();
     assert!(refused_write.contains("may only read"), "{refused_write}");
     assert!(nodes().token("sojourn_shop_00").expect("a text").connect().await.is_err());
-    done(&sojourn(&node, ROOT, "", &["user", "token", "shop", "deploys", "--drop"]));
+    sojourn(&node, ROOT, "", &["user", "token", "shop", "deploys", "--drop"]).done();
     let mut later = Client::connect(node.resp).await;
     let wrong = later.ask(&format!("AUTH shop {}", token.trim())).await;
     assert!(wrong.starts_with("-WRONGPASS"), "{wrong}");
 
     // Whoever is removed is out at once, also somebody who only listens.
     late.ask("SUBSCRIBE __keyevent@0__:set").await;
-    done(&sojourn(&node, ROOT, "", &["user", "drop", "shop"]));
+    sojourn(&node, ROOT, "", &["user", "drop", "shop"]).done();
     anybody.expect("SET cart pears", "+OK").await;
     assert_eq!(late.try_reply().await, None, "a removed user hears of sessions");
     shop.send(&[b"GET", b"cart"]).await;
@@ -181,7 +170,7 @@ async fn the_first_admin_is_created_wherever_the_node_listens() {
     let flags = ["--client-tls-certificate", &certificate, "--client-tls-key", &key];
     let node = Process::start_at(outside, &flags).await;
     create_admin(&node, "root", "r00t").await;
-    assert!(done(&sojourn(&node, None, "", &["user", "list"])).contains("root"));
+    assert!(sojourn(&node, None, "", &["user", "list"]).done().contains("root"));
 }
 
 #[tokio::test]
@@ -190,7 +179,7 @@ async fn a_thousand_wrong_logins_let_nobody_in() {
     create_admin(&node, "ada", "right").await;
     // Whoever was let in before is let in during a flood, too.
     let ada = Some(("ada", "right"));
-    done(&sojourn(&node, ada, "", &["user", "list"]));
+    sojourn(&node, ada, "", &["user", "list"]).done();
     let resp = node.resp;
     let guesses = (0..20).map(|client| async move {
         let mut guesser = Client::connect(resp).await;
@@ -200,6 +189,6 @@ async fn a_thousand_wrong_logins_let_nobody_in() {
         }
     });
     futures::future::join_all(guesses).await;
-    let slow = done(&sojourn(&node, ada, "", &["slow", "--limit", "1000"]));
+    let slow = sojourn(&node, ada, "", &["slow", "--limit", "1000"]).done();
     assert!(!slow.contains("AUTH"), "they have waited on purpose: {slow}");
 }

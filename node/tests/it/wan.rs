@@ -1,10 +1,8 @@
 //! A world whose regions are far apart: what goes between them takes its time, stands still while it is cut, and goes on.
 
-use super::{
-    dev::{World, http_get, until},
-    ports::free_ports,
-};
+use super::dev::{World, http_get};
 use serde_json::Value;
+use sojourn_test_kit::{free_ports, said, until, until_seen};
 use std::time::{Duration, Instant};
 
 /// Redis ports of the regions' only nodes, from the first port on.
@@ -36,13 +34,10 @@ fn link(world: &World<'_>, from: &str) -> Value {
 
 /// What a command is answered once it is not refused for now, and how long that answer takes.
 fn timed(world: &World<'_>, port: u16, line: &str) -> (String, Duration) {
-    let mut told = (String::new(), Duration::ZERO);
-    until(line, || {
-        let began = Instant::now();
-        told = (world.redis_at(port, line), began.elapsed());
-        !told.0.starts_with("-CLUSTERDOWN")
-    });
-    told
+    until_seen(line, || {
+        let (began, answer) = (Instant::now(), world.redis_at(port, line));
+        if answer.starts_with("-CLUSTERDOWN") { Err(answer) } else { Ok((answer, began.elapsed())) }
+    })
 }
 
 fn what_is_new_is_asked_for_and_then_copied(world: &World<'_>) {
@@ -66,7 +61,7 @@ fn what_is_new_is_asked_for_and_then_copied(world: &World<'_>) {
 
 /// A figure of eu's node about na; the largest of all shards.
 fn figure(world: &World<'_>, name: &str) -> f64 {
-    let figures = http_get(world.base_port + EU + 1, "/metrics").expect("answered");
+    let figures = http_get(world.base_port + EU + 1, "/metrics").expect("answered").body;
     let begins = format!("sojourn_{name}{{region=\"na\"");
     let lines = figures.lines().filter(|line| line.starts_with(&begins));
     let values = lines.map(|line| line.rsplit(' ').next().and_then(|value| value.parse().ok()).expect("a number"));
@@ -126,8 +121,6 @@ fn regions_that_there_are_not_are_refused(world: &World<'_>) {
     assert_eq!(world.dev(&["wan", "cut", "naeu"]).code, 2);
     let elsewhere = tempfile::tempdir().expect("a directory");
     let arguments = ["dev", "--wan-delay", "na-moon=80ms", "--data-dir"];
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_sojourn"));
-    let output = command.args(arguments).arg(elsewhere.path()).output().expect("ran");
-    let error = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.code() == Some(1) && error.contains("no region moon"), "{error}");
+    let error = said(crate::sojourn().args(arguments).arg(elsewhere.path())).refused();
+    assert!(error.contains("no region moon"), "{error}");
 }

@@ -1,9 +1,7 @@
 //! Two regions of real processes: sessions are read and written in both, and ended in both.
 
-use super::{
-    dev::{World, until},
-    ports::free_ports,
-};
+use super::dev::World;
+use sojourn_test_kit::{free_ports, until};
 
 /// Where the Redis port of node `node` of a region is, from the first port on.
 const fn na(node: u16) -> u16 {

@@ -1,11 +1,9 @@
 //! Stores against what the libraries of applications wrote, and against real servers where the machine has them.
-#![allow(clippy::print_stderr)]
 
 mod files;
 mod mongo;
 mod redis;
 mod sql;
-mod sql_servers;
 
 use serde_json::{Value, json};
 use sojourn_stores::{Found, SessionStore, StoreSettings, open};
@@ -14,12 +12,6 @@ use std::{path::PathBuf, sync::Arc};
 /// Where the libraries' records are.
 fn records(library: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/records").join(library)
-}
-
-/// Says that a machine cannot run a test. One of CI has to.
-fn skipped(why: &str) {
-    assert_ne!(std::env::var("CI").as_deref(), Ok("true"), "{why}");
-    eprintln!("skipped: {why}");
 }
 
 /// How long a call may take on a busy machine.

@@ -7,68 +7,26 @@ use mongodb::{
     options::IndexOptions,
 };
 use sojourn_stores::{Found, SessionStore, StoreError, StoredSession};
-use std::{
-    fs,
-    net::{TcpListener, TcpStream},
-    path::PathBuf,
-    process::{Child, Command, Stdio},
-    sync::Arc,
-    thread,
-    time::{Duration, Instant},
-};
-use tempfile::TempDir;
-
-/// How long a server may take to start on a busy machine.
-const START_TIMEOUT: Duration = Duration::from_secs(120);
+use sojourn_test_kit::{required, servers};
+use std::{fs, sync::Arc, time::Duration};
 
 /// A server that ends with the test.
 struct Server {
-    process: Child,
-    home: TempDir,
+    running: servers::Server,
     url: String,
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.process.kill().and_then(|()| self.process.wait()).ok();
-    }
-}
-
 impl Server {
-    /// Starts it on a free port; `None` if the machine has none and need not have it.
+    /// Starts it; `None` if the machine has none and need not have it.
     fn start() -> Option<Self> {
-        let program = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../target/mongo-server/bin/secantusd-py");
-        if !program.exists() {
-            crate::skipped("there is no server: node/stores/tests/mongo-server.sh brings one");
-            return None;
-        }
-        let home = tempfile::tempdir().expect("a directory");
-        let port =
-            TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port").port();
-        let mut command = Command::new(program);
-        command.args(["--host", "127.0.0.1", "--port", &port.to_string(), "--cache-size", "128M", "--sync-on-commit"]);
-        let process = command
-            .arg("--storage-path")
-            .arg(home.path().join("data"))
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn();
-        let server = Self {
-            process: process.expect("started"),
-            home,
-            url: format!("mongodb://127.0.0.1:{port}/app?directConnection=true"),
-        };
-        let started = Instant::now();
-        while TcpStream::connect(("127.0.0.1", port)).is_err() {
-            assert!(started.elapsed() < START_TIMEOUT, "the server does not start");
-            thread::sleep(Duration::from_millis(50));
-        }
-        Some(server)
+        required(servers::MONGODB)?;
+        let running = servers::Server::start(servers::mongodb).expect("it starts");
+        Some(Self { url: format!("mongodb://{}/app?directConnection=true", running.address), running })
     }
 
     /// A collection as Sojourn opens it.
     async fn store(&self, table: &str, more: &[(&str, &str)]) -> Arc<dyn SessionStore> {
-        let secret = self.home.path().join("secret");
+        let secret = self.running.directory().join("secret");
         fs::write(&secret, "squirrel\n").expect("a secret");
         let basic = [("url", &*self.url), ("table", table), ("secret_file", secret.to_str().expect("text"))];
         store(&[&basic, more].concat()).await

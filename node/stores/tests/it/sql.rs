@@ -1,16 +1,19 @@
 //! SQL stores: what the libraries wrote is read, written back and found again, on real servers.
 
-use crate::{
-    records, skipped,
-    sql_servers::{PASSWORD, SqlServer},
-    store,
-};
+use crate::{records, store};
 use serde_json::Value;
 use sojourn_stores::{Found, SessionStore, StoreError, StoredSession};
+use sojourn_test_kit::{
+    required,
+    servers::{self, Server},
+};
 use std::{
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
+
+/// The password of the user `app`.
+const PASSWORD: &str = "p@ss:w/rd";
 
 /// When the records end: those of a cookie with an age, and those without.
 const ENDS_MS: [u64; 2] = [2_113_138_756_000, 1_797_865_156_000];
@@ -107,12 +110,12 @@ fn literal(text: &str) -> String {
 
 #[tokio::test]
 async fn postgresql() {
-    let server = match SqlServer::postgres() {
-        Ok(server) => server,
-        Err(why) => return skipped(why),
-    };
+    let Some(_installed) = required("initdb") else { return };
+    let unsynced =
+        |address, directory: &_| Ok(servers::postgres(address, directory, Some(PASSWORD))?.arguments(["-F"]));
+    let server = Server::start(unsynced).expect("it starts");
     let password = server.directory().join("password").display().to_string();
-    let url = format!("postgres://app@127.0.0.1:{}/postgres", server.port);
+    let url = format!("postgres://app@127.0.0.1:{}/postgres", server.address.port());
     let options = url.parse::<sqlx::postgres::PgConnectOptions>().expect("a URL").password(PASSWORD);
     let pool = sqlx::PgPool::connect_with(options).await.expect("PostgreSQL");
     let open = |more: &[(&'static str, &'static str)]| {
@@ -192,13 +195,10 @@ async fn postgresql() {
 
 #[tokio::test]
 async fn mariadb() {
-    let server = match SqlServer::mariadb() {
-        Ok(server) => server,
-        Err(why) => return skipped(why),
-    };
+    let Some(_installed) = required("mariadbd") else { return };
+    let server = Server::start(|address, directory| servers::mariadb(address, directory, PASSWORD)).expect("it starts");
     let password = server.directory().join("password").display().to_string();
-    std::fs::write(&password, PASSWORD).expect("a file");
-    let url = format!("mariadb://app@127.0.0.1:{}/app", server.port);
+    let url = format!("mariadb://app@127.0.0.1:{}/app", server.address.port());
     let options = url.parse::<sqlx::mysql::MySqlConnectOptions>().expect("a URL").password(PASSWORD);
     let pool = sqlx::MySqlPool::connect_with(options).await.expect("MariaDB");
     let renamed = [

@@ -1,10 +1,8 @@
 //! Faults that clients and settings bring about.
 
 use super::{Fault, Ward};
-use crate::{
-    dev::{World, until},
-    ports::free_ports,
-};
+use crate::dev::World;
+use sojourn_test_kit::{free_ports, until};
 use std::{
     io::{BufRead, BufReader, Write},
     net::TcpStream,

@@ -3,12 +3,10 @@
 
 mod clients;
 
-use crate::{
-    dev::{Said, World, http_get, until, until_seen},
-    ports::free_ports,
-};
+use crate::dev::{World, http_get};
 use rustix::thread::{UnshareFlags, unshare_unsafe};
 use serde_json::Value;
+use sojourn_test_kit::{Said, free_ports, said, until, until_seen};
 use std::{
     cell::Cell,
     env,
@@ -21,8 +19,6 @@ use std::{
     thread,
     time::Instant,
 };
-
-const SOJOURN: &str = env!("CARGO_BIN_EXE_sojourn");
 
 /// Only the disk that is filled on purpose may be full, and how quick this machine is, is not the question.
 const DOCTOR: [&str; 5] = ["doctor", "--output=json", "--lasting=500ms", "--disk-free=2,1", "--slow=1m"];
@@ -72,7 +68,7 @@ fn in_a_region(directory: &Path) -> Vec<&'static str> {
 fn in_three_regions(directory: &Path) -> Vec<&'static str> {
     certify(directory, &["init"]);
     certify(directory, &["node", "world"]);
-    let mut dev = Command::new(SOJOURN);
+    let mut dev = crate::sojourn();
     for (key, file) in [("CERTIFICATE", "world.pem"), ("KEY", "world.key"), ("AUTHORITY", "authority.pem")] {
         dev.env(format!("SOJOURN_TLS_{key}"), directory.join("certs").join(file));
     }
@@ -100,8 +96,7 @@ fn mount(disk: &Path) -> bool {
 }
 
 fn certify(directory: &Path, arguments: &[&str]) {
-    let made = Command::new(SOJOURN).arg("certs").args(arguments).current_dir(directory).output().expect("ran");
-    assert!(made.status.success(), "{made:?}");
+    said(crate::sojourn().arg("certs").args(arguments).current_dir(directory)).done();
 }
 
 /// A world, and somebody who knows nothing of it but what the doctor says.
@@ -158,7 +153,7 @@ impl<'a> Ward<'a> {
     /// Waits until nobody has anything to say.
     fn is_well(&self, after: &str) {
         until_seen(&format!("all is well: {after}"), || {
-            let figures = http_get(self.port(), "/metrics").expect("answered");
+            let figures = http_get(self.port(), "/metrics").expect("answered").body;
             let is_of_machine = |line: &str| line.contains("kind=\"slow\"") || line.contains("kind=\"disk_fills\"");
             match figures.lines().find(|line| line.starts_with("sojourn_finding{") && !is_of_machine(line)) {
                 Some(found) if !found.contains("region_back") => return Err(found.to_owned()),
@@ -184,7 +179,7 @@ impl<'a> Ward<'a> {
         let figure = format!("kind=\"{kind}\",severity=\"{severity}\"}} 1");
         until(&figure, || {
             thread::sleep(std::time::Duration::from_millis(100));
-            http_get(self.port(), "/metrics").expect("answered").contains(&figure)
+            http_get(self.port(), "/metrics").expect("answered").body.contains(&figure)
         });
         eprintln!("{kind} ({problem}): found after {:.1?}", began.elapsed());
         let (node, log) = (format!("127.0.0.1:{}", self.port()), format!(".data/dev/{}-0.log", self.region.get()));
@@ -219,21 +214,12 @@ impl<'a> Ward<'a> {
     }
 
     fn paste(&self, line: &str) -> String {
-        let programs = Path::new(SOJOURN).parent().expect("a directory").display().to_string();
-        let mut shell = Command::new("/bin/sh");
-        let shell = shell.args(["-c", line]).current_dir(self.directory).env("PATH", programs + ":/usr/bin:/bin");
-        let mut printed = String::new();
         // While a leader is looked for, a person does it once more.
         until_seen(line, || {
-            let pasted = shell.output().expect("ran");
+            let pasted = self.world.paste(line, self.directory);
             // A file may go while `du` looks at it.
-            if !pasted.status.success() && !line.starts_with("du ") {
-                return Err(format!("{pasted:?}"));
-            }
-            printed = String::from_utf8(pasted.stdout).expect("text");
-            Ok(())
-        });
-        printed
+            if pasted.code == 0 || line.starts_with("du ") { Ok(pasted.out) } else { Err(format!("{pasted:?}")) }
+        })
     }
 
     fn dev(&self, act: &[&str]) {
@@ -243,7 +229,7 @@ impl<'a> Ward<'a> {
 
     /// A figure of the first node.
     fn figure(&self, name: &str) -> f64 {
-        let figures = http_get(self.world.base_port + 2, "/metrics").expect("answered");
+        let figures = http_get(self.world.base_port + 2, "/metrics").expect("answered").body;
         let value = figures.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
         value.unwrap_or_else(|| panic!("no {name} in {figures}"))
     }

@@ -1,12 +1,13 @@
 //! What was destroyed stays so, whichever command is used.
 
-use crate::{region::Region, wire::Client};
+use crate::wire::Client;
 use sojourn_cluster::region::backend::Backend;
 use sojourn_core::{
     NamespaceId, RegionId, Slot,
     minted_ids::Minted,
     policy::{AfterDestroy, Policy},
 };
+use sojourn_test_kit::region::Region;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// An id that Sojourn has just minted.

@@ -1,9 +1,7 @@
 //! Requests as bytes: pipelines, inline commands, bad frames, sizes of ids, and clients that stop reading or sending.
 
-use crate::{
-    region::Region,
-    wire::{Client, request, shown, words},
-};
+use crate::wire::{Client, request, shown, words};
+use sojourn_test_kit::region::Region;
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]

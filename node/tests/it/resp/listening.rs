@@ -1,11 +1,9 @@
 //! Publish and subscribe, keyspace events and SCAN from a node that leads nothing, through changes of leaders; and what
 //! transactions hold then.
 
-use crate::{
-    region::{NODES, Region},
-    wire::{Client, bulk, parts, shown},
-};
+use crate::wire::{Client, bulk, parts, shown};
 use sojourn_core::Slot;
+use sojourn_test_kit::region::{NODES, Region};
 use std::collections::BTreeSet;
 
 /// Moves all leads away from a node by stopping and starting it; returns its number.
@@ -15,7 +13,7 @@ async fn node_without_leads(region: &mut Region) -> usize {
         region.stop_node(NODE).await;
         region.start_node(NODE).await;
         // On a busy machine it may take so long to come back that it is given some again.
-        if region.leaders().await.iter().all(|(_, leader)| *leader != NODE) {
+        if !region.leaders().await.contains(&NODE) {
             return NODE;
         }
     }

@@ -1,21 +1,8 @@
 //! What tools for Redis read: `INFO`, `LATENCY`, `SLOWLOG`, what Sentinels tell; and a real exporter that reads it for Prometheus.
 
-use crate::{
-    ports::free_ports,
-    redis::find,
-    region::Region,
-    wire::{Client, bulk, parts, shown},
-};
-use std::{collections::BTreeMap, net::SocketAddr, process::Stdio, time::Duration};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-    process::Command,
-    time::{Instant, sleep},
-};
-
-/// How long a node or a tool may take on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::wire::{Client, bulk, parts, shown};
+use sojourn_test_kit::{Launch, eventually, http_get, region::Region, required, servers::Server, until_seen};
+use std::collections::BTreeMap;
 
 /// What Sentinels tell of a primary. Clients such as redis-py read it.
 const SENTINEL_FIELDS: [&str; 20] = [
@@ -71,7 +58,7 @@ async fn tools_for_redis_find_what_they_read() {
     what_took_long_is_remembered(&mut client).await;
     a_key_is_idle_until_its_value_is_used(&mut client).await;
     primaries_are_found_by_their_names(&mut client).await;
-    an_exporter_fills_its_dashboard(&region).await;
+    an_exporter_fills_its_dashboard(&region);
     region.stop().await;
 }
 
@@ -86,14 +73,6 @@ async fn info(client: &mut Client, section: &str) -> BTreeMap<String, String> {
 fn number(line: &str, name: &str) -> f64 {
     let value = line.split(',').find_map(|part| part.strip_prefix(name)?.strip_prefix('='));
     value.and_then(|value| value.parse().ok()).unwrap_or_else(|| panic!("{name} in {line}"))
-}
-
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !holds().await {
-        assert!(Instant::now() < deadline, "{what}");
-        sleep(Duration::from_millis(20)).await;
-    }
 }
 
 async fn calls_are_counted(client: &mut Client) {
@@ -134,7 +113,7 @@ async fn keys_that_expire_are_told_apart(region: &Region, client: &mut Client) {
     // Every node tells of the whole region.
     let mut other = Client::connect(region.resp(1)).await;
     // Without those of shards whose leaders do not answer.
-    until("all keys are counted", async || {
+    eventually("all keys are counted", async || {
         let keyspace = info(&mut other, "keyspace").await;
         let Some(line) = keyspace.get("db0") else { return false };
         let is_right = (number(line, "keys"), number(line, "expires")) == (4.0, 2.0);
@@ -142,7 +121,7 @@ async fn keys_that_expire_are_told_apart(region: &Region, client: &mut Client) {
     })
     .await;
     client.expect("SET brief v PX 1", "+OK").await;
-    until("an expired key is counted", async || info(client, "stats").await["expired_keys"] != "0").await;
+    eventually("an expired key is counted", async || info(client, "stats").await["expired_keys"] != "0").await;
 }
 
 async fn all_numbers_are_there(client: &mut Client) {
@@ -171,7 +150,7 @@ async fn what_took_long_is_remembered(client: &mut Client) {
     client.expect("SLOWLOG RESET", "+OK").await;
     client.expect("SLOWLOG LEN", ":0").await;
 
-    until("a script takes a millisecond", async || {
+    eventually("a script takes a millisecond", async || {
         client.ask("EVAL \"for i=1,1000000 do end\" 0").await;
         client.ask("LATENCY HISTORY command").await != "*0"
     })
@@ -189,14 +168,14 @@ async fn a_key_is_idle_until_its_value_is_used(client: &mut Client) {
         client.ask(&format!("OBJECT IDLETIME {key}")).await[1..].parse().expect("seconds")
     }
     client.expect("MSET {idle}1 v {idle}2 v", "+OK").await;
-    until("nobody uses them for a while", async || {
+    eventually("nobody uses them for a while", async || {
         client.ask("TTL {idle}1").await;
         client.ask("TYPE {idle}2").await;
         idle_s(client, "{idle}1").await >= 2 && idle_s(client, "{idle}2").await >= 2
     })
     .await;
     for (key, command) in [("{idle}1", "GET {idle}1"), ("{idle}2", "TOUCH {idle}2")] {
-        until(command, async || {
+        eventually(command, async || {
             client.ask(command).await;
             idle_s(client, key).await < 2
         })
@@ -214,24 +193,17 @@ async fn primaries_are_found_by_their_names(client: &mut Client) {
     assert!(client.ask("SENTINEL GET-MASTER-ADDR-BY-NAME whatever").await.starts_with("*2"));
 }
 
-async fn an_exporter_fills_its_dashboard(region: &Region) {
-    let Some(program) = find("prometheus-redis-exporter") else {
-        assert!(std::env::var_os("CI").is_none(), "CI needs it: apt-get install prometheus-redis-exporter");
-        return eprintln!("SKIPPED: no exporter; apt-get install prometheus-redis-exporter");
-    };
-    let address = SocketAddr::from(([127, 0, 0, 1], free_ports(1)));
-    let _exporter = Command::new(program)
-        .args(["-redis.addr", &format!("redis://{}", region.resp(0)), "-web.listen-address", &address.to_string()])
-        .stderr(Stdio::null())
-        .kill_on_drop(true)
-        .spawn()
-        .expect("the exporter starts");
-    let mut text = String::new();
-    until("the exporter answers, and was answered", async || {
-        text = scrape(address).await.unwrap_or_default();
-        text.contains("\nredis_up 1\n")
-    })
-    .await;
+fn an_exporter_fills_its_dashboard(region: &Region) {
+    let Some(program) = required("prometheus-redis-exporter") else { return };
+    let exporter = Server::start(|address, directory| {
+        let (node, own) = (format!("redis://{}", region.resp(0)), address.to_string());
+        Ok(Launch::new("exporter", program, directory).arguments(["-redis.addr", &node, "-web.listen-address", &own]))
+    });
+    let exporter = exporter.expect("it starts");
+    let text = until_seen("the exporter answers, and was answered", || {
+        let text = http_get(exporter.address, "/metrics").unwrap_or_default().1;
+        if text.contains("\nredis_up 1\n") { Ok(text) } else { Err(text) }
+    });
     let series = text.lines().filter_map(|line| line.strip_prefix("redis_")?.rsplit_once(' '));
     let values: BTreeMap<&str, f64> = series.filter_map(|(name, value)| Some((name, value.parse().ok()?))).collect();
     let lacking: Vec<&str> = SERIES.into_iter().filter(|name| !values.contains_key(name)).collect();
@@ -240,13 +212,4 @@ async fn an_exporter_fills_its_dashboard(region: &Region) {
         assert!(values[name] > 0.0, "{name}");
     }
     assert_eq!((values["up"], values["exporter_last_scrape_error{err=\"\"}"]), (1.0, 0.0));
-}
-
-/// The answer comes as a whole, as it would not by HTTP 1.1.
-async fn scrape(address: SocketAddr) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect(address).await?;
-    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await?;
-    let mut text = String::new();
-    stream.read_to_string(&mut text).await?;
-    Ok(text)
 }

@@ -1,7 +1,7 @@
 //! What a namespace's policy decides at the endpoint: who comes in, which ids and sizes, and what is read out of values.
 
 use super::saves::crossing_saves_keep_each_others_changes;
-use crate::{region::Region, wire::Client};
+use crate::wire::Client;
 use sojourn_cluster::{
     api::passwords,
     region::backend::{Backend, Read},
@@ -11,6 +11,7 @@ use sojourn_core::{
     policy::{FieldsFormat, Policy},
     query::Filter,
 };
+use sojourn_test_kit::region::Region;
 use std::collections::BTreeMap;
 
 fn with_password(text: &str) -> Policy {

@@ -1,13 +1,11 @@
 //! Redis clients behind a load balancer that says whose connections it passes on.
 
-use crate::{
-    region::Region,
-    wire::{ANSWER_TIMEOUT, Client, shown},
-};
+use crate::wire::{ANSWER_TIMEOUT, Client, shown};
 use sojourn_proto::sessions::{
     detail_of,
     v1::{ClearRequest, RevokeRequest, sessions_client::SessionsClient},
 };
+use sojourn_test_kit::region::Region;
 use std::{fs, net::SocketAddr, path::Path, time::Instant};
 use tonic::Status;
 
@@ -65,7 +63,7 @@ async fn a_client_is_who_the_balancer_says() {
     assert_eq!(direct.try_reply().await, None);
     local.expect("GET proxied", r"$3\r\nyes").await;
     local.expect("FLUSHDB", "+OK").await;
-    let mut by_grpc = SessionsClient::connect(format!("http://{}", region.grpc(0))).await.expect("connected");
+    let mut by_grpc = SessionsClient::connect(format!("http://{}", region.address(0))).await.expect("connected");
     done(async || by_grpc.clear(ClearRequest {}).await).await;
     by_grpc.revoke(RevokeRequest::default()).await.expect_err("a user has a name");
     done(async || by_grpc.revoke(RevokeRequest { user: b"amy".as_slice().into(), wait_ms: None }).await).await;

@@ -3,12 +3,12 @@
 //! A failure prints its seed; `SOJOURN_SEED` runs that one again.
 
 use super::same::Compared;
-use crate::{
-    redis::Redis,
-    region::{NODES, Region},
-    wire::{Client, parts, request, shown, words},
-};
+use crate::wire::{Client, parts, request, shown, words};
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
+use sojourn_test_kit::{
+    region::{NODES, Region},
+    servers::Server,
+};
 use std::time::{Duration, Instant};
 
 /// Commands as in `commands.txt`: `K` stands for one of a few keys, `F` for a field or a member, `V` for a value, `N` for
@@ -164,7 +164,7 @@ fn bytes_of(command: &str) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn random_commands_are_answered_as_redis_does() {
-    let Some(redis) = Redis::start() else { return };
+    let Some(redis) = crate::redis_server() else { return };
     let given = std::env::var("SOJOURN_SEED").ok().and_then(|seed| seed.parse().ok());
     // The same commands every time, unless somebody asks for others.
     let seed = given.unwrap_or(5989);
@@ -178,7 +178,7 @@ async fn random_commands_are_answered_as_redis_does() {
 }
 
 /// Compares all answers; or `false` if the region had no leader for so long that one of them was refused.
-async fn is_compared(region: &Region, redis: &Redis, seed: u64) -> bool {
+async fn is_compared(region: &Region, redis: &Server, seed: u64) -> bool {
     let mut nodes = Vec::new();
     for at in 0..NODES {
         nodes.push(Client::connect(region.resp(at)).await);

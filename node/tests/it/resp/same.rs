@@ -9,12 +9,11 @@
 
 use super::spring::compare_sessions;
 use crate::{
-    redis::Redis,
-    region::Region,
     scripts::PAUSED,
     wire::{Client, bulk, parts, shown, words},
 };
 use sojourn_core::policy::Policy;
+use sojourn_test_kit::{region::Region, servers::Server};
 use std::time::{Duration, Instant};
 
 /// How two replies are compared.
@@ -83,7 +82,7 @@ pub struct Both {
 }
 
 impl Both {
-    pub async fn connect(region: &Region, node: usize, redis: &Redis) -> Self {
+    pub async fn connect(region: &Region, node: usize, redis: &Server) -> Self {
         let (ours, redis) = (Client::connect(region.resp(node)).await, Client::connect(redis.address).await);
         Self { ours, redis, differences: Vec::new(), late: Duration::ZERO }
     }
@@ -119,7 +118,7 @@ impl Both {
 
 /// Compares what `ask` asks of servers without keys. Begins anew if something differs that may have been done twice: a command is sent
 /// again if this machine has stood still for so long that nobody led.
-pub async fn compare(region: &Region, node: usize, redis: &Redis, ask: impl AsyncFn(&mut Both)) {
+pub async fn compare(region: &Region, node: usize, redis: &Server, ask: impl AsyncFn(&mut Both)) {
     for _try in 0..5 {
         let mut both = Both::connect(region, node, redis).await;
         both.ask(Compared::Exactly, "FLUSHALL", "at first").await;
@@ -152,7 +151,7 @@ pub async fn run_table(both: &mut Both, protocol: &str, table: &str) {
 }
 
 /// Compares what subscribers hear while a table of commands runs. Its keys are in one slot, so there is one right order.
-async fn compare_events(region: &Region, node: usize, redis: &Redis) {
+async fn compare_events(region: &Region, node: usize, redis: &Server) {
     let mut heard = Vec::new();
     for address in [region.resp(node), redis.address] {
         let (mut listener, mut client) = (Client::connect(address).await, Client::connect(address).await);
@@ -179,7 +178,7 @@ async fn compare_events(region: &Region, node: usize, redis: &Redis) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_table_of_commands_is_answered_as_redis_does() {
-    let Some(redis) = Redis::start() else { return };
+    let Some(redis) = crate::redis_server() else { return };
     let region = region_like_redis().await;
     for (protocol, node) in [("2", 0), ("3", 2)] {
         compare(&region, node, &redis, async |both: &mut Both| {

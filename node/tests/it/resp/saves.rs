@@ -1,15 +1,13 @@
 //! Saves of one session that cross, through all nodes and with all commands that session libraries use.
 
-use crate::{
-    region::Region,
-    wire::{Client, bulk, parts, shown},
-};
+use crate::wire::{Client, bulk, parts, shown};
 use serde_json::{Value, json};
 use sojourn_cluster::region::backend::{Backend, Read};
 use sojourn_core::{
     Answer, Key, Projection, Query,
     policy::{ConcurrentSaves, FieldsFormat, Policy},
 };
+use sojourn_test_kit::region::Region;
 
 const STORED: &[u8] = b"return redis.call('get', KEYS[1])";
 

@@ -5,18 +5,15 @@
 //! `RedisTemplate`, Lettuce 7 `RedisHandshake`.
 
 use super::same::{Both, run_table};
-use crate::{
-    redis::Redis,
-    region::Region,
-    wire::{Client, bulk, parts, shown},
-};
+use crate::wire::{Client, bulk, parts, shown};
+use sojourn_test_kit::{region::Region, servers::Server};
 use std::net::SocketAddr;
 
 /// The node that the application is connected to. Nobody has changed which events it tells.
 const NODE: usize = 1;
 
 /// Compares both repositories, and what is told of their sessions.
-pub async fn compare_sessions(region: &Region, redis: &Redis) {
+pub async fn compare_sessions(region: &Region, redis: &Server) {
     greet(region).await;
     Client::connect(redis.address).await.expect("CONFIG SET notify-keyspace-events Egx", "+OK").await;
     let (mut by_ours, mut by_redis) = (listen(region.resp(NODE)).await, listen(redis.address).await);

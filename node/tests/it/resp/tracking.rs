@@ -1,17 +1,14 @@
 //! Clients that keep copies of what they read hear of changes, whichever node made them.
 
 use super::same::{Both, Compared};
-use crate::{
-    redis::Redis,
-    region::Region,
-    wire::{Client, shown},
-};
+use crate::wire::{Client, shown};
 use sojourn_cluster::region::backend::Backend;
 use sojourn_core::{
     Command, Key, Op, Request,
     policy::{FieldsFormat, Policy},
     region::DEFAULT_NAMESPACE,
 };
+use sojourn_test_kit::region::Region;
 use std::time::{Duration, Instant};
 
 const SILENCE: Duration = Duration::from_millis(100);
@@ -186,7 +183,7 @@ async fn the_end_of_a_session_is_told(region: &Region) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tracking_is_described_as_redis_does() {
-    let Some(redis) = Redis::start() else { return };
+    let Some(redis) = crate::redis_server() else { return };
     let region = Region::start().await;
     let mut both = Both::connect(&region, 0, &redis).await;
     both.ask(Compared::Roughly, "HELLO 3", "handshake").await;

@@ -1,9 +1,6 @@
 //! Servers behind TLS and behind Sentinel, and a cluster.
 
-use super::{
-    ids,
-    server::{Server, free_port},
-};
+use super::{ids, server::Server};
 use crate::{get, store};
 use redis::{RedisResult, aio::MultiplexedConnection};
 use sojourn_stores::{Found, StoreError, StoredSession};
@@ -22,7 +19,7 @@ async fn tls_trusts_whom_ca_file_names() {
             std::fs::write(&path, text).expect("written");
             path.to_str().expect("a path").to_owned()
         });
-    let port = free_port().to_string();
+    let port = sojourn_test_kit::free_ports(1).to_string();
     let tls =
         ["--tls-port", &port, "--tls-cert-file", &certificate, "--tls-key-file", &key, "--tls-auth-clients", "no"];
     let Some(_server) = Server::start(&[&tls[..], &["--tls-ca-cert-file", &certificate]].concat()) else { return };

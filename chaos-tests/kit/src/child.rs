@@ -1,7 +1,7 @@
 //! A server process that never outlives this one.
 
-use super::{Usage, usage};
-use anyhow::{Context, bail};
+use crate::{Usage, usage};
+use anyhow::{Context, bail, ensure};
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open},
@@ -61,6 +61,16 @@ impl Launch {
     pub fn variable(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.environment.push((name.into(), value.into()));
         self
+    }
+
+    /// Runs it to its end.
+    ///
+    /// # Errors
+    /// It fails; the text has the end of its log.
+    pub fn finish(self) -> anyhow::Result<()> {
+        let status = self.command()?.status()?;
+        ensure!(status.success(), "{} ended with {status}:\n{}", self.name, tail(&self.log()));
+        Ok(())
     }
 
     fn log(&self) -> PathBuf {
@@ -241,7 +251,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let child = Child::start(shell(directory.path(), "echo hello; exec sleep 600")).expect("started");
         let id = child.id();
-        super::super::wait_until("the shell to speak", Duration::from_secs(60), || child.tail().contains("hello"))
+        crate::wait_until("the shell to speak", Duration::from_secs(60), || child.tail().contains("hello"))
             .expect("heard");
         drop(child);
         assert!(!Path::new(&format!("/proc/{id}")).exists());
@@ -252,7 +262,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let mut child = Child::start(shell(directory.path(), "trap '' TERM; echo deaf; while :; do sleep 0.01; done"))
             .expect("started");
-        super::super::wait_until("the shell to speak", Duration::from_secs(60), || child.tail().contains("deaf"))
+        crate::wait_until("the shell to speak", Duration::from_secs(60), || child.tail().contains("deaf"))
             .expect("heard");
         let error = child.terminate(Duration::from_millis(50)).expect_err("deaf").to_string();
         assert!(error.contains("does not end") && error.contains("deaf"), "{error}");

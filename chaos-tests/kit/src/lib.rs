@@ -1,0 +1,21 @@
+//! What all tests with real servers need: processes that always end, ports, patience, and regions in the test's own process.
+//!
+//! Nothing started here outlives this process: a [`Child`] is killed when it is dropped, and the kernel kills it when this
+//! process dies in any other way.
+
+mod child;
+mod http;
+mod ports;
+mod programs;
+#[cfg(feature = "region")]
+pub mod region;
+pub mod servers;
+mod usage;
+mod waiting;
+
+pub use child::{Child, Launch};
+pub use http::{Request, Response, http_get};
+pub use ports::{free_addresses, free_ports};
+pub use programs::{Attended, Said, required, run, said, skip, tool, workspace};
+pub use usage::{Usage, context_switches, cpu_times, forget_peak, usage};
+pub use waiting::{PATIENCE, eventually, until, until_done, until_ok, until_seen, wait_until};

@@ -1,0 +1,112 @@
+//! Finds programs, runs them and hears what they say.
+
+use anyhow::{Context, ensure};
+use std::{
+    env, fs,
+    io::{Write, stderr},
+    path::{Path, PathBuf},
+    process::{self, Command, Output},
+};
+
+/// The workspace that this crate was built from.
+pub fn workspace() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).map(Path::to_owned).unwrap_or_default()
+}
+
+/// Another's program: from the folder that `SOJOURN_PEERS` names (default `target/peers`), from `PATH`, or from where Debian and
+/// `node/stores/tests/mongo-server.sh` put servers.
+pub fn tool(name: &str) -> Option<PathBuf> {
+    let own = env::var_os("SOJOURN_PEERS").map_or_else(|| workspace().join("target/peers"), PathBuf::from);
+    let path = env::var_os("PATH").unwrap_or_default();
+    let postgres = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let servers = ["/usr/sbin".into(), "/usr/bin".into(), workspace().join("target/mongo-server/bin")];
+    let places = std::iter::once(own).chain(env::split_paths(&path)).chain(servers);
+    let places = places.chain(postgres.map(|version| version.path().join("bin")));
+    places.map(|place| place.join(name)).find(|program| program.is_file())
+}
+
+/// A program that `.ci/run` installs. Without it the test is [skipped](skip).
+pub fn required(name: &str) -> Option<PathBuf> {
+    let program = tool(name);
+    if program.is_none() {
+        skip(&format!("{name} is not installed; docs/testing.md says what tests need"));
+    }
+    program
+}
+
+/// Says why this machine cannot run a test.
+///
+/// # Panics
+/// Under CI, whose machine has to.
+pub fn skip(why: &str) {
+    assert!(env::var_os("CI").is_none(), "{why}");
+    let _unread = writeln!(stderr(), "skipped: {why}");
+}
+
+/// What a program said.
+#[derive(Debug)]
+pub struct Said {
+    /// Its exit code; -1 if a signal ended it.
+    pub code: i32,
+    /// Its standard output.
+    pub out: String,
+    /// Its standard error.
+    pub err: String,
+}
+
+impl From<Output> for Said {
+    fn from(output: Output) -> Self {
+        let [out, err] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
+        Self { code: output.status.code().unwrap_or(-1), out, err }
+    }
+}
+
+impl Said {
+    /// The output of a program that has to succeed.
+    #[track_caller]
+    pub fn done(self) -> String {
+        assert_eq!(self.code, 0, "{}{}", self.out, self.err);
+        self.out
+    }
+
+    /// The complaint of a program that has to fail.
+    #[track_caller]
+    pub fn refused(self) -> String {
+        assert_eq!(self.code, 1, "{}{}", self.out, self.err);
+        self.err
+    }
+}
+
+/// Runs a program of a test to its end, whatever that is.
+#[track_caller]
+pub fn said(command: &mut Command) -> Said {
+    command.output().expect("it runs").into()
+}
+
+/// Runs a program to its end; what it printed.
+///
+/// # Errors
+/// It fails; the text has what it said.
+pub fn run(command: &mut Command) -> anyhow::Result<String> {
+    let Said { code, out, err } = command.output().with_context(|| format!("cannot run {command:?}"))?.into();
+    ensure!(code == 0, "{command:?} ends with {code}:\n{out}{err}");
+    Ok(out)
+}
+
+/// A process whose input and output a test attends to itself; killed when dropped.
+pub struct Attended(pub process::Child);
+
+impl Attended {
+    /// Starts it.
+    #[track_caller]
+    pub fn start(command: &mut Command) -> Self {
+        Self(command.spawn().expect("it starts"))
+    }
+}
+
+impl Drop for Attended {
+    fn drop(&mut self) {
+        // It may have ended by itself.
+        let _ended = self.0.kill().and_then(|()| self.0.wait());
+    }
+}

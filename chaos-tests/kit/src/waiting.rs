@@ -1,0 +1,88 @@
+//! Asking a server how it is, until it is as it should be.
+
+use anyhow::bail;
+use std::{
+    fmt::Display,
+    time::{Duration, Instant},
+};
+
+/// How long something that must happen may take on a busy machine.
+pub const PATIENCE: Duration = Duration::from_secs(120);
+
+/// Between two looks of a test: what it waits for is no event of its own.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+
+/// Between two probes of a server that is not ready: short beside the times that are measured with them.
+const PROBE_EVERY: Duration = Duration::from_millis(5);
+
+/// Tries until something succeeds: servers refuse much while they look for a leader.
+///
+/// # Errors
+/// It did not in time; the last error says why.
+pub fn until_done<T>(what: &str, timeout: Duration, mut act: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let started = Instant::now();
+    loop {
+        match act() {
+            Err(error) if started.elapsed() > timeout => {
+                return Err(error.context(format!("waited {timeout:?} in vain for {what}")));
+            }
+            Err(_) => std::thread::sleep(PROBE_EVERY),
+            done => return done,
+        }
+    }
+}
+
+/// Probes until `holds`.
+///
+/// # Errors
+/// It did not hold in time.
+pub fn wait_until(what: &str, timeout: Duration, mut holds: impl FnMut() -> bool) -> anyhow::Result<Duration> {
+    let started = Instant::now();
+    while !holds() {
+        if started.elapsed() > timeout {
+            bail!("waited {timeout:?} in vain for {what}");
+        }
+        std::thread::sleep(PROBE_EVERY);
+    }
+    Ok(started.elapsed())
+}
+
+/// A test waits until something holds.
+#[track_caller]
+pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    until_seen(what, || if holds() { Ok(()) } else { Err(String::new()) });
+}
+
+/// As [`until`]; what `look` has found. A test that waits in vain shows what it has seen instead.
+#[track_caller]
+pub fn until_seen<T>(what: &str, mut look: impl FnMut() -> Result<T, String>) -> T {
+    let began = Instant::now();
+    loop {
+        match look() {
+            Ok(found) => return found,
+            Err(seen) => assert!(began.elapsed() < PATIENCE, "still waiting: {what}\n{seen}"),
+        }
+        std::thread::sleep(LOOK_EVERY);
+    }
+}
+
+/// As [`until`], in a task.
+pub async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let began = Instant::now();
+    while !holds().await {
+        assert!(began.elapsed() < PATIENCE, "still waiting: {what}");
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// A test asks again while nobody answers: leaders may change at any time where machines are busy.
+pub async fn until_ok<T, E: Display>(mut ask: impl AsyncFnMut() -> Result<T, E>) -> T {
+    let began = Instant::now();
+    loop {
+        match ask().await {
+            Ok(answer) => return answer,
+            Err(error) => assert!(began.elapsed() < PATIENCE, "{error:#}"),
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
