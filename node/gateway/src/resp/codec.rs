@@ -359,8 +359,7 @@ fn split_words(line: &[u8], words: &mut Vec<u8>, spans: &mut Vec<Span>) -> Resul
         let start = words.len();
         while let Some(&byte) = line.get(at).filter(|&&byte| !is_blank(byte)) {
             at = match byte {
-                b'"' => double_quoted(line, at + 1, words)?,
-                b'\'' => single_quoted(line, at + 1, words)?,
+                b'"' | b'\'' => quoted(line, at + 1, byte, words)?,
                 plain => {
                     words.push(plain);
                     at + 1
@@ -379,66 +378,37 @@ fn is_blank(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\r' | 0x0b | 0x0c | 0)
 }
 
-fn double_quoted(line: &[u8], mut at: usize, words: &mut Vec<u8>) -> Result<usize, ProtocolError> {
+/// Adds what stands from `at` up to the closing `quote`, which has to end the word. Returns the position behind it.
+fn quoted(line: &[u8], mut at: usize, quote: u8, words: &mut Vec<u8>) -> Result<usize, ProtocolError> {
     loop {
-        match &line[at..] {
-            [b'\\', b'x', high, low, ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() => {
-                words.push(hex(*high) << 4 | hex(*low));
-                at += 4;
+        let (byte, length) = match (quote, &line[at..]) {
+            (b'"', [b'\\', b'x', high, low, ..]) if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() => {
+                (hex(*high) << 4 | hex(*low), 4)
             }
-            [b'\\', escaped, ..] => {
-                words.push(match escaped {
-                    b'n' => b'\n',
-                    b'r' => b'\r',
-                    b't' => b'\t',
-                    b'b' => 8,
-                    b'a' => 7,
-                    other => *other,
-                });
-                at += 2;
-            }
-            [b'"', rest @ ..] => return closed(rest, at + 1),
-            [byte, ..] => {
-                words.push(*byte);
-                at += 1;
-            }
-            [] => return Err(ProtocolError::UnbalancedQuotes),
-        }
+            (b'"', [b'\\', escaped, ..]) => (unescaped(*escaped), 2),
+            (_, [b'\\', b'\'', ..]) => (b'\'', 2),
+            (_, [byte, ..]) if *byte != quote => (*byte, 1),
+            (_, [_, rest @ ..]) if rest.first().is_none_or(|&next| is_blank(next)) => return Ok(at + 1),
+            _ => return Err(ProtocolError::UnbalancedQuotes),
+        };
+        words.push(byte);
+        at += length;
     }
 }
 
-fn single_quoted(line: &[u8], mut at: usize, words: &mut Vec<u8>) -> Result<usize, ProtocolError> {
-    loop {
-        match &line[at..] {
-            [b'\\', b'\'', ..] => {
-                words.push(b'\'');
-                at += 2;
-            }
-            [b'\'', rest @ ..] => return closed(rest, at + 1),
-            [byte, ..] => {
-                words.push(*byte);
-                at += 1;
-            }
-            [] => return Err(ProtocolError::UnbalancedQuotes),
-        }
-    }
-}
-
-/// Checks that a closing quote ends the word.
-fn closed(rest: &[u8], at: usize) -> Result<usize, ProtocolError> {
-    match rest.first() {
-        None => Ok(at),
-        Some(&byte) if is_blank(byte) => Ok(at),
-        Some(_) => Err(ProtocolError::UnbalancedQuotes),
+fn unescaped(letter: u8) -> u8 {
+    match letter {
+        b'n' => b'\n',
+        b'r' => b'\r',
+        b't' => b'\t',
+        b'b' => 8,
+        b'a' => 7,
+        other => other,
     }
 }
 
 fn hex(digit: u8) -> u8 {
-    match digit {
-        b'0'..=b'9' => digit - b'0',
-        b'a'..=b'f' => digit - b'a' + 10,
-        _ => digit.wrapping_sub(b'A').wrapping_add(10) & 0xf,
-    }
+    char::from(digit).to_digit(16).unwrap_or_default() as u8
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Formats commands for `MONITOR`.
 
-use super::{call::Call, command_table::Spec, server::Server};
+use super::{call::Call, command_table::Spec};
 use bytes::Bytes;
 
 /// Commands that are not shown, since their arguments contain passwords.
@@ -27,7 +27,7 @@ pub fn tell(call: &Call<'_>) {
         if show || at == 0 || is_plain(call.spec, at) {
             line.push_str(&quoted(&word[..word.len().min(SHOWN_BYTES_MAX)]));
         } else {
-            line.push_str(&hidden(call.server, word));
+            line.push_str(&call.server.hashed_id(word));
         }
         line.push('"');
     }
@@ -37,10 +37,6 @@ pub fn tell(call: &Call<'_>) {
 /// Whether a word can be shown because it is the name of a subcommand.
 fn is_plain(spec: &Spec, at: usize) -> bool {
     at == 1 && spec.name.contains('|')
-}
-
-fn hidden(server: &Server, word: &[u8]) -> String {
-    server.hashed_id(word)
 }
 
 /// Escapes bytes like Redis's `sdscatrepr`, without the surrounding quotes.

@@ -107,17 +107,12 @@ fn what_redis_dumped_is_restored() {
             Kind::String | Kind::Hash | Kind::Set | Kind::List => text.as_bytes().into(),
         };
         let pairs = pairs.iter().map(|(name, text)| (name.as_bytes().into(), value(text)));
-        assert_eq!(restore(&unhex(payload)), Ok((kind, Fields::from_pairs(pairs))));
+        assert_eq!(restore(&hex::decode(payload).unwrap()), Ok((kind, Fields::from_pairs(pairs))));
     }
     for (payload, elements) in LISTS {
         let elements = list_of(elements.iter().map(|element| element.as_bytes()));
-        assert_eq!(restore(&unhex(payload)), Ok((Kind::List, elements)));
+        assert_eq!(restore(&hex::decode(payload).unwrap()), Ok((Kind::List, elements)));
     }
-}
-
-fn unhex(digits: &str) -> Vec<u8> {
-    let pairs = digits.as_bytes().chunks(2).map(|pair| std::str::from_utf8(pair).unwrap());
-    pairs.map(|pair| u8::from_str_radix(pair, 16).unwrap()).collect()
 }
 
 #[test]

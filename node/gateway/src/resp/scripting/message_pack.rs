@@ -45,11 +45,9 @@ fn write(value: &Value, out: &mut Vec<u8>, depth: usize) -> Result<()> {
         Value::Number(number) => {
             let short = *number as f32;
             if f64::from(short) == *number {
-                out.push(0xca);
-                out.extend(short.to_be_bytes());
+                write_tagged(0xca, &short.to_be_bytes(), out);
             } else {
-                out.push(0xcb);
-                out.extend(number.to_be_bytes());
+                write_tagged(0xcb, &number.to_be_bytes(), out);
             }
         }
         Value::String(text) => {
@@ -90,37 +88,24 @@ fn write_integer(number: i64, out: &mut Vec<u8>) {
         -32..0x80 => out.push(number as u8),
         0x80..0x100 => out.extend([0xcc, number as u8]),
         0x100..0x1_0000_0000 => write_length(number as usize, [0xcd, 0xce], out),
-        0x1_0000_0000.. => {
-            out.push(0xcf);
-            out.extend(number.to_be_bytes());
-        }
+        0x1_0000_0000.. => write_tagged(0xcf, &number.to_be_bytes(), out),
         -0x80..-32 => out.extend([0xd0, number as u8]),
-        -0x8000..-0x80 => {
-            out.push(0xd1);
-            out.extend((number as i16).to_be_bytes());
-        }
-        -0x8000_0000..-0x8000 => {
-            out.push(0xd2);
-            out.extend((number as i32).to_be_bytes());
-        }
-        ..-0x8000_0000 => {
-            out.push(0xd3);
-            out.extend(number.to_be_bytes());
-        }
+        -0x8000..-0x80 => write_tagged(0xd1, &(number as i16).to_be_bytes(), out),
+        -0x8000_0000..-0x8000 => write_tagged(0xd2, &(number as i32).to_be_bytes(), out),
+        ..-0x8000_0000 => write_tagged(0xd3, &number.to_be_bytes(), out),
     }
+}
+
+fn write_tagged(tag: u8, number: &[u8], out: &mut Vec<u8>) {
+    out.push(tag);
+    out.extend_from_slice(number);
 }
 
 /// A number of 16 or 32 bits behind the tag for its size.
 fn write_length(length: usize, [short, long]: [u8; 2], out: &mut Vec<u8>) {
     match u16::try_from(length) {
-        Ok(length) => {
-            out.push(short);
-            out.extend(length.to_be_bytes());
-        }
-        Err(_) => {
-            out.push(long);
-            out.extend((length as u32).to_be_bytes());
-        }
+        Ok(length) => write_tagged(short, &length.to_be_bytes(), out),
+        Err(_) => write_tagged(long, &(length as u32).to_be_bytes(), out),
     }
 }
 
