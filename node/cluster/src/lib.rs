@@ -3,6 +3,7 @@
 //! the encryption of sessions on their way in, and the API that applications use through the gateways.
 
 pub mod api;
+pub mod drafting;
 pub mod edge;
 pub mod region;
 pub mod world;

@@ -9,15 +9,19 @@ use super::{
     resealing::run_resealing,
     rotation::run_rotation,
 };
-use crate::region::{
-    RegionNode,
-    admin::bulk::{BulkOperation, BulkOutcome},
-    backend::{Backend, Read, Topology, Unavailable},
-    relocation::rename::rename,
-    requests::turns::Turn,
+use crate::{
+    drafting::{Attempt, until_written},
+    region::{
+        RegionNode,
+        admin::bulk::{BulkOperation, BulkOutcome},
+        backend::{Backend, Read, Topology, Unavailable},
+        relocation::rename::rename,
+        requests::turns::Turn,
+    },
 };
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{
     Answer, Command, Fields, Key, Kind, NamespaceId, Op, Outcome, Projection, Query, Refusal, RegionId, Slot, Stamp,
@@ -25,12 +29,8 @@ use sojourn_core::{
     region::{RegionCommand, RegionOutcome, RegionState},
 };
 use sojourn_storage::env::{Random, spawn};
-use std::{cell::LazyCell, collections::BTreeSet, sync::Arc, time::Duration};
-use tokio::{sync::broadcast, time::Instant};
-
-/// How long a command is prepared again and again, until the last attempt begins, if other clients keep changing its sessions. It takes
-/// no turn: whoever waits for it, such as a script, may have that turn.
-const ATTEMPTS_TIME_MAX: Duration = Duration::from_secs(5);
+use std::{cell::LazyCell, collections::BTreeSet, sync::Arc};
+use tokio::sync::broadcast;
 
 /// How many commands of one call are prepared at the same time. Their sessions are in memory meanwhile.
 const PREPARED_AT_ONCE: usize = 64;
@@ -157,31 +157,43 @@ impl Edge {
         outcomes
     }
 
-    /// Carries out a command that computes with contents.
+    /// Carries out a command that computes with contents. It takes no turn: whoever waits for it, such as a script, may have that turn.
     async fn prepare(&self, command: Command) -> Result<Outcome, Unavailable> {
-        let (keys, mut used, began) = (sessions(&command), BTreeSet::new(), Instant::now());
-        while began.elapsed() < ATTEMPTS_TIME_MAX {
-            let mut plan = self.plan(&command, self.read_all(&keys).await?, &used)?;
-            if !plan.must_be_written() {
-                return Ok(plan.outcome(&[]));
-            }
-            let steps = std::mem::take(&mut plan.steps);
-            let of_steps = answering(&steps);
-            let op = Op::Prepared { seen: std::mem::take(&mut plan.seen), steps };
-            let Command { request, key, rules, .. } = &command;
-            let written = Command { request: *request, key: key.clone(), rules: *rules, touched: None, op };
-            match self.node.write_one(written).await? {
-                Outcome::Refused(Refusal::Unprepared) => {}
-                Outcome::Refused(Refusal::UsedBefore { keys }) => used.extend(keys),
-                Outcome::Refused(Refusal::CrossSlot) => return self.move_apart(command).await,
-                Outcome::Many(logged) => {
-                    let logged = self.known().open_outcome(&of_steps, Outcome::Many(logged))?;
-                    return Ok(plan.outcome(if let Outcome::Many(logged) = &logged { logged } else { &[] }));
-                }
-                refused => return Ok(refused),
-            }
+        let (keys, used) = (sessions(&command), Mutex::default());
+        let outcome = until_written(None, || self.attempt(&command, &keys, &used)).await?;
+        outcome.ok_or_else(|| Unavailable::Refused(TOO_BUSY.to_owned()))
+    }
+
+    /// `used` gathers those of the command's `keys` of which the region has said that they must not be used again.
+    async fn attempt(
+        &self,
+        command: &Command,
+        keys: &BTreeSet<Key>,
+        used: &Mutex<BTreeSet<Key>>,
+    ) -> Result<Attempt<Outcome>, Unavailable> {
+        let sessions = self.read_all(keys).await?;
+        let mut plan = self.plan(command, sessions, &used.lock())?;
+        if !plan.must_be_written() {
+            return Ok(Attempt::Done(plan.outcome(&[])));
         }
-        Err(Unavailable::Refused(TOO_BUSY.to_owned()))
+        let steps = std::mem::take(&mut plan.steps);
+        let of_steps = answering(&steps);
+        let op = Op::Prepared { seen: std::mem::take(&mut plan.seen), steps };
+        let Command { request, key, rules, .. } = command;
+        let written = Command { request: *request, key: key.clone(), rules: *rules, touched: None, op };
+        Ok(match self.node.write_one(written).await? {
+            Outcome::Refused(Refusal::Unprepared) => Attempt::InVain,
+            Outcome::Refused(Refusal::UsedBefore { keys }) => {
+                used.lock().extend(keys);
+                Attempt::InVain
+            }
+            Outcome::Refused(Refusal::CrossSlot) => Attempt::Done(self.move_apart(command.clone()).await?),
+            Outcome::Many(logged) => {
+                let logged = self.known().open_outcome(&of_steps, Outcome::Many(logged))?;
+                Attempt::Done(plan.outcome(if let Outcome::Many(logged) = &logged { logged } else { &[] }))
+            }
+            refused => Attempt::Done(refused),
+        })
     }
 
     fn plan(

@@ -8,8 +8,8 @@
 //! - `envelope`: one value in its stored form, and back.
 //! - `forms`: the same for the fields of sessions, operations and answers, by the settings of a namespace.
 //! - `contents`: what each operation has to do with values. **A new operation has to say that there.**
-//! - `prepared`: operations that compute with values. The edge works out what comes of them, in a [`draft`], and the region
-//!   writes that if nothing has changed since.
+//! - `prepared`: operations that compute with values. The edge works out what comes of them, in a
+//!   [draft](crate::drafting), and the region writes that if nothing has changed since.
 //! - `rotation`: chooses the key that encrypts: one that every node has.
 //! - `resealing`: stores anew, little by little, what lies in another form than its namespace wants by now.
 //!
@@ -17,7 +17,6 @@
 
 pub(crate) mod backend;
 mod contents;
-pub mod draft;
 mod envelope;
 mod forms;
 pub mod key_ring;

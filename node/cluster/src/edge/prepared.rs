@@ -4,7 +4,8 @@
 //! the operation, as [`Op::Prepared`]: if a session has changed since it was read, nothing is written and all of it is done anew.
 //! Everything but the values (deadlines, versions, who may create what) is decided by the region, as always.
 
-use super::{contents::has_contents, draft::Draft, envelope::EnvelopeError, forms::Forms};
+use super::{contents::has_contents, envelope::EnvelopeError, forms::Forms};
+use crate::drafting::Draft;
 use sojourn_core::{
     Body, Command, Fields, Key, Kind, Op, Outcome, Projection, Record, RegionId, Request, Rules, Stamp, Version, View,
     answer_room::AnswerRoom,

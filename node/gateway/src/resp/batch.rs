@@ -123,8 +123,8 @@ impl Batch {
     pub fn must_flush_before(&self, plan: &Plan) -> bool {
         match plan {
             Plan::Done => false,
-            Plan::Write(command, _) => self.tasks_of(command),
-            Plan::Writes(commands, _) => commands.iter().any(|command| self.tasks_of(command)),
+            Plan::Write(command, _) => self.is_held_by_task(command),
+            Plan::Writes(commands, _) => commands.iter().any(|command| self.is_held_by_task(command)),
             Plan::Read(read, _) => self.may_change_in_task(read),
             Plan::Reads(reads, _) => {
                 let before = self.waves.read_count();
@@ -142,7 +142,7 @@ impl Batch {
     }
 
     /// Whether a task in the batch works on a session that `command` names.
-    fn tasks_of(&self, command: &Command) -> bool {
+    fn is_held_by_task(&self, command: &Command) -> bool {
         if self.tasks.is_empty() {
             return false;
         }
@@ -316,8 +316,8 @@ pub fn reply_to_reads(
 /// Writes to the region. If a write is refused because its user's sessions were revoked after this node had read the
 /// user's revocation epoch, it is repeated under the epoch in the refusal.
 async fn write(server: &Server, commands: Vec<Command>) -> Vec<Result<Outcome, Unavailable>> {
-    let owned: Vec<(usize, Command)> =
-        commands.iter().enumerate().filter(|(_, command)| has_user(command)).map(copy).collect();
+    let owned = commands.iter().enumerate().filter(|(_, command)| has_user(command));
+    let owned: Vec<(usize, Command)> = owned.map(|(at, command)| (at, command.clone())).collect();
     let mut outcomes = server.backend.write(commands).await;
     let mut again = Vec::new();
     for (at, mut command) in owned {
@@ -339,8 +339,4 @@ async fn write(server: &Server, commands: Vec<Command>) -> Vec<Result<Outcome, U
 
 fn has_user(command: &Command) -> bool {
     matches!(&command.op, Op::Set { owner: Some(owner), .. } if !owner.user.is_empty())
-}
-
-fn copy((at, command): (usize, &Command)) -> (usize, Command) {
-    (at, command.clone())
 }

@@ -2,7 +2,7 @@
 
 use super::{
     args::Args,
-    command_plan::{OnWrite, Plan, Planned, Results},
+    command_plan::{Plan, Planned, Results},
     command_table::{NO_KEYS, Spec, flag},
     commands,
     error::{self, Error},
@@ -60,7 +60,7 @@ impl Call<'_> {
     /// # Errors
     /// As [`Call::key`], or the number is none.
     pub fn numbered_keys(&self) -> Result<Option<Vec<Key>>, Error> {
-        let count = self.integer(1).ok().and_then(|count| usize::try_from(count).ok()).filter(|count| *count > 0);
+        let count = self.unsigned::<usize>(1).filter(|count| *count > 0);
         let count = count.ok_or(Error::new("ERR numkeys should be greater than 0"))?;
         let (namespace, ids) = (self.namespace()?.id, self.args.from(2));
         if count > ids.len() {
@@ -88,8 +88,13 @@ impl Call<'_> {
         op: Op,
         on: impl FnOnce(&mut Reply, &mut Results<'_, Outcome>) -> Result<(), Error> + Send + 'static,
     ) -> Planned {
-        let on: OnWrite = Box::new(on);
-        Ok(Plan::Write(self.command(self.key(1)?, op)?, on))
+        Ok(Plan::Write(self.command(self.key(1)?, op)?, Box::new(on)))
+    }
+
+    /// Replies `OK`, which leaves nothing to do.
+    pub fn ok(&mut self) -> Planned {
+        self.reply.ok();
+        Ok(Plan::Done)
     }
 
     /// Argument `index` as an integer.
@@ -100,13 +105,21 @@ impl Call<'_> {
         super::codec::integer(self.args.at(index)).ok_or(error::NOT_INTEGER)
     }
 
-    /// Argument `index` as a number of members or elements.
+    /// The number of members or elements that may follow the key as the last argument.
     ///
     /// # Errors
-    /// The argument is negative, or no integer.
-    pub fn count(&self, index: usize) -> Result<u64, Error> {
-        let count = self.integer(index).ok().and_then(|count| u64::try_from(count).ok());
-        count.ok_or(Error::new("ERR value is out of range, must be positive"))
+    /// It is negative or no integer, or `too_many` if more follows.
+    pub fn optional_count(&self, too_many: impl FnOnce() -> Error) -> Result<Option<u64>, Error> {
+        match self.args.len() {
+            2 => Ok(None),
+            3 => self.unsigned(2).map(Some).ok_or(Error::new("ERR value is out of range, must be positive")),
+            _ => Err(too_many()),
+        }
+    }
+
+    /// Argument `index` as an integer that is not negative; `None` if it is none, or too large for its type.
+    pub fn unsigned<T: TryFrom<u64>>(&self, index: usize) -> Option<T> {
+        u64::try_from(self.integer(index).ok()?).ok()?.try_into().ok()
     }
 
     /// The arguments from `index` on.
@@ -124,17 +137,11 @@ impl Call<'_> {
 ///
 /// # Errors
 /// The command does not exist, or the number of arguments is wrong.
-pub fn find(args: Args<'_>) -> Result<(usize, &'static Spec), Error> {
-    let Some((index, spec)) = commands::find(args.at(0)) else { return Err(error::unknown_command(args)) };
-    let (index, spec) = match args.get(1) {
-        Some(word) if !spec.subcommands.is_empty() => {
-            let Some(subcommand) = commands::find_subcommand(spec, word) else {
-                return Err(error::unknown_subcommand(spec.name, word));
-            };
-            (subcommand.index, subcommand)
-        }
-        Some(_) | None => (index, spec),
-    };
+pub fn find(args: Args<'_>) -> Result<&'static Spec, Error> {
+    let mut spec = commands::find(args.at(0)).ok_or_else(|| error::unknown_command(args))?;
+    if let Some(word) = args.get(1).filter(|_| !spec.subcommands.is_empty()) {
+        spec = commands::find_subcommand(spec, word).ok_or_else(|| error::unknown_subcommand(spec.name, word))?;
+    }
     if !spec.fits(args.len()) {
         return Err(error::wrong_arity(spec.name));
     }
@@ -142,7 +149,7 @@ pub fn find(args: Args<'_>) -> Result<(usize, &'static Spec), Error> {
         let (name, most) = (spec.name, spec.arguments_max());
         return Err(format!("ERR too many arguments for '{name}' command, at most {most}").into());
     }
-    Ok((index, spec))
+    Ok(spec)
 }
 
 /// Plans a command: checks whether it is allowed now, then queues it if the connection is in a `MULTI`, or runs its

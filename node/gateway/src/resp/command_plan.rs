@@ -15,6 +15,9 @@ pub type OnWrite = Box<dyn FnOnce(&mut Reply, &mut Results<'_, Outcome>) -> Resu
 /// Writes the reply from the results of a command's reads.
 pub type OnRead = Box<dyn FnOnce(&mut Reply, &mut Results<'_, Answer>) -> Result<(), Error> + Send>;
 
+/// The same as [`OnWrite`] for a function that needs nothing else.
+pub type Tell = fn(&mut Reply, &mut Results<'_, Outcome>) -> Result<(), Error>;
+
 /// Completes a [`Plan::Task`]: updates the connection's state and writes the reply.
 pub type Finish = Box<dyn FnOnce(&mut Session, &mut Reply) -> Result<(), Error> + Send>;
 
@@ -47,14 +50,6 @@ pub enum Plan {
 pub type Planned = Result<Plan, Error>;
 
 impl Plan {
-    /// A write, with a function that writes the reply from its outcome.
-    pub fn write(
-        command: Command,
-        on: impl FnOnce(&mut Reply, &mut Results<'_, Outcome>) -> Result<(), Error> + Send + 'static,
-    ) -> Self {
-        Self::Write(command, Box::new(on))
-    }
-
     /// Several independent writes, with a function that writes the reply from their outcomes.
     pub fn writes(
         commands: Vec<Command>,
@@ -106,6 +101,21 @@ impl Plan {
     }
 }
 
+/// Ends a [`Plan::Task`] that has the connection's state left to change, and its reply to write.
+pub fn finishing(
+    finish: impl FnOnce(&mut Session, &mut Reply) -> Result<(), Error> + Send + 'static,
+) -> Result<Finish, Error> {
+    Ok(Box::new(finish))
+}
+
+/// Ends a [`Plan::Task`] that has only its reply left to write.
+pub fn replying(tell: impl FnOnce(&mut Reply) + Send + 'static) -> Result<Finish, Error> {
+    finishing(move |_, reply| {
+        tell(reply);
+        Ok(())
+    })
+}
+
 /// A read of one session from the shard that has its slot.
 pub fn get(key: Key, projection: Projection) -> Read {
     Read { shard: None, query: Query::Get { key, projection } }
@@ -155,24 +165,19 @@ impl<'a, T> Results<'a, T> {
         self.left == 0
     }
 
-    /// The next result, with errors and refusals left to the caller.
-    pub fn next_raw(&mut self) -> Option<Result<T, Unavailable>> {
-        self.left = self.left.checked_sub(1)?;
-        self.results.next()
+    /// The next result, with refusals left to the caller.
+    ///
+    /// # Errors
+    /// The region was not available.
+    pub fn result(&mut self) -> Result<T, Error> {
+        self.left = self.left.checked_sub(1).ok_or(UNEXPECTED)?;
+        Ok(self.results.next().ok_or(UNEXPECTED)??)
     }
 
     /// Skips results that the handler has not read, so that the next command gets its own.
-    pub fn finish(mut self) {
-        while self.left > 0 {
-            self.left -= 1;
+    pub fn finish(self) {
+        for _ in 0..self.left {
             drop(self.results.next());
-        }
-    }
-
-    fn required(&mut self) -> Result<T, Error> {
-        match self.next_raw() {
-            Some(result) => Ok(result?),
-            None => Err(UNEXPECTED),
         }
     }
 }
@@ -185,7 +190,7 @@ impl Results<'_, Outcome> {
     /// # Errors
     /// The region was not available, or refused.
     pub fn outcome(&mut self) -> Result<Outcome, Error> {
-        match self.required()? {
+        match self.result()? {
             Outcome::Refused(refusal) => Err(refusal.into()),
             outcome => Ok(outcome),
         }
@@ -211,15 +216,7 @@ impl Results<'_, Answer> {
     /// # Errors
     /// The region was not available.
     pub fn view(&mut self) -> Result<Option<Box<View>>, Error> {
-        view(self.answer()?)
-    }
-
-    /// The next answer to a read.
-    ///
-    /// # Errors
-    /// The region was not available.
-    pub fn answer(&mut self) -> Result<Answer, Error> {
-        self.required()
+        view(self.result()?)
     }
 
     /// The sum of all remaining answers, which are counts: sessions and their bytes.
@@ -229,7 +226,7 @@ impl Results<'_, Answer> {
     pub fn total(&mut self) -> Result<(u64, u64), Error> {
         let (mut all, mut all_bytes) = (0_u64, 0_u64);
         while !self.is_empty() {
-            let Answer::Total { sessions, bytes, .. } = self.answer()? else { return Err(UNEXPECTED) };
+            let Answer::Total { sessions, bytes, .. } = self.result()? else { return Err(UNEXPECTED) };
             all = all.saturating_add(sessions);
             all_bytes = all_bytes.saturating_add(bytes);
         }

@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn calls_are_counted_with_their_times() {
         let stats = CommandStats::default();
-        let (_, get) = commands::find(b"get").unwrap();
+        let get = commands::find(b"get").unwrap();
         for _ in 0..4 {
             stats.count(get);
         }

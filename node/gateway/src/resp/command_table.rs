@@ -18,8 +18,8 @@ pub struct Spec {
     pub flags: u32,
     /// The positions of the keys.
     pub keys: Keys,
-    /// The group of commands it belongs to, as in `COMMAND DOCS`.
-    pub group: &'static str,
+    /// The group of commands it belongs to.
+    pub group: &'static Group,
     /// The first version of Redis that has it.
     pub since: &'static str,
     /// A one-sentence description.
@@ -65,6 +65,11 @@ pub mod flag {
     pub const MANY: u32 = 1 << 13;
     /// Not a flag of Redis: the first argument is the number of keys, which of other commands with [`MOVABLEKEYS`] is the second.
     pub const NUMBER_FIRST: u32 = 1 << 14;
+
+    /// What is about the connection itself, and so is answered at once at any time.
+    pub const ALWAYS: u32 = NOSCRIPT | LOADING | STALE | FAST;
+    /// What operators ask of the node at any time.
+    pub const OPERATORS: u32 = ADMIN | NOSCRIPT | LOADING | STALE;
 
     /// The flags that Redis has too, with their names in `COMMAND INFO`.
     pub const NAMES: [(u32, &str); 12] = [
@@ -155,20 +160,57 @@ fn numbered_keys(args: Args<'_>, at: usize) -> Vec<&[u8]> {
     args.from(at + 1).iter().take(count).collect()
 }
 
-/// Creates an entry of the table. The methods below set its optional properties.
-pub const fn command(name: &'static str, arity: i32, handler: Handler) -> Spec {
-    Spec {
-        index: usize::MAX,
-        name,
-        arity,
-        flags: 0,
-        keys: NO_KEYS,
-        group: "",
-        since: "1.0.0",
-        summary: "",
-        syntax: "",
-        handler,
-        subcommands: &[],
+/// A group of commands.
+pub struct Group {
+    /// Its name in `COMMAND DOCS`.
+    pub name: &'static str,
+    /// The ACL category of its commands; empty if it has none of its own.
+    pub category: &'static str,
+    /// The positions of the keys in those of its commands that name no others.
+    keys: Keys,
+}
+
+/// Commands on strings.
+pub const STRINGS: &Group = &Group { name: "string", category: "@string", keys: ONE_KEY };
+/// Commands on hashes.
+pub const HASHES: &Group = &Group { name: "hash", category: "@hash", keys: ONE_KEY };
+/// Commands on sets.
+pub const SETS: &Group = &Group { name: "set", category: "@set", keys: ONE_KEY };
+/// Commands on sorted sets.
+pub const SORTED_SETS: &Group = &Group { name: "sorted-set", category: "@sortedset", keys: ONE_KEY };
+/// Commands on lists.
+pub const LISTS: &Group = &Group { name: "list", category: "@list", keys: ONE_KEY };
+/// Commands on keys of any kind.
+pub const GENERIC: &Group = &Group { name: "generic", category: "@keyspace", keys: ONE_KEY };
+/// Commands about connections.
+pub const CONNECTION: &Group = &Group { name: "connection", category: "@connection", keys: NO_KEYS };
+/// Commands about the node.
+pub const SERVER: &Group = &Group { name: "server", category: "", keys: NO_KEYS };
+/// Commands of Redis Cluster.
+pub const CLUSTER: &Group = &Group { name: "cluster", category: "", keys: NO_KEYS };
+/// Publish and subscribe.
+pub const CHANNELS: &Group = &Group { name: "pubsub", category: "", keys: NO_KEYS };
+/// Scripts and functions.
+pub const SCRIPTING: &Group = &Group { name: "scripting", category: "@scripting", keys: NO_KEYS };
+/// `MULTI` and what goes with it.
+pub const TRANSACTIONS: &Group = &Group { name: "transactions", category: "@transaction", keys: NO_KEYS };
+
+impl Group {
+    /// Creates an entry of the table. The methods of [`Spec`] set its optional properties.
+    pub const fn command(&'static self, name: &'static str, arity: i32, handler: Handler) -> Spec {
+        Spec {
+            index: usize::MAX,
+            name,
+            arity,
+            flags: 0,
+            keys: self.keys,
+            group: self,
+            since: "1.0.0",
+            summary: "",
+            syntax: "",
+            handler,
+            subcommands: &[],
+        }
     }
 }
 
@@ -179,21 +221,14 @@ impl Spec {
         self
     }
 
-    /// Sets the positions of the keys.
+    /// Sets the positions of the keys, if they are not those of its group.
     pub const fn keys(mut self, keys: Keys) -> Self {
         self.keys = keys;
         self
     }
 
     /// Sets the texts for `COMMAND DOCS`.
-    pub const fn docs(
-        mut self,
-        group: &'static str,
-        since: &'static str,
-        syntax: &'static str,
-        summary: &'static str,
-    ) -> Self {
-        self.group = group;
+    pub const fn docs(mut self, since: &'static str, syntax: &'static str, summary: &'static str) -> Self {
         self.since = since;
         self.syntax = syntax;
         self.summary = summary;

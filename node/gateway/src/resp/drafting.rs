@@ -1,22 +1,21 @@
-//! Commands that read sessions before they know what to write.
+//! Writes what scripts, transactions and commands have made of the sessions that they read: see [`sojourn_cluster::drafting`].
 //!
-//! Like a script, such a command changes a [`Draft`] of its sessions, which one shard has. What it has changed is logged in one
-//! entry, under the condition that no session that it has read was changed since. If one was, the command is done anew. So it is
-//! atomic without an operation of its own in the log, and one that only reads sees its sessions as they were at one moment.
+//! They change a [`Draft`] of their sessions, which one shard has. What they have changed is logged in one entry, under the condition
+//! that no session that they have read was changed since. If one was, they are done anew. One that only reads sees its sessions as they
+//! were at one moment.
 
 use super::{
     batch::READS_MAX,
     call::Call,
-    command_plan::{self, Plan, Planned, unexpected},
+    command_plan::{self, Plan, Planned},
     command_table::flag,
     error::{self, Error},
     namespace_policy,
     reply::{Protocol, Reply},
     server::Server,
-    turns::Attempts,
     writer::{Writer, renew_epochs},
 };
-use sojourn_cluster::edge::draft::{Changes, Draft};
+use sojourn_cluster::drafting::{self, Attempt, Changes, Draft};
 use sojourn_core::{Command, Fields, Key, Kind, Op, Outcome, Projection, Query, Refusal, Request, Version, View};
 
 /// The most bytes of sessions that are read at once to work on them.
@@ -116,18 +115,32 @@ impl Decision {
     }
 
     async fn run(self) -> Result<Reply, Error> {
-        let server = &self.writer.server;
-        let mut attempts = Attempts::on(server, self.keys.first().filter(|_| !self.only_reads)).await;
-        while attempts.next().await {
-            let mut draft = read(server, &self.keys).await?;
-            let mut reply = Reply::new(self.protocol);
-            self.change(&mut draft, &mut reply)?;
-            if write(&self.writer, draft.into_changes()).await? {
-                return Ok(reply);
-            }
-        }
-        Err(TOO_BUSY)
+        let key = self.keys.first().filter(|_| !self.only_reads);
+        until_written(&self.writer.server, key, TOO_BUSY, || self.attempt()).await
     }
+
+    async fn attempt(&self) -> Result<Attempt<Reply>, Error> {
+        let (mut draft, mut reply) = (read(&self.writer.server, &self.keys).await?, Reply::new(self.protocol));
+        self.change(&mut draft, &mut reply)?;
+        Ok(if write(&self.writer, draft.into_changes()).await? { Attempt::Done(reply) } else { Attempt::InVain })
+    }
+}
+
+/// Makes attempts until one is done, in turns with others who begin with the session under `key`.
+///
+/// # Errors
+/// That of an attempt, or `too_busy` if other clients were always faster.
+pub async fn until_written<T, F: Future<Output = Result<Attempt<T>, Error>>>(
+    server: &Server,
+    key: Option<&Key>,
+    too_busy: Error,
+    attempt: impl FnMut() -> F,
+) -> Result<T, Error> {
+    let place = match key {
+        Some(key) => Some(server.queues.join(&*server.backend, key.slot()).await),
+        None => None,
+    };
+    drafting::until_written(place, attempt).await?.ok_or(too_busy)
 }
 
 /// A draft of the sessions under `keys`.
@@ -138,9 +151,8 @@ pub async fn read(server: &Server, keys: &[Key]) -> Result<Draft, Error> {
     let mut draft = Draft::new(server.backend.region().region, server.backend.now_ms());
     let mut bytes = 0;
     for keys in keys.chunks(READS_MAX) {
-        let reads = keys.iter().map(|key| command_plan::get(key.clone(), Projection::Whole)).collect();
-        for (key, answer) in keys.iter().zip(server.backend.read(reads).await) {
-            let view = command_plan::view(answer?)?;
+        for (key, view) in keys.iter().zip(server.views(keys, &Projection::Whole).await) {
+            let view = view?;
             bytes += view.as_ref().map_or(0, |view| view.bytes);
             draft.put(key.clone(), view);
         }
@@ -176,17 +188,12 @@ pub async fn log(writer: &Writer, changes: Changes) -> Result<Option<Vec<(usize,
     };
     let key = key.clone();
     renew_epochs(&writer.server, &mut steps).await?;
-    match writer.write(&key, Op::Exec { watched: read, steps }).await? {
-        Outcome::Nothing => Ok(None),
-        Outcome::Many(outcomes) => {
-            let refused = outcomes.into_iter().enumerate().filter_map(|(step, outcome)| match outcome {
-                Outcome::Refused(refusal) => Some((step, refusal)),
-                _ => None,
-            });
-            Ok(Some(refused.collect()))
-        }
-        _ => unexpected(),
-    }
+    let Some(outcomes) = writer.exec(&key, read, steps).await? else { return Ok(None) };
+    let refused = outcomes.into_iter().enumerate().filter_map(|(step, outcome)| match outcome {
+        Outcome::Refused(refusal) => Some((step, refusal)),
+        _ => None,
+    });
+    Ok(Some(refused.collect()))
 }
 
 /// Whether sessions still have these versions.
@@ -194,9 +201,9 @@ pub async fn log(writer: &Writer, changes: Changes) -> Result<Option<Vec<(usize,
 /// # Errors
 /// The region cannot be asked.
 pub async fn are_unchanged(server: &Server, seen: &[(Key, Option<Version>)]) -> Result<bool, Error> {
-    let reads = seen.iter().map(|(key, _)| command_plan::get(key.clone(), Projection::Summary)).collect();
-    for ((_, version), answer) in seen.iter().zip(server.backend.read(reads).await) {
-        if command_plan::view(answer?)?.map(|view| view.version) != *version {
+    let views = server.views(seen.iter().map(|(key, _)| key), &Projection::Summary);
+    for ((_, version), view) in seen.iter().zip(views.await) {
+        if view?.map(|view| view.version) != *version {
             return Ok(false);
         }
     }

@@ -8,9 +8,8 @@
 //! - a handler of [`commands`] turns it into a [`command_plan`]: the reads or writes, and how to write the reply from their
 //!   results;
 //! - [`batch`] sends the plans of pipelined commands to the region together, and [`reply`] encodes the replies;
-//! - [`drafting`] carries out commands that read before they know what to write;
+//! - [`drafting`] reads sessions and writes what was made of them if they are unchanged, for scripts and commands that read first;
 //! - `scripting` runs Lua scripts, whose commands pass through the same handlers;
-//! - `turns` has those wait for each other who would only make each other start again;
 //! - `saves` lets requests that change the same session at the same time keep each other's changes.
 //!
 //! What tools read about all this is in [`stats`], [`command_stats`] and [`slow_log`].
@@ -51,7 +50,6 @@ pub mod stats;
 pub mod subscriptions;
 pub mod tracking;
 mod transaction;
-mod turns;
 mod writer;
 
 pub use connection::REPLY_BYTES_MAX;

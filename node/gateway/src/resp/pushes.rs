@@ -7,7 +7,7 @@ use super::{
     session::Session,
 };
 use bytes::Bytes;
-use std::sync::Arc;
+use std::{iter, sync::Arc};
 
 /// The channel on which clients without RESP3 hear that copies are old.
 const INVALIDATIONS: &[u8] = b"__redis__:invalidate";
@@ -62,10 +62,7 @@ fn tell_invalid(reply: &mut Reply, id: Option<&Bytes>) {
 /// The ids of old copies: one, or null for all.
 fn tell_ids(reply: &mut Reply, id: Option<&Bytes>) {
     match id {
-        Some(id) => {
-            reply.array(1);
-            reply.bulk(id);
-        }
+        Some(id) => reply.bulks(iter::once(id)),
         None => reply.null(),
     }
 }

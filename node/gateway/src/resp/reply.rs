@@ -113,9 +113,21 @@ impl Reply {
 
     /// A string of any bytes.
     pub fn bulk(&mut self, value: &[u8]) {
-        self.length_line(b'$', value.len());
+        self.number_line(b'$', value.len());
         self.bytes.extend_from_slice(value);
         self.bytes.extend_from_slice(b"\r\n");
+    }
+
+    /// An array of strings.
+    pub fn bulks(&mut self, values: impl ExactSizeIterator<Item = impl AsRef<[u8]>>) {
+        self.array(values.len());
+        values.for_each(|value| self.bulk(value.as_ref()));
+    }
+
+    /// The name in a pair of a map. Its value is written to what this returns.
+    pub fn named(&mut self, name: impl AsRef<[u8]>) -> &mut Self {
+        self.bulk(name.as_ref());
+        self
     }
 
     /// Text for people. RESP3 clients receive a verbatim string.
@@ -128,7 +140,7 @@ impl Reply {
         match self.protocol {
             Protocol::Resp2 => self.bulk(text),
             Protocol::Resp3 => {
-                self.length_line(b'=', format.len() + 1 + text.len());
+                self.number_line(b'=', format.len() + 1 + text.len());
                 self.bytes.extend_from_slice(format);
                 self.bytes.push(b':');
                 self.bytes.extend_from_slice(text);
@@ -179,30 +191,30 @@ impl Reply {
 
     /// The header of an array with `length` elements.
     pub fn array(&mut self, length: usize) {
-        self.length_line(b'*', length);
+        self.number_line(b'*', length);
     }
 
     /// The head of a map of `length` pairs.
     pub fn map(&mut self, length: usize) {
         match self.protocol {
-            Protocol::Resp2 => self.length_line(b'*', length * 2),
-            Protocol::Resp3 => self.length_line(b'%', length),
+            Protocol::Resp2 => self.number_line(b'*', length * 2),
+            Protocol::Resp3 => self.number_line(b'%', length),
         }
     }
 
     /// The header of a set with `length` members.
     pub fn set(&mut self, length: usize) {
         match self.protocol {
-            Protocol::Resp2 => self.length_line(b'*', length),
-            Protocol::Resp3 => self.length_line(b'~', length),
+            Protocol::Resp2 => self.number_line(b'*', length),
+            Protocol::Resp3 => self.number_line(b'~', length),
         }
     }
 
     /// The header of a push message with `length` elements, which is not the reply to a request.
     pub fn push(&mut self, length: usize) {
         match self.protocol {
-            Protocol::Resp2 => self.length_line(b'*', length),
-            Protocol::Resp3 => self.length_line(b'>', length),
+            Protocol::Resp2 => self.number_line(b'*', length),
+            Protocol::Resp3 => self.number_line(b'>', length),
         }
     }
 
@@ -221,14 +233,8 @@ impl Reply {
         self.bytes.extend_from_slice(b"\r\n");
     }
 
-    fn number_line(&mut self, kind: u8, value: i64) {
-        let mut digits = itoa::Buffer::new();
-        self.line(kind, digits.format(value).as_bytes());
-    }
-
-    fn length_line(&mut self, kind: u8, length: usize) {
-        let mut digits = itoa::Buffer::new();
-        self.line(kind, digits.format(length).as_bytes());
+    fn number_line(&mut self, kind: u8, value: impl itoa::Integer) {
+        self.line(kind, itoa::Buffer::new().format(value).as_bytes());
     }
 }
 

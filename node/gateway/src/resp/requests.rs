@@ -35,7 +35,7 @@ pub struct Run<'a> {
 impl Run<'_> {
     /// Runs one request, or adds it to the batch. `now` is set for requests that came from the client itself.
     pub async fn request(&mut self, args: Args<'_>, now: Option<Instant>) {
-        let (index, spec) = match call::find(args) {
+        let spec = match call::find(args) {
             Ok(found) => found,
             // The first line of HTTP/2.
             Err(_) if args.at(0) == b"PRI" => {
@@ -43,7 +43,7 @@ impl Run<'_> {
                     .refuse(format!("ERR {}", crate::grpc::wrong_port(&*self.server.backend, "Redis clients")).into());
             }
             Err(error) => {
-                if let Some((_, spec)) = commands::find(args.at(0)) {
+                if let Some(spec) = commands::find(args.at(0)) {
                     self.server.stats.per_command.count_rejected(spec);
                 }
                 return self.refuse(error);
@@ -51,7 +51,7 @@ impl Run<'_> {
         };
         let silent = self.take_silence();
         if let Some(now) = now {
-            self.session.client.note_use(now, index);
+            self.session.client.note_use(now, spec.index);
         }
         if self.server.hub.tracking.is_used() {
             self.track(spec, args);

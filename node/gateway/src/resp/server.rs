@@ -2,8 +2,10 @@
 
 use super::{
     clients::{Client, Clients, Push},
+    command_plan,
     commands::Loaded,
     connection::Connection,
+    error::Error,
     metrics,
     pauses::{self, Pauses},
     primary::Primary,
@@ -11,7 +13,6 @@ use super::{
     saves::Saves,
     stats::Stats,
     subscriptions::Hub,
-    turns::Turns,
 };
 use crate::{
     access::{AddressPlace, Gatekeeper, OpenConnections, random_key},
@@ -22,12 +23,15 @@ use crate::{
 };
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use sojourn_cluster::region::{
-    backend::{Backend, Read, Topology},
-    requests::quota::Quota,
+use sojourn_cluster::{
+    drafting::Queues,
+    region::{
+        backend::{Backend, Read, Topology},
+        requests::quota::Quota,
+    },
 };
 use sojourn_consensus::certificates::Protocol;
-use sojourn_core::{Query, ShardId, policy::Namespace};
+use sojourn_core::{Key, Projection, Query, ShardId, View, policy::Namespace};
 use std::{
     collections::BTreeMap,
     hash::{BuildHasher, RandomState},
@@ -128,7 +132,7 @@ pub struct Server {
     /// Scripts that clients loaded.
     pub scripts: Loaded,
     /// Who may change a session next of those who have to read it first.
-    pub turns: Turns,
+    pub queues: Queues,
     /// Saves that were merged with what others had changed.
     pub saves: Saves,
     /// Detects pauses of the process.
@@ -157,7 +161,7 @@ impl Server {
             quota: Arc::default(),
             epochs: Epochs::default(),
             scripts: Loaded::default(),
-            turns: Turns::default(),
+            queues: Queues::default(),
             saves: Saves::default(),
             pauses: Pauses::default(),
             primary: Primary::default(),
@@ -218,6 +222,17 @@ impl Server {
     /// The topology of the region, as this node knows it.
     pub fn topology(&self) -> Arc<Topology> {
         self.backend.topology()
+    }
+
+    /// The sessions under `keys`, read in one call.
+    pub fn views<'a>(
+        &self,
+        keys: impl IntoIterator<Item = &'a Key>,
+        projection: &Projection,
+    ) -> BoxFuture<'static, Vec<Result<Option<Box<View>>, Error>>> {
+        let reads = keys.into_iter().map(|key| command_plan::get(key.clone(), projection.clone()));
+        let answers = self.backend.read(reads.collect());
+        Box::pin(async move { answers.await.into_iter().map(|answer| command_plan::view(answer?)).collect() })
     }
 
     /// Whether commands on a whole namespace, such as `SCAN`, see the sessions of a shard here. Clients of a cluster send them to

@@ -360,6 +360,14 @@ impl Session {
         !self.runs_steps && self.namespace.as_ref().is_some_and(|selected| selected.merges_saves)
     }
 
+    /// The subscribed channels, or patterns.
+    pub fn topics(&mut self, topic: Topic) -> &mut BTreeSet<(NamespaceId, Bytes)> {
+        match topic {
+            Topic::Channel => &mut self.channels,
+            Topic::Pattern => &mut self.patterns,
+        }
+    }
+
     /// The number of subscribed channels and patterns.
     pub fn subscription_count(&self) -> usize {
         self.channels.len() + self.patterns.len()

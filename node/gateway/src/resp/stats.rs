@@ -15,9 +15,10 @@ const ERROR_CODES_MAX: usize = 64;
 const RATE_EVERY: Duration = Duration::from_millis(100);
 
 /// The counters of one endpoint. They only grow.
+#[derive(Default)]
 pub struct Stats {
     /// When the endpoint started.
-    pub started: Instant,
+    started: Moment,
     /// Connections that were accepted.
     pub connections: AtomicU64,
     /// Connections that were turned away because there were too many.
@@ -49,7 +50,7 @@ pub struct Stats {
     errors: Mutex<BTreeMap<String, u64>>,
     /// The totals at the last `CONFIG RESETSTAT`. The node's metrics go on, as counters of Prometheus must not decrease.
     reset_at: Mutex<Totals>,
-    rates: Mutex<(Instant, Totals, Rates)>,
+    rates: Mutex<(Moment, Totals, Rates)>,
 }
 
 /// What `INFO` tells since the start, or since `CONFIG RESETSTAT`.
@@ -84,33 +85,22 @@ pub struct Rates {
     pub bytes_out: f64,
 }
 
-impl Default for Stats {
+/// The moment at which this was made.
+#[derive(Clone, Copy)]
+struct Moment(Instant);
+
+impl Default for Moment {
     fn default() -> Self {
-        let now = Instant::now();
-        Self {
-            started: now,
-            connections: AtomicU64::new(0),
-            rejected: AtomicU64::new(0),
-            commands: AtomicU64::new(0),
-            bytes_in: AtomicU64::new(0),
-            bytes_out: AtomicU64::new(0),
-            hits: AtomicU64::new(0),
-            misses: AtomicU64::new(0),
-            size_warnings: AtomicU64::new(0),
-            size_errors: AtomicU64::new(0),
-            size_refusals: AtomicU64::new(0),
-            cut_unread: AtomicU64::new(0),
-            per_command: CommandStats::default(),
-            slow: SlowLog::default(),
-            size_logged: AtomicU64::new(0),
-            errors: Mutex::default(),
-            reset_at: Mutex::default(),
-            rates: Mutex::new((now, Totals::default(), Rates::default())),
-        }
+        Self(Instant::now())
     }
 }
 
 impl Stats {
+    /// How long ago the endpoint started.
+    pub fn uptime(&self) -> Duration {
+        self.started.0.elapsed()
+    }
+
     /// Counts a call of a command.
     pub fn count_call(&self, spec: &Spec) {
         self.commands.fetch_add(1, Relaxed);
@@ -120,7 +110,7 @@ impl Stats {
     /// Whether a line about a large value may be logged now: at most one in ten seconds, since an application whose sessions are large
     /// writes them all the time.
     pub fn may_log_size(&self) -> bool {
-        let span = self.started.elapsed().as_secs() / 10 + 1;
+        let span = self.uptime().as_secs() / 10 + 1;
         self.size_logged.swap(span, Relaxed) != span
     }
 
@@ -168,7 +158,7 @@ impl Stats {
     /// The current rates: those since somebody asked last, if that is not too recent.
     pub fn rates(&self) -> Rates {
         let mut last = self.rates.lock();
-        let (taken, before, _) = *last;
+        let (Moment(taken), before, _) = *last;
         let elapsed = taken.elapsed();
         if elapsed >= RATE_EVERY {
             let totals = self.totals(0);
@@ -179,7 +169,7 @@ impl Stats {
                 bytes_in: per_second(new.bytes_in),
                 bytes_out: per_second(new.bytes_out),
             };
-            *last = (Instant::now(), totals, rates);
+            *last = (Moment::default(), totals, rates);
         }
         last.2
     }

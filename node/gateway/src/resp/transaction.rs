@@ -103,7 +103,7 @@ fn plan(run: &mut Run<'_>, request: &OwnedArgs) -> Planned {
     // The command was found when it was queued, so this does not fail.
     let (spec, plan) = match call::find(args) {
         Err(error) => (commands::unknown(), Err(error)),
-        Ok((_, spec)) => {
+        Ok(spec) => {
             tracking::note(run.server, run.session, spec, args);
             let mut call = Call { args, spec, session: run.session, server: run.server, reply: &mut ready };
             (spec, call::plan(&mut call))

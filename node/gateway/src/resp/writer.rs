@@ -4,7 +4,7 @@ use super::{
     call::Call, command_plan::unexpected, error::Error, namespace_policy, server::Server, session::SelectedNamespace,
 };
 use sojourn_cluster::region::backend::Read;
-use sojourn_core::{Answer, Command, Key, Op, Outcome, Projection, Query, Request, View};
+use sojourn_core::{Answer, Command, Key, Op, Outcome, Projection, Query, Request, Version, View};
 use std::sync::Arc;
 
 /// What the steps of a command need.
@@ -46,6 +46,32 @@ impl Writer {
             Outcome::Refused(refusal) => Err(refusal.into()),
             outcome => Ok(outcome),
         }
+    }
+
+    /// Carries out steps in one log entry and returns their outcomes; `None` if a `watched` session has another version.
+    ///
+    /// # Errors
+    /// As [`Writer::write`].
+    pub async fn exec(
+        &self,
+        key: &Key,
+        watched: Vec<(Key, Option<Version>)>,
+        steps: Vec<(Key, Op)>,
+    ) -> Result<Option<Vec<Outcome>>, Error> {
+        match self.write(key, Op::Exec { watched, steps }).await? {
+            Outcome::Nothing => Ok(None),
+            Outcome::Many(outcomes) => Ok(Some(outcomes)),
+            _ => unexpected(),
+        }
+    }
+
+    /// The same for one step, if its session still has this version. A refusal of the step is its outcome.
+    ///
+    /// # Errors
+    /// As [`Writer::write`].
+    pub async fn write_over(&self, key: &Key, version: Version, op: Op) -> Result<Option<Outcome>, Error> {
+        let outcomes = self.exec(key, vec![(key.clone(), Some(version))], vec![(key.clone(), op)]).await?;
+        Ok(outcomes.and_then(|mut outcomes| outcomes.pop()))
     }
 }
 

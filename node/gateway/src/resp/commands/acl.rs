@@ -4,37 +4,31 @@ use super::{describe::categories, need_subcommand};
 use crate::resp::{
     call::Call,
     command_plan::{Plan, Planned},
-    command_table::{Spec, command, flag::*},
-    error::{self, Error},
-    reply::Reply,
+    command_table::{SERVER, Spec, flag::*},
+    error::Error,
 };
 use sojourn_core::access::{ALL_NAMESPACES, Right, Role, User};
 use std::{collections::BTreeSet, iter};
 
-const FLAGS: u32 = ADMIN | NOSCRIPT | LOADING | STALE;
-
 pub const COMMANDS: &[Spec] =
-    &[command("acl", -2, need_subcommand).docs("server", "6.0.0", "subcommand", "Looks at users.").subcommands(ACL)];
+    &[SERVER.command("acl", -2, need_subcommand).docs("6.0.0", "subcommand", "Looks at users.").subcommands(ACL)];
 
 const ACL: &[Spec] = &[
-    command("acl|whoami", 2, whoami).flags(NOSCRIPT | LOADING | STALE).docs(
-        "server",
+    SERVER.command("acl|whoami", 2, whoami).flags(NOSCRIPT | LOADING | STALE).docs(
         "6.0.0",
         "",
         "Returns the name of the connection's user, or else of its namespace.",
     ),
-    command("acl|users", 2, users).flags(FLAGS).docs("server", "6.0.0", "", "Returns the names of all users."),
-    command("acl|list", 2, list).flags(FLAGS).docs("server", "6.0.0", "", "Describes all users."),
-    command("acl|getuser", 3, get_user).flags(FLAGS).docs("server", "6.0.0", "username", "Describes a user."),
-    command("acl|cat", -2, cat).flags(NOSCRIPT | LOADING | STALE).docs(
-        "server",
+    SERVER.command("acl|users", 2, users).flags(OPERATORS).docs("6.0.0", "", "Returns the names of all users."),
+    SERVER.command("acl|list", 2, list).flags(OPERATORS).docs("6.0.0", "", "Describes all users."),
+    SERVER.command("acl|getuser", 3, get_user).flags(OPERATORS).docs("6.0.0", "username", "Describes a user."),
+    SERVER.command("acl|cat", -2, cat).flags(NOSCRIPT | LOADING | STALE).docs(
         "6.0.0",
         "[category]",
         "Returns the categories of commands, or the commands of one.",
     ),
-    command("acl|setuser", -3, elsewhere).flags(FLAGS).docs("server", "6.0.0", "username [rule ...]", "Is refused."),
-    command("acl|deluser", -3, elsewhere).flags(FLAGS).docs(
-        "server",
+    SERVER.command("acl|setuser", -3, elsewhere).flags(OPERATORS).docs("6.0.0", "username [rule ...]", "Is refused."),
+    SERVER.command("acl|deluser", -3, elsewhere).flags(OPERATORS).docs(
         "6.0.0",
         "username [username ...]",
         "Is refused.",
@@ -68,17 +62,14 @@ fn visible(call: &Call<'_>) -> Result<Vec<(String, User)>, Error> {
 
 fn users(call: &mut Call<'_>) -> Planned {
     let users = visible(call)?;
-    call.reply.array(users.len());
-    users.iter().for_each(|(name, _)| call.reply.bulk(name.as_bytes()));
+    call.reply.bulks(users.iter().map(|(name, _)| name));
     Ok(Plan::Done)
 }
 
 fn list(call: &mut Call<'_>) -> Planned {
     let users = visible(call)?;
-    call.reply.array(users.len());
-    for (name, user) in &users {
-        call.reply.bulk(format!("user {name} on sanitize-payload ~* &* {}", commands(user)).as_bytes());
-    }
+    let lines = users.iter().map(|(name, user)| format!("user {name} on sanitize-payload ~* &* {}", commands(user)));
+    call.reply.bulks(lines);
     Ok(Plan::Done)
 }
 
@@ -97,26 +88,16 @@ fn get_user(call: &mut Call<'_>) -> Planned {
         call.reply.null();
         return Ok(Plan::Done);
     };
-    let words = |reply: &mut Reply, words: &[&str]| {
-        reply.array(words.len());
-        words.iter().for_each(|word| reply.bulk(word.as_bytes()));
-    };
-    call.reply.map(6);
-    call.reply.bulk(b"flags");
-    words(call.reply, &["on", "sanitize-payload"]);
-    call.reply.bulk(b"passwords");
-    // Their hashes are not for clients.
-    words(call.reply, &[]);
-    call.reply.bulk(b"commands");
-    call.reply.bulk(commands(&user).as_bytes());
-    call.reply.bulk(b"keys");
     let namespaces: Vec<&str> = user.grants.keys().map(String::as_str).filter(|name| *name != ALL_NAMESPACES).collect();
     let all = user.grants.contains_key(ALL_NAMESPACES);
-    call.reply.bulk(if all { "~*".to_owned() } else { namespaces.join(" ") }.as_bytes());
-    call.reply.bulk(b"channels");
-    call.reply.bulk(b"&*");
-    call.reply.bulk(b"selectors");
-    words(call.reply, &[]);
+    call.reply.map(6);
+    call.reply.named("flags").bulks(["on", "sanitize-payload"].iter());
+    // Their hashes are not for clients.
+    call.reply.named("passwords").array(0);
+    call.reply.named("commands").bulk(commands(&user).as_bytes());
+    call.reply.named("keys").bulk(if all { "~*".to_owned() } else { namespaces.join(" ") }.as_bytes());
+    call.reply.named("channels").bulk(b"&*");
+    call.reply.named("selectors").array(0);
     Ok(Plan::Done)
 }
 
@@ -134,20 +115,17 @@ fn cat(call: &mut Call<'_>) -> Planned {
             named
         }
     };
-    call.reply.array(found.len());
-    found.iter().for_each(|word| call.reply.bulk(word.as_bytes()));
+    call.reply.bulks(found.iter());
     Ok(Plan::Done)
 }
 
 fn elsewhere(_call: &mut Call<'_>) -> Planned {
-    Err(ELSEWHERE)
+    Err(Error::new(
+        "ERR users are managed with `sojourn user create|set|drop`, so that every node and region knows them",
+    ))
 }
-
-const ELSEWHERE: Error =
-    Error::new("ERR users are managed with `sojourn user create|set|drop`, so that every node and region knows them");
 
 /// Refuses what a user may not do, with Redis's text.
 pub fn no_permission(user: &str, spec: &Spec) -> Error {
-    let error = format!("NOPERM User {user} has no permissions to run the '{}' command", spec.name);
-    error::Error::from(error)
+    format!("NOPERM User {user} has no permissions to run the '{}' command", spec.name).into()
 }

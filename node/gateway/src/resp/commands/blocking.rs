@@ -3,7 +3,7 @@
 use crate::resp::{
     call::Call,
     command_plan::Planned,
-    command_table::{Keys, Spec, TWO_KEYS, command, flag::*},
+    command_table::{Keys, LISTS, NO_KEYS, SORTED_SETS, Spec, TWO_KEYS, flag::*},
 };
 
 const FLAGS: u32 = WRITE | NOSCRIPT;
@@ -12,50 +12,42 @@ const FLAGS: u32 = WRITE | NOSCRIPT;
 const KEYS_BEFORE_TIME: Keys = Keys { first: 1, last: -2, step: 1 };
 
 pub const COMMANDS: &[Spec] = &[
-    command("blpop", -3, refuse).flags(FLAGS).keys(KEYS_BEFORE_TIME).docs(
-        "list",
+    LISTS.command("blpop", -3, refuse).flags(FLAGS).keys(KEYS_BEFORE_TIME).docs(
         "2.0.0",
         "key [key ...] timeout",
         "Is refused: no command waits. Use LPOP.",
     ),
-    command("brpop", -3, refuse).flags(FLAGS).keys(KEYS_BEFORE_TIME).docs(
-        "list",
+    LISTS.command("brpop", -3, refuse).flags(FLAGS).keys(KEYS_BEFORE_TIME).docs(
         "2.0.0",
         "key [key ...] timeout",
         "Is refused: no command waits. Use RPOP.",
     ),
-    command("blmove", 6, refuse).flags(FLAGS).keys(TWO_KEYS).docs(
-        "list",
+    LISTS.command("blmove", 6, refuse).flags(FLAGS).keys(TWO_KEYS).docs(
         "6.2.0",
         "source destination LEFT|RIGHT LEFT|RIGHT timeout",
         "Is refused: no command waits. Use LMOVE.",
     ),
-    command("brpoplpush", 4, refuse).flags(FLAGS).keys(TWO_KEYS).docs(
-        "list",
+    LISTS.command("brpoplpush", 4, refuse).flags(FLAGS).keys(TWO_KEYS).docs(
         "2.2.0",
         "source destination timeout",
         "Is refused: no command waits. Use RPOPLPUSH.",
     ),
-    command("blmpop", -5, refuse).flags(FLAGS | MOVABLEKEYS).docs(
-        "list",
+    LISTS.command("blmpop", -5, refuse).flags(FLAGS | MOVABLEKEYS).keys(NO_KEYS).docs(
         "7.0.0",
         "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]",
         "Is refused: no command waits. Use LMPOP.",
     ),
-    command("bzpopmin", -3, refuse).flags(FLAGS).keys(KEYS_BEFORE_TIME).docs(
-        "sorted-set",
+    SORTED_SETS.command("bzpopmin", -3, refuse).flags(FLAGS).keys(KEYS_BEFORE_TIME).docs(
         "5.0.0",
         "key [key ...] timeout",
         "Is refused: no command waits. Use ZPOPMIN.",
     ),
-    command("bzpopmax", -3, refuse).flags(FLAGS).keys(KEYS_BEFORE_TIME).docs(
-        "sorted-set",
+    SORTED_SETS.command("bzpopmax", -3, refuse).flags(FLAGS).keys(KEYS_BEFORE_TIME).docs(
         "5.0.0",
         "key [key ...] timeout",
         "Is refused: no command waits. Use ZPOPMAX.",
     ),
-    command("bzmpop", -5, refuse).flags(FLAGS | MOVABLEKEYS).docs(
-        "sorted-set",
+    SORTED_SETS.command("bzmpop", -5, refuse).flags(FLAGS | MOVABLEKEYS).keys(NO_KEYS).docs(
         "7.0.0",
         "timeout numkeys key [key ...] MIN|MAX [COUNT count]",
         "Is refused: no command waits. Use ZMPOP.",

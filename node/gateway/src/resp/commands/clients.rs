@@ -1,28 +1,24 @@
 //! `CLIENT LIST` and `CLIENT KILL`, which choose connections by the same options.
 
-use super::server::permissions;
+use super::server::{check_may_watch, permissions};
 use crate::resp::{
     call::Call,
     clients::Client,
     codec,
     command_plan::{Plan, Planned},
-    command_table::{Spec, command, flag::*},
-    error::{self, Error, SYNTAX},
+    command_table::{CONNECTION, Spec, flag::*},
+    error::{Error, SYNTAX},
 };
 use std::sync::Arc;
 
-const FLAGS: u32 = ADMIN | NOSCRIPT | LOADING | STALE;
-
-pub const LIST: Spec = command("client|list", -2, list).flags(FLAGS).docs(
-    "connection",
+pub const LIST: Spec = CONNECTION.command("client|list", -2, list).flags(OPERATORS).docs(
     "2.4.0",
     "[TYPE normal|master|replica|pubsub] [ID client-id [client-id ...]] [USER username] [ADDR ip:port] [LADDR ip:port] \
      [SKIPME yes|no] [MAXAGE seconds]",
     "Describes the connections to this node.",
 );
 
-pub const KILL: Spec = command("client|kill", -3, kill).flags(FLAGS).docs(
-    "connection",
+pub const KILL: Spec = CONNECTION.command("client|kill", -3, kill).flags(OPERATORS).docs(
     "2.4.0",
     "ip:port|[ID client-id [client-id ...]] [TYPE normal|master|replica|pubsub] [USER username] [ADDR ip:port] \
      [LADDR ip:port] [SKIPME yes|no] [MAXAGE seconds]",
@@ -50,9 +46,7 @@ fn list(call: &mut Call<'_>) -> Planned {
 }
 
 fn kill(call: &mut Call<'_>) -> Planned {
-    if !permissions(call)?.watch_others {
-        return Err(error::NO_PERMISSION);
-    }
+    check_may_watch(call)?;
     let (old_form, mut chosen) = (call.args.len() == 3, call.server.clients.list());
     if old_form {
         chosen.retain(|client| client.peer.to_string().as_bytes() == call.args.at(2));
@@ -103,8 +97,8 @@ fn retain_chosen(
             b"addr" => clients.retain(|client| client.peer.to_string().as_bytes() == value),
             b"laddr" => clients.retain(|client| client.local.to_string().as_bytes() == value),
             b"maxage" => {
-                let seconds = codec::integer(value).and_then(|seconds| u64::try_from(seconds).ok());
-                let seconds = seconds.ok_or(Error::new("ERR maxage is not an integer or out of range"))?;
+                let seconds: u64 =
+                    call.unsigned(at + 1).ok_or(Error::new("ERR maxage is not an integer or out of range"))?;
                 clients.retain(|client| client.connected.elapsed().as_secs() >= seconds);
             }
             b"skipme" => {

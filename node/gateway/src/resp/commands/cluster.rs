@@ -7,11 +7,11 @@
 //! only if it leads no shard at all: clients that prefer to read from replicas send `READONLY` to replicas, but not
 //! to nodes that they know as primaries.
 
-use super::need_subcommand;
+use super::{Help, help, need_subcommand};
 use crate::resp::{
     call::Call,
     command_plan::{Plan, Planned},
-    command_table::{Spec, command, flag::*},
+    command_table::{CLUSTER, Spec, flag::*},
     error::Error,
     reply::Reply,
 };
@@ -28,48 +28,48 @@ const NO_CLUSTER: Error = Error::new("ERR This instance has cluster support disa
 const STACK_EXCHANGE: &str = "SE.Redis";
 
 pub const COMMANDS: &[Spec] = &[
-    command("cluster", -2, need_subcommand)
-        .docs("cluster", "3.0.0", "subcommand", "Tells which node leads which slots.")
-        .subcommands(CLUSTER),
-    command("readonly", 1, readonly).flags(FLAGS | FAST).docs(
-        "cluster",
+    CLUSTER
+        .command("cluster", -2, need_subcommand)
+        .docs("3.0.0", "subcommand", "Tells which node leads which slots.")
+        .subcommands(SUBCOMMANDS),
+    CLUSTER.command("readonly", 1, |call| set_readonly(call, true)).flags(FLAGS | FAST).docs(
         "3.0.0",
         "",
         "Lets this connection read sessions that other nodes lead without -MOVED.",
     ),
-    command("readwrite", 1, readwrite).flags(FLAGS | FAST).docs("cluster", "3.0.0", "", "Ends READONLY."),
-    command("asking", 1, asking).flags(FAST).docs("cluster", "3.0.0", "", "Is accepted: no node answers -ASK."),
-];
-
-const CLUSTER: &[Spec] = &[
-    command("cluster|slots", 2, slots).flags(FLAGS).docs(
-        "cluster",
+    CLUSTER.command("readwrite", 1, |call| set_readonly(call, false)).flags(FLAGS | FAST).docs(
         "3.0.0",
         "",
-        "Returns the nodes of ranges of slots.",
+        "Ends READONLY.",
     ),
-    command("cluster|shards", 2, shards).flags(FLAGS).docs(
-        "cluster",
+    CLUSTER.command("asking", 1, |call| call.ok()).flags(FAST).docs("3.0.0", "", "Is accepted: no node answers -ASK."),
+];
+
+const SUBCOMMANDS: &[Spec] = &[
+    CLUSTER.command("cluster|slots", 2, slots).flags(FLAGS).docs("3.0.0", "", "Returns the nodes of ranges of slots."),
+    CLUSTER.command("cluster|shards", 2, shards).flags(FLAGS).docs(
         "7.0.0",
         "",
         "Returns the slots of shards and their nodes.",
     ),
-    command("cluster|nodes", 2, nodes).flags(FLAGS).docs(
-        "cluster",
+    CLUSTER.command("cluster|nodes", 2, nodes).flags(FLAGS).docs(
         "3.0.0",
         "",
         "Returns the nodes and their slots as text.",
     ),
-    command("cluster|info", 2, info).flags(FLAGS).docs("cluster", "3.0.0", "", "Returns the cluster's state as text."),
-    command("cluster|myid", 2, my_id).flags(FLAGS).docs("cluster", "3.0.0", "", "Returns this node's name."),
-    command("cluster|keyslot", 3, key_slot).flags(FLAGS).docs("cluster", "3.0.0", "key", "Returns the slot of a key."),
-    command("cluster|countkeysinslot", 3, count_keys_in_slot).flags(FLAGS).docs(
-        "cluster",
+    CLUSTER.command("cluster|info", 2, info).flags(FLAGS).docs("3.0.0", "", "Returns the cluster's state as text."),
+    CLUSTER.command("cluster|myid", 2, my_id).flags(FLAGS).docs("3.0.0", "", "Returns this node's name."),
+    CLUSTER.command("cluster|keyslot", 3, key_slot).flags(FLAGS).docs("3.0.0", "key", "Returns the slot of a key."),
+    CLUSTER.command("cluster|countkeysinslot", 3, count_keys_in_slot).flags(FLAGS).docs(
         "3.0.0",
         "slot",
         "Counts the keys of the namespace in a slot.",
     ),
-    command("cluster|help", 2, cluster_help).flags(FLAGS).docs("cluster", "5.0.0", "", "Tells the subcommands."),
+    CLUSTER.command("cluster|help", 2, |call| help(call, CLUSTER_HELP)).flags(FLAGS).docs(
+        "5.0.0",
+        "",
+        "Tells the subcommands.",
+    ),
 ];
 
 /// A node's id in the form of Redis Cluster: 40 hexadecimal digits, made of the world's number and the node's number.
@@ -131,8 +131,7 @@ fn shards(call: &mut Call<'_>) -> Planned {
     call.reply.array(shards.len());
     for (shard, ranges) in shards {
         call.reply.map(2);
-        call.reply.bulk(b"slots");
-        call.reply.array(ranges.len() * 2);
+        call.reply.named("slots").array(ranges.len() * 2);
         for (first, last) in ranges {
             call.reply.integer(first.into());
             call.reply.integer(last.into());
@@ -150,19 +149,13 @@ fn shards(call: &mut Call<'_>) -> Planned {
 fn tell_shard_node(reply: &mut Reply, topology: &Topology, member: &Member, leads: bool) {
     let (host, port) = place(&member.addresses.resp);
     reply.map(7);
-    let texts = [("id", name_of(topology, member.id)), ("ip", host.to_owned()), ("endpoint", host.to_owned())];
-    for (name, text) in texts {
-        reply.bulk(name.as_bytes());
-        reply.bulk(text.as_bytes());
-    }
-    reply.bulk(b"port");
-    reply.integer(port.into());
-    reply.bulk(b"role");
-    reply.bulk(if leads { b"master" } else { b"replica" });
-    reply.bulk(b"replication-offset");
-    reply.integer(0);
-    reply.bulk(b"health");
-    reply.bulk(b"online");
+    reply.named("id").bulk(name_of(topology, member.id).as_bytes());
+    reply.named("ip").bulk(host.as_bytes());
+    reply.named("endpoint").bulk(host.as_bytes());
+    reply.named("port").integer(port.into());
+    reply.named("role").bulk(if leads { b"master" } else { b"replica" });
+    reply.named("replication-offset").integer(0);
+    reply.named("health").bulk(b"online");
 }
 
 fn nodes(call: &mut Call<'_>) -> Planned {
@@ -244,44 +237,18 @@ fn count_keys_in_slot(call: &mut Call<'_>) -> Planned {
 fn set_readonly(call: &mut Call<'_>, readonly: bool) -> Planned {
     call.session.client.details.lock().readonly = readonly;
     call.session.reads_anywhere = readonly;
-    call.reply.ok();
-    Ok(Plan::Done)
+    call.ok()
 }
 
-fn readonly(call: &mut Call<'_>) -> Planned {
-    set_readonly(call, true)
-}
-
-fn readwrite(call: &mut Call<'_>) -> Planned {
-    set_readonly(call, false)
-}
-
-fn asking(call: &mut Call<'_>) -> Planned {
-    call.reply.ok();
-    Ok(Plan::Done)
-}
-
-fn cluster_help(call: &mut Call<'_>) -> Planned {
-    super::help(
-        call,
-        &[
-            "COUNTKEYSINSLOT <slot>",
-            "    Return the number of keys in <slot>.",
-            "INFO",
-            "    Return information about the cluster.",
-            "KEYSLOT <key>",
-            "    Return the hash slot for <key>.",
-            "MYID",
-            "    Return the node id.",
-            "NODES",
-            "    Return cluster configuration seen by node.",
-            "SHARDS",
-            "    Return information about slot range mappings and the nodes associated with them.",
-            "SLOTS",
-            "    Return information about slots range mappings.",
-        ],
-    )
-}
+const CLUSTER_HELP: Help = &[
+    ("COUNTKEYSINSLOT <slot>", "Return the number of keys in <slot>."),
+    ("INFO", "Return information about the cluster."),
+    ("KEYSLOT <key>", "Return the hash slot for <key>."),
+    ("MYID", "Return the node id."),
+    ("NODES", "Return cluster configuration seen by node."),
+    ("SHARDS", "Return information about slot range mappings and the nodes associated with them."),
+    ("SLOTS", "Return information about slots range mappings."),
+];
 
 #[cfg(test)]
 mod tests {

@@ -1,72 +1,56 @@
 //! Commands about the connection itself: `PING`, `RESET`, and how `CLIENT` names and describes it.
 
-use super::{clients, databases, login, need_subcommand, tracking};
+use super::{Help, clients, databases, help, login, need_subcommand, tracking};
 use crate::resp::{
     call::Call,
     command_plan::{Plan, Planned},
-    command_table::{Spec, command, flag::*},
+    command_table::{CONNECTION, Spec, flag::*},
     error::{self, Error, SYNTAX},
     reply::Protocol,
     session::{NAME_BYTES_MAX, ReplyMode},
 };
 
-const ALWAYS: u32 = NOSCRIPT | LOADING | STALE | FAST;
-
 pub const COMMANDS: &[Spec] = &[
     login::HELLO,
     login::AUTH,
     databases::SELECT,
-    command("ping", -1, ping).flags(FAST | LOADING | STALE).docs("connection", "1.0.0", "[message]", "Answers."),
-    command("echo", 2, echo).flags(FAST | LOADING | STALE).docs(
-        "connection",
-        "1.0.0",
-        "message",
-        "Answers the message.",
-    ),
-    command("quit", -1, quit).flags(ALWAYS | NO_AUTH).docs("connection", "1.0.0", "", "Closes the connection."),
-    command("reset", 1, reset).flags(ALWAYS | NO_AUTH | BARRIER).docs(
-        "connection",
+    CONNECTION.command("ping", -1, ping).flags(FAST | LOADING | STALE).docs("1.0.0", "[message]", "Answers."),
+    CONNECTION.command("echo", 2, echo).flags(FAST | LOADING | STALE).docs("1.0.0", "message", "Answers the message."),
+    CONNECTION.command("quit", -1, quit).flags(ALWAYS | NO_AUTH).docs("1.0.0", "", "Closes the connection."),
+    CONNECTION.command("reset", 1, reset).flags(ALWAYS | NO_AUTH | BARRIER).docs(
         "6.2.0",
         "",
         "Makes the connection as it was when it was new.",
     ),
-    command("client", -2, need_subcommand)
-        .docs("connection", "2.4.0", "subcommand", "Looks at connections, or describes this one.")
+    CONNECTION
+        .command("client", -2, need_subcommand)
+        .docs("2.4.0", "subcommand", "Looks at connections, or describes this one.")
         .subcommands(CLIENT),
 ];
 
 const CLIENT: &[Spec] = &[
-    command("client|setname", 3, set_name).flags(ALWAYS).docs("connection", "2.6.9", "name", "Names the connection."),
-    command("client|getname", 2, get_name).flags(ALWAYS).docs(
-        "connection",
-        "2.6.9",
-        "",
-        "Returns the connection's name.",
-    ),
-    command("client|setinfo", 4, set_info).flags(ALWAYS).docs(
-        "connection",
+    CONNECTION.command("client|setname", 3, set_name).flags(ALWAYS).docs("2.6.9", "name", "Names the connection."),
+    CONNECTION.command("client|getname", 2, get_name).flags(ALWAYS).docs("2.6.9", "", "Returns the connection's name."),
+    CONNECTION.command("client|setinfo", 4, set_info).flags(ALWAYS).docs(
         "7.2.0",
         "LIB-NAME libname|LIB-VER libver",
         "Names the client's library.",
     ),
-    command("client|id", 2, id).flags(ALWAYS).docs("connection", "5.0.0", "", "Returns the connection's number."),
-    command("client|info", 2, info).flags(ALWAYS).docs("connection", "6.2.0", "", "Describes the connection."),
+    CONNECTION.command("client|id", 2, id).flags(ALWAYS).docs("5.0.0", "", "Returns the connection's number."),
+    CONNECTION.command("client|info", 2, info).flags(ALWAYS).docs("6.2.0", "", "Describes the connection."),
     clients::LIST,
     clients::KILL,
-    command("client|reply", 3, set_reply).flags(ALWAYS | BARRIER).docs(
-        "connection",
+    CONNECTION.command("client|reply", 3, set_reply).flags(ALWAYS | BARRIER).docs(
         "3.2.0",
         "ON|OFF|SKIP",
         "Chooses which replies to send.",
     ),
-    command("client|no-evict", 3, no_evict).flags(ADMIN | NOSCRIPT | LOADING | STALE).docs(
-        "connection",
+    CONNECTION.command("client|no-evict", 3, no_evict).flags(OPERATORS).docs(
         "7.0.0",
         "ON|OFF",
         "Is accepted: no connection is closed for want of memory.",
     ),
-    command("client|no-touch", 3, no_evict).flags(ALWAYS).docs(
-        "connection",
+    CONNECTION.command("client|no-touch", 3, no_evict).flags(ALWAYS).docs(
         "7.2.0",
         "ON|OFF",
         "Is accepted: reads move no deadline.",
@@ -75,8 +59,7 @@ const CLIENT: &[Spec] = &[
     tracking::CACHING,
     tracking::INFO,
     tracking::REDIRECTION,
-    command("client|help", 2, client_help).flags(LOADING | STALE).docs(
-        "connection",
+    CONNECTION.command("client|help", 2, |call| help(call, CLIENT_HELP)).flags(LOADING | STALE).docs(
         "5.0.0",
         "",
         "Tells the subcommands.",
@@ -108,8 +91,7 @@ fn echo(call: &mut Call<'_>) -> Planned {
 
 fn quit(call: &mut Call<'_>) -> Planned {
     call.session.closing = true;
-    call.reply.ok();
-    Ok(Plan::Done)
+    call.ok()
 }
 
 fn reset(call: &mut Call<'_>) -> Planned {
@@ -129,8 +111,7 @@ pub fn printable(name: &[u8]) -> Option<String> {
 
 fn set_name(call: &mut Call<'_>) -> Planned {
     call.session.client.details.lock().name = printable(call.args.at(2)).ok_or(BAD_NAME)?;
-    call.reply.ok();
-    Ok(Plan::Done)
+    call.ok()
 }
 
 fn get_name(call: &mut Call<'_>) -> Planned {
@@ -150,8 +131,7 @@ fn set_info(call: &mut Call<'_>) -> Planned {
         _ => return Err(format!("ERR Unrecognized option '{option}'").into()),
     }
     drop(details);
-    call.reply.ok();
-    Ok(Plan::Done)
+    call.ok()
 }
 
 fn id(call: &mut Call<'_>) -> Planned {
@@ -182,38 +162,20 @@ fn no_evict(call: &mut Call<'_>) -> Planned {
     if !call.args.is(2, "on") && !call.args.is(2, "off") {
         return Err(SYNTAX);
     }
-    call.reply.ok();
-    Ok(Plan::Done)
+    call.ok()
 }
 
-fn client_help(call: &mut Call<'_>) -> Planned {
-    super::help(
-        call,
-        &[
-            "CACHING (YES|NO)",
-            "    Choose whether the reads of the next command are tracked.",
-            "GETNAME",
-            "    Return the name of the current connection.",
-            "ID",
-            "    Return the ID of the current connection.",
-            "INFO",
-            "    Return information about the current client connection.",
-            "KILL <ip:port>|<option> ...",
-            "    Kill connections to this node.",
-            "LIST [options ...]",
-            "    Return information about client connections.",
-            "NO-EVICT (ON|OFF)",
-            "    Is accepted.",
-            "REPLY (ON|OFF|SKIP)",
-            "    Control the replies sent to the current connection.",
-            "SETINFO <option> <value>",
-            "    Set client meta attr.",
-            "SETNAME <name>",
-            "    Assign the name <name> to the current connection.",
-            "TRACKING (ON|OFF) [options ...]",
-            "    Hear of changes to what the current connection has read.",
-            "TRACKINGINFO",
-            "    Return how the current connection tracks.",
-        ],
-    )
-}
+const CLIENT_HELP: Help = &[
+    ("CACHING (YES|NO)", "Choose whether the reads of the next command are tracked."),
+    ("GETNAME", "Return the name of the current connection."),
+    ("ID", "Return the ID of the current connection."),
+    ("INFO", "Return information about the current client connection."),
+    ("KILL <ip:port>|<option> ...", "Kill connections to this node."),
+    ("LIST [options ...]", "Return information about client connections."),
+    ("NO-EVICT (ON|OFF)", "Is accepted."),
+    ("REPLY (ON|OFF|SKIP)", "Control the replies sent to the current connection."),
+    ("SETINFO <option> <value>", "Set client meta attr."),
+    ("SETNAME <name>", "Assign the name <name> to the current connection."),
+    ("TRACKING (ON|OFF) [options ...]", "Hear of changes to what the current connection has read."),
+    ("TRACKINGINFO", "Return how the current connection tracks."),
+];

@@ -6,12 +6,12 @@
 use super::{databases, dump::restored, expire::deadline};
 use crate::resp::{
     call::Call,
-    command_plan::{Finish, Plan, Planned},
+    command_plan::{Plan, Planned, replying},
     drafting,
     error::Error,
     writer::Writer,
 };
-use sojourn_cluster::edge::draft::Changes;
+use sojourn_cluster::drafting::Changes;
 use sojourn_core::{Expiry, Key, Projection};
 use std::sync::Arc;
 
@@ -45,10 +45,6 @@ pub fn plan(call: &Call<'_>, number: u32, replace: bool) -> Planned {
                 drafting::write(&Writer { server, namespace }, Changes { read, steps }).await?
             }
         };
-        let finish: Finish = Box::new(move |_, reply| {
-            reply.flag(copied);
-            Ok(())
-        });
-        Ok(finish)
+        replying(move |reply| reply.flag(copied))
     }))
 }

@@ -5,7 +5,7 @@
 
 use super::expire::deadline;
 use crate::resp::{
-    command_plan::{self, Finish},
+    command_plan::{self, Finish, replying},
     error::{self, Error},
     server::Server,
     writer::Writer,
@@ -25,13 +25,7 @@ pub async fn rename(server: Arc<Server>, rules: Rules, from: Key, to: Key, repla
         Outcome::Refused(refusal) => return Err(refusal.into()),
         _ => return command_plan::unexpected(),
     };
-    Ok(Box::new(move |_, reply| {
-        match replace {
-            true => reply.ok(),
-            false => reply.flag(renamed),
-        }
-        Ok(())
-    }))
+    replying(move |reply| if replace { reply.ok() } else { reply.flag(renamed) })
 }
 
 /// As the first release copies, while its nodes may still take part.
@@ -62,8 +56,5 @@ pub async fn copy(writer: Writer, from: Key, to: Key, replace: bool) -> Result<F
         },
         _ => return command_plan::unexpected(),
     };
-    Ok(Box::new(move |_, reply| {
-        reply.integer(copied);
-        Ok(())
-    }))
+    replying(move |reply| reply.integer(copied))
 }

@@ -2,8 +2,8 @@
 
 use crate::resp::{
     call::Call,
-    command_plan::{Finish, Plan, Planned},
-    command_table::{Spec, command, flag::*},
+    command_plan::{Finish, Plan, Planned, finishing},
+    command_table::{CONNECTION, Spec, flag::*},
     error::{self, Error},
     server::Server,
     session::{DATABASES, OTHER_PASSWORD, Session, numbered_name},
@@ -15,8 +15,7 @@ use sojourn_core::{
 };
 use std::sync::Arc;
 
-pub const SELECT: Spec = command("select", 2, select).flags(LOADING | STALE | FAST | BARRIER).docs(
-    "connection",
+pub const SELECT: Spec = CONNECTION.command("select", 2, select).flags(LOADING | STALE | FAST | BARRIER).docs(
     "1.0.0",
     "index",
     "Goes to the namespace that has this number.",
@@ -29,7 +28,7 @@ const UNUSED: Error = Error::new("ERR nobody has used this database yet: SELECT 
 /// # Errors
 /// Nobody has used the database yet.
 pub fn check_queued_select(call: &Call<'_>) -> Result<(), Error> {
-    let number = call.integer(1).ok().and_then(|number| u32::try_from(number).ok());
+    let number = call.unsigned::<u32>(1);
     // A cluster has only one.
     let missing = number.filter(|_| !call.server.options.cluster).map(|number| missing_database(call.session, number));
     if matches!(missing, Some(Ok(Some(_)))) { Err(UNUSED) } else { Ok(()) }
@@ -49,8 +48,7 @@ fn select(call: &mut Call<'_>) -> Planned {
         return Ok(Plan::task(create_database(Arc::clone(call.server), number, create)));
     }
     call.session.select(number)?;
-    call.reply.ok();
-    Ok(Plan::Done)
+    call.ok()
 }
 
 /// The command that makes a namespace for a database of Redis that nobody has used so far, with the settings of the default
@@ -85,11 +83,10 @@ pub fn missing_database(session: &Session, number: u32) -> Result<Option<RegionC
 async fn create_database(server: Arc<Server>, number: u32, create: RegionCommand) -> Result<Finish, Error> {
     // Somebody else may just have made it; then that is what gets selected.
     drop(server.backend.change_region(create).await?);
-    let finish: Finish = Box::new(move |session, reply| {
+    finishing(move |session, reply| {
         session.refresh(&server.backend.region());
         session.select(number)?;
         reply.ok();
         Ok(())
-    });
-    Ok(finish)
+    })
 }

@@ -1,12 +1,12 @@
 //! `COMMAND`: describes the command table, for clients that route by it and for the help of `redis-cli`.
 
-use super::{all, find_subcommand};
+use super::{Help, all, find_subcommand, help};
 use crate::resp::{
     args::Args,
     call::{self, Call},
     command_plan::{Plan, Planned},
     command_table::{
-        NO_KEYS, Spec, command,
+        NO_KEYS, SERVER, Spec,
         flag::{self, *},
     },
     error::Error,
@@ -14,39 +14,35 @@ use crate::resp::{
 };
 use sojourn_core::glob;
 
-pub const COMMANDS: &[Spec] = &[command("command", -1, command_all)
+pub const COMMANDS: &[Spec] = &[SERVER
+    .command("command", -1, command_all)
     .flags(LOADING | STALE)
-    .docs("server", "2.8.13", "", "Describes all commands.")
+    .docs("2.8.13", "", "Describes all commands.")
     .subcommands(SUBCOMMANDS)];
 
 const SUBCOMMANDS: &[Spec] = &[
-    command("command|count", 2, count).flags(LOADING | STALE).docs("server", "2.8.13", "", "Counts the commands."),
-    command("command|docs", -2, docs).flags(LOADING | STALE).docs(
-        "server",
+    SERVER.command("command|count", 2, count).flags(LOADING | STALE).docs("2.8.13", "", "Counts the commands."),
+    SERVER.command("command|docs", -2, docs).flags(LOADING | STALE).docs(
         "7.0.0",
         "[command-name [command-name ...]]",
         "Returns what people read about commands.",
     ),
-    command("command|info", -2, info).flags(LOADING | STALE).docs(
-        "server",
+    SERVER.command("command|info", -2, info).flags(LOADING | STALE).docs(
         "2.8.13",
         "[command-name [command-name ...]]",
         "Describes commands.",
     ),
-    command("command|list", -2, list).flags(LOADING | STALE).docs(
-        "server",
+    SERVER.command("command|list", -2, list).flags(LOADING | STALE).docs(
         "7.0.0",
         "[FILTERBY MODULE module-name|ACLCAT category|PATTERN pattern]",
         "Returns the names of commands.",
     ),
-    command("command|getkeys", -3, get_keys).flags(LOADING | STALE).docs(
-        "server",
+    SERVER.command("command|getkeys", -3, get_keys).flags(LOADING | STALE).docs(
         "2.8.13",
         "command [arg [arg ...]]",
         "Returns the keys of a command.",
     ),
-    command("command|help", 2, command_help).flags(LOADING | STALE).docs(
-        "server",
+    SERVER.command("command|help", 2, |call| help(call, COMMAND_HELP)).flags(LOADING | STALE).docs(
         "5.0.0",
         "",
         "Tells the subcommands.",
@@ -67,7 +63,7 @@ fn count(call: &mut Call<'_>) -> Planned {
 /// Finds a command or subcommand (`config|get`) by its full name.
 fn named(name: &[u8]) -> Option<&'static Spec> {
     let mut words = name.splitn(2, |byte| *byte == b'|');
-    let (_, spec) = super::find(words.next()?)?;
+    let spec = super::find(words.next()?)?;
     match words.next() {
         Some(word) => find_subcommand(spec, word),
         None => Some(spec),
@@ -115,22 +111,10 @@ fn tell_words<'a>(reply: &mut Reply, words: impl Iterator<Item = &'a str>) {
 
 /// The ACL categories of a command.
 pub(super) fn categories(spec: &Spec) -> impl Iterator<Item = &'static str> {
-    let group = match spec.group {
-        "generic" => "@keyspace",
-        "string" => "@string",
-        "hash" => "@hash",
-        "set" => "@set",
-        "sorted-set" => "@sortedset",
-        "list" => "@list",
-        "connection" => "@connection",
-        "transactions" => "@transaction",
-        "scripting" => "@scripting",
-        _ => "",
-    };
     let categories = [
         (spec.has(WRITE), "@write"),
         (spec.has(READONLY), "@read"),
-        (!group.is_empty(), group),
+        (!spec.group.category.is_empty(), spec.group.category),
         (spec.has(PUBSUB), "@pubsub"),
         (spec.has(ADMIN), "@admin"),
         (spec.has(ADMIN), "@dangerous"),
@@ -160,13 +144,10 @@ fn tell_key_places(reply: &mut Reply, spec: &Spec) {
 
 fn tell_place(reply: &mut Reply, kind: &[u8], numbers: &[(&str, i32)]) {
     reply.map(2);
-    reply.bulk(b"type");
-    reply.bulk(kind);
-    reply.bulk(b"spec");
-    reply.map(numbers.len());
+    reply.named("type").bulk(kind);
+    reply.named("spec").map(numbers.len());
     for (name, number) in numbers {
-        reply.bulk(name.as_bytes());
-        reply.integer((*number).into());
+        reply.named(name).integer((*number).into());
     }
 }
 
@@ -185,18 +166,15 @@ fn tell_docs(reply: &mut Reply, spec: &Spec) {
     let arguments = arguments(spec.syntax);
     reply.bulk(spec.name.as_bytes());
     reply.map(3 + usize::from(!arguments.is_empty()) + usize::from(!spec.subcommands.is_empty()));
-    for (name, text) in [("summary", spec.summary), ("since", spec.since), ("group", spec.group)] {
-        reply.bulk(name.as_bytes());
-        reply.bulk(text.as_bytes());
+    for (name, text) in [("summary", spec.summary), ("since", spec.since), ("group", spec.group.name)] {
+        reply.named(name).bulk(text.as_bytes());
     }
     if !arguments.is_empty() {
-        reply.bulk(b"arguments");
-        reply.array(arguments.len());
+        reply.named("arguments").array(arguments.len());
         arguments.into_iter().for_each(|argument| tell_argument(reply, argument));
     }
     if !spec.subcommands.is_empty() {
-        reply.bulk(b"subcommands");
-        reply.map(spec.subcommands.len());
+        reply.named("subcommands").map(spec.subcommands.len());
         spec.subcommands.iter().for_each(|subcommand| tell_docs(reply, subcommand));
     }
 }
@@ -205,10 +183,8 @@ fn tell_docs(reply: &mut Reply, spec: &Spec) {
 fn tell_argument(reply: &mut Reply, argument: &str) {
     let inner = argument.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     reply.map(2 + usize::from(inner.is_some()));
-    reply.bulk(b"name");
-    reply.bulk(inner.unwrap_or(argument).as_bytes());
-    reply.bulk(b"type");
-    reply.bulk(b"string");
+    reply.named("name").bulk(inner.unwrap_or(argument).as_bytes());
+    reply.named("type").bulk(b"string");
     if inner.is_some() {
         reply.bulk(b"flags");
         tell_words(reply, ["optional"].into_iter());
@@ -248,8 +224,7 @@ fn list(call: &mut Call<'_>) -> Planned {
         (5, true, b"pattern") => all().filter(|spec| glob::matches(wanted, spec.name.as_bytes())).collect(),
         _ => return Err(crate::resp::error::SYNTAX),
     };
-    call.reply.array(chosen.len());
-    chosen.iter().for_each(|spec| call.reply.bulk(spec.name.as_bytes()));
+    call.reply.bulks(chosen.iter().map(|spec| spec.name));
     Ok(Plan::Done)
 }
 
@@ -258,37 +233,28 @@ fn get_keys(call: &mut Call<'_>) -> Planned {
     if super::find(request.at(0)).is_none() {
         return Err(Error::new("ERR Invalid command specified"));
     }
-    let Ok((_, spec)) = call::find(request) else {
+    let Ok(spec) = call::find(request) else {
         return Err(Error::new("ERR Invalid number of arguments specified for command"));
     };
     let keys = spec.keys_of(request);
     if keys.is_empty() {
         return Err(Error::new("ERR The command has no key arguments"));
     }
-    call.reply.array(keys.len());
-    keys.iter().for_each(|key| call.reply.bulk(key));
+    call.reply.bulks(keys.iter());
     Ok(Plan::Done)
 }
 
-fn command_help(call: &mut Call<'_>) -> Planned {
-    super::help(
-        call,
-        &[
-            "(no subcommand)",
-            "    Return details about all commands.",
-            "COUNT",
-            "    Return the total number of commands in this server.",
-            "DOCS [<command-name> ...]",
-            "    Return documentation details about commands.",
-            "GETKEYS <full-command>",
-            "    Return the keys from a full command.",
-            "INFO [<command-name> ...]",
-            "    Return details about multiple commands.",
-            "LIST [FILTERBY (MODULE <module-name>|ACLCAT <cat>|PATTERN <pattern>)]",
-            "    Return a list of all commands in this server.",
-        ],
-    )
-}
+const COMMAND_HELP: Help = &[
+    ("(no subcommand)", "Return details about all commands."),
+    ("COUNT", "Return the total number of commands in this server."),
+    ("DOCS [<command-name> ...]", "Return documentation details about commands."),
+    ("GETKEYS <full-command>", "Return the keys from a full command."),
+    ("INFO [<command-name> ...]", "Return details about multiple commands."),
+    (
+        "LIST [FILTERBY (MODULE <module-name>|ACLCAT <cat>|PATTERN <pattern>)]",
+        "Return a list of all commands in this server.",
+    ),
+];
 
 #[cfg(test)]
 mod tests {

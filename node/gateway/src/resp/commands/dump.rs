@@ -1,10 +1,10 @@
 //! `DUMP` and `RESTORE`: export and import of values in the serialisation format of Redis.
 
-use super::{expire::Unit, lists};
+use super::{expire::Unit, lists, reading::read_or_null};
 use crate::resp::{
     call::Call,
     command_plan::{Plan, Planned, Results},
-    command_table::{ONE_KEY, Spec, command, flag::*},
+    command_table::{GENERIC, Spec, flag::*},
     error::{self, Error, SYNTAX},
     namespace_policy, rdb,
     reply::Reply,
@@ -14,14 +14,8 @@ use crate::resp::{
 use sojourn_core::{Condition, Expiry, Fields, Kind, Op, Outcome, Projection, Refusal};
 
 pub const COMMANDS: &[Spec] = &[
-    command("dump", 2, dump).flags(READONLY).keys(ONE_KEY).docs(
-        "generic",
-        "2.6.0",
-        "key",
-        "Returns the serialised form of a value.",
-    ),
-    command("restore", -4, restore).flags(WRITE | DENYOOM).keys(ONE_KEY).docs(
-        "generic",
+    GENERIC.command("dump", 2, dump).flags(READONLY).docs("2.6.0", "key", "Returns the serialised form of a value."),
+    GENERIC.command("restore", -4, restore).flags(WRITE | DENYOOM).docs(
         "2.6.0",
         "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
         "Creates a key from the serialised form of a value.",
@@ -29,13 +23,7 @@ pub const COMMANDS: &[Spec] = &[
 ];
 
 fn dump(call: &mut Call<'_>) -> Planned {
-    Ok(Plan::view(call.key(1)?, Projection::Whole, |reply, view| {
-        match view {
-            Some(view) => reply.bulk(&rdb::dump(view.kind, &view.fields)),
-            None => reply.null(),
-        }
-        Ok(())
-    }))
+    read_or_null(call.key(1)?, Projection::Whole, |reply, view| reply.bulk(&rdb::dump(view.kind, &view.fields)))
 }
 
 fn restore(call: &mut Call<'_>) -> Planned {

@@ -6,63 +6,50 @@
 use crate::resp::{
     call::Call,
     command_plan::{Plan, Planned, tell_count},
-    command_table::{ONE_KEY, Spec, command, flag::*},
+    command_table::{GENERIC, Spec, flag::*},
     error::{self, Error},
     reply::Reply,
 };
 use sojourn_core::{Expiry, Op, Projection, Stamp, View, command::ExpireCondition};
 
 pub const COMMANDS: &[Spec] = &[
-    command("expire", -3, expire).flags(WRITE | FAST).keys(ONE_KEY).docs(
-        "generic",
+    GENERIC.command("expire", -3, |call| expire_by(call, Unit::SECONDS)).flags(WRITE | FAST).docs(
         "1.0.0",
         "key seconds [NX|XX|GT|LT]",
         "Lets a key end after some seconds.",
     ),
-    command("pexpire", -3, pexpire).flags(WRITE | FAST).keys(ONE_KEY).docs(
-        "generic",
+    GENERIC.command("pexpire", -3, |call| expire_by(call, Unit::MILLISECONDS)).flags(WRITE | FAST).docs(
         "2.6.0",
         "key milliseconds [NX|XX|GT|LT]",
         "Lets a key end after some milliseconds.",
     ),
-    command("expireat", -3, expireat).flags(WRITE | FAST).keys(ONE_KEY).docs(
-        "generic",
+    GENERIC.command("expireat", -3, |call| expire_by(call, Unit::AT_SECONDS)).flags(WRITE | FAST).docs(
         "1.2.0",
         "key unix-time-seconds [NX|XX|GT|LT]",
         "Lets a key end at a time in seconds.",
     ),
-    command("pexpireat", -3, pexpireat).flags(WRITE | FAST).keys(ONE_KEY).docs(
-        "generic",
+    GENERIC.command("pexpireat", -3, |call| expire_by(call, Unit::AT_MILLISECONDS)).flags(WRITE | FAST).docs(
         "2.6.0",
         "key unix-time-milliseconds [NX|XX|GT|LT]",
         "Lets a key end at a time in milliseconds.",
     ),
-    command("ttl", 2, ttl).flags(READONLY | FAST).keys(ONE_KEY).docs(
-        "generic",
-        "1.0.0",
-        "key",
-        "Returns the seconds until a key ends.",
-    ),
-    command("pttl", 2, pttl).flags(READONLY | FAST).keys(ONE_KEY).docs(
-        "generic",
+    GENERIC.command("ttl", 2, ttl).flags(READONLY | FAST).docs("1.0.0", "key", "Returns the seconds until a key ends."),
+    GENERIC.command("pttl", 2, pttl).flags(READONLY | FAST).docs(
         "2.6.0",
         "key",
         "Returns the milliseconds until a key ends.",
     ),
-    command("expiretime", 2, expiretime).flags(READONLY | FAST).keys(ONE_KEY).docs(
-        "generic",
+    GENERIC.command("expiretime", 2, expiretime).flags(READONLY | FAST).docs(
         "7.0.0",
         "key",
         "Returns the time in seconds at which a key ends.",
     ),
-    command("pexpiretime", 2, pexpiretime).flags(READONLY | FAST).keys(ONE_KEY).docs(
-        "generic",
+    GENERIC.command("pexpiretime", 2, pexpiretime).flags(READONLY | FAST).docs(
         "7.0.0",
         "key",
         "Returns the time in milliseconds at which a key ends.",
     ),
-    command("persist", 2, persist).flags(WRITE | FAST).keys(ONE_KEY).docs(
-        "generic",
+    GENERIC.command("persist", 2, persist).flags(WRITE | FAST).docs(
         "2.2.0",
         "key",
         "Lets a key live as long as its namespace allows.",
@@ -121,22 +108,6 @@ pub fn positive(call: &Call<'_>, index: usize, unit: Unit) -> Result<Expiry, Err
     let value = call.integer(index)?;
     let expiry = if value > 0 { unit.expiry(value, call.server.backend.now_ms()) } else { None };
     expiry.ok_or_else(|| error::invalid_expire(call.spec.name))
-}
-
-fn expire(call: &mut Call<'_>) -> Planned {
-    expire_by(call, Unit::SECONDS)
-}
-
-fn pexpire(call: &mut Call<'_>) -> Planned {
-    expire_by(call, Unit::MILLISECONDS)
-}
-
-fn expireat(call: &mut Call<'_>) -> Planned {
-    expire_by(call, Unit::AT_SECONDS)
-}
-
-fn pexpireat(call: &mut Call<'_>) -> Planned {
-    expire_by(call, Unit::AT_MILLISECONDS)
 }
 
 fn expire_by(call: &mut Call<'_>, unit: Unit) -> Planned {

@@ -9,9 +9,9 @@ use crate::{
     metrics::process,
     resp::{
         call::Call,
-        command_plan::{Finish, Plan, Planned},
+        command_plan::{Plan, Planned, replying},
         command_stats::CommandFigures,
-        command_table::{Spec, command, flag::*},
+        command_table::{SERVER, Spec, flag::*},
         server::Server,
         stats::Totals,
     },
@@ -27,8 +27,7 @@ use std::{
 /// The version of Redis whose behaviour is implemented. With earlier ones redis-py keeps no copies of what it reads.
 pub const REDIS_VERSION: &str = "7.4.0";
 
-pub const COMMANDS: &[Spec] = &[command("info", -1, info).flags(LOADING | STALE).docs(
-    "server",
+pub const COMMANDS: &[Spec] = &[SERVER.command("info", -1, info).flags(LOADING | STALE).docs(
     "1.0.0",
     "[section [section ...]]",
     "Returns numbers about the node and the region.",
@@ -87,11 +86,7 @@ fn info(call: &mut Call<'_>) -> Planned {
         if let Ok(answers) = tokio::time::timeout(KEYSPACE_TIMEOUT, read).await {
             keyspace::tell(&mut text, &databases, &answers, now);
         }
-        let finish: Finish = Box::new(move |_, reply| {
-            reply.verbatim(&text);
-            Ok(())
-        });
-        Ok(finish)
+        replying(move |reply| reply.verbatim(&text))
     }))
 }
 
@@ -108,7 +103,7 @@ fn line(text: &mut String, name: &str, value: impl Display) {
 }
 
 fn server(server: &Server, topology: &Topology, text: &mut String) {
-    let uptime = server.stats.started.elapsed().as_secs();
+    let uptime = server.stats.uptime().as_secs();
     line(text, "redis_version", REDIS_VERSION);
     line(text, "redis_mode", if server.options.cluster { "cluster" } else { "standalone" });
     line(text, "sojourn_version", env!("CARGO_PKG_VERSION"));
@@ -164,7 +159,7 @@ fn human(bytes: u64) -> String {
 /// Whatever was acknowledged is on disk, as with an append-only file that is synced always. There are no other files: a Redis
 /// that saves none tells the time of its start.
 fn persistence(server: &Server, topology: &Topology, text: &mut String) {
-    let started_ms = server.backend.now_ms().saturating_sub(server.stats.started.elapsed().as_millis() as u64);
+    let started_ms = server.backend.now_ms().saturating_sub(server.stats.uptime().as_millis() as u64);
     line(text, "loading", u8::from(topology.region.world == 0));
     line(text, "async_loading", 0);
     line(text, "rdb_changes_since_last_save", 0);

@@ -1,131 +1,109 @@
 //! Commands that work on sessions of any kind.
 
-use super::{copy_away, cross_shard, need_subcommand, scan};
+use super::{Help, copy_away, cross_shard, help, need_subcommand, reading::read_or_null, scan};
 use crate::resp::{
     call::Call,
-    command_plan::{self, Finish, Plan, Planned, Results, tell_count, tell_ok},
-    command_table::{ALL_KEYS, ONE_KEY, SECOND_KEY, Spec, TWO_KEYS, command, flag::*},
+    command_plan::{self, Plan, Planned, Tell, replying, tell_count, tell_ok},
+    command_table::{ALL_KEYS, GENERIC, NO_KEYS, SECOND_KEY, SERVER, Spec, TWO_KEYS, flag::*},
     error::{self, Error, SYNTAX},
-    reply::Reply,
     writer::Writer,
 };
 use sojourn_cluster::region::backend::LAST_USE_SINCE;
-use sojourn_core::{Answer, Kind, Op, Outcome, Projection, Query, View, query::Filter};
+use sojourn_core::{Answer, Key, Kind, Op, Outcome, Projection, Query, Refusal, View, query::Filter};
 use std::sync::Arc;
 
 pub const COMMANDS: &[Spec] = &[
-    command("del", -2, del).flags(WRITE | MANY).keys(ALL_KEYS).docs(
-        "generic",
-        "1.0.0",
-        "key [key ...]",
-        "Destroys keys.",
-    ),
-    command("unlink", -2, del).flags(WRITE | FAST | MANY).keys(ALL_KEYS).docs(
-        "generic",
+    GENERIC.command("del", -2, del).flags(WRITE | MANY).keys(ALL_KEYS).docs("1.0.0", "key [key ...]", "Destroys keys."),
+    GENERIC.command("unlink", -2, del).flags(WRITE | FAST | MANY).keys(ALL_KEYS).docs(
         "4.0.0",
         "key [key ...]",
         "Destroys keys.",
     ),
-    command("exists", -2, exists).flags(READONLY | FAST | MANY).keys(ALL_KEYS).docs(
-        "generic",
-        "1.0.0",
-        "key [key ...]",
-        "Counts keys that exist.",
-    ),
-    command("touch", -2, touch).flags(READONLY | FAST | MANY).keys(ALL_KEYS).docs(
-        "generic",
+    GENERIC
+        .command("exists", -2, |call| count_existing(call, &Projection::Summary))
+        .flags(READONLY | FAST | MANY)
+        .keys(ALL_KEYS)
+        .docs("1.0.0", "key [key ...]", "Counts keys that exist."),
+    GENERIC.command("touch", -2, touch).flags(READONLY | FAST | MANY).keys(ALL_KEYS).docs(
         "3.2.1",
         "key [key ...]",
         "Counts keys that exist; moves no deadline, as in Redis.",
     ),
-    command("type", 2, kind).flags(READONLY | FAST).keys(ONE_KEY).docs(
-        "generic",
-        "1.0.0",
-        "key",
-        "Returns the kind of value of a key.",
-    ),
-    command("rename", 3, rename).flags(WRITE).keys(TWO_KEYS).docs(
-        "generic",
+    GENERIC.command("type", 2, kind).flags(READONLY | FAST).docs("1.0.0", "key", "Returns the kind of value of a key."),
+    GENERIC.command("rename", 3, |call| rename_to(call, true, tell_ok)).flags(WRITE).keys(TWO_KEYS).docs(
         "1.0.0",
         "key newkey",
         "Gives a key another name and keeps when it ends.",
     ),
-    command("renamenx", 3, renamenx).flags(WRITE | FAST).keys(TWO_KEYS).docs(
-        "generic",
+    GENERIC.command("renamenx", 3, |call| rename_to(call, false, tell_count)).flags(WRITE | FAST).keys(TWO_KEYS).docs(
         "1.0.0",
         "key newkey",
         "Gives a key another name if that is free.",
     ),
-    command("copy", -3, copy).flags(WRITE | DENYOOM).keys(TWO_KEYS).docs(
-        "generic",
+    GENERIC.command("copy", -3, copy).flags(WRITE | DENYOOM).keys(TWO_KEYS).docs(
         "6.2.0",
         "source destination [DB destination-db] [REPLACE]",
         "Copies a key to another name.",
     ),
-    command("randomkey", 1, randomkey).flags(READONLY).docs("generic", "1.0.0", "", "Returns any key."),
-    command("dbsize", 1, dbsize).flags(READONLY | FAST).docs(
-        "server",
-        "1.0.0",
-        "",
-        "Counts the keys of the namespace.",
-    ),
-    command("flushdb", -1, flush).flags(WRITE).docs(
-        "server",
+    GENERIC.command("randomkey", 1, randomkey).flags(READONLY).keys(NO_KEYS).docs("1.0.0", "", "Returns any key."),
+    SERVER.command("dbsize", 1, dbsize).flags(READONLY | FAST).docs("1.0.0", "", "Counts the keys of the namespace."),
+    SERVER.command("flushdb", -1, flush).flags(WRITE).docs(
         "1.0.0",
         "[ASYNC|SYNC]",
         "Destroys all keys of the namespace.",
     ),
-    command("flushall", -1, flush).flags(WRITE).docs(
-        "server",
+    SERVER.command("flushall", -1, flush).flags(WRITE).docs(
         "1.0.0",
         "[ASYNC|SYNC]",
         "Destroys all keys of the namespace; others are not touched.",
     ),
-    command("object", -2, need_subcommand)
-        .docs("generic", "2.2.3", "subcommand", "Looks at how a value is kept.")
+    GENERIC
+        .command("object", -2, need_subcommand)
+        .keys(NO_KEYS)
+        .docs("2.2.3", "subcommand", "Looks at how a value is kept.")
         .subcommands(OBJECT),
-    command("memory", -2, need_subcommand)
-        .docs("server", "4.0.0", "subcommand", "Looks at what memory is used for.")
+    SERVER
+        .command("memory", -2, need_subcommand)
+        .docs("4.0.0", "subcommand", "Looks at what memory is used for.")
         .subcommands(MEMORY),
 ];
 
 const OBJECT: &[Spec] = &[
-    command("object|encoding", 3, encoding).flags(READONLY).keys(SECOND_KEY).docs(
-        "generic",
+    GENERIC.command("object|encoding", 3, encoding).flags(READONLY).keys(SECOND_KEY).docs(
         "2.2.3",
         "key",
         "Returns the encoding that Redis would give the value.",
     ),
-    command("object|idletime", 3, idletime).flags(READONLY).keys(SECOND_KEY).docs(
-        "generic",
+    GENERIC.command("object|idletime", 3, idletime).flags(READONLY).keys(SECOND_KEY).docs(
         "2.2.3",
         "key",
         "Returns the seconds since a key was last written, or its value read.",
     ),
-    command("object|freq", 3, freq).flags(READONLY).keys(SECOND_KEY).docs(
-        "generic",
+    GENERIC.command("object|freq", 3, freq).flags(READONLY).keys(SECOND_KEY).docs(
         "4.0.0",
         "key",
         "Is refused: no access frequency is kept.",
     ),
-    command("object|refcount", 3, refcount).flags(READONLY).keys(SECOND_KEY).docs(
-        "generic",
+    GENERIC.command("object|refcount", 3, refcount).flags(READONLY).keys(SECOND_KEY).docs(
         "2.2.3",
         "key",
         "Returns 1 for a key that exists.",
     ),
-    command("object|help", 2, object_help).docs("generic", "6.2.0", "", "Tells the subcommands."),
+    GENERIC.command("object|help", 2, |call| help(call, OBJECT_HELP)).keys(NO_KEYS).docs(
+        "6.2.0",
+        "",
+        "Tells the subcommands.",
+    ),
 ];
 
 const MEMORY: &[Spec] = &[
-    command("memory|usage", -3, memory_usage).flags(READONLY).keys(SECOND_KEY).docs(
-        "server",
+    SERVER.command("memory|usage", -3, memory_usage).flags(READONLY).keys(SECOND_KEY).docs(
         "4.0.0",
         "key [SAMPLES count]",
         "Estimates the bytes that a key takes.",
     ),
-    command("memory|doctor", 2, memory_doctor).docs("server", "4.0.0", "", "Says that there is nothing to say."),
-    command("memory|help", 2, memory_help).docs("server", "4.0.0", "", "Tells the subcommands."),
+    SERVER.command("memory|doctor", 2, memory_doctor).docs("4.0.0", "", "Says that there is nothing to say."),
+    SERVER.command("memory|help", 2, |call| help(call, MEMORY_HELP)).docs("4.0.0", "", "Tells the subcommands."),
 ];
 
 fn del(call: &mut Call<'_>) -> Planned {
@@ -142,10 +120,6 @@ fn del(call: &mut Call<'_>) -> Planned {
         reply.integer(count);
         Ok(())
     }))
-}
-
-fn exists(call: &mut Call<'_>) -> Planned {
-    count_existing(call, &Projection::Summary)
 }
 
 /// Reads none of the fields, which counts as a use.
@@ -183,16 +157,6 @@ pub fn kind_name(kind: Kind) -> &'static str {
     }
 }
 
-fn rename(call: &mut Call<'_>) -> Planned {
-    rename_to(call, true, tell_ok)
-}
-
-fn renamenx(call: &mut Call<'_>) -> Planned {
-    rename_to(call, false, tell_count)
-}
-
-type Tell = fn(&mut Reply, &mut Results<'_, Outcome>) -> Result<(), Error>;
-
 fn rename_to(call: &mut Call<'_>, replace: bool, tell: Tell) -> Planned {
     let (from, to) = (call.key(1)?, call.key(2)?);
     if from == to {
@@ -210,11 +174,11 @@ fn rename_to(call: &mut Call<'_>, replace: bool, tell: Tell) -> Planned {
     if !is_near {
         return Ok(Plan::task(cross_shard::rename(Arc::clone(call.server), command.rules, from, to, replace)));
     }
-    Ok(Plan::write(command, tell))
+    Ok(Plan::Write(command, Box::new(tell)))
 }
 
 /// Whether one log entry can change both sessions.
-pub fn in_one_shard(call: &Call<'_>, from: &sojourn_core::Key, to: &sojourn_core::Key) -> bool {
+pub fn in_one_shard(call: &Call<'_>, from: &Key, to: &Key) -> bool {
     let topology = call.server.topology();
     from.slot() == to.slot() || topology.slots().shard(from.slot()) == topology.slots().shard(to.slot())
 }
@@ -244,15 +208,12 @@ fn copy(call: &mut Call<'_>) -> Planned {
         return Ok(Plan::task(cross_shard::copy(Writer::new(call)?, from, to, replace)));
     }
     call.write(Op::Copy { to, replace }, |reply, results| {
-        match results.next_raw() {
+        match results.result()? {
             // Redis replies 0 if the source does not exist.
-            Some(Ok(Outcome::Refused(sojourn_core::Refusal::Missing | sojourn_core::Refusal::Gone))) => {
-                reply.flag(false)
-            }
-            Some(Ok(Outcome::Count(count))) => reply.integer(count),
-            Some(Ok(Outcome::Refused(refusal))) => return Err(refusal.into()),
-            Some(Err(unavailable)) => return Err(unavailable.into()),
-            Some(Ok(_)) | None => return command_plan::unexpected(),
+            Outcome::Refused(Refusal::Missing | Refusal::Gone) => reply.flag(false),
+            Outcome::Count(count) => reply.integer(count),
+            Outcome::Refused(refusal) => return Err(refusal.into()),
+            _ => return command_plan::unexpected(),
         }
         Ok(())
     })
@@ -272,11 +233,7 @@ fn randomkey(call: &mut Call<'_>) -> Planned {
                 found = lines.into_iter().next().map(|line| line.id);
             }
         }
-        let finish: Finish = Box::new(move |_, reply| {
-            reply.bulk_or_null(found.as_deref());
-            Ok(())
-        });
-        Ok(finish)
+        replying(move |reply| reply.bulk_or_null(found.as_deref()))
     }))
 }
 
@@ -307,13 +264,7 @@ fn flush(call: &mut Call<'_>) -> Planned {
 }
 
 fn encoding(call: &mut Call<'_>) -> Planned {
-    Ok(Plan::view(call.key(2)?, Projection::Whole, |reply, view| {
-        match view {
-            Some(view) => reply.bulk(encoding_name(&view).as_bytes()),
-            None => reply.null(),
-        }
-        Ok(())
-    }))
+    read_or_null(call.key(2)?, Projection::Whole, |reply, view| reply.bulk(encoding_name(view).as_bytes()))
 }
 
 /// The encoding that Redis 7.2 would choose.
@@ -351,13 +302,7 @@ fn idletime(call: &mut Call<'_>) -> Planned {
     // Earlier nodes only know when it was last written.
     let knows_reads = backend.written_format() >= LAST_USE_SINCE;
     let projection = if knows_reads { Projection::LastUse } else { Projection::Summary };
-    Ok(Plan::view(call.key(2)?, projection, move |reply, view| {
-        match view {
-            Some(view) => reply.count(now.saturating_sub(view.written) / 1000),
-            None => reply.null(),
-        }
-        Ok(())
-    }))
+    read_or_null(call.key(2)?, projection, move |reply, view| reply.count(now.saturating_sub(view.written) / 1000))
 }
 
 fn freq(call: &mut Call<'_>) -> Planned {
@@ -374,30 +319,15 @@ fn freq(call: &mut Call<'_>) -> Planned {
 }
 
 fn refcount(call: &mut Call<'_>) -> Planned {
-    Ok(Plan::view(call.key(2)?, Projection::Summary, |reply, view| {
-        match view {
-            Some(_) => reply.integer(1),
-            None => reply.null(),
-        }
-        Ok(())
-    }))
+    read_or_null(call.key(2)?, Projection::Summary, |reply, _| reply.integer(1))
 }
 
-fn object_help(call: &mut Call<'_>) -> Planned {
-    super::help(
-        call,
-        &[
-            "ENCODING <key>",
-            "    Return the encoding that Redis would give the value.",
-            "FREQ <key>",
-            "    Is refused: no access frequency is kept.",
-            "IDLETIME <key>",
-            "    Return the seconds since the key was last written, or its value read.",
-            "REFCOUNT <key>",
-            "    Return 1 for a key that exists.",
-        ],
-    )
-}
+const OBJECT_HELP: Help = &[
+    ("ENCODING <key>", "Return the encoding that Redis would give the value."),
+    ("FREQ <key>", "Is refused: no access frequency is kept."),
+    ("IDLETIME <key>", "Return the seconds since the key was last written, or its value read."),
+    ("REFCOUNT <key>", "Return 1 for a key that exists."),
+];
 
 fn memory_usage(call: &mut Call<'_>) -> Planned {
     match call.args.len() {
@@ -411,16 +341,12 @@ fn memory_usage(call: &mut Call<'_>) -> Planned {
     }
     let key = call.key(2)?;
     let id_bytes = key.id().len() as u64;
-    Ok(Plan::view(key, Projection::Summary, move |reply, view| {
+    read_or_null(key, Projection::Summary, move |reply, view| {
         // An estimate of what a record and its map entries take in memory, in addition to the bytes of its fields.
         const RECORD_BYTES: u64 = 256;
         const FIELD_BYTES: u64 = 32;
-        match view {
-            Some(view) => reply.count(RECORD_BYTES + id_bytes + view.bytes + FIELD_BYTES * view.field_count),
-            None => reply.null(),
-        }
-        Ok(())
-    }))
+        reply.count(RECORD_BYTES + id_bytes + view.bytes + FIELD_BYTES * view.field_count);
+    })
 }
 
 fn memory_doctor(call: &mut Call<'_>) -> Planned {
@@ -428,14 +354,7 @@ fn memory_doctor(call: &mut Call<'_>) -> Planned {
     Ok(Plan::Done)
 }
 
-fn memory_help(call: &mut Call<'_>) -> Planned {
-    super::help(
-        call,
-        &[
-            "DOCTOR",
-            "    Return where to look.",
-            "USAGE <key> [SAMPLES <count>]",
-            "    Return an estimate of the bytes that the key takes.",
-        ],
-    )
-}
+const MEMORY_HELP: Help = &[
+    ("DOCTOR", "Return where to look."),
+    ("USAGE <key> [SAMPLES <count>]", "Return an estimate of the bytes that the key takes."),
+];

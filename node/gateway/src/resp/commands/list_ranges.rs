@@ -1,35 +1,30 @@
 //! Lists: the commands that read them. Only the part that is asked for leaves the shard.
 
-use super::{count_fields, lists};
+use super::{
+    lists,
+    reading::{count_fields, read_fields},
+};
 use crate::resp::{
     call::Call,
-    command_plan::{Plan, Planned},
-    command_table::{ONE_KEY, Spec, command, flag::*},
+    command_plan::Planned,
+    command_table::{LISTS, Spec, flag::*},
     error::{Error, SYNTAX},
 };
 use sojourn_core::{Fields, Kind, Projection};
 
 pub const COMMANDS: &[Spec] = &[
-    command("lrange", 4, lrange).flags(READONLY).keys(ONE_KEY).docs(
-        "list",
+    LISTS.command("lrange", 4, lrange).flags(READONLY).docs(
         "1.0.0",
         "key start stop",
         "Returns the elements between two places.",
     ),
-    command("llen", 2, llen).flags(READONLY | FAST).keys(ONE_KEY).docs(
-        "list",
+    LISTS.command("llen", 2, |call| count_fields(call, Kind::List)).flags(READONLY | FAST).docs(
         "1.0.0",
         "key",
         "Counts the elements of a list.",
     ),
-    command("lindex", 3, lindex).flags(READONLY).keys(ONE_KEY).docs(
-        "list",
-        "1.0.0",
-        "key index",
-        "Returns the element at a place.",
-    ),
-    command("lpos", -3, lpos).flags(READONLY).keys(ONE_KEY).docs(
-        "list",
+    LISTS.command("lindex", 3, lindex).flags(READONLY).docs("1.0.0", "key index", "Returns the element at a place."),
+    LISTS.command("lpos", -3, lpos).flags(READONLY).docs(
         "6.0.6",
         "key element [RANK rank] [COUNT num-matches] [MAXLEN len]",
         "Returns the places of an element.",
@@ -44,24 +39,14 @@ fn part(call: &Call<'_>, start: i64, stop: i64) -> Projection {
 
 fn lrange(call: &mut Call<'_>) -> Planned {
     let part = part(call, call.integer(2)?, call.integer(3)?);
-    Ok(Plan::view_of(Kind::List, call.key(1)?, part, |reply, view| {
-        let elements = view.map(|view| view.fields).unwrap_or_default();
-        reply.array(elements.len());
-        elements.iter().for_each(|(_, element)| reply.bulk(element));
-        Ok(())
-    }))
-}
-
-fn llen(call: &mut Call<'_>) -> Planned {
-    count_fields(call, Kind::List)
+    read_fields(call, Kind::List, part, |reply, elements| reply.bulks(elements.iter().map(|(_, element)| element)))
 }
 
 fn lindex(call: &mut Call<'_>) -> Planned {
     let index = call.integer(2)?;
-    Ok(Plan::view_of(Kind::List, call.key(1)?, part(call, index, index), |reply, view| {
-        reply.bulk_or_null(view.as_ref().and_then(|view| view.fields.at(0)).map(|(_, element)| element));
-        Ok(())
-    }))
+    read_fields(call, Kind::List, part(call, index, index), |reply, elements| {
+        reply.bulk_or_null(elements.at(0).map(|(_, element)| element));
+    })
 }
 
 /// What `LPOS` looks for.
@@ -104,8 +89,8 @@ fn lpos(call: &mut Call<'_>) -> Planned {
              end of the list",
         ));
     }
-    Ok(Plan::view_of(Kind::List, call.key(1)?, Projection::Whole, move |reply, view| {
-        let places = search.places(&view.map(|view| view.fields).unwrap_or_default());
+    read_fields(call, Kind::List, Projection::Whole, move |reply, list| {
+        let places = search.places(list);
         match places.first() {
             _ if is_counted => {
                 reply.array(places.len());
@@ -114,8 +99,7 @@ fn lpos(call: &mut Call<'_>) -> Planned {
             Some(place) => reply.count(*place as u64),
             None => reply.null(),
         }
-        Ok(())
-    }))
+    })
 }
 
 impl Search {

@@ -5,7 +5,7 @@ use super::keys;
 use crate::resp::{
     call::Call,
     command_plan::{Planned, Results, tell_bytes, tell_count, tell_ok, unexpected},
-    command_table::{ONE_KEY, Spec, TWO_KEYS, command, flag::*},
+    command_table::{LISTS, Spec, TWO_KEYS, flag::*},
     error::{self, Error, SYNTAX},
     reply::Reply,
 };
@@ -16,78 +16,66 @@ use sojourn_core::{Op, Outcome, command::ListEnd};
 const PUSHES: u32 = WRITE | DENYOOM | FAST;
 
 pub const COMMANDS: &[Spec] = &[
-    command("lpush", -3, lpush).flags(PUSHES | MANY).keys(ONE_KEY).docs(
-        "list",
+    LISTS.command("lpush", -3, |call| push(call, ListEnd::Head, false)).flags(PUSHES | MANY).docs(
         "1.0.0",
         "key element [element ...]",
         "Adds elements in front of a list, one after the other.",
     ),
-    command("rpush", -3, rpush).flags(PUSHES | MANY).keys(ONE_KEY).docs(
-        "list",
+    LISTS.command("rpush", -3, |call| push(call, ListEnd::Tail, false)).flags(PUSHES | MANY).docs(
         "1.0.0",
         "key element [element ...]",
         "Adds elements at the end of a list.",
     ),
-    command("lpushx", -3, lpushx).flags(PUSHES | MANY).keys(ONE_KEY).docs(
-        "list",
+    LISTS.command("lpushx", -3, |call| push(call, ListEnd::Head, true)).flags(PUSHES | MANY).docs(
         "2.2.0",
         "key element [element ...]",
         "Adds elements in front of a list that exists.",
     ),
-    command("rpushx", -3, rpushx).flags(PUSHES | MANY).keys(ONE_KEY).docs(
-        "list",
+    LISTS.command("rpushx", -3, |call| push(call, ListEnd::Tail, true)).flags(PUSHES | MANY).docs(
         "2.2.0",
         "key element [element ...]",
         "Adds elements at the end of a list that exists.",
     ),
-    command("lpop", -2, lpop).flags(WRITE | FAST).keys(ONE_KEY).docs(
-        "list",
+    LISTS.command("lpop", -2, |call| pop(call, ListEnd::Head)).flags(WRITE | FAST).docs(
         "1.0.0",
         "key [count]",
         "Removes and returns the first elements; an empty list is destroyed.",
     ),
-    command("rpop", -2, rpop).flags(WRITE | FAST).keys(ONE_KEY).docs(
-        "list",
+    LISTS.command("rpop", -2, |call| pop(call, ListEnd::Tail)).flags(WRITE | FAST).docs(
         "1.0.0",
         "key [count]",
         "Removes and returns the last elements; an empty list is destroyed.",
     ),
-    command("lset", 4, lset).flags(WRITE | DENYOOM).keys(ONE_KEY).docs(
-        "list",
+    LISTS.command("lset", 4, lset).flags(WRITE | DENYOOM).docs(
         "1.0.0",
         "key index element",
         "Replaces the element at a place.",
     ),
-    command("linsert", 5, linsert).flags(WRITE | DENYOOM).keys(ONE_KEY).docs(
-        "list",
+    LISTS.command("linsert", 5, linsert).flags(WRITE | DENYOOM).docs(
         "2.2.0",
         "key BEFORE|AFTER pivot element",
         "Inserts an element beside another one.",
     ),
-    command("lrem", 4, lrem).flags(WRITE).keys(ONE_KEY).docs(
-        "list",
+    LISTS.command("lrem", 4, lrem).flags(WRITE).docs(
         "1.0.0",
         "key count element",
         "Removes an element as often as it is there, or as often as asked.",
     ),
-    command("ltrim", 4, ltrim).flags(WRITE).keys(ONE_KEY).docs(
-        "list",
+    LISTS.command("ltrim", 4, ltrim).flags(WRITE).docs(
         "1.0.0",
         "key start stop",
         "Removes all elements but those between two places.",
     ),
-    command("lmove", 5, lmove).flags(WRITE | DENYOOM).keys(TWO_KEYS).docs(
-        "list",
+    LISTS.command("lmove", 5, lmove).flags(WRITE | DENYOOM).keys(TWO_KEYS).docs(
         "6.2.0",
         "source destination LEFT|RIGHT LEFT|RIGHT",
         "Moves an element to another list of the same shard.",
     ),
-    command("rpoplpush", 3, rpoplpush).flags(WRITE | DENYOOM).keys(TWO_KEYS).docs(
-        "list",
-        "1.2.0",
-        "source destination",
-        "Moves the last element to the front of another list of the same shard.",
-    ),
+    LISTS
+        .command("rpoplpush", 3, |call| shift(call, ListEnd::Tail, ListEnd::Head))
+        .flags(WRITE | DENYOOM)
+        .keys(TWO_KEYS)
+        .docs("1.2.0", "source destination", "Moves the last element to the front of another list of the same shard."),
 ];
 
 /// Whether all nodes know lists. Before that, there are none.
@@ -107,47 +95,16 @@ pub fn write(
     if is_known(call) { call.write(op, on) } else { Err(format!("ERR {}", WriteError::NotYet).into()) }
 }
 
-fn lpush(call: &mut Call<'_>) -> Planned {
-    push(call, ListEnd::Head, false)
-}
-
-fn rpush(call: &mut Call<'_>) -> Planned {
-    push(call, ListEnd::Tail, false)
-}
-
-fn lpushx(call: &mut Call<'_>) -> Planned {
-    push(call, ListEnd::Head, true)
-}
-
-fn rpushx(call: &mut Call<'_>) -> Planned {
-    push(call, ListEnd::Tail, true)
-}
-
 fn push(call: &Call<'_>, end: ListEnd, only_existing: bool) -> Planned {
     write(call, Op::ListPush { elements: call.words_from(2), end, only_existing }, tell_count)
 }
 
-fn lpop(call: &mut Call<'_>) -> Planned {
-    pop(call, ListEnd::Head)
-}
-
-fn rpop(call: &mut Call<'_>) -> Planned {
-    pop(call, ListEnd::Tail)
-}
-
 fn pop(call: &Call<'_>, end: ListEnd) -> Planned {
-    let counted = match call.args.len() {
-        2 => None,
-        3 => Some(call.count(2)?),
-        _ => return Err(error::wrong_arity(call.spec.name)),
-    };
+    let counted = call.optional_count(|| error::wrong_arity(call.spec.name))?;
     write(call, Op::ListPop { count: counted.unwrap_or(1), end }, move |reply, results| {
         match (results.outcome()?, counted) {
             (Outcome::Members(elements), None) => reply.bulk_or_null(elements.first().map(|element| &**element)),
-            (Outcome::Members(elements), Some(_)) => {
-                reply.array(elements.len());
-                elements.iter().for_each(|element| reply.bulk(element));
-            }
+            (Outcome::Members(elements), Some(_)) => reply.bulks(elements.iter()),
             (Outcome::Nothing, None) => reply.null(),
             (Outcome::Nothing, Some(_)) => reply.null_array(),
             _ => return unexpected(),
@@ -197,10 +154,6 @@ fn end_at(call: &Call<'_>, at: usize) -> Result<ListEnd, Error> {
     } else {
         Err(SYNTAX)
     }
-}
-
-fn rpoplpush(call: &mut Call<'_>) -> Planned {
-    shift(call, ListEnd::Tail, ListEnd::Head)
 }
 
 fn shift(call: &Call<'_>, end: ListEnd, to_end: ListEnd) -> Planned {

@@ -8,8 +8,8 @@ use crate::access::{Credentials, Login, NotLoggedIn};
 use crate::resp::{
     call::Call,
     codec,
-    command_plan::{Finish, Plan, Planned},
-    command_table::{Spec, command, flag::*},
+    command_plan::{Plan, Planned, finishing},
+    command_table::{CONNECTION, Spec, flag::*},
     error::{self, Error, SYNTAX},
     reply::{Protocol, Reply},
     server::Server,
@@ -24,15 +24,13 @@ use std::{net::IpAddr, sync::Arc};
 
 const FLAGS: u32 = NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | NO_MULTI | BARRIER;
 
-pub const HELLO: Spec = command("hello", -1, hello).flags(FLAGS).docs(
-    "connection",
+pub const HELLO: Spec = CONNECTION.command("hello", -1, hello).flags(FLAGS).docs(
     "6.0.0",
     "[protover [AUTH username password] [SETNAME clientname]]",
     "Chooses the protocol, and introduces the client.",
 );
 
-pub const AUTH: Spec = command("auth", -2, auth).flags(FLAGS).docs(
-    "connection",
+pub const AUTH: Spec = CONNECTION.command("auth", -2, auth).flags(FLAGS).docs(
     "1.0.0",
     "[username] password",
     "Logs a user in, or opens a namespace: that of the name, or the one that the password opens.",
@@ -62,16 +60,7 @@ fn hello(call: &mut Call<'_>) -> Planned {
         introduce(call.server, call.session, call.reply, protocol, name)?;
         return Ok(Plan::Done);
     };
-    let (server, region) = (Arc::clone(call.server), Arc::clone(call.session.region()));
-    let from = (call.session.is_trusted, call.session.client.peer.ip());
-    Ok(Plan::task(async move {
-        let opened = authenticate(&server, &region, Some(&user), &password, from).await?;
-        let finish: Finish = Box::new(move |session, reply| {
-            enter(&server, session, &region, opened)?;
-            introduce(&server, session, reply, protocol, name)
-        });
-        Ok(finish)
-    }))
+    log_in(call, Some(user), password, move |server, session, reply| introduce(server, session, reply, protocol, name))
 }
 
 /// Completes `HELLO`: switches the protocol and describes the server.
@@ -96,20 +85,13 @@ fn introduce(
     drop(details);
     reply.set_protocol(protocol);
     reply.map(7);
-    reply.bulk(b"server");
-    reply.bulk(b"redis");
-    reply.bulk(b"version");
-    reply.bulk(REDIS_VERSION.as_bytes());
-    reply.bulk(b"proto");
-    reply.integer(protocol.number());
-    reply.bulk(b"id");
-    reply.count(session.client.id);
-    reply.bulk(b"mode");
-    reply.bulk(if server.options.cluster { b"cluster" } else { b"standalone" });
-    reply.bulk(b"role");
-    reply.bulk(b"master");
-    reply.bulk(b"modules");
-    reply.array(0);
+    reply.named("server").bulk(b"redis");
+    reply.named("version").bulk(REDIS_VERSION.as_bytes());
+    reply.named("proto").integer(protocol.number());
+    reply.named("id").count(session.client.id);
+    reply.named("mode").bulk(if server.options.cluster { b"cluster" } else { b"standalone" });
+    reply.named("role").bulk(b"master");
+    reply.named("modules").array(0);
     Ok(())
 }
 
@@ -119,16 +101,27 @@ fn auth(call: &mut Call<'_>) -> Planned {
         3 => (Some(call.args.at(1).to_vec()), call.args.at(2).to_vec()),
         _ => return Err(SYNTAX),
     };
+    log_in(call, user, password, |_, _, reply| {
+        reply.ok();
+        Ok(())
+    })
+}
+
+/// Plans to check credentials and enter what they open; `then` writes the reply.
+fn log_in(
+    call: &Call<'_>,
+    user: Option<Vec<u8>>,
+    password: Vec<u8>,
+    then: impl FnOnce(&Server, &mut Session, &mut Reply) -> Result<(), Error> + Send + 'static,
+) -> Planned {
     let (server, region) = (Arc::clone(call.server), Arc::clone(call.session.region()));
     let from = (call.session.is_trusted, call.session.client.peer.ip());
     Ok(Plan::task(async move {
         let opened = authenticate(&server, &region, user.as_deref(), &password, from).await?;
-        let finish: Finish = Box::new(move |session, reply| {
+        finishing(move |session, reply| {
             enter(&server, session, &region, opened)?;
-            reply.ok();
-            Ok(())
-        });
-        Ok(finish)
+            then(&server, session, reply)
+        })
     }))
 }
 

@@ -14,7 +14,7 @@ fn rows() -> Vec<String> {
         let alone = (spec.subcommands.is_empty() || spec.fits(1)).then_some(spec);
         let offered = alone.into_iter().chain(spec.subcommands).filter(|spec| is_offered(spec));
         let names = offered.map(|spec| format!("`{}`", spec.name.to_uppercase().replace('|', " ")));
-        groups.entry(spec.group).or_default().extend(names);
+        groups.entry(spec.group.name).or_default().extend(names);
     }
     groups.retain(|_, names| !names.is_empty());
     groups.iter().map(|(group, names)| format!("| {} | {} |", group.replace('-', " "), names.join(" "))).collect()

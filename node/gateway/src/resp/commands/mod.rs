@@ -24,6 +24,7 @@ mod multi_pop;
 mod numbers;
 mod pubsub;
 mod random;
+mod reading;
 mod recorded;
 mod replication;
 mod revoke;
@@ -50,10 +51,9 @@ pub use recorded::carry_out;
 use super::{
     call::Call,
     command_plan::{Plan, Planned},
-    command_table::{Spec, command},
+    command_table::{SERVER, Spec},
     error,
 };
-use sojourn_core::{Kind, Projection};
 use std::{collections::HashMap, sync::LazyLock};
 
 static FAMILIES: [&[Spec]; 27] = [
@@ -107,14 +107,13 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
     Table { all, by_name }
 });
 
-/// Finds a command by its name, ignoring case. Returns it with its index.
-pub fn find(name: &[u8]) -> Option<(usize, &'static Spec)> {
+/// Finds a command by its name, ignoring case.
+pub fn find(name: &[u8]) -> Option<&'static Spec> {
     let mut buffer = [0; NAME_BYTES_MAX];
     let lower = buffer.get_mut(..name.len())?;
     lower.copy_from_slice(name);
     lower.make_ascii_lowercase();
-    let index = *TABLE.by_name.get(&*lower)?;
-    Some((index, &TABLE.all[index]))
+    TABLE.by_name.get(&*lower).map(|index| &TABLE.all[*index])
 }
 
 /// Finds a subcommand by its name, ignoring case.
@@ -148,12 +147,8 @@ pub fn name(index: usize) -> Option<&'static str> {
 
 /// A placeholder for commands that do not exist.
 pub fn unknown() -> &'static Spec {
-    static UNKNOWN: Spec = command("unknown", -1, refuse_unknown);
+    static UNKNOWN: Spec = SERVER.command("unknown", -1, |call| Err(error::unknown_command(call.args)));
     &UNKNOWN
-}
-
-fn refuse_unknown(call: &mut Call<'_>) -> Planned {
-    Err(error::unknown_command(call.args))
 }
 
 /// Whether a command runs at once even after `MULTI`, instead of being queued.
@@ -181,25 +176,25 @@ fn need_subcommand(call: &mut Call<'_>) -> Planned {
     Err(error::wrong_arity(call.spec.name))
 }
 
-/// Replies to `X HELP` with a help text.
-fn help(call: &mut Call<'_>, lines: &[&str]) -> Planned {
-    let command = call.spec.name.split('|').next().unwrap_or_default().to_ascii_uppercase();
-    call.reply.array(lines.len() + 3);
-    call.reply.simple(&format!("{command} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"));
-    for line in lines {
-        call.reply.simple(line);
-    }
-    call.reply.simple("HELP");
-    call.reply.simple("    Print this help.");
+/// The handler of commands that list what Sojourn never has.
+fn none(call: &mut Call<'_>) -> Planned {
+    call.reply.array(0);
     Ok(Plan::Done)
 }
 
-/// Replies with how many fields, members or elements the session has whose id is the first argument.
-fn count_fields(call: &Call<'_>, kind: Kind) -> Planned {
-    Ok(Plan::view_of(kind, call.key(1)?, Projection::Summary, |reply, view| {
-        reply.count(view.map_or(0, |view| view.field_count));
-        Ok(())
-    }))
+/// The subcommands of a command, each with its syntax and what it does.
+type Help = &'static [(&'static str, &'static str)];
+
+/// Replies to `X HELP`.
+fn help(call: &mut Call<'_>, subcommands: Help) -> Planned {
+    let command = call.spec.name.split('|').next().unwrap_or_default().to_ascii_uppercase();
+    call.reply.array(2 * subcommands.len() + 3);
+    call.reply.simple(&format!("{command} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"));
+    for (syntax, text) in subcommands.iter().chain(&[("HELP", "Print this help.")]) {
+        call.reply.simple(syntax);
+        call.reply.simple(&format!("    {text}"));
+    }
+    Ok(Plan::Done)
 }
 
 #[cfg(test)]
@@ -209,10 +204,10 @@ mod tests {
     #[test]
     fn every_command_is_found_and_described() {
         for spec in all() {
-            let (index, found) = find(spec.name.to_ascii_uppercase().as_bytes()).unwrap();
+            let (index, found) = (spec.index, find(spec.name.to_ascii_uppercase().as_bytes()).unwrap());
             assert_eq!((found.name, found.index), (spec.name, index));
             assert_eq!(name(index), Some(spec.name));
-            assert!(!spec.summary.is_empty() && !spec.group.is_empty(), "{} lacks its docs", spec.name);
+            assert!(!spec.summary.is_empty() && !spec.group.name.is_empty(), "{} lacks its docs", spec.name);
             assert!(spec.arity != 0, "{} lacks its arity", spec.name);
             for (at, subcommand) in spec.subcommands.iter().enumerate() {
                 assert!(subcommand.name.starts_with(&format!("{}|", spec.name)), "{}", subcommand.name);

@@ -8,7 +8,8 @@
 use super::strings;
 use crate::resp::{
     call::Call,
-    command_plan::{Finish, Plan, Planned, Results, unexpected},
+    command_plan::{Finish, Plan, Planned, Results, replying, unexpected},
+    drafting::Steps,
     error::{CROSS_SLOT, Error},
     namespace_policy,
     reply::Reply,
@@ -16,9 +17,6 @@ use crate::resp::{
 };
 use sojourn_core::{Key, Op, Outcome, Projection, ShardId, Version};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Keys with their writes.
-type Steps = Vec<(Key, Op)>;
 
 /// Plans the command.
 ///
@@ -38,12 +36,12 @@ pub fn msetnx(call: &mut Call<'_>) -> Planned {
         return Ok(Plan::task(set_apart(Writer::new(call)?, shards.into_values().collect())));
     }
     let steps = shards.into_values().next().unwrap_or_default();
-    Ok(Plan::write(call.command(call.key(1)?, set_together(steps))?, tell))
+    call.write(Op::Exec { watched: absent(&steps), steps }, tell)
 }
 
-/// Sets keys of one shard, if none of them exists.
-fn set_together(steps: Steps) -> Op {
-    Op::Exec { watched: steps.iter().map(|(key, _)| (key.clone(), None)).collect(), steps }
+/// The condition that none of the keys exists.
+fn absent(steps: &[(Key, Op)]) -> Vec<(Key, Option<Version>)> {
+    steps.iter().map(|(key, _)| (key.clone(), None)).collect()
 }
 
 fn tell(reply: &mut Reply, results: &mut Results<'_, Outcome>) -> Result<(), Error> {
@@ -71,10 +69,7 @@ async fn set_apart(writer: Writer, shards: Vec<Steps>) -> Result<Finish, Error> 
     let count = keys.len();
     let are_free = namespace_policy::missing(&writer.server, keys).await?.len() == count;
     let are_set = are_free && create_all(&writer, shards).await?;
-    Ok(Box::new(move |_, reply| {
-        reply.flag(are_set);
-        Ok(())
-    }))
+    replying(move |reply| reply.flag(are_set))
 }
 
 /// Returns false if somebody was faster. Then nothing is left of what this has created.
@@ -91,18 +86,12 @@ async fn create_all(writer: &Writer, shards: Vec<Steps>) -> Result<bool, Error> 
 }
 
 /// Creates the keys of one shard, if none of them exists, and notes their versions.
-async fn create(writer: &Writer, steps: Steps, created: &mut Vec<(Key, Version)>) -> Result<bool, Error> {
+async fn create(writer: &Writer, mut steps: Steps, created: &mut Vec<(Key, Version)>) -> Result<bool, Error> {
     let keys: Vec<Key> = steps.iter().map(|(key, _)| key.clone()).collect();
     let Some(first) = keys.first() else { return Ok(true) };
-    let mut op = set_together(steps);
-    if let Op::Exec { steps, .. } = &mut op {
-        steps.extend(keys.iter().map(|key| (key.clone(), Op::Read { projection: Projection::Summary })));
-    }
-    let outcomes = match writer.write(first, op).await? {
-        Outcome::Nothing => return Ok(false),
-        Outcome::Many(outcomes) => outcomes,
-        _ => return unexpected(),
-    };
+    let watched = absent(&steps);
+    steps.extend(keys.iter().map(|key| (key.clone(), Op::Read { projection: Projection::Summary })));
+    let Some(outcomes) = writer.exec(first, watched, steps).await? else { return Ok(false) };
     for (key, outcome) in keys.iter().zip(&outcomes[outcomes.len().saturating_sub(keys.len())..]) {
         if let Outcome::Record(Some(view)) = outcome {
             created.push((key.clone(), view.version));
@@ -113,8 +102,7 @@ async fn create(writer: &Writer, steps: Steps, created: &mut Vec<(Key, Version)>
 
 async fn take_back(writer: &Writer, created: Vec<(Key, Version)>) -> Result<(), Error> {
     for (key, version) in created {
-        let steps = vec![(key.clone(), Op::Destroy)];
-        writer.write(&key, Op::Exec { watched: vec![(key.clone(), Some(version))], steps }).await?;
+        writer.write_over(&key, version, Op::Destroy).await?;
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use crate::resp::{
     call::Call,
     command_plan::Planned,
-    command_table::{Spec, command, flag::*},
+    command_table::{LISTS, NO_KEYS, SORTED_SETS, Spec, flag::*},
     drafting::{self, fields_of},
     error::{Error, SYNTAX},
 };
@@ -12,14 +12,12 @@ use sojourn_core::{Key, Kind, Op, command::ListEnd, state::ordered};
 const FLAGS: u32 = WRITE | MOVABLEKEYS | NUMBER_FIRST;
 
 pub const COMMANDS: &[Spec] = &[
-    command("lmpop", -4, lmpop).flags(FLAGS).docs(
-        "list",
+    LISTS.command("lmpop", -4, lmpop).flags(FLAGS).keys(NO_KEYS).docs(
         "7.0.0",
         "numkeys key [key ...] LEFT|RIGHT [COUNT count]",
         "Removes and returns elements of the first list that has any.",
     ),
-    command("zmpop", -4, zmpop).flags(FLAGS).docs(
-        "sorted-set",
+    SORTED_SETS.command("zmpop", -4, zmpop).flags(FLAGS).keys(NO_KEYS).docs(
         "7.0.0",
         "numkeys key [key ...] MIN|MAX [COUNT count]",
         "Removes and returns members of the first sorted set that has any.",
@@ -34,8 +32,8 @@ fn wanted(call: &Call<'_>, ends: [&str; 2]) -> Result<(Vec<Key>, bool, usize), E
     let count = match call.args.len() - at {
         1 => 1,
         3 if call.args.is(at + 1, "count") => {
-            let count = call.integer(at + 2).ok().and_then(|count| usize::try_from(count).ok());
-            count.filter(|count| *count > 0).ok_or(Error::new("ERR count should be greater than 0"))?
+            let count = call.unsigned::<usize>(at + 2).filter(|count| *count > 0);
+            count.ok_or(Error::new("ERR count should be greater than 0"))?
         }
         _ => return Err(SYNTAX),
     };
@@ -52,8 +50,7 @@ fn lmpop(call: &mut Call<'_>) -> Planned {
                 if from_tail { elements.rev().take(count).collect() } else { elements.take(count).collect() };
             reply.array(2);
             reply.bulk(list.0.id());
-            reply.array(popped.len());
-            popped.iter().for_each(|element| reply.bulk(element));
+            reply.bulks(popped.iter());
             let end = if from_tail { ListEnd::Tail } else { ListEnd::Head };
             return Ok(vec![(list.0.clone(), Op::ListPop { count: popped.len() as u64, end })]);
         }

@@ -1,10 +1,10 @@
 //! Publish and subscribe. Channels belong to the namespace; messages reach every node of the region.
 
-use super::need_subcommand;
+use super::{Help, help, need_subcommand};
 use crate::resp::{
     call::Call,
     command_plan::{Plan, Planned},
-    command_table::{Spec, command, flag::*},
+    command_table::{CHANNELS, Spec, flag::*},
     error::{self, Error},
     session::{SUBSCRIPTIONS_MAX, Session},
     subscriptions::Topic,
@@ -15,70 +15,59 @@ use sojourn_core::{NamespaceId, glob};
 const FLAGS: u32 = PUBSUB | NOSCRIPT | LOADING | STALE;
 
 pub const COMMANDS: &[Spec] = &[
-    command("subscribe", -2, subscribe).flags(FLAGS | BARRIER).docs(
-        "pubsub",
+    CHANNELS.command("subscribe", -2, |call| join(call, Topic::Channel)).flags(FLAGS | BARRIER).docs(
         "2.0.0",
         "channel [channel ...]",
         "Listens to channels.",
     ),
-    command("unsubscribe", -1, unsubscribe).flags(FLAGS | BARRIER).docs(
-        "pubsub",
+    CHANNELS.command("unsubscribe", -1, |call| leave(call, Topic::Channel)).flags(FLAGS | BARRIER).docs(
         "2.0.0",
         "[channel [channel ...]]",
         "Stops listening to channels, or to all.",
     ),
-    command("psubscribe", -2, psubscribe).flags(FLAGS | BARRIER).docs(
-        "pubsub",
+    CHANNELS.command("psubscribe", -2, |call| join(call, Topic::Pattern)).flags(FLAGS | BARRIER).docs(
         "2.0.0",
         "pattern [pattern ...]",
         "Listens to channels that match patterns.",
     ),
-    command("punsubscribe", -1, punsubscribe).flags(FLAGS | BARRIER).docs(
-        "pubsub",
+    CHANNELS.command("punsubscribe", -1, |call| leave(call, Topic::Pattern)).flags(FLAGS | BARRIER).docs(
         "2.0.0",
         "[pattern [pattern ...]]",
         "Stops listening to patterns, or to all.",
     ),
-    command("publish", 3, publish).flags(PUBSUB | LOADING | STALE | FAST | BARRIER).docs(
-        "pubsub",
+    CHANNELS.command("publish", 3, publish).flags(PUBSUB | LOADING | STALE | FAST | BARRIER).docs(
         "2.0.0",
         "channel message",
         "Sends a message to the listeners of all nodes; returns how many listen at this one.",
     ),
-    command("pubsub", -2, need_subcommand)
-        .docs("pubsub", "2.8.0", "subcommand", "Looks at who listens to what at this node.")
+    CHANNELS
+        .command("pubsub", -2, need_subcommand)
+        .docs("2.8.0", "subcommand", "Looks at who listens to what at this node.")
         .subcommands(PUBSUB_COMMANDS),
 ];
 
 const PUBSUB_COMMANDS: &[Spec] = &[
-    command("pubsub|channels", -2, channels).flags(PUBSUB | LOADING | STALE).docs(
-        "pubsub",
+    CHANNELS.command("pubsub|channels", -2, channels).flags(PUBSUB | LOADING | STALE).docs(
         "2.8.0",
         "[pattern]",
         "Returns the channels that somebody listens to.",
     ),
-    command("pubsub|numsub", -2, numsub).flags(PUBSUB | LOADING | STALE).docs(
-        "pubsub",
+    CHANNELS.command("pubsub|numsub", -2, numsub).flags(PUBSUB | LOADING | STALE).docs(
         "2.8.0",
         "[channel [channel ...]]",
         "Counts the listeners of channels.",
     ),
-    command("pubsub|numpat", 2, numpat).flags(PUBSUB | LOADING | STALE).docs(
-        "pubsub",
+    CHANNELS.command("pubsub|numpat", 2, numpat).flags(PUBSUB | LOADING | STALE).docs(
         "2.8.0",
         "",
         "Counts the patterns that somebody listens to.",
     ),
-    command("pubsub|help", 2, pubsub_help).flags(LOADING | STALE).docs("pubsub", "6.2.0", "", "Tells the subcommands."),
+    CHANNELS.command("pubsub|help", 2, |call| help(call, PUBSUB_HELP)).flags(LOADING | STALE).docs(
+        "6.2.0",
+        "",
+        "Tells the subcommands.",
+    ),
 ];
-
-fn subscribe(call: &mut Call<'_>) -> Planned {
-    join(call, Topic::Channel)
-}
-
-fn psubscribe(call: &mut Call<'_>) -> Planned {
-    join(call, Topic::Pattern)
-}
 
 fn join(call: &mut Call<'_>, topic: Topic) -> Planned {
     let namespace = call.namespace()?.id;
@@ -87,59 +76,39 @@ fn join(call: &mut Call<'_>, topic: Topic) -> Planned {
     }
     for name in call.args.from(1).iter() {
         let name = Bytes::copy_from_slice(name);
-        let own = match topic {
-            Topic::Channel => &mut call.session.channels,
-            Topic::Pattern => &mut call.session.patterns,
-        };
-        if own.insert((namespace, name.clone())) {
+        if call.session.topics(topic).insert((namespace, name.clone())) {
             let (hub, backend) = (&call.server.hub, &call.server.backend);
             hub.subscribe(backend, topic, namespace, name.clone(), &call.session.client);
         }
-        tell_joined(call, topic, true, Some(&name));
+        tell_joined(call, Some(&name));
     }
     note_subscriptions(call.session);
     Ok(Plan::Done)
-}
-
-fn unsubscribe(call: &mut Call<'_>) -> Planned {
-    leave(call, Topic::Channel)
-}
-
-fn punsubscribe(call: &mut Call<'_>) -> Planned {
-    leave(call, Topic::Pattern)
 }
 
 fn leave(call: &mut Call<'_>, topic: Topic) -> Planned {
     let namespace = call.namespace()?.id;
-    let own = match topic {
-        Topic::Channel => &call.session.channels,
-        Topic::Pattern => &call.session.patterns,
-    };
     let names: Vec<(NamespaceId, Bytes)> = match call.args.len() {
-        1 => own.iter().cloned().collect(),
+        1 => call.session.topics(topic).iter().cloned().collect(),
         _ => call.args.from(1).iter().map(|name| (namespace, Bytes::copy_from_slice(name))).collect(),
     };
     if names.is_empty() {
-        tell_joined(call, topic, false, None);
+        tell_joined(call, None);
     }
     for (namespace, name) in names {
-        let own = match topic {
-            Topic::Channel => &mut call.session.channels,
-            Topic::Pattern => &mut call.session.patterns,
-        };
-        if own.remove(&(namespace, name.clone())) {
+        if call.session.topics(topic).remove(&(namespace, name.clone())) {
             call.server.hub.unsubscribe(topic, namespace, &name, call.session.client.id);
         }
-        tell_joined(call, topic, false, Some(&name));
+        tell_joined(call, Some(&name));
     }
     note_subscriptions(call.session);
     Ok(Plan::Done)
 }
 
-fn tell_joined(call: &mut Call<'_>, topic: Topic, joined: bool, name: Option<&Bytes>) {
+fn tell_joined(call: &mut Call<'_>, name: Option<&Bytes>) {
     let count = call.session.subscription_count() as u64;
     call.reply.push(3);
-    call.reply.bulk(topic_word(topic, joined));
+    call.reply.bulk(call.spec.name.as_bytes());
     call.reply.bulk_or_null(name.map(|name| &**name));
     call.reply.count(count);
 }
@@ -148,16 +117,6 @@ fn tell_joined(call: &mut Call<'_>, topic: Topic, joined: bool, name: Option<&By
 fn note_subscriptions(session: &Session) {
     let mut details = session.client.details.lock();
     (details.channels, details.patterns) = (session.channels.len(), session.patterns.len());
-}
-
-/// The first word of the reply to a subscription or its end.
-fn topic_word(topic: Topic, joins: bool) -> &'static [u8] {
-    match (topic, joins) {
-        (Topic::Channel, true) => b"subscribe",
-        (Topic::Channel, false) => b"unsubscribe",
-        (Topic::Pattern, true) => b"psubscribe",
-        (Topic::Pattern, false) => b"punsubscribe",
-    }
 }
 
 fn publish(call: &mut Call<'_>) -> Planned {
@@ -181,8 +140,7 @@ fn channels(call: &mut Call<'_>) -> Planned {
     if let Some(pattern) = call.args.get(2) {
         channels.retain(|channel, _| glob::matches(pattern, channel));
     }
-    call.reply.array(channels.len());
-    channels.keys().for_each(|channel| call.reply.bulk(channel));
+    call.reply.bulks(channels.keys());
     Ok(Plan::Done)
 }
 
@@ -203,16 +161,8 @@ fn numpat(call: &mut Call<'_>) -> Planned {
     Ok(Plan::Done)
 }
 
-fn pubsub_help(call: &mut Call<'_>) -> Planned {
-    super::help(
-        call,
-        &[
-            "CHANNELS [<pattern>]",
-            "    Return the currently active channels matching a <pattern> (default: '*').",
-            "NUMPAT",
-            "    Return number of subscriptions to patterns.",
-            "NUMSUB [<channel> ...]",
-            "    Return the number of subscribers for the specified channels.",
-        ],
-    )
-}
+const PUBSUB_HELP: Help = &[
+    ("CHANNELS [<pattern>]", "Return the currently active channels matching a <pattern> (default: '*')."),
+    ("NUMPAT", "Return number of subscriptions to patterns."),
+    ("NUMSUB [<channel> ...]", "Return the number of subscribers for the specified channels."),
+];

@@ -1,31 +1,27 @@
 //! Random members and fields: `SRANDMEMBER`, `ZRANDMEMBER`, `HRANDFIELD`.
 
-use super::sorted::score_of;
 use crate::resp::{
     REPLY_BYTES_MAX,
     call::Call,
     command_plan::{Plan, Planned},
-    command_table::{ONE_KEY, Spec, command, flag::*},
+    command_table::{HASHES, SETS, SORTED_SETS, Spec, flag::*},
     error::{self, Error, SYNTAX},
     reply::{Protocol, Reply},
 };
-use sojourn_core::{Kind, Projection};
+use sojourn_core::{Kind, Projection, state::decode_score};
 
 pub const COMMANDS: &[Spec] = &[
-    command("srandmember", -2, srandmember).flags(READONLY).keys(ONE_KEY).docs(
-        "set",
+    SETS.command("srandmember", -2, srandmember).flags(READONLY).docs(
         "1.0.0",
         "key [count]",
         "Returns random members of a set.",
     ),
-    command("zrandmember", -2, zrandmember).flags(READONLY).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zrandmember", -2, zrandmember).flags(READONLY).docs(
         "6.2.0",
         "key [count [WITHSCORES]]",
         "Returns random members of a sorted set.",
     ),
-    command("hrandfield", -2, hrandfield).flags(READONLY).keys(ONE_KEY).docs(
-        "hash",
+    HASHES.command("hrandfield", -2, hrandfield).flags(READONLY).docs(
         "6.2.0",
         "key [count [WITHVALUES]]",
         "Returns random fields of a hash.",
@@ -46,7 +42,7 @@ fn srandmember(call: &mut Call<'_>) -> Planned {
 }
 
 fn zrandmember(call: &mut Call<'_>) -> Planned {
-    choose(call, Kind::SortedSet, "withscores", |reply, value| reply.double(score_of(value)))
+    choose(call, Kind::SortedSet, "withscores", |reply, value| reply.double(decode_score(value)))
 }
 
 fn hrandfield(call: &mut Call<'_>) -> Planned {

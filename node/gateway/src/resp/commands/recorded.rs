@@ -12,7 +12,7 @@ use crate::{
     audit::{Audit, Ending, Entry, Outcome, PORT, Target, Who},
     resp::{
         call::Call,
-        command_plan::{Finish, Plan, Planned},
+        command_plan::{Plan, Planned, finishing},
         command_table::Spec,
         error::{self, Error},
     },
@@ -67,13 +67,12 @@ fn administer(call: &Call<'_>, audit: Audit, entry: Entry) -> Planned {
     Ok(Plan::task(async move {
         let begun = audit.record(entry.clone()).await;
         let begun = begun.map_err(|error| format!("MISCONF {error}: {}", error.mend()))?;
-        let finish: Finish = Box::new(move |session, reply| {
+        finishing(move |session, reply| {
             let mut call = Call { args: args.as_args(), spec, session, server: &server, reply };
             let finished = (spec.handler)(&mut call).map(drop);
             audit.conclude(begun, entry.ended(finished.as_ref().err().map(text)));
             finished
-        });
-        Ok(finish)
+        })
     }))
 }
 

@@ -4,12 +4,12 @@
 
 use super::{
     cluster::{name_of, place},
-    need_subcommand,
+    need_subcommand, none,
 };
 use crate::resp::{
     call::Call,
     command_plan::{Plan, Planned},
-    command_table::{Spec, command, flag::*},
+    command_table::{GENERIC, NO_KEYS, SERVER, Spec, flag::*},
     error::Error,
     reply::Reply,
 };
@@ -19,41 +19,33 @@ use sojourn_core::{NodeId, region::Member};
 const FLAGS: u32 = NOSCRIPT | LOADING | STALE;
 
 pub const COMMANDS: &[Spec] = &[
-    command("role", 1, role).flags(FLAGS | FAST).docs("server", "2.8.12", "", "Returns that this node takes writes."),
-    command("wait", 3, wait).flags(NOSCRIPT | BARRIER).docs(
-        "generic",
+    SERVER.command("role", 1, role).flags(FLAGS | FAST).docs("2.8.12", "", "Returns that this node takes writes."),
+    GENERIC.command("wait", 3, wait).flags(NOSCRIPT | BARRIER).keys(NO_KEYS).docs(
         "3.0.0",
         "numreplicas timeout",
         "Returns how many other nodes have every acknowledged write on disk: a quorum less this one.",
     ),
-    command("sentinel", -2, need_subcommand)
-        .docs("server", "2.8.0", "subcommand", "Answers clients that look for the primary.")
+    SERVER
+        .command("sentinel", -2, need_subcommand)
+        .docs("2.8.0", "subcommand", "Answers clients that look for the primary.")
         .subcommands(SENTINEL),
 ];
 
 const SENTINEL: &[Spec] = &[
-    command("sentinel|get-master-addr-by-name", 3, master_address).flags(FLAGS).docs(
-        "server",
+    SERVER.command("sentinel|get-master-addr-by-name", 3, master_address).flags(FLAGS).docs(
         "2.8.0",
         "name",
         "Returns the address of the node to use, whatever the name.",
     ),
-    command("sentinel|masters", 2, masters).flags(FLAGS).docs("server", "2.8.0", "", "Describes the node to use."),
-    command("sentinel|master", 3, master).flags(FLAGS).docs("server", "2.8.0", "name", "Describes the node to use."),
-    command("sentinel|sentinels", 3, sentinels).flags(FLAGS).docs(
-        "server",
-        "2.8.0",
-        "name",
-        "Describes the other nodes.",
-    ),
-    command("sentinel|replicas", 3, replicas).flags(FLAGS).docs(
-        "server",
+    SERVER.command("sentinel|masters", 2, masters).flags(FLAGS).docs("2.8.0", "", "Describes the node to use."),
+    SERVER.command("sentinel|master", 3, master).flags(FLAGS).docs("2.8.0", "name", "Describes the node to use."),
+    SERVER.command("sentinel|sentinels", 3, sentinels).flags(FLAGS).docs("2.8.0", "name", "Describes the other nodes."),
+    SERVER.command("sentinel|replicas", 3, none).flags(FLAGS).docs(
         "5.0.0",
         "name",
         "Returns none: each node takes writes.",
     ),
-    command("sentinel|slaves", 3, replicas).flags(FLAGS).docs(
-        "server",
+    SERVER.command("sentinel|slaves", 3, none).flags(FLAGS).docs(
         "2.8.0",
         "name",
         "Returns none: each node takes writes.",
@@ -74,10 +66,7 @@ fn role(call: &mut Call<'_>) -> Planned {
     call.reply.array(others.len());
     for member in others {
         let (host, port) = place(&member.addresses.resp);
-        call.reply.array(3);
-        for word in [host, &port.to_string(), &offset.to_string()] {
-            call.reply.bulk(word.as_bytes());
-        }
+        call.reply.bulks([host, &port.to_string(), &offset.to_string()].iter());
     }
     Ok(Plan::Done)
 }
@@ -111,9 +100,7 @@ fn primary(call: &Call<'_>, name: &[u8]) -> ((String, u16), NodeId) {
 
 fn master_address(call: &mut Call<'_>) -> Planned {
     let ((host, port), _) = primary(call, call.args.at(2));
-    call.reply.array(2);
-    call.reply.bulk(host.as_bytes());
-    call.reply.bulk(port.to_string().as_bytes());
+    call.reply.bulks([host, port.to_string()].iter());
     Ok(Plan::Done)
 }
 
@@ -136,7 +123,7 @@ fn tell_master(call: &mut Call<'_>, name: &[u8]) {
     let ((host, port), primary) = primary(call, name);
     let (nodes, others) = (topology.region.members.len(), others(&topology).len());
     let term = topology.shards.values().map(|place| place.term).max();
-    let uptime_ms = call.server.stats.started.elapsed().as_millis();
+    let uptime_ms = call.server.stats.uptime().as_millis();
     let id = name_of(&topology, primary);
     let more = [
         ("link-pending-commands", "0".to_owned()),
@@ -189,12 +176,6 @@ fn tell_instance(
     ];
     reply.map(parts.len() + more.len());
     for (part, value) in parts.into_iter().chain(more.iter().map(|(part, value)| (*part, value.as_bytes()))) {
-        reply.bulk(part.as_bytes());
-        reply.bulk(value);
+        reply.named(part).bulk(value);
     }
-}
-
-fn replicas(call: &mut Call<'_>) -> Planned {
-    call.reply.array(0);
-    Ok(Plan::Done)
 }

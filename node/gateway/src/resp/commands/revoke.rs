@@ -2,8 +2,8 @@
 
 use crate::resp::{
     call::Call,
-    command_plan::{Finish, Plan, Planned},
-    command_table::{Spec, command, flag::*},
+    command_plan::{Plan, Planned, replying},
+    command_table::{GENERIC, NO_KEYS, Spec, flag::*},
     error::Error,
 };
 use sojourn_cluster::api::revocations::revoke;
@@ -13,9 +13,11 @@ use std::{sync::Arc, time::Duration};
 /// How long to wait for regions that do not answer. They learn of the revocation later.
 const WAIT: Duration = Duration::from_secs(2);
 
-pub const COMMANDS: &[Spec] = &[command("sojourn.revoke", 2, revoke_user)
+pub const COMMANDS: &[Spec] = &[GENERIC
+    .command("sojourn.revoke", 2, revoke_user)
     .flags(WRITE | NOSCRIPT | NO_MULTI | BARRIER)
-    .docs("generic", "7.2.0", "user", "Ends all sessions of a user in all regions, and returns how many there were.")];
+    .keys(NO_KEYS)
+    .docs("7.2.0", "user", "Ends all sessions of a user in all regions, and returns how many there were.")];
 
 fn revoke_user(call: &mut Call<'_>) -> Planned {
     let (server, namespace) = (Arc::clone(call.server), Arc::clone(call.namespace()?));
@@ -28,10 +30,6 @@ fn revoke_user(call: &mut Call<'_>) -> Planned {
         if revoked.bound_ms != Some(0) {
             return Err(format!("NOREPLICAS {}", Failure::NotEverywhere).into());
         }
-        let finish: Finish = Box::new(move |_session, reply| {
-            reply.count(revoked.destroyed);
-            Ok(())
-        });
-        Ok(finish)
+        replying(move |reply| reply.count(revoked.destroyed))
     }))
 }

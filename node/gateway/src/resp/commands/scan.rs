@@ -3,11 +3,12 @@
 //! Sessions are returned in the order of slots, whichever shards have them. A cursor is a position in that order, so
 //! it means the same on every node, before and after slots move between shards.
 
+use super::reading::read_fields;
 use crate::resp::{
     REPLY_BYTES_MAX,
     call::Call,
-    command_plan::{Finish, Plan, Planned, unexpected},
-    command_table::{ONE_KEY, Spec, command, flag::*},
+    command_plan::{Finish, Plan, Planned, replying, unexpected},
+    command_table::{GENERIC, HASHES, NO_KEYS, SETS, SORTED_SETS, Spec, flag::*},
     error::{self, Error, SYNTAX},
     reply::{Reply, double_text},
     server::Server,
@@ -19,31 +20,32 @@ use sojourn_core::{
     ids::SLOTS,
     minted_ids::id_in,
     query::{Cursor, Filter, Line},
+    state::decode_score,
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 pub const COMMANDS: &[Spec] = &[
-    command("scan", -2, scan).flags(READONLY).docs(
-        "generic",
+    GENERIC.command("scan", -2, scan).flags(READONLY).keys(NO_KEYS).docs(
         "2.8.0",
         "cursor [MATCH pattern] [COUNT count] [TYPE type]",
         "Returns some keys and where to go on.",
     ),
-    command("keys", 2, keys).flags(READONLY).docs("generic", "1.0.0", "pattern", "Returns all keys that match."),
-    command("hscan", -3, hscan).flags(READONLY).keys(ONE_KEY).docs(
-        "hash",
+    GENERIC.command("keys", 2, keys).flags(READONLY).keys(NO_KEYS).docs(
+        "1.0.0",
+        "pattern",
+        "Returns all keys that match.",
+    ),
+    HASHES.command("hscan", -3, hscan).flags(READONLY).docs(
         "2.8.0",
         "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
         "Returns the fields of a hash that match.",
     ),
-    command("sscan", -3, sscan).flags(READONLY).keys(ONE_KEY).docs(
-        "set",
+    SETS.command("sscan", -3, |call| scan_fields(call, Kind::Set, 1, tell_name)).flags(READONLY).docs(
         "2.8.0",
         "key cursor [MATCH pattern] [COUNT count]",
         "Returns the members of a set that match.",
     ),
-    command("zscan", -3, zscan).flags(READONLY).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zscan", -3, zscan).flags(READONLY).docs(
         "2.8.0",
         "key cursor [MATCH pattern] [COUNT count]",
         "Returns the members of a sorted set that match.",
@@ -125,14 +127,11 @@ fn scan(call: &mut Call<'_>) -> Planned {
             Some(from) => page(&server, namespace, &filter, from, count).await?,
             None => (Vec::new(), None),
         };
-        let finish: Finish = Box::new(move |_, reply| {
+        replying(move |reply| {
             reply.array(2);
             reply.bulk(next.map_or(0, Cursor::to_number).to_string().as_bytes());
-            reply.array(lines.len());
-            lines.iter().for_each(|line| reply.bulk(&line.id));
-            Ok(())
-        });
-        Ok(finish)
+            reply.bulks(lines.iter().map(|line| &line.id));
+        })
     }))
 }
 
@@ -210,12 +209,10 @@ fn keys(call: &mut Call<'_>) -> Planned {
             }
             next = after;
         }
-        let finish: Finish = Box::new(move |_, reply| {
+        replying(move |reply| {
             reply.array(count);
             reply.append(found.as_bytes());
-            Ok(())
-        });
-        Ok(finish)
+        })
     }))
 }
 
@@ -238,10 +235,7 @@ pub async fn clear(server: Arc<Server>, namespace: Arc<SelectedNamespace>) -> Re
         server.backend.run_bulk_at(region, clearing).await?;
     }
     server.hub.tracking.drop_everything();
-    Ok(Box::new(|_, reply| {
-        reply.ok();
-        Ok(())
-    }))
+    replying(Reply::ok)
 }
 
 async fn clear_shards(server: &Server, namespace: &SelectedNamespace, before: u64) -> Result<(), Error> {
@@ -284,33 +278,23 @@ fn tell_name(reply: &mut Reply, name: &[u8], _value: &[u8]) {
 fn scan_fields(call: &mut Call<'_>, kind: Kind, parts: usize, tell: TellField) -> Planned {
     let Options { pattern, no_values, .. } = options(call, 2, false)?;
     let (parts, tell) = if no_values { (1, tell_name as TellField) } else { (parts, tell) };
-    Ok(Plan::view_of(kind, call.key(1)?, Projection::Whole, move |reply, view| {
-        let fields = view.map(|view| view.fields).unwrap_or_default();
+    read_fields(call, kind, Projection::Whole, move |reply, fields| {
         let matches = |name: &[u8]| pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, name));
         let count = fields.iter().filter(|(name, _)| matches(name)).count();
         reply.array(2);
         reply.bulk(b"0");
         reply.array(count * parts);
         fields.iter().filter(|(name, _)| matches(name)).for_each(|(name, value)| tell(reply, name, value));
-        Ok(())
-    }))
-}
-
-fn hscan(call: &mut Call<'_>) -> Planned {
-    scan_fields(call, Kind::Hash, 2, |reply, name, value| {
-        reply.bulk(name);
-        reply.bulk(value);
     })
 }
 
-fn sscan(call: &mut Call<'_>) -> Planned {
-    scan_fields(call, Kind::Set, 1, tell_name)
+fn hscan(call: &mut Call<'_>) -> Planned {
+    scan_fields(call, Kind::Hash, 2, |reply, name, value| reply.named(name).bulk(value))
 }
 
 fn zscan(call: &mut Call<'_>) -> Planned {
     scan_fields(call, Kind::SortedSet, 2, |reply, name, value| {
-        reply.bulk(name);
-        reply.bulk(double_text(super::sorted::score_of(value)).as_bytes());
+        reply.named(name).bulk(double_text(decode_score(value)).as_bytes());
     })
 }
 

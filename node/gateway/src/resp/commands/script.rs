@@ -1,10 +1,10 @@
 //! `EVAL` and related commands. [`scripting`] runs the scripts.
 
-use super::{need_subcommand, usual_scripts};
+use super::{Help, help, need_subcommand, usual_scripts};
 use crate::resp::{
     call::Call,
     command_plan::{Plan, Planned},
-    command_table::{Spec, command, flag::*},
+    command_table::{SCRIPTING, Spec, flag::*},
     error::Error,
     scripting::{self, Source},
 };
@@ -14,73 +14,68 @@ const RUNS: u32 = NOSCRIPT | MOVABLEKEYS | WRITE;
 const READS: u32 = NOSCRIPT | MOVABLEKEYS | READONLY;
 
 pub const COMMANDS: &[Spec] = &[
-    command("eval", -3, eval).flags(RUNS).docs(
-        "scripting",
+    SCRIPTING.command("eval", -3, eval).flags(RUNS).docs(
         "2.6.0",
         "script numkeys [key [key ...]] [arg [arg ...]]",
         "Runs a Lua script on keys of one shard.",
     ),
-    command("evalsha", -3, evalsha).flags(RUNS).docs(
-        "scripting",
+    SCRIPTING.command("evalsha", -3, evalsha).flags(RUNS).docs(
         "2.6.0",
         "sha1 numkeys [key [key ...]] [arg [arg ...]]",
         "Runs a Lua script that this node knows.",
     ),
-    command("eval_ro", -3, eval_ro).flags(READS).docs(
-        "scripting",
+    SCRIPTING.command("eval_ro", -3, eval).flags(READS).docs(
         "7.0.0",
         "script numkeys [key [key ...]] [arg [arg ...]]",
         "Runs a Lua script that does not write.",
     ),
-    command("evalsha_ro", -3, evalsha_ro).flags(READS).docs(
-        "scripting",
+    SCRIPTING.command("evalsha_ro", -3, evalsha).flags(READS).docs(
         "7.0.0",
         "sha1 numkeys [key [key ...]] [arg [arg ...]]",
         "Runs a Lua script that this node knows and that does not write.",
     ),
-    command("fcall", -3, fcall).flags(RUNS).docs(
-        "scripting",
+    SCRIPTING.command("fcall", -3, fcall).flags(RUNS).docs(
         "7.0.0",
         "function numkeys [key [key ...]] [arg [arg ...]]",
         "Is refused: there are no functions.",
     ),
-    command("fcall_ro", -3, fcall).flags(READS).docs(
-        "scripting",
+    SCRIPTING.command("fcall_ro", -3, fcall).flags(READS).docs(
         "7.0.0",
         "function numkeys [key [key ...]] [arg [arg ...]]",
         "Is refused: there are no functions.",
     ),
-    command("script", -2, need_subcommand)
-        .docs("scripting", "2.6.0", "subcommand", "Looks after the scripts that this node knows.")
+    SCRIPTING
+        .command("script", -2, need_subcommand)
+        .docs("2.6.0", "subcommand", "Looks after the scripts that this node knows.")
         .subcommands(SCRIPT),
 ];
 
 const SCRIPT: &[Spec] = &[
-    command("script|load", 3, load).flags(NOSCRIPT | STALE).docs(
-        "scripting",
+    SCRIPTING.command("script|load", 3, load).flags(NOSCRIPT | STALE).docs(
         "2.6.0",
         "script",
         "Lets this node know a script, and returns its SHA-1.",
     ),
-    command("script|exists", -3, exists).flags(NOSCRIPT).docs(
-        "scripting",
+    SCRIPTING.command("script|exists", -3, exists).flags(NOSCRIPT).docs(
         "2.6.0",
         "sha1 [sha1 ...]",
         "Tells which scripts this node knows.",
     ),
-    command("script|flush", -2, flush).flags(NOSCRIPT).docs(
-        "scripting",
+    SCRIPTING.command("script|flush", -2, flush).flags(NOSCRIPT).docs(
         "2.6.0",
         "[ASYNC|SYNC]",
         "Forgets the scripts that this node knows.",
     ),
-    command("script|kill", 2, kill).flags(NOSCRIPT).docs(
-        "scripting",
+    SCRIPTING.command("script|kill", 2, kill).flags(NOSCRIPT).docs(
         "2.6.0",
         "",
         "Ends the scripts that run on this node.",
     ),
-    command("script|help", 2, help).flags(LOADING | STALE).docs("scripting", "5.0.0", "", "Tells the subcommands."),
+    SCRIPTING.command("script|help", 2, |call| help(call, SCRIPT_HELP)).flags(LOADING | STALE).docs(
+        "5.0.0",
+        "",
+        "Tells the subcommands.",
+    ),
 ];
 
 const NO_SCRIPT: Error = Error::new("NOSCRIPT No matching script. Please use EVAL.");
@@ -93,31 +88,16 @@ fn eval(call: &mut Call<'_>) -> Planned {
 
 fn evalsha(call: &mut Call<'_>) -> Planned {
     check_keys(call)?;
-    let source = loaded(call)?;
+    let source = call.server.scripts.get(call.namespace()?.id, call.args.at(1)).ok_or(NO_SCRIPT)?;
     run(call, source)
 }
 
 fn run(call: &mut Call<'_>, source: Arc<Source>) -> Planned {
-    match source.known.filter(|script| usual_scripts::fits(call, *script)) {
+    let only_reads = call.spec.has(READONLY);
+    match source.known.filter(|script| !only_reads && usual_scripts::fits(call, *script)) {
         Some(script) => usual_scripts::run(call, script),
-        None => scripting::plan(call, source, false),
+        None => scripting::plan(call, source, only_reads),
     }
-}
-
-fn eval_ro(call: &mut Call<'_>) -> Planned {
-    check_keys(call)?;
-    let source = call.server.scripts.add(call.namespace()?.id, call.args.at(1))?;
-    scripting::plan(call, source, true)
-}
-
-fn evalsha_ro(call: &mut Call<'_>) -> Planned {
-    check_keys(call)?;
-    let source = loaded(call)?;
-    scripting::plan(call, source, true)
-}
-
-fn loaded(call: &Call<'_>) -> Result<Arc<Source>, Error> {
-    call.server.scripts.get(call.namespace()?.id, call.args.at(1)).ok_or(NO_SCRIPT)
 }
 
 fn check_keys(call: &Call<'_>) -> Result<(), Error> {
@@ -159,30 +139,19 @@ fn flush(call: &mut Call<'_>) -> Planned {
         _ => return Err(Error::new("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
     }
     call.server.scripts.flush(call.namespace()?.id);
-    call.reply.ok();
-    Ok(Plan::Done)
+    call.ok()
 }
 
 fn kill(call: &mut Call<'_>) -> Planned {
     if !call.server.scripts.interpreters.kill(call.namespace()?.id) {
         return Err(Error::new("NOTBUSY No scripts in execution right now."));
     }
-    call.reply.ok();
-    Ok(Plan::Done)
+    call.ok()
 }
 
-fn help(call: &mut Call<'_>) -> Planned {
-    super::help(
-        call,
-        &[
-            "EXISTS <sha1> [<sha1> ...]",
-            "    Return which scripts this node knows.",
-            "FLUSH [ASYNC|SYNC]",
-            "    Forget the scripts that this node knows.",
-            "KILL",
-            "    End the scripts that run on this node.",
-            "LOAD <script>",
-            "    Let this node know a script without running it.",
-        ],
-    )
-}
+const SCRIPT_HELP: Help = &[
+    ("EXISTS <sha1> [<sha1> ...]", "Return which scripts this node knows."),
+    ("FLUSH [ASYNC|SYNC]", "Forget the scripts that this node knows."),
+    ("KILL", "End the scripts that run on this node."),
+    ("LOAD <script>", "Let this node know a script without running it."),
+];

@@ -1,11 +1,11 @@
 //! Server commands of Redis: settings, time, and replies about features that Sojourn does not have.
 
-use super::need_subcommand;
+use super::{Help, help, need_subcommand, none};
 use crate::resp::{
     call::Call,
     codec::{self, BULK_BYTES_MAX},
     command_plan::{Plan, Planned},
-    command_table::{Spec, command, flag::*},
+    command_table::{SCRIPTING, SERVER, Spec, flag::*},
     error::{self, Error},
     events::Classes,
     server::Permissions,
@@ -15,62 +15,57 @@ use crate::resp::{
 use sojourn_core::{access::Role, glob};
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
 
-const FLAGS: u32 = ADMIN | NOSCRIPT | LOADING | STALE;
-
 pub const COMMANDS: &[Spec] = &[
-    command("config", -2, need_subcommand)
-        .docs("server", "2.0.0", "subcommand", "Looks at settings.")
-        .subcommands(CONFIG),
-    command("time", 1, time).flags(LOADING | STALE | FAST).docs(
-        "server",
+    SERVER.command("config", -2, need_subcommand).docs("2.0.0", "subcommand", "Looks at settings.").subcommands(CONFIG),
+    SERVER.command("time", 1, time).flags(LOADING | STALE | FAST).docs(
         "2.6.0",
         "",
         "Returns the node's time in seconds and microseconds.",
     ),
-    command("debug", -2, debug).flags(FLAGS).docs("server", "1.0.0", "subcommand", "Is refused."),
-    command("function", -2, need_subcommand)
-        .docs("scripting", "7.0.0", "subcommand", "Looks at functions: there are none.")
+    SERVER.command("debug", -2, debug).flags(OPERATORS).docs("1.0.0", "subcommand", "Is refused."),
+    SCRIPTING
+        .command("function", -2, need_subcommand)
+        .docs("7.0.0", "subcommand", "Looks at functions: there are none.")
         .subcommands(FUNCTION),
 ];
 
 const CONFIG: &[Spec] = &[
-    command("config|get", -3, config_get).flags(FLAGS).docs(
-        "server",
+    SERVER.command("config|get", -3, config_get).flags(OPERATORS).docs(
         "2.0.0",
         "pattern [pattern ...]",
         "Returns settings whose names match.",
     ),
-    command("config|set", -4, config_set).flags(FLAGS).docs(
-        "server",
+    SERVER.command("config|set", -4, config_set).flags(OPERATORS).docs(
         "2.0.0",
         "parameter value [parameter value ...]",
-        "Changes which keyspace events this node tells, and what it calls slow; other settings are the node's configuration.",
+        "Changes which keyspace events this node tells, and what it calls slow; other settings are the \
+         node's configuration.",
     ),
-    command("config|resetstat", 2, config_resetstat).flags(FLAGS).docs(
-        "server",
+    SERVER.command("config|resetstat", 2, config_resetstat).flags(OPERATORS).docs(
         "2.0.0",
         "",
         "Lets INFO start to count anew.",
     ),
-    command("config|rewrite", 2, config_rewrite).flags(FLAGS).docs("server", "2.8.0", "", "Is refused."),
-    command("config|help", 2, config_help).flags(LOADING | STALE).docs("server", "5.0.0", "", "Tells the subcommands."),
+    SERVER.command("config|rewrite", 2, config_rewrite).flags(OPERATORS).docs("2.8.0", "", "Is refused."),
+    SERVER.command("config|help", 2, |call| help(call, CONFIG_HELP)).flags(LOADING | STALE).docs(
+        "5.0.0",
+        "",
+        "Tells the subcommands.",
+    ),
 ];
 
 const FUNCTION: &[Spec] = &[
-    command("function|list", -2, function_list).flags(NOSCRIPT).docs(
-        "scripting",
+    SCRIPTING.command("function|list", -2, none).flags(NOSCRIPT).docs(
         "7.0.0",
         "[LIBRARYNAME library-name-pattern] [WITHCODE]",
         "Returns the functions: none.",
     ),
-    command("function|load", -3, function_load).flags(NOSCRIPT | WRITE).docs(
-        "scripting",
+    SCRIPTING.command("function|load", -3, function_load).flags(NOSCRIPT | WRITE).docs(
         "7.0.0",
         "[REPLACE] function-code",
         "Is refused: there are no functions.",
     ),
-    command("function|flush", -2, function_flush).flags(NOSCRIPT | WRITE).docs(
-        "scripting",
+    SCRIPTING.command("function|flush", -2, |call| call.ok()).flags(NOSCRIPT | WRITE).docs(
         "7.0.0",
         "[ASYNC|SYNC]",
         "Forgets all functions: none.",
@@ -96,6 +91,14 @@ pub fn permissions(call: &Call<'_>) -> Result<Permissions, Error> {
             show_ids: on_this_listener.show_ids,
         },
     })
+}
+
+/// Checks that the connection may see and affect other clients.
+///
+/// # Errors
+/// It may not.
+pub fn check_may_watch(call: &Call<'_>) -> Result<(), Error> {
+    if permissions(call)?.watch_others { Ok(()) } else { Err(error::NO_PERMISSION) }
 }
 
 const EVENTS: &str = "notify-keyspace-events";
@@ -145,8 +148,7 @@ fn config_get(call: &mut Call<'_>) -> Planned {
     settings.retain(|name, _| asked(name));
     call.reply.map(settings.len());
     for (name, value) in settings {
-        call.reply.bulk(name.as_bytes());
-        call.reply.bulk(value.as_bytes());
+        call.reply.named(name).bulk(value.as_bytes());
     }
     Ok(Plan::Done)
 }
@@ -186,8 +188,7 @@ fn config_set(call: &mut Call<'_>) -> Planned {
             Change::SpikeAfter(ms) => slow.spike_after_ms.store(ms, Relaxed),
         }
     }
-    call.reply.ok();
-    Ok(Plan::Done)
+    call.ok()
 }
 
 /// A setting that clients can change, with its new value.
@@ -222,37 +223,24 @@ fn not_set(name: &str, reason: &str) -> Error {
 }
 
 fn config_resetstat(call: &mut Call<'_>) -> Planned {
-    if !permissions(call)?.watch_others {
-        return Err(error::NO_PERMISSION);
-    }
+    check_may_watch(call)?;
     call.server.stats.reset(call.server.backend.expired_sessions());
-    call.reply.ok();
-    Ok(Plan::Done)
+    call.ok()
 }
 
 fn config_rewrite(_: &mut Call<'_>) -> Planned {
     Err(Error::new("ERR The node's configuration file is changed by its operator, not by Redis clients"))
 }
 
-fn config_help(call: &mut Call<'_>) -> Planned {
-    super::help(
-        call,
-        &[
-            "GET <pattern>",
-            "    Return parameters matching the glob-like <pattern> and their values.",
-            "SET <directive> <value>",
-            "    Set notify-keyspace-events, slowlog-log-slower-than or latency-monitor-threshold.",
-            "RESETSTAT",
-            "    Reset statistics reported by the INFO command.",
-        ],
-    )
-}
+const CONFIG_HELP: Help = &[
+    ("GET <pattern>", "Return parameters matching the glob-like <pattern> and their values."),
+    ("SET <directive> <value>", "Set notify-keyspace-events, slowlog-log-slower-than or latency-monitor-threshold."),
+    ("RESETSTAT", "Reset statistics reported by the INFO command."),
+];
 
 fn time(call: &mut Call<'_>) -> Planned {
     let now = call.server.backend.now_ms();
-    call.reply.array(2);
-    call.reply.bulk((now / 1000).to_string().as_bytes());
-    call.reply.bulk((now % 1000 * 1000).to_string().as_bytes());
+    call.reply.bulks([now / 1000, now % 1000 * 1000].iter().map(u64::to_string));
     Ok(Plan::Done)
 }
 
@@ -260,16 +248,6 @@ fn debug(_: &mut Call<'_>) -> Planned {
     Err(Error::new("ERR DEBUG command not allowed. No client may hold up a node that others share."))
 }
 
-fn function_list(call: &mut Call<'_>) -> Planned {
-    call.reply.array(0);
-    Ok(Plan::Done)
-}
-
 fn function_load(_: &mut Call<'_>) -> Planned {
     Err(Error::new("ERR Sojourn keeps no functions: send scripts with EVAL or SCRIPT LOAD"))
-}
-
-fn function_flush(call: &mut Call<'_>) -> Planned {
-    call.reply.ok();
-    Ok(Plan::Done)
 }

@@ -3,61 +3,51 @@
 use crate::resp::{
     call::Call,
     command_plan::{Planned, unexpected},
-    command_table::{ALL_KEYS, Spec, TWO_KEYS, command, flag::*},
+    command_table::{ALL_KEYS, NO_KEYS, SETS, Spec, TWO_KEYS, flag::*},
     drafting::{self, Found, fields_of},
     error::{Error, SYNTAX},
 };
 use sojourn_core::{Expiry, Fields, Kind, Op};
 
 pub const COMMANDS: &[Spec] = &[
-    command("smove", 4, smove).flags(WRITE | FAST).keys(TWO_KEYS).docs(
-        "set",
+    SETS.command("smove", 4, smove).flags(WRITE | FAST).keys(TWO_KEYS).docs(
         "1.0.0",
         "source destination member",
         "Moves a member to another set of the same shard.",
     ),
-    command("sinter", -2, sinter).flags(READONLY).keys(ALL_KEYS).docs(
-        "set",
+    SETS.command("sinter", -2, |call| tell(call, Combination::Intersection)).flags(READONLY).keys(ALL_KEYS).docs(
         "1.0.0",
         "key [key ...]",
         "Returns the members that all sets have.",
     ),
-    command("sintercard", -3, sintercard).flags(READONLY | MOVABLEKEYS | NUMBER_FIRST).docs(
-        "set",
+    SETS.command("sintercard", -3, sintercard).flags(READONLY | MOVABLEKEYS | NUMBER_FIRST).keys(NO_KEYS).docs(
         "7.0.0",
         "numkeys key [key ...] [LIMIT limit]",
         "Counts the members that all sets have.",
     ),
-    command("sinterstore", -3, sinterstore).flags(WRITE | DENYOOM).keys(ALL_KEYS).docs(
-        "set",
-        "1.0.0",
-        "destination key [key ...]",
-        "Makes a set of the members that all sets have.",
-    ),
-    command("sunion", -2, sunion).flags(READONLY).keys(ALL_KEYS).docs(
-        "set",
+    SETS.command("sinterstore", -3, |call| store(call, Combination::Intersection))
+        .flags(WRITE | DENYOOM)
+        .keys(ALL_KEYS)
+        .docs("1.0.0", "destination key [key ...]", "Makes a set of the members that all sets have."),
+    SETS.command("sunion", -2, |call| tell(call, Combination::Union)).flags(READONLY).keys(ALL_KEYS).docs(
         "1.0.0",
         "key [key ...]",
         "Returns the members that any of the sets has.",
     ),
-    command("sunionstore", -3, sunionstore).flags(WRITE | DENYOOM).keys(ALL_KEYS).docs(
-        "set",
+    SETS.command("sunionstore", -3, |call| store(call, Combination::Union)).flags(WRITE | DENYOOM).keys(ALL_KEYS).docs(
         "1.0.0",
         "destination key [key ...]",
         "Makes a set of the members that any of the sets has.",
     ),
-    command("sdiff", -2, sdiff).flags(READONLY).keys(ALL_KEYS).docs(
-        "set",
+    SETS.command("sdiff", -2, |call| tell(call, Combination::Difference)).flags(READONLY).keys(ALL_KEYS).docs(
         "1.0.0",
         "key [key ...]",
         "Returns the members that only the first set has.",
     ),
-    command("sdiffstore", -3, sdiffstore).flags(WRITE | DENYOOM).keys(ALL_KEYS).docs(
-        "set",
-        "1.0.0",
-        "destination key [key ...]",
-        "Makes a set of the members that only the first set has.",
-    ),
+    SETS.command("sdiffstore", -3, |call| store(call, Combination::Difference))
+        .flags(WRITE | DENYOOM)
+        .keys(ALL_KEYS)
+        .docs("1.0.0", "destination key [key ...]", "Makes a set of the members that only the first set has."),
 ];
 
 const MAY_BE_REFUSED: Error = Error::new(
@@ -135,18 +125,6 @@ fn has(set: Option<&Fields>, member: &[u8]) -> bool {
     set.is_some_and(|set| set.get(member).is_some())
 }
 
-fn sinter(call: &mut Call<'_>) -> Planned {
-    tell(call, Combination::Intersection)
-}
-
-fn sunion(call: &mut Call<'_>) -> Planned {
-    tell(call, Combination::Union)
-}
-
-fn sdiff(call: &mut Call<'_>) -> Planned {
-    tell(call, Combination::Difference)
-}
-
 fn tell(call: &Call<'_>, combination: Combination) -> Planned {
     drafting::plan(call, call.keys_from(1)?, move |found, reply| {
         let members = combination.of_found(found)?;
@@ -164,8 +142,7 @@ fn sintercard(call: &mut Call<'_>) -> Planned {
         if !call.args.is(at, "limit") || call.args.get(at + 1).is_none() {
             return Err(SYNTAX);
         }
-        let given = call.integer(at + 1).ok().and_then(|limit| usize::try_from(limit).ok());
-        limit = given.ok_or(Error::new("ERR LIMIT can't be negative"))?;
+        limit = call.unsigned::<usize>(at + 1).ok_or(Error::new("ERR LIMIT can't be negative"))?;
         at += 2;
     }
     drafting::plan(call, keys, move |found, reply| {
@@ -174,18 +151,6 @@ fn sintercard(call: &mut Call<'_>) -> Planned {
         reply.count(counted as u64);
         Ok(Vec::new())
     })
-}
-
-fn sinterstore(call: &mut Call<'_>) -> Planned {
-    store(call, Combination::Intersection)
-}
-
-fn sunionstore(call: &mut Call<'_>) -> Planned {
-    store(call, Combination::Union)
-}
-
-fn sdiffstore(call: &mut Call<'_>) -> Planned {
-    store(call, Combination::Difference)
 }
 
 fn store(call: &Call<'_>, combination: Combination) -> Planned {

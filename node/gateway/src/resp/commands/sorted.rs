@@ -1,88 +1,76 @@
 //! Sorted sets: commands that change them or read single members.
 
-use super::{count_fields, numbers};
+use super::{
+    numbers,
+    reading::{count_fields, each_field, one_field, read_fields},
+};
 use crate::resp::{
     call::Call,
-    command_plan::{Plan, Planned, Results, tell_count, unexpected},
-    command_table::{ONE_KEY, Spec, command, flag::*},
+    command_plan::{Planned, Results, tell_count, unexpected},
+    command_table::{SORTED_SETS, Spec, flag::*},
     error::{self, Error, SYNTAX},
     reply::{Protocol, Reply},
 };
-use sojourn_core::{Condition, Kind, Op, Outcome, Projection, Refusal, View, command::ScoreRules};
+use sojourn_core::{
+    Condition, Fields, Kind, Op, Outcome, Projection, Refusal, command::ScoreRules, state::decode_score,
+};
 
 const WRITES: u32 = WRITE | DENYOOM | FAST;
 
 pub const COMMANDS: &[Spec] = &[
-    command("zadd", -4, zadd).flags(WRITES | MANY).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zadd", -4, zadd).flags(WRITES | MANY).docs(
         "1.2.0",
         "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]",
         "Adds members with scores, or changes their scores.",
     ),
-    command("zincrby", 4, zincrby).flags(WRITES).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zincrby", 4, zincrby).flags(WRITES).docs(
         "1.2.0",
         "key increment member",
         "Adds to the score of a member.",
     ),
-    command("zrem", -3, zrem).flags(WRITE | FAST | MANY).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zrem", -3, zrem).flags(WRITE | FAST | MANY).docs(
         "1.2.0",
         "key member [member ...]",
         "Removes members; an empty sorted set is destroyed.",
     ),
-    command("zscore", 3, zscore).flags(READONLY | FAST).keys(ONE_KEY).docs(
-        "sorted-set",
-        "1.2.0",
-        "key member",
-        "Returns the score of a member.",
-    ),
-    command("zmscore", -3, zmscore).flags(READONLY | FAST | MANY).keys(ONE_KEY).docs(
-        "sorted-set",
-        "6.2.0",
-        "key member [member ...]",
-        "Returns the scores of members.",
-    ),
-    command("zcard", 2, zcard).flags(READONLY | FAST).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS
+        .command("zscore", 3, |call| one_field(call, Kind::SortedSet, tell_member_score))
+        .flags(READONLY | FAST)
+        .docs("1.2.0", "key member", "Returns the score of a member."),
+    SORTED_SETS
+        .command("zmscore", -3, |call| each_field(call, Kind::SortedSet, tell_member_score))
+        .flags(READONLY | FAST | MANY)
+        .docs("6.2.0", "key member [member ...]", "Returns the scores of members."),
+    SORTED_SETS.command("zcard", 2, |call| count_fields(call, Kind::SortedSet)).flags(READONLY | FAST).docs(
         "1.2.0",
         "key",
         "Counts the members of a sorted set.",
     ),
-    command("zrank", -3, zrank).flags(READONLY | FAST).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zrank", -3, |call| rank(call, false)).flags(READONLY | FAST).docs(
         "2.0.0",
         "key member [WITHSCORE]",
         "Returns a member's place from the lowest score.",
     ),
-    command("zrevrank", -3, zrevrank).flags(READONLY | FAST).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zrevrank", -3, |call| rank(call, true)).flags(READONLY | FAST).docs(
         "2.0.0",
         "key member [WITHSCORE]",
         "Returns a member's place from the highest score.",
     ),
-    command("zpopmin", -2, zpopmin).flags(WRITE | FAST).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zpopmin", -2, |call| pop(call, false)).flags(WRITE | FAST).docs(
         "5.0.0",
         "key [count]",
         "Removes and returns the members with the lowest scores.",
     ),
-    command("zpopmax", -2, zpopmax).flags(WRITE | FAST).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zpopmax", -2, |call| pop(call, true)).flags(WRITE | FAST).docs(
         "5.0.0",
         "key [count]",
         "Removes and returns the members with the highest scores.",
     ),
 ];
 
-/// Decodes the score from a field's value.
-pub fn score_of(value: &[u8]) -> f64 {
-    f64::from_bits(value.try_into().map_or(0, u64::from_be_bytes))
-}
-
 /// All members with their scores, sorted by score, then by name.
-pub fn in_order(view: &View) -> Vec<(&[u8], f64)> {
-    let mut members: Vec<_> = view.fields.iter().map(|(member, value)| (member, score_of(value))).collect();
+pub fn in_order(fields: &Fields) -> Vec<(&[u8], f64)> {
+    let mut members: Vec<_> = fields.iter().map(|(member, value)| (member, decode_score(value))).collect();
     // The fields are sorted by name already, and the sort is stable. No score is NaN.
     members.sort_by(|(_, a), (_, b)| a.partial_cmp(b).unwrap_or(std::cmp::Ordering::Equal));
     members
@@ -140,15 +128,12 @@ fn zincrby(call: &mut Call<'_>) -> Planned {
 }
 
 fn tell_score(reply: &mut Reply, results: &mut Results<'_, Outcome>) -> Result<(), Error> {
-    match results.next_raw() {
-        Some(Ok(Outcome::Score(score))) => reply.double(score),
-        Some(Ok(Outcome::Nothing)) => reply.null(),
-        Some(Ok(Outcome::Refused(Refusal::NotFinite))) => {
-            return Err(Error::new("ERR resulting score is not a number (NaN)"));
-        }
-        Some(Ok(Outcome::Refused(refusal))) => return Err(refusal.into()),
-        Some(Err(unavailable)) => return Err(unavailable.into()),
-        Some(Ok(_)) | None => return unexpected(),
+    match results.result()? {
+        Outcome::Score(score) => reply.double(score),
+        Outcome::Nothing => reply.null(),
+        Outcome::Refused(Refusal::NotFinite) => return Err(Error::new("ERR resulting score is not a number (NaN)")),
+        Outcome::Refused(refusal) => return Err(refusal.into()),
+        _ => return unexpected(),
     }
     Ok(())
 }
@@ -157,42 +142,11 @@ fn zrem(call: &mut Call<'_>) -> Planned {
     call.write(Op::SortedRemove { members: call.words_from(2) }, tell_count)
 }
 
-fn tell_member_score(reply: &mut Reply, view: Option<&View>, member: &[u8]) {
-    match view.and_then(|view| view.fields.get(member)) {
-        Some(value) => reply.double(score_of(value)),
+fn tell_member_score(reply: &mut Reply, value: Option<&[u8]>) {
+    match value {
+        Some(value) => reply.double(decode_score(value)),
         None => reply.null(),
     }
-}
-
-fn zscore(call: &mut Call<'_>) -> Planned {
-    let member: Box<[u8]> = call.args.at(2).into();
-    let projection = Projection::Fields(vec![member.clone()]);
-    Ok(Plan::view_of(Kind::SortedSet, call.key(1)?, projection, move |reply, view| {
-        tell_member_score(reply, view.as_deref(), &member);
-        Ok(())
-    }))
-}
-
-fn zmscore(call: &mut Call<'_>) -> Planned {
-    let members = call.words_from(2);
-    let projection = Projection::Fields(members.clone());
-    Ok(Plan::view_of(Kind::SortedSet, call.key(1)?, projection, move |reply, view| {
-        reply.array(members.len());
-        members.iter().for_each(|member| tell_member_score(reply, view.as_deref(), member));
-        Ok(())
-    }))
-}
-
-fn zcard(call: &mut Call<'_>) -> Planned {
-    count_fields(call, Kind::SortedSet)
-}
-
-fn zrank(call: &mut Call<'_>) -> Planned {
-    rank(call, false)
-}
-
-fn zrevrank(call: &mut Call<'_>) -> Planned {
-    rank(call, true)
 }
 
 fn rank(call: &mut Call<'_>, from_top: bool) -> Planned {
@@ -203,15 +157,10 @@ fn rank(call: &mut Call<'_>, from_top: bool) -> Planned {
         _ => return Err(error::wrong_arity(call.spec.name)),
     };
     let member: Box<[u8]> = call.args.at(2).into();
-    Ok(Plan::view_of(Kind::SortedSet, call.key(1)?, Projection::Whole, move |reply, view| {
-        let members = view.as_deref().map(in_order).unwrap_or_default();
+    read_fields(call, Kind::SortedSet, Projection::Whole, move |reply, fields| {
+        let members = in_order(fields);
         let Some(at) = members.iter().position(|(other, _)| *other == &*member) else {
-            if with_score {
-                reply.null_array();
-            } else {
-                reply.null();
-            }
-            return Ok(());
+            return if with_score { reply.null_array() } else { reply.null() };
         };
         let rank = if from_top { members.len() - 1 - at } else { at };
         if with_score {
@@ -221,24 +170,11 @@ fn rank(call: &mut Call<'_>, from_top: bool) -> Planned {
         if with_score {
             reply.double(members[at].1);
         }
-        Ok(())
-    }))
-}
-
-fn zpopmin(call: &mut Call<'_>) -> Planned {
-    pop(call, false)
-}
-
-fn zpopmax(call: &mut Call<'_>) -> Planned {
-    pop(call, true)
+    })
 }
 
 fn pop(call: &mut Call<'_>, highest: bool) -> Planned {
-    let counted = match call.args.len() {
-        2 => None,
-        3 => Some(call.count(2)?),
-        _ => return Err(SYNTAX),
-    };
+    let counted = call.optional_count(|| SYNTAX)?;
     call.write(Op::SortedPop { count: counted.unwrap_or(1), highest }, move |reply, results| {
         let members = match results.outcome()? {
             Outcome::Scored(members) => members,

@@ -2,81 +2,70 @@
 
 use super::{
     numbers::score_border,
+    reading::read_fields,
     sorted::{in_order, tell_scored},
 };
 use crate::resp::{
     call::Call,
-    command_plan::{Plan, Planned, tell_count, unexpected},
-    command_table::{ONE_KEY, Spec, command, flag::*},
+    command_plan::{Planned, tell_count, unexpected},
+    command_table::{SORTED_SETS, Spec, flag::*},
     drafting::{self, fields_of},
     error::{Error, SYNTAX},
-    reply::Reply,
 };
 use sojourn_core::{Kind, Op, Projection};
 
 pub const COMMANDS: &[Spec] = &[
-    command("zrange", -4, zrange).flags(READONLY).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zrange", -4, |call| read(call, None, None)).flags(READONLY).docs(
         "1.2.0",
         "key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
         "Returns members within a range.",
     ),
-    command("zrevrange", -4, zrevrange).flags(READONLY).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zrevrange", -4, |call| read(call, Some(By::Rank), Some(true))).flags(READONLY).docs(
         "1.2.0",
         "key start stop [WITHSCORES]",
         "Returns members within a range of ranks, highest score first.",
     ),
-    command("zrangebyscore", -4, zrangebyscore).flags(READONLY).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zrangebyscore", -4, |call| read(call, Some(By::Score), Some(false))).flags(READONLY).docs(
         "1.0.5",
         "key min max [WITHSCORES] [LIMIT offset count]",
         "Returns members within a range of scores.",
     ),
-    command("zrevrangebyscore", -4, zrevrangebyscore).flags(READONLY).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zrevrangebyscore", -4, |call| read(call, Some(By::Score), Some(true))).flags(READONLY).docs(
         "2.2.0",
         "key max min [WITHSCORES] [LIMIT offset count]",
         "Returns members within a range of scores, highest first.",
     ),
-    command("zrangebylex", -4, zrangebylex).flags(READONLY).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zrangebylex", -4, |call| read(call, Some(By::Name), Some(false))).flags(READONLY).docs(
         "2.8.9",
         "key min max [LIMIT offset count]",
         "Returns members within a range of names.",
     ),
-    command("zrevrangebylex", -4, zrevrangebylex).flags(READONLY).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zrevrangebylex", -4, |call| read(call, Some(By::Name), Some(true))).flags(READONLY).docs(
         "2.8.9",
         "key max min [LIMIT offset count]",
         "Returns members within a range of names, the last name first.",
     ),
-    command("zcount", 4, zcount).flags(READONLY | FAST).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zcount", 4, |call| count_within(call, By::Score)).flags(READONLY | FAST).docs(
         "2.0.0",
         "key min max",
         "Counts members within a range of scores.",
     ),
-    command("zlexcount", 4, zlexcount).flags(READONLY | FAST).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zlexcount", 4, |call| count_within(call, By::Name)).flags(READONLY | FAST).docs(
         "2.8.9",
         "key min max",
         "Counts members within a range of names.",
     ),
-    command("zremrangebyscore", 4, zremrangebyscore).flags(WRITE).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zremrangebyscore", 4, zremrangebyscore).flags(WRITE).docs(
         "1.2.0",
         "key min max",
         "Removes members within a range of scores.",
     ),
-    command("zremrangebyrank", 4, zremrangebyrank).flags(WRITE).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zremrangebyrank", 4, zremrangebyrank).flags(WRITE).docs(
         "2.0.0",
         "key start stop",
         "Removes members within a range of ranks.",
     ),
-    command("zremrangebylex", 4, zremrangebylex).flags(WRITE).keys(ONE_KEY).docs(
-        "sorted-set",
+    SORTED_SETS.command("zremrangebylex", 4, zremrangebylex).flags(WRITE).docs(
         "2.8.9",
         "key min max",
         "Removes members within a range of names.",
@@ -116,30 +105,6 @@ struct Wanted {
     with_scores: bool,
 }
 
-fn zrange(call: &mut Call<'_>) -> Planned {
-    read(call, None, None)
-}
-
-fn zrevrange(call: &mut Call<'_>) -> Planned {
-    read(call, Some(By::Rank), Some(true))
-}
-
-fn zrangebyscore(call: &mut Call<'_>) -> Planned {
-    read(call, Some(By::Score), Some(false))
-}
-
-fn zrevrangebyscore(call: &mut Call<'_>) -> Planned {
-    read(call, Some(By::Score), Some(true))
-}
-
-fn zrangebylex(call: &mut Call<'_>) -> Planned {
-    read(call, Some(By::Name), Some(false))
-}
-
-fn zrevrangebylex(call: &mut Call<'_>) -> Planned {
-    read(call, Some(By::Name), Some(true))
-}
-
 /// Parses the arguments. `by` and `reversed` are set if the command's name implies them; otherwise options decide.
 fn wanted(call: &Call<'_>, mut by: Option<By>, mut reversed: Option<bool>) -> Result<Wanted, Error> {
     let (mut limit, mut with_scores, mut at) = (None, false, 4);
@@ -171,12 +136,17 @@ fn wanted(call: &Call<'_>, mut by: Option<By>, mut reversed: Option<bool>) -> Re
     }
     // For reversed ranges of scores and names, the upper bound comes first.
     let (low, high) = if turned && chosen != By::Rank { (3, 2) } else { (2, 3) };
-    let range = match chosen {
-        By::Rank => Range::Ranks(call.integer(2)?, call.integer(3)?),
+    let range = range(call, chosen, low, high)?;
+    Ok(Wanted { range, reversed: turned, limit, with_scores })
+}
+
+/// The range between the arguments `low` and `high`.
+fn range(call: &Call<'_>, by: By, low: usize, high: usize) -> Result<Range, Error> {
+    Ok(match by {
+        By::Rank => Range::Ranks(call.integer(low)?, call.integer(high)?),
         By::Score => Range::Scores(score_border(call.args.at(low))?, score_border(call.args.at(high))?),
         By::Name => Range::Names(name_border(call.args.at(low))?, name_border(call.args.at(high))?),
-    };
-    Ok(Wanted { range, reversed: turned, limit, with_scores })
+    })
 }
 
 fn name_border(text: &[u8]) -> Result<Border, Error> {
@@ -191,19 +161,14 @@ fn name_border(text: &[u8]) -> Result<Border, Error> {
 
 fn read(call: &mut Call<'_>, by: Option<By>, reversed: Option<bool>) -> Planned {
     let wanted = wanted(call, by, reversed)?;
-    Ok(Plan::view_of(Kind::SortedSet, call.key(1)?, Projection::Whole, move |reply, view| {
-        let members = view.as_deref().map(in_order).unwrap_or_default();
-        tell(reply, &choose(members, &wanted), wanted.with_scores);
-        Ok(())
-    }))
-}
-
-fn tell(reply: &mut Reply, members: &[(&[u8], f64)], with_scores: bool) {
-    if with_scores {
-        return tell_scored(reply, members.iter().copied(), true);
-    }
-    reply.array(members.len());
-    members.iter().for_each(|(member, _)| reply.bulk(member));
+    read_fields(call, Kind::SortedSet, Projection::Whole, move |reply, fields| {
+        let members = choose(in_order(fields), &wanted).into_iter();
+        if wanted.with_scores {
+            tell_scored(reply, members, true)
+        } else {
+            reply.bulks(members.map(|(member, _)| member))
+        }
+    })
 }
 
 fn choose<'a>(mut members: Vec<(&'a [u8], f64)>, wanted: &Wanted) -> Vec<(&'a [u8], f64)> {
@@ -260,20 +225,11 @@ fn holds(range: &Range, member: &[u8], score: f64) -> bool {
     }
 }
 
-fn zcount(call: &mut Call<'_>) -> Planned {
-    count_within(call, Range::Scores(score_border(call.args.at(2))?, score_border(call.args.at(3))?))
-}
-
-fn zlexcount(call: &mut Call<'_>) -> Planned {
-    count_within(call, Range::Names(name_border(call.args.at(2))?, name_border(call.args.at(3))?))
-}
-
-fn count_within(call: &Call<'_>, range: Range) -> Planned {
-    Ok(Plan::view_of(Kind::SortedSet, call.key(1)?, Projection::Whole, move |reply, view| {
-        let members = view.as_deref().map(in_order).unwrap_or_default();
-        reply.count(members.iter().filter(|(member, score)| holds(&range, member, *score)).count() as u64);
-        Ok(())
-    }))
+fn count_within(call: &Call<'_>, by: By) -> Planned {
+    let range = range(call, by, 2, 3)?;
+    read_fields(call, Kind::SortedSet, Projection::Whole, move |reply, fields| {
+        reply.count(in_order(fields).iter().filter(|(member, score)| holds(&range, member, *score)).count() as u64);
+    })
 }
 
 fn zremrangebyscore(call: &mut Call<'_>) -> Planned {
@@ -286,7 +242,7 @@ fn zremrangebyrank(call: &mut Call<'_>) -> Planned {
 }
 
 fn zremrangebylex(call: &mut Call<'_>) -> Planned {
-    let range = Range::Names(name_border(call.args.at(2))?, name_border(call.args.at(3))?);
+    let range = range(call, By::Name, 2, 3)?;
     drafting::plan(call, vec![call.key(1)?], move |found, reply| {
         let [sorted] = found else { return unexpected() };
         let names =

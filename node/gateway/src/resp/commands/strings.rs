@@ -4,139 +4,107 @@ use super::{
     expire::{self, Unit},
     msetnx::msetnx,
     numbers,
+    reading::read_fields,
 };
 use crate::resp::{
+    REPLY_BYTES_MAX,
+    batch::READS_MAX,
     call::Call,
-    command_plan::{Plan, Planned, Results, tell_bytes, tell_count, unexpected},
-    command_table::{ALL_KEYS, KEY_VALUES, ONE_KEY, Spec, command, flag::*},
+    command_plan::{self, Plan, Planned, Results, Tell, replying, tell_bytes, tell_count, unexpected},
+    command_table::{ALL_KEYS, KEY_VALUES, STRINGS, Spec, flag::*},
     error::{self, Error, SYNTAX},
     namespace_policy,
     reply::Reply,
-    saves::{self, Notes, SetOptions, Tell},
+    saves::{self, Notes, SetOptions},
 };
 use sojourn_core::{Command, Condition, Expiry, Key, Kind, Op, Outcome, Projection, View};
-use std::slice;
+use std::{slice, sync::Arc};
 
 const WRITES: u32 = WRITE | DENYOOM;
 
 pub const COMMANDS: &[Spec] = &[
-    command("get", 2, get).flags(READONLY | FAST).keys(ONE_KEY).docs("string", "1.0.0", "key", "Returns the value of a key."),
-    command("set", -3, set).flags(WRITES).keys(ONE_KEY).docs(
-        "string",
+    STRINGS.command("get", 2, get).flags(READONLY | FAST).docs("1.0.0", "key", "Returns the value of a key."),
+    STRINGS.command("set", -3, set).flags(WRITES).docs(
         "1.0.0",
-        "key value [NX|XX] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]",
+        "key value [NX|XX] [GET] \
+         [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]",
         "Sets the value of a key, and when it ends.",
     ),
-    command("setex", 4, setex).flags(WRITES).keys(ONE_KEY).docs(
-        "string",
+    STRINGS.command("setex", 4, setex).flags(WRITES).docs(
         "2.0.0",
         "key seconds value",
         "Sets the value of a key that ends after some seconds.",
     ),
-    command("psetex", 4, psetex).flags(WRITES).keys(ONE_KEY).docs(
-        "string",
+    STRINGS.command("psetex", 4, psetex).flags(WRITES).docs(
         "2.6.0",
         "key milliseconds value",
         "Sets the value of a key that ends after some milliseconds.",
     ),
-    command("setnx", 3, setnx).flags(WRITES | FAST).keys(ONE_KEY).docs(
-        "string",
+    STRINGS.command("setnx", 3, setnx).flags(WRITES | FAST).docs(
         "1.0.0",
         "key value",
         "Sets the value of a key only if there is none.",
     ),
-    command("getset", 3, getset).flags(WRITES | FAST).keys(ONE_KEY).docs(
-        "string",
+    STRINGS.command("getset", 3, getset).flags(WRITES | FAST).docs(
         "1.0.0",
         "key value",
         "Returns the value of a key after setting another.",
     ),
-    command("getdel", 2, getdel).flags(WRITE | FAST).keys(ONE_KEY).docs(
-        "string",
+    STRINGS.command("getdel", 2, getdel).flags(WRITE | FAST).docs(
         "6.2.0",
         "key",
         "Returns the value of a key after destroying it.",
     ),
-    command("getex", -2, getex).flags(WRITE | FAST).keys(ONE_KEY).docs(
-        "string",
+    STRINGS.command("getex", -2, getex).flags(WRITE | FAST).docs(
         "6.2.0",
         "key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST]",
         "Returns the value of a key after setting when it ends.",
     ),
-    command("mget", -2, mget).flags(READONLY | FAST | MANY).keys(ALL_KEYS).docs(
-        "string",
+    STRINGS.command("mget", -2, mget).flags(READONLY | FAST | MANY).keys(ALL_KEYS).docs(
         "1.0.0",
         "key [key ...]",
         "Returns the values of several keys.",
     ),
-    command("mset", -3, mset).flags(WRITES | MANY).keys(KEY_VALUES).docs(
-        "string",
+    STRINGS.command("mset", -3, mset).flags(WRITES | MANY).keys(KEY_VALUES).docs(
         "1.0.1",
         "key value [key value ...]",
         "Sets the values of several keys, each for itself.",
     ),
-    command("msetnx", -3, msetnx).flags(WRITES | MANY).keys(KEY_VALUES).docs(
-        "string",
+    STRINGS.command("msetnx", -3, msetnx).flags(WRITES | MANY).keys(KEY_VALUES).docs(
         "1.0.1",
         "key value [key value ...]",
         "Sets the values of several keys only if none of them has one.",
     ),
-    command("append", 3, append).flags(WRITES | FAST).keys(ONE_KEY).docs(
-        "string",
+    STRINGS.command("append", 3, append).flags(WRITES | FAST).docs(
         "2.0.0",
         "key value",
         "Appends to the value of a key.",
     ),
-    command("strlen", 2, strlen).flags(READONLY | FAST).keys(ONE_KEY).docs(
-        "string",
-        "2.2.0",
-        "key",
-        "Returns the length of a value.",
-    ),
-    command("getrange", 4, getrange).flags(READONLY).keys(ONE_KEY).docs(
-        "string",
+    STRINGS.command("strlen", 2, strlen).flags(READONLY | FAST).docs("2.2.0", "key", "Returns the length of a value."),
+    STRINGS.command("getrange", 4, getrange).flags(READONLY).docs(
         "2.4.0",
         "key start end",
         "Returns a part of a value.",
     ),
-    command("substr", 4, getrange).flags(READONLY).keys(ONE_KEY).docs(
-        "string",
-        "1.0.0",
-        "key start end",
-        "Returns a part of a value.",
-    ),
-    command("setrange", 4, setrange).flags(WRITES).keys(ONE_KEY).docs(
-        "string",
+    STRINGS.command("substr", 4, getrange).flags(READONLY).docs("1.0.0", "key start end", "Returns a part of a value."),
+    STRINGS.command("setrange", 4, setrange).flags(WRITES).docs(
         "2.2.0",
         "key offset value",
         "Overwrites a part of a value.",
     ),
-    command("incr", 2, incr).flags(WRITES | FAST).keys(ONE_KEY).docs(
-        "string",
-        "1.0.0",
-        "key",
-        "Adds one to the integer of a key.",
-    ),
-    command("decr", 2, decr).flags(WRITES | FAST).keys(ONE_KEY).docs(
-        "string",
-        "1.0.0",
-        "key",
-        "Takes one from the integer of a key.",
-    ),
-    command("incrby", 3, incrby).flags(WRITES | FAST).keys(ONE_KEY).docs(
-        "string",
+    STRINGS.command("incr", 2, incr).flags(WRITES | FAST).docs("1.0.0", "key", "Adds one to the integer of a key."),
+    STRINGS.command("decr", 2, decr).flags(WRITES | FAST).docs("1.0.0", "key", "Takes one from the integer of a key."),
+    STRINGS.command("incrby", 3, incrby).flags(WRITES | FAST).docs(
         "1.0.0",
         "key increment",
         "Adds to the integer of a key.",
     ),
-    command("decrby", 3, decrby).flags(WRITES | FAST).keys(ONE_KEY).docs(
-        "string",
+    STRINGS.command("decrby", 3, decrby).flags(WRITES | FAST).docs(
         "1.0.0",
         "key decrement",
         "Takes from the integer of a key.",
     ),
-    command("incrbyfloat", 3, incrbyfloat).flags(WRITES | FAST).keys(ONE_KEY).docs(
-        "string",
+    STRINGS.command("incrbyfloat", 3, incrbyfloat).flags(WRITES | FAST).docs(
         "2.6.0",
         "key increment",
         "Adds to the float of a key.",
@@ -269,15 +237,13 @@ fn get_with_note(call: &Call<'_>, op: Op) -> Planned {
     })
 }
 
-/// The most keys that `MGET` reads in one call, as all their values may be in memory at once.
-const READ_AT_ONCE: usize = crate::resp::batch::READS_MAX;
-
 fn mget(call: &mut Call<'_>) -> Planned {
     let keys = call.keys_from(1)?;
     let mut notes = Notes::new(call, &keys);
-    let read = |key| crate::resp::command_plan::get(key, Projection::Whole);
-    if keys.len() <= READ_AT_ONCE {
-        return Ok(Plan::reads(keys.into_iter().map(read).collect(), move |reply, results| {
+    // All values of one call are in memory at once.
+    if keys.len() <= READS_MAX {
+        let reads = keys.into_iter().map(|key| command_plan::get(key, Projection::Whole));
+        return Ok(Plan::reads(reads.collect(), move |reply, results| {
             reply.array(results.len());
             while !results.is_empty() {
                 tell_string_or_null(reply, notes.add(results.view()?));
@@ -285,26 +251,18 @@ fn mget(call: &mut Call<'_>) -> Planned {
             Ok(())
         }));
     }
-    let (server, protocol) = (std::sync::Arc::clone(call.server), call.session.protocol);
+    let (server, mut values) = (Arc::clone(call.server), Reply::new(call.session.protocol));
     Ok(Plan::task(async move {
-        let mut reply = Reply::new(protocol);
-        reply.array(keys.len());
-        for keys in keys.chunks(READ_AT_ONCE) {
-            let answers = server.backend.read(keys.iter().cloned().map(read).collect()).await;
-            let mut answers = answers.into_iter();
-            let mut results = Results::new(&mut answers, keys.len());
-            while !results.is_empty() {
-                tell_string_or_null(&mut reply, notes.add(results.view()?));
+        values.array(keys.len());
+        for keys in keys.chunks(READS_MAX) {
+            for view in server.views(keys, &Projection::Whole).await {
+                tell_string_or_null(&mut values, notes.add(view?));
             }
-            if reply.len() > crate::resp::REPLY_BYTES_MAX {
+            if values.len() > REPLY_BYTES_MAX {
                 return Err(error::REPLY_TOO_LONG);
             }
         }
-        let finish: crate::resp::command_plan::Finish = Box::new(move |_, whole| {
-            whole.append(reply.as_bytes());
-            Ok(())
-        });
-        Ok(finish)
+        replying(move |reply| reply.append(values.as_bytes()))
     }))
 }
 
@@ -343,19 +301,16 @@ fn append(call: &mut Call<'_>) -> Planned {
 }
 
 fn strlen(call: &mut Call<'_>) -> Planned {
-    Ok(Plan::view_of(Kind::String, call.key(1)?, Projection::Whole, |reply, view| {
-        reply.count(view.as_ref().and_then(|view| view.fields.get(b"")).map_or(0, |value| value.len() as u64));
-        Ok(())
-    }))
+    read_fields(call, Kind::String, Projection::Whole, |reply, fields| {
+        reply.count(fields.get(b"").map_or(0, |value| value.len() as u64));
+    })
 }
 
 fn getrange(call: &mut Call<'_>) -> Planned {
     let (start, end) = (call.integer(2)?, call.integer(3)?);
-    Ok(Plan::view_of(Kind::String, call.key(1)?, Projection::Whole, move |reply, view| {
-        let value = view.as_ref().and_then(|view| view.fields.get(b"")).unwrap_or_default();
-        reply.bulk(part(value, start, end));
-        Ok(())
-    }))
+    read_fields(call, Kind::String, Projection::Whole, move |reply, fields| {
+        reply.bulk(part(fields.get(b"").unwrap_or_default(), start, end));
+    })
 }
 
 /// The bytes from `start` to `end`, both inclusive. Negative positions count from the end.

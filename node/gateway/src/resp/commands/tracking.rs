@@ -4,35 +4,29 @@ use super::clients::visible;
 use crate::resp::{
     call::Call,
     command_plan::{Plan, Planned},
-    command_table::{Spec, command, flag::*},
+    command_table::{CONNECTION, Spec, flag::*},
     error::{Error, SYNTAX},
     reply::{Protocol, Reply},
     tracking::{Choice, Modes, Tracking},
 };
 use bytes::Bytes;
 
-const ALWAYS: u32 = NOSCRIPT | LOADING | STALE | FAST;
-
-pub const TRACKING: Spec = command("client|tracking", -3, tracking).flags(ALWAYS | BARRIER).docs(
-    "connection",
+pub const TRACKING: Spec = CONNECTION.command("client|tracking", -3, tracking).flags(ALWAYS | BARRIER).docs(
     "6.0.0",
     "ON|OFF [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
     "Tells the connection, or another one, when a session that it has read changes.",
 );
-pub const CACHING: Spec = command("client|caching", 3, caching).flags(ALWAYS | BARRIER).docs(
-    "connection",
+pub const CACHING: Spec = CONNECTION.command("client|caching", 3, caching).flags(ALWAYS | BARRIER).docs(
     "6.0.0",
     "YES|NO",
     "Chooses whether what the next command reads is tracked.",
 );
-pub const INFO: Spec = command("client|trackinginfo", 2, info).flags(ALWAYS).docs(
-    "connection",
+pub const INFO: Spec = CONNECTION.command("client|trackinginfo", 2, info).flags(ALWAYS).docs(
     "6.2.0",
     "",
     "Tells how the connection tracks.",
 );
-pub const REDIRECTION: Spec = command("client|getredir", 2, redirection).flags(ALWAYS).docs(
-    "connection",
+pub const REDIRECTION: Spec = CONNECTION.command("client|getredir", 2, redirection).flags(ALWAYS).docs(
     "6.0.0",
     "",
     "Returns the connection that is told of changes: 0 for this one, -1 for none.",
@@ -55,8 +49,7 @@ fn tracking(call: &mut Call<'_>) -> Planned {
     if !is_on {
         call.session.tracking = None;
         call.server.hub.tracking.stop(call.session.client.id);
-        call.reply.ok();
-        return Ok(Plan::Done);
+        return call.ok();
     }
     if call.session.protocol == Protocol::Resp2 && modes.redirect.is_none() {
         return Err(Error::new(
@@ -79,8 +72,7 @@ fn tracking(call: &mut Call<'_>) -> Planned {
     let namespace = call.namespace()?.id;
     call.server.hub.track(&call.server.backend, &call.session.client, namespace, &modes, &topology);
     call.session.tracking = Some(Box::new(modes));
-    call.reply.ok();
-    Ok(Plan::Done)
+    call.ok()
 }
 
 fn modes(call: &Call<'_>) -> Result<Modes, Error> {
@@ -166,8 +158,7 @@ fn caching(call: &mut Call<'_>) -> Planned {
             return Err(Error::new("ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode."));
         }
     }
-    call.reply.ok();
-    Ok(Plan::Done)
+    call.ok()
 }
 
 fn info(call: &mut Call<'_>) -> Planned {
@@ -187,14 +178,11 @@ fn info(call: &mut Call<'_>) -> Planned {
     let flags: Vec<&str> = flags.into_iter().filter(|(holds, _)| *holds).map(|(_, name)| name).collect();
     let prefixes = modes.and_then(|modes| modes.prefixes.clone()).unwrap_or_default();
     call.reply.map(3);
-    call.reply.bulk(b"flags");
-    call.reply.set(flags.len());
+    call.reply.named("flags").set(flags.len());
     flags.iter().for_each(|flag| call.reply.bulk(flag.as_bytes()));
     call.reply.bulk(b"redirect");
     tell_redirection(call.reply, modes);
-    call.reply.bulk(b"prefixes");
-    call.reply.array(prefixes.len());
-    prefixes.iter().for_each(|prefix| call.reply.bulk(prefix));
+    call.reply.named("prefixes").bulks(prefixes.iter());
     Ok(Plan::Done)
 }
 

@@ -2,31 +2,27 @@
 
 use crate::resp::{
     call::Call,
-    command_plan::{self, Finish, Plan, Planned, unexpected},
-    command_table::{ALL_KEYS, Spec, command, flag::*},
+    command_plan::{Plan, Planned, finishing},
+    command_table::{ALL_KEYS, Spec, TRANSACTIONS, flag::*},
     error::Error,
 };
-use sojourn_core::{Answer, Key, Projection, Version};
+use sojourn_core::Projection;
 use std::sync::Arc;
 
-const ALWAYS: u32 = NOSCRIPT | LOADING | STALE | FAST;
-
 pub const COMMANDS: &[Spec] = &[
-    command("multi", 1, multi).flags(ALWAYS).docs("transactions", "1.2.0", "", "Begins to collect commands."),
-    command("exec", 1, exec).flags(NOSCRIPT | LOADING | STALE).docs(
-        "transactions",
+    TRANSACTIONS.command("multi", 1, multi).flags(ALWAYS).docs("1.2.0", "", "Begins to collect commands."),
+    TRANSACTIONS.command("exec", 1, exec).flags(NOSCRIPT | LOADING | STALE).docs(
         "1.2.0",
         "",
         "Runs the collected commands: at once where their keys allow it, else in order.",
     ),
-    command("discard", 1, discard).flags(ALWAYS).docs("transactions", "2.0.0", "", "Forgets the collected commands."),
-    command("watch", -2, watch).flags(ALWAYS | MANY | BARRIER).keys(ALL_KEYS).docs(
-        "transactions",
+    TRANSACTIONS.command("discard", 1, discard).flags(ALWAYS).docs("2.0.0", "", "Forgets the collected commands."),
+    TRANSACTIONS.command("watch", -2, watch).flags(ALWAYS | MANY | BARRIER).keys(ALL_KEYS).docs(
         "2.2.0",
         "key [key ...]",
         "Lets the next EXEC do nothing if a key changes until then.",
     ),
-    command("unwatch", 1, unwatch).flags(ALWAYS).docs("transactions", "2.2.0", "", "Forgets the watched keys."),
+    TRANSACTIONS.command("unwatch", 1, unwatch).flags(ALWAYS).docs("2.2.0", "", "Forgets the watched keys."),
 ];
 
 /// The most keys that a connection watches.
@@ -38,8 +34,7 @@ fn multi(call: &mut Call<'_>) -> Planned {
     }
     call.session.transaction = Some(Box::default());
     call.session.client.details.lock().queued = Some(0);
-    call.reply.ok();
-    Ok(Plan::Done)
+    call.ok()
 }
 
 fn exec(_: &mut Call<'_>) -> Planned {
@@ -51,8 +46,7 @@ fn discard(call: &mut Call<'_>) -> Planned {
         return Err(Error::new("ERR DISCARD without MULTI"));
     }
     call.session.end_transaction();
-    call.reply.ok();
-    Ok(Plan::Done)
+    call.ok()
 }
 
 fn watch(call: &mut Call<'_>) -> Planned {
@@ -65,28 +59,22 @@ fn watch(call: &mut Call<'_>) -> Planned {
     }
     let server = Arc::clone(call.server);
     Ok(Plan::task(async move {
-        let reads = keys.iter().map(|key| command_plan::get(key.clone(), Projection::Summary)).collect();
-        let mut seen: Vec<(Key, Option<Version>)> = Vec::with_capacity(keys.len());
-        for (key, answer) in keys.into_iter().zip(server.backend.read(reads).await) {
-            let Answer::Record(view) = answer? else { return unexpected() };
-            seen.push((key, view.map(|view| view.version)));
-        }
-        let finish: Finish = Box::new(move |session, reply| {
-            for (key, version) in seen {
+        let views = server.views(&keys, &Projection::Summary).await;
+        let views = views.into_iter().collect::<Result<Vec<_>, Error>>()?;
+        finishing(move |session, reply| {
+            for (key, view) in keys.into_iter().zip(views) {
                 // For a key that is watched twice, the version that was read first counts.
                 if !session.watched.iter().any(|(watched, _)| *watched == key) {
-                    session.watched.push((key, version));
+                    session.watched.push((key, view.map(|view| view.version)));
                 }
             }
             reply.ok();
             Ok(())
-        });
-        Ok(finish)
+        })
     }))
 }
 
 fn unwatch(call: &mut Call<'_>) -> Planned {
     call.session.watched.clear();
-    call.reply.ok();
-    Ok(Plan::Done)
+    call.ok()
 }

@@ -3,16 +3,16 @@
 use super::expire::{self, Unit};
 use crate::resp::{
     call::Call,
-    command_plan::{self, Finish, Plan, Planned, Results, tell_count, unexpected},
-    drafting::TOO_BUSY,
+    command_plan::{self, Plan, Planned, Results, Tell, replying, tell_count, unexpected},
+    drafting::{TOO_BUSY, until_written},
     error::{Error, NOT_INTEGER, SYNTAX},
     namespace_policy,
     reply::Reply,
     scripting::known::Script,
-    turns::Attempts,
     writer::Writer,
 };
-use sojourn_core::{Condition, Expiry, Kind, Op, Outcome, Projection};
+use sojourn_cluster::drafting::Attempt;
+use sojourn_core::{Condition, Expiry, Key, Kind, Op, Outcome, Projection};
 
 /// The position of `ARGV[1]` in a request with one key.
 const FIRST: usize = 4;
@@ -50,10 +50,8 @@ pub fn run(call: &mut Call<'_>, script: Script) -> Planned {
     }
 }
 
-type Tell = fn(&mut Reply, &mut Results<'_, Outcome>) -> Result<(), Error>;
-
 fn write(call: &Call<'_>, op: Op, tell: Tell) -> Planned {
-    Ok(Plan::write(call.command(call.key(3)?, op)?, tell))
+    Ok(Plan::Write(call.command(call.key(3)?, op)?, Box::new(tell)))
 }
 
 fn tell_ok_or_null(reply: &mut Reply, results: &mut Results<'_, Outcome>) -> Result<(), Error> {
@@ -99,11 +97,7 @@ fn extend(call: &mut Call<'_>) -> Planned {
             }
         };
         let Outcome::Count(count) = extended else { return unexpected() };
-        let finish: Finish = Box::new(move |_, reply| {
-            reply.integer(count);
-            Ok(())
-        });
-        Ok(finish)
+        replying(move |reply| reply.integer(count))
     }))
 }
 
@@ -118,15 +112,7 @@ fn acquire_or_extend(call: &mut Call<'_>) -> Planned {
             None => false,
         };
         let held = acquired || writer.write(&key, Op::CompareExpire { value, expiry }).await? == Outcome::Count(1);
-        let finish: Finish = Box::new(move |_, reply| {
-            if held {
-                reply.ok()
-            } else {
-                reply.null()
-            }
-            Ok(())
-        });
-        Ok(finish)
+        replying(move |reply| if held { reply.ok() } else { reply.null() })
     }))
 }
 
@@ -134,28 +120,20 @@ fn increment_present(call: &mut Call<'_>) -> Planned {
     let (writer, key) = (Writer::new(call)?, call.key(3)?);
     let by = call.integer(FIRST)?;
     Ok(Plan::task(async move {
-        let mut attempts = Attempts::on(&writer.server, Some(&key)).await;
-        let sum = loop {
-            if !attempts.next().await {
-                return Err(TOO_BUSY);
-            }
-            let Some(view) = writer.read(&key, Projection::Summary).await? else { break None };
-            let (watched, step) = (vec![(key.clone(), Some(view.version))], Op::Increment { by });
-            match writer.write(&key, Op::Exec { watched, steps: vec![(key.clone(), step)] }).await? {
-                Outcome::Nothing => {}
-                Outcome::Many(mut outcomes) => break outcomes.pop(),
-                _ => return unexpected(),
-            }
-        };
-        let finish: Finish = Box::new(move |_, reply| {
-            match sum {
-                None => reply.null(),
-                Some(Outcome::Count(sum)) => reply.integer(sum),
-                Some(Outcome::Refused(refusal)) => return Err(refusal.into()),
-                Some(_) => return Err(SYNTAX),
-            }
-            Ok(())
-        });
-        Ok(finish)
+        let sum = until_written(&writer.server, Some(&key), TOO_BUSY, || increment(&writer, &key, by)).await?;
+        replying(move |reply| match sum {
+            Some(sum) => reply.integer(sum),
+            None => reply.null(),
+        })
     }))
+}
+
+async fn increment(writer: &Writer, key: &Key, by: i64) -> Result<Attempt<Option<i64>>, Error> {
+    let Some(view) = writer.read(key, Projection::Summary).await? else { return Ok(Attempt::Done(None)) };
+    match writer.write_over(key, view.version, Op::Increment { by }).await? {
+        None => Ok(Attempt::InVain),
+        Some(Outcome::Count(sum)) => Ok(Attempt::Done(Some(sum))),
+        Some(Outcome::Refused(refusal)) => Err(refusal.into()),
+        Some(_) => Err(SYNTAX),
+    }
 }

@@ -1,44 +1,41 @@
 //! Commands for operators: `MONITOR`, the slow log, and latencies.
 
-use super::{need_subcommand, server::permissions};
+use super::{Help, help, need_subcommand, server::check_may_watch};
 use crate::resp::{
     call::Call,
     codec,
     command_plan::{Plan, Planned},
-    command_table::{Spec, command, flag::*},
+    command_table::{SERVER, Spec, flag::*},
     error::{self, Error},
     slow_log::{SLOW_MAX, Slow, Spikes},
 };
 use std::sync::atomic::Ordering::Relaxed;
 
-const FLAGS: u32 = ADMIN | NOSCRIPT | LOADING | STALE;
-
 pub const COMMANDS: &[Spec] = &[
-    command("monitor", 1, monitor).flags(FLAGS | NO_MULTI | BARRIER).docs(
-        "server",
+    SERVER.command("monitor", 1, monitor).flags(OPERATORS | NO_MULTI | BARRIER).docs(
         "1.0.0",
         "",
         "Shows every command that this node gets, ids and values hashed.",
     ),
-    command("slowlog", -2, need_subcommand)
-        .docs("server", "2.2.12", "subcommand", "Looks at commands that took long.")
+    SERVER
+        .command("slowlog", -2, need_subcommand)
+        .docs("2.2.12", "subcommand", "Looks at commands that took long.")
         .subcommands(SLOWLOG),
-    command("latency", -2, need_subcommand)
-        .docs("server", "2.8.13", "subcommand", "Looks at how long commands take.")
+    SERVER
+        .command("latency", -2, need_subcommand)
+        .docs("2.8.13", "subcommand", "Looks at how long commands take.")
         .subcommands(LATENCY),
 ];
 
 const SLOWLOG: &[Spec] = &[
-    command("slowlog|get", -2, slowlog_get).flags(FLAGS).docs(
-        "server",
+    SERVER.command("slowlog|get", -2, slowlog_get).flags(OPERATORS).docs(
         "2.2.12",
         "[count]",
         "Returns the newest slow commands.",
     ),
-    command("slowlog|len", 2, slowlog_len).flags(FLAGS).docs("server", "2.2.12", "", "Counts the slow commands."),
-    command("slowlog|reset", 2, slowlog_reset).flags(FLAGS).docs("server", "2.2.12", "", "Forgets the slow commands."),
-    command("slowlog|help", 2, slowlog_help).flags(LOADING | STALE).docs(
-        "server",
+    SERVER.command("slowlog|len", 2, slowlog_len).flags(OPERATORS).docs("2.2.12", "", "Counts the slow commands."),
+    SERVER.command("slowlog|reset", 2, slowlog_reset).flags(OPERATORS).docs("2.2.12", "", "Forgets the slow commands."),
+    SERVER.command("slowlog|help", 2, |call| help(call, SLOWLOG_HELP)).flags(LOADING | STALE).docs(
         "6.2.0",
         "",
         "Tells the subcommands.",
@@ -46,33 +43,28 @@ const SLOWLOG: &[Spec] = &[
 ];
 
 const LATENCY: &[Spec] = &[
-    command("latency|latest", 2, latency_latest).flags(FLAGS).docs(
-        "server",
+    SERVER.command("latency|latest", 2, latency_latest).flags(OPERATORS).docs(
         "2.8.13",
         "",
         "Returns the latest and the worst spike of commands, and of those that should be fast.",
     ),
-    command("latency|history", 3, latency_history).flags(FLAGS).docs(
-        "server",
+    SERVER.command("latency|history", 3, latency_history).flags(OPERATORS).docs(
         "2.8.13",
         "event",
         "Returns the latest spikes of an event, one for each second.",
     ),
-    command("latency|histogram", -2, latency_histogram).flags(FLAGS).docs(
-        "server",
+    SERVER.command("latency|histogram", -2, latency_histogram).flags(OPERATORS).docs(
         "7.0.0",
         "[command [command ...]]",
         "Returns how many calls of commands took how long.",
     ),
-    command("latency|reset", -2, latency_reset).flags(FLAGS).docs(
-        "server",
+    SERVER.command("latency|reset", -2, latency_reset).flags(OPERATORS).docs(
         "2.8.13",
         "[event [event ...]]",
         "Forgets the spikes of events, or of all.",
     ),
-    command("latency|doctor", 2, doctor).flags(FLAGS).docs("server", "2.8.13", "", "Tells the spikes in words."),
-    command("latency|help", 2, latency_help).flags(LOADING | STALE).docs(
-        "server",
+    SERVER.command("latency|doctor", 2, doctor).flags(OPERATORS).docs("2.8.13", "", "Tells the spikes in words."),
+    SERVER.command("latency|help", 2, |call| help(call, LATENCY_HELP)).flags(LOADING | STALE).docs(
         "2.8.13",
         "",
         "Tells the subcommands.",
@@ -84,21 +76,16 @@ const SLOW_COUNT: usize = 10;
 
 const BAD_COUNT: Error = Error::new("ERR count should be greater than or equal to -1");
 
-fn may_watch(call: &Call<'_>) -> Result<(), Error> {
-    if permissions(call)?.watch_others { Ok(()) } else { Err(error::NO_PERMISSION) }
-}
-
 fn monitor(call: &mut Call<'_>) -> Planned {
-    may_watch(call)?;
+    check_may_watch(call)?;
     call.session.monitors = true;
     call.session.client.details.lock().monitors = true;
     call.server.hub.monitor(&call.session.client);
-    call.reply.ok();
-    Ok(Plan::Done)
+    call.ok()
 }
 
 fn slowlog_get(call: &mut Call<'_>) -> Planned {
-    may_watch(call)?;
+    check_may_watch(call)?;
     let count = match call.args.len() {
         2 => SLOW_COUNT,
         3 => match codec::integer(call.args.at(2)) {
@@ -114,8 +101,7 @@ fn slowlog_get(call: &mut Call<'_>) -> Planned {
         call.reply.count(*id);
         call.reply.count(at_ms / 1000);
         call.reply.count(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
-        call.reply.array(words.len());
-        words.iter().for_each(|word| call.reply.bulk(word.as_bytes()));
+        call.reply.bulks(words.iter());
         call.reply.bulk(peer.as_bytes());
         call.reply.bulk(name.as_bytes());
     }
@@ -123,31 +109,22 @@ fn slowlog_get(call: &mut Call<'_>) -> Planned {
 }
 
 fn slowlog_len(call: &mut Call<'_>) -> Planned {
-    may_watch(call)?;
+    check_may_watch(call)?;
     call.reply.count(call.server.stats.slow.len() as u64);
     Ok(Plan::Done)
 }
 
 fn slowlog_reset(call: &mut Call<'_>) -> Planned {
-    may_watch(call)?;
+    check_may_watch(call)?;
     call.server.stats.slow.clear();
-    call.reply.ok();
-    Ok(Plan::Done)
+    call.ok()
 }
 
-fn slowlog_help(call: &mut Call<'_>) -> Planned {
-    super::help(
-        call,
-        &[
-            "GET [<count>]",
-            "    Return top <count> entries from the slowlog (default: 10, -1 mean all).",
-            "LEN",
-            "    Return the length of the slowlog.",
-            "RESET",
-            "    Reset the slowlog.",
-        ],
-    )
-}
+const SLOWLOG_HELP: Help = &[
+    ("GET [<count>]", "Return top <count> entries from the slowlog (default: 10, -1 mean all)."),
+    ("LEN", "Return the length of the slowlog."),
+    ("RESET", "Reset the slowlog."),
+];
 
 fn latency_latest(call: &mut Call<'_>) -> Planned {
     let spikes = call.server.stats.slow.spikes();
@@ -187,12 +164,9 @@ fn latency_histogram(call: &mut Call<'_>) -> Planned {
     let timed: Vec<_> = timed.filter(|(_, histogram)| !histogram.is_empty()).collect();
     call.reply.map(timed.len());
     for (name, histogram) in timed {
-        call.reply.bulk(name.as_bytes());
-        call.reply.map(2);
-        call.reply.bulk(b"calls");
-        call.reply.count(histogram.last().map_or(0, |(_, calls)| *calls));
-        call.reply.bulk(b"histogram_usec");
-        call.reply.map(histogram.len());
+        call.reply.named(name).map(2);
+        call.reply.named("calls").count(histogram.last().map_or(0, |(_, calls)| *calls));
+        call.reply.named("histogram_usec").map(histogram.len());
         for (within_us, calls) in histogram {
             call.reply.count(within_us);
             call.reply.count(calls);
@@ -202,7 +176,7 @@ fn latency_histogram(call: &mut Call<'_>) -> Planned {
 }
 
 fn latency_reset(call: &mut Call<'_>) -> Planned {
-    may_watch(call)?;
+    check_may_watch(call)?;
     let asked = call.args.from(2);
     let is_meant =
         |event: &str| asked.is_empty() || asked.iter().any(|word| word.eq_ignore_ascii_case(event.as_bytes()));
@@ -224,20 +198,10 @@ fn doctor(call: &mut Call<'_>) -> Planned {
     Ok(Plan::Done)
 }
 
-fn latency_help(call: &mut Call<'_>) -> Planned {
-    super::help(
-        call,
-        &[
-            "DOCTOR",
-            "    Return the spikes in words.",
-            "HISTOGRAM [<command> ...]",
-            "    Return how many calls of the commands took how long, by default of all.",
-            "HISTORY <event>",
-            "    Return time-latency samples for the <event> class.",
-            "LATEST",
-            "    Return the latest latency samples for all events.",
-            "RESET [<event> ...]",
-            "    Reset latency data of one or more <event> classes, by default of all.",
-        ],
-    )
-}
+const LATENCY_HELP: Help = &[
+    ("DOCTOR", "Return the spikes in words."),
+    ("HISTOGRAM [<command> ...]", "Return how many calls of the commands took how long, by default of all."),
+    ("HISTORY <event>", "Return time-latency samples for the <event> class."),
+    ("LATEST", "Return the latest latency samples for all events."),
+    ("RESET [<event> ...]", "Reset latency data of one or more <event> classes, by default of all."),
+];

@@ -28,4 +28,4 @@ mod save;
 
 pub use memory::Saves;
 pub use note::{NOTE, Notes, without_note};
-pub use save::{SetOptions, Tell, plan};
+pub use save::{SetOptions, plan};

@@ -8,13 +8,14 @@ use super::{
 };
 use crate::resp::{
     call::Call,
-    command_plan::{Plan, Results},
+    command_plan::{Plan, Results, Tell},
+    drafting::until_written,
     error::Error,
     namespace_policy,
     reply::Reply,
-    turns::Attempts,
     writer::Writer,
 };
+use sojourn_cluster::drafting::Attempt;
 use sojourn_core::{Condition, Expiry, Key, Kind, Op, Outcome, Owner, Projection, Refusal, Version, View};
 use std::{iter, sync::atomic::Ordering::Relaxed};
 
@@ -38,9 +39,6 @@ impl SetOptions {
         Op::Set { value, expiry, condition, get, owner }
     }
 }
-
-/// Writes the reply to a `SET`.
-pub type Tell = fn(&mut Reply, &mut Results<'_, Outcome>) -> Result<(), Error>;
 
 /// Plans a `SET` that changes only what the client has changed. `None` if that is not known, or saves are not merged: then the
 /// value is written as it is.
@@ -105,26 +103,24 @@ impl Save {
 
     /// Merges what the client has changed since it `known` the session. `None` if the session has ended.
     async fn merge(&self, known: &Known) -> Result<Option<Outcome>, Error> {
-        let Writer { server, namespace } = &self.writer;
         let saved = Object::parse(&self.value);
-        let mut attempts = Attempts::on(server, Some(&self.key)).await;
-        while attempts.next().await {
-            let view = self.writer.read(&self.key, Projection::Whole).await?;
-            let Some(view) = view.filter(|view| self.is_of_note(view)) else { return Ok(None) };
-            let current = view.fields.get(b"").filter(|_| view.kind == Kind::String).and_then(Object::parse);
-            let merged =
-                saved.as_ref().zip(current).map(|(saved, current)| merge(&self.marker, known, saved, &current));
-            let (value, owner) = match &merged {
-                Some(merged) => namespace_policy::string_value(server, namespace, merged.text.as_bytes())?,
-                // Somebody has put something else there.
-                None => (self.value.clone(), self.owner.clone()),
-            };
-            if let Some(outcome) = self.write_over(view.version, &value, owner).await? {
-                merged.iter().for_each(|merged| server.saves.count(merged));
-                return Ok(Some(outcome));
-            }
-        }
-        Err(TOO_BUSY)
+        until_written(&self.writer.server, Some(&self.key), TOO_BUSY, || self.attempt(known, saved.as_ref())).await
+    }
+
+    async fn attempt(&self, known: &Known, saved: Option<&Object<'_>>) -> Result<Attempt<Option<Outcome>>, Error> {
+        let Writer { server, namespace } = &self.writer;
+        let view = self.writer.read(&self.key, Projection::Whole).await?;
+        let Some(view) = view.filter(|view| self.is_of_note(view)) else { return Ok(Attempt::Done(None)) };
+        let current = view.fields.get(b"").filter(|_| view.kind == Kind::String).and_then(Object::parse);
+        let merged = saved.zip(current).map(|(saved, current)| merge(&self.marker, known, saved, &current));
+        let (value, owner) = match &merged {
+            Some(merged) => namespace_policy::string_value(server, namespace, merged.text.as_bytes())?,
+            // Somebody has put something else there.
+            None => (self.value.clone(), self.owner.clone()),
+        };
+        let Some(outcome) = self.write_over(view.version, &value, owner).await? else { return Ok(Attempt::InVain) };
+        merged.iter().for_each(|merged| server.saves.count(merged));
+        Ok(Attempt::Done(Some(outcome)))
     }
 
     /// Whether it is the session that the client had read, and not a later one under its id.
@@ -142,11 +138,8 @@ impl Save {
         mut owner: Option<Box<Owner>>,
     ) -> Result<Option<Outcome>, Error> {
         loop {
-            let watched = vec![(self.key.clone(), Some(version))];
-            let steps = vec![(self.key.clone(), self.options.op(value.into(), owner.clone()))];
-            let written = self.writer.write(&self.key, Op::Exec { watched, steps }).await?;
-            let Outcome::Many(mut outcomes) = written else { return Ok(None) };
-            match (outcomes.pop(), &mut owner) {
+            let op = self.options.op(value.into(), owner.clone());
+            match (self.writer.write_over(&self.key, version, op).await?, &mut owner) {
                 // The user's sessions were revoked, but not this one. This node learns of it here, as with other writes.
                 (Some(Outcome::Refused(Refusal::Revoked { epoch })), Some(owner)) if owner.revocation_epoch < epoch => {
                     self.writer.server.epochs.set(self.key.namespace().0, &owner.user, epoch);

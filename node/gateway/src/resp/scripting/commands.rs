@@ -5,7 +5,7 @@ use crate::resp::{
     args::OwnedArgs,
     batch::{self, READS_MAX},
     call::{self, Call},
-    command_plan::{self, OnRead, OnWrite, Plan},
+    command_plan::{OnRead, OnWrite, Plan},
     command_table::{NO_KEYS, Spec, flag},
     commands as table,
     drafting::READ_BYTES_MAX,
@@ -16,7 +16,7 @@ use crate::resp::{
 };
 use bytes::Bytes;
 use sojourn_cluster::{
-    edge::draft::{Changes, Draft},
+    drafting::{Changes, Draft},
     region::backend::{Read, Topology},
 };
 use sojourn_core::{Command, Key, NamespaceId, Projection, ShardId};
@@ -116,9 +116,9 @@ impl Commands {
         }
         let args = words.as_args();
         let spec = match (call::find(args), table::find(args.at(0))) {
-            (Ok((_, spec)), _) => spec,
+            (Ok(spec), _) => spec,
             (Err(_), None) => return Err(UNKNOWN),
-            (Err(_), Some((_, spec))) if !spec.fits(args.len()) => return Err(ARITY),
+            (Err(_), Some(spec)) if !spec.fits(args.len()) => return Err(ARITY),
             (Err(error), Some(_)) => return Err(error),
         };
         self.check(spec)?;
@@ -126,17 +126,13 @@ impl Commands {
         let (server, mut reply) = (Arc::clone(&self.server), Reply::new(protocol));
         let mut call = Call { args, spec, session: &mut self.session, server: &server, reply: &mut reply };
         call::check(&mut call)?;
+        let plan = (spec.handler)(&mut call)?;
         if spec.name == "publish" {
-            let namespace = call.namespace()?.id;
-            let receivers = server.hub.receivers(namespace, args.at(1));
-            self.messages.push((namespace, Bytes::copy_from_slice(args.at(1)), Bytes::copy_from_slice(args.at(2))));
             // Messages stay in memory until the script ends, as what it writes does.
+            self.messages.append(&mut self.session.messages);
             self.written_bytes += args.bytes();
             self.check_written()?;
-            reply.count(receivers as u64);
-            return Ok(reply);
         }
-        let plan = (spec.handler)(&mut call)?;
         self.written_bytes += if spec.has(flag::WRITE) { args.bytes() } else { 0 };
         self.carry_out(spec, plan, &mut reply)?;
         Ok(reply)
@@ -224,10 +220,9 @@ impl Commands {
         if self.draft.session_count() + lacking.len() > SESSIONS_MAX {
             return self.refuse(format!("ERR a script uses at most {SESSIONS_MAX} keys; nothing was written").into());
         }
-        let reads = lacking.iter().map(|key| command_plan::get(key.clone(), Projection::Whole)).collect();
-        let answers = self.runtime.block_on(self.server.backend.read(reads));
-        for (key, answer) in lacking.into_iter().zip(answers) {
-            let view = match answer.map_err(Error::from).and_then(command_plan::view) {
+        let views = self.runtime.block_on(self.server.views(&lacking, &Projection::Whole));
+        for (key, view) in lacking.into_iter().zip(views) {
+            let view = match view {
                 Ok(view) => view,
                 Err(unavailable) => return self.refuse(unavailable),
             };

@@ -6,8 +6,8 @@
 //! replica, and one that is ended for running too long has done nothing. In a transaction, it changes the copies that the other
 //! commands change, and is logged with them.
 //!
-//! A request passes through these modules: [`loaded`] has the script's text; this module reads the sessions, runs the
-//! script on a thread of its own, and writes what it has changed; [`interpreter`] is Lua within its limits, with the
+//! A request passes through these modules: [`loaded`] has the script's text; this module runs it on a thread of its
+//! own, and has [`drafting`] read the sessions and write what it has changed; [`interpreter`] is Lua within its limits, with the
 //! libraries of [`library`], [`json`], [`message_pack`], [`structs`] and [`bits`]; [`commands`] does what the script calls,
 //! to a [`Draft`]; [`values`] converts between replies and Lua. Locks and the like, which come with every request of an
 //! application, need no Lua: [`known`] recognises them.
@@ -29,16 +29,15 @@ pub use loaded::{Loaded, Source};
 
 use super::{
     call::Call,
-    command_plan::{Finish, Plan, Planned},
+    command_plan::{Plan, Planned, replying},
     drafting,
     error::Error,
     reply::{Protocol, Reply},
     server::Server,
     session::Session,
-    turns::Attempts,
     writer::Writer,
 };
-use sojourn_cluster::edge::draft::Draft;
+use sojourn_cluster::drafting::{Attempt, Draft};
 use sojourn_core::{Key, NamespaceId};
 use std::sync::Arc;
 
@@ -91,20 +90,37 @@ pub fn plan(call: &mut Call<'_>, source: Arc<Source>, only_reads: bool) -> Plann
 impl Invocation {
     /// The plan to run the script by itself.
     pub fn apart(self) -> Plan {
-        let Self { keys, script, writer, session } = self;
-        let stays = !keys.is_empty() && script.source.stays_with_its_keys();
-        let task = run(script, writer, session);
-        if stays {
-            return Plan::Apart(keys, Box::pin(task));
+        if !self.keys.is_empty() && self.script.source.stays_with_its_keys() {
+            return Plan::Apart(self.keys.clone(), Box::pin(self.run()));
         }
         Plan::task(async move {
-            let reply = task.await?;
-            let finish: Finish = Box::new(move |_, whole| {
-                whole.append(reply.as_bytes());
-                Ok(())
-            });
-            Ok(finish)
+            let result = self.run().await?;
+            replying(move |reply| reply.append(result.as_bytes()))
         })
+    }
+
+    async fn run(self) -> Result<Reply, Error> {
+        drafting::until_written(&self.writer.server, self.keys.first(), TOO_BUSY, || self.attempt()).await
+    }
+
+    async fn attempt(&self) -> Result<Attempt<Reply>, Error> {
+        let (server, script) = (&self.writer.server, Arc::clone(&self.script));
+        let draft = read_ahead(server, self.keys.clone()).await?;
+        let mut commands = Commands::new(Arc::clone(server), self.session.of_script(), draft, None);
+        let work = move || {
+            let reply = commands.run_script(&script);
+            script.source.note_keys(commands.has_strayed());
+            (reply, commands)
+        };
+        let (reply, commands) = on_own_thread(server, work).await?;
+        let (reply, (changes, messages)) = (reply?, commands.end());
+        if !drafting::write(&self.writer, changes).await? {
+            return Ok(Attempt::InVain);
+        }
+        for (namespace, channel, message) in messages {
+            server.backend.publish(namespace, channel, message);
+        }
+        reply.map(Attempt::Done)
     }
 
     /// Runs the script on the draft of its transaction. Returns its result, or the error that ended it.
@@ -125,35 +141,10 @@ impl Script {
     }
 }
 
-async fn run(script: Arc<Script>, writer: Writer, session: Session) -> Result<Reply, Error> {
-    let server = Arc::clone(&writer.server);
-    let mut attempts = Attempts::on(&server, script.declared().next().as_ref()).await;
-    while attempts.next().await {
-        let draft = read_ahead(&server, &script).await?;
-        let mut commands = Commands::new(Arc::clone(&server), session.of_script(), draft, None);
-        let script = Arc::clone(&script);
-        let work = move || {
-            let reply = commands.run_script(&script);
-            script.source.note_keys(commands.has_strayed());
-            (reply, commands)
-        };
-        let (reply, commands) = on_own_thread(&server, work).await?;
-        let (reply, (changes, messages)) = (reply?, commands.end());
-        if drafting::write(&writer, changes).await? {
-            for (namespace, channel, message) in messages {
-                server.backend.publish(namespace, channel, message);
-            }
-            return reply;
-        }
-    }
-    Err(TOO_BUSY)
-}
-
 /// Reads the sessions that the client has named, as far as they can be used together.
-async fn read_ahead(server: &Server, script: &Script) -> Result<Draft, Error> {
+async fn read_ahead(server: &Server, mut keys: Vec<Key>) -> Result<Draft, Error> {
     let topology = server.topology();
     let shard = |key: &Key| topology.slots().shard(key.slot());
-    let mut keys: Vec<Key> = script.declared().collect();
     if let Some(first) = keys.first().map(shard) {
         keys.retain(|key| shard(key) == first);
     }

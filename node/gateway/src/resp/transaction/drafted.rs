@@ -13,11 +13,11 @@ use crate::resp::{
     requests::Run,
     scripting::{self, Commands},
     session::{QUEUED_BYTES_MAX, SelectedNamespace, Session},
-    turns::Attempts,
     writer::Writer,
 };
 use bytes::Bytes;
-use sojourn_cluster::edge::draft::Draft;
+use parking_lot::Mutex;
+use sojourn_cluster::drafting::{Attempt, Draft};
 use sojourn_core::{Answer, Key, NamespaceId, Outcome, Query, Refusal, Version};
 use std::{
     sync::Arc,
@@ -90,53 +90,47 @@ pub async fn run(
     run: &mut Run<'_>,
     namespace: Arc<SelectedNamespace>,
     watched: Vec<(Key, Option<Version>)>,
-    mut planned: Vec<Planned>,
+    planned: Vec<Planned>,
 ) -> Result<bool, Error> {
-    let (server, started) = (Arc::clone(run.server), Instant::now());
-    let (keys, writer) = (sessions(&planned), Writer { server: Arc::clone(&server), namespace });
-    let mut attempts = Attempts::on(&server, keys.first()).await;
-    while attempts.next().await {
-        let attempted = attempt(&writer, run.session.of_script(), &keys, &watched, &mut planned).await;
-        match attempted {
-            Ok(Some(drafted)) => {
-                tell(run, planned, drafted, started);
-                return Ok(true);
-            }
-            Ok(None) => {
-                if !drafting::are_unchanged(&server, &watched).await? {
-                    run.reply.null_array();
-                    return Ok(false);
-                }
-            }
-            // Nothing was written. A script has used other shards, or another region has the sessions in several.
-            Err(error) if watched.is_empty() && error.code() == "CROSSSLOT" => {
-                // Each command takes a turn of its own.
-                drop(attempts);
-                in_order(run, planned).await;
-                return Ok(true);
-            }
-            Err(error) => return Err(error),
+    let (keys, started) = (sessions(&planned), Instant::now());
+    let (writer, session) = (Writer { server: Arc::clone(run.server), namespace }, &*run.session);
+    // Scripts take the commands to a thread of their own.
+    let shared = Arc::new(Mutex::new(planned));
+    let once = || attempt(&writer, session.of_script(), &keys, &watched, &shared);
+    let ended = drafting::until_written(&writer.server, keys.first(), TOO_BUSY, once).await;
+    let planned = std::mem::take(&mut *shared.lock());
+    match ended {
+        Ok(Some(drafted)) => tell(run, planned, drafted, started),
+        Ok(None) => {
+            run.reply.null_array();
+            return Ok(false);
         }
+        // Nothing was written. A script has used other shards, or another region has the sessions in several.
+        Err(error) if watched.is_empty() && error.code() == "CROSSSLOT" => in_order(run, planned).await,
+        Err(error) => return Err(error),
     }
-    Err(TOO_BUSY)
+    Ok(true)
 }
 
-/// Runs the commands on a draft and writes what they have changed. Returns `None` if a session was changed meanwhile.
+/// Runs the commands on a draft and writes what they have changed. It is done with `None` if a watched session has changed.
 async fn attempt(
     writer: &Writer,
     session: Session,
     keys: &[Key],
     watched: &[(Key, Option<Version>)],
-    planned: &mut Vec<Planned>,
-) -> Result<Option<Drafted>, Error> {
+    planned: &Arc<Mutex<Vec<Planned>>>,
+) -> Result<Attempt<Option<Drafted>>, Error> {
     let server = &writer.server;
     let draft = drafting::read(server, keys).await?;
     let beside = keys.first().or(watched.first().map(|(key, _)| key));
     let mut commands = Commands::new(Arc::clone(server), session, draft, beside);
-    let (has_scripts, steps) = (planned.iter().any(Planned::is_script), std::mem::take(planned));
-    let work = move || (change(&mut commands, &steps), commands, steps);
-    let (drafted, commands, steps) = if has_scripts { scripting::on_own_thread(server, work).await? } else { work() };
-    *planned = steps;
+    let has_scripts = planned.lock().iter().any(Planned::is_script);
+    let planned = Arc::clone(planned);
+    let work = move || {
+        let drafted = change(&mut commands, &planned.lock());
+        (drafted, commands)
+    };
+    let (drafted, commands) = if has_scripts { scripting::on_own_thread(server, work).await? } else { work() };
     let (mut drafted, (mut changes, messages)) = (drafted?, commands.end());
     drafted.messages = messages;
     changes.read.extend(watched.iter().cloned());
@@ -145,10 +139,11 @@ async fn attempt(
         true => drafting::are_unchanged(server, &changes.read).await?.then(Vec::new),
         false => drafting::log(writer, changes).await?,
     };
-    Ok(refused.map(|refused| {
-        refused.into_iter().for_each(|(step, refusal)| drafted.refuse(step, refusal));
-        drafted
-    }))
+    let Some(refused) = refused else {
+        return Ok(if drafting::are_unchanged(server, watched).await? { Attempt::InVain } else { Attempt::Done(None) });
+    };
+    refused.into_iter().for_each(|(step, refusal)| drafted.refuse(step, refusal));
+    Ok(Attempt::Done(Some(drafted)))
 }
 
 /// The sessions that the commands name, each once.

@@ -1,0 +1,95 @@
+//! Starts again until a change is written.
+//!
+//! If several did so at once, they would only make each other start again. So at each node one at a time works on a session, and where
+//! nodes meet, the shard's leader has them [take turns](crate::region::requests::turns). Nobody else waits for that: other writes go on.
+
+use crate::region::{backend::Backend, requests::turns::Turn};
+use sojourn_consensus::trace::{Reason, waiting};
+use sojourn_core::Slot;
+use std::time::Duration;
+use tokio::{
+    sync::{Mutex, MutexGuard},
+    time::Instant,
+};
+
+/// How long the attempts of one command may take together, until the last one begins. Waiting for its turn does not count.
+const ATTEMPTS_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// For how long after an attempt in vain the next ones on its session ask for a turn first.
+const CONTENDED_TIME: Duration = Duration::from_secs(1);
+
+/// Slots whose numbers differ by a multiple of this share a queue.
+const QUEUES: usize = 1_024;
+
+/// What has come of reading sessions, working out a change and writing it.
+pub enum Attempt<T> {
+    /// It is written, or there is nothing to write.
+    Done(T),
+    /// A session has changed since it was read, so nothing was written.
+    InVain,
+}
+
+/// Makes attempts until one is done, each in its turn if there is a `place`. `None` if they have taken too long.
+///
+/// # Errors
+/// The first one that an attempt returns.
+pub async fn until_written<T, E, F>(
+    mut place: Option<Place<'_>>,
+    mut attempt: impl FnMut() -> F,
+) -> Result<Option<T>, E>
+where
+    F: Future<Output = Result<Attempt<T>, E>>,
+{
+    let mut spent = Duration::ZERO;
+    while spent < ATTEMPTS_TIME_MAX {
+        if let Some(place) = &mut place {
+            place.take_turn().await;
+        }
+        let began = Instant::now();
+        if let Attempt::Done(done) = attempt().await? {
+            return Ok(Some(done));
+        }
+        spent += began.elapsed();
+        if let Some(place) = &mut place {
+            *place.in_vain_at = Some(Instant::now());
+        }
+    }
+    Ok(None)
+}
+
+/// The queues of this node, each with the time of the last attempt in vain.
+pub struct Queues(Vec<Mutex<Option<Instant>>>);
+
+impl Default for Queues {
+    fn default() -> Self {
+        Self((0..QUEUES).map(|_| Mutex::default()).collect())
+    }
+}
+
+impl Queues {
+    /// Waits until nobody else at this node works on a session of the slot.
+    pub async fn join<'a>(&'a self, backend: &'a dyn Backend, slot: Slot) -> Place<'a> {
+        let queue = &self.0[usize::from(slot.number()) % QUEUES];
+        Place { backend, slot, in_vain_at: waiting(Reason::Turn, queue.lock()).await, turn: None }
+    }
+}
+
+/// The head of a queue. Others in it wait until this is dropped.
+pub struct Place<'a> {
+    backend: &'a dyn Backend,
+    slot: Slot,
+    in_vain_at: MutexGuard<'a, Option<Instant>>,
+    /// The turn among the nodes.
+    turn: Option<Turn>,
+}
+
+impl Place<'_> {
+    async fn take_turn(&mut self) {
+        if self.turn.as_ref().is_none_or(Turn::is_over) {
+            let is_contended = self.in_vain_at.is_some_and(|at| at.elapsed() < CONTENDED_TIME);
+            // The next turn would wait for this one.
+            drop(self.turn.take());
+            self.turn = self.backend.turn(self.slot, is_contended).await;
+        }
+    }
+}
