@@ -1,10 +1,7 @@
 //! Calls that go to every shard: counting sessions, and clearing a namespace.
 
 use super::{Api, NamespaceScope};
-use crate::region::{
-    admin::bulk::{BulkOperation, BulkOutcome},
-    backend::Unavailable,
-};
+use crate::region::admin::bulk::{BulkOperation, BulkOutcome};
 use sojourn_core::{Command, Key, Op, Outcome, Request, Slot, minted_ids::id_in, state::ENDED_PER_APPLY_MAX};
 use sojourn_proto::sessions::{
     Failure,
@@ -44,8 +41,8 @@ impl Api {
             }
         }
         for region in self.backend.other_regions() {
-            let sweep = BulkOperation { namespace: scope.id(), rules: scope.rules(false), op: op.clone() };
-            if let BulkOutcome::Ended(ended) = self.backend.run_bulk_at(region, sweep).await? {
+            let operation = BulkOperation { namespace: scope.id(), rules: scope.rules(false), op: op.clone() };
+            if let BulkOutcome::Ended(ended) = self.backend.run_bulk_at(region, operation).await? {
                 destroyed += ended;
             }
         }
@@ -56,7 +53,9 @@ impl Api {
         let mut pending = self.addresses(scope)?;
         let mut destroyed = 0;
         while !pending.is_empty() {
-            let outcomes = self.write_to(scope, &pending, op).await;
+            let (request, rules) = (Request::default(), scope.rules(false));
+            let command = |key: &Key| Command { request, key: key.clone(), rules, touched: None, op: op.clone() };
+            let outcomes = self.backend.write(pending.iter().map(command).collect()).await;
             let mut left = Vec::new();
             for (address, outcome) in pending.into_iter().zip(outcomes) {
                 let ended = count(&outcome?);
@@ -74,19 +73,6 @@ impl Api {
     fn addresses(&self, scope: &NamespaceScope<'_>) -> Result<Vec<Key>, Failure> {
         let slots = self.shards().into_values().filter_map(Slot::new);
         slots.map(|slot| Ok(Key::new(scope.id(), &id_in(slot))?)).collect()
-    }
-
-    async fn write_to(
-        &self,
-        scope: &NamespaceScope<'_>,
-        addresses: &[Key],
-        op: &Op,
-    ) -> Vec<Result<Outcome, Unavailable>> {
-        let command = |key: &Key| {
-            let rules = scope.rules(false);
-            Command { request: Request::default(), key: key.clone(), rules, touched: None, op: op.clone() }
-        };
-        self.backend.write(addresses.iter().map(command).collect()).await
     }
 }
 

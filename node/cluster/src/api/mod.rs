@@ -47,21 +47,15 @@ pub struct Api {
 }
 
 impl Api {
-    /// Offers the sessions of `backend`; `guide` chooses the home region of new sessions.
-    pub fn new(backend: Arc<dyn Backend>, guide: Arc<HomeChooser>) -> Self {
+    /// Offers the sessions of `backend`; `home_chooser` chooses the home region of new sessions.
+    pub fn new(backend: Arc<dyn Backend>, home_chooser: Arc<HomeChooser>) -> Self {
         let mut key = [0; 32];
         for chunk in key.chunks_mut(size_of::<u64>()) {
             chunk.copy_from_slice(&backend.random_u64().to_le_bytes());
         }
         let watches = Arc::new(Watches::new(Arc::clone(&backend)));
-        Self {
-            backend,
-            passwords: Passwords::new(key),
-            quota: Arc::default(),
-            sizes: Sizes::default(),
-            watches,
-            home_chooser: guide,
-        }
+        let (passwords, quota, sizes) = (Passwords::new(key), Arc::default(), Sizes::default());
+        Self { backend, passwords, quota, sizes, watches, home_chooser }
     }
 
     /// The present agreed state of the region.

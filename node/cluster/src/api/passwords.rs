@@ -4,14 +4,11 @@
 //! for each request cannot wait tens of milliseconds every time. So correct passwords are remembered under a fast
 //! hash with a key that never leaves the process.
 
-use super::user_secrets::{self, hex, unhex};
-use hmac::{Hmac, Mac};
+use super::user_secrets::{self, hex, is_same, unhex};
 use parking_lot::Mutex;
-use sha2::Sha256;
-use std::collections::HashSet;
+use ring::{hmac, pbkdf2};
+use std::{collections::HashSet, num::NonZeroU32};
 use tokio::sync::Semaphore;
-
-type Prf = Hmac<Sha256>;
 
 /// The scheme's name in front of a stored hash.
 const SCHEME: &str = "pbkdf2-sha256";
@@ -41,9 +38,7 @@ pub fn verify(password: &[u8], stored: &str) -> bool {
         return is_right;
     }
     let Some((rounds, salt, expected)) = parse(stored) else { return false };
-    let found = derive(password, &salt, rounds);
-    // Compare all bytes, so that the duration does not show where the first difference is.
-    found.iter().zip(&expected).fold(0, |different, (a, b)| different | (a ^ b)) == 0
+    is_same(&derive(password, &salt, rounds), &expected)
 }
 
 /// Rounds, salt and hash of a stored hash; `None` if it is none.
@@ -57,32 +52,14 @@ pub fn parse(stored: &str) -> Option<(u32, Vec<u8>, [u8; 32])> {
 
 /// The first block of PBKDF2's output, which is all that a 32-byte hash needs.
 fn derive(password: &[u8], salt: &[u8], rounds: u32) -> [u8; 32] {
-    let keyed = keyed(password);
-    let mut first = keyed.clone();
-    first.update(salt);
-    first.update(&1_u32.to_be_bytes());
-    let mut block: [u8; 32] = first.finalize().into_bytes().into();
-    let mut sum = block;
-    for _ in 1..rounds {
-        let mut prf = keyed.clone();
-        prf.update(&block);
-        block = prf.finalize().into_bytes().into();
-        for (sum, byte) in sum.iter_mut().zip(block) {
-            *sum ^= byte;
-        }
-    }
-    sum
-}
-
-fn keyed(key: &[u8]) -> Prf {
-    // HMAC takes keys of any length.
-    #[allow(clippy::expect_used)]
-    Prf::new_from_slice(key).expect("HMAC takes keys of any length")
+    let (rounds, mut hash) = (NonZeroU32::new(rounds).unwrap_or(NonZeroU32::MIN), [0; 32]);
+    pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, rounds, salt, password, &mut hash);
+    hash
 }
 
 /// Checks passwords and remembers the correct ones.
 pub struct Passwords {
-    key: [u8; 32],
+    key: hmac::Key,
     right: Mutex<HashSet<[u8; 32]>>,
     checks: Semaphore,
 }
@@ -90,6 +67,7 @@ pub struct Passwords {
 impl Passwords {
     /// Remembers passwords under `key`, which should be random.
     pub fn new(key: [u8; 32]) -> Self {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &key);
         Self { key, right: Mutex::default(), checks: Semaphore::new(CHECKS_AT_ONCE_MAX) }
     }
 
@@ -119,11 +97,11 @@ impl Passwords {
     }
 
     fn mark(&self, password: &[u8], stored: &str) -> [u8; 32] {
-        let mut mac = keyed(&self.key);
+        let mut mac = hmac::Context::with_key(&self.key);
         mac.update(&(stored.len() as u64).to_be_bytes());
         mac.update(stored.as_bytes());
         mac.update(password);
-        mac.finalize().into_bytes().into()
+        mac.sign().as_ref().try_into().expect("SHA-256 has 32 bytes")
     }
 }
 

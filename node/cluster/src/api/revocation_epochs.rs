@@ -1,7 +1,8 @@
 //! Determines the revocation epoch with which a session's owner is stored.
 
-use super::{Api, NamespaceScope, revocations::COUNTS_SINCE};
-use sojourn_core::{Answer, Key, Owner, Projection, Query, Slot, query::RevocationsOf};
+use super::{Api, NamespaceScope};
+use crate::region::{asking, backend::COUNTS_SINCE};
+use sojourn_core::{Key, Owner, Projection, query::RevocationsOf};
 use sojourn_proto::sessions::{
     Failure,
     answers::UserEpoch,
@@ -15,30 +16,17 @@ impl Api {
     /// The region does not answer.
     pub async fn read_user(&self, scope: &NamespaceScope<'_>, call: User) -> Result<UserEpoch, Failure> {
         let User { user } = call;
-        let epoch = self.login_epoch(scope, &user).await?;
+        let epoch = asking::epoch(&*self.backend, scope.id(), &user).await?;
         let country = scope.address().and_then(|address| self.home_chooser.country(address));
         let mut revoked_ms_ago = None;
         if epoch > 0 && self.backend.written_format() >= COUNTS_SINCE {
-            let of = RevocationsOf::User { namespace: scope.id(), user: user.clone() };
-            let Answer::Revocations(page) = self.read_of(&user, Query::Revocations { of }).await? else {
-                return Err(Failure::Loading);
-            };
+            let shard = asking::shard_of_user(&*self.backend, &user);
+            let of = RevocationsOf::User { namespace: scope.id(), user };
+            let page = asking::revocations(&*self.backend, &[shard], &of).await?.pop().unwrap_or_default();
             let (rules, now) = (scope.rules(true), self.backend.now_ms());
             revoked_ms_ago = page.known.first().and_then(|known| known.revocation.age_ms(&rules, now));
         }
         Ok(UserEpoch { epoch, revoked_ms_ago, country })
-    }
-
-    async fn login_epoch(&self, scope: &NamespaceScope<'_>, user: &[u8]) -> Result<u64, Failure> {
-        let query = Query::RevocationEpoch { namespace: scope.id(), user: user.into() };
-        let Answer::Epoch(epoch) = self.read_of(user, query).await? else { return Err(Failure::Loading) };
-        Ok(epoch)
-    }
-
-    /// Once a revocation is acknowledged, every shard has it. So one shard is asked, always the same one for a user.
-    async fn read_of(&self, user: &[u8], query: Query) -> Result<Answer, Failure> {
-        let shard = self.backend.region().slots.shard(Slot::of(user));
-        Ok(self.backend.read_one(Some(shard), query).await?)
     }
 
     /// The owner of a new session.
@@ -51,7 +39,7 @@ impl Api {
         let epoch = match given.revocation_epoch {
             Some(epoch) => epoch,
             None if given.user.is_empty() => 0,
-            None => self.login_epoch(scope, &given.user).await?,
+            None => asking::epoch(&*self.backend, scope.id(), &given.user).await?,
         };
         Ok(Some(Box::new(given.at_epoch(epoch))))
     }

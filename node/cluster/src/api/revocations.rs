@@ -7,7 +7,7 @@
 use super::{Api, NamespaceScope};
 use crate::region::{
     admin::bulk::{BulkOperation, BulkOutcome, revocation_of},
-    backend::{Backend, Unavailable},
+    backend::{Backend, COUNTS_SINCE, Unavailable},
 };
 use futures::future::join_all;
 use sojourn_core::{
@@ -20,9 +20,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 /// The pause before a region that has not acknowledged a revocation is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-
-/// The format since which revocations are counted by region.
-pub(crate) const COUNTS_SINCE: u8 = 4;
 
 /// What became of a revocation.
 #[derive(Clone, Debug, PartialEq, Eq)]

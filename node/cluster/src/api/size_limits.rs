@@ -20,15 +20,11 @@ pub(crate) struct Sizes {
 impl Sizes {
     /// The fields without those that the namespace never stores. Reports them if they are large. Whether they are too
     /// large is decided where all fields of the session are known.
-    pub fn kept(&self, scope: &NamespaceScope<'_>, fields: Fields) -> Fields {
+    pub fn kept(&self, scope: &NamespaceScope<'_>, mut fields: Fields) -> Fields {
         let redact = &scope.policy().redact;
-        let is_redacted = |name: &[u8]| redact.iter().any(|redacted| redacted.as_bytes() == name);
-        let mut fields = if fields.iter().any(|(name, _)| is_redacted(name)) {
-            let kept = fields.iter().filter(|(name, _)| !is_redacted(name));
-            Fields::from_pairs(kept.map(|(name, value)| (name.into(), value.into())))
-        } else {
-            fields
-        };
+        if redact.iter().any(|name| fields.get(name.as_bytes()).is_some()) {
+            fields = fields.without(redact.iter().map(String::as_bytes));
+        }
         if let Some(value) = fields.get(b"").and_then(|value| redaction::value(scope.policy(), value)) {
             fields.insert(Box::default(), value);
         }
@@ -38,10 +34,15 @@ impl Sizes {
 
     fn report(&self, scope: &NamespaceScope<'_>, fields: &Fields) {
         let (policy, bytes) = (scope.policy(), fields.bytes());
-        if bytes <= policy.size_warn_bytes.min(policy.size_error_bytes).min(policy.size_bytes_max) || !self.may_report()
-        {
+        if bytes <= policy.size_warn_bytes.min(policy.size_error_bytes).min(policy.size_bytes_max) {
             return;
         }
+        let mut reported_at = self.reported_at.lock();
+        if reported_at.is_some_and(|at| at.elapsed() < REPORT_EVERY) {
+            return;
+        }
+        *reported_at = Some(Instant::now());
+        drop(reported_at);
         let mut largest: Vec<_> = fields
             .iter()
             .map(|(name, value)| (String::from_utf8_lossy(name).into_owned(), name.len() + value.len()))
@@ -56,14 +57,5 @@ impl Sizes {
         } else {
             tracing::warn!(namespace, bytes, ?largest, "a session is large");
         }
-    }
-
-    fn may_report(&self) -> bool {
-        let mut reported_at = self.reported_at.lock();
-        let may = reported_at.is_none_or(|at| at.elapsed() >= REPORT_EVERY);
-        if may {
-            *reported_at = Some(Instant::now());
-        }
-        may
     }
 }

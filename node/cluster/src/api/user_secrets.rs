@@ -65,7 +65,7 @@ fn derive(password: &[u8], salt: &[u8], memory_kib: u32, passes: u32) -> Option<
 }
 
 /// Compares all bytes, so that the duration does not show where the first difference is.
-fn is_same(found: &[u8], expected: &[u8]) -> bool {
+pub(super) fn is_same(found: &[u8], expected: &[u8]) -> bool {
     found.len() == expected.len() && found.iter().zip(expected).fold(0, |different, (a, b)| different | (a ^ b)) == 0
 }
 

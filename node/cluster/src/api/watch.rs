@@ -154,15 +154,6 @@ impl Watches {
         }
         is_over
     }
-
-    /// Removes a watcher.
-    fn leave(&self) {
-        let mut kept = self.kept.lock();
-        kept.watchers -= 1;
-        if kept.watchers == 0 {
-            kept.left_at = Some(Instant::now());
-        }
-    }
 }
 
 enum ListenerEvent {
@@ -177,12 +168,8 @@ impl ListenerEvent {
             Notice::Changed { key, event, shard, index, ordinal, record, created: _ } => {
                 let change = Change::of(key, *event, record);
                 let position = Position { index: *index, ordinal: *ordinal };
-                Some(Self::Change(Box::new(RecordedChange {
-                    shard: *shard,
-                    position,
-                    namespace: key.namespace(),
-                    change,
-                })))
+                let told = RecordedChange { shard: *shard, position, namespace: key.namespace(), change };
+                Some(Self::Change(Box::new(told)))
             }
             Notice::Skipped { shard } => Some(Self::Skipped(Some(*shard))),
             Notice::Published { .. } => None,
@@ -200,15 +187,12 @@ async fn listen(watches: Arc<Watches>, mut notices: Receiver<Arc<Notice>>) {
         }
         // Collect what came meanwhile, to add it under one lock.
         let mut more = Vec::new();
-        loop {
+        while more.len() < CHANGES_PER_NEWS_MAX {
             match notices.try_recv() {
                 Ok(notice) => more.extend(ListenerEvent::of(&notice)),
                 Err(TryRecvError::Lagged(_)) => more.push(ListenerEvent::Skipped(None)),
                 Err(TryRecvError::Empty) => break,
                 Err(TryRecvError::Closed) => return,
-            }
-            if more.len() >= CHANGES_PER_NEWS_MAX {
-                break;
             }
         }
         watches.keep(more);
@@ -275,7 +259,11 @@ impl Watcher {
 
 impl Drop for Watcher {
     fn drop(&mut self) {
-        self.watches.leave();
+        let mut kept = self.watches.kept.lock();
+        kept.watchers -= 1;
+        if kept.watchers == 0 {
+            kept.left_at = Some(Instant::now());
+        }
     }
 }
 

@@ -7,8 +7,9 @@ use super::{
 use futures::future::{BoxFuture, FutureExt};
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{
-    Answer, Command, Fields, Key, Kind, NamespaceId, NodeId, Outcome, Projection, Query, RegionId, ShardId, Slot,
-    SlotTable, Stamp, View,
+    Answer, Command, Fields, Key, Kind, NamespaceId, NodeId, Op, Outcome, Projection, Query, RegionId, Request,
+    ShardId, Slot, SlotTable, Stamp, View,
+    policy::Policy,
     query::Filter,
     region::{Member, RegionCommand, RegionOutcome, RegionState},
     state::Usage,
@@ -120,7 +121,7 @@ impl Topology {
 
     /// The shards that hold slots.
     pub fn holding(&self) -> BTreeSet<ShardId> {
-        self.slots().shards().chunk_by(|one, other| one == other).filter_map(|run| run.first()).copied().collect()
+        holding(self.slots())
     }
 
     /// A read of `query` from each of them.
@@ -133,6 +134,16 @@ impl Topology {
         let leader = self.shards.get(&shard)?.leader?;
         self.region.members.get(&leader)
     }
+}
+
+/// The shards that hold slots by this table.
+pub fn holding(slots: &SlotTable) -> BTreeSet<ShardId> {
+    slots.ranges().into_iter().map(|(_, _, shard)| shard).collect()
+}
+
+/// A write that no client has asked for: it has no request id yet, and goes by the default policy.
+pub fn command(key: Key, op: Op) -> Command {
+    Command { request: Request::default(), key, rules: Policy::default().rules(false), touched: None, op }
 }
 
 /// Where one shard's replicas are.
@@ -154,15 +165,21 @@ pub struct ShardPlace {
 /// How long a request waits for a leader that answers nothing at all before it fails.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The format since which [`sojourn_core::Op::CopyIn`] is logged.
+/// The format since which [`Op::CopyIn`] is logged.
 pub const COPY_IN_SINCE: u8 = 4;
 
 /// The format since which there are lists.
 pub const LISTS_SINCE: u8 = 7;
 /// The format since which [`sojourn_core::Projection::LastUse`] is understood.
 pub const LAST_USE_SINCE: u8 = 7;
-/// The format since which there are [`sojourn_core::Op::Login`] and [`sojourn_core::Query::GetCopy`].
+/// The format since which there are [`Op::Login`] and [`sojourn_core::Query::GetCopy`].
 pub const LOGIN_SINCE: u8 = 7;
+/// The format since which revocations are counted by region.
+pub(crate) const COUNTS_SINCE: u8 = 4;
+
+/// How soon a region knows a revocation that any region has which it can reach. A region that does not answer holds
+/// each comparison up for a few seconds.
+pub(crate) const SPREAD_MS_MAX: u64 = 10_000;
 
 /// A region, seen from one of its nodes. Answers for every slot by forwarding to leaders.
 pub trait Backend: Send + Sync + 'static {
@@ -279,6 +296,9 @@ pub trait Backend: Send + Sync + 'static {
 }
 
 /// The result of the only request of a call.
-fn only<T>(mut results: Vec<Result<T, Unavailable>>) -> Result<T, Unavailable> {
+///
+/// # Errors
+/// That of the request.
+pub fn only<T>(mut results: Vec<Result<T, Unavailable>>) -> Result<T, Unavailable> {
     results.pop().unwrap_or(Err(Unavailable::Loading))
 }

@@ -12,16 +12,10 @@ pub(crate) async fn run_space(node: Weak<Inner>) {
         tokio::time::sleep(LOOK_EVERY).await;
         let Some(inner) = node.upgrade() else { return };
         if inner.log.is_out_of_space() {
-            inner.make_room();
+            // Once the groups have saved their state to the engine, the log can delete the entries before it.
+            inner.system.save_soon();
+            inner.shards.all().iter().for_each(|(_, shard)| shard.group.save_soon());
             inner.log.retry_space();
         }
-    }
-}
-
-impl Inner {
-    /// Makes all groups save their state to the engine soon, so that the log can delete the entries before it.
-    fn make_room(&self) {
-        self.system.save_soon();
-        self.shards.all().iter().for_each(|(_, shard)| shard.group.save_soon());
     }
 }

@@ -2,13 +2,12 @@
 //! node's background tasks.
 
 use super::{
-    agreed_state::Agreed,
     disk_space::run_space,
     expiry::run_expiry,
     membership::{
         bootstrap::run_bootstrap,
         clocks::{Clocks, run_clocks},
-        load::{Load, run_load},
+        load::run_load,
         members::run_members,
         replicas::run_replicas,
     },
@@ -22,7 +21,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use sojourn_consensus::{
     peers::Rpc,
-    raft::{Machine, RaftServer, RunningGroup},
+    raft::{Agreed, Machine, RaftServer, RunningGroup},
     shard::Leases,
 };
 use sojourn_core::{ShardId, placement::GroupName};
@@ -57,12 +56,13 @@ impl RegionNode {
         let clock = Arc::new(SlewedClock::start(&*env.clock));
         let storage = Storage::open(&env, &options.storage)?;
         let clocks = Arc::new(Clocks::new(env.clock.clone(), clock.clone(), options.proposer.written.clone()));
-        let door = Arc::new(RpcServer { inbox: RaftServer::default(), clocks: clocks.clone(), node: Mutex::default() });
-        rpc.serve(door.clone());
+        let rpc_server =
+            Arc::new(RpcServer { inbox: RaftServer::default(), clocks: clocks.clone(), node: Mutex::default() });
+        rpc.serve(rpc_server.clone());
         let (notices, _) = broadcast::channel(NOTICES_BEHIND_MAX);
         let parts = group_parts(&env, &log, &rpc, &storage, &options, SYSTEM_GROUP);
         let agreed = Arc::new(Agreed::in_format(options.proposer.written.clone()));
-        let system = RunningGroup::start(parts, agreed, &door.inbox).await?;
+        let system = RunningGroup::start(parts, agreed, &rpc_server.inbox).await?;
         // Only once this node has compared its clock: see `Inner::let_lead`, which the shards ask, too.
         system.let_lead(false);
         let inner = Arc::new(Inner {
@@ -74,7 +74,7 @@ impl RegionNode {
             started: env.clock.boot(),
             leaders: LeaderCache::default(),
             turns: Arc::new(Turns::default()),
-            load: Load::default(),
+            load: Mutex::default(),
             changing: Mutex::default(),
             topology: Mutex::default(),
             router: OnceLock::new(),
@@ -90,7 +90,7 @@ impl RegionNode {
             collections: Arc::default(),
             stopping: AtomicBool::new(false),
             ended: watch::Sender::new(None),
-            rpc_server: door,
+            rpc_server,
             rpc,
             log,
             storage,
@@ -130,7 +130,7 @@ impl RegionNode {
     /// Completes once this node can answer.
     pub async fn until_ready(&self) {
         self.founded().await;
-        let region = self.inner.system.machine().now();
+        let region = self.inner.region();
         self.inner.shards.until_held(&self.inner.placed_here(&region)).await;
         for (_, shard) in self.inner.shards.all() {
             // A wait without a timeout fails only when the group stops.

@@ -3,7 +3,7 @@
 //! Gateways call [`backend::Backend`], operators call [`admin::Admin`]; [`RegionNode`] implements both.
 
 pub mod admin;
-pub(crate) mod agreed_state;
+pub mod asking;
 pub mod backend;
 pub(crate) mod disk_space;
 pub(crate) mod expiry;

@@ -4,13 +4,16 @@
 //! shard, in the region that talks to the old store. What it does there is up to a [`Mover`]. All other requests pass by.
 
 use super::{
-    backend::{Read, Unavailable},
+    backend::{Read, Unavailable, only},
     node::{Inner, RegionNode},
     remote::{ForwardScope, as_asked},
-    requests::{forward::scatter, leader_cache::KnownLeader, request_age::RequestAge},
-    rpc_messages,
+    requests::{
+        forward::{RETRY_AFTER_MS, scatter},
+        leader_cache::KnownLeader,
+        request_age::RequestAge,
+    },
+    rpc_messages::{self, WireResult},
 };
-use crate::world::rpc_messages::WireResult;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join, join_all};
 use sojourn_consensus::{
@@ -24,10 +27,7 @@ use sojourn_core::{
     policy::Namespace,
     region::RegionState,
 };
-use sojourn_proto::{
-    wire::{decode_in, encode_in},
-    wire_enum,
-};
+use sojourn_proto::{wire::encode_in, wire_enum};
 use sojourn_storage::env::spawn;
 use std::{
     sync::{Arc, Weak},
@@ -96,7 +96,7 @@ impl RegionNode {
 
     /// Ends a user's sessions in the other store too, if the namespace moves: a revocation reaches only this one.
     pub(crate) async fn log_out_elsewhere(self, namespace: NamespaceId, user: Box<[u8]>) -> Result<u64, Unavailable> {
-        let region = self.inner.system.machine().now();
+        let region = self.inner.region();
         let moves = |namespace: &Namespace| namespace.policy.moving.migration.is_some();
         if !region.namespaces.get(&namespace).is_some_and(moves) {
             return Ok(0);
@@ -106,55 +106,51 @@ impl RegionNode {
 
     /// Whether this node leads the shard of a session, as far as it knows.
     pub fn leads(&self, key: &Key) -> bool {
-        let shard = self.inner.system.machine().now().slots.shard(key.slot());
+        let shard = self.inner.region().slots.shard(key.slot());
         self.inner.own_lead(shard).is_some_and(|lead| lead.node == self.inner.options.node)
     }
 
     pub(crate) fn is_any_write_moving(&self, commands: &[Command]) -> bool {
-        let region = self.inner.system.machine().now();
+        let region = self.inner.region();
         commands.iter().any(|command| is_write_moving(&region, command))
     }
 
     pub(crate) fn is_any_read_moving(&self, reads: &[Read]) -> bool {
-        let region = self.inner.system.machine().now();
+        let region = self.inner.region();
         reads.iter().any(|read| migration(&region, read.query.key()).is_some())
     }
 
     /// As [`Backend::write`](super::backend::Backend::write), if sessions that move are among those that are written.
-    pub(crate) async fn write_moving(self, reach: ForwardScope, commands: Vec<Command>) -> Results<Outcome> {
-        let (node, region) = (&self, self.inner.system.machine().now());
+    pub(crate) async fn write_moving(self, scope: ForwardScope, commands: Vec<Command>) -> Results<Outcome> {
+        let (node, region) = (&self, self.inner.region());
         let moving = |commands: Vec<Command>| async move {
             let requests = commands.into_iter().map(|command| MovingRequest::Write(Box::new(command))).collect();
             let written = |answer| match answer {
                 MovingAnswer::Written(outcome) => Ok(outcome),
                 MovingAnswer::Read(_) => Err(Unavailable::Loading),
             };
-            node.serve_moving(reach, requests).await.into_iter().map(|answer| answer.and_then(written)).collect()
+            node.serve_moving(scope, requests).await.into_iter().map(|answer| answer.and_then(written)).collect()
         };
-        let others = |commands| self.write_within(reach, commands);
+        let others = |commands| self.write_within(scope, commands);
         apart(commands, |command| is_write_moving(&region, command), moving, others).await
     }
 
     /// As [`Backend::read`](super::backend::Backend::read), if sessions that move are among those that are
     /// read. From phase 4 on, Sojourn answers if it has the session.
     pub(crate) async fn read_moving(self, reads: Vec<Read>) -> Results<Answer> {
-        let (node, region) = (&self, &self.inner.system.machine().now());
+        let (node, region) = (&self, &self.inner.region());
         let is_elsewhere = |read: &Read| {
             migration(region, read.query.key()).is_some_and(|migration| migration.phase < Phase::Switched)
         };
         let here = |reads: Vec<Read>| async move {
             let mut answers = node.read_directly(reads.clone()).await;
-            let is_missing = |(read, answer): (&Read, &Result<Answer, Unavailable>)| {
-                let falls_back = migration(region, read.query.key()).is_some_and(|migration| migration.falls_back);
-                falls_back && matches!(answer, Ok(Answer::Record(None) | Answer::Seen { view: None, token: None, .. }))
+            let is_missing = |at: &usize| {
+                let falls_back =
+                    migration(region, reads[*at].query.key()).is_some_and(|migration| migration.falls_back);
+                falls_back
+                    && matches!(answers[*at], Ok(Answer::Record(None) | Answer::Seen { view: None, token: None, .. }))
             };
-            let missing: Vec<usize> = reads
-                .iter()
-                .zip(&answers)
-                .enumerate()
-                .filter(|(_, pair)| is_missing(*pair))
-                .map(|(at, _)| at)
-                .collect();
+            let missing: Vec<usize> = (0..answers.len()).filter(is_missing).collect();
             if !missing.is_empty() {
                 let again = missing.iter().map(|at| reads[*at].clone()).collect();
                 for (at, answer) in missing.into_iter().zip(node.read_at_mover(again).await) {
@@ -176,14 +172,14 @@ impl RegionNode {
     }
 
     /// Has requests served where their sessions are: in the region that talks to the old store, at the leader of the shard.
-    async fn serve_moving(&self, reach: ForwardScope, requests: Vec<MovingRequest>) -> Results<MovingAnswer> {
-        let (inner, region) = (&self.inner, &self.inner.system.machine().now());
+    async fn serve_moving(&self, scope: ForwardScope, requests: Vec<MovingRequest>) -> Results<MovingAnswer> {
+        let (inner, region) = (&self.inner, &self.inner.region());
         let away = &|request: &MovingRequest| inner.region_of(region, request).filter(|at| *at != region.region);
         let abroad = |requests: Vec<MovingRequest>| async move {
             let asked = requests.into_iter().map(|request| {
                 let at = away(&request).unwrap_or(region.region);
                 async move {
-                    match reach {
+                    match scope {
                         ForwardScope::World => inner.serve_abroad(at, request).await,
                         ForwardScope::Region => {
                             Err(Unavailable::NotActing { region: at.0, retry_after_ms: RETRY_AFTER_MS })
@@ -210,9 +206,6 @@ impl RegionNode {
     }
 }
 
-/// When callers should try again if nobody serves the old store's region.
-const RETRY_AFTER_MS: u64 = 500;
-
 impl MovingRequest {
     /// The session that decides which node serves the request. Reads are always of one session here.
     pub fn key(&self) -> Option<&Key> {
@@ -232,19 +225,13 @@ impl Inner {
     fn region_of(&self, region: &RegionState, request: &MovingRequest) -> Option<RegionId> {
         let key = request.key()?;
         let home = migration_of(region, key)?.region;
-        match self.router.get() {
-            Some(router) => Some(router.acting(home, key).unwrap_or(home)),
-            None => Some(home),
-        }
+        Some(self.router.get().and_then(|router| router.acting(home, key)).unwrap_or(home))
     }
 
     async fn serve_abroad(&self, at: RegionId, request: MovingRequest) -> Result<MovingAnswer, Unavailable> {
-        let regions = &self.router.get().ok_or(Unavailable::Loading)?.regions;
+        let regions = self.remote()?;
         match request {
-            MovingRequest::Write(command) => {
-                let written = regions.write(at, vec![*command]).await.pop();
-                written.unwrap_or(Err(Unavailable::Loading)).map(MovingAnswer::Written)
-            }
+            MovingRequest::Write(command) => only(regions.write(at, vec![*command]).await).map(MovingAnswer::Written),
             MovingRequest::Read(query) => {
                 let (Query::Get { key, projection } | Query::GetSince { key, projection, .. }) = &*query else {
                     return Ok(MovingAnswer::Read(Answer::Elsewhere(at)));
@@ -283,9 +270,7 @@ impl Inner {
         let version = self.written().now();
         let requests = encode_in(version, requests).map_err(|_| WriteError::NotYet)?;
         let parts: [&[u8]; 2] = [&rpc_messages::shard_head(shard), &requests];
-        let rpc = self.rpc.writing(version);
-        let answer = rpc.call(lead.node, Lane::Fast, rpc_messages::MOVING, &parts, ANSWER_TIMEOUT).await;
-        self.forwarded(shard, lead, version, answer)
+        self.forward((shard, lead), (rpc_messages::MOVING, version, &parts), ANSWER_TIMEOUT).await
     }
 
     async fn serve_here(
@@ -300,19 +285,14 @@ impl Inner {
     }
 
     /// Answers [`rpc_messages::MOVING`].
-    pub(crate) fn handle_moving(self: Arc<Self>, mut body: Bytes, reply: Reply) {
+    pub(crate) fn handle_moving(self: Arc<Self>, version: u8, mut body: Bytes, reply: Reply) {
         let Some(shard) = rpc_messages::take_u32(&mut body) else { return reply.refuse("a cut message") };
-        let version = reply.version().unwrap_or(self.written().now());
-        match decode_in::<Vec<MovingRequest>>(version, &body) {
-            Ok(requests) => {
-                let served = reply.served("old store");
-                drop(spawn(served.run(async move {
-                    let answers = self.serve_here(ShardId(shard), requests).await;
-                    reply.send(&[&rpc_messages::encode_answer_in(version, &answers)]);
-                })));
-            }
-            Err(error) => reply.refuse(&error.to_string()),
-        }
+        rpc_messages::take(version, &body, reply, |requests, reply| {
+            drop(spawn(reply.served("old store").run(async move {
+                let answers = self.serve_here(ShardId(shard), requests).await;
+                reply.send(&[&rpc_messages::encode_answer_in(version, &answers)]);
+            })));
+        });
     }
 
     /// Answers [`rpc_messages::MOVER`].

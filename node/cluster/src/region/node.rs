@@ -3,13 +3,12 @@
 
 use super::{
     admin::{activity::ActivityCounter, status::NodeStatus},
-    agreed_state::Agreed,
-    backend::Topology,
+    backend::{Topology, Unavailable},
     failover::{control_group::ControlPlane, led_shards::CollectionCounts},
     membership::{clocks::Clocks, load::Load},
     moving::Mover,
     relocation::follow_user::Departures,
-    remote::SessionRouter,
+    remote::{RemoteRegions, SessionRouter},
     requests::{backpressure::Backpressure, leader_cache::LeaderCache, request_ids::RequestIds, turns::Turns},
     rpc_server::RpcServer,
     shards::Shards,
@@ -18,12 +17,12 @@ use crate::edge::{KeyRing, resealing::Resealing};
 use parking_lot::Mutex;
 use sojourn_consensus::{
     peers::Rpc,
-    raft::{GroupOptions, GroupParts, RunningGroup},
+    raft::{Agreed, GroupOptions, GroupParts, RunningGroup},
     shard::{Intervals, Leases, Notice, ProposerOptions, Sessions, WriteError},
 };
 use sojourn_core::{
     NodeId, RegionId, ShardId, Stamp,
-    control::Founding,
+    control::{ControlState, Founding},
     minted_ids::MintKey,
     placement::GroupName,
     policy::touch_interval_ms,
@@ -66,6 +65,11 @@ pub(crate) fn control_group(founding: Founding) -> GroupId {
 /// The founding to which a Raft group belongs; `None` if it is not the control group.
 pub(crate) fn founding_of(group: GroupId) -> Option<Founding> {
     Founding::new(CONTROL_GROUP - group)
+}
+
+/// The shard that a group is for; `None` for the system group.
+pub(crate) fn shard_of(group: GroupName) -> Option<ShardId> {
+    if let GroupName::Shard(shard) = group { Some(shard) } else { None }
 }
 
 /// How a node takes part in its region.
@@ -142,7 +146,7 @@ pub(crate) struct Inner {
     pub log: Log,
     pub storage: Storage,
     pub options: NodeOptions,
-    pub system: Arc<RunningGroup<Agreed>>,
+    pub system: Arc<RunningGroup<Agreed<RegionState>>>,
     pub shards: Shards,
     pub rpc_server: Arc<RpcServer>,
     /// When this node started, on the boot clock.
@@ -156,7 +160,7 @@ pub(crate) struct Inner {
     /// Who may change a session next of those who have to read it first, in the shards that this node leads.
     pub turns: Arc<Turns>,
     /// How busy this node is, and what it last advised about the number of nodes.
-    pub load: Load,
+    pub load: Mutex<Load>,
     /// Groups in which this node is carrying out a membership change.
     pub changing: Mutex<BTreeSet<GroupName>>,
     /// The last [`Topology`] that was handed out, and when it was made, on the boot clock.
@@ -223,12 +227,9 @@ pub(crate) fn group_parts(
     options: &NodeOptions,
     group: GroupId,
 ) -> GroupParts {
-    let news_delay = match group {
-        // Other nodes act on the state of these groups, so they should learn of a commit soon.
-        SYSTEM_GROUP => options.group.commit_news_delay,
-        control if founding_of(control).is_some() => options.group.commit_news_delay,
-        _shard => SHARD_COMMIT_NEWS_DELAY,
-    };
+    let is_shard = group != SYSTEM_GROUP && founding_of(group).is_none();
+    // Other nodes act on the state of the other groups, so they should learn of a commit soon.
+    let news_delay = if is_shard { SHARD_COMMIT_NEWS_DELAY } else { options.group.commit_news_delay };
     GroupParts {
         node: options.node,
         group,
@@ -252,11 +253,21 @@ impl Inner {
         self.clock.read_ms(&*self.env.clock)
     }
 
+    /// The region's agreed state as this node has applied it, which may be from before the founding.
+    pub fn region(&self) -> Arc<RegionState> {
+        self.system.machine().now()
+    }
+
+    /// The control group's state, if this node knows one.
+    pub fn world(&self) -> Option<Arc<ControlState>> {
+        self.router.get()?.world.borrow().clone()
+    }
+
     /// The region's agreed state, which says which shard serves which slot. `None` until this node has applied the
     /// founding of the region: by an older slot table it would send writes to shards where nobody looks for them
     /// later. Also `None` while the node cannot reach the other regions, if there are any.
     pub fn agreed(&self) -> Option<Arc<RegionState>> {
-        Some(self.system.machine().now()).filter(|region| region.world != 0 && self.router().is_ok())
+        Some(self.region()).filter(|region| region.world != 0 && self.router().is_ok())
     }
 
     /// The router for sessions of other regions; `None` if there are no other regions.
@@ -268,6 +279,14 @@ impl Inner {
             None if self.options.has_neighbours => Err(WriteError::NotLeader),
             router => Ok(router),
         }
+    }
+
+    /// The other regions, for requests that are meant for one of them.
+    ///
+    /// # Errors
+    /// This node cannot reach any.
+    pub fn remote(&self) -> Result<&dyn RemoteRegions, Unavailable> {
+        Ok(&*self.router.get().ok_or(Unavailable::Loading)?.regions)
     }
 
     /// What it takes to start the replica of a group on this node.
@@ -289,16 +308,12 @@ impl Inner {
     /// The shards of which this node should hold a replica, by the region's placement.
     pub fn placed_here(&self, region: &RegionState) -> BTreeSet<ShardId> {
         let placed = region.placement.iter().filter(|(_, voters)| voters.contains(&self.options.node));
-        let shards = placed.filter_map(|(group, _)| match group {
-            GroupName::System => None,
-            GroupName::Shard(shard) => Some(*shard),
-        });
-        shards.collect()
+        placed.filter_map(|(group, _)| shard_of(*group)).collect()
     }
 
     /// See [`RegionNode::is_ready`]; `false` while the node stops.
     pub fn is_ready(&self) -> bool {
-        let region = self.system.machine().now();
+        let region = self.region();
         let led = |shard: &ShardId| self.shards.get(*shard).is_some_and(|shard| shard.group.leader().is_some());
         // Who is ready is given shards to lead, and would refuse their requests without a lease.
         let may_answer = self.router().is_ok() && !self.leases.is_first_awaited();

@@ -1,9 +1,13 @@
 //! The calls between nodes of a region, except for Raft's own, and their wire format.
 
+use super::backend::Unavailable;
 use bytes::{Buf, Bytes};
-use sojourn_consensus::shard::WriteError;
-use sojourn_core::{RegionId, ShardId};
-use sojourn_proto::wire::{FORMAT_VERSION, Wire, WireError, Writer, decode_all, decode_in, encode};
+use sojourn_consensus::{peers::Reply, shard::WriteError};
+use sojourn_core::ShardId;
+use sojourn_proto::{
+    wire::{FORMAT_VERSION, Reader, Wire, WireError, Writer, decode_all, decode_in, encode},
+    wire_enum,
+};
 
 /// A batch of writes for a shard that the called node leads.
 pub const WRITE: u8 = 10;
@@ -64,6 +68,14 @@ pub const TURN_ENDS: u8 = 32;
 /// How the refusal of a call ends that a node does not know, in all builds.
 pub const UNKNOWN_CALL: &str = "is unknown to this version";
 
+/// Decodes a message and hands it to `handle`, or refuses it if it cannot be decoded.
+pub(crate) fn take<T: Wire>(version: u8, body: &[u8], reply: Reply, handle: impl FnOnce(T, Reply)) {
+    match decode_in(version, body) {
+        Ok(message) => handle(message, reply),
+        Err(error) => reply.refuse(&error.to_string()),
+    }
+}
+
 /// The first bytes of a forwarded call: the number of the shard.
 pub fn shard_head(shard: ShardId) -> [u8; 4] {
     shard.0.to_le_bytes()
@@ -122,17 +134,11 @@ pub fn encode_answer_in<T: Wire>(version: u8, answer: &Result<T, WriteError>) ->
         Err(WriteError::Overloaded) => OVERLOADED,
         Err(WriteError::Stopped) => STOPPED,
         Err(WriteError::NotYet) => NOT_YET,
-        Err(WriteError::HomeAway(region)) => return encode_region(HOME_AWAY, region),
-        Err(WriteError::NotActing(region)) => return encode_region(NOT_ACTING, region),
-        Err(WriteError::NotCopied { reached }) => {
-            return [&[NOT_COPIED][..], &encode(reached)].concat();
-        }
+        Err(WriteError::HomeAway(region)) => return encode(&(HOME_AWAY, *region)),
+        Err(WriteError::NotActing(region)) => return encode(&(NOT_ACTING, *region)),
+        Err(WriteError::NotCopied { reached }) => return encode(&(NOT_COPIED, *reached)),
     };
     vec![status]
-}
-
-fn encode_region(status: u8, region: &RegionId) -> Vec<u8> {
-    [&[status][..], &encode(region)].concat()
 }
 
 /// Reads back what [`encode_answer`] wrote.
@@ -166,9 +172,39 @@ pub fn decode_answer_in<T: Wire>(version: u8, bytes: &[u8]) -> Result<Result<T, 
 /// A published message: namespace, channel, message.
 pub type Published = (sojourn_core::NamespaceId, (Box<[u8]>, Box<[u8]>));
 
-/// The bytes of a published message.
-pub fn encode_published(published: &Published) -> Vec<u8> {
-    encode(published)
+wire_enum!(Unavailable {
+    0 => NoLeader { shard, retry_after_ms },
+    1 => HomeAway { region, retry_after_ms },
+    2 => DiskFull,
+    3 => Overloaded { requests_max },
+    4 => Loading,
+    5 => Refused[reason],
+    6 => NotCopied { reached, retry_after_ms },
+    7 => NotActing { region, retry_after_ms },
+    8 => Undecided[why],
+    9 => OldStore { reason, retry_after_ms },
+});
+
+/// The result of a call between regions.
+#[derive(Clone, Debug, PartialEq)]
+pub struct WireResult<T>(pub Result<T, Unavailable>);
+
+impl<T: Wire> Wire for WireResult<T> {
+    fn put(&self, out: &mut Writer) {
+        match &self.0 {
+            Ok(value) => {
+                out.push(1);
+                value.put(out);
+            }
+            Err(error) => {
+                out.push(0);
+                error.put(out);
+            }
+        }
+    }
+    fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
+        Ok(Self(if bool::take(input)? { Ok(T::take(input)?) } else { Err(Unavailable::take(input)?) }))
+    }
 }
 
 #[cfg(test)]

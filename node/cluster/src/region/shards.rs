@@ -90,6 +90,20 @@ impl Shards {
         self.held.borrow().iter().map(|(id, shard)| (*id, shard.clone())).collect()
     }
 
+    /// Those that this node leads now.
+    pub fn led(&self) -> Vec<(ShardId, Arc<Shard>)> {
+        self.all().into_iter().filter(|(_, shard)| shard.leads()).collect()
+    }
+
+    /// A shard that this node leads, once it has applied everything that was acknowledged before the call.
+    ///
+    /// # Errors
+    /// This node does not lead the shard.
+    pub async fn confirmed(&self, shard: ShardId) -> Result<Arc<Shard>, WriteError> {
+        let held = self.get(shard).ok_or(WriteError::NotLeader)?;
+        if held.reads.confirm().await { Ok(held) } else { Err(WriteError::NotLeader) }
+    }
+
     /// Completes when this node holds all of `shards`.
     pub async fn until_held(&self, shards: &BTreeSet<ShardId>) {
         let mut held = self.held.subscribe();

@@ -1,9 +1,6 @@
 //! The nodes of the other regions and the leaders of their shards.
 
-use super::{
-    Neighbour,
-    routing::home_choice::{Region, Regions},
-};
+use super::routing::home_choice::{Region, Regions};
 use crate::region::membership::join::{JoinAnswer, JoinQuestion, RegionLocation};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -20,6 +17,15 @@ use std::{
     time::Duration,
 };
 use tokio::time::Instant;
+
+/// Another region, as configured.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Neighbour {
+    /// Its name.
+    pub name: String,
+    /// Peer addresses of some of its nodes. They are asked for the addresses of the others.
+    pub entrances: Vec<String>,
+}
 
 /// What a node knows of the other regions.
 pub struct RegionDirectory {
@@ -44,9 +50,7 @@ pub struct RegionDirectory {
 impl RegionDirectory {
     pub(crate) fn new(own: Region, neighbours: BTreeMap<RegionId, Neighbour>, roster: Arc<RemoteRoster>) -> Self {
         let regions = Mutex::new(regions(&own, &neighbours, &BTreeMap::new(), &BTreeSet::new()));
-        let (known, heard, closed, complaints) =
-            (Mutex::default(), Mutex::default(), Mutex::default(), Mutex::default());
-        let (agreed, unanswered) = (Mutex::default(), Mutex::default());
+        let (known, heard, unanswered, closed, agreed, complaints) = Default::default();
         Self { own, neighbours, roster, known, regions, heard, unanswered, closed, agreed, complaints }
     }
 
@@ -109,6 +113,11 @@ impl RegionDirectory {
         Some(RemoteRoster::number(region, self.location(region)?.voter?))
     }
 
+    /// The same for all other regions.
+    pub(crate) fn voters(&self) -> Vec<NodeId> {
+        self.neighbours.keys().filter_map(|region| self.voter(*region)).collect()
+    }
+
     /// The numbers of a region's nodes. The leader of the shard that holds `slot` comes first.
     pub(crate) fn nodes_for(&self, region: RegionId, slot: Slot) -> Vec<NodeId> {
         let Some(known) = self.location(region) else { return Vec::new() };
@@ -129,7 +138,7 @@ impl RegionDirectory {
             let Ok(bytes) = enquiry.ask(address.clone(), question.clone()).await else { continue };
             match decode_all(&bytes) {
                 Ok(JoinAnswer::Whereabouts(told)) => {
-                    if self.believe(region, address, *told, ours) {
+                    if self.believe(region, address, told, ours) {
                         return true;
                     }
                 }
@@ -200,11 +209,8 @@ impl RegionDirectory {
     /// The numbers of all known nodes of other regions.
     pub(crate) fn nodes(&self) -> BTreeSet<NodeId> {
         let known = self.known.lock();
-        let nodes = |(region, known): (&RegionId, &Arc<RegionLocation>)| {
-            let region = *region;
-            known.nodes.keys().map(move |node| RemoteRoster::number(region, *node)).collect::<Vec<_>>()
-        };
-        known.iter().flat_map(nodes).collect()
+        let nodes = known.iter().flat_map(|(region, known)| known.nodes.keys().map(move |node| (*region, *node)));
+        nodes.map(|(region, node)| RemoteRoster::number(region, node)).collect()
     }
 
     /// Takes over a new state of the control group, and notes which regions take no new sessions.

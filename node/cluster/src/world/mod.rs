@@ -22,8 +22,9 @@ pub mod rpc_messages;
 pub(crate) mod rpc_server;
 pub mod streams;
 pub(crate) mod tombstone_collection;
+pub(crate) mod undone;
 
-pub use directory::RegionDirectory;
+pub use directory::{Neighbour, RegionDirectory};
 pub use streams::sender::StreamBounds;
 
 use crate::region::{RegionNode, membership::join::NotJoinedYet};
@@ -50,15 +51,6 @@ use streams::{
     sender::StreamSender,
 };
 use tombstone_collection::TombstoneCollector;
-
-/// Another region, as configured.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Neighbour {
-    /// Its name.
-    pub name: String,
-    /// Peer addresses of some of its nodes. They are asked for the addresses of the others.
-    pub entrances: Vec<String>,
-}
 
 /// The connection to other regions, before this node knows its own identity.
 pub struct WorldConnector {
@@ -164,63 +156,59 @@ impl Receiver for Counted {
 /// Connects `node` to the other regions as soon as it knows that its own region was founded. The tasks that this
 /// starts run until `directory` is dropped.
 pub fn join(
-    gate: WorldConnector,
+    connector: WorldConnector,
     node: RegionNode,
     directory: Arc<RegionDirectory>,
     control: Control,
     enquiry: Arc<dyn Enquiry>,
 ) -> BoxFuture<'static, ()> {
     // Boxed, so that it is compiled in this crate and not where it is awaited.
-    Box::pin(join_world(gate, node, directory, control, enquiry))
-}
-
-async fn join_world(
-    gate: WorldConnector,
-    node: RegionNode,
-    directory: Arc<RegionDirectory>,
-    control: Control,
-    enquiry: Arc<dyn Enquiry>,
-) {
-    let WorldConnector { neighbours: _, roster, rpc, receiver: _, bounds, compare_every, sweep_every } = gate;
-    let world = node.founded().await;
-    let (region, region_name, number) = node.identity();
-    roster.introduce(RemoteIdentity { world, region: region.0, region_name, node: number.0 });
-    let followers = Arc::new(Followers::default());
-    let sources = StreamSender::new(node.clone(), rpc.clone(), bounds);
-    let contacts = Contacts { node: node.clone(), directory: Arc::downgrade(&directory), enquiry, rpc: rpc.clone() };
-    let (remote_control, told) = (control.remote_control(), followers.clone());
-    rpc.serve(Arc::new(RpcServer::new(node.clone(), sources, told, remote_control, contacts.clone())));
-    let serving = Serving(rpc.clone());
-    node.connect_regions(
-        Arc::new(RemoteClient::new(rpc.clone(), directory.clone(), node.env().clone(), node.written().clone())),
-        control.watch(),
-    );
-    control.start(world).await;
-    let agreement: Arc<dyn Agreement> = Arc::new(control);
-    failover::start(&node, &directory, &rpc, &agreement);
-    let env = node.env().clone();
-    let (known, calls) = (Arc::downgrade(&directory), rpc.clone());
-    let caretaker = TombstoneCollector {
-        node: node.clone(),
-        directory: known,
-        rpc: calls,
-        agreement: agreement.clone(),
-        every: sweep_every,
-    };
-    env.spawn("world-tombs", caretaker.run());
-    let others = directory.others();
-    let directory = Arc::downgrade(&directory);
-    let known = directory.clone();
-    env.spawn("world-revocations", run_revocations(node.clone(), move || known.strong_count() > 0));
-    env.spawn("world-namespaces", run_namespaces(node.clone(), directory.clone(), agreement));
-    for region in others {
-        env.spawn("world-contact", contacts.clone().keep(region));
-    }
-    let (streams, how) = ((rpc, followers), (bounds, compare_every));
-    env.spawn("world-followers", async move {
-        run_followers(node, directory, streams, how).await;
-        drop(serving);
-    });
+    Box::pin(async move {
+        let WorldConnector { neighbours: _, roster, rpc, receiver: _, bounds, compare_every, sweep_every } = connector;
+        let world = node.founded().await;
+        let (region, region_name, number) = node.identity();
+        roster.introduce(RemoteIdentity { world, region: region.0, region_name, node: number.0 });
+        let followers = Arc::new(Followers::default());
+        let sources = StreamSender::new(node.clone(), rpc.clone(), bounds);
+        let contacts =
+            Contacts { node: node.clone(), directory: Arc::downgrade(&directory), enquiry, rpc: rpc.clone() };
+        rpc.serve(Arc::new(RpcServer {
+            node: node.clone(),
+            sources,
+            followers: followers.clone(),
+            control: control.remote_control(),
+            contacts: contacts.clone(),
+        }));
+        let serving = Serving(rpc.clone());
+        node.connect_regions(
+            Arc::new(RemoteClient::new(rpc.clone(), directory.clone(), node.env().clone(), node.written().clone())),
+            control.watch(),
+        );
+        control.start(world).await;
+        let agreement: Arc<dyn Agreement> = Arc::new(control);
+        failover::start(&node, &directory, &rpc, &agreement);
+        let env = node.env().clone();
+        let (others, directory) = (directory.others(), Arc::downgrade(&directory));
+        let collector = TombstoneCollector {
+            node: node.clone(),
+            directory: directory.clone(),
+            rpc: rpc.clone(),
+            agreement: agreement.clone(),
+            every: sweep_every,
+        };
+        env.spawn("world-tombs", collector.run());
+        let known = directory.clone();
+        env.spawn("world-revocations", run_revocations(node.clone(), move || known.strong_count() > 0));
+        env.spawn("world-namespaces", run_namespaces(node.clone(), directory.clone(), agreement));
+        for region in others {
+            env.spawn("world-contact", contacts.clone().keep(region));
+        }
+        let (streams, how) = ((rpc, followers), (bounds, compare_every));
+        env.spawn("world-followers", async move {
+            run_followers(node, directory, streams, how).await;
+            drop(serving);
+        });
+    })
 }
 
 /// Ends the service for other regions when it is dropped. The service has the node, and the node has the connections that lead to

@@ -8,15 +8,8 @@
 //! then use one state, a region that is cut off continues with what it has, and namespaces from before the region
 //! joined have a place.
 
-use super::{
-    RegionDirectory,
-    control::{Agreement, NotAgreed},
-};
-use crate::region::{
-    RegionNode,
-    admin::bulk::BulkOperation,
-    backend::{Backend, Unavailable},
-};
+use super::{control::Agreement, directory::RegionDirectory, undone::Undone};
+use crate::region::{RegionNode, admin::bulk::BulkOperation, backend::Backend};
 use sojourn_core::{
     NamespaceId, Op,
     control::ControlState,
@@ -34,15 +27,6 @@ use tokio::time::timeout;
 /// How often a node checks whether it has become the leader that does this, when no new control state wakes it.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// Why a step is postponed to the next round.
-#[derive(Debug, thiserror::Error)]
-enum Undone {
-    #[error(transparent)]
-    NotAgreed(#[from] NotAgreed),
-    #[error(transparent)]
-    Unavailable(#[from] Unavailable),
-}
-
 /// Runs a round whenever this node leads its region's system group and something has changed, until `directory` is
 /// dropped.
 pub(crate) async fn run_namespaces(node: RegionNode, directory: Weak<RegionDirectory>, agreement: Arc<dyn Agreement>) {
@@ -52,10 +36,7 @@ pub(crate) async fn run_namespaces(node: RegionNode, directory: Weak<RegionDirec
     while directory.strong_count() > 0 {
         let (known, region) = (world.borrow_and_update().clone(), node.region());
         let is_done = |known: &Arc<ControlState>| {
-            let same = |(then, of): &(Arc<RegionState>, Arc<ControlState>)| {
-                Arc::ptr_eq(then, &region) && Arc::ptr_eq(of, known)
-            };
-            done.as_ref().is_some_and(same)
+            done.as_ref().is_some_and(|(then, of)| Arc::ptr_eq(then, &region) && Arc::ptr_eq(of, known))
         };
         match known.filter(|_| node.is_coordinator()) {
             Some(known) if !is_done(&known) => {

@@ -15,12 +15,12 @@ use crate::{
             upgrade::RegionFormats,
         },
         backend::{REQUEST_TIMEOUT, Unavailable},
-        remote::RemoteRegions,
+        remote::{Asked, RemoteRegions},
         requests::request_age::RequestAge,
     },
 };
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt};
 use parking_lot::Mutex;
 use sojourn_consensus::peers::{CallError, Lane, Rpc};
 use sojourn_core::{
@@ -71,9 +71,20 @@ impl RemoteClient {
         Self { rpc, directory, silence: Arc::default(), env, written }
     }
 
+    /// Asks something that any node of a region can answer.
+    fn ask_any<T: Wire + Send + 'static>(&self, region: RegionId, call: u8, body: Vec<u8>) -> Asked<T> {
+        let client = self.clone();
+        Box::pin(async move { client.ask((region, Slot::default()), (call, client.written.now(), &body)).await })
+    }
+
+    /// The same, where the answer may be an error.
+    fn try_any<T: Wire + Send + 'static>(&self, region: RegionId, call: u8, body: Vec<u8>) -> Asked<T> {
+        Box::pin(self.ask_any::<WireResult<T>>(region, call, body).map(|told| told?.0))
+    }
+
     /// Like [`RemoteClient::ask`], but fails at once while the region is known to be silent.
     async fn ask_soon<T: Wire>(&self, at: (RegionId, Slot), question: (u8, u8, &[u8])) -> Result<T, Unavailable> {
-        if self.silence.should_call(at.0, Instant::now()) { self.ask(at, question).await } else { Err(away(at.0)) }
+        if self.silence.admit(at.0, Instant::now()) { self.ask(at, question).await } else { Err(away(at.0)) }
     }
 
     /// Asks the nodes of a region one after the other, the leader for the slot first, until one answers or
@@ -126,12 +137,12 @@ fn away(region: RegionId) -> Unavailable {
 
 impl RemoteRegions for RemoteClient {
     fn write(&self, home: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>> {
-        let homes = self.clone();
+        let client = self.clone();
         Box::pin(async move {
             let Some(slot) = commands.first().map(|command| command.key.slot()) else { return Vec::new() };
-            let (version, count) = (homes.written.now(), commands.len());
+            let (version, count) = (client.written.now(), commands.len());
             let told: Result<Vec<WireResult<Outcome>>, _> = match encode_in(version, &commands) {
-                Ok(body) => homes.ask_soon((home, slot), (rpc_messages::WRITE, version, &body)).await,
+                Ok(body) => client.ask_soon((home, slot), (rpc_messages::WRITE, version, &body)).await,
                 Err(error) => Err(Unavailable::Refused(error.to_string())),
             };
             match told {
@@ -142,116 +153,66 @@ impl RemoteRegions for RemoteClient {
         })
     }
 
-    fn read(
-        &self,
-        home: RegionId,
-        key: Key,
-        projection: Projection,
-    ) -> BoxFuture<'static, Result<Answer, Unavailable>> {
-        let homes = self.clone();
+    fn read(&self, home: RegionId, key: Key, projection: Projection) -> Asked<Answer> {
+        let client = self.clone();
         Box::pin(async move {
-            let (slot, version, body) = (key.slot(), homes.written.now(), encode(&(key, projection)));
-            let WireResult(answer) = homes.ask_soon((home, slot), (rpc_messages::READ, version, &body)).await?;
+            let (slot, version, body) = (key.slot(), client.written.now(), encode(&(key, projection)));
+            let WireResult(answer) = client.ask_soon((home, slot), (rpc_messages::READ, version, &body)).await?;
             answer
         })
     }
 
-    fn run_bulk(&self, region: RegionId, sweep: BulkOperation) -> BoxFuture<'static, Result<BulkOutcome, Unavailable>> {
-        let homes = self.clone();
+    fn run_bulk(&self, region: RegionId, operation: BulkOperation) -> Asked<BulkOutcome> {
+        let client = self.clone();
         Box::pin(async move {
             // Any node can run it.
-            let version = homes.written.now();
-            let body = encode_in(version, &sweep).map_err(|error| Unavailable::Refused(error.to_string()))?;
-            let WireResult(swept) = homes.ask((region, Slot::default()), (rpc_messages::SWEEP, version, &body)).await?;
-            swept
+            let version = client.written.now();
+            let body = encode_in(version, &operation).map_err(|error| Unavailable::Refused(error.to_string()))?;
+            let WireResult(done) = client.ask((region, Slot::default()), (rpc_messages::SWEEP, version, &body)).await?;
+            done
         })
     }
 
     fn settled(&self, region: RegionId, origins: Vec<u64>) -> BoxFuture<'static, Vec<(u64, u64)>> {
-        let homes = self.clone();
-        Box::pin(async move {
-            // Any node can answer: it asks the others of its region.
-            let told = homes
-                .ask((region, Slot::default()), (rpc_messages::SETTLED, homes.written.now(), &encode(&origins)))
-                .await;
-            told.unwrap_or_default()
-        })
+        Box::pin(
+            self.ask_any::<Vec<(u64, u64)>>(region, rpc_messages::SETTLED, encode(&origins))
+                .map(Result::unwrap_or_default),
+        )
     }
 
-    fn revocations(
-        &self,
-        region: RegionId,
-        of: RevocationsOf,
-    ) -> BoxFuture<'static, Result<Vec<RevocationPage>, Unavailable>> {
-        let homes = self.clone();
-        Box::pin(async move {
-            // Any node can answer.
-            let WireResult(known) = homes
-                .ask((region, Slot::default()), (rpc_messages::REVOCATIONS, homes.written.now(), &encode(&of)))
-                .await?;
-            known
-        })
+    fn revocations(&self, region: RegionId, of: RevocationsOf) -> Asked<Vec<RevocationPage>> {
+        self.try_any(region, rpc_messages::REVOCATIONS, encode(&of))
     }
 
-    fn formats(&self, region: RegionId) -> BoxFuture<'static, Result<RegionFormats, Unavailable>> {
-        let homes = self.clone();
-        Box::pin(async move {
-            // Any node can answer.
-            let question = (rpc_messages::FORMATS, homes.written.now(), &[][..]);
-            let answer: Result<WireResult<RegionFormats>, _> = homes.ask((region, Slot::default()), question).await;
-            answer?.0
-        })
+    fn formats(&self, region: RegionId) -> Asked<RegionFormats> {
+        self.try_any(region, rpc_messages::FORMATS, Vec::new())
     }
 
-    fn adopt_format(&self, region: RegionId, version: u64) -> BoxFuture<'static, Result<(), Unavailable>> {
-        let homes = self.clone();
-        Box::pin(async move {
-            let question = (rpc_messages::ADOPT_FORMAT, homes.written.now(), &encode(&version)[..]);
-            let answer: Result<WireResult<bool>, _> = homes.ask((region, Slot::default()), question).await;
-            answer?.0.map(drop)
-        })
+    fn adopt_format(&self, region: RegionId, version: u64) -> Asked<()> {
+        Box::pin(self.try_any::<bool>(region, rpc_messages::ADOPT_FORMAT, encode(&version)).map(|told| told.map(drop)))
     }
 
-    fn sealing_keys(&self, region: RegionId) -> BoxFuture<'static, Result<Vec<KeyMark>, Unavailable>> {
-        let homes = self.clone();
-        Box::pin(async move {
-            // Any node can answer.
-            let question = (rpc_messages::SEALING_KEYS, homes.written.now(), &[][..]);
-            let answer: Result<WireResult<Vec<KeyMark>>, _> = homes.ask((region, Slot::default()), question).await;
-            answer?.0
-        })
+    fn sealing_keys(&self, region: RegionId) -> Asked<Vec<KeyMark>> {
+        self.try_any(region, rpc_messages::SEALING_KEYS, Vec::new())
     }
 
-    fn mint_keys(&self, region: RegionId) -> BoxFuture<'static, Result<Vec<u64>, Unavailable>> {
-        let homes = self.clone();
-        Box::pin(async move {
-            // Any node can answer.
-            homes.ask((region, Slot::default()), (rpc_messages::MINT_KEYS, homes.written.now(), &[][..])).await
-        })
+    fn mint_keys(&self, region: RegionId) -> Asked<Vec<u64>> {
+        self.ask_any(region, rpc_messages::MINT_KEYS, Vec::new())
     }
 
-    fn trace(&self, region: RegionId, key: Key) -> BoxFuture<'static, Result<RegionTrace, Unavailable>> {
-        let homes = self.clone();
-        Box::pin(async move {
-            let version = homes.written.now();
-            if version < TRACE_FORMAT_MIN {
-                return Err(Unavailable::Refused(
-                    "other regions can be asked after `sojourn cluster upgrade finalize`".to_owned(),
-                ));
-            }
-            // Any node can answer.
-            let question = (rpc_messages::SESSION_TRACE, version, &encode(&key)[..]);
-            let answer: Result<WireResult<RegionTrace>, _> = homes.ask((region, Slot::default()), question).await;
-            answer?.0
-        })
+    fn trace(&self, region: RegionId, key: Key) -> Asked<RegionTrace> {
+        if self.written.now() < TRACE_FORMAT_MIN {
+            let reason = "other regions can be asked after `sojourn cluster upgrade finalize`";
+            return Box::pin(std::future::ready(Err(Unavailable::Refused(reason.to_owned()))));
+        }
+        self.try_any(region, rpc_messages::SESSION_TRACE, encode(&key))
     }
 
-    fn activity(&self, region: RegionId) -> BoxFuture<'static, Result<RegionActivity, Unavailable>> {
-        let homes = self.clone();
+    fn activity(&self, region: RegionId) -> Asked<RegionActivity> {
+        let client = self.clone();
         Box::pin(async move {
             // Any node can answer. Nobody waits for this, so a region that is known to be silent is left alone.
-            let question = (rpc_messages::ACTIVITY, homes.written.now(), &[][..]);
-            homes.ask_soon((region, Slot::default()), question).await
+            client.ask_soon((region, Slot::default()), (rpc_messages::ACTIVITY, client.written.now(), &[])).await
         })
     }
 
@@ -280,8 +241,8 @@ struct RegionHealth {
 }
 
 impl SilentRegions {
-    /// Whether a request that comes at `now` should call the region and wait, instead of failing at once.
-    fn should_call(&self, region: RegionId, now: Instant) -> bool {
+    /// Lets a request that comes at `now` call the region and wait, or not. Returns whether it may.
+    fn admit(&self, region: RegionId, now: Instant) -> bool {
         match self.0.lock().get_mut(&region).and_then(|heard| heard.awaited.as_mut()) {
             Some(awaited) if now.duration_since(*awaited) < FIND_OUT_EVERY => false,
             Some(awaited) => {
@@ -323,15 +284,15 @@ mod tests {
     fn who_comes_while_a_region_answers_nobody_is_told_at_once_but_for_one_now_and_then() {
         let (silence, zero) = (SilentRegions::default(), Instant::now());
         let at = |ms: u64| zero + Duration::from_millis(ms);
-        assert!(silence.should_call(EU, at(0)));
+        assert!(silence.admit(EU, at(0)));
         silence.note(EU, at(0), at(2_000));
-        assert!(!silence.should_call(EU, at(2_100)));
-        assert!(silence.should_call(RegionId(2), at(2_100)), "another region");
-        assert!(silence.should_call(EU, at(3_000)), "one finds out");
-        assert!(!silence.should_call(EU, at(3_001)), "the next does not");
+        assert!(!silence.admit(EU, at(2_100)));
+        assert!(silence.admit(RegionId(2), at(2_100)), "another region");
+        assert!(silence.admit(EU, at(3_000)), "one finds out");
+        assert!(!silence.admit(EU, at(3_001)), "the next does not");
         silence.end(EU, at(3_200));
-        assert!(silence.should_call(EU, at(3_201)) && silence.should_call(EU, at(3_202)));
+        assert!(silence.admit(EU, at(3_201)) && silence.admit(EU, at(3_202)));
         silence.note(EU, at(2_500), at(4_500));
-        assert!(silence.should_call(EU, at(4_501)), "it has answered somebody since");
+        assert!(silence.admit(EU, at(4_501)), "it has answered somebody since");
     }
 }

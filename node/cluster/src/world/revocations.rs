@@ -9,11 +9,9 @@
 //! The same comparison shows what all regions know, and so what may be forgotten: see
 //! [`sojourn_core::state::revocations`].
 
-use super::failover::command;
-use crate::api::revocations::COUNTS_SINCE;
 use crate::region::{
-    RegionNode,
-    backend::{Backend, Read, Unavailable},
+    RegionNode, asking,
+    backend::{Backend, COUNTS_SINCE, Unavailable, command},
     remote::ForwardScope,
 };
 use futures::{
@@ -21,7 +19,7 @@ use futures::{
     stream::{FuturesUnordered, StreamExt},
 };
 use sojourn_core::{
-    Answer, NamespaceId, Op, Query, RegionId, ShardId,
+    NamespaceId, Op, RegionId, ShardId,
     query::{RevocationPage, RevocationsOf},
     state::{ENDED_PER_APPLY_MAX, UserRevocation, revocations::lacking},
 };
@@ -30,10 +28,6 @@ use tokio::time::{sleep, timeout};
 
 /// The pause between two comparisons.
 const EVERY: Duration = Duration::from_secs(2);
-
-/// How soon a region knows a revocation that any region has which it can reach. A region that does not answer holds
-/// each comparison up for a few seconds.
-pub(crate) const SPREAD_MS_MAX: u64 = 10_000;
 
 /// How long a region without a lease tries to learn of revocations before it asks for one.
 const CATCH_UP_MAX: Duration = Duration::from_secs(3);
@@ -74,7 +68,7 @@ pub async fn run_revocations(node: RegionNode, is_wanted: impl Fn() -> bool) {
 pub(crate) async fn catch_up(node: &RegionNode) {
     let asked = async {
         let first = node.shard_keys(NamespaceId(0)).into_keys().next()?;
-        let own = pages(node, &[first], &RevocationsOf::Digests).await.ok()?.pop()?;
+        let own = asking::revocations(node, &[first], &RevocationsOf::Digests).await.ok()?.pop()?;
         let others = node.other_regions().into_iter();
         let mut asked: FuturesUnordered<_> = others.map(|region| compare_with(node, region, (first, &own))).collect();
         while let Some(answer) = asked.next().await {
@@ -109,13 +103,13 @@ async fn look(node: &RegionNode) -> Result<(), Unavailable> {
 pub(crate) async fn compare(node: &RegionNode) -> Result<Compared, Unavailable> {
     let shards: Vec<ShardId> = node.shard_keys(NamespaceId(0)).into_keys().collect();
     let Some(&first) = shards.first() else { return Ok(Compared::default()) };
-    let pages = pages(node, &shards, &RevocationsOf::Digests).await?;
+    let pages = asking::revocations(node, &shards, &RevocationsOf::Digests).await?;
     let own = &pages[0];
     let mut is_same = true;
     for (shard, page) in shards.iter().zip(&pages).skip(1) {
         for parts in differing(own, page).chunks(PARTS_AT_ONCE) {
             let parts = RevocationsOf::Parts(parts.to_vec());
-            let both = self::pages(node, &[first, *shard], &parts).await?;
+            let both = asking::revocations(node, &[first, *shard], &parts).await?;
             let news = [lacking(&both[0].known, &both[1].known), lacking(&both[1].known, &both[0].known)].concat();
             is_same &= news.is_empty();
             learn(node, news).await?;
@@ -138,13 +132,13 @@ async fn compare_with(
     if node.env().planted_bugs.revocations_reach_present_regions {
         return Err(Unavailable::Loading);
     }
-    let theirs = node.revocations_at(region, RevocationsOf::Digests).await?;
+    let theirs = node.inner.remote()?.revocations(region, RevocationsOf::Digests).await?;
     let Some(page) = theirs.first() else { return Err(Unavailable::Loading) };
     let mut is_same = theirs.len() == 1;
     for parts in differing(own, page).chunks(PARTS_AT_ONCE) {
         let parts = RevocationsOf::Parts(parts.to_vec());
-        let there = node.revocations_at(region, parts.clone()).await?.pop().unwrap_or_default().known;
-        let here = pages(node, &[first], &parts).await?.pop().unwrap_or_default().known;
+        let there = node.inner.remote()?.revocations(region, parts.clone()).await?.pop().unwrap_or_default().known;
+        let here = asking::revocations(node, &[first], &parts).await?.pop().unwrap_or_default().known;
         let news = lacking(&here, &there);
         is_same &= news.is_empty() && lacking(&there, &here).is_empty();
         if !news.is_empty() {
@@ -171,17 +165,6 @@ async fn learn(node: &RegionNode, news: Vec<UserRevocation>) -> Result<(), Unava
     Ok(())
 }
 
-/// What each of these shards knows.
-async fn pages(node: &RegionNode, shards: &[ShardId], of: &RevocationsOf) -> Result<Vec<RevocationPage>, Unavailable> {
-    let read = |shard: &ShardId| Read { shard: Some(*shard), query: Query::Revocations { of: of.clone() } };
-    let answers = node.read(shards.iter().map(read).collect()).await.into_iter();
-    let pages = answers.map(|answer| match answer? {
-        Answer::Revocations(page) => Ok(page),
-        _of_another_version => Err(Unavailable::Loading),
-    });
-    pages.collect()
-}
-
 impl RegionNode {
     /// What this region knows of revocations. The digests are those of all shards, each only once; normally there is
     /// one answer.
@@ -194,19 +177,12 @@ impl RegionNode {
             shards.truncate(1);
         }
         let mut told: Vec<RevocationPage> = Vec::new();
-        for page in pages(self, &shards, &of).await? {
+        for page in asking::revocations(self, &shards, &of).await? {
             if told.iter().all(|other| other.digest != page.digest) {
                 told.push(page);
             }
         }
         Ok(told)
-    }
-
-    async fn revocations_at(&self, region: RegionId, of: RevocationsOf) -> Result<Vec<RevocationPage>, Unavailable> {
-        match self.inner.router.get() {
-            Some(router) => router.regions.revocations(region, of).await,
-            None => Err(Unavailable::Loading),
-        }
     }
 
     /// Whether the world has no other regions than this one and `others`.

@@ -1,19 +1,14 @@
 //! The messages between nodes of different regions, and their binary form.
 
-use crate::region::{
-    admin::bulk::{BulkOperation, BulkOutcome},
-    backend::Unavailable,
-    failover::shard_report::ShardReport,
-};
+use crate::region::failover::shard_report::ShardReport;
 use sojourn_core::{
     Key, NodeId, Record, RegionId, ShardId, Slot, SlotSet, SlotTable, Stamp, change_feed::FeedCursor,
     change_stream::Span, digest::SlotDigest, state::HomeEpochs,
 };
-use sojourn_proto::{
-    wire::{Wire, WireError, Writer},
-    wire_enum, wire_struct,
-};
+use sojourn_proto::{wire_enum, wire_struct};
 use std::collections::BTreeMap;
+
+pub use crate::region::rpc_messages::WireResult;
 
 /// Follow the change stream of a shard: [`Follow`], answered by [`Followed`].
 pub(crate) const FOLLOW: u8 = 30;
@@ -36,7 +31,7 @@ pub(crate) const READ: u8 = 36;
 
 /// A question about the state that the regions agree on: see [`super::control`].
 pub(crate) const CONTROL: u8 = 38;
-/// A [`BulkOperation`] on all shards of the called region, answered by its outcome.
+/// A [`BulkOperation`](crate::region::admin::bulk::BulkOperation) on all shards of the called region, answered by its outcome.
 pub(crate) const SWEEP: u8 = 37;
 
 /// Request origins, answered by those that belong to nodes of the called region, each with the sequence number below
@@ -269,42 +264,6 @@ wire_struct!(Tick { stream, taken_bytes, logged_index, ping_ms });
 wire_struct!(Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, turned });
 wire_struct!(CopyRequest { shard, begin, span });
 wire_enum!(CopyReply { 0 => Page { as_of, slots, until, homes, records, elsewhere, held }, 1 => BeginAnew, 2 => NotLeader });
-wire_struct!(BulkOperation { namespace, rules, op });
-wire_enum!(BulkOutcome { 0 => Ended[count], 1 => EpochTooLow { highest } });
-wire_enum!(Unavailable {
-    0 => NoLeader { shard, retry_after_ms },
-    1 => HomeAway { region, retry_after_ms },
-    2 => DiskFull,
-    3 => Overloaded { requests_max },
-    4 => Loading,
-    5 => Refused[reason],
-    6 => NotCopied { reached, retry_after_ms },
-    7 => NotActing { region, retry_after_ms },
-    8 => Undecided[why],
-    9 => OldStore { reason, retry_after_ms },
-});
-
-/// The result of a call between regions.
-#[derive(Clone, Debug, PartialEq)]
-pub struct WireResult<T>(pub Result<T, Unavailable>);
-
-impl<T: Wire> Wire for WireResult<T> {
-    fn put(&self, out: &mut Writer) {
-        match &self.0 {
-            Ok(value) => {
-                out.push(1);
-                value.put(out);
-            }
-            Err(error) => {
-                out.push(0);
-                error.put(out);
-            }
-        }
-    }
-    fn take(input: &mut sojourn_proto::wire::Reader<'_>) -> Result<Self, WireError> {
-        Ok(Self(if bool::take(input)? { Ok(T::take(input)?) } else { Err(Unavailable::take(input)?) }))
-    }
-}
 
 #[cfg(test)]
 mod tests {

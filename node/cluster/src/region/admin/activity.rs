@@ -5,18 +5,10 @@
 
 use crate::region::{RegionNode, node::Inner, rpc_messages};
 use futures::future::join_all;
-use sojourn_consensus::peers::Lane;
 use sojourn_core::{NamespaceId, NodeId, RegionId, ShardId, state::Usage};
-use sojourn_proto::{wire::decode_in, wire_struct};
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use sojourn_proto::wire_struct;
+use std::{collections::BTreeMap, sync::Weak, time::Duration};
 use tokio::time::timeout;
-
-/// How long a node may take to tell what it does.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long another region may take: as long as its slowest node, and the way there and back.
 const REGION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -146,7 +138,7 @@ impl RegionNode {
 
     /// What this region does.
     pub(crate) async fn region_activity(&self) -> RegionActivity {
-        let region = self.inner.system.machine().now();
+        let region = self.inner.region();
         let names = region.members.values().map(|member| (member.id, member.name.clone())).collect();
         let mut all = RegionActivity { names, ..RegionActivity::default() };
         for (node, told) in self.inner.activity().await {
@@ -162,7 +154,7 @@ impl RegionNode {
 impl Inner {
     /// See [`RegionNode::activity`].
     pub async fn activity(&self) -> BTreeMap<NodeId, Option<NodeActivity>> {
-        let region = self.system.machine().now();
+        let region = self.region();
         let asked = region.members.keys().map(|&id| async move { (id, self.ask_activity(id).await) });
         join_all(asked).await.into_iter().collect()
     }
@@ -171,16 +163,12 @@ impl Inner {
         if node == self.options.node {
             return self.own_activity();
         }
-        let version = self.written().now();
-        let rpc = self.rpc.writing(version);
-        let answer = rpc.call(node, Lane::Fast, rpc_messages::ACTIVITY, &[], ANSWER_TIMEOUT).await.ok()?;
-        decode_in(version, &answer).ok()
+        self.ask_node(node, rpc_messages::ACTIVITY, &[]).await
     }
 
     /// What this node does; `None` while nobody counts it.
     pub fn own_activity(&self) -> Option<NodeActivity> {
-        let counter: Arc<dyn ActivityCounter> = self.activity_counter.get()?.upgrade()?;
-        Some(counter.activity())
+        Some(self.activity_counter.get()?.upgrade()?.activity())
     }
 }
 

@@ -2,17 +2,18 @@
 //! the world has dropped a namespace.
 
 use crate::region::{
-    RegionNode,
-    backend::{Backend, Read, Unavailable},
+    RegionNode, asking,
+    backend::{Backend, Unavailable, holding},
     remote::ForwardScope,
 };
 use sojourn_core::{
-    Answer, Command, Key, NamespaceId, Op, Outcome, Query, Request, Rules, ShardId, Slot,
+    Command, Key, NamespaceId, Op, Outcome, Request, Rules, ShardId, Slot,
     minted_ids::id_in,
     query::RevocationsOf,
     state::{ENDED_PER_APPLY_MAX, Revocation},
 };
-use std::collections::{BTreeMap, BTreeSet};
+use sojourn_proto::{wire_enum, wire_struct};
+use std::collections::BTreeMap;
 
 /// An operation on all of a namespace's sessions.
 #[derive(Clone, Debug, PartialEq)]
@@ -38,16 +39,19 @@ pub enum BulkOutcome {
     },
 }
 
+wire_struct!(BulkOperation { namespace, rules, op });
+wire_enum!(BulkOutcome { 0 => Ended[count], 1 => EpochTooLow { highest } });
+
 impl RegionNode {
     /// Runs the operation on every shard of this region, and repeats it until there is nothing left to end.
     ///
     /// # Errors
     /// A shard does not answer; some sessions may have been ended.
-    pub async fn run_bulk(&self, sweep: BulkOperation) -> Result<BulkOutcome, Unavailable> {
-        let BulkOperation { namespace, rules, op } = sweep;
-        let shards = self.shard_keys(namespace);
+    pub async fn run_bulk(&self, operation: BulkOperation) -> Result<BulkOutcome, Unavailable> {
+        let BulkOperation { namespace, rules, op } = operation;
         if let Op::Revoke { user, epoch, .. } = &op {
-            let highest = self.highest_epoch(shards.keys().copied(), namespace, user).await?;
+            let everywhere = holding(&self.region().slots).into_iter().map(|shard| (shard, user.clone())).collect();
+            let highest = asking::epochs(self, namespace, everywhere).await?.into_iter().max().unwrap_or(0);
             // An equal epoch was drawn by another revocation, or by an earlier attempt at this one whose answer was
             // lost.
             if highest >= *epoch {
@@ -115,24 +119,6 @@ impl RegionNode {
         Ok(ended)
     }
 
-    /// The user's highest revocation epoch in any of these shards.
-    async fn highest_epoch(
-        &self,
-        shards: impl Iterator<Item = ShardId>,
-        namespace: NamespaceId,
-        user: &[u8],
-    ) -> Result<u64, Unavailable> {
-        let query = || Query::RevocationEpoch { namespace, user: user.into() };
-        let reads = shards.map(|shard| Read { shard: Some(shard), query: query() }).collect();
-        let mut highest = 0;
-        for answer in self.read(reads).await {
-            if let Answer::Epoch(epoch) = answer? {
-                highest = highest.max(epoch);
-            }
-        }
-        Ok(highest)
-    }
-
     /// One key in each shard. Which key it is does not matter, as it only selects the shard.
     pub fn shard_keys(&self, namespace: NamespaceId) -> BTreeMap<ShardId, Key> {
         let ranges = self.region().slots.ranges().into_iter();
@@ -152,14 +138,8 @@ pub async fn revocation_of(
     namespace: NamespaceId,
     user: &[u8],
 ) -> Result<Revocation, Unavailable> {
-    let shards: BTreeSet<ShardId> = backend.region().slots.shards().iter().copied().collect();
-    let query = Query::Revocations { of: RevocationsOf::User { namespace, user: user.into() } };
-    let reads = shards.into_iter().map(|shard| Read { shard: Some(shard), query: query.clone() }).collect();
-    let mut known = Revocation::default();
-    for answer in backend.read(reads).await {
-        if let Answer::Revocations(page) = answer? {
-            known = page.known.iter().fold(known, |known, one| known.joined(&one.revocation));
-        }
-    }
-    Ok(known)
+    let shards = Vec::from_iter(holding(&backend.region().slots));
+    let pages = asking::revocations(backend, &shards, &RevocationsOf::User { namespace, user: user.into() }).await?;
+    let known = pages.iter().flat_map(|page| &page.known);
+    Ok(known.fold(Revocation::default(), |known, one| known.joined(&one.revocation)))
 }

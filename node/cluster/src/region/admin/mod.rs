@@ -16,7 +16,7 @@ use super::{
     relocation::session_move::{Moved, NotMoved},
     rpc_messages,
 };
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt, TryFutureExt};
 use session_trace::RegionTrace;
 use sojourn_consensus::{
     peers::{CallError, Lane},
@@ -27,11 +27,14 @@ use sojourn_core::{
     placement::GroupName,
     region::{Addresses, RegionCommand, RegionOutcome, RegionRefusal},
 };
-use sojourn_proto::wire::{decode_all, encode};
+use sojourn_proto::wire::{Wire, decode_all, decode_in, encode};
 use status::RegionStatus;
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use upgrade::RegionFormats;
 use wait_applied::HEAR_TIMEOUT;
+
+/// How long another node may take to answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a transfer of leadership may take.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -164,26 +167,20 @@ impl Admin for RegionNode {
     }
 
     fn transfer_leader(&self, group: GroupName, to: NodeId) -> BoxFuture<'static, Result<(), AdminError>> {
-        let inner = self.inner.clone();
-        Box::pin(async move { inner.transfer_leader(group, to).await })
+        Box::pin(self.inner.clone().transfer_leader(group, to))
     }
 
     fn add_node(&self, name: String, addresses: Addresses) -> BoxFuture<'static, Result<NodeId, AdminError>> {
-        let inner = self.inner.clone();
-        Box::pin(async move {
-            match inner.agree(RegionCommand::AddMember { name, addresses, disk: None }).await? {
+        Box::pin(self.inner.clone().agree(RegionCommand::AddMember { name, addresses, disk: None }).map(|outcome| {
+            match outcome? {
                 RegionOutcome::Node(id) => Ok(id),
-                RegionOutcome::Done
-                | RegionOutcome::Namespace(_)
-                | RegionOutcome::SlotMove(_)
-                | RegionOutcome::Refused(_) => Err(Unavailable::Loading.into()),
+                _other => Err(Unavailable::Loading.into()),
             }
-        })
+        }))
     }
 
     fn drain(&self, node: NodeId, draining: bool) -> BoxFuture<'static, Result<(), AdminError>> {
-        let inner = self.inner.clone();
-        Box::pin(async move { inner.agree(RegionCommand::DrainMember { id: node, draining }).await.map(drop) })
+        Box::pin(self.inner.clone().agree(RegionCommand::DrainMember { id: node, draining }).map_ok(drop))
     }
 
     fn rebalance(&self, what_if: WhatIf) -> BoxFuture<'static, Result<Rebalance, AdminError>> {
@@ -201,8 +198,7 @@ impl Admin for RegionNode {
         paused: Option<bool>,
         bytes_per_s_max: Option<u64>,
     ) -> BoxFuture<'static, Result<(), AdminError>> {
-        let inner = self.inner.clone();
-        Box::pin(async move { inner.agree(RegionCommand::SetRebalancing { paused, bytes_per_s_max }).await.map(drop) })
+        Box::pin(self.inner.clone().agree(RegionCommand::SetRebalancing { paused, bytes_per_s_max }).map_ok(drop))
     }
 
     fn move_slots(
@@ -211,26 +207,20 @@ impl Admin for RegionNode {
         to: ShardId,
         (first, last): (Slot, Slot),
     ) -> BoxFuture<'static, Result<u64, AdminError>> {
-        let inner = self.inner.clone();
-        Box::pin(async move {
-            match inner.agree(RegionCommand::MoveSlots { from, to, first, last }).await? {
+        Box::pin(self.inner.clone().agree(RegionCommand::MoveSlots { from, to, first, last }).map(|outcome| {
+            match outcome? {
                 RegionOutcome::SlotMove(number) => Ok(number),
-                RegionOutcome::Done
-                | RegionOutcome::Node(_)
-                | RegionOutcome::Namespace(_)
-                | RegionOutcome::Refused(_) => Err(Unavailable::Loading.into()),
+                _other => Err(Unavailable::Loading.into()),
             }
-        })
+        }))
     }
 
     fn spread_slots(&self, over: u32) -> BoxFuture<'static, Result<(), AdminError>> {
-        let inner = self.inner.clone();
-        Box::pin(async move { inner.agree(RegionCommand::SpreadSlots { over }).await.map(drop) })
+        Box::pin(self.inner.clone().agree(RegionCommand::SpreadSlots { over }).map_ok(drop))
     }
 
     fn give_slots_up(&self, number: u64) -> BoxFuture<'static, Result<(), AdminError>> {
-        let inner = self.inner.clone();
-        Box::pin(async move { inner.agree(RegionCommand::GiveSlotsUp { number }).await.map(drop) })
+        Box::pin(self.inner.clone().agree(RegionCommand::GiveSlotsUp { number }).map_ok(drop))
     }
 
     fn move_session(&self, key: Key, to: RegionId) -> BoxFuture<'static, Result<Moved, NotMoved>> {
@@ -259,15 +249,14 @@ impl Admin for RegionNode {
     }
 
     fn remove_node(&self, node: NodeId, force: bool) -> BoxFuture<'static, Result<(), AdminError>> {
-        let inner = self.inner.clone();
-        Box::pin(async move { inner.remove_node(node, force).await })
+        Box::pin(self.inner.clone().remove_node(node, force))
     }
 }
 
 impl Inner {
     /// Changes the region's agreed state; a refusal is an error. Then waits a moment until this node has applied the
     /// change.
-    pub async fn agree(&self, command: RegionCommand) -> Result<RegionOutcome, AdminError> {
+    async fn agree(self: Arc<Self>, command: RegionCommand) -> Result<RegionOutcome, AdminError> {
         let changed = self.change(command.clone()).await.map_err(|error| match error {
             // It names a shard, since that is what clients know.
             Unavailable::NoLeader { .. } => AdminError::NoLeader(GroupName::System),
@@ -282,6 +271,14 @@ impl Inner {
         }
     }
 
+    /// Asks another member, in the format that the region writes; `None` if it does not answer in time.
+    async fn ask_node<T: Wire>(&self, node: NodeId, call: u8, parts: &[&[u8]]) -> Option<T> {
+        let version = self.written().now();
+        let rpc = self.rpc.writing(version);
+        let answer = rpc.call(node, Lane::Fast, call, parts, ANSWER_TIMEOUT).await.ok()?;
+        decode_in(version, &answer).ok()
+    }
+
     /// The region's status, once this node has applied the founding of the region. Before that it would report that
     /// there are no members.
     async fn known_status(&self) -> Result<RegionStatus, AdminError> {
@@ -289,7 +286,7 @@ impl Inner {
         Ok(self.region_status().await)
     }
 
-    async fn transfer_leader(&self, group: GroupName, to: NodeId) -> Result<(), AdminError> {
+    async fn transfer_leader(self: Arc<Self>, group: GroupName, to: NodeId) -> Result<(), AdminError> {
         let status = self.known_status().await?;
         if !status.region.members.contains_key(&to) {
             return Err(RegionRefusal::UnknownNode(to).into());
@@ -302,7 +299,8 @@ impl Inner {
             let parts = encode(&(group, to));
             let answer = self.rpc.call(leader, Lane::Fast, rpc_messages::TRANSFER, &[&parts], TRANSFER_TIMEOUT).await;
             match answer {
-                Ok(bytes) => decode_transferred(&bytes),
+                // A leader that answers strangely runs another version. The status shows whether it transferred the leadership.
+                Ok(bytes) => decode_all(&bytes).unwrap_or(Some(NotTransferred::NotLeader)).map_or(Ok(()), Err),
                 Err(CallError::TimedOut(_)) => Err(NotTransferred::TimedOut { node: to }),
                 Err(_) => return Err(AdminError::NoLeader(group)),
             }
@@ -324,7 +322,7 @@ impl Inner {
         }
     }
 
-    async fn remove_node(&self, node: NodeId, force: bool) -> Result<(), AdminError> {
+    async fn remove_node(self: Arc<Self>, node: NodeId, force: bool) -> Result<(), AdminError> {
         let status = self.known_status().await?;
         let member = status.members.get(&node).ok_or(RegionRefusal::UnknownNode(node))?;
         let name = member.member.name.clone();
@@ -344,19 +342,5 @@ impl Inner {
             }
         }
         self.agree(RegionCommand::RemoveMember { id: node }).await.map(drop)
-    }
-}
-
-/// The bytes that answer [`rpc_messages::TRANSFER`].
-pub(crate) fn encode_transferred(done: Result<(), NotTransferred>) -> Vec<u8> {
-    encode(&done.err())
-}
-
-fn decode_transferred(bytes: &[u8]) -> Result<(), NotTransferred> {
-    match decode_all::<Option<NotTransferred>>(bytes) {
-        Ok(Some(why)) => Err(why),
-        Ok(None) => Ok(()),
-        // The leader runs another version. The status shows whether it transferred the leadership.
-        Err(_) => Err(NotTransferred::NotLeader),
     }
 }

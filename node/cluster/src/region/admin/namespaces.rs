@@ -45,7 +45,7 @@ impl Inner {
     /// The command for the control group; `None` if the region decides by itself.
     fn control_command(&self, command: &RegionCommand) -> Option<ControlCommand> {
         self.router.get()?;
-        let region = self.system.machine().now();
+        let region = self.region();
         // A namespace that only this region has, and that conflicts with the world's, stays the region's own
         // business: the conflict ends when it is changed or dropped here.
         let is_worlds = |name: &str| !region.is_own_namespace(name);
@@ -75,15 +75,15 @@ impl Inner {
     /// Adds to a policy what only the control group knows of the namespace: in which regions its sessions may be
     /// held.
     fn in_world(&self, name: &str, policy: &Policy) -> Box<WorldPolicy> {
-        let world = self.router.get().and_then(|router| router.world.borrow().clone());
+        let world = self.world();
         let known = world.as_ref().and_then(|world| world.namespace(name).ok());
         let residency = known.map_or(Residency::Anywhere, |known| known.policy.residency.clone());
         Box::new(WorldPolicy { policy: policy.clone(), residency })
     }
 
     async fn have_agreed(&self, wish: ControlCommand) -> Result<RegionOutcome, Unavailable> {
-        let counsel = self.control_plane.get().and_then(Weak::upgrade).ok_or(Unavailable::Loading)?;
-        match counsel.propose_change(wish).await? {
+        let control = self.control_plane.get().and_then(Weak::upgrade).ok_or(Unavailable::Loading)?;
+        match control.propose_change(wish).await? {
             ControlOutcome::Namespace(id) => Ok(RegionOutcome::Namespace(id)),
             ControlOutcome::Done | ControlOutcome::Region(_) => Ok(RegionOutcome::Done),
             ControlOutcome::Refused(refusal) => refused(refusal).map(RegionOutcome::Refused),

@@ -5,19 +5,12 @@
 
 use crate::region::{RegionNode, backend::Unavailable, node::Inner, rpc_messages};
 use futures::future::{join, join_all};
-use sojourn_consensus::{peers::Lane, shard::Ending};
+use sojourn_consensus::shard::Ending;
 use sojourn_core::{
     Answer, Key, Life, NodeId, Projection, Query, Record, RegionId, ShardId, Stamp, State, View, migration::note_key,
     placement::GroupName,
 };
-use sojourn_proto::{
-    wire::{decode_in, encode},
-    wire_struct,
-};
-use std::time::Duration;
-
-/// How long a node may take to answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+use sojourn_proto::{wire::encode, wire_struct};
 
 /// What a region knows of a session.
 #[derive(Clone, Debug, PartialEq)]
@@ -85,7 +78,7 @@ impl RegionNode {
 
     /// What this region knows of a session.
     pub(crate) async fn trace_own(&self, key: &Key) -> RegionTrace {
-        let (inner, region) = (&self.inner, self.inner.system.machine().now());
+        let (inner, region) = (&self.inner, self.inner.region());
         let shard = region.slots.shard(key.slot());
         let mut moves = region.slot_moves.wanted.values();
         let moving = moves.find(|wanted| !wanted.given_up && wanted.left.contains(&key.slot()));
@@ -108,10 +101,7 @@ impl Inner {
         if node == self.options.node {
             return self.trace_here(shard, key).await;
         }
-        let (version, body) = (self.written().now(), encode(&(shard, key.clone())));
-        let rpc = self.rpc.writing(version);
-        let answer = rpc.call(node, Lane::Fast, rpc_messages::SESSION_TRACE, &[&body], ANSWER_TIMEOUT).await.ok()?;
-        decode_in::<Option<ReplicaTrace>>(version, &answer).ok().flatten()
+        self.ask_node(node, rpc_messages::SESSION_TRACE, &[&encode(&(shard, key.clone()))]).await?
     }
 
     /// What this node's replica of a shard knows of a session; `None` if it has no replica.

@@ -3,29 +3,22 @@
 
 use crate::{
     edge::resealing::SealingStatus,
-    region::{node::Inner, rpc_messages},
+    region::{membership::load::Load, node::Inner, rpc_messages},
 };
 use futures::future::join_all;
-use sojourn_consensus::{
-    peers::Lane,
-    raft::{GroupFigures, Role},
-};
+use sojourn_consensus::raft::{GroupFigures, Role};
 use sojourn_core::{
     NodeId,
     node_count::Advice,
     region::{Member, RegionState},
 };
-use sojourn_proto::{wire::decode_in, wire_struct};
+use sojourn_proto::wire_struct;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::Duration,
 };
 
 pub use sojourn_core::placement::GroupName;
-
-/// How long a node may take to report its status.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The region as a whole.
 #[derive(Clone, Debug)]
@@ -161,12 +154,13 @@ impl Inner {
         let shards = self.shards.all();
         let shards = shards.iter().map(|(shard, held)| (GroupName::Shard(*shard), held.group.figures()));
         let system = (GroupName::System, self.system.figures());
+        let Load { busy_permille, advice } = *self.load.lock();
         NodeStatus {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             up_ms: u64::try_from((self.env.clock.boot() - self.started).as_millis()).unwrap_or(u64::MAX),
             ready: self.is_ready(),
-            busy_permille: self.load.busy_permille(),
-            advice: self.load.advice(),
+            busy_permille,
+            advice,
             clock_ahead_ms: self.clocks.ahead_ms(),
             log: LogFigures {
                 room_bytes,
@@ -178,14 +172,14 @@ impl Inner {
                 written_bytes_total: log.bytes_total,
             },
             replicas: shards.chain([system]).collect(),
-            sealing: self.resealing.status(&self.key_ring.keys(), &self.system.machine().now()),
+            sealing: self.resealing.status(&self.key_ring.keys(), &self.region()),
             says_secret_before: self.said_keys.lock().as_ref().is_some_and(|said| said.before.is_some()),
         }
     }
 
     /// The status of the region; asks every member.
     pub async fn region_status(&self) -> RegionStatus {
-        let region = self.system.machine().now();
+        let region = self.region();
         let asked = region.members.keys().map(|&id| async move { (id, self.ask_status(id).await) });
         let nodes: BTreeMap<NodeId, Option<NodeStatus>> = join_all(asked).await.into_iter().collect();
         let groups = groups(&nodes);
@@ -213,10 +207,7 @@ impl Inner {
         if node == self.options.node {
             return Some(self.node_status());
         }
-        let version = self.written().now();
-        let rpc = self.rpc.writing(version);
-        let answer = rpc.call(node, Lane::Fast, rpc_messages::STATUS, &[], ANSWER_TIMEOUT).await.ok()?;
-        decode_in(version, &answer).ok()
+        self.ask_node(node, rpc_messages::STATUS, &[]).await
     }
 }
 

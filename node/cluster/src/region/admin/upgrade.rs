@@ -4,6 +4,7 @@
 //! decides this but an operator. Regions read what the others write, and forward each other's writes; so all nodes of all
 //! regions have to know the format before the first region writes it.
 
+use super::ANSWER_TIMEOUT;
 use crate::region::{
     RegionNode,
     backend::{REQUEST_TIMEOUT, Unavailable},
@@ -13,6 +14,7 @@ use crate::region::{
 use futures::future::join_all;
 use sojourn_consensus::{
     peers::{CallError, Lane},
+    raft::encode_change,
     shard::WriteError,
 };
 use sojourn_core::{NodeId, region::RegionCommand};
@@ -22,9 +24,6 @@ use sojourn_proto::{
 };
 use std::time::Duration;
 use tokio::time::Instant;
-
-/// How long another node may take to answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The pause before the leader of the system group is looked for again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -94,21 +93,12 @@ impl RegionNode {
         }
         Ok(())
     }
-
-    /// The formats of this region.
-    pub(crate) async fn own_formats(&self) -> RegionFormats {
-        self.inner.formats().await
-    }
-
-    /// Has this region write a format.
-    pub(crate) async fn adopt_format(&self, version: u64) -> Result<(), Unavailable> {
-        self.inner.adopt_format(version).await
-    }
 }
 
 impl Inner {
-    async fn formats(&self) -> RegionFormats {
-        let region = self.system.machine().now();
+    /// The formats of this region.
+    pub async fn formats(&self) -> RegionFormats {
+        let region = self.region();
         let members = region.members.values();
         let asked = members.map(async |member| (member.name.clone(), self.ask_format(member.id).await));
         let (mut known, mut unknown) = (u64::from(FORMAT_VERSION), Vec::new());
@@ -133,7 +123,8 @@ impl Inner {
         }
     }
 
-    async fn adopt_format(&self, version: u64) -> Result<(), Unavailable> {
+    /// Has this region write a format.
+    pub async fn adopt_format(&self, version: u64) -> Result<(), Unavailable> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         while u64::from(self.written().now()) < version {
             if Instant::now() > deadline {
@@ -159,7 +150,7 @@ impl Inner {
     pub(crate) async fn adopt_format_here(&self, version: u64) -> Result<(), WriteError> {
         let same = RegionCommand::SetRebalancing { paused: None, bytes_per_s_max: None };
         let version = u8::try_from(version).ok().filter(|version| *version <= FORMAT_VERSION);
-        let entry = crate::region::agreed_state::encode(version.ok_or(WriteError::NotYet)?, &same);
+        let entry = encode_change(version.ok_or(WriteError::NotYet)?, &same);
         let applied = self.system.propose(entry.map_err(|_| WriteError::NotYet)?).await;
         applied.ok().flatten().map(drop).ok_or(WriteError::NotLeader)
     }

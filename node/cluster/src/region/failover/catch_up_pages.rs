@@ -71,10 +71,7 @@ impl Inner {
         shard: ShardId,
         (home, (told, span)): &PageRequest,
     ) -> Result<CatchUpPage, WriteError> {
-        let held = self.shards.get(shard).ok_or(WriteError::NotLeader)?;
-        if !held.reads.confirm().await {
-            return Err(WriteError::NotLeader);
-        }
+        let held = self.shards.confirmed(shard).await?;
         let sessions = held.group.machine();
         let page = sessions.unsettled_page(*home, told.stamp, span, PAGE).await.map_err(|error| {
             tracing::error!(%error, "a session cannot be read from the engine");

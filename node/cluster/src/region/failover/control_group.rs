@@ -4,11 +4,9 @@
 //! The region chooses its voter in its own log. So two nodes never both believe that they vote for the region, not
 //! even while a world is being founded. The content of the questions and answers is up to `crate::world::control`.
 
-pub(crate) use crate::region::node::{control_group, founding_of};
-
 use crate::region::{
     backend::Unavailable,
-    node::{Ended, Inner, RegionNode},
+    node::{Ended, Inner, RegionNode, control_group, founding_of},
     rpc_messages,
 };
 use bytes::Bytes;
@@ -46,9 +44,9 @@ pub trait ControlPlane: Send + Sync + 'static {
 
 impl RegionNode {
     /// Connects this node to the control group.
-    pub fn set_control_plane(&self, counsel: Weak<dyn ControlPlane>) {
+    pub fn set_control_plane(&self, control: Weak<dyn ControlPlane>) {
         // Set only once.
-        let _takes_part = self.inner.control_plane.set(counsel);
+        let _takes_part = self.inner.control_plane.set(control);
     }
 
     /// Sends a question about the control group to another node of the region.
@@ -113,13 +111,13 @@ impl Inner {
 
     /// The version of the control group's state that this node knows; 0 if it knows none.
     pub fn control_version(&self) -> u64 {
-        self.control_plane.get().and_then(Weak::upgrade).map_or(0, |counsel| counsel.version())
+        self.control_plane.get().and_then(Weak::upgrade).map_or(0, |control| control.version())
     }
 
     /// Answers a question about the control group from another node of the region.
     pub fn answer_control_question(&self, question: Bytes, reply: Reply) {
         match self.control_plane.get().and_then(Weak::upgrade) {
-            Some(counsel) => counsel.answer(question, reply),
+            Some(control) => control.answer(question, reply),
             None => reply.refuse("this node knows of no other region (yet)"),
         }
     }

@@ -2,6 +2,7 @@
 //! to apply other regions' changes to them.
 
 use crate::region::{
+    backend::command,
     node::{Inner, NodeOptions, RegionNode},
     remote::{
         RemoteRegions, SessionRouter,
@@ -13,10 +14,9 @@ use crate::region::{
 };
 use sojourn_consensus::shard::{Leases, Sessions, WriteBatch, WriteError};
 use sojourn_core::{
-    Command, Key, NamespaceId, NodeId, Op, Outcome, RegionId, Request, ShardId, State,
+    Key, NamespaceId, NodeId, Op, Outcome, RegionId, ShardId, State,
     change_stream::Absorbed,
     control::{ControlState, EPOCH_ALONE},
-    policy::Policy,
     state::Tombs,
 };
 use sojourn_storage::env::{Env, WatchReceiver};
@@ -71,15 +71,8 @@ impl LeaderShard {
         is_awaited: bool,
     ) -> impl Future<Output = Result<Outcome, WriteError>> + Send + use<> {
         // A command must have a key, but this operation does not use it.
-        let command = Key::new(NamespaceId(0), b"absorb").map(|key| Command {
-            request: Request::default(),
-            key,
-            rules: Policy::default().rules(false),
-            touched: None,
-            op: Op::Absorb { absorbed: Box::new(absorbed) },
-        });
-        let written = command.map(|command| {
-            let batch = WriteBatch::new(&[command]);
+        let written = Key::new(NamespaceId(0), b"absorb").map(|key| {
+            let batch = WriteBatch::new(&[command(key, Op::Absorb { absorbed: Box::new(absorbed) })]);
             self.held.proposer.enqueue(if is_awaited { batch } else { batch.patient() })
         });
         async move { written.map_err(|_| WriteError::Stopped)?.await?.pop().ok_or(WriteError::Stopped) }
@@ -94,19 +87,18 @@ impl LeaderShard {
 impl RegionNode {
     /// Connects this node to the other regions, and to the control group's state, which says which region acts for
     /// which home region.
-    pub fn connect_regions(&self, abroad: Arc<dyn RemoteRegions>, world: WatchReceiver<Option<Arc<ControlState>>>) {
+    pub fn connect_regions(&self, regions: Arc<dyn RemoteRegions>, world: WatchReceiver<Option<Arc<ControlState>>>) {
         let Inner { env, options, system, router, leases, .. } = &*self.inner;
         // Set only once.
-        let (here, agreed, leases, plants) = (options.region, system.clone(), leases.clone(), env.planted_bugs);
         let _open = router.set(Arc::new(SessionRouter {
-            here,
-            agreed,
-            regions: abroad,
+            here: options.region,
+            agreed: system.clone(),
+            regions,
             world,
-            leases,
+            leases: leases.clone(),
             in_transit: InTransit::default(),
             failback_heard: None.into(),
-            plants,
+            plants: env.planted_bugs,
         }));
     }
 
@@ -126,6 +118,11 @@ impl RegionNode {
     pub fn identity(&self) -> (RegionId, String, NodeId) {
         let NodeOptions { region, region_name, node, .. } = &self.inner.options;
         (*region, region_name.clone(), *node)
+    }
+
+    /// The region's number.
+    pub fn here(&self) -> RegionId {
+        self.inner.options.region
     }
 
     /// The shards that this node leads, as far as it knows.

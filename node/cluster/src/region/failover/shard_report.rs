@@ -7,10 +7,7 @@ use crate::region::{
     shards::Shard,
 };
 use futures::future::try_join_all;
-use sojourn_consensus::{
-    peers::Lane,
-    shard::{Leases, WriteError},
-};
+use sojourn_consensus::shard::{Leases, WriteError};
 use sojourn_core::{
     NamespaceId, RegionId, ShardId, Stamp,
     change_feed::{FeedCursor, FeedId},
@@ -83,7 +80,7 @@ wire_struct!(ShardReport {
 });
 
 impl Shard {
-    fn standing(&self, now: Stamp, leases: &Leases) -> ShardReport {
+    fn report(&self, now: Stamp, leases: &Leases) -> ShardReport {
         // Read before the end of the feed. So whatever this shard had changed before it took those entries in lies
         // before that end.
         let (taken, ages_ms) =
@@ -119,9 +116,9 @@ impl RegionNode {
     /// # Errors
     /// The leader of a shard does not answer.
     pub async fn shard_reports(&self) -> Result<BTreeMap<ShardId, ShardReport>, WriteError> {
-        let region = self.inner.system.machine().now();
+        let region = self.inner.region();
         let shards: Vec<ShardId> = region.slots.ranges().into_iter().map(|(_, _, shard)| shard).collect();
-        let asked = shards.into_iter().map(|shard| async move { Ok((shard, self.inner.standing(shard).await?)) });
+        let asked = shards.into_iter().map(|shard| async move { Ok((shard, self.inner.ask_report(shard).await?)) });
         Ok(try_join_all(asked).await?.into_iter().collect())
     }
 
@@ -131,8 +128,8 @@ impl RegionNode {
     /// The leader of a shard does not answer.
     pub async fn sessions_by_home(&self) -> Result<SessionsByHome, WriteError> {
         let mut homes = SessionsByHome::new();
-        for standing in self.shard_reports().await?.into_values() {
-            for (home, namespaces) in standing.homes {
+        for report in self.shard_reports().await?.into_values() {
+            for (home, namespaces) in report.homes {
                 let of_home = homes.entry(home).or_default();
                 namespaces.into_iter().for_each(|(namespace, count)| *of_home.entry(namespace).or_default() += count);
             }
@@ -147,15 +144,13 @@ impl RegionNode {
 }
 
 impl Inner {
-    async fn standing(&self, shard: ShardId) -> Result<ShardReport, WriteError> {
+    async fn ask_report(&self, shard: ShardId) -> Result<ShardReport, WriteError> {
         let lead = self.find_leader(shard).await.ok_or(WriteError::NotLeader)?;
         if lead.node == self.options.node {
             return self.report_here(shard).await;
         }
-        let (version, question) = (self.written().now(), encode(&shard));
-        let rpc = self.rpc.writing(version);
-        let answer = rpc.call(lead.node, Lane::Fast, rpc_messages::STANDING, &[&question], ANSWER_TIMEOUT).await;
-        self.forwarded(shard, lead, version, answer)
+        let question = encode(&shard);
+        self.forward((shard, lead), (rpc_messages::STANDING, self.written().now(), &[&question]), ANSWER_TIMEOUT).await
     }
 
     /// The report on a shard that this node leads. It includes everything that was acknowledged before the call.
@@ -163,10 +158,7 @@ impl Inner {
     /// # Errors
     /// This node does not lead the shard.
     pub(crate) async fn report_here(&self, shard: ShardId) -> Result<ShardReport, WriteError> {
-        let held = self.shards.get(shard).ok_or(WriteError::NotLeader)?;
-        if !held.reads.confirm().await {
-            return Err(WriteError::NotLeader);
-        }
-        Ok(held.standing(self.now_ms(), &self.leases))
+        let held = self.shards.confirmed(shard).await?;
+        Ok(held.report(self.now_ms(), &self.leases))
     }
 }

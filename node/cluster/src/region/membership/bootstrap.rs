@@ -1,6 +1,7 @@
 //! Founds a region by logging the first entry of its system group.
 
-use crate::region::{agreed_state, node::Inner};
+use crate::region::node::Inner;
+use sojourn_consensus::raft::encode_change;
 use sojourn_core::{
     minted_ids::{MINT_KEY_BYTES, MintKey},
     region::RegionCommand,
@@ -13,11 +14,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// Logs the founding of the region, once, at the founder that leads the system group first.
 pub(crate) async fn run_bootstrap(node: Weak<Inner>) {
-    loop {
-        let Some(inner) = node.upgrade() else { return };
-        if inner.system.machine().now().world != 0 {
-            return;
-        }
+    while let Some(inner) = node.upgrade().filter(|inner| inner.region().world == 0) {
         if inner.system.raft().is_leader() {
             let options = &inner.options;
             let found = RegionCommand::Found {
@@ -31,7 +28,7 @@ pub(crate) async fn run_bootstrap(node: Weak<Inner>) {
                 members: options.founders.clone(),
             };
             // The agreed state shows whether this succeeded. A region that is founded now begins with the version of this build.
-            if let Ok(found) = agreed_state::encode(inner.written().now(), &found) {
+            if let Ok(found) = encode_change(inner.written().now(), &found) {
                 let _again = inner.system.propose(found).await;
             }
         }

@@ -142,7 +142,7 @@ impl Clocks {
             if known.said.take().is_some() {
                 tracing::info!("this machine's clock agrees with the other nodes' again; this node may lead");
             }
-        } else if is_due(&mut known.said, now) {
+        } else if begin_saying(&mut known.said, now) {
             let (seconds, side) = (ahead_ms.unsigned_abs() / 1_000, if ahead_ms > 0 { "ahead of" } else { "behind" });
             tracing::error!(
                 "this machine's clock is {seconds} s {side} the clocks of the region's other nodes, so this node leads nothing: \
@@ -152,8 +152,8 @@ impl Clocks {
     }
 }
 
-/// Whether something should be logged now that was last logged at `said`. If so, notes that.
-fn is_due(said: &mut Option<Duration>, now: Duration) -> bool {
+/// Notes that something is said now, unless it was a short while ago. Returns whether it is.
+fn begin_saying(said: &mut Option<Duration>, now: Duration) -> bool {
     let is_due = said.is_none_or(|said| now.saturating_sub(said) >= SAY_EVERY);
     if is_due {
         *said = Some(now);
@@ -163,11 +163,7 @@ fn is_due(said: &mut Option<Duration>, now: Duration) -> bool {
 
 /// Compares the clocks again and again, and lets this node lead or not, as long as the node exists.
 pub(crate) async fn run_clocks(node: Weak<Inner>) {
-    loop {
-        let Some(inner) = node.upgrade() else { return };
-        if inner.is_stopping() {
-            return;
-        }
+    while let Some(inner) = node.upgrade().filter(|inner| !inner.is_stopping()) {
         inner.compare_clocks().await;
         let pause = if inner.clocks.ahead_ms().is_some() { COMPARE_EVERY } else { TRY_AGAIN_AFTER };
         drop(inner);
@@ -256,10 +252,10 @@ impl Inner {
     /// Says if the time of a shard that this node leads is ahead of the clocks.
     fn look_at_logs(&self) {
         let now = self.now_ms();
-        let led = self.shards.all().into_iter().filter(|(_, shard)| shard.leads());
+        let led = self.shards.led().into_iter();
         let ahead = led.map(|(id, shard)| (shard.group.machine().last_stamp().saturating_sub(now), id)).max();
         let Some((ahead_ms, shard)) = ahead.filter(|(ahead_ms, _)| *ahead_ms > CLOCKS_APART_MS_MAX) else { return };
-        if is_due(&mut self.clocks.known.lock().said_of_log, self.env.clock.boot()) {
+        if begin_saying(&mut self.clocks.known.lock().said_of_log, self.env.clock.boot()) {
             tracing::warn!(
                 shard = shard.0,
                 ahead_s = ahead_ms / 1_000,

@@ -165,7 +165,7 @@ impl DataDirectory {
     /// # Errors
     /// The disk fails.
     pub async fn write(&self, identity: &NodeIdentity) -> Result<(), IdentityError> {
-        self.replace(print(DIRECTORY_FORMAT_MIN, identity).as_bytes()).await.map_err(|error| self.failed(error))
+        self.replace(print(DIRECTORY_FORMAT_MIN, identity).as_bytes()).await
     }
 
     /// Marks a directory of an earlier format as one of this format, once the region writes what earlier programs cannot
@@ -181,17 +181,11 @@ impl DataDirectory {
         if format == current.as_bytes() {
             return Ok(());
         }
-        self.replace(print(DIRECTORY_FORMAT, identity).as_bytes()).await.map_err(|error| self.failed(error))
+        self.replace(print(DIRECTORY_FORMAT, identity).as_bytes()).await
     }
 
-    async fn replace(&self, bytes: &[u8]) -> io::Result<()> {
-        let draft = self.path.join(format!("{FILE}.draft"));
-        let file = self.disk.open(&draft, true)?;
-        file.set_length(0)?;
-        file.write_at(0, bytes)?;
-        file.sync().await?;
-        self.disk.rename(&draft, &self.path.join(FILE))?;
-        self.disk.sync_directory(&self.path)
+    async fn replace(&self, bytes: &[u8]) -> Result<(), IdentityError> {
+        replace_file(&*self.disk, &self.path.join(FILE), bytes).await.map_err(|error| self.failed(error))
     }
 
     /// Checks that a node which has an identity has a log too, and that one without an identity has none.
@@ -235,6 +229,17 @@ impl DataDirectory {
         }
         Ok(())
     }
+}
+
+/// Gives a small file new contents. A crash leaves the old ones or the new ones.
+pub(crate) async fn replace_file(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let draft = path.with_extension("draft");
+    let file = disk.open(&draft, true)?;
+    file.set_length(0)?;
+    file.write_at(0, bytes)?;
+    file.sync().await?;
+    disk.rename(&draft, path)?;
+    path.parent().map_or(Ok(()), |directory| disk.sync_directory(directory))
 }
 
 /// One `key value` a line, and a checksum over them.

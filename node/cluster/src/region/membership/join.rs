@@ -9,17 +9,17 @@
 //! world; nodes that kept their disks refuse it.
 
 use super::identity::NodeIdentity;
+use crate::region::node::{Inner, shard_of};
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use sojourn_consensus::peers::{Enquiry, NoAnswer, Service};
 use sojourn_core::{
     NamespaceId, NodeId, RegionId, ShardId, Slot,
-    placement::GroupName,
     region::{Addresses, Member, RegionCommand, RegionOutcome, RegionState},
     routing::Coordinates,
 };
 use sojourn_proto::{
-    wire::{Reader, Wire, WireError, Writer, decode_all, encode},
+    wire::{decode_all, encode},
     wire_enum, wire_struct,
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -124,16 +124,7 @@ pub enum JoinAnswer {
     /// The node was removed from the region.
     Removed,
     /// The answer to [`JoinQuestion::Whereabouts`].
-    Whereabouts(Box<RegionLocation>),
-}
-
-impl Wire for Box<RegionLocation> {
-    fn put(&self, out: &mut Writer) {
-        (**self).put(out);
-    }
-    fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
-        RegionLocation::take(input).map(Self::new)
-    }
+    Whereabouts(RegionLocation),
 }
 
 wire_struct!(RegionLocation { world, region, coordinates, namespaces, nodes, slots, leaders, voter, control });
@@ -282,30 +273,21 @@ pub async fn enter_as_founder(
         let grace_is_over = majority_since.is_some_and(|since: Instant| since.elapsed() >= MAJORITY_GRACE);
         match judge(founders.len(), empty, founded.is_some(), grace_is_over) {
             Verdict::Found => {
-                let (id, region_name) = (region.0, region.1.to_owned());
-                return Ok((
-                    NodeIdentity { world: 0, region: id, region_name, node, disk, founder: true },
-                    founders.to_vec(),
-                ));
+                let member = as_member(node, disk, 0, (region.0, region.1.to_owned()));
+                return Ok((NodeIdentity { founder: true, ..member }, founders.to_vec()));
             }
             Verdict::AskForAdmission => {
                 let Some((member, _)) = founded else { continue };
                 let question = JoinQuestion::Admit { region: region.1.to_owned(), node, disk };
                 // If that member has failed meanwhile, the next round finds another one that knows the region.
-                if let Ok(answer) = ask(enquiry, &member.addresses.peers, &question).await {
-                    match answer {
-                        JoinAnswer::Welcome { world, region, members, .. } => {
-                            return Ok((as_member(node, disk, world, region), members));
-                        }
-                        JoinAnswer::Refused { reason } => {
-                            return Err(JoinError::Refused { region: format!("region {:?}", region.1), reason });
-                        }
-                        JoinAnswer::Unfounded
-                        | JoinAnswer::Founded
-                        | JoinAnswer::Removed
-                        | JoinAnswer::Whereabouts(_)
-                        | JoinAnswer::Later { .. } => {}
+                match ask(enquiry, &member.addresses.peers, &question).await {
+                    Ok(JoinAnswer::Welcome { world, region, members, .. }) => {
+                        return Ok((as_member(node, disk, world, region), members));
                     }
+                    Ok(JoinAnswer::Refused { reason }) => {
+                        return Err(JoinError::Refused { region: format!("region {:?}", region.1), reason });
+                    }
+                    Ok(_) | Err(_) => {}
                 }
             }
             Verdict::Wait => {}
@@ -332,7 +314,7 @@ impl Service for NotJoinedYet {
 }
 
 /// Answers a question to a node that runs as part of a region.
-pub(crate) async fn answer(inner: Arc<crate::region::node::Inner>, question: Bytes) -> Vec<u8> {
+pub(crate) async fn answer(inner: Arc<Inner>, question: Bytes) -> Vec<u8> {
     let answer = match decode_all::<JoinQuestion>(&question) {
         Ok(question) => inner.answer_question(question).await,
         Err(error) => JoinAnswer::Refused { reason: error.to_string() },
@@ -340,15 +322,12 @@ pub(crate) async fn answer(inner: Arc<crate::region::node::Inner>, question: Byt
     encode(&answer)
 }
 
-impl crate::region::node::Inner {
+impl Inner {
     fn whereabouts(&self, region: &RegionState) -> RegionLocation {
         let nodes = region.members.iter().map(|(id, member)| (*id, member.addresses.peers.clone())).collect();
         let slots = region.slots.ranges().into_iter();
         let slots = slots.filter_map(|(first, last, shard)| Some(((Slot::new(first)?, Slot::new(last)?), shard)));
-        let shards = region.placement.keys().filter_map(|group| match group {
-            GroupName::Shard(shard) => Some(*shard),
-            GroupName::System => None,
-        });
+        let shards = region.placement.keys().copied().filter_map(shard_of);
         let leaders = shards.filter_map(|shard| Some((shard, self.leader(shard)?))).collect();
         let name = (region.region, region.name.clone());
         let namespaces = region.namespaces.iter().map(|(id, namespace)| (*id, namespace.name.clone())).collect();
@@ -376,7 +355,7 @@ impl crate::region::node::Inner {
     }
 
     async fn answer_question(&self, question: JoinQuestion) -> JoinAnswer {
-        let region = self.system.machine().now();
+        let region = self.region();
         if region.world == 0 {
             return JoinAnswer::Unfounded;
         }
@@ -393,7 +372,7 @@ impl crate::region::node::Inner {
                 return JoinAnswer::Removed;
             }
             JoinQuestion::Standing { .. } => (None, None),
-            JoinQuestion::Whereabouts => return JoinAnswer::Whereabouts(Box::new(self.whereabouts(&region))),
+            JoinQuestion::Whereabouts => return JoinAnswer::Whereabouts(self.whereabouts(&region)),
         };
         if let Some(name) = asked_for.filter(|name| *name != region.name) {
             return JoinAnswer::Refused { reason: format!("this is region {:?}, not {name:?}", region.name) };

@@ -46,7 +46,7 @@ impl Balance {
     /// Transfers one leadership, if two checks in a row say that another node should have it. A node that is being
     /// drained, or whose clock is wrong, transfers all of them at once.
     pub async fn look(&mut self, inner: &Inner) {
-        let region = inner.system.machine().now();
+        let region = inner.region();
         let is_draining = region.members.get(&inner.options.node).is_some_and(|member| member.draining);
         if is_draining || inner.clocks.apart_ms(inner.options.node).is_some() {
             return inner.transfer_all_leaderships(&region).await;
@@ -57,19 +57,20 @@ impl Balance {
         self.looked = Some(Instant::now());
         self.resting.retain(|_, since| since.elapsed() < REST);
         let wish = self.wish(inner, &region).await;
-        if wish.is_some() && wish == self.wished {
-            self.wished = None;
-            self.give(inner, wish).await;
-        } else {
-            self.wished = wish;
+        match wish {
+            Some((shard, to)) if wish == self.wished => {
+                self.wished = None;
+                self.give(inner, shard, to).await;
+            }
+            Some(_) | None => self.wished = wish,
         }
     }
 
-    /// The shards that this node leads and may give away. While one is copied, it stays: a new leader would begin anew.
-    pub fn movable(&mut self, inner: &Inner) -> Vec<ShardId> {
+    /// Notes which shards are copied, and returns those that this node leads and may give away. While one is copied, it stays: a new leader would begin anew.
+    pub fn note_copies(&mut self, inner: &Inner) -> Vec<ShardId> {
         let before = std::mem::take(&mut self.copied);
         let mut movable = Vec::new();
-        for (id, shard) in inner.shards.all().into_iter().filter(|(_, shard)| shard.leads()) {
+        for (id, shard) in inner.shards.led() {
             let figures = shard.group.figures();
             if !figures.learners.is_empty() {
                 let answers = |node: &NodeId| figures.followers.get(node).is_some_and(FollowerFigures::lives);
@@ -85,7 +86,7 @@ impl Balance {
     }
 
     async fn wish(&mut self, inner: &Inner, region: &RegionState) -> Option<(ShardId, NodeId)> {
-        let mut led = self.movable(inner);
+        let mut led = self.note_copies(inner);
         led.retain(|shard| {
             let copies = inner.shards.get(*shard).and_then(|shard| shard.current_staleness());
             copies.is_none_or(|copies| !copies.lags().iter().any(|lag| STANDING_IN.contains(&lag.age)))
@@ -111,8 +112,7 @@ impl Balance {
         elsewhere(&members().map(|member| member.id).filter(ready).collect())
     }
 
-    async fn give(&mut self, inner: &Inner, wish: Option<(ShardId, NodeId)>) {
-        let Some((shard, to)) = wish else { return };
+    async fn give(&mut self, inner: &Inner, shard: ShardId, to: NodeId) {
         match inner.transfer_here(GroupName::Shard(shard), to).await {
             Ok(()) => tracing::info!(shard = shard.0, to = to.0, "gave a lead to the node that should have it"),
             Err(error) => tracing::debug!(shard = shard.0, to = to.0, %error, "a lead stays for now"),
@@ -128,9 +128,8 @@ impl Inner {
             let stays = region.members.get(node).is_some_and(|member| !member.draining);
             stays && self.clocks.apart_ms(*node).is_none()
         };
-        let shards = self.shards.all();
-        let groups = shards.iter().filter(|(_, shard)| shard.leads());
-        let mut led: Vec<_> = groups.map(|(id, shard)| (GroupName::Shard(*id), shard.group.figures())).collect();
+        let groups = self.shards.led().into_iter();
+        let mut led: Vec<_> = groups.map(|(id, shard)| (GroupName::Shard(id), shard.group.figures())).collect();
         if self.system.raft().is_leader() {
             led.push((GroupName::System, self.system.figures()));
         }

@@ -5,7 +5,6 @@ use crate::region::{
     admin::status::{GroupStatus, MemberStatus, RegionStatus},
     node::Inner,
 };
-use parking_lot::Mutex;
 use sojourn_core::{
     node_count::{Advice, Advisor, JUDGE_EVERY_MS, Situation},
     placement::{GroupName, plan_place},
@@ -18,31 +17,10 @@ const AVERAGE_OVER: Duration = Duration::from_secs(60);
 /// What a node last measured and advised.
 #[derive(Default)]
 pub(crate) struct Load {
-    told: Mutex<LoadReport>,
-}
-
-#[derive(Clone, Copy, Default)]
-struct LoadReport {
-    busy_permille: Option<u16>,
-    advice: Option<Advice>,
-}
-
-impl Load {
     /// The share of its processors that the node used in the last whole minute, in thousandths; `None` in its first.
-    pub fn busy_permille(&self) -> Option<u16> {
-        self.told.lock().busy_permille
-    }
-
-    /// Sets the load as if it had been measured.
-    #[cfg(test)]
-    pub fn set(&self, busy_permille: u16) {
-        self.told.lock().busy_permille = Some(busy_permille);
-    }
-
+    pub busy_permille: Option<u16>,
     /// What the node last advised as leader of the system group.
-    pub fn advice(&self) -> Option<Advice> {
-        self.told.lock().advice
-    }
+    pub advice: Option<Advice>,
 }
 
 /// A reading of two clocks: the time since boot, and the processor time that this process has used.
@@ -62,8 +40,7 @@ pub(crate) struct Judging {
 /// Measures the load and advises on the number of nodes, as long as the node exists.
 pub(crate) async fn run_load(node: Weak<Inner>) {
     let (mut last, mut judging) = (None, None);
-    loop {
-        let Some(inner) = node.upgrade() else { return };
+    while let Some(inner) = node.upgrade() {
         inner.measure(&mut last);
         inner.judge(&mut judging).await;
         drop(inner);
@@ -78,7 +55,7 @@ impl Inner {
         if let Some(last) = last {
             let passed = now.boot.saturating_sub(last.boot).as_secs_f64() * self.env.clock.processors() as f64;
             let share = now.spent.saturating_sub(last.spent).as_secs_f64() / passed.max(f64::MIN_POSITIVE);
-            self.load.told.lock().busy_permille = Some((share * 1_000.0).clamp(0.0, 1_000.0) as u16);
+            self.load.lock().busy_permille = Some((share * 1_000.0).clamp(0.0, 1_000.0) as u16);
         }
         *last = Some(now);
     }
@@ -87,7 +64,7 @@ impl Inner {
     pub(crate) async fn judge(&self, judging: &mut Option<Judging>) {
         if !self.system.raft().is_leader() {
             *judging = None;
-            self.load.told.lock().advice = None;
+            self.load.lock().advice = None;
             return;
         }
         let now = self.env.clock.boot();
@@ -98,11 +75,11 @@ impl Inner {
         }
         judging.judged = Some(now);
         let advice = judging.advisor.judge(situation(&self.region_status().await));
-        if self.load.advice().map(|told| told.wanted) != Some(advice.wanted) {
+        let before = self.load.lock().advice.replace(advice);
+        if before.map(|told| told.wanted) != Some(advice.wanted) {
             let (nodes, wanted) = (advice.situation.nodes, advice.wanted);
             tracing::info!(nodes, wanted, reason = ?advice.reason, "the number of nodes that is advised");
         }
-        self.load.told.lock().advice = Some(advice);
     }
 }
 

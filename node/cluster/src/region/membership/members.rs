@@ -6,10 +6,10 @@
 
 use super::leader_balance::Balance;
 use crate::region::node::{Ended, Inner};
-use sojourn_consensus::raft::{GroupFigures, Machine, RunningGroup};
+use sojourn_consensus::raft::{Machine, RunningGroup};
 use sojourn_core::{
     NodeId,
-    placement::{GroupName, Step, plan_place, plan_step},
+    placement::{GroupName, plan_place, plan_step},
     region::{RegionCommand, RegionOutcome, RegionRefusal, RegionState},
 };
 use sojourn_storage::env::spawn;
@@ -38,12 +38,8 @@ pub(crate) async fn run_members(node: Weak<Inner>) {
     let mut seen = false;
     let mut asked = Asked::default();
     let mut learnt: Option<Arc<RegionState>> = None;
-    loop {
-        let Some(inner) = node.upgrade() else { return };
-        if inner.is_stopping() {
-            return;
-        }
-        let region = inner.system.machine().now();
+    while let Some(inner) = node.upgrade().filter(|inner| !inner.is_stopping()) {
+        let region = inner.region();
         if !learnt.as_ref().is_some_and(|learnt| Arc::ptr_eq(learnt, &region)) {
             inner.rpc.learn(&region);
             inner.rpc.bulk().limit(region.rebalancing.bytes_per_s_max);
@@ -190,26 +186,20 @@ impl Inner {
         if !group.raft().is_leader() {
             return;
         }
-        let Some(step) = GroupFigures::view(&group.figures()).and_then(|view| plan_step(&view, voters, learners))
-        else {
-            return;
-        };
+        let view = group.figures().view();
+        let Some(step) = view.and_then(|view| plan_step(&view, voters, learners)) else { return };
         if !self.changing.lock().insert(name) {
             return;
         }
         let (inner, group) = (self.clone(), group.clone());
         drop(spawn(async move {
-            inner.take_step(name, &group, step).await;
+            let text = format!("{step:?}");
+            match tokio::time::timeout(STEP_TIMEOUT, group.change(step)).await {
+                Ok(Ok(())) => tracing::info!(group = %name, step = text, "changed who is in a group"),
+                Ok(Err(error)) => tracing::debug!(group = %name, step = text, %error, "a change of a group waits"),
+                Err(_) => tracing::warn!(group = %name, step = text, "a change of a group takes long; looking again"),
+            }
             inner.changing.lock().remove(&name);
         }));
-    }
-
-    async fn take_step<M: Machine>(&self, name: GroupName, group: &RunningGroup<M>, step: Step) {
-        let text = format!("{step:?}");
-        match tokio::time::timeout(STEP_TIMEOUT, group.change(step)).await {
-            Ok(Ok(())) => tracing::info!(group = %name, step = text, "changed who is in a group"),
-            Ok(Err(error)) => tracing::debug!(group = %name, step = text, %error, "a change of a group waits"),
-            Err(_) => tracing::warn!(group = %name, step = text, "a change of a group takes long; looking again"),
-        }
     }
 }

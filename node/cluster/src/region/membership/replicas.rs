@@ -3,11 +3,9 @@
 
 use crate::region::{
     node::{Ended, Inner},
-    relocation::follow_user::UseCounts,
     rpc_messages,
     shards::Shard,
 };
-use parking_lot::Mutex;
 use sojourn_consensus::{
     peers::Lane,
     raft::RunningGroup,
@@ -29,11 +27,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Starts and ends shards as the region places them, until the node is gone.
 pub(crate) async fn run_replicas(node: Weak<Inner>) {
-    loop {
-        let Some(inner) = node.upgrade() else { return };
-        if inner.is_stopping() {
-            return;
-        }
+    while let Some(inner) = node.upgrade().filter(|inner| !inner.is_stopping()) {
         let mut agreed = inner.system.machine().watch();
         let region = agreed.latest();
         if let Err(error) = inner.reconcile(&region).await {
@@ -88,11 +82,8 @@ impl Inner {
         let (clock, bounds) = (self.clock.clone(), options.proposer.clone());
         let leases = self.leases.clone();
         let proposer = Proposer::start(env.clone(), clock, log.clone(), group.clone(), reads.clone(), leases, bounds);
-        let (copies, acks, uses, drains) = (Mutex::default(), Arc::default(), UseCounts::default(), Arc::default());
-        Ok(self.shards.insert(
-            shard,
-            Shard { group, proposer, reads, staleness: copies, geo_acks: acks, use_counts: uses, drain: drains },
-        ))
+        let (staleness, geo_acks, use_counts, drain) = Default::default();
+        Ok(self.shards.insert(shard, Shard { group, proposer, reads, staleness, geo_acks, use_counts, drain }))
     }
 
     /// Removes a replica that was moved to another node, once the shard's leader says that this node is no longer in
@@ -127,12 +118,10 @@ impl Inner {
     ///
     /// # Errors
     /// This node does not lead the shard.
-    pub async fn is_out_here(&self, shard: ShardId, node: NodeId) -> Result<bool, WriteError> {
-        let shard = self.shards.get(shard).ok_or(WriteError::NotLeader)?;
-        if !shard.reads.confirm().await {
-            return Err(WriteError::NotLeader);
-        }
-        let figures = shard.group.figures();
+    pub async fn is_out_here(&self, group: GroupName, node: NodeId) -> Result<bool, WriteError> {
+        // Every member has a replica of the system group.
+        let GroupName::Shard(shard) = group else { return Ok(false) };
+        let figures = self.shards.confirmed(shard).await?.group.figures();
         if figures.leader != Some(figures.node) {
             return Err(WriteError::NotLeader);
         }

@@ -6,12 +6,11 @@
 //! session goes. Only the position in the list of sessions is remembered, and only by the leader: a new one begins
 //! anew, and finds the sessions that are left.
 
-use crate::region::{node::Inner, remote::SessionRouter, shards::Shard};
+use crate::region::{backend::command, node::Inner, remote::SessionRouter, shards::Shard};
 use parking_lot::Mutex;
 use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{
-    Command, Key, Op, Outcome, Refusal, RegionId, Request, control::ControlState, policy::Policy,
-    region_drain::destination, state::HomePlace,
+    Command, Key, Op, Outcome, Refusal, RegionId, control::ControlState, region_drain::destination, state::HomePlace,
 };
 use sojourn_storage::env::spawn;
 use std::{
@@ -98,7 +97,7 @@ impl Inner {
         }
         if !busy.is_empty() {
             let keys: Vec<Key> = busy.iter().map(|leaving| leaving.key.clone()).collect();
-            self.settle_all(held, &keys).await?;
+            self.settle(held, &keys).await?;
             let outcomes = self.write_release(held, &busy).await?;
             let written =
                 busy.into_iter().zip(outcomes).filter(|(_, outcome)| matches!(outcome, Outcome::Written { .. }));
@@ -108,13 +107,9 @@ impl Inner {
     }
 
     async fn write_release(&self, held: &Shard, leaving: &[LeavingSession]) -> Result<Vec<Outcome>, WriteError> {
-        let (request, rules) = (Request::default(), Policy::default().rules(false));
-        let command = |LeavingSession { key, to, .. }: &LeavingSession| {
-            let (key, op) = (key.clone(), Op::Release { to: *to });
-            Command { request, key, rules, touched: None, op }
-        };
-        let commands: Vec<Command> = leaving.iter().map(command).collect();
-        held.write(&self.system.machine().now(), WriteBatch::new(&commands)).await
+        let release = |LeavingSession { key, to, .. }: &LeavingSession| command(key.clone(), Op::Release { to: *to });
+        let commands: Vec<Command> = leaving.iter().map(release).collect();
+        held.write(&self.region(), WriteBatch::new(&commands)).await
     }
 }
 

@@ -11,9 +11,8 @@ use crate::region::{
 };
 use parking_lot::Mutex;
 use sojourn_core::{
-    Command, Key, Op, Outcome, Refusal, RegionId, Request, Stamp,
+    Command, Key, Op, Outcome, Refusal, RegionId, Stamp,
     follow_user::{TravelPolicy, Uses},
-    policy::Policy,
 };
 use sojourn_storage::env::spawn;
 use std::{
@@ -102,10 +101,8 @@ impl Inner {
     /// Counts a use of a session, if this is its home region and its namespace lets sessions follow their users.
     /// Moves the session if that is due.
     pub(crate) fn note_use(self: &Arc<Self>, held: &Arc<Shard>, from: RegionId, key: &Key) {
-        if self.router.get().is_none() {
-            return;
-        }
-        let region = self.system.machine().now();
+        let Some(router) = self.router.get() else { return };
+        let region = self.region();
         let travels = region.namespaces.get(&key.namespace()).is_some_and(|namespace| namespace.policy.travel);
         if !travels {
             return;
@@ -115,8 +112,9 @@ impl Inner {
         // does.
         let Some(record) = sessions.record(key).filter(|record| record.home == self.options.region) else { return };
         let Some(to) = held.use_counts.note(key, from, record.home, self.now_ms()) else { return };
-        let takes_in = self.router.get().is_some_and(|router| router.takes_in(to, key));
-        if let Some(room) = takes_in.then(|| self.departures.0.clone().try_acquire_owned().ok()).flatten() {
+        if router.takes_in(to, key)
+            && let Ok(room) = self.departures.0.clone().try_acquire_owned()
+        {
             let (node, key) = (Arc::downgrade(self), key.clone());
             drop(spawn(async move {
                 send_off(node, key, to).await;
@@ -131,12 +129,9 @@ async fn send_off(node: Weak<Inner>, key: Key, to: RegionId) {
     for _try in 0..TRIES_MAX {
         tokio::time::sleep(TRY_PAUSE).await;
         let Some(inner) = node.upgrade() else { return };
-        let (request, rules) = (Request::default(), Policy::default().rules(false));
-        let command = Command { request, key: key.clone(), rules, touched: None, op: Op::Release { to } };
-        let written = RegionNode { inner }.write_within(ForwardScope::Region, vec![command]).await.pop();
-        match written {
-            Some(Ok(Outcome::Refused(Refusal::Busy))) | Some(Err(_)) | None => {}
-            Some(Ok(_done_or_elsewhere)) => return,
+        match (RegionNode { inner }).release(ForwardScope::Region, &key, to).await {
+            Ok(Outcome::Refused(Refusal::Busy)) | Err(_) => {}
+            Ok(_done_or_elsewhere) => return,
         }
     }
 }

@@ -46,122 +46,128 @@ pub async fn rename(
     to: Key,
     replace: bool,
 ) -> Result<Outcome, Unavailable> {
-    if !replace && lives(backend, &to).await? {
-        return Ok(if lives(backend, &from).await? { Outcome::Count(0) } else { Outcome::Refused(Refusal::Missing) });
+    let lives = |key: &Key| backend.read_session(key.clone(), Projection::Summary);
+    if !replace && lives(&to).await?.is_some() {
+        return Ok(if lives(&from).await?.is_some() { Outcome::Count(0) } else { Outcome::Refused(Refusal::Missing) });
     }
-    let region = backend.region();
-    if region.namespaces.get(&from.namespace()).is_some_and(|namespace| namespace.policy.moving.migration.is_some()) {
-        return copy_and_destroy(backend, rules, (&from, &to), replace).await;
+    let (region, namespace) = (backend.region(), from.namespace());
+    let rename = Rename { backend: backend.clone(), rules, from, to, replace };
+    if region.namespaces.get(&namespace).is_some_and(|namespace| namespace.policy.moving.migration.is_some()) {
+        return rename.copy_and_destroy().await;
     }
     let began = backend.now_ms();
-    let depart = MoveStep::Depart { to: to.clone(), replace };
-    match step(backend, rules, &from, depart).await? {
+    match rename.step(&rename.from, MoveStep::Depart { to: rename.to.clone(), replace }).await? {
         Outcome::Record(Some(view)) => {
-            check_age(backend, began)?;
+            rename.check_age(began)?;
             let version = view.version;
-            let outcome = hand_over(backend, rules, (&from, &to), replace, view).await?;
-            let backend = backend.clone();
+            let outcome = rename.hand_over(view).await?;
             // If this fails, the shard's leader does it later.
-            drop(spawn(async move { put_away(&backend, rules, &from, &to, version).await }));
+            drop(spawn(async move { rename.put_away(version).await }));
             Ok(outcome)
         }
         other => Ok(other),
     }
 }
 
-/// Renames by steps that another store can take as well, for a namespace that moves. The old id ends only once the new one has
-/// its last version; if this fails on the way, both live.
-async fn copy_and_destroy(
-    backend: &Arc<dyn Backend>,
+/// One rename, and the region that takes its steps.
+struct Rename {
+    backend: Arc<dyn Backend>,
     rules: Rules,
-    (from, to): (&Key, &Key),
+    from: Key,
+    to: Key,
     replace: bool,
-) -> Result<Outcome, Unavailable> {
-    let mut refusal = Refusal::Busy;
-    for tries in 0..COPIES_MAX {
-        let Some(view) = backend.read_session(from.clone(), Projection::Whole).await? else {
-            if tries == 0 {
-                return Ok(Outcome::Refused(Refusal::Missing));
+}
+
+impl Rename {
+    /// Renames by steps that another store can take as well, for a namespace that moves. The old id ends only once the new one has
+    /// its last version; if this fails on the way, both live.
+    async fn copy_and_destroy(&self) -> Result<Outcome, Unavailable> {
+        let Self { backend, from, to, replace, .. } = self;
+        let mut refusal = Refusal::Busy;
+        for tries in 0..COPIES_MAX {
+            let Some(view) = backend.read_session(from.clone(), Projection::Whole).await? else {
+                if tries == 0 {
+                    return Ok(Outcome::Refused(Refusal::Missing));
+                }
+                // Whoever destroyed it was told that it has ended.
+                refusal = Refusal::Missing;
+                break;
+            };
+            let watched = vec![(from.clone(), Some(view.version))];
+            match self.write(to, Op::CopyIn { view, replace: *replace || tries > 0 }).await? {
+                Outcome::Count(1) => {}
+                other => return Ok(other),
             }
-            // Whoever destroyed it was told that it has ended.
-            refusal = Refusal::Missing;
-            break;
-        };
-        let watched = vec![(from.clone(), Some(view.version))];
-        match write(backend, rules, to, Op::CopyIn { view, replace: replace || tries > 0 }).await? {
-            Outcome::Count(1) => {}
-            other => return Ok(other),
+            let destroy = Op::Exec { watched, steps: vec![(from.clone(), Op::Destroy)] };
+            if matches!(self.write(from, destroy).await?, Outcome::Many(_)) {
+                return Ok(Outcome::Count(1));
+            }
         }
-        let destroy = Op::Exec { watched, steps: vec![(from.clone(), Op::Destroy)] };
-        if matches!(write(backend, rules, from, destroy).await?, Outcome::Many(_)) {
-            return Ok(Outcome::Count(1));
+        self.write(to, Op::Destroy).await?;
+        Ok(Outcome::Refused(refusal))
+    }
+
+    /// Checks that the session's new shard still knows whether the session has arrived. It forgets that some minutes after
+    /// the move was completed by another node. A node that was suspended meanwhile would bring the session back to life.
+    fn check_age(&self, began: Stamp) -> Result<(), Unavailable> {
+        let is_late = self.backend.now_ms().saturating_sub(began) >= REPEATED_MS_MAX;
+        if is_late { Err(Unavailable::NoLeader { shard: 0, retry_after_ms: 0 }) } else { Ok(()) }
+    }
+
+    /// Creates the session under its new id, then drops its data at the old id, or gives it back to the old id if the
+    /// session could not arrive. If it was destroyed under its old id meanwhile, it does not stay under the new one:
+    /// whoever destroyed it was told that it has ended.
+    async fn hand_over(&self, view: Box<View>) -> Result<Outcome, Unavailable> {
+        let (from, to, replace, version) = (&self.from, &self.to, self.replace, view.version);
+        let outcome = self.step(to, MoveStep::Arrive { from: from.clone(), replace, view }).await?;
+        let arrived = outcome == Outcome::Count(1);
+        match self.step(from, MoveStep::Settle { version, arrived }).await? {
+            Outcome::Refused(Refusal::Gone) => {
+                self.step(to, MoveStep::Recall { from: from.clone(), version }).await?;
+                Ok(Outcome::Refused(Refusal::Missing))
+            }
+            _settled => Ok(outcome),
         }
     }
-    write(backend, rules, to, Op::Destroy).await?;
-    Ok(Outcome::Refused(refusal))
-}
 
-/// Checks that the session's new shard still knows whether the session has arrived. It forgets that some minutes after
-/// the move was completed by another node. A node that was suspended meanwhile would bring the session back to life.
-fn check_age(backend: &Arc<dyn Backend>, began: Stamp) -> Result<(), Unavailable> {
-    let is_late = backend.now_ms().saturating_sub(began) >= REPEATED_MS_MAX;
-    if is_late { Err(Unavailable::NoLeader { shard: 0, retry_after_ms: 0 }) } else { Ok(()) }
-}
-
-/// Creates the session under its new id, then drops its data at the old id, or gives it back to the old id if the
-/// session could not arrive. If it was destroyed under its old id meanwhile, it does not stay under the new one:
-/// whoever destroyed it was told that it has ended.
-async fn hand_over(
-    backend: &Arc<dyn Backend>,
-    rules: Rules,
-    (from, to): (&Key, &Key),
-    replace: bool,
-    view: Box<View>,
-) -> Result<Outcome, Unavailable> {
-    let version = view.version;
-    let outcome = step(backend, rules, to, MoveStep::Arrive { from: from.clone(), replace, view }).await?;
-    let arrived = outcome == Outcome::Count(1);
-    match step(backend, rules, from, MoveStep::Settle { version, arrived }).await? {
-        Outcome::Refused(Refusal::Gone) => {
-            step(backend, rules, to, MoveStep::Recall { from: from.clone(), version }).await?;
-            Ok(Outcome::Refused(Refusal::Missing))
-        }
-        _settled => Ok(outcome),
+    /// Removes the notes on a settled move. The note on the arrival goes first, because the one on the departure is what
+    /// makes a leader finish this.
+    async fn put_away(&self, version: Version) -> Result<(), Unavailable> {
+        self.step(&self.to, MoveStep::Forget { from: self.from.clone(), version }).await?;
+        self.step(&self.from, MoveStep::Close { version }).await.map(drop)
     }
-}
 
-/// Removes the notes on a settled move. The note on the arrival goes first, because the one on the departure is what
-/// makes a leader finish this.
-async fn put_away(
-    backend: &Arc<dyn Backend>,
-    rules: Rules,
-    from: &Key,
-    to: &Key,
-    version: Version,
-) -> Result<(), Unavailable> {
-    step(backend, rules, to, MoveStep::Forget { from: from.clone(), version }).await?;
-    step(backend, rules, from, MoveStep::Close { version }).await.map(drop)
+    async fn step(&self, key: &Key, step: MoveStep) -> Result<Outcome, Unavailable> {
+        self.write(key, Op::Move { step }).await
+    }
+
+    async fn write(&self, key: &Key, op: Op) -> Result<Outcome, Unavailable> {
+        let command = Command { request: Request::default(), key: key.clone(), rules: self.rules, touched: None, op };
+        self.backend.write_one(command).await
+    }
 }
 
 /// Completes a rename that was left unfinished.
 async fn resume(backend: &Arc<dyn Backend>, found: Stamp, from: Key, departure: Departure) -> Result<(), Unavailable> {
     let Departure { to, replace, rules, version, view, meanwhile, since: _ } = departure;
+    let rename = Rename { backend: backend.clone(), rules, from, to, replace };
+    let (from, to) = (&rename.from, &rename.to);
     match view {
         // The session may have arrived before it was destroyed.
         _ if meanwhile == Meanwhile::Destroyed => {
-            check_age(backend, found)?;
-            step(backend, rules, &to, MoveStep::Recall { from: from.clone(), version }).await?;
-            step(backend, rules, &from, MoveStep::Settle { version, arrived: false }).await?;
+            rename.check_age(found)?;
+            rename.step(to, MoveStep::Recall { from: from.clone(), version }).await?;
+            rename.step(from, MoveStep::Settle { version, arrived: false }).await?;
         }
         Some(mut view) => {
-            check_age(backend, found)?;
+            rename.check_age(found)?;
             // It was kept as it is stored, and will be stored anew for its new id.
-            view.fields = backend.opened(&from, view.kind, std::mem::take(&mut view.fields))?;
-            drop(hand_over(backend, rules, (&from, &to), replace, view).await?);
+            view.fields = backend.opened(from, view.kind, std::mem::take(&mut view.fields))?;
+            drop(rename.hand_over(view).await?);
         }
         None => {}
     }
-    put_away(backend, rules, &from, &to, version).await
+    rename.put_away(version).await
 }
 
 /// Completes unfinished renames in the shards that this node leads.
@@ -174,7 +180,7 @@ pub(crate) async fn run_moves(node: Weak<Inner>) {
         if inner.env.planted_bugs.rename_is_not_resumed {
             return;
         }
-        let shards = inner.shards.all().into_iter().map(|(_, shard)| shard).filter(|shard| shard.leads());
+        let shards = inner.shards.led().into_iter().map(|(_, shard)| shard);
         let found_at = inner.now_ms();
         let found: Vec<_> =
             shards.flat_map(|shard| shard.group.machine().departures(Stamp::MAX, RESUMED_MAX)).collect();
@@ -190,17 +196,4 @@ pub(crate) async fn run_moves(node: Weak<Inner>) {
             let _later = resume(&backend, found_at, from, departure).await;
         }
     }
-}
-
-async fn lives(backend: &Arc<dyn Backend>, key: &Key) -> Result<bool, Unavailable> {
-    Ok(backend.read_session(key.clone(), Projection::Summary).await?.is_some())
-}
-
-async fn step(backend: &Arc<dyn Backend>, rules: Rules, key: &Key, step: MoveStep) -> Result<Outcome, Unavailable> {
-    write(backend, rules, key, Op::Move { step }).await
-}
-
-async fn write(backend: &Arc<dyn Backend>, rules: Rules, key: &Key, op: Op) -> Result<Outcome, Unavailable> {
-    let command = Command { request: Request::default(), key: key.clone(), rules, touched: None, op };
-    backend.write_one(command).await
 }

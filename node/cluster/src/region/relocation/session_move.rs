@@ -6,10 +6,10 @@
 
 use crate::region::{
     RegionNode,
-    backend::{Backend, Unavailable},
+    backend::{Backend, Unavailable, command, only},
     remote::ForwardScope,
 };
-use sojourn_core::{Answer, Command, Key, Op, Outcome, Projection, Query, Refusal, RegionId, Request, policy::Policy};
+use sojourn_core::{Answer, Key, Op, Outcome, Projection, Query, Refusal, RegionId};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -56,7 +56,7 @@ impl RegionNode {
     pub async fn move_session(&self, key: Key, to: RegionId) -> Result<Moved, NotMoved> {
         let deadline = Instant::now() + MOVE_TIMEOUT;
         loop {
-            let why_not = match self.release(&key, to).await {
+            let why_not = match self.release(ForwardScope::World, &key, to).await {
                 Ok(Outcome::Written { .. }) => break,
                 Ok(Outcome::Nothing) => return Ok(Moved::AtHome),
                 Ok(Outcome::Refused(Refusal::Gone | Refusal::Missing)) => return Err(NotMoved::Gone),
@@ -83,15 +83,13 @@ impl RegionNode {
         Ok(Moved::Arrived)
     }
 
-    async fn release(&self, key: &Key, to: RegionId) -> Result<Outcome, Unavailable> {
-        let rules = Policy::default().rules(false);
-        let (request, op) = (Request::default(), Op::Release { to });
-        let command = Command { request, key: key.clone(), rules, touched: None, op };
-        self.write_within(ForwardScope::World, vec![command]).await.pop().unwrap_or(Err(Unavailable::Loading))
+    /// Has the region that orders a session give it to another one.
+    pub(super) async fn release(&self, scope: ForwardScope, key: &Key, to: RegionId) -> Result<Outcome, Unavailable> {
+        only(self.write_within(scope, vec![command(key.clone(), Op::Release { to })]).await)
     }
 
     async fn is_ordered_by(&self, region: RegionId, key: &Key) -> bool {
-        let (here, ..) = self.identity();
+        let here = self.here();
         let answer = match self.inner.router.get() {
             Some(router) if region != here => router.regions.read(region, key.clone(), Projection::Summary).await,
             Some(_) | None => {

@@ -6,17 +6,13 @@
 //! not asked: they tell with their next write, or their answers are dropped after
 //! [`ANSWER_MS_MAX`](sojourn_core::state::ANSWER_MS_MAX).
 
-use crate::region::{
-    node::{Inner, RegionNode},
-    rpc_messages,
-    shards::Shard,
-};
+use crate::region::{backend::command, node::Inner, rpc_messages, shards::Shard};
 use futures::future::join_all;
 use sojourn_consensus::{
     peers::Lane,
     shard::{WriteBatch, WriteError},
 };
-use sojourn_core::{Command, Key, NodeId, Op, Request, Slot, Version, policy::Policy};
+use sojourn_core::{Command, Key, NodeId, Op, Request, Slot, Version};
 use sojourn_proto::wire::{decode_all, encode};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::timeout;
@@ -27,17 +23,11 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long each other region may take to answer for its nodes. One that takes longer is left out.
 const ALL_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl RegionNode {
+impl Inner {
     /// Those of `origins` that belong to nodes of this region, each with the sequence number below which that node
     /// repeats no request.
-    pub async fn settled(&self, origins: Vec<u64>) -> Vec<(u64, u64)> {
-        self.inner.settled(&origins).await
-    }
-}
-
-impl Inner {
-    async fn settled(&self, origins: &[u64]) -> Vec<(u64, u64)> {
-        let members = self.system.machine().now();
+    pub async fn settled(&self, origins: &[u64]) -> Vec<(u64, u64)> {
+        let members = self.region();
         let others: Vec<NodeId> = members.members.keys().copied().filter(|node| *node != self.options.node).collect();
         let body = encode(&origins.to_vec());
         let asked = others
@@ -48,16 +38,11 @@ impl Inner {
         self.request_ids.settled(origins).into_iter().chain(told).collect()
     }
 
-    /// Makes a shard that this node leads forget the answers in the slot of `key` that nobody will ask for again.
+    /// Makes a shard that this node leads forget the answers in the slots of `keys` that nobody will ask for again.
     ///
     /// # Errors
     /// It was not logged.
-    pub(crate) async fn settle(&self, held: &Shard, key: &Key) -> Result<(), WriteError> {
-        self.settle_all(held, std::slice::from_ref(key)).await
-    }
-
-    /// The same for sessions in the slots of several keys.
-    pub(crate) async fn settle_all(&self, held: &Shard, keys: &[Key]) -> Result<(), WriteError> {
+    pub(crate) async fn settle(&self, held: &Shard, keys: &[Key]) -> Result<(), WriteError> {
         let Some(key) = keys.first() else { return Ok(()) };
         let slots: BTreeSet<Slot> = keys.iter().map(Key::slot).collect();
         let origins: BTreeSet<u64> =
@@ -73,7 +58,7 @@ impl Inner {
             return Ok(());
         }
         let commands: Vec<Command> = settled.into_iter().map(|told| settling_command(key, told)).collect();
-        held.write(&self.system.machine().now(), WriteBatch::new(&commands)).await.map(drop)
+        held.write(&self.region(), WriteBatch::new(&commands)).await.map(drop)
     }
 }
 
@@ -82,5 +67,5 @@ impl Inner {
 fn settling_command(key: &Key, (origin, settled): (u64, u64)) -> Command {
     let request = Request { origin, sequence: 0, settled };
     let op = Op::Extend { version: Version::default(), deadline: 0 };
-    Command { request, key: key.clone(), rules: Policy::default().rules(false), touched: None, op }
+    Command { request, ..command(key.clone(), op) }
 }

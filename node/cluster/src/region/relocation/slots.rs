@@ -6,11 +6,15 @@
 //! by the new shard as soon as it has what changed meanwhile. Then the slot table is changed, and only after that
 //! does the old shard forget the slots, so that in between it can tell callers where they are.
 
-use crate::region::{backend::Unavailable, node::Inner, remote::ForwardScope, requests::request_age::RequestAge};
+use crate::region::{
+    backend::{self, Unavailable},
+    node::Inner,
+    remote::ForwardScope,
+    requests::request_age::RequestAge,
+};
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
-    Answer, Command, Key, NamespaceId, Op, Outcome, Query, Refusal, Request, ShardId, Slot, Stamp,
-    policy::Policy,
+    Answer, Command, Key, NamespaceId, Op, Outcome, Query, Refusal, ShardId, Slot, Stamp,
     query::SlotsFrom,
     region::{RegionCommand, WantedMove},
     slot_move::{MoveGoal, Next, SLOTS_TOGETHER_MIN, SlotMove, SlotRefusal, SlotState, SlotStep, plan, together},
@@ -59,18 +63,11 @@ enum Postponed {
 /// Moves slots whenever this node leads the system group, until the node is gone.
 pub(crate) async fn run_slots(node: Weak<Inner>) {
     let mut at_once = SLOTS_TOGETHER_MIN;
-    loop {
-        let Some(inner) = node.upgrade() else { return };
-        if inner.is_stopping() {
-            return;
-        }
-        let carried = match inner.carry_slots(&mut at_once).await {
-            Ok(carried) => carried,
-            Err(left) => {
-                tracing::debug!(reason = %left, "a move of slots is left for the next look");
-                false
-            }
-        };
+    while let Some(inner) = node.upgrade().filter(|inner| !inner.is_stopping()) {
+        let carried = inner.carry_slots(&mut at_once).await.unwrap_or_else(|left| {
+            tracing::debug!(reason = %left, "a move of slots is left for the next look");
+            false
+        });
         let mut agreed = inner.system.machine().watch();
         drop(inner);
         if !carried {
@@ -85,7 +82,7 @@ impl Inner {
         if !self.system.raft().is_leader() {
             return Ok(false);
         }
-        let region = self.system.machine().now();
+        let region = self.region();
         let Some((number, wanted)) = region.slot_moves.current() else { return Ok(false) };
         let slots: BTreeSet<Slot> =
             wanted.left.iter().copied().take(mem::replace(at_once, SLOTS_TOGETHER_MIN)).collect();
@@ -106,15 +103,12 @@ impl Inner {
         }
         Ok(true)
     }
-}
 
-impl Inner {
     /// Whether every region acts for itself, as far as this node knows, and has settled what was written while others
     /// acted for it. Until then slots have to stay where they are, because sessions are being looked for in all
     /// shards.
     pub(crate) fn is_world_settled(&self) -> bool {
-        let world = self.router.get().and_then(|router| router.world.borrow().clone());
-        world.is_none_or(|world| world.is_settled())
+        self.world().is_none_or(|world| world.is_settled())
     }
 }
 
@@ -155,7 +149,7 @@ impl SlotMover<'_> {
             if !self.inner.system.raft().is_leader() {
                 return Err(Postponed::Deposed);
             }
-            let region = self.inner.system.machine().now();
+            let region = self.inner.region();
             let Some(wanted) = region.slot_moves.wanted.get(&self.moved.number) else { return Ok(None) };
             let (source, target) = futures::join!(self.holds(self.moved.from), self.holds(self.moved.to));
             let ((source, rights), (target, rights_there)) = (source?, target?);
@@ -332,5 +326,5 @@ type Holds = BTreeMap<Slot, Option<SlotState>>;
 /// A command that concerns the shard. It must have a key, but the key has no meaning.
 fn command(op: Op) -> Result<Command, Postponed> {
     let key = Key::new(NamespaceId(0), b"slots").map_err(|_| Postponed::Strange)?;
-    Ok(Command { request: Request::default(), key, rules: Policy::default().rules(false), touched: None, op })
+    Ok(backend::command(key, op))
 }

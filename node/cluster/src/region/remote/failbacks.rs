@@ -28,9 +28,9 @@ impl SessionRouter {
         is_near && !self.plants.failbacks_refuse
     }
 
-    /// Whether a request that `began` then and finds that nobody acts for `home` should be tried again. Pauses if so. Others may
-    /// have heard of a failback before this node.
-    pub(crate) async fn waits_for(&self, home: RegionId, began: Instant) -> bool {
+    /// Pauses if a request that `began` then and finds that nobody acts for `home` should be tried again, and returns whether it
+    /// should. Others may have heard of a failback before this node.
+    pub(crate) async fn pause_for_failback(&self, home: RegionId, began: Instant) -> bool {
         let is_returning = || {
             let world = self.world.borrow();
             let home = world.as_ref().and_then(|world| world.regions.get(&home));
@@ -50,7 +50,7 @@ impl SessionRouter {
     {
         loop {
             match attempt().await {
-                Err(WriteError::NotActing(home)) if self.waits_for(home, began).await => {}
+                Err(WriteError::NotActing(home)) if self.pause_for_failback(home, began).await => {}
                 done => return done,
             }
         }
@@ -77,7 +77,7 @@ impl SessionRouter {
     /// Waits until that is over.
     pub(super) async fn until_in_time(&self, held: &Shard, batch: &WriteBatch) {
         let began = Instant::now();
-        while self.is_too_early(held, batch) && self.waits_for(self.here, began).await {}
+        while self.is_too_early(held, batch) && self.pause_for_failback(self.here, began).await {}
     }
 }
 

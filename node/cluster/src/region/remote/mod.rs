@@ -22,7 +22,6 @@ use super::{
         session_trace::RegionTrace,
         upgrade::RegionFormats,
     },
-    agreed_state::Agreed,
     backend::Unavailable,
     node::RegionNode,
     shards::Shard,
@@ -32,7 +31,7 @@ use futures::future::BoxFuture;
 use in_transit::InTransit;
 use parking_lot::Mutex;
 use sojourn_consensus::{
-    raft::RunningGroup,
+    raft::{Agreed, RunningGroup},
     shard::{Leases, WriteError},
 };
 use sojourn_core::{
@@ -41,11 +40,12 @@ use sojourn_core::{
     minted_ids::Provenance,
     policy::Reads,
     query::{RevocationPage, RevocationsOf},
+    region::RegionState,
     region_drain::takes_in,
 };
 use sojourn_storage::env::{PlantedBugs, WatchReceiver};
 use staleness::{LOST_AFTER, Staleness};
-use std::{sync::Arc, time::Duration};
+use std::{future::ready, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 /// How long a request waits for a session that is moving to another home region.
@@ -60,67 +60,66 @@ pub enum ForwardScope {
     Region,
 }
 
+/// The answer of another region, once it comes.
+pub type Asked<T> = BoxFuture<'static, Result<T, Unavailable>>;
+
 /// The other regions of the world, as this one reaches them. By default, calls are answered as by a region that is
 /// starting, so that a test implements only what it is about.
 pub trait RemoteRegions: Send + Sync + 'static {
     /// Writes at a region, those of one session in order; one result each. Repeating a request is safe.
-    fn write(&self, home: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>>;
-
-    /// Reads a session at a region, if that one orders it.
-    fn read(&self, home: RegionId, key: Key, projection: Projection)
-    -> BoxFuture<'static, Result<Answer, Unavailable>>;
-
-    /// Runs an operation on every shard of a region: see [`RegionNode::run_bulk`].
-    fn run_bulk(
-        &self,
-        _region: RegionId,
-        _operation: BulkOperation,
-    ) -> BoxFuture<'static, Result<BulkOutcome, Unavailable>> {
-        Box::pin(std::future::ready(Err(Unavailable::Loading)))
+    fn write(&self, _home: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>> {
+        Box::pin(ready(vec![Err(Unavailable::Loading); commands.len()]))
     }
 
-    /// As [`RegionNode::settled`], for the nodes of another region; empty if that does not answer.
+    /// Reads a session at a region, if that one orders it.
+    fn read(&self, _home: RegionId, _key: Key, _projection: Projection) -> Asked<Answer> {
+        Box::pin(ready(Err(Unavailable::Loading)))
+    }
+
+    /// Runs an operation on every shard of a region: see [`RegionNode::run_bulk`].
+    fn run_bulk(&self, _region: RegionId, _operation: BulkOperation) -> Asked<BulkOutcome> {
+        Box::pin(ready(Err(Unavailable::Loading)))
+    }
+
+    /// Those of `origins` that belong to nodes of another region, each with the sequence number below which that node repeats no
+    /// request; empty if the region does not answer.
     fn settled(&self, _region: RegionId, _origins: Vec<u64>) -> BoxFuture<'static, Vec<(u64, u64)>> {
-        Box::pin(std::future::ready(Vec::new()))
+        Box::pin(ready(Vec::new()))
     }
 
     /// The revocations that another region knows.
-    fn revocations(
-        &self,
-        _region: RegionId,
-        _of: RevocationsOf,
-    ) -> BoxFuture<'static, Result<Vec<RevocationPage>, Unavailable>> {
-        Box::pin(std::future::ready(Err(Unavailable::Loading)))
+    fn revocations(&self, _region: RegionId, _of: RevocationsOf) -> Asked<Vec<RevocationPage>> {
+        Box::pin(ready(Err(Unavailable::Loading)))
     }
 
     /// In which formats another region writes and could write.
-    fn formats(&self, _region: RegionId) -> BoxFuture<'static, Result<RegionFormats, Unavailable>> {
-        Box::pin(std::future::ready(Err(Unavailable::Loading)))
+    fn formats(&self, _region: RegionId) -> Asked<RegionFormats> {
+        Box::pin(ready(Err(Unavailable::Loading)))
     }
 
     /// Has another region write a format.
-    fn adopt_format(&self, _region: RegionId, _version: u64) -> BoxFuture<'static, Result<(), Unavailable>> {
-        Box::pin(std::future::ready(Err(Unavailable::Loading)))
+    fn adopt_format(&self, _region: RegionId, _version: u64) -> Asked<()> {
+        Box::pin(ready(Err(Unavailable::Loading)))
     }
 
     /// The keys that every node of another region has.
-    fn sealing_keys(&self, _region: RegionId) -> BoxFuture<'static, Result<Vec<KeyMark>, Unavailable>> {
-        Box::pin(std::future::ready(Err(Unavailable::Loading)))
+    fn sealing_keys(&self, _region: RegionId) -> Asked<Vec<KeyMark>> {
+        Box::pin(ready(Err(Unavailable::Loading)))
     }
 
     /// The marks of the keys whose ids another region takes.
-    fn mint_keys(&self, _region: RegionId) -> BoxFuture<'static, Result<Vec<u64>, Unavailable>> {
-        Box::pin(std::future::ready(Err(Unavailable::Loading)))
+    fn mint_keys(&self, _region: RegionId) -> Asked<Vec<u64>> {
+        Box::pin(ready(Err(Unavailable::Loading)))
     }
 
     /// What another region knows of a session.
-    fn trace(&self, _region: RegionId, _key: Key) -> BoxFuture<'static, Result<RegionTrace, Unavailable>> {
-        Box::pin(std::future::ready(Err(Unavailable::Loading)))
+    fn trace(&self, _region: RegionId, _key: Key) -> Asked<RegionTrace> {
+        Box::pin(ready(Err(Unavailable::Loading)))
     }
 
     /// What another region does.
-    fn activity(&self, _region: RegionId) -> BoxFuture<'static, Result<RegionActivity, Unavailable>> {
-        Box::pin(std::future::ready(Err(Unavailable::Loading)))
+    fn activity(&self, _region: RegionId) -> Asked<RegionActivity> {
+        Box::pin(ready(Err(Unavailable::Loading)))
     }
 
     /// For how long no node of a region has answered, although it was asked.
@@ -148,7 +147,7 @@ enum OrderedBy {
 /// Decides which region answers a request, for the shards that a node leads.
 pub struct SessionRouter {
     pub(crate) here: RegionId,
-    pub(crate) agreed: Arc<RunningGroup<Agreed>>,
+    pub(crate) agreed: Arc<RunningGroup<Agreed<RegionState>>>,
     pub(crate) regions: Arc<dyn RemoteRegions>,
     /// The control group's state, as this node knows it.
     pub(crate) world: WatchReceiver<Option<Arc<ControlState>>>,

@@ -23,6 +23,9 @@ pub enum AnswerSource {
     Elsewhere(Answer),
 }
 
+/// In this region, which orders the session.
+const HERE: AnswerSource = AnswerSource::Here { age: Duration::ZERO };
+
 /// Whether the local copy of a session may answer.
 enum CopyFreshness {
     /// It may. It is at most this old.
@@ -89,7 +92,6 @@ impl SessionRouter {
 
     /// Finds out where a read is answered: elsewhere only if the local copy may not answer.
     async fn read(&self, held: &Shard, now: Stamp, query: &Query) -> Result<AnswerSource, WriteError> {
-        const HERE: AnswerSource = AnswerSource::Here { age: Duration::ZERO };
         let (key, projection, token) = match query {
             Query::Get { key, projection } => (key, projection, None),
             Query::GetSince { key, projection, token } => (key, projection, *token),
@@ -190,7 +192,7 @@ impl SessionRouter {
         };
         let region = self.wait_for_arrival(held, home, key, Instant::now() + ARRIVE_TIMEOUT).await?;
         if region == self.here {
-            return Ok(AnswerSource::Here { age: Duration::ZERO });
+            return Ok(HERE);
         }
         let answer = self.regions.read(region, key.clone(), projection.clone()).await;
         held.current_staleness().iter().for_each(|copies| copies.note_remote_session(key, region));
@@ -218,7 +220,7 @@ impl SessionRouter {
             let fed = sessions.fed();
             tokio::pin!(fed);
             fed.as_mut().enable();
-            match self.standing(held, now, home, (key, token)) {
+            match self.freshness(held, now, home, (key, token)) {
                 CopyFreshness::Answers(age) => return Some(age),
                 CopyFreshness::Behind => timeout_at(deadline, fed).await.ok()?,
                 CopyFreshness::Stale => return None,
@@ -242,7 +244,13 @@ impl SessionRouter {
         held.current_staleness()?.age_of_home(record.home, key.slot())
     }
 
-    fn standing(&self, held: &Shard, now: Stamp, home: RegionId, (key, token): (&Key, Option<Token>)) -> CopyFreshness {
+    fn freshness(
+        &self,
+        held: &Shard,
+        now: Stamp,
+        home: RegionId,
+        (key, token): (&Key, Option<Token>),
+    ) -> CopyFreshness {
         let Some(copies) = held.current_staleness() else { return CopyFreshness::Stale };
         let Some(age) = copies.age(home, key.slot()) else { return CopyFreshness::Stale };
         match (held.group.machine().record(key), token) {
@@ -269,19 +277,13 @@ impl SessionRouter {
 impl Inner {
     /// Finds out where a read is answered; here if there are no other regions.
     pub(crate) async fn route_read(&self, held: &Shard, now: Stamp, query: &Query) -> Result<AnswerSource, WriteError> {
-        match self.router()? {
-            Some(router) => {
-                let found = router.read(held, now, query).await?;
-                match (&found, query.key()) {
-                    (AnswerSource::Here { .. } | AnswerSource::Elsewhere(Answer::SlotMoved { .. }), _) | (_, None) => {}
-                    (AnswerSource::Elsewhere(_), Some(key)) => {
-                        router.still_answers(held, std::slice::from_ref(key)).await?
-                    }
-                }
-                Ok(found)
-            }
-            None => Ok(AnswerSource::Here { age: Duration::ZERO }),
+        let Some(router) = self.router()? else { return Ok(HERE) };
+        let found = router.read(held, now, query).await?;
+        match (&found, query.key()) {
+            (AnswerSource::Here { .. } | AnswerSource::Elsewhere(Answer::SlotMoved { .. }), _) | (_, None) => {}
+            (AnswerSource::Elsewhere(_), Some(key)) => router.still_answers(held, std::slice::from_ref(key)).await?,
         }
+        Ok(found)
     }
 }
 

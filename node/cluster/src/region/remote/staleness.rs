@@ -81,16 +81,10 @@ struct StalenessState {
 }
 
 impl Staleness {
-    /// For a leader in `term` that has not heard from any source yet.
-    pub fn new(term: u64, clock: Arc<dyn Clock>) -> Self {
+    /// For a leader in `term` that has not heard from any source yet, with the bugs that a simulation plants.
+    pub fn new(term: u64, clock: Arc<dyn Clock>, plants: PlantedBugs) -> Self {
         let began = clock.boot();
-        Self { term, clock, began, known: Mutex::default(), plants: PlantedBugs::default() }
-    }
-
-    /// The same, with the bugs that a simulation plants.
-    #[must_use]
-    pub fn plant(self, plants: PlantedBugs) -> Self {
-        Self { plants, ..self }
+        Self { term, clock, began, known: Mutex::default(), plants }
     }
 
     /// The Raft term in which this was learned.
@@ -274,28 +268,32 @@ mod tests {
         Key::new(NamespaceId(0), &number.to_le_bytes()).expect("an id")
     }
 
-    fn heard(copies: &Staleness, at_ms: u64) {
+    fn new_leader() -> (Arc<ManualClock>, Staleness) {
+        let hands = Arc::new(ManualClock::default());
+        (hands.clone(), Staleness::new(1, hands, PlantedBugs::default()))
+    }
+
+    fn heard(copies: &Staleness, region: RegionId, at_ms: u64) {
         let slots = [(Slot::new(0).expect("a slot"), Slot::new(SLOTS - 1).expect("a slot"))];
-        copies.hear(Source { region: EU, shard: ShardId(0) }, &slots, [EU].into(), Duration::from_millis(at_ms));
+        copies.hear(Source { region, shard: ShardId(0) }, &slots, [region].into(), Duration::from_millis(at_ms));
     }
 
     #[test]
     fn a_copy_answers_while_it_is_fresh_and_later_than_what_was_written_elsewhere() {
-        let hands = Arc::new(ManualClock::default());
-        let copies = Staleness::new(1, hands.clone());
+        let (hands, copies) = new_leader();
         let pass = |to_ms| hands.set_boot_ms(to_ms);
         assert!(!copies.answers_for(EU, &key(1)), "not heard yet");
         pass(5_000);
-        heard(&copies, 4_900);
+        heard(&copies, EU, 4_900);
         assert!(copies.answers_for(EU, &key(1)));
         copies.note_remote_session(&key(1), EU);
         assert!(!copies.answers_for(EU, &key(1)) && copies.answers_for(EU, &key(2)));
         assert_eq!((copies.found(&key(1)), copies.found(&key(2))), (Some(EU), None));
         assert_eq!([EU, RegionId(2)].map(|home| copies.acts_for(EU, home, key(1).slot())), [true, false]);
         pass(5_200);
-        heard(&copies, 5_000);
+        heard(&copies, EU, 5_000);
         assert!(!copies.answers_for(EU, &key(1)), "asked in the same moment, perhaps before");
-        heard(&copies, 5_100);
+        heard(&copies, EU, 5_100);
         assert!(copies.answers_for(EU, &key(1)));
         assert_eq!(copies.found(&key(1)), None, "the copy is here by now");
         assert_eq!(copies.age(EU, key(1).slot()), Some(Duration::from_millis(100)));
@@ -312,56 +310,49 @@ mod tests {
     #[test]
     fn a_copy_of_one_region_does_not_answer_for_what_was_written_at_another_until_that_was_heard() {
         const AP: RegionId = RegionId(2);
-        let hands = Arc::new(ManualClock::default());
-        let copies = Staleness::new(1, hands.clone());
-        let all = [(Slot::new(0).expect("a slot"), Slot::new(SLOTS - 1).expect("a slot"))];
-        let hear_ap = |at_ms| {
-            copies.hear(Source { region: AP, shard: ShardId(0) }, &all, [AP].into(), Duration::from_millis(at_ms));
-        };
+        let (hands, copies) = new_leader();
         hands.set_boot_ms(5_000);
         copies.note_remote_session(&key(1), AP);
         hands.set_boot_ms(5_300);
-        heard(&copies, 5_200);
+        heard(&copies, EU, 5_200);
         assert!(!copies.answers_for(EU, &key(1)) && copies.answers_for(EU, &key(2)));
         assert_eq!(copies.found(&key(1)), Some(AP), "it was not heard at all");
-        hear_ap(4_900);
+        heard(&copies, AP, 4_900);
         assert!(!copies.answers_for(EU, &key(1)), "heard of before that");
-        hear_ap(5_100);
+        heard(&copies, AP, 5_100);
         assert!(copies.answers_for(EU, &key(1)));
         assert_eq!(copies.found(&key(1)), None);
 
         copies.note_remote_session(&key(1), AP);
         hands.set_boot_ms(16_000);
-        heard(&copies, 15_900);
+        heard(&copies, EU, 15_900);
         assert_eq!(copies.found(&key(1)), Some(AP), "one that is silent keeps back what is heard of all");
         copies.lose(Source { region: AP, shard: ShardId(0) });
-        heard(&copies, 15_950);
+        heard(&copies, EU, 15_950);
         assert!(copies.answers_for(EU, &key(1)), "nobody waits for one that is lost");
     }
 
     #[test]
     fn slots_that_come_by_a_move_make_all_copies_wait() {
-        let hands = Arc::new(ManualClock::default());
-        let copies = Staleness::new(1, hands.clone());
+        let (hands, copies) = new_leader();
         hands.set_boot_ms(5_000);
         copies.note_slot_change(7);
-        heard(&copies, 4_999);
+        heard(&copies, EU, 4_999);
         copies.note_slot_change(7);
         assert!(copies.answers_for(EU, &key(1)));
         copies.note_slot_change(9);
         assert!(!copies.answers_for(EU, &key(1)), "whoever served it may have written elsewhere");
         assert_eq!(copies.age_of_home(EU, key(1).slot()), None, "nor is it known how old its copies are");
-        heard(&copies, 5_001);
+        heard(&copies, EU, 5_001);
         assert!(copies.answers_for(EU, &key(1)) && copies.age_of_home(EU, key(1).slot()).is_some());
     }
 
     #[test]
     fn copies_are_as_old_as_the_source_that_was_heard_longest_ago() {
-        let hands = Arc::new(ManualClock::default());
-        let copies = Staleness::new(1, hands.clone());
+        let (hands, copies) = new_leader();
         assert_eq!(copies.lags(), []);
         hands.set_boot_ms(5_000);
-        heard(&copies, 4_900);
+        heard(&copies, EU, 4_900);
         let other = Source { region: EU, shard: ShardId(1) };
         copies.hear(other, &[], BTreeSet::new(), Duration::from_millis(4_700));
         copies.fall_behind(other, 3);
@@ -374,14 +365,13 @@ mod tests {
 
     #[test]
     fn more_writes_than_are_remembered_make_all_copies_wait() {
-        let hands = Arc::new(ManualClock::default());
-        let copies = Staleness::new(1, hands.clone());
+        let (hands, copies) = new_leader();
         hands.set_boot_ms(5_000);
-        heard(&copies, 4_999);
+        heard(&copies, EU, 4_999);
         (0..=u32::try_from(TOUCHED_MAX).expect("small"))
             .for_each(|number| copies.note_remote_session(&key(number), EU));
         assert!(!copies.answers_for(EU, &key(u32::MAX)));
-        heard(&copies, 5_001);
+        heard(&copies, EU, 5_001);
         assert!(copies.answers_for(EU, &key(u32::MAX)));
     }
 }

@@ -69,7 +69,7 @@ impl SessionRouter {
             }
             hops += 1;
             let is_astray = matches!(refusal, Refusal::Elsewhere { .. } | Refusal::Fenced { .. });
-            if is_astray && hops >= HOPS_MAX && !self.waits_for(home, began).await {
+            if is_astray && hops >= HOPS_MAX && !self.pause_for_failback(home, began).await {
                 return Err(WriteError::HomeAway(home));
             }
         }
@@ -129,7 +129,7 @@ impl SessionRouter {
         // have asked other regions since. So the requests must not be sent on.
         let began = Instant::now();
         while !held.group.machine().vouches(&self.leases) {
-            if !self.is_failing_back() || !self.waits_for(self.here, began).await {
+            if !self.is_failing_back() || !self.pause_for_failback(self.here, began).await {
                 return Err(WriteError::NotActing(self.here));
             }
         }
@@ -164,28 +164,28 @@ impl SessionRouter {
 }
 
 impl Inner {
-    /// Writes here what this region orders, and forwards the rest to other regions, if `reach` allows that. A batch
+    /// Writes here what this region orders, and forwards the rest to other regions, if `scope` allows that. A batch
     /// that belongs here as a whole is queued before this function returns its future, except during a failback.
     pub fn write_here(
         self: &Arc<Self>,
         held: &Arc<Shard>,
-        reach: ForwardScope,
+        scope: ForwardScope,
         batch: WriteBatch,
     ) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
         let Some(router) = self.router.get().filter(|router| router.is_too_early(held, &batch)) else {
-            return Either::Left(self.write_now(held, reach, batch));
+            return Either::Left(self.write_now(held, scope, batch));
         };
         let (inner, router, held) = (self.clone(), router.clone(), held.clone());
         Either::Right(Box::pin(async move {
             router.until_in_time(&held, &batch).await;
-            inner.write_now(&held, reach, batch).await
+            inner.write_now(&held, scope, batch).await
         }))
     }
 
     fn write_now(
         self: &Arc<Self>,
         held: &Arc<Shard>,
-        reach: ForwardScope,
+        scope: ForwardScope,
         batch: WriteBatch,
     ) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
         let age = RequestAge::new(&self.env);
@@ -198,18 +198,18 @@ impl Inner {
         if let Some(home) = uncovered {
             return Either::Left(Either::Left(std::future::ready(Err(WriteError::NotActing(home)))));
         }
-        let router = router.filter(|_| reach == ForwardScope::World);
+        let router = router.filter(|_| scope == ForwardScope::World);
         if let Some(outcomes) = router.and_then(|_| slot_moved_outcomes(held, &batch)) {
             return Either::Left(Either::Left(std::future::ready(Ok(outcomes))));
         }
         let Some(router) = router.filter(|router| !batch.keys().iter().all(|key| is_here(router, key))) else {
-            let written = held.write(&self.system.machine().now(), batch.clone());
-            if reach == ForwardScope::World {
+            let written = held.write(&self.region(), batch.clone());
+            if scope == ForwardScope::World {
                 batch.keys().iter().for_each(|key| self.note_use(held, self.options.region, key));
             }
             let (inner, held) = (self.clone(), held.clone());
             return Either::Left(Either::Right(async move {
-                inner.as_ordered(&held, reach, batch, written.await?, &age).await
+                inner.as_ordered(&held, scope, batch, written.await?, &age).await
             }));
         };
         let (router, held) = (router.clone(), held.clone());
@@ -225,7 +225,7 @@ impl Inner {
     async fn as_ordered(
         &self,
         held: &Shard,
-        reach: ForwardScope,
+        scope: ForwardScope,
         batch: WriteBatch,
         mut outcomes: Vec<Outcome>,
         age: &RequestAge,
@@ -233,10 +233,10 @@ impl Inner {
         if let [Outcome::Refused(Refusal::Busy)] = outcomes[..]
             && let [Command { key, op: Op::Release { .. }, .. }] = &batch.commands()[..]
         {
-            self.settle(held, key).await?;
-            outcomes = held.write(&self.system.machine().now(), batch.clone()).await?;
+            self.settle(held, std::slice::from_ref(key)).await?;
+            outcomes = held.write(&self.region(), batch.clone()).await?;
         }
-        let Some(router) = self.router.get().filter(|_| reach == ForwardScope::World) else { return Ok(outcomes) };
+        let Some(router) = self.router.get().filter(|_| scope == ForwardScope::World) else { return Ok(outcomes) };
         let is_elsewhere =
             |outcome: &Outcome| matches!(outcome, Outcome::Refused(Refusal::Elsewhere { .. } | Refusal::Fenced { .. }));
         if !outcomes.iter().any(is_elsewhere) {

@@ -6,7 +6,6 @@ use super::{
     request_age::RequestAge,
 };
 use crate::region::{
-    agreed_state,
     backend::{REQUEST_TIMEOUT, Unavailable},
     node::Inner,
     remote::{AnswerSource, ForwardScope, aged},
@@ -20,7 +19,7 @@ use futures::{
 };
 use sojourn_consensus::{
     peers::{CallError, Lane},
-    raft::Applied,
+    raft::{Applied, encode_change},
     shard::{WriteBatch, WriteError},
     trace::{Reason, waiting},
 };
@@ -58,7 +57,7 @@ const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// When callers should retry if no leader answered.
-pub(super) const RETRY_AFTER_MS: u64 = 500;
+pub(crate) const RETRY_AFTER_MS: u64 = 500;
 
 /// How long the leader of the system group waits for a change of its own.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -84,7 +83,7 @@ impl Inner {
         if let Some(lead) = self.lead(shard) {
             return Some(lead);
         }
-        let region = self.system.machine().now();
+        let region = self.region();
         let question = encode(&shard);
         let holders = region.placement.get(&GroupName::Shard(shard))?.iter();
         let asked = holders.filter(|node| **node != self.options.node);
@@ -102,6 +101,17 @@ impl Inner {
             }
         }
         self.own_lead(shard)
+    }
+
+    /// Sends a call that is written in `version` to the leader of a shard, which is another node.
+    pub async fn forward<T: Wire>(
+        &self,
+        (shard, lead): (ShardId, KnownLeader),
+        (call, version, parts): (u8, u8, &[&[u8]]),
+        timeout: Duration,
+    ) -> Result<T, WriteError> {
+        let rpc = self.rpc.writing(version);
+        self.forwarded(shard, lead, version, rpc.call(lead.node, Lane::Fast, call, parts, timeout).await)
     }
 
     /// Decodes another node's answer to a call that was forwarded in `version`. If that node does not lead the shard, it is no longer taken
@@ -185,25 +195,23 @@ impl Inner {
         self: &Arc<Self>,
         shard: ShardId,
         lead: KnownLeader,
-        (reach, batch): (ForwardScope, &WriteBatch),
+        (scope, batch): (ForwardScope, &WriteBatch),
     ) -> Result<Vec<Outcome>, WriteError> {
         if lead.node == self.options.node {
             let written = match self.shards.get(shard) {
-                Some(held) => self.write_here(&held, reach, batch.clone()).await,
+                Some(held) => self.write_here(&held, scope, batch.clone()).await,
                 None => Err(WriteError::NotLeader),
             };
             return self.tried(shard, lead, written);
         }
-        let service = match reach {
+        let service = match scope {
             ForwardScope::World => rpc_messages::WRITE,
             ForwardScope::Region => rpc_messages::WRITE_AT_HOME,
         };
         let version = self.written().now();
         let commands = batch.bytes_in(version).map_err(|_| WriteError::NotYet)?;
         let parts: [&[u8]; 3] = [&rpc_messages::shard_head(shard), &batch.count().to_le_bytes(), &commands];
-        let rpc = self.rpc.writing(version);
-        let answer = rpc.call(lead.node, Lane::Fast, service, &parts, TRY_TIMEOUT_MAX).await;
-        self.forwarded(shard, lead, version, answer)
+        self.forward((shard, lead), (service, version, &parts), TRY_TIMEOUT_MAX).await
     }
 
     async fn read_once(
@@ -221,9 +229,7 @@ impl Inner {
         let version = self.written().now();
         let queries = encode_in(version, queries).map_err(|_| WriteError::NotYet)?;
         let parts: [&[u8]; 3] = [&rpc_messages::shard_head(shard), &rpc_messages::vote_head(&vote), &queries];
-        let rpc = self.rpc.writing(version);
-        let answer = rpc.call(lead.node, Lane::Fast, rpc_messages::READ, &parts, TRY_TIMEOUT_MAX).await;
-        self.forwarded(shard, lead, version, answer)
+        self.forward((shard, lead), (rpc_messages::READ, version, &parts), TRY_TIMEOUT_MAX).await
     }
 
     /// Tries the shard's leader, whichever node that is, until it answers. Gives up when no leader has answered
@@ -315,7 +321,7 @@ impl Inner {
             let read = self.retry_at_leader(shard, &pace, None, |lead| self.read_once(shard, lead, queries)).await;
             match (&read, router) {
                 (Err(Unavailable::NotActing { region, .. }), Some(router))
-                    if router.waits_for(RegionId(*region), began).await => {}
+                    if router.pause_for_failback(RegionId(*region), began).await => {}
                 _ => return read,
             }
         }
@@ -337,15 +343,15 @@ impl Inner {
     pub async fn write_shard(
         self: &Arc<Self>,
         shard: ShardId,
-        reach: ForwardScope,
+        scope: ForwardScope,
         mut commands: Vec<Command>,
     ) -> Result<Vec<Outcome>, Unavailable> {
         // Open until this returns, so that the shard remembers its answers as long as a request may be repeated.
         let _ticket = self.request_ids.name(shard, &mut commands);
         let age = RequestAge::new(&self.env);
-        let mut outcomes = self.write_whole(shard, reach, &commands, &age).await?;
+        let mut outcomes = self.write_whole(shard, scope, &commands, &age).await?;
         if outcomes.iter().any(|outcome| matches!(outcome, Outcome::Refused(Refusal::SlotMoved { .. }))) {
-            self.redirect_write((shard, reach), &commands, &age, &mut outcomes).await?;
+            self.redirect_write((shard, scope), &commands, &age, &mut outcomes).await?;
         }
         Ok(outcomes)
     }
@@ -355,7 +361,7 @@ impl Inner {
     pub async fn write_named(
         self: &Arc<Self>,
         shard: ShardId,
-        reach: ForwardScope,
+        scope: ForwardScope,
         commands: &[Command],
         age: &RequestAge,
     ) -> Result<Vec<Outcome>, Unavailable> {
@@ -373,10 +379,10 @@ impl Inner {
         // An attempt that may have been applied must not be followed by one that waits for the next region to act.
         let attempts = AtomicUsize::new(0);
         let once = |lead| {
-            let is_again = attempts.fetch_add(1, Ordering::Relaxed) > 0 && reach == ForwardScope::World;
+            let is_again = attempts.fetch_add(1, Ordering::Relaxed) > 0 && scope == ForwardScope::World;
             match self.router.get().filter(|router| is_again && router.is_failing_back()) {
                 Some(router) => Either::Left(ready(Err(WriteError::NotActing(router.here)))),
-                None => Either::Right(self.write_once(shard, lead, (reach, &batch))),
+                None => Either::Right(self.write_once(shard, lead, (scope, &batch))),
             }
         };
         self.retry_at_leader(shard, &pace, Some(age), once).await
@@ -401,7 +407,7 @@ impl Inner {
         let leader = self.system.leader().ok_or(WriteError::NotLeader)?;
         let version = self.written().now();
         if leader == self.options.node {
-            let change = agreed_state::encode(version, command).map_err(|_| WriteError::NotYet)?;
+            let change = encode_change(version, command).map_err(|_| WriteError::NotYet)?;
             // A leader that was replaced and removed while it was cut off never hears what has become of its entry.
             return match tokio::time::timeout(PROPOSAL_TIMEOUT, self.system.propose(change)).await {
                 Ok(Ok(Some(Applied::Region(outcome)))) => Ok(*outcome),

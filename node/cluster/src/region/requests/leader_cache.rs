@@ -53,17 +53,18 @@ impl LeaderCache {
 
     /// Records the leader that a replica of the shard has named. Ignored if a later term is known.
     pub fn hear(&self, shard: ShardId, lead: KnownLeader) {
-        let mut heard = self.heard.lock();
-        if heard.get(&shard).is_none_or(|before| before.term() <= lead.term) {
-            heard.insert(shard, LeaderHint::Leads(lead));
-        }
+        self.note(shard, LeaderHint::Leads(lead));
     }
 
     /// Records that a node which was taken for the leader does not lead, or does not answer.
     pub fn refute(&self, shard: ShardId, lead: KnownLeader) {
+        self.note(shard, LeaderHint::Nobody { term: lead.term });
+    }
+
+    fn note(&self, shard: ShardId, hint: LeaderHint) {
         let mut heard = self.heard.lock();
-        if heard.get(&shard).is_none_or(|before| before.term() <= lead.term) {
-            heard.insert(shard, LeaderHint::Nobody { term: lead.term });
+        if heard.get(&shard).is_none_or(|before| before.term() <= hint.term()) {
+            heard.insert(shard, hint);
         }
     }
 }

@@ -21,8 +21,7 @@ pub struct Quota(Mutex<HashMap<NamespaceId, Total>>);
 
 #[derive(Debug, Default)]
 struct Total {
-    sessions: u64,
-    bytes: u64,
+    held: Usage,
     read_at: Option<Instant>,
     counting: bool,
 }
@@ -39,8 +38,8 @@ impl Quota {
             total.counting = true;
             tokio::spawn(count(Arc::clone(self), Arc::clone(backend), namespace));
         }
-        policy.sessions_max > 0 && total.sessions >= policy.sessions_max
-            || policy.bytes_max > 0 && total.bytes >= policy.bytes_max
+        policy.sessions_max > 0 && total.held.sessions >= policy.sessions_max
+            || policy.bytes_max > 0 && total.held.bytes >= policy.bytes_max
     }
 }
 
@@ -50,7 +49,5 @@ async fn count(quota: Arc<Quota>, backend: Arc<dyn Backend>, namespace: Namespac
     let total = totals.entry(namespace).or_default();
     total.counting = false;
     total.read_at = Some(Instant::now());
-    if let Ok(Usage { sessions, bytes }) = sum {
-        (total.sessions, total.bytes) = (sessions, bytes);
-    }
+    total.held = sum.unwrap_or(total.held);
 }

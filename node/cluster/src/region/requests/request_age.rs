@@ -37,16 +37,13 @@ impl RequestAge {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_storage::env::{
-        PlantedBugs,
-        simulated::{ManualClock, SimulatedDisk, VirtualEnv},
-    };
+    use crate::region::tests::env_of;
+    use sojourn_storage::env::simulated::{ManualClock, SimulatedDisk, VirtualEnv};
 
     #[tokio::test(start_paused = true)]
     async fn a_write_is_not_sent_after_the_machine_slept() {
-        let (clock, seams) = (Arc::new(ManualClock::default()), Arc::new(VirtualEnv::start()));
-        let (disk, spawn, random) = (Arc::new(SimulatedDisk::new(1)), seams.clone(), seams);
-        let env = Env { clock: clock.clone(), disk, spawn, random, planted_bugs: PlantedBugs::default() };
+        let clock = Arc::new(ManualClock::default());
+        let env = Env { clock: clock.clone(), ..env_of(&Arc::new(VirtualEnv::start()), SimulatedDisk::new(1)) };
         let age = RequestAge::new(&env);
         assert!(age.may_be_sent());
         // Only the boot clock goes on in suspend.

@@ -84,11 +84,10 @@ impl Drop for Ticket<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_core::{Key, NamespaceId, RegionId, policy::Policy};
+    use sojourn_core::{Key, NamespaceId, RegionId};
 
     fn command(op: Op) -> Command {
-        let key = Key::new(NamespaceId(0), b"s").expect("a key");
-        Command { request: Request::default(), key, rules: Policy::default().rules(false), touched: None, op }
+        crate::region::backend::command(Key::new(NamespaceId(0), b"s").expect("a key"), op)
     }
 
     #[test]

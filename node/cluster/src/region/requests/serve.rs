@@ -1,25 +1,23 @@
 //! Answers what gateways ask of this node, by way of the leaders of the region's shards.
 
-use super::forward::scatter;
-use crate::{
-    region::{
-        admin::bulk::{BulkOperation, BulkOutcome},
-        backend::{Backend, Read, ShardPlace, Topology, Unavailable},
-        node::{Inner, RegionNode},
-        remote::ForwardScope,
-        requests::turns::Turn,
-        rpc_messages,
-    },
-    world::revocations::SPREAD_MS_MAX,
+use super::{forward::scatter, slot_redirect::slot_of};
+use crate::region::{
+    admin::bulk::{BulkOperation, BulkOutcome},
+    backend::{Backend, Read, SPREAD_MS_MAX, ShardPlace, Topology, Unavailable},
+    node::{Inner, RegionNode},
+    remote::ForwardScope,
+    requests::turns::Turn,
+    rpc_messages,
 };
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use sojourn_consensus::{peers::Lane, shard::Notice};
 use sojourn_core::{
-    Answer, Command, NamespaceId, NodeId, Outcome, Query, RegionId, ShardId, Slot, Stamp,
+    Answer, Command, NamespaceId, NodeId, Outcome, RegionId, ShardId, Slot, Stamp,
     placement::GroupName,
     region::{RegionCommand, RegionOutcome, RegionState},
 };
+use sojourn_proto::wire::encode;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -32,7 +30,7 @@ impl RegionNode {
     /// [`ForwardScope::World`], and refused otherwise.
     pub fn write_within(
         &self,
-        reach: ForwardScope,
+        scope: ForwardScope,
         commands: Vec<Command>,
     ) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>> {
         let inner = self.inner.clone();
@@ -41,7 +39,7 @@ impl RegionNode {
             let items = commands.into_iter().map(|command| (region.slots.shard(command.key.slot()), command)).collect();
             scatter(items, |shard, commands| {
                 let inner = inner.clone();
-                Box::pin(async move { inner.write_shard(shard, reach, commands).await })
+                Box::pin(async move { inner.write_shard(shard, scope, commands).await })
             })
             .await
         })
@@ -53,23 +51,10 @@ impl RegionNode {
         Box::pin(async move {
             let Some(region) = inner.agreed() else { return vec![Err(Unavailable::Loading); reads.len()] };
             let items = reads.into_iter().map(|Read { shard, query }| {
-                let shard = shard.unwrap_or_else(|| match &query {
-                    Query::Get { key, .. }
-                    | Query::GetAtHome { key, .. }
-                    | Query::GetCopy { key, .. }
-                    | Query::GetSince { key, .. } => region.slots.shard(key.slot()),
-                    Query::CountSlot { slot, .. } => region.slots.shard(*slot),
-                    Query::Scan { .. }
-                    | Query::Count { .. }
-                    | Query::RevocationEpoch { .. }
-                    | Query::Revocations { .. }
-                    | Query::Random { .. }
-                    | Query::Slots { .. } => ShardId(0),
-                });
-                (shard, query)
+                let shard = shard.or_else(|| slot_of(&query).map(|slot| region.slots.shard(slot)));
+                (shard.unwrap_or(ShardId(0)), query)
             });
-            let items = items.collect();
-            scatter(items, |shard, queries| {
+            scatter(items.collect(), |shard, queries| {
                 let inner = inner.clone();
                 Box::pin(async move { inner.read_served(shard, queries).await })
             })
@@ -109,14 +94,14 @@ impl Backend for RegionNode {
     fn run_bulk_at(
         &self,
         region: RegionId,
-        sweep: BulkOperation,
+        operation: BulkOperation,
     ) -> BoxFuture<'static, Result<BulkOutcome, Unavailable>> {
         if region == self.inner.options.region {
             let node = self.clone();
-            return Box::pin(async move { node.run_bulk(sweep).await });
+            return Box::pin(async move { node.run_bulk(operation).await });
         }
         match self.inner.router.get() {
-            Some(router) => router.regions.run_bulk(region, sweep),
+            Some(router) => router.regions.run_bulk(region, operation),
             None => Box::pin(std::future::ready(Err(Unavailable::Loading))),
         }
     }
@@ -155,7 +140,7 @@ impl Backend for RegionNode {
     }
 
     fn region(&self) -> Arc<RegionState> {
-        self.inner.system.machine().now()
+        self.inner.region()
     }
 
     fn topology(&self) -> Arc<Topology> {
@@ -168,8 +153,8 @@ impl Backend for RegionNode {
 
     fn publish(&self, namespace: NamespaceId, channel: Bytes, message: Bytes) {
         let published = (namespace, (Box::from(&*channel), Box::from(&*message)));
-        let bytes = rpc_messages::encode_published(&published);
-        for member in self.inner.system.machine().now().members.keys() {
+        let bytes = encode(&published);
+        for member in self.inner.region().members.keys() {
             if *member != self.inner.options.node {
                 self.inner.rpc.notify(*member, Lane::Fast, rpc_messages::PUBLISH, &[&bytes]);
             }
@@ -191,7 +176,7 @@ const TOPOLOGY_AGE_MAX: Duration = Duration::from_millis(10);
 
 impl Inner {
     fn topology(&self) -> Arc<Topology> {
-        let region = self.system.machine().now();
+        let region = self.region();
         let now = self.env.clock.boot();
         let mut last = self.topology.lock();
         if let Some((at, topology)) = &*last
@@ -223,20 +208,15 @@ impl Inner {
         };
         let shards = region.placement.iter().filter_map(place).collect();
         let elsewhere = self.client_addresses_elsewhere();
-        let topology = Arc::new(Topology {
-            region,
-            this_node: self.options.node,
-            coordinator: self.system.leader(),
-            shards,
-            elsewhere,
-        });
+        let (this_node, coordinator) = (self.options.node, self.system.leader());
+        let topology = Arc::new(Topology { region, this_node, coordinator, shards, elsewhere });
         *last = Some((now, topology.clone()));
         topology
     }
 
     /// Where clients reach the other regions, as far as these have told the world.
     fn client_addresses_elsewhere(&self) -> BTreeMap<String, BTreeSet<String>> {
-        let world = self.router.get().and_then(|router| router.world.borrow().clone());
+        let world = self.world();
         let others = world.iter().flat_map(|world| world.regions.values());
         let told = others.filter(|region| region.id != self.options.region && !region.clients.is_empty());
         told.map(|region| (region.name.clone(), region.clients.clone())).collect()

@@ -13,7 +13,7 @@ use crate::region::{
     relocation::rename::rename,
     remote::ForwardScope,
 };
-use sojourn_core::{Answer, Command, Key, Op, Outcome, Query, Refusal, ShardId, region::RegionState};
+use sojourn_core::{Answer, Command, Key, Op, Outcome, Query, Refusal, ShardId, Slot, region::RegionState};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
@@ -72,22 +72,22 @@ impl Inner {
     pub(crate) async fn write_whole(
         self: &Arc<Self>,
         shard: ShardId,
-        reach: ForwardScope,
+        scope: ForwardScope,
         commands: &[Command],
         age: &RequestAge,
     ) -> Result<Vec<Outcome>, Unavailable> {
         if !commands.iter().any(|command| self.is_apart(command)) {
-            return self.write_named(shard, reach, commands, age).await;
+            return self.write_named(shard, scope, commands, age).await;
         }
         let mut outcomes = Vec::with_capacity(commands.len());
         for command in commands {
             let one = std::slice::from_ref(command);
             if self.is_apart(command) {
                 let mut outcome = [Outcome::Refused(Refusal::SlotMoved { to: None })];
-                self.redirect_write((shard, reach), one, age, &mut outcome).await.map_err(of_part(shard, commands))?;
+                self.redirect_write((shard, scope), one, age, &mut outcome).await.map_err(of_part(shard, commands))?;
                 outcomes.extend(outcome);
             } else {
-                outcomes.extend(self.write_named(shard, reach, one, age).await.map_err(of_part(shard, commands))?);
+                outcomes.extend(self.write_named(shard, scope, one, age).await.map_err(of_part(shard, commands))?);
             }
         }
         Ok(outcomes)
@@ -105,21 +105,21 @@ impl Inner {
                 | Op::Exec { .. }
                 | Op::Prepared { .. }
         );
-        names_several && matches!(next_shard(&self.system.machine().now(), command, None), Redirect::Apart)
+        names_several && matches!(next_shard(&self.region(), command, None), Redirect::Apart)
     }
 
     /// Sends those of `commands` on that `shard` does not serve, under the same request ids, and replaces their
     /// outcomes.
     pub(crate) async fn redirect_write(
         self: &Arc<Self>,
-        (shard, reach): (ShardId, ForwardScope),
+        (shard, scope): (ShardId, ForwardScope),
         commands: &[Command],
         age: &RequestAge,
         outcomes: &mut [Outcome],
     ) -> Result<(), Unavailable> {
         let mut patience = RetryBudget::new();
         loop {
-            let region = self.system.machine().now();
+            let region = self.region();
             let mut parts: BTreeMap<ShardId, Vec<usize>> = BTreeMap::new();
             for (at, command) in commands.iter().enumerate() {
                 let Some(Outcome::Refused(Refusal::SlotMoved { to })) = outcomes.get(at) else { continue };
@@ -134,7 +134,7 @@ impl Inner {
             patience.wait(shard).await?;
             for (shard, positions) in parts {
                 let part: Vec<Command> = positions.iter().map(|at| commands[*at].clone()).collect();
-                let written = self.write_named(shard, reach, &part, age).await.map_err(of_part(shard, commands))?;
+                let written = self.write_named(shard, scope, &part, age).await.map_err(of_part(shard, commands))?;
                 for (at, outcome) in positions.into_iter().zip(written) {
                     outcomes[at] = outcome;
                 }
@@ -164,15 +164,11 @@ impl Inner {
     ) -> Result<(), Unavailable> {
         let mut patience = RetryBudget::new();
         loop {
-            let region = self.system.machine().now();
+            let region = self.region();
             let mut parts: BTreeMap<ShardId, Vec<usize>> = BTreeMap::new();
             for (at, query) in queries.iter().enumerate() {
                 let Some(Answer::SlotMoved { to }) = answers.get(at) else { continue };
-                let slot = match query {
-                    Query::CountSlot { slot, .. } => Some(*slot),
-                    query => query.key().map(Key::slot),
-                };
-                let Some(slot) = slot else { continue };
+                let Some(slot) = slot_of(query) else { continue };
                 parts.entry(to.unwrap_or_else(|| region.slots.shard(slot))).or_default().push(at);
             }
             if parts.is_empty() {
@@ -188,6 +184,11 @@ impl Inner {
             }
         }
     }
+}
+
+/// The slot that a query is about, if it is about one.
+pub(super) fn slot_of(query: &Query) -> Option<Slot> {
+    if let Query::CountSlot { slot, .. } = query { Some(*slot) } else { query.key().map(Key::slot) }
 }
 
 /// Chooses the shard that was named by the one that refused, or else the one in the slot table.

@@ -3,6 +3,10 @@
 use super::*;
 use crate::region::Ended;
 
+fn has_three_shards_each(world: &World) -> bool {
+    world.running.values().all(|running| running.node.inner.shards.all().len() == 3)
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_fourth_node_joins_under_load_takes_its_share_by_snapshot_and_is_drained_and_removed() {
     let mut world = World::founded(20, 3).await;
@@ -14,11 +18,7 @@ async fn a_fourth_node_joins_under_load_takes_its_share_by_snapshot_and_is_drain
     load.follow(&world);
     world.until("spread over four", |world| world.settled() && world.leads() == [1, 1, 1, 1]).await;
     let held: usize = world.running.values().map(|running| running.node.inner.shards.all().len()).sum();
-    world
-        .until("rid of copies that nobody wants", |world| {
-            world.running.values().all(|running| running.node.inner.shards.all().len() == 3)
-        })
-        .await;
+    world.until("rid of copies that nobody wants", has_three_shards_each).await;
     assert!(held >= 12);
     world.node(4).drain(NodeId(2), true).await.expect("draining");
     world.until("drained", |world| world.settled() && world.node(2).inner.shards.all().is_empty()).await;
@@ -62,17 +62,12 @@ async fn crash_leaders_in_the_middle_of_a_move(seed: u64) {
     world.until("settled", |world| world.all_ready() && world.settled()).await;
     world.until("led evenly", |world| world.leads() == [1, 1, 1, 1]).await;
     load.check(&world).await;
-    world
-        .until("rid of copies that nobody wants", |world| {
-            world.running.values().all(|running| running.node.inner.shards.all().len() == 3)
-        })
-        .await;
+    world.until("rid of copies that nobody wants", has_three_shards_each).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_minority_changes_nothing() {
-    let world = World::founded(40, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let world = World::balanced(40).await;
     let cut = world.leader(0).expect("a leader");
     for other in (1..=3).filter(|other| *other != cut) {
         world.network.cut(NodeId(cut), NodeId(other), true);

@@ -59,8 +59,7 @@ async fn logged_in(node: &RegionNode) -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_starts_with_a_wrong_clock_leads_nothing_until_the_clock_is_set() {
-    let mut world = World::founded(11, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let mut world = World::balanced(11).await;
     log_in(world.node(1)).await;
     world.crash(1).await;
     world.set_clock(1, TWO_HOURS_MS);
@@ -84,8 +83,7 @@ async fn a_node_that_starts_with_a_wrong_clock_leads_nothing_until_the_clock_is_
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_whose_clock_jumps_hands_over() {
-    let mut world = World::founded(12, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let mut world = World::balanced(12).await;
     log_in(world.node(1)).await;
     let leader = world.leader(0).expect("a leader");
     world.set_clock(leader, TWO_HOURS_MS);
@@ -96,8 +94,7 @@ async fn a_leader_whose_clock_jumps_hands_over() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_with_a_wrong_clock_leads_by_the_time_of_the_others_if_only_it_has_everything() {
-    let mut world = World::founded(13, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let mut world = World::balanced(13).await;
     // Node 2 misses what nodes 1 and 3 log.
     world.crash(2).await;
     world.until("led by the two that are left", |world| world.leads() == [2, 2]).await;

@@ -38,8 +38,7 @@ async fn a_value_that_looks_like_a_stored_one_is_like_any_other() {
 
 #[tokio::test(start_paused = true)]
 async fn what_is_prepared_gets_its_turn_after_others_who_keep_writing() {
-    let world = World::founded(73, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let world = World::balanced(73).await;
     let shard = world.any().region().slots.shard(key(0).slot());
     let leader = world.leader(shard.0).expect("a leader");
     let other = (1..=3).find(|number| *number != leader).expect("another");

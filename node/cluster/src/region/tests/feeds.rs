@@ -16,6 +16,16 @@ fn sessions(world: &World, node: u64) -> Arc<Sessions> {
     world.node(node).sessions(ShardId(0)).expect("a replica")
 }
 
+async fn restart_all(world: &mut World) {
+    for number in 1..=3 {
+        world.crash(number).await;
+    }
+    for number in 1..=3 {
+        world.restart(number).await;
+    }
+    world.until("ready", World::all_ready).await;
+}
+
 /// All records of a replica, page by page.
 async fn copy(sessions: &Sessions) -> BTreeMap<Key, Record> {
     let (mut records, mut after) = (BTreeMap::new(), None);
@@ -66,13 +76,7 @@ async fn a_follower_begins_with_a_copy_and_goes_on_at_another_replica_and_after_
     // Long enough for the engines to save all of it.
     tokio::time::sleep(Duration::from_secs(60)).await;
     let cursor = follow(&sessions(&world, 2), cursor, &mut records).await;
-    for number in 1..=3 {
-        world.crash(number).await;
-    }
-    for number in 1..=3 {
-        world.restart(number).await;
-    }
-    world.until("ready", World::all_ready).await;
+    restart_all(&mut world).await;
     let again = follow(&sessions(&world, 3), cursor, &mut records).await;
     assert_eq!(records, copy(&sessions(&world, 3)).await);
     assert!(again.feed == cursor.feed && again.index >= cursor.index, "{cursor:?}, then {again:?}");
@@ -107,12 +111,6 @@ async fn who_settles_is_given_what_others_lack_and_not_what_they_hold_of_the_sam
     assert_eq!(held(&world, index + 1_000).await, both, "no entry of this log");
     // After this the engines have all of it, and the logs have nothing left.
     tokio::time::sleep(Duration::from_secs(60)).await;
-    for number in 1..=3 {
-        world.crash(number).await;
-    }
-    for number in 1..=3 {
-        world.restart(number).await;
-    }
-    world.until("ready", World::all_ready).await;
+    restart_all(&mut world).await;
     assert_eq!(held(&world, index - 1).await, both, "the feed does not know any more");
 }

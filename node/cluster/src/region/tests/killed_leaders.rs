@@ -4,8 +4,7 @@ use super::*;
 
 /// A region in which no lead is about to be handed over.
 async fn at_rest(seed: u64) -> World {
-    let world = World::founded(seed, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let world = World::balanced(seed).await;
     tokio::time::sleep(Duration::from_secs(30)).await;
     world
 }

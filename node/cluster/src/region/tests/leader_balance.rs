@@ -6,8 +6,7 @@ use sojourn_core::placement::plan_leaders;
 
 #[tokio::test(start_paused = true)]
 async fn three_fresh_nodes_come_to_lead_two_one_and_one_and_a_restarted_one_gets_its_share_back() {
-    let mut world = World::founded(1, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let mut world = World::balanced(1).await;
     let load = Load::start(&world);
     tokio::time::sleep(Duration::from_secs(2)).await;
     world.crash(2).await;
@@ -27,8 +26,7 @@ async fn three_fresh_nodes_come_to_lead_two_one_and_one_and_a_restarted_one_gets
 
 #[tokio::test(start_paused = true)]
 async fn a_lead_goes_only_to_a_voter_that_lives() {
-    let mut world = World::founded(2, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let mut world = World::balanced(2).await;
     let leader = world.leader(0).expect("a leader");
     let heir = (1..=3).find(|number| *number != leader).expect("another");
     let other = (1..=3).find(|number| *number != leader && *number != heir).expect("a third");
@@ -48,8 +46,7 @@ async fn a_lead_goes_only_to_a_voter_that_lives() {
 
 #[tokio::test(start_paused = true)]
 async fn a_shard_keeps_no_leader_for_a_node_that_never_comes_to_copy_it() {
-    let mut world = World::founded(5, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let mut world = World::balanced(5).await;
     world.node(1).set_rebalancing(Some(true), None).await.expect("held up");
     world.join(4, 1).await;
     tokio::time::sleep(Duration::from_secs(10)).await;
@@ -69,8 +66,7 @@ async fn a_shard_keeps_no_leader_for_a_node_that_never_comes_to_copy_it() {
 
 #[tokio::test(start_paused = true)]
 async fn with_three_nodes_a_draining_one_gives_its_leads_away_and_keeps_its_copies() {
-    let world = World::founded(3, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let world = World::balanced(3).await;
     let load = Load::start(&world);
     world.node(1).drain(NodeId(2), true).await.expect("draining");
     world.until("led by others", |world| world.leads() == [0, 2, 2]).await;
@@ -89,8 +85,7 @@ async fn with_three_nodes_a_draining_one_gives_its_leads_away_and_keeps_its_copi
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_stops_hands_over_first_and_hardly_anybody_waits() {
-    let mut world = World::founded(4, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let mut world = World::balanced(4).await;
     let load = Load::start(&world);
     tokio::time::sleep(Duration::from_secs(1)).await;
     for number in 1..=3 {

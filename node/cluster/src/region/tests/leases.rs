@@ -1,22 +1,16 @@
 //! Shards that answer only under leases.
 
 use super::*;
-use crate::region::{
-    backend::Unavailable,
-    remote::{ForwardScope, RemoteRegions},
-};
+use crate::region::{backend::Unavailable, remote::ForwardScope};
 use futures::future::{BoxFuture, join_all};
 use sojourn_core::{Token, control::EPOCH_ALONE, region::RegionCommand};
-use sojourn_storage::env::WatchSender;
 
 const LEASE_MS: u64 = 2_000;
 
 /// Has every shard log a version of the failover mode.
 async fn adopt(world: &World, mode_version: u64) {
-    let rules = Policy::default().rules(false);
-    let command =
-        |key| Command { request: Request::default(), key, rules, touched: None, op: Op::Adopt { mode_version } };
-    let commands = world.node(1).shard_keys(NamespaceId(0)).into_values().map(command).collect();
+    let keys = world.node(1).shard_keys(NamespaceId(0)).into_values();
+    let commands = keys.map(|key| command(key, Op::Adopt { mode_version })).collect();
     for outcome in world.node(1).write_within(ForwardScope::Region, commands).await {
         assert_eq!(outcome, Ok(Outcome::Done));
     }
@@ -131,8 +125,8 @@ impl RemoteRegions for Elsewhere {
 #[tokio::test(start_paused = true)]
 async fn a_region_whose_lease_is_over_passes_nothing_on_either() {
     let world = World::founded(63, 3).await;
-    let (other, agreed) = (Arc::new(Elsewhere::default()), WatchSender::new(None));
-    world.running.values().for_each(|running| running.node.connect_regions(other.clone(), agreed.subscribe()));
+    let other = Arc::new(Elsewhere::default());
+    world.connect(other.clone());
     adopt(&world, 1).await;
     grant(&world, EPOCH_ALONE);
     assert_eq!(write(&world, 1).await, Ok(Outcome::Done));
@@ -156,8 +150,8 @@ async fn a_node_answers_nobody_before_it_can_ask_the_other_regions() {
     assert_eq!(world.node(1).change_region(name).await, Err(Unavailable::Loading), "the world decides over names");
     assert_eq!(world.node(1).finalize_upgrade().await, Err(Unavailable::Loading), "the others may have earlier builds");
 
-    let (other, agreed) = (Arc::new(Elsewhere::default()), WatchSender::new(None));
-    world.running.values().for_each(|running| running.node.connect_regions(other.clone(), agreed.subscribe()));
+    let other = Arc::new(Elsewhere::default());
+    world.connect(other.clone());
     assert!(world.all_ready());
     assert_eq!((write(&world, 1).await, other.0.load(Ordering::Relaxed)), (Ok(Outcome::Done), 1));
 }

@@ -58,7 +58,7 @@ async fn a_shard_keeps_its_leader_while_another_node_copies_it() {
     tokio::time::sleep(Duration::from_secs(15)).await;
     let copied = &world.node(leader.0).status().await.groups[&GroupName::Shard(shard)];
     assert!(!copied.learners.is_empty(), "nothing held the copy up: {copied:?}");
-    let movable = Balance::default().movable(&world.node(leader.0).inner);
+    let movable = Balance::default().note_copies(&world.node(leader.0).inner);
     assert!(!movable.contains(&shard), "another leader would copy it from the beginning");
     world.network.heal();
     world.until("given away", |world| world.rests_with(4) && world.node(4).inner.shards.all().is_empty()).await;

@@ -1,21 +1,21 @@
 //! A region of three nodes whose sessions do not fit in memory, over real engines and logs.
 
+use super::{member, options_of};
 use crate::region::{
     NodeOptions, RegionNode,
-    backend::{Backend, Read},
+    backend::{self, Backend, Read},
+    membership::identity::NodeIdentity,
 };
 use sojourn_consensus::{
     peers::{Rpc, RpcOptions, simulated::SimulatedNetwork},
     raft::GroupOptions,
-    shard::ProposerOptions,
+    shard::{ProposerOptions, Sessions},
 };
 use sojourn_core::{
     Answer, Body, Command, Expiry, Fields, Key, Kind, NamespaceId, NodeId, Op, Outcome, Projection, Query, Refusal,
-    RegionId, Request, ShardId,
+    RegionId, ShardId,
     change_feed::{FeedAnswer, FeedBounds},
     command::ExpireCondition,
-    policy::Policy,
-    region::{Addresses, Member},
 };
 use sojourn_storage::{
     engine::{EngineKind, StorageOptions},
@@ -25,6 +25,7 @@ use sojourn_storage::{
 use std::{
     path::Path,
     process,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -55,16 +56,9 @@ async fn start(network: &SimulatedNetwork, directory: &Path, id: NodeId, memory_
         cache_bytes_max: 1 << 20,
         ..LogOptions::new(directory.join("log"))
     };
-    let log = Log::open(&env, log_options, std::sync::Arc::new(|failure| panic!("{failure}"))).await.expect("a log");
-    let rpc = Rpc::new(env.clone(), std::sync::Arc::new(network.node(id)), RpcOptions::default());
+    let log = Log::open(&env, log_options, Arc::new(|failure| panic!("{failure}"))).await.expect("a log");
+    let rpc = Rpc::new(env.clone(), Arc::new(network.node(id)), RpcOptions::default());
     network.attach(id, Some(rpc.receiver()));
-    let founders = (1..=NODES).map(|id| Member {
-        id: NodeId(id),
-        name: format!("na-{id}"),
-        addresses: Addresses::default(),
-        draining: false,
-        disk: None,
-    });
     let group = GroupOptions {
         // The machine that runs tests is busy.
         election_min: Duration::from_millis(1000),
@@ -75,28 +69,29 @@ async fn start(network: &SimulatedNetwork, directory: &Path, id: NodeId, memory_
         ..GroupOptions::default()
     };
     let storage = StorageOptions { kind: EngineKind::Fjall, directory: directory.join("engine"), memory_bytes_max };
-    let options = NodeOptions {
-        world: 1,
-        region: RegionId(0),
-        region_name: "na".to_owned(),
-        coordinates: None,
-        has_neighbours: false,
-        is_followed: true,
-        node: id,
-        disk: u128::from(id.0),
-        addresses: Addresses::default(),
-        founder: true,
-        founders: founders.collect(),
-        mint_key: None,
-        shard_count: 2,
-        spread: 2,
-        replicas: 3,
-        storage,
-        snapshots: directory.join("snapshots"),
-        group,
-        proposer: ProposerOptions::default(),
-    };
+    let (region, region_name) = (RegionId(0), "na".to_owned());
+    let identity = NodeIdentity { world: 1, region, region_name, node: id, disk: id.0.into(), founder: true };
+    let usual = options_of(&identity, (1..=NODES).map(member).collect(), 2);
+    let (snapshots, proposer) = (directory.join("snapshots"), ProposerOptions::default());
+    let options = NodeOptions { storage, snapshots, group, proposer, ..usual };
     RegionNode::start(env, log, rpc, options).await.expect("a node")
+}
+
+/// Starts all nodes, and waits until they are ready.
+async fn start_all(network: &SimulatedNetwork, directory: &Path, memory_bytes_max: u64) -> Vec<RegionNode> {
+    let mut nodes = Vec::new();
+    for id in (1..=NODES).map(NodeId) {
+        nodes.push(start(network, directory, id, memory_bytes_max).await);
+    }
+    for node in &nodes {
+        node.until_ready().await;
+    }
+    nodes
+}
+
+/// A node's replica of the shard that has a session.
+fn replica(node: &RegionNode, number: u64) -> Arc<Sessions> {
+    node.sessions(node.topology().slots().shard(key(number).slot())).expect("a replica")
 }
 
 fn key(number: u64) -> Key {
@@ -115,8 +110,7 @@ fn noise(number: u64) -> Box<[u8]> {
 }
 
 fn command(number: u64, op: Op) -> Command {
-    let rules = Policy::default().rules(false);
-    Command { request: Request::default(), key: key(number), rules, touched: None, op }
+    backend::command(key(number), op)
 }
 
 fn create(number: u64) -> Command {
@@ -178,8 +172,7 @@ fn check(number: u64, answer: &Answer, text: Option<&str>) {
 
 /// Asks replicas themselves, whoever leads. They apply what was written last a moment later than the leader.
 async fn check_replica(node: &RegionNode, number: u64, text: Option<&str>) {
-    let shard = node.topology().slots().shard(key(number).slot());
-    let sessions = node.sessions(shard).expect("a replica");
+    let sessions = replica(node, number);
     let began = Instant::now();
     loop {
         let (answer, _) = sessions.query(node.now_ms(), &get(number)).await.expect("read");
@@ -196,12 +189,9 @@ async fn check_replica(node: &RegionNode, number: u64, text: Option<&str>) {
 /// all fields.
 async fn followers_are_told_whole_sessions(node: &RegionNode) {
     let bounds = FeedBounds { entries_max: 100, bytes_max: 1 << 20 };
-    let cold = |number: &u64| {
-        let sessions = node.sessions(node.topology().slots().shard(key(*number).slot())).expect("a replica");
-        sessions.record(&key(*number)).expect("a session").is_cold()
-    };
+    let cold = |number: &u64| replica(node, *number).record(&key(*number)).expect("a session").is_cold();
     let number = (0..SESSIONS).find(cold).expect("most are on disk only");
-    let sessions = node.sessions(node.topology().slots().shard(key(number).slot())).expect("a replica");
+    let sessions = replica(node, number);
     let cursor = sessions.feed_end();
     let expiry = Expiry::After { ms: 3_600_000 };
     write(node, vec![command(number, Op::SetExpiry { expiry, condition: ExpireCondition::Always })]).await;
@@ -246,13 +236,7 @@ fn five_times_the_memory_is_held_read_and_patched_on_every_node() {
 async fn five_times_the_memory_alone() {
     let directory = tempfile::tempdir().expect("a directory");
     let network = SimulatedNetwork::default();
-    let mut nodes = Vec::new();
-    for id in (1..=NODES).map(NodeId) {
-        nodes.push(start(&network, directory.path(), id, MEMORY_BYTES_MAX).await);
-    }
-    for node in &nodes {
-        node.until_ready().await;
-    }
+    let mut nodes = start_all(&network, directory.path(), MEMORY_BYTES_MAX).await;
     let resident = memory_bytes();
     for batch in (0..SESSIONS).collect::<Vec<_>>().chunks(16) {
         write(&nodes[0], batch.iter().map(|number| create(*number)).collect()).await;
@@ -291,9 +275,7 @@ async fn five_times_the_memory_alone() {
     let back = start(&network, directory.path(), NodeId(3), MEMORY_BYTES_MAX).await;
     let caught_up = async {
         loop {
-            let shard = back.topology().slots().shard(key(2).slot());
-            let sessions = back.sessions(shard).expect("a replica");
-            let (answer, _) = sessions.query(back.now_ms(), &get(2)).await.expect("read");
+            let (answer, _) = replica(&back, 2).query(back.now_ms(), &get(2)).await.expect("read");
             if matches!(&answer, Answer::Record(Some(view)) if view.fields.get(b"c").is_some()) {
                 return;
             }
@@ -322,20 +304,12 @@ const OTHERS: u64 = 500;
 async fn what_is_needed_is_admitted_though_not_one_session_may_stay_in_memory() {
     let directory = tempfile::tempdir().expect("a directory");
     let network = SimulatedNetwork::default();
-    let mut nodes = Vec::new();
-    for id in (1..=NODES).map(NodeId) {
-        nodes.push(start(&network, directory.path(), id, 1).await);
-    }
-    for node in &nodes {
-        node.until_ready().await;
-    }
+    let nodes = start_all(&network, directory.path(), 1).await;
     for batch in (0..ROUNDS * TOGETHER + OTHERS).collect::<Vec<_>>().chunks(16) {
         write(&nodes[0], batch.iter().map(|number| create(*number)).collect()).await;
     }
-    let is_cold = |node: &RegionNode, number: u64| {
-        let shard = node.topology().slots().shard(key(number).slot());
-        node.sessions(shard).expect("a replica").record(&key(number)).is_some_and(|record| record.is_cold())
-    };
+    let is_cold =
+        |node: &RegionNode, number| replica(node, number).record(&key(number)).is_some_and(|record| record.is_cold());
     let cold = async {
         while !nodes.iter().all(|node| (0..ROUNDS * TOGETHER).all(|number| is_cold(node, number))) {
             // Fields leave memory only when an entry is applied.

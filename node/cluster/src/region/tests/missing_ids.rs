@@ -3,7 +3,7 @@
 use super::*;
 use crate::region::{
     backend::Unavailable,
-    remote::{ForwardScope, RemoteRegions, staleness::Staleness},
+    remote::{ForwardScope, staleness::Staleness},
 };
 use futures::future::BoxFuture;
 use sojourn_core::{
@@ -13,7 +13,6 @@ use sojourn_core::{
     session::Used,
     state::HomeEpochs,
 };
-use sojourn_storage::env::WatchSender;
 
 const HOME: RegionId = RegionId(1);
 
@@ -21,9 +20,6 @@ const HOME: RegionId = RegionId(1);
 struct Others(Answer);
 
 impl RemoteRegions for Others {
-    fn write(&self, _: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>> {
-        Box::pin(async move { vec![Err(Unavailable::Loading); commands.len()] })
-    }
     fn read(&self, region: RegionId, _: Key, _: Projection) -> BoxFuture<'static, Result<Answer, Unavailable>> {
         let forgotten = Answer::Seen { view: None, token: None, age_ms: 0 };
         let answer = if region == HOME { forgotten } else { self.0.clone() };
@@ -41,8 +37,7 @@ async fn ask(world: &World, query: Query) -> Result<Answer, Unavailable> {
 /// A region beside two others, the second of which answers as given.
 async fn beside(seed: u64, answer: Answer) -> World {
     let world = World::founded(seed, 1).await;
-    let (others, agreed) = (Arc::new(Others(answer)), WatchSender::new(None));
-    world.running.values().for_each(|running| running.node.connect_regions(others.clone(), agreed.subscribe()));
+    world.connect(Arc::new(Others(answer)));
     world
 }
 
@@ -91,12 +86,6 @@ async fn who_has_a_copy_of_another_region_s_session_says_whether_it_has_ended() 
 struct Silent(Duration);
 
 impl RemoteRegions for Silent {
-    fn write(&self, _: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>> {
-        Box::pin(async move { vec![Err(Unavailable::Loading); commands.len()] })
-    }
-    fn read(&self, _: RegionId, _: Key, _: Projection) -> BoxFuture<'static, Result<Answer, Unavailable>> {
-        Box::pin(async { Err(Unavailable::Loading) })
-    }
     fn unanswered_for(&self, _: RegionId) -> Duration {
         self.0
     }
@@ -109,8 +98,9 @@ impl RemoteRegions for Silent {
 async fn without_streams(unanswered: Duration) -> World {
     let world = World::founded(72, 1).await;
     let node = world.node(1);
-    node.connect_regions(Arc::new(Silent(unanswered)), WatchSender::new(None).subscribe());
-    node.led().iter().for_each(|led| led.set_staleness(Arc::new(Staleness::new(led.term, node.env().clock.clone()))));
+    world.connect(Arc::new(Silent(unanswered)));
+    let unheard = |term| Arc::new(Staleness::new(term, node.env().clock.clone(), PlantedBugs::default()));
+    node.led().iter().for_each(|led| led.set_staleness(unheard(led.term)));
     tokio::time::sleep(Duration::from_secs(60)).await;
     world
 }

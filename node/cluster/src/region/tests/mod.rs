@@ -20,11 +20,12 @@ pub(crate) mod turns;
 use super::{
     NodeOptions, RegionNode,
     admin::{Admin, AdminError},
-    backend::{Backend, Read},
+    backend::{Backend, Read, command},
     membership::{
         identity::{DataDirectory, Expected, IdentityError, NodeIdentity},
         join::{self, JoinError, JoinQuestion, NotJoinedYet},
     },
+    remote::RemoteRegions,
 };
 use sojourn_consensus::{
     peers::{Rpc, RpcOptions, simulated::SimulatedNetwork},
@@ -41,7 +42,7 @@ use sojourn_core::{
 use sojourn_storage::{
     engine::{EngineKind, StorageOptions},
     env::{
-        Env, PlantedBugs, simulate,
+        Env, PlantedBugs, WatchSender, simulate,
         simulated::{SimulatedDisk, VirtualEnv},
         simulated_u64, spawn,
     },
@@ -95,7 +96,7 @@ pub(crate) struct World {
 
 const SHARDS: u32 = 4;
 
-fn member(number: u64) -> Member {
+pub(crate) fn member(number: u64) -> Member {
     let addresses = Addresses { peers: number.to_string(), ..Addresses::default() };
     Member { id: NodeId(number), name: format!("n{number}"), addresses, draining: false, disk: None }
 }
@@ -116,6 +117,19 @@ impl World {
         world.found(&numbers).await;
         world.until("all shards have leaders", |world| world.all_ready()).await;
         world
+    }
+
+    /// A region of three nodes that lead as many shards each as they should.
+    pub(crate) async fn balanced(seed: u64) -> Self {
+        let world = Self::founded(seed, 3).await;
+        world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+        world
+    }
+
+    /// Gives all nodes other regions, of which the control group says nothing.
+    fn connect(&self, regions: Arc<dyn RemoteRegions>) {
+        let world = WatchSender::new(None);
+        self.running.values().for_each(|running| running.node.connect_regions(regions.clone(), world.subscribe()));
     }
 
     /// Starts some founders at the same time.
@@ -140,13 +154,7 @@ impl World {
     fn start(&mut self, number: u64, by: By) -> impl Future<Output = Result<Running, NotStarted>> + use<> {
         let seed = self.seed * 100 + number;
         let disk = self.disks.entry(number).or_insert_with(|| SimulatedDisk::new(seed)).reopen();
-        let env = Env {
-            clock: self.clock(number),
-            disk: Arc::new(disk),
-            spawn: self.seams.clone(),
-            random: self.seams.clone(),
-            planted_bugs: PlantedBugs::default(),
-        };
+        let env = Env { clock: self.clock(number), ..env_of(&self.seams, disk) };
         enter(self.network.clone(), env, (self.founders, self.has_neighbours), number, by)
     }
 
@@ -233,9 +241,7 @@ async fn enter(
 ) -> Result<Running, NotStarted> {
     let directory = DataDirectory::open(env.disk.clone(), Path::new("/data"))?;
     let known = directory.read(&Expected::default())?;
-    let options = LogOptions { segment_bytes: 256 << 10, log_bytes_max: 16 << 20, ..LogOptions::new("/data/log") };
-    // A log that fails belongs to a node whose power was cut.
-    let log = Log::open(&env, options, Arc::new(|_| {})).await.expect("a log");
+    let log = open_log(&env).await;
     directory.check_log(known.as_ref(), &log)?;
     let disk = known.as_ref().map_or_else(|| env.random.next_u128(), |identity| identity.disk);
     let founders: Vec<Member> = (1..=founders).map(member).collect();
@@ -262,9 +268,28 @@ async fn enter(
         }
     };
     directory.write(&identity).await?;
-    let options = NodeOptions { has_neighbours, ..options_of(&identity, founders, own.addresses, &env) };
+    let world = if identity.world == 0 { env.random.next_u128().max(1) } else { identity.world };
+    let mut options = NodeOptions {
+        has_neighbours,
+        addresses: own.addresses,
+        ..options_of(&NodeIdentity { world, ..identity.clone() }, founders, SHARDS)
+    };
+    options.group =
+        GroupOptions { snapshot_entries: 200, keep_entries: 20, unsaved_bytes_max: 64 << 10, ..options.group };
     let node = RegionNode::start(env.clone(), log, rpc, options);
     Ok(Running { node: node.await.expect("a node"), id: identity.node, _directory: directory })
+}
+
+/// A machine in virtual time.
+pub(crate) fn env_of(seams: &Arc<VirtualEnv>, disk: SimulatedDisk) -> Env {
+    let (clock, spawn, random) = (seams.clone(), seams.clone(), seams.clone());
+    Env { clock, disk: Arc::new(disk), spawn, random, planted_bugs: PlantedBugs::default() }
+}
+
+pub(crate) async fn open_log(env: &Env) -> Log {
+    let options = LogOptions { segment_bytes: 256 << 10, log_bytes_max: 16 << 20, ..LogOptions::new("/data/log") };
+    // A log that fails belongs to a node whose power was cut.
+    Log::open(env, options, Arc::new(|_| {})).await.expect("a log")
 }
 
 fn call_as(network: &SimulatedNetwork, env: &Env, id: NodeId) -> Rpc {
@@ -274,9 +299,10 @@ fn call_as(network: &SimulatedNetwork, env: &Env, id: NodeId) -> Rpc {
     rpc
 }
 
-fn options_of(identity: &NodeIdentity, founders: Vec<Member>, addresses: Addresses, env: &Env) -> NodeOptions {
+/// The options of a node with a simulated disk.
+pub(crate) fn options_of(identity: &NodeIdentity, founders: Vec<Member>, shards: u32) -> NodeOptions {
     NodeOptions {
-        world: if identity.world == 0 { env.random.next_u128().max(1) } else { identity.world },
+        world: identity.world,
         region: identity.region,
         region_name: identity.region_name.clone(),
         coordinates: None,
@@ -284,12 +310,12 @@ fn options_of(identity: &NodeIdentity, founders: Vec<Member>, addresses: Address
         is_followed: true,
         node: identity.node,
         disk: identity.disk,
-        addresses,
+        addresses: member(identity.node.0).addresses,
         founder: identity.founder,
         founders,
         mint_key: None,
-        shard_count: SHARDS,
-        spread: SHARDS,
+        shard_count: shards,
+        spread: shards,
         replicas: 3,
         storage: StorageOptions {
             kind: EngineKind::Files,
@@ -301,9 +327,6 @@ fn options_of(identity: &NodeIdentity, founders: Vec<Member>, addresses: Address
             heartbeat: Duration::from_millis(200),
             election_min: Duration::from_millis(600),
             election_max: Duration::from_millis(1_200),
-            snapshot_entries: 200,
-            keep_entries: 20,
-            unsaved_bytes_max: 64 << 10,
             log_room_bytes_min: 64 << 10,
             ..GroupOptions::default()
         },
@@ -316,14 +339,9 @@ pub(crate) fn key(number: u64) -> Key {
 }
 
 pub(crate) fn set(number: u64, value: u64) -> Command {
-    let op = Op::Set {
-        value: value.to_be_bytes().into(),
-        expiry: Expiry::Never,
-        condition: Condition::Always,
-        get: false,
-        owner: None,
-    };
-    Command { request: Request::default(), key: key(number), rules: Policy::default().rules(false), touched: None, op }
+    let (value, expiry, condition) = (value.to_be_bytes().into(), Expiry::Never, Condition::Always);
+    let op = Op::Set { value, expiry, condition, get: false, owner: None };
+    command(key(number), op)
 }
 
 /// Clients that write until the load is stopped. Each writes ever higher values to a key of its own, through one node

@@ -7,8 +7,7 @@ use sojourn_core::node_count::{Advice, Reason, Situation};
 
 #[tokio::test(start_paused = true)]
 async fn what_is_shown_before_a_node_joins_is_what_happens_once_nobody_holds_it_up() {
-    let mut world = World::founded(50, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let mut world = World::balanced(50).await;
     let load = Load::start(&world);
     let what_if = WhatIf { joining: Some("na-4".to_owned()), ..WhatIf::default() };
     let foreseen = world.node(1).rebalance(what_if).await.expect("foreseen").forecast;
@@ -42,8 +41,7 @@ async fn what_is_shown_before_a_node_joins_is_what_happens_once_nobody_holds_it_
 
 #[tokio::test(start_paused = true)]
 async fn the_leader_of_the_system_group_says_how_many_nodes_there_should_be() {
-    let world = World::founded(51, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let world = World::balanced(51).await;
     assert_eq!(world.node(1).status().await.advice, None, "nothing was judged yet");
     judge_everywhere(&world).await;
     // Processor time is not measured in virtual time.
@@ -51,7 +49,7 @@ async fn the_leader_of_the_system_group_says_how_many_nodes_there_should_be() {
     let unknown = Advice { wanted: 3, situation, reason: Reason::Settling };
     assert_eq!(world.node(2).status().await.advice, Some(unknown));
     for number in 1..=3 {
-        world.node(number).inner.load.set(900);
+        world.node(number).inner.load.lock().busy_permille = Some(900);
     }
     judge_everywhere(&world).await;
     let advice = world.node(3).status().await.advice.expect("judged");

@@ -6,7 +6,6 @@ use crate::{
     region::{
         admin::bulk::{BulkOperation, BulkOutcome},
         backend::Unavailable,
-        remote::RemoteRegions,
     },
     world::revocations::compare,
 };
@@ -17,7 +16,6 @@ use sojourn_core::{
     query::{RevocationPage, RevocationsOf},
     state::{Revocation, UserRevocation},
 };
-use sojourn_storage::env::WatchSender;
 
 const OTHER: RegionId = RegionId(1);
 
@@ -39,12 +37,6 @@ impl Neighbour {
 }
 
 impl RemoteRegions for Neighbour {
-    fn write(&self, _: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>> {
-        Box::pin(async move { vec![Err(Unavailable::Loading); commands.len()] })
-    }
-    fn read(&self, _: RegionId, _: Key, _: Projection) -> BoxFuture<'static, Result<Answer, Unavailable>> {
-        Box::pin(async { Err(Unavailable::Loading) })
-    }
     fn run_bulk(&self, _: RegionId, told: BulkOperation) -> BoxFuture<'static, Result<BulkOutcome, Unavailable>> {
         self.answer(|state| {
             let BulkOperation { namespace: _, rules, op } = told;
@@ -76,7 +68,7 @@ async fn login(world: &World, number: u64, user: &[u8]) {
     let owner = Some(Box::new(Owner { user: user.into(), revocation_epoch: 0, labels: BTreeMap::new() }));
     let fields = Fields::new();
     let op = Op::Create { kind: Kind::Hash, fields, expiry: Expiry::Default, absolute_deadline: None, owner };
-    let command = Command { request: Request::default(), key: key(number), rules: rules(), touched: None, op };
+    let command = command(key(number), op);
     let created = world.node(1).write(vec![command]).await.pop();
     assert!(matches!(created, Some(Ok(Outcome::Written { .. }))), "{created:?}");
 }
@@ -96,8 +88,7 @@ async fn a_revocation_waits_for_nobody_for_long_and_reaches_whoever_missed_it() 
         login(&world, number, if number % 2 == 0 { b"ann" } else { b"bob" }).await;
     }
     let other = Arc::new(Neighbour { state: State::new(OTHER, 1).into(), is_away: true.into() });
-    let agreed = WatchSender::new(None);
-    world.running.values().for_each(|running| running.node.connect_regions(other.clone(), agreed.subscribe()));
+    world.connect(other.clone());
 
     let (node, wait) = (world.node(1), Duration::from_secs(2));
     let began = Instant::now();
@@ -111,7 +102,7 @@ async fn a_revocation_waits_for_nobody_for_long_and_reaches_whoever_missed_it() 
     let revocation = Revocation::default().revoked_by(OTHER, u64::MAX);
     let known = vec![UserRevocation { namespace: NamespaceId(0), user: Box::from(&b"bob"[..]), revocation }];
     let op = Op::LearnRevocations { known, count_max: 9 };
-    let command = Command { request: Request::default(), key: key(0), rules: rules(), touched: None, op };
+    let command = command(key(0), op);
     other.state.lock().apply(1, command, &mut Vec::new());
     let compared = compare(node).await.expect("its own shards answer");
     assert!((compared.heard, compared.settled) == (0, None) && lives(&world, 1).await, "it is away");
@@ -137,7 +128,7 @@ async fn a_revocation_that_a_crash_kept_from_some_shards_reaches_them() {
     let known = vec![UserRevocation { namespace: NamespaceId(0), user: Box::from(&b"ann"[..]), revocation }];
     let op = Op::LearnRevocations { known, count_max: 9 };
     let (_, last) = node.shard_keys(NamespaceId(0)).pop_last().expect("a shard");
-    let command = Command { request: Request::default(), key: last, rules: rules(), touched: None, op };
+    let command = command(last, op);
     assert!(matches!(node.write(vec![command]).await.pop(), Some(Ok(Outcome::Count(_)))));
     let mut left = 0;
     for number in 0..9 {

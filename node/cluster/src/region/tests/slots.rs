@@ -4,7 +4,6 @@ use super::{leases::Elsewhere, *};
 use crate::region::remote::ForwardScope;
 use sojourn_consensus::shard::WriteBatch;
 use sojourn_core::{Refusal, Slot, region::RegionRefusal};
-use sojourn_storage::env::WatchSender;
 use std::collections::BTreeSet;
 
 impl World {
@@ -61,8 +60,7 @@ async fn move_all(world: &World) {
 
 #[tokio::test(start_paused = true)]
 async fn slots_move_under_writes_and_hardly_anybody_waits() {
-    let world = World::founded(60, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let world = World::balanced(60).await;
     let before = world.any().region().slots.clone();
     let load = Load::start(&world);
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -81,8 +79,7 @@ async fn slots_move_under_writes_and_hardly_anybody_waits() {
 
 #[tokio::test(start_paused = true)]
 async fn thousands_of_slots_move_under_writes_and_hardly_anybody_waits() {
-    let world = World::founded(66, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let world = World::balanced(66).await;
     let load = Load::start(&world);
     tokio::time::sleep(Duration::from_secs(1)).await;
     load.gap_ms();
@@ -110,8 +107,7 @@ async fn thousands_of_slots_move_under_writes_and_hardly_anybody_waits() {
 
 #[tokio::test(start_paused = true)]
 async fn slots_are_spread_over_fewer_shards_and_all_again_under_writes() {
-    let world = World::founded(67, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let world = World::balanced(67).await;
     let load = Load::start(&world);
     for (over, held) in [(1, [16_381, 1, 1, 1]), (SHARDS, [4_096; SHARDS as usize])] {
         let before = world.any().region().slots.clone();
@@ -130,8 +126,7 @@ async fn slots_are_spread_over_fewer_shards_and_all_again_under_writes() {
 
 #[tokio::test(start_paused = true)]
 async fn who_moves_slots_may_be_lost_at_any_time() {
-    let mut world = World::founded(61, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let mut world = World::balanced(61).await;
     let load = Load::start(&world);
     for round in 0..3 {
         let (changes, _) = world.moves();
@@ -159,8 +154,7 @@ async fn who_moves_slots_may_be_lost_at_any_time() {
 
 #[tokio::test(start_paused = true)]
 async fn moves_wait_while_they_are_held_up_and_may_be_given_up() {
-    let world = World::founded(62, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let world = World::balanced(62).await;
     let (node, before) = (world.node(2).clone(), world.any().region().slots.clone());
     node.set_rebalancing(Some(true), None).await.expect("held up");
     let slot = key(0).slot();
@@ -184,8 +178,7 @@ async fn moves_wait_while_they_are_held_up_and_may_be_given_up() {
 
 #[tokio::test(start_paused = true)]
 async fn a_session_gets_its_new_id_although_that_has_moved_away_meanwhile() {
-    let world = World::founded(63, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let world = World::balanced(63).await;
     let table = world.any().region().slots.clone();
     let keys = || (0..200).map(key);
     let from = key(0);
@@ -224,11 +217,7 @@ async fn what_concerns_one_shard_elsewhere_is_not_written_to_one_of_several_here
 #[tokio::test(start_paused = true)]
 async fn a_shard_tells_where_a_slot_is_without_logging_what_was_asked() {
     let world = World::founded(68, 3).await;
-    let agreed = WatchSender::new(None);
-    world
-        .running
-        .values()
-        .for_each(|running| running.node.connect_regions(Arc::new(Elsewhere::default()), agreed.subscribe()));
+    world.connect(Arc::new(Elsewhere::default()));
     let (from, _to) = world.move_slot(key(7).slot()).await;
     let leader = world.leader(from.0).expect("a leader");
     let inner = world.node(leader).inner.clone();

@@ -7,8 +7,7 @@ const SOON: Duration = Duration::from_millis(300);
 
 #[tokio::test(start_paused = true)]
 async fn nodes_take_turns_at_the_leader_once_they_have_met() {
-    let world = World::founded(91, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
+    let world = World::balanced(91).await;
     let slot = key(1).slot();
     let shard = world.any().region().slots.shard(slot);
     let leader = world.leader(shard.0).expect("a leader");

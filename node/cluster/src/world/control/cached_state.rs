@@ -2,7 +2,8 @@
 //! is cut off continues with what it knew. Of two states the one with the higher version is later, wherever it came
 //! from.
 
-use super::Inner;
+use super::inner::Inner;
+use crate::region::membership::identity::replace_file;
 use parking_lot::Mutex;
 use sojourn_core::{RegionId, control::ControlState};
 use sojourn_proto::wire::{Wire, Writer, WrittenFormat, decode_container};
@@ -172,16 +173,7 @@ pub(crate) async fn run_saving(control: Weak<Inner>, env: Env, written: WrittenF
 
 async fn keep(env: &Env, path: PathBuf, bytes: Vec<u8>) -> io::Result<()> {
     let disk = env.disk.clone();
-    blocking(env, "control-keep", async move {
-        let draft = path.with_extension("draft");
-        let file = disk.open(&draft, true)?;
-        file.set_length(0)?;
-        file.write_at(0, &bytes)?;
-        file.sync().await?;
-        disk.rename(&draft, &path)?;
-        path.parent().map_or(Ok(()), |directory| disk.sync_directory(directory))
-    })
-    .await
+    blocking(env, "control-keep", async move { replace_file(&*disk, &path, &bytes).await }).await
 }
 
 /// `crc32c u32 | version u8 | state`.

@@ -6,8 +6,9 @@
 //! the region's own voter.
 
 use super::{
-    Inner, NotAgreed,
-    messages::{Answer, Question},
+    agreement::NotAgreed,
+    inner::Inner,
+    messages::{Answer, Figures, Question},
     server::NEWS_WAIT,
 };
 use crate::region::backend::Backend;
@@ -114,6 +115,12 @@ impl Inner {
         }
     }
 
+    /// The status of the group, if its leader answers.
+    pub(crate) async fn ask_figures(self: &Arc<Self>, patience: Duration) -> Option<Figures> {
+        let Ok(Answer::Figures { figures }) = self.ask_leader(Question::Figures, patience).await else { return None };
+        Some(figures)
+    }
+
     /// The voters that this node knows of, its own region's first.
     fn voters(&self) -> Vec<NodeId> {
         let own = self.node.region().delegate.map(|delegate| RemoteRoster::number(self.here, delegate.voter));
@@ -122,9 +129,7 @@ impl Inner {
             let number = |region: &sojourn_core::control::Region| Some(RemoteRoster::number(region.id, region.voter?));
             state.regions.values().filter(|region| region.id != self.here).filter_map(number).collect::<Vec<_>>()
         });
-        let told = self.directory.upgrade().into_iter().flat_map(|directory| {
-            directory.others().into_iter().filter_map(|region| directory.voter(region)).collect::<Vec<_>>()
-        });
+        let told = self.directory.upgrade().into_iter().flat_map(|directory| directory.voters());
         for voter in agreed.chain(told) {
             if !voters.contains(&voter) {
                 voters.push(voter);

@@ -1,7 +1,7 @@
 //! Measures how far the other regions are from this one, so that timeouts suit the distance: see [`GroupTiming`].
 
 use super::{
-    Inner,
+    inner::Inner,
     messages::{Answer, Question},
 };
 use futures::future::join_all;

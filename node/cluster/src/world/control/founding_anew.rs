@@ -8,17 +8,14 @@
 //! old voter still sends or promises concerns the old group alone.
 
 use super::{
-    Control, FIGURES_TIMEOUT, Inner, NotAgreed,
+    agreement::NotAgreed,
+    inner::Inner,
     messages::{Answer, Logged, Question},
 };
 use crate::region::backend::Backend;
 use futures::future::join_all;
 use sojourn_consensus::peers::RemoteRoster;
-use sojourn_core::{
-    NodeId, RegionId, Stamp,
-    control::{Cause, ControlCommand, ControlOutcome, ControlState},
-};
-use sojourn_storage::env::spawn;
+use sojourn_core::{NodeId, RegionId, control::ControlState};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 /// How long the voter of another region may take to say what it has.
@@ -37,28 +34,9 @@ struct Survivors {
     state: Option<ControlState>,
 }
 
-impl Control {
-    /// Takes the right to act from a region, as an operator wishes. With `force`, the region is given up without waiting
-    /// for it. If the control group has lost its quorum, the regions that answer then go on without the others.
-    ///
-    /// # Errors
-    /// As [`super::Agreement::propose`].
-    pub async fn fail_over(&self, region: RegionId, force: bool, at: Stamp) -> Result<ControlOutcome, NotAgreed> {
-        let inner = self.inner.clone();
-        // It is completed even if the operator does not wait for the answer.
-        let deciding = spawn(async move {
-            if force && inner.ask_leader(Question::Figures, FIGURES_TIMEOUT).await == Err(NotAgreed::NoLeader) {
-                inner.have_founded_anew().await?;
-            }
-            inner.propose(ControlCommand::Fence { region, cause: Cause::Operator { force }, at }).await
-        });
-        deciding.await.unwrap_or(Err(NotAgreed::NoLeader))
-    }
-}
-
 impl Inner {
     /// Has this region's voter found the control group anew.
-    async fn have_founded_anew(self: &Arc<Self>) -> Result<(), NotAgreed> {
+    pub(crate) async fn have_founded_anew(self: &Arc<Self>) -> Result<(), NotAgreed> {
         let delegate = self.node.region().delegate.ok_or(NotAgreed::NotFounded)?;
         let voter = RemoteRoster::number(self.here, delegate.voter);
         let patience = self.patience(HELD_TIMEOUT + FOUND_TIMEOUT, 2);
@@ -105,11 +83,8 @@ impl Inner {
 
     /// Asks all regions, this one included, what they have of the control group.
     async fn survivors(self: &Arc<Self>) -> Survivors {
-        let directory = self.directory.upgrade();
-        let others = directory.iter().flat_map(|directory| {
-            directory.others().into_iter().filter_map(|region| directory.voter(region)).collect::<Vec<_>>()
-        });
-        let asked: Vec<NodeId> = others.chain([self.this]).collect();
+        let others = self.directory.upgrade().map(|directory| directory.voters()).unwrap_or_default();
+        let asked: Vec<NodeId> = others.into_iter().chain([self.this]).collect();
         let patience = self.patience(HELD_TIMEOUT, 2);
         let answers = join_all(asked.iter().map(|voter| self.ask(*voter, &Question::Held, patience))).await;
         let held = asked.into_iter().zip(answers).filter_map(|(voter, answer)| match answer {

@@ -1,8 +1,11 @@
 //! What the leader of the control group does: it founds the world, keeps the group's voters as the regions name them,
 //! and plans the changes that follow without an operator.
 
-use super::{Inner, messages::Figures, replica::Group};
-use crate::region::{backend::Backend, failover::control_group::founding_of};
+use super::{
+    inner::{Group, Inner},
+    messages::Figures,
+};
+use crate::region::{backend::Backend, node::founding_of};
 use sojourn_consensus::{
     peers::RemoteRoster,
     raft::{Applied, GroupFigures, encode_change},
@@ -12,7 +15,7 @@ use sojourn_core::{
     control::{ControlCommand, ControlOutcome, ControlState, Founding, Region},
     failover::{Availability, FailoverTimeouts, Observed, plan},
     lease::{Grants, assumed_ms, shortest_ms},
-    placement::{Step, plan_step},
+    placement::plan_step,
 };
 use sojourn_storage::env::spawn;
 use std::{
@@ -89,11 +92,8 @@ impl Inner {
         let lease_ms = state.failover.lease_ms;
         let break_ms_max = (lease_ms / BREAKS_PER_LEASE).clamp(BREAK_MS.0, BREAK_MS.1);
         let silent_ms = group.figures().quorum_silent_ms();
-        memory_of_term(&mut self.led.lock(), term, self.leads_since_ms(now_ms)).available.note(
-            now_ms,
-            silent_ms,
-            break_ms_max,
-        );
+        let since_ms = self.leads_since_ms(now_ms);
+        memory_of_term(&mut self.led.lock(), term, since_ms).available.note(now_ms, silent_ms, break_ms_max);
         if state.world == 0 {
             return match founding_of(group.id()) {
                 Some(Founding::FIRST) | None => self.found_world(&group).await,
@@ -178,27 +178,20 @@ impl Inner {
     fn see_to_voters(self: &Arc<Self>, group: &Arc<Group>, state: &ControlState) {
         let figures = group.figures();
         let wanted = wanted_voters(state, &figures.voters);
-        let Some(step) = GroupFigures::view(&figures).and_then(|view| plan_step(&view, &wanted, &BTreeSet::new()))
-        else {
-            return;
-        };
+        let Some(step) = figures.view().and_then(|view| plan_step(&view, &wanted, &BTreeSet::new())) else { return };
         if self.changing.swap(true, Ordering::Relaxed) {
             return;
         }
         let (inner, group) = (self.clone(), group.clone());
         drop(spawn(async move {
-            inner.take_step(&group, step).await;
+            let text = format!("{step:?}");
+            match tokio::time::timeout(STEP_TIMEOUT, group.change(step)).await {
+                Ok(Ok(())) => tracing::info!(step = text, "changed who is in the control group"),
+                Ok(Err(error)) => tracing::debug!(step = text, %error, "a change of the control group waits"),
+                Err(_) => tracing::warn!(step = text, "a change of the control group takes long; looking again"),
+            }
             inner.changing.store(false, Ordering::Relaxed);
         }));
-    }
-
-    async fn take_step(&self, group: &Group, step: Step) {
-        let text = format!("{step:?}");
-        match tokio::time::timeout(STEP_TIMEOUT, group.change(step)).await {
-            Ok(Ok(())) => tracing::info!(step = text, "changed who is in the control group"),
-            Ok(Err(error)) => tracing::debug!(step = text, %error, "a change of the control group waits"),
-            Err(_) => tracing::warn!(step = text, "a change of the control group takes long; looking again"),
-        }
     }
 
     /// Finds out, once per term, until when earlier leaders may have granted leases. That was before this node was

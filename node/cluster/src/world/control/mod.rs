@@ -14,70 +14,41 @@ pub(crate) mod cached_state;
 pub(crate) mod client;
 pub(crate) mod distances;
 mod founding_anew;
+mod inner;
 pub(crate) mod leader;
 pub mod messages;
 pub(crate) mod operator_changes;
-pub(crate) mod replica;
 pub(crate) mod server;
 #[cfg(test)]
 mod tests;
 pub(crate) mod voter;
 
 pub use agreement::{Agreement, NotAgreed};
+pub use inner::ControlOptions;
 pub use messages::Figures;
 
-use super::RegionDirectory;
-use crate::region::{
-    RegionNode,
-    backend::{Backend, Unavailable},
-    failover::control_group::ControlPlane,
-};
+use super::directory::RegionDirectory;
+use crate::region::RegionNode;
 use bytes::Bytes;
-use cached_state::CachedState;
-use distances::Distances;
 use futures::future::BoxFuture;
-use leader::LeaderTerm;
+use inner::Inner;
 use messages::{Answer, Question};
-use parking_lot::Mutex;
-use replica::Group;
-use sojourn_consensus::{
-    peers::{RemoteRoster, Reply, Rpc},
-    raft::RaftServer,
-};
+use sojourn_consensus::peers::{RemoteRoster, Reply, Rpc};
 use sojourn_core::{
-    NodeId, RegionId,
-    control::{ControlCommand, ControlOutcome, ControlState, FailoverMode, Grant, GroupTiming},
+    NodeId, RegionId, Stamp,
+    control::{Cause, ControlCommand, ControlOutcome, ControlState, Grant},
 };
-use sojourn_proto::wire::decode_in;
 use sojourn_storage::env::{WatchReceiver, spawn};
 use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Weak, atomic::Ordering},
     time::Duration,
 };
-use tokio::time::Instant;
-use voter::Seen;
-
-/// How long a change may take to be committed.
-const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a lease may take to be granted.
 const RENEW_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long the leader may take to report the status of the group.
 const FIGURES_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The settings that a world is founded with.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ControlOptions {
-    /// Who decides when a region counts as lost.
-    pub failover: FailoverMode,
-    /// How long leases last, in ms.
-    pub lease_ms: u64,
-}
 
 /// This node's part in the control group. Cheap to clone.
 #[derive(Clone)]
@@ -87,41 +58,6 @@ pub struct Control {
 
 /// What nodes of other regions reach of it.
 pub(crate) struct RemoteControl(Weak<Inner>);
-
-pub(crate) struct Inner {
-    node: RegionNode,
-    here: RegionId,
-    /// This node's number between regions.
-    this: NodeId,
-    rpc: Rpc,
-    directory: Weak<RegionDirectory>,
-    options: ControlOptions,
-    known: CachedState,
-    inbox: RaftServer,
-    /// This node's replica of the group, if it has one.
-    group: Mutex<Option<Arc<Group>>>,
-    /// The node that last answered as leader.
-    leader: Mutex<Option<NodeId>>,
-    /// The leases that this node has granted in the term that it leads.
-    led: Mutex<Option<LeaderTerm>>,
-    /// When this replica saw each region change.
-    seen: Mutex<Seen>,
-    /// When a node of each region last asked something, in ms of the boot clock.
-    asked_ms: Mutex<BTreeMap<RegionId, u64>>,
-    /// Why the control group refuses to let this region join.
-    complaint: Mutex<Option<String>>,
-    /// Whether a change of the group's voters is under way.
-    changing: AtomicBool,
-    /// How far the other regions are.
-    distances: Mutex<Distances>,
-    /// The timeouts of the group, as this node's replica was started with them.
-    timing: Mutex<GroupTiming>,
-    /// Since when this node has been leading without a quorum.
-    alone_since: Mutex<Option<Instant>>,
-    /// Held while the group is founded anew.
-    founding_anew: tokio::sync::Mutex<()>,
-    stopping: AtomicBool,
-}
 
 /// The state of the world as operators see it.
 #[derive(Clone, Debug)]
@@ -139,30 +75,7 @@ pub struct View {
 impl Control {
     /// The part of `node` in the control group. It calls other regions over `rpc`, at the addresses in `directory`.
     pub fn new(node: RegionNode, rpc: Rpc, directory: &Arc<RegionDirectory>, options: ControlOptions) -> Self {
-        let (here, _, number) = node.identity();
-        let inner = Inner {
-            this: RemoteRoster::number(here, number),
-            known: CachedState::new(here),
-            directory: Arc::downgrade(directory),
-            inbox: RaftServer::default(),
-            group: Mutex::default(),
-            leader: Mutex::default(),
-            led: Mutex::default(),
-            seen: Mutex::default(),
-            asked_ms: Mutex::default(),
-            complaint: Mutex::default(),
-            changing: AtomicBool::new(false),
-            distances: Mutex::default(),
-            timing: Mutex::default(),
-            alone_since: Mutex::default(),
-            founding_anew: tokio::sync::Mutex::default(),
-            stopping: AtomicBool::new(false),
-            node,
-            here,
-            rpc,
-            options,
-        };
-        Self { inner: Arc::new(inner) }
+        Self { inner: Arc::new(Inner::new(node, rpc, directory, options)) }
     }
 
     /// Starts taking part in the control group of `world`, once the region is founded.
@@ -176,8 +89,8 @@ impl Control {
         let (control, written) = (Arc::downgrade(inner), inner.node.written().clone());
         let keeping = cached_state::run_saving(control, env.clone(), written, file, inner.known.version());
         env.spawn("control-keep", keeping);
-        let counsel: Weak<Inner> = Arc::downgrade(inner);
-        inner.node.set_control_plane(counsel);
+        let plane: Weak<Inner> = Arc::downgrade(inner);
+        inner.node.set_control_plane(plane);
         env.spawn("control-part", voter::run_voter(Arc::downgrade(inner)));
         env.spawn("control-news", client::run_news(Arc::downgrade(inner)));
         env.spawn("control-lead", leader::run_leader(Arc::downgrade(inner)));
@@ -197,15 +110,25 @@ impl Control {
     pub async fn view(&self) -> View {
         let inner = &self.inner;
         let state = inner.known.latest();
-        let figures = match &state {
-            Some(_) => inner.ask_leader(Question::Figures, FIGURES_TIMEOUT).await.ok(),
-            None => None,
-        };
-        let figures = match figures {
-            Some(Answer::Figures { figures }) => Some(figures),
-            Some(_) | None => None,
-        };
+        let figures = if state.is_some() { inner.ask_figures(FIGURES_TIMEOUT).await } else { None };
         View { here: inner.here, state, figures, complaint: inner.complaint.lock().clone() }
+    }
+
+    /// Takes the right to act from a region, as an operator wishes. With `force`, the region is given up without waiting
+    /// for it. If the control group has lost its quorum, the regions that answer then go on without the others.
+    ///
+    /// # Errors
+    /// As [`Agreement::propose`].
+    pub async fn fail_over(&self, region: RegionId, force: bool, at: Stamp) -> Result<ControlOutcome, NotAgreed> {
+        let inner = self.inner.clone();
+        // It is completed even if the operator does not wait for the answer.
+        let deciding = spawn(async move {
+            if force && inner.ask_leader(Question::Figures, FIGURES_TIMEOUT).await == Err(NotAgreed::NoLeader) {
+                inner.have_founded_anew().await?;
+            }
+            inner.propose(ControlCommand::Fence { region, cause: Cause::Operator { force }, at }).await
+        });
+        deciding.await.unwrap_or(Err(NotAgreed::NoLeader))
     }
 
     /// Completes when this node knows version `version` of the state, or after a second.
@@ -281,64 +204,5 @@ impl RemoteControl {
         if let Some(inner) = self.0.upgrade() {
             inner.inbox.lost(peer);
         }
-    }
-}
-
-impl ControlPlane for Inner {
-    fn answer(self: Arc<Self>, question: Bytes, reply: Reply) {
-        self.take(self.here, question, reply);
-    }
-
-    fn version(&self) -> u64 {
-        self.known.version()
-    }
-
-    fn propose_change(
-        self: Arc<Self>,
-        wish: ControlCommand,
-    ) -> BoxFuture<'static, Result<ControlOutcome, Unavailable>> {
-        Box::pin(async move { self.change_as_asked(wish).await })
-    }
-}
-
-impl Inner {
-    fn take(self: &Arc<Self>, from: RegionId, question: Bytes, reply: Reply) {
-        let written = self.node.written();
-        match decode_in::<Question>(reply.version().unwrap_or(written.now()), &question) {
-            Ok(question) => {
-                let inner = self.clone();
-                drop(spawn(async move {
-                    reply.answer(inner.node.written(), &inner.decide(from, question).await);
-                }));
-            }
-            Err(error) => reply.refuse(&error.to_string()),
-        }
-    }
-
-    async fn propose(self: &Arc<Self>, command: ControlCommand) -> Result<ControlOutcome, NotAgreed> {
-        match self.ask_leader(Question::Propose { command }, PROPOSE_TIMEOUT).await? {
-            Answer::Changed { outcome: ControlOutcome::Refused(refusal) } => Err(NotAgreed::Refused(refusal)),
-            Answer::Changed { outcome } => Ok(outcome),
-            _ => Err(NotAgreed::NoLeader),
-        }
-    }
-
-    /// This node's replica of the group, if it has one.
-    fn group(&self) -> Option<Arc<Group>> {
-        self.group.lock().clone()
-    }
-
-    /// The random number that tells this region from another one founded under its number; none before the region has
-    /// named its voter.
-    fn mark(&self) -> Option<u128> {
-        self.node.region().delegate.map(|delegate| delegate.mark)
-    }
-
-    fn now_ms(&self) -> u64 {
-        u64::try_from(self.node.env().clock.boot().as_millis()).unwrap_or(u64::MAX)
-    }
-
-    fn is_stopping(&self) -> bool {
-        self.stopping.load(Ordering::Relaxed)
     }
 }

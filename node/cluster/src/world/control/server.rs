@@ -1,10 +1,9 @@
 //! How this node answers questions about the control group.
 
 use super::{
-    Inner,
+    inner::{Group, Inner},
     leader::memory_of_term,
     messages::{Answer, Question},
-    replica::Group,
 };
 use crate::region::backend::Backend;
 use sojourn_consensus::raft::{Applied, encode_change};

@@ -6,26 +6,21 @@ mod founding_anew;
 
 use super::{Answer, Question, *};
 use crate::{
-    region::{NodeOptions, admin::Admin},
+    region::{
+        NodeOptions,
+        admin::Admin,
+        membership::identity::NodeIdentity,
+        tests::{env_of, member, open_log},
+    },
     world::{Neighbour, contacts::Contacts, routing::home_choice},
 };
-use sojourn_consensus::{
-    peers::{RemoteIdentity, RpcOptions, Service, simulated::SimulatedNetwork},
-    raft::GroupOptions,
-    shard::ProposerOptions,
+use sojourn_consensus::peers::{RemoteIdentity, RpcOptions, Service, simulated::SimulatedNetwork};
+use sojourn_core::control::{ControlRefusal, FailoverMode, GroupTiming, Phase};
+use sojourn_storage::env::{
+    simulate,
+    simulated::{SimulatedDisk, VirtualEnv},
 };
-use sojourn_core::{
-    control::{Cause, ControlRefusal, Phase},
-    region::{Addresses, Member},
-};
-use sojourn_storage::{
-    engine::{EngineKind, StorageOptions},
-    env::{
-        Env, PlantedBugs, simulate,
-        simulated::{SimulatedDisk, VirtualEnv},
-    },
-    log::{Log, LogOptions},
-};
+use std::collections::BTreeMap;
 use tokio::time::Instant;
 
 const WORLD: u128 = 7;
@@ -95,30 +90,20 @@ impl World {
 
     /// Starts all nodes of all regions and waits until they know of each other.
     async fn start_all(&mut self) {
-        for number in self.regions.clone().into_iter().flat_map(numbers) {
-            self.start(number).await;
-        }
+        self.start_each(self.regions.clone().into_iter().flat_map(numbers)).await;
         let count = self.regions.len();
         self.until("all know of all regions", |world| world.all(|state| state.regions.len() == count)).await;
     }
 
     async fn start(&mut self, number: u64) {
         let disk = self.disks.entry(number).or_insert_with(|| SimulatedDisk::new(number)).reopen();
-        let env = Env {
-            clock: self.seams.clone(),
-            disk: Arc::new(disk),
-            spawn: self.seams.clone(),
-            random: self.seams.clone(),
-            planted_bugs: PlantedBugs::default(),
-        };
+        let env = env_of(&self.seams, disk);
         let rpc = |network: &SimulatedNetwork, number: NodeId| {
             let rpc = Rpc::new(env.clone(), Arc::new(network.node(number)), RpcOptions::default());
             network.attach(number, Some(rpc.receiver()));
             rpc
         };
-        let log = LogOptions { segment_bytes: 256 << 10, log_bytes_max: 16 << 20, ..LogOptions::new("/data/log") };
-        // The only logs that fail here are those of nodes whose power was cut.
-        let log = Log::open(&env, log, Arc::new(|_| {})).await.expect("a log");
+        let log = open_log(&env).await;
         let within = rpc(&self.network, NodeId(number));
         // Other regions ask any node where the others are.
         self.wan.attach(NodeId(number), Some(within.receiver()));
@@ -174,6 +159,18 @@ impl World {
         running.node.shut_down().await;
     }
 
+    async fn start_each(&mut self, numbers: impl IntoIterator<Item = u64>) {
+        for number in numbers {
+            self.start(number).await;
+        }
+    }
+
+    async fn crash_each(&mut self, numbers: impl IntoIterator<Item = u64>) {
+        for number in numbers {
+            self.crash(number).await;
+        }
+    }
+
     fn control(&self, number: u64) -> &Control {
         &self.running[&number].control
     }
@@ -189,8 +186,7 @@ impl World {
 
     /// The node that leads the control group.
     fn leader(&self) -> Option<u64> {
-        let leads = |control: &Control| control.inner.group().is_some_and(|group| group.leading_term().is_some());
-        self.running.iter().find(|(_, running)| leads(&running.control)).map(|(number, _)| *number)
+        self.running.iter().find(|(_, running)| running.control.leads()).map(|(number, _)| *number)
     }
 
     fn voters(&self) -> std::collections::BTreeSet<NodeId> {
@@ -221,42 +217,11 @@ impl World {
 }
 
 fn options_of(number: u64) -> NodeOptions {
-    let member = |number: u64| {
-        let addresses = Addresses { peers: number.to_string(), ..Addresses::default() };
-        Member { id: NodeId(number), name: format!("n{number}"), addresses, draining: false, disk: None }
-    };
-    let region = region_of(number);
-    NodeOptions {
-        world: WORLD,
-        region: RegionId(region),
-        region_name: NAMES[usize::from(region)].to_owned(),
-        coordinates: None,
-        has_neighbours: false,
-        is_followed: true,
-        node: NodeId(number),
-        disk: u128::from(number),
-        addresses: member(number).addresses,
-        founder: true,
-        founders: numbers(region).map(member).collect(),
-        mint_key: None,
-        shard_count: 1,
-        spread: 1,
-        replicas: 3,
-        storage: StorageOptions {
-            kind: EngineKind::Files,
-            directory: "/data/engine".into(),
-            memory_bytes_max: 64 << 20,
-        },
-        snapshots: "/data/snapshots".into(),
-        group: GroupOptions {
-            heartbeat: Duration::from_millis(200),
-            election_min: Duration::from_millis(600),
-            election_max: Duration::from_millis(1_200),
-            log_room_bytes_min: 64 << 10,
-            ..GroupOptions::default()
-        },
-        proposer: ProposerOptions { log_room_bytes_min: 128 << 10, ..ProposerOptions::default() },
-    }
+    let (region, node) = (region_of(number), NodeId(number));
+    let (founders, region_name) = (numbers(region).map(member).collect(), NAMES[usize::from(region)].to_owned());
+    let identity =
+        NodeIdentity { world: WORLD, region: RegionId(region), region_name, node, disk: number.into(), founder: true };
+    crate::region::tests::options_of(&identity, founders, 1)
 }
 
 const NA: RegionId = RegionId(0);
@@ -289,30 +254,20 @@ async fn what_one_node_has_agreed_on_all_nodes_soon_know() {
 #[tokio::test(start_paused = true)]
 async fn nothing_is_founded_before_all_regions_have_met_and_a_late_one_joins() {
     let mut world = World::new(2, FailoverMode::Operator);
-    for number in numbers(0).chain(numbers(1)) {
-        world.start(number).await;
-    }
+    world.start_each(numbers(0).chain(numbers(1))).await;
     tokio::time::sleep(Duration::from_secs(20)).await;
     assert!(world.running.keys().all(|number| world.state(*number).is_none()));
     let command = ControlCommand::Drain { region: NA, draining: true };
     assert_eq!(world.control(2).propose(command).await, Err(NotAgreed::NotFounded));
     // Two regions found a world if they are configured as the only ones. The third comes later.
-    for number in numbers(0).chain(numbers(1)) {
-        world.crash(number).await;
-    }
+    world.crash_each(numbers(0).chain(numbers(1))).await;
     world.regions = vec![0, 1];
-    for number in numbers(0).chain(numbers(1)) {
-        world.start(number).await;
-    }
+    world.start_each(numbers(0).chain(numbers(1))).await;
     world.until("two regions agree", |world| world.all(|state| state.regions.len() == 2)).await;
     assert_eq!(world.voters().len(), 2);
-    for number in numbers(0).chain(numbers(1)) {
-        world.crash(number).await;
-    }
+    world.crash_each(numbers(0).chain(numbers(1))).await;
     world.regions = vec![0, 1, 2];
-    for number in world.regions.clone().into_iter().flat_map(numbers) {
-        world.start(number).await;
-    }
+    world.start_each(world.regions.clone().into_iter().flat_map(numbers)).await;
     world.until("the third has joined", |world| world.all(|state| state.regions.len() == 3)).await;
     world.until("it votes", |world| world.voters().len() == 3).await;
 }
@@ -337,9 +292,7 @@ async fn a_leader_that_is_cut_off_grants_nothing_and_another_does() {
     let answer = world.control(old).inner.decide(home, question.clone()).await;
     assert!(matches!(answer, Answer::NotLeader { .. }), "it believes to lead, and no quorum says so: {answer:?}");
     assert!(began.elapsed() < Duration::from_secs(5));
-    let leads = |world: &World, number: u64| {
-        world.control(number).inner.group().is_some_and(|group| group.leading_term().is_some())
-    };
+    let leads = |world: &World, number: u64| world.control(number).leads();
     let voter = |world: &World| world.running.keys().copied().find(|number| *number != old && leads(world, *number));
     world.until("another leads", |world| voter(world).is_some()).await;
     let other = voter(&world).expect("a leader");
@@ -360,13 +313,9 @@ async fn voters_come_back_with_what_was_agreed_and_are_replaced_when_they_are_dr
     assert_eq!(world.control(22).propose(drain(2, true)).await, Ok(ControlOutcome::Done));
     // The whole world stops, and one voter stays away.
     let all: Vec<u64> = world.running.keys().copied().collect();
-    for number in &all {
-        world.crash(*number).await;
-    }
+    world.crash_each(all.clone()).await;
     let voter = world.disks.keys().copied().find(|number| region_of(*number) == 1).expect("a node of eu");
-    for number in all.iter().filter(|number| **number != voter) {
-        world.start(*number).await;
-    }
+    world.start_each(all.into_iter().filter(|number| *number != voter)).await;
     world.until("it is known again", |world| world.all(|state| state.regions[&RegionId(2)].draining)).await;
     assert_eq!(world.control(12).propose(drain(2, false)).await, Ok(ControlOutcome::Done));
     world.until("all have heard", |world| world.all(|state| !state.regions[&RegionId(2)].draining)).await;
@@ -409,9 +358,7 @@ async fn a_region_that_returns_is_told_by_those_that_are_left() {
         told.is_some_and(|told| told.control > inner.known.version())
     };
     world.until("apac hears that na knows more", |_| numbers(2).all(knows_who_is_ahead)).await;
-    for number in numbers(0) {
-        world.crash(number).await;
-    }
+    world.crash_each(numbers(0)).await;
     part_apac(&world, false);
     world.until("eu tells it", |world| world.all(|state| state.regions[&NA].draining)).await;
 }
@@ -472,9 +419,7 @@ async fn a_region_whose_leases_are_not_renewed_is_fenced_and_the_others_are_aske
     tokio::time::sleep(Duration::from_secs(30)).await;
     assert!(world.all(|state| state.regions.values().all(|region| region.phase == Phase::Serving)), "all renew");
     let before = world.state(1).expect("known").regions[&NA].epoch;
-    for number in numbers(0) {
-        world.crash(number).await;
-    }
+    world.crash_each(numbers(0)).await;
     let gathering = |state: &ControlState| match &state.regions[&NA].phase {
         Phase::Gathering(handover) => handover.cause == Cause::Lost,
         _ => false,

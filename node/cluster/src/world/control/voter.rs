@@ -1,11 +1,11 @@
 //! This node's replica of the control group, if its region has named it to vote, and how a region joins the world.
 
 use super::{
-    Inner, NotAgreed,
+    agreement::NotAgreed,
+    inner::{Group, Inner},
     messages::{Answer, Question},
-    replica::Group,
 };
-use crate::region::{backend::Backend, failover::control_group::control_group};
+use crate::region::{backend::Backend, node::control_group};
 use futures::future::join_all;
 use sojourn_consensus::raft::{Agreed, RaftServer, RunningGroup};
 use sojourn_core::{
@@ -105,7 +105,7 @@ impl Inner {
         let speaks = delegate.voter == self.node.identity().2 && forgotten.is_none();
         let (founding, timing) = (self.founding(), self.wanted_timing());
         if let Some(group) = self.group()
-            && let Some(why) = self.outdated(&group, founding, timing)
+            && let Some(why) = self.check_replica(&group, founding, timing)
         {
             tracing::info!(why, "stopping the replica of the control group, to start it anew");
             *self.group.lock() = None;
@@ -136,21 +136,21 @@ impl Inner {
     }
 
     /// Why the running replica has to make room for another one, if it has to.
-    fn outdated(&self, group: &Group, founding: Founding, timing: GroupTiming) -> Option<&'static str> {
+    fn check_replica(&self, group: &Group, founding: Founding, timing: GroupTiming) -> Option<&'static str> {
         if group.id() != control_group(founding) {
             Some("the control group was founded anew without some regions")
         } else if *self.timing.lock() != timing {
             Some("its timeouts do not suit the distance between the regions")
-        } else if self.leads_alone(group) {
+        } else if self.track_leading_alone(group) {
             Some("it leads, and no quorum has answered for long")
         } else {
             None
         }
     }
 
-    /// Whether this node has been leading without a quorum for so long that the others expect another leader. By itself,
-    /// it would stay the leader, and others that hear its heartbeats would elect nobody.
-    fn leads_alone(&self, group: &Group) -> bool {
+    /// Notes whether this node leads without a quorum, and returns whether it has for so long that the others expect another
+    /// leader. By itself, it would stay the leader, and others that hear its heartbeats would elect nobody.
+    fn track_leading_alone(&self, group: &Group) -> bool {
         let patience = Duration::from_millis(self.timing.lock().election_ms_max());
         let silent_ms = || u128::from(group.figures().quorum_silent_ms());
         let is_alone = group.leading_term().is_some() && silent_ms() > patience.as_millis();
@@ -287,12 +287,8 @@ impl Inner {
 
     /// Whether the leader says that this node is not a member of the control group.
     async fn is_not_member(self: &Arc<Self>) -> bool {
-        match self.ask_leader(Question::Figures, CENSUS_TIMEOUT).await {
-            Ok(Answer::Figures { figures }) => {
-                !figures.voters.contains(&self.this) && !figures.learners.contains(&self.this)
-            }
-            Ok(_) | Err(_) => false,
-        }
+        let figures = self.ask_figures(CENSUS_TIMEOUT).await;
+        figures.is_some_and(|figures| !figures.voters.contains(&self.this) && !figures.learners.contains(&self.this))
     }
 
     /// Stops a replica. If it leads, it hands the leadership over first, if it can.

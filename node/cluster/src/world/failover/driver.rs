@@ -9,30 +9,26 @@ use super::{
 use crate::{
     region::{
         RegionNode,
-        backend::{Backend, Unavailable},
-        failover::shard_report::ShardReport,
-        remote::ForwardScope,
+        backend::{Backend, command},
+        failover::{catch_up_pages::CatchUpPage, shard_report::ShardReport},
     },
     world::{
         control::{Agreement, NotAgreed},
         directory::RegionDirectory,
         rpc_messages::{self, CatchUpReply, CatchUpRequest},
         streams::{compression, followers::sources},
+        undone::{Undone, log_all},
     },
 };
 use futures::{
     future::BoxFuture,
     stream::{self, StreamExt, TryStreamExt},
 };
-use sojourn_consensus::{
-    peers::{CallError, Lane, Rpc},
-    shard::WriteError,
-};
+use sojourn_consensus::peers::{Lane, Rpc};
 use sojourn_core::{
-    Command, Key, NamespaceId, Op, Outcome, RegionId, Request, ShardId, SlotSet, Stamp,
+    NamespaceId, Op, RegionId, ShardId, SlotSet, Stamp,
     change_stream::{Absorbed, Piece, Source, Span},
     control::{ControlCommand, ControlRefusal, ControlState, FailoverMode, Handover, Region, Step, WayBack},
-    policy::Policy,
     state::HomeEpochs,
 };
 use sojourn_proto::wire::encode;
@@ -60,29 +56,6 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How many shards copy from another region at the same time.
 const SHARDS_AT_ONCE: usize = 32;
-
-/// Why a duty is postponed to the next round.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Undone {
-    #[error(transparent)]
-    Shard(#[from] WriteError),
-    #[error(transparent)]
-    Unavailable(#[from] Unavailable),
-    #[error(transparent)]
-    NotAgreed(#[from] NotAgreed),
-    #[error(transparent)]
-    Call(#[from] CallError),
-    #[error("its words make no sense: {0}")]
-    Strange(#[from] sojourn_proto::wire::WireError),
-    #[error("no node of region {} is known", .0.0)]
-    Unknown(RegionId),
-    #[error("region {} is not so far yet", .0.0)]
-    NotYet(RegionId),
-    #[error("a shard answers {0:?}")]
-    Refused(Outcome),
-    #[error("it has changed meanwhile")]
-    Overtaken,
-}
 
 /// What a node needs to carry out its region's duties.
 pub(crate) struct Driver {
@@ -152,7 +125,7 @@ impl Driver {
 
     /// Makes a plan and carries out its short duties.
     async fn round(&self, world: &ControlState) -> Result<Round, Undone> {
-        let (here, ..) = self.node.identity();
+        let here = self.node.here();
         let shards = self.node.shard_reports().await?;
         let mut duties = plan(world, here, &shards);
         if self.node.env().planted_bugs.missed_failbacks_unnoticed {
@@ -181,10 +154,7 @@ impl Driver {
         let (world, shards) = (world.clone(), shards.clone());
         Box::pin(async move {
             let done = self.fulfil(&duty, &world, &shards).await;
-            if let Err(error) = &done {
-                tracing::debug!(?duty, reason = %error, "not done");
-            }
-            done
+            done.inspect_err(|error| tracing::debug!(?duty, reason = %error, "not done"))
         })
     }
 
@@ -194,7 +164,7 @@ impl Driver {
         world: &ControlState,
         shards: &BTreeMap<ShardId, ShardReport>,
     ) -> Result<(), Undone> {
-        let (here, ..) = self.node.identity();
+        let here = self.node.here();
         match duty {
             Duty::Adopt { mode_version } => {
                 // Once the mode is logged, shards answer only under a lease. So wait until all their leaders have one:
@@ -264,7 +234,7 @@ impl Driver {
         handover: &Handover,
         shards: &BTreeMap<ShardId, ShardReport>,
     ) -> Result<(), Undone> {
-        let (here, ..) = self.node.identity();
+        let here = self.node.here();
         for_each(shards, |shard, standing| async move {
             for (from, since) in missing(here, standing, handover) {
                 self.pull(home, from, (shard, standing.stamp), since, &HomeEpochs::new()).await?;
@@ -285,7 +255,7 @@ impl Driver {
         for_each(shards, |shard, standing| async move {
             let Some(since) = standing.rights.get(&home).and_then(|right| right.missing_since) else { return Ok(()) };
             self.pull((home, epoch), acting, (shard, standing.stamp), since, believed).await?;
-            self.write(shard, Op::CaughtUp { home, epoch }).await
+            self.write(shard, Op::CaughtUp { home, epoch }, 1).await.map(drop)
         })
         .await
     }
@@ -307,16 +277,13 @@ impl Driver {
             let mut after = None;
             loop {
                 let span = Span { after: after.take(), until: None, slots: SlotSet::of(slots.iter().copied()) };
-                let (records, until) = self
-                    .page(&directory, source, CatchUpRequest { shard: source.shard, home, epoch, since, span })
-                    .await?;
+                let wanted = CatchUpRequest { shard: source.shard, home, epoch, since, span };
+                let (records, until) = self.page(&directory, source, wanted).await?;
                 let piece = Piece::Held { asked, home, epoch, records };
                 let absorbed = Absorbed { source, as_of: 0, believed: believed.clone(), piece };
-                self.write(shard, Op::Absorb { absorbed: Box::new(absorbed) }).await?;
-                match until {
-                    Some(until) => after = Some(until),
-                    None => break,
-                }
+                self.write(shard, Op::Absorb { absorbed: Box::new(absorbed) }, 1).await?;
+                let Some(until) = until else { break };
+                after = Some(until);
             }
         }
         Ok(())
@@ -327,7 +294,7 @@ impl Driver {
         directory: &RegionDirectory,
         source: Source,
         wanted: CatchUpRequest,
-    ) -> Result<(Vec<(Key, sojourn_core::Record)>, Option<Key>), Undone> {
+    ) -> Result<CatchUpPage, Undone> {
         let first = wanted.span.slots.first().map(|(first, _)| *first).unwrap_or_default();
         let body = encode(&wanted);
         let mut last = Undone::Unknown(source.region);
@@ -347,23 +314,14 @@ impl Driver {
     /// Makes all shards of this region log an operation.
     async fn log(&self, op: Op) -> Result<(), Undone> {
         let keys = self.node.shard_keys(NamespaceId(0)).into_values();
-        self.write_all(keys.map(|key| command(key, op.clone())).collect()).await
+        let commands = keys.map(|key| command(key, op.clone())).collect();
+        log_all(&self.node, commands).await.map(drop)
     }
 
-    /// Makes one shard of this region log an operation.
-    pub(crate) async fn write(&self, shard: ShardId, op: Op) -> Result<(), Undone> {
+    /// Makes one shard of this region log an operation, as often as `times` says. Returns how many sessions that concerned.
+    pub(crate) async fn write(&self, shard: ShardId, op: Op, times: usize) -> Result<i64, Undone> {
         let key = self.node.shard_keys(NamespaceId(0)).remove(&shard).ok_or(Undone::Overtaken)?;
-        self.write_all(vec![command(key, op)]).await
-    }
-
-    async fn write_all(&self, commands: Vec<Command>) -> Result<(), Undone> {
-        for outcome in self.node.write_within(ForwardScope::Region, commands).await {
-            match outcome? {
-                Outcome::Done | Outcome::Count(_) => {}
-                refused => return Err(Undone::Refused(refused)),
-            }
-        }
-        Ok(())
+        log_all(&self.node, vec![command(key, op); times]).await
     }
 
     pub(crate) async fn step(&self, home: RegionId, epoch: u32, step: Step) -> Result<(), Undone> {
@@ -389,12 +347,6 @@ where
 {
     let all: Vec<F> = shards.iter().map(|(shard, standing)| work(*shard, standing)).collect();
     stream::iter(all).buffer_unordered(SHARDS_AT_ONCE).try_collect().await
-}
-
-/// A command of the region to one of its own shards. The key only selects the shard.
-pub(crate) fn command(key: Key, op: Op) -> Command {
-    let rules = Policy::default().rules(false);
-    Command { request: Request::default(), key, rules, touched: None, op }
 }
 
 /// This region's own home with its epoch, if its writes are settled and it has not taken over again yet. Other

@@ -12,10 +12,7 @@ use crate::{
     },
 };
 use futures::future::join_all;
-use sojourn_core::{
-    RegionId,
-    control::{ControlState, FailoverMode, Grant},
-};
+use sojourn_core::control::{ControlState, FailoverMode, Grant};
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
 
@@ -63,7 +60,7 @@ pub(crate) async fn run_renewals(node: RegionNode, agreement: Arc<dyn Agreement>
 
 /// Asks for all leases that this region needs. Returns how long to wait before the next renewal.
 async fn renew(agreement: &dyn Agreement, node: &RegionNode, world: &ControlState) -> Duration {
-    let ((here, ..), leases, plants) = (node.identity(), node.leases(), node.env().planted_bugs);
+    let (here, leases, plants) = (node.here(), node.leases(), node.env().planted_bugs);
     let every = Duration::from_millis(world.failover.lease_ms) / RENEWALS_PER_LEASE;
     let acts = || world.regions.values().filter(|home| home.holders().contains(&here));
     let has_none = acts().next().is_some() && !acts().any(|home| leases.is_valid(home.id, home.epoch));
@@ -103,7 +100,7 @@ async fn renew(agreement: &dyn Agreement, node: &RegionNode, world: &ControlStat
                     // until then.
                     leases.doubt(PATIENCE);
                 }
-                log(home.id, &error);
+                tracing::debug!(home = home.id.0, reason = %error, "a lease was not renewed");
                 return false;
             }
             Err(_late) => return false,
@@ -113,8 +110,4 @@ async fn renew(agreement: &dyn Agreement, node: &RegionNode, world: &ControlStat
     let granted = join_all(asked).await.into_iter().all(|granted| granted);
     // The time that the answers took counts towards the interval.
     if granted { every.saturating_sub(began.elapsed()) } else { ASK_AGAIN_AFTER.min(every) }
-}
-
-fn log(home: RegionId, error: &NotAgreed) {
-    tracing::debug!(home = home.0, reason = %error, "a lease was not renewed");
 }

@@ -18,12 +18,11 @@ pub(crate) mod progress_report;
 pub(crate) mod reconcile;
 pub(crate) mod start_over;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use super::{control::Agreement, directory::RegionDirectory};
 use crate::region::RegionNode;
 use driver::Driver;
-pub(crate) use driver::command;
 use lease_renewal::run_renewals;
 use sojourn_consensus::peers::Rpc;
 use sojourn_core::control::ControlState;

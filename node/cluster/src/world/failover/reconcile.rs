@@ -6,17 +6,19 @@
 //! the same requests. Each session has its own request, identified by the session and its version, so it is counted
 //! once.
 
-use super::driver::{Driver, Undone};
-use crate::region::{
-    backend::Backend,
-    failover::{catch_up_pages::CopiedUpTo, shard_report::ShardReport},
+use super::driver::Driver;
+use crate::{
+    region::{
+        backend::{Backend, command},
+        failover::{catch_up_pages::CopiedUpTo, shard_report::ShardReport},
+    },
+    world::undone::Undone,
 };
 use sha2::{Digest, Sha256};
 use sojourn_core::{
     Command, Key, Op, Outcome, Record, RegionId, Request, ShardId,
     change_stream::Span,
     control::{ControlCommand, Founding, Region, Step},
-    policy::Policy,
     reconciliation::{Orphaned, Tally},
     state::HomeEpochs,
     tombstones::{CLOCK_SLACK_MS, Return},
@@ -39,7 +41,7 @@ impl Driver {
         how: Return,
         shards: &BTreeMap<ShardId, ShardReport>,
     ) -> Result<(), Undone> {
-        let (here, ..) = self.node.identity();
+        let here = self.node.here();
         let policies =
             self.node.region().namespaces.values().map(|namespace| namespace.policy.foreign_absolute_ms).min();
         let is_outlasted = home.is_outlasted(self.node.now_ms(), policies.unwrap_or(0));
@@ -73,7 +75,7 @@ impl Driver {
             // The acting region stamps its writes by its own clock.
             let since = received_up_to(own, own.id, (*shard, standing)).stamp.saturating_sub(CLOCK_SLACK_MS);
             self.pull((own.id, own.epoch), acting, (*shard, standing.stamp), since, &HomeEpochs::new()).await?;
-            self.write(*shard, Op::CaughtUp { home: own.id, epoch: own.epoch }).await?;
+            self.write(*shard, Op::CaughtUp { home: own.id, epoch: own.epoch }, 1).await?;
         }
         self.step(own.id, own.epoch, Step::Reconciled).await
     }
@@ -96,10 +98,8 @@ impl Driver {
             if !left.is_empty() {
                 return Err(Undone::NotYet(acting));
             }
-            match until {
-                Some(until) => span = Span::all_after(Some(until)),
-                None => return Ok(()),
-            }
+            let Some(until) = until else { return Ok(()) };
+            span = Span::all_after(Some(until));
         }
     }
 
@@ -111,7 +111,7 @@ impl Driver {
         page: Vec<(Key, Record)>,
         orphans: &mut Tally,
     ) -> Result<Vec<(Key, Record)>, Undone> {
-        let (here, ..) = self.node.identity();
+        let here = self.node.here();
         let commands = page.iter().map(|(key, mine)| settle_one(here, (home, epoch), how, key, mine)).collect();
         let mut left = Vec::new();
         for (orphan, outcome) in page.into_iter().zip(self.node.write_at(acting, commands).await) {
@@ -151,7 +151,7 @@ fn settle_one(by: RegionId, (home, epoch): (RegionId, u32), how: Return, key: &K
     };
     let op = Op::Settle { by, home, epoch: since, how, orphans: vec![orphan] };
     let request = Request { origin: origin(by, home, epoch), sequence: name(key, mine), settled: 0 };
-    Command { request, key: key.clone(), rules: Policy::default().rules(false), touched: None, op }
+    Command { request, ..command(key.clone(), op) }
 }
 
 /// The request origin of this return, distinct from all others that write to a shard.

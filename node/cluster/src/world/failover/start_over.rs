@@ -5,10 +5,10 @@
 //! agreed that everything is dropped. Copying is left to the followers of change streams, which start with a copy
 //! because they have no cursor any more.
 
-use super::driver::{Driver, Undone, command};
-use crate::region::{RegionNode, failover::shard_report::ShardReport, remote::ForwardScope};
+use super::driver::Driver;
+use crate::{region::failover::shard_report::ShardReport, world::undone::Undone};
 use sojourn_core::{
-    NamespaceId, Op, Outcome, RegionId, ShardId,
+    Op, RegionId, ShardId,
     control::{ControlState, Region, Step},
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,9 +29,9 @@ impl Driver {
             return Err(Undone::NotYet(own.id));
         }
         for shard in shards.keys() {
-            while write(&self.node, *shard, vec![Op::StartOver; COMMANDS_AT_ONCE]).await? > 0 {}
+            while self.write(*shard, Op::StartOver, COMMANDS_AT_ONCE).await? > 0 {}
             // There is nothing left that must not be replaced before it is settled.
-            write(&self.node, *shard, vec![Op::CaughtUp { home: own.id, epoch: own.epoch }]).await?;
+            self.write(*shard, Op::CaughtUp { home: own.id, epoch: own.epoch }, 1).await?;
         }
         tracing::info!("others no longer remember all that ended while this region was away; it copies what they have");
         self.step(own.id, own.epoch, Step::Emptied).await
@@ -61,41 +61,24 @@ fn lacking(standing: &ShardReport, others: &BTreeSet<RegionId>) -> Option<Region
     })
 }
 
-/// Makes a shard log these operations. Returns how many sessions they dropped.
-async fn write(node: &RegionNode, shard: ShardId, ops: Vec<Op>) -> Result<i64, Undone> {
-    let key = node.shard_keys(NamespaceId(0)).remove(&shard).ok_or(Undone::Overtaken)?;
-    let commands = ops.into_iter().map(|op| command(key.clone(), op)).collect();
-    let mut dropped = 0;
-    for outcome in node.write_within(ForwardScope::Region, commands).await {
-        match outcome? {
-            Outcome::Count(count) => dropped += count,
-            Outcome::Done => {}
-            refused => return Err(Undone::Refused(refused)),
-        }
-    }
-    Ok(dropped)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::world::failover::plan::{Duty, plan};
+    use crate::world::failover::{
+        plan::{Duty, plan},
+        tests::{does, world_of},
+    };
     use sojourn_core::{
         Slot, SlotSet,
         change_feed::FeedCursor,
         change_stream::{Progress, Source},
-        control::{Cause, ControlCommand, ControlOutcome, Report, Successors},
+        control::{Cause, ControlCommand, Report, Successors},
         reconciliation::Tally,
         state::Right,
     };
 
     const EU: RegionId = RegionId(1);
     const APAC: RegionId = RegionId(2);
-
-    fn does(world: &mut ControlState, command: ControlCommand) {
-        let outcome = world.apply(command.clone());
-        assert!(!matches!(outcome, ControlOutcome::Refused(_)), "{command:?}: {outcome:?}");
-    }
 
     fn takes(world: &mut ControlState, step: Step) {
         let epoch = world.regions[&APAC].epoch;
@@ -104,12 +87,7 @@ mod tests {
 
     /// A world in which eu acts for apac.
     fn replaced() -> ControlState {
-        let mut world = ControlState::default();
-        does(&mut world, ControlCommand::Found { world: 7 });
-        for region in [RegionId(0), EU, APAC] {
-            let (mark, name, entrances) = (u128::from(region.0) + 1, format!("r{}", region.0), BTreeSet::new());
-            does(&mut world, ControlCommand::Join { region, mark, name, entrances, place: None, voter: None });
-        }
+        let mut world = world_of(&["na", "eu", "apac"]);
         does(&mut world, ControlCommand::Fence { region: APAC, cause: Cause::Operator { force: true }, at: 5 });
         takes(&mut world, Step::Waited { quiet_ms: u64::MAX });
         takes(&mut world, Step::Report { region: EU, report: Report::new() });

@@ -18,6 +18,23 @@ const NA: RegionId = RegionId(0);
 const EU: RegionId = RegionId(1);
 const APAC: RegionId = RegionId(2);
 
+/// A world that regions of these names have joined, numbered from 0.
+pub(crate) fn world_of(names: &[&str]) -> ControlState {
+    let mut world = ControlState::default();
+    does(&mut world, ControlCommand::Found { world: 7 });
+    for (number, name) in (0..).zip(names) {
+        let (region, mark, name, entrances) = (RegionId(number), number.into(), (*name).to_owned(), BTreeSet::new());
+        let join = ControlCommand::Join { region, mark, name, entrances, place: None, voter: None };
+        assert!(matches!(world.apply(join), ControlOutcome::Region(_)));
+    }
+    world
+}
+
+pub(crate) fn does(world: &mut ControlState, command: ControlCommand) {
+    let outcome = world.apply(command.clone());
+    assert!(!matches!(outcome, ControlOutcome::Refused(_)), "{command:?}: {outcome:?}");
+}
+
 struct World {
     state: ControlState,
     shards: BTreeMap<RegionId, BTreeMap<ShardId, ShardReport>>,
@@ -28,13 +45,7 @@ struct World {
 
 impl World {
     fn new(mode: FailoverMode) -> Self {
-        let mut state = ControlState::default();
-        state.apply(ControlCommand::Found { world: 7 });
-        for (region, name) in [(NA, "na"), (EU, "eu"), (APAC, "apac")] {
-            let (entrances, name, mark) = (BTreeSet::new(), name.to_owned(), u128::from(region.0));
-            let join = ControlCommand::Join { region, mark, name, entrances, place: None, voter: None };
-            assert!(matches!(state.apply(join), ControlOutcome::Region(_)));
-        }
+        let mut state = world_of(&["na", "eu", "apac"]);
         state.apply(ControlCommand::SetFailover { mode, lease_ms: 1_000 });
         let alone = |region| {
             let right = Right { epoch: 1, acts: true, missing_since: None, ..Right::default() };
@@ -49,8 +60,12 @@ impl World {
     }
 
     fn apply(&mut self, command: ControlCommand) {
-        let outcome = self.state.apply(command.clone());
-        assert!(!matches!(outcome, ControlOutcome::Refused(_)), "{command:?}: {outcome:?}");
+        does(&mut self.state, command);
+    }
+
+    fn lose(&mut self, region: RegionId) {
+        self.down.insert(region);
+        self.apply(ControlCommand::Fence { region, cause: Cause::Lost, at: 9 });
     }
 
     fn step(&mut self, home: RegionId, epoch: u32, step: Step) {
@@ -173,8 +188,7 @@ fn a_region_writes_under_the_epoch_that_the_world_gave_it_and_a_world_without_le
 fn a_lost_region_is_acted_for_and_takes_over_again_once_it_has_settled() {
     let mut world = World::new(FailoverMode::Automatic);
     assert!([NA, EU, APAC].iter().all(|region| world.state.is_leased(*region)));
-    world.down.insert(NA);
-    world.apply(ControlCommand::Fence { region: NA, cause: Cause::Lost, at: 9 });
+    world.lose(NA);
     world.settle();
     assert!(world.acts(EU, NA) && world.acts(EU, EU) && !world.acts(APAC, NA));
     let lacks =
@@ -204,8 +218,7 @@ fn a_lost_region_is_acted_for_and_takes_over_again_once_it_has_settled() {
 #[test]
 fn an_heir_that_is_lost_before_it_acts_leaves_nothing_behind() {
     let mut world = World::new(FailoverMode::Automatic);
-    world.down.insert(NA);
-    world.apply(ControlCommand::Fence { region: NA, cause: Cause::Lost, at: 9 });
+    world.lose(NA);
     for region in [EU, APAC] {
         while let Some(duty) = plan(&world.state, region, &world.shards[&region]).pop() {
             world.fulfil(region, duty);
@@ -225,8 +238,7 @@ fn an_heir_that_is_lost_before_it_acts_leaves_nothing_behind() {
 #[test]
 fn a_region_that_acted_and_missed_that_the_home_took_over_again_gives_the_right_up() {
     let mut world = World::new(FailoverMode::Automatic);
-    world.down.insert(NA);
-    world.apply(ControlCommand::Fence { region: NA, cause: Cause::Lost, at: 9 });
+    world.lose(NA);
     world.settle();
     assert!(world.acts(EU, NA));
     // EU is lost in turn, and comes back later than NA.
@@ -293,8 +305,7 @@ fn who_was_lost_while_it_acted_settles_what_it_wrote_before_it_takes_in_anything
 #[test]
 fn a_home_takes_over_again_once_it_has_what_others_wrote_for_each_other() {
     let mut world = World::new(FailoverMode::Automatic);
-    world.down.insert(NA);
-    world.apply(ControlCommand::Fence { region: NA, cause: Cause::Lost, at: 9 });
+    world.lose(NA);
     world.settle();
     world.down.clear();
     world.settle();
@@ -320,8 +331,7 @@ fn a_home_takes_over_again_once_it_has_what_others_wrote_for_each_other() {
 #[test]
 fn what_was_not_heard_is_asked_for_by_who_acts_and_holds_up_nothing_else() {
     let mut world = World::new(FailoverMode::Automatic);
-    world.down.insert(NA);
-    world.apply(ControlCommand::Fence { region: NA, cause: Cause::Lost, at: 9 });
+    world.lose(NA);
     world.settle();
     world.state.regions.get_mut(&NA).expect("a region").unheard.insert(APAC);
     let epoch = world.state.regions[&NA].epoch;

@@ -27,11 +27,10 @@ use sojourn_core::{
     change_stream::{Absorbed, Copying, Piece, Progress, Source, Span},
     state::HomeEpochs,
 };
-use sojourn_proto::wire::{Wire, decode_all, encode};
-use sojourn_storage::env::Clock;
+use sojourn_proto::wire::{decode_all, encode};
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Weak, atomic::AtomicU64},
+    sync::{Arc, Weak},
     time::Duration,
 };
 use tokio::{
@@ -74,15 +73,10 @@ pub(crate) struct Follower {
     pub(crate) rpc: Rpc,
     pub(crate) followers: Arc<Followers>,
     pub(crate) page_reach: usize,
-    /// The planted bug for simulations: a cursor is logged before the changes that it covers.
-    pub(crate) splits_cursor: bool,
-    pub(crate) clock: Arc<dyn Clock>,
     /// The number of the latest stream; each new one gets the next number.
     pub(crate) stream: u64,
     /// How often each slot is compared with the source.
     pub(crate) compare_every: Duration,
-    /// Counts replicas that differed from their source and were repaired.
-    pub(crate) mended: Arc<AtomicU64>,
     /// The source's leader as another node has just named it. It is asked first, because the region directory may not
     /// know it yet.
     pub(crate) leader: Option<NodeId>,
@@ -158,7 +152,7 @@ impl Follower {
             self.copy(node, begin, (after, &slots)).await?;
         }
         loop {
-            let (slots, turned) = self.own();
+            let (slots, turned) = self.led.sessions().served(&self.node.region().slots);
             let Progress { cursor, slots: stands, .. } = self.led.sessions().progress(self.source);
             self.stream = self.stream.wrapping_add(1);
             // Register the stream before asking for it: its first batch may arrive before the answer.
@@ -168,7 +162,9 @@ impl Follower {
             let (stream, shard) = (self.stream, self.source.shard);
             let follow =
                 Follow { stream, shard, slots, cursor, cursor_slots: stands.clone(), window_bytes: WINDOW_BYTES };
-            match self.call(node, rpc_messages::FOLLOW, &encode(&follow)).await? {
+            let reply =
+                self.rpc.call(node, Lane::Bulk, rpc_messages::FOLLOW, &[&encode(&follow)], CALL_TIMEOUT).await?;
+            match decode_all(&reply)? {
                 FollowReply::CopyFirst { begin, slots } => drop(self.copy(node, begin, (None, &slots)).await?),
                 FollowReply::Bounded { slots } => {
                     self.change_slots(node, (cursor.unwrap_or_default(), &stands), slots).await?
@@ -183,11 +179,6 @@ impl Follower {
                 }
             }
         }
-    }
-
-    /// The slots that this shard serves, and the index of the last entry that changed them.
-    fn own(&self) -> (SlotSet, u64) {
-        self.led.sessions().served(&self.node.region().slots)
     }
 
     /// Continues from a cursor although the source now shares other slots with this shard: drops the slots that it no
@@ -222,11 +213,6 @@ impl Follower {
         named.or_else(known).ok_or(Ended::Unknown)
     }
 
-    async fn call<T: Wire>(&self, node: NodeId, service: u8, body: &[u8]) -> Result<T, Ended> {
-        let bytes = self.rpc.call(node, Lane::Bulk, service, &[body], CALL_TIMEOUT).await?;
-        Ok(decode_all(&bytes)?)
-    }
-
     /// Copies these slots page by page, starting after the key `after`. Returns how many replicas that changed.
     pub(crate) async fn copy(
         &self,
@@ -257,10 +243,8 @@ impl Follower {
             let as_of = if is_whole { as_of } else { 0 };
             let piece = Piece::Page { asked, begin, span, homes, replaces: false, records, elsewhere, held };
             changed += self.absorb(as_of, believed, piece, true).await?;
-            match until {
-                Some(until) => after = Some(until),
-                None => return Ok(changed),
-            }
+            let Some(until) = until else { return Ok(changed) };
+            after = Some(until);
         }
     }
 
@@ -277,7 +261,8 @@ impl Follower {
             Ok(Absorbed { piece, .. }) => piece,
             Err(refusal) => return Box::pin(std::future::ready(Err(Ended::Barred(refusal)))),
         };
-        let (piece, rest) = if self.splits_cursor { apart(piece) } else { (piece, None) };
+        let (piece, rest) =
+            if self.node.env().planted_bugs.cursor_apart_from_data { apart(piece) } else { (piece, None) };
         let (led, source) = (self.led.clone(), self.source);
         let absorbing = led.absorb(Absorbed { source, as_of, believed: believed.clone(), piece }, is_awaited);
         Box::pin(async move {
@@ -402,7 +387,7 @@ impl Follower {
                     if self.led.sessions().turned() != turned {
                         return Err(Ended::Turned);
                     }
-                    let ping_ms = u64::try_from(self.clock.boot().as_millis()).unwrap_or(u64::MAX);
+                    let ping_ms = u64::try_from(self.node.env().clock.boot().as_millis()).unwrap_or(u64::MAX);
                     tick(taken_bytes, logged_index, Some(ping_ms));
                 }
                 event = timeout_at(silent_at, arrivals.recv()) => {
@@ -454,9 +439,7 @@ fn apart(piece: Piece) -> (Piece, Option<Piece>) {
             let cursor = Piece::Changes { after, next, records: Vec::new(), turned: SlotSet::default() };
             (cursor, Some(Piece::Changes { after: next, next, records, turned }))
         }
-        piece @ (Piece::Changes { .. } | Piece::Page { .. } | Piece::Bounded { .. } | Piece::Held { .. }) => {
-            (piece, None)
-        }
+        piece => (piece, None),
     }
 }
 

@@ -9,16 +9,13 @@
 
 use super::{follower::Follower, sender::StreamBounds};
 use crate::{
-    region::{
-        RegionNode, backend::Backend, failover::led_shards::LeaderShard, membership::join::RegionLocation,
-        remote::staleness::Staleness,
-    },
+    region::{RegionNode, backend::Backend, membership::join::RegionLocation, remote::staleness::Staleness},
     world::directory::RegionDirectory,
 };
 use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
 use sojourn_consensus::peers::Rpc;
-use sojourn_core::{NodeId, RegionId, ShardId, Slot, SlotTable, State, change_stream::Source, region::RegionState};
+use sojourn_core::{NodeId, RegionId, ShardId, Slot, SlotTable, State, change_stream::Source};
 use sojourn_storage::env::spawn;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -91,7 +88,10 @@ pub(crate) async fn run_followers(
     while let Some(directory) = directory.upgrade() {
         let (led, region) = (node.led(), node.region());
         let others: Vec<_> = directory.followed().into_iter().filter_map(|other| directory.location(other)).collect();
-        let sight = StreamInputs::new(&led, &region, &others);
+        // Everything that decides which streams there are. It stays equal while nothing changes, so that an idle node
+        // computes nothing.
+        let terms: Vec<_> = led.iter().map(|led| (led.shard, led.term)).collect();
+        let sight = (terms, ByAddress(region.clone()), Vec::from_iter(others.iter().cloned().map(ByAddress)));
         if seen.as_ref() == Some(&sight) {
             drop(directory);
             sleep(LOOK_EVERY).await;
@@ -103,8 +103,7 @@ pub(crate) async fn run_followers(
         let mut wanted: BTreeMap<Task, Follower> = BTreeMap::new();
         for led in led {
             let copies = known.entry((led.shard, led.term)).or_insert_with(|| {
-                let copies =
-                    Arc::new(Staleness::new(led.term, node.env().clock.clone()).plant(node.env().planted_bugs));
+                let copies = Arc::new(Staleness::new(led.term, node.env().clock.clone(), node.env().planted_bugs));
                 led.set_staleness(copies.clone());
                 copies
             });
@@ -121,11 +120,8 @@ pub(crate) async fn run_followers(
                         rpc: rpc.clone(),
                         followers: followers.clone(),
                         page_reach: bounds.page_reach,
-                        splits_cursor: node.env().planted_bugs.cursor_apart_from_data,
-                        clock: node.env().clock.clone(),
                         stream: node.env().random.next_u64(),
                         compare_every,
-                        mended: node.repaired_copies(),
                         leader: None,
                     };
                     wanted.insert((led.shard, led.term, source), follower);
@@ -164,25 +160,6 @@ fn keep_open(rpc: &Rpc, open: &BTreeSet<NodeId>, nodes: BTreeSet<NodeId>) -> BTr
     nodes
 }
 
-/// Everything that decides which streams there are. It stays equal while nothing changes, so that an idle node
-/// computes nothing.
-#[derive(PartialEq, Eq)]
-struct StreamInputs {
-    led: Vec<(ShardId, u64)>,
-    region: ByAddress<RegionState>,
-    others: Vec<ByAddress<RegionLocation>>,
-}
-
-impl StreamInputs {
-    fn new(led: &[LeaderShard], region: &Arc<RegionState>, others: &[Arc<RegionLocation>]) -> Self {
-        Self {
-            led: led.iter().map(|led| (led.shard, led.term)).collect(),
-            region: ByAddress(region.clone()),
-            others: others.iter().cloned().map(ByAddress).collect(),
-        }
-    }
-}
-
 /// Equal only to a pointer to the same allocation.
 struct ByAddress<T>(Arc<T>);
 
@@ -191,8 +168,6 @@ impl<T> PartialEq for ByAddress<T> {
         Arc::ptr_eq(&self.0, &other.0)
     }
 }
-
-impl<T> Eq for ByAddress<T> {}
 
 /// The shards of another region that share slots with one of this region's shards, each with the shared slots.
 pub(crate) fn sources(ours: &SlotTable, shard: ShardId, other: &RegionLocation) -> BTreeMap<Source, Vec<(Slot, Slot)>> {

@@ -48,7 +48,7 @@ impl Follower {
         for slot in slots.into_iter().take(MENDED_MAX) {
             let changed = self.copy(node, begin, (None, &SlotSet::of_slots([slot]))).await?;
             if changed > 0 {
-                self.mended.fetch_add(changed, Ordering::Relaxed);
+                self.node.inner.mended.fetch_add(changed, Ordering::Relaxed);
                 let (region, shard, slot) = (region.0, shard.0, slot.number());
                 tracing::warn!(region, shard, slot, changed, "copies differed from what their region has; taken anew");
             }

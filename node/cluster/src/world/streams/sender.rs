@@ -161,24 +161,20 @@ impl StreamSender {
             // The follower has logged everything up to its cursor.
             acks.hear(key, to, &stream.slots, cursor.index);
             reply.send(&[&encode(&FollowReply::Streaming)]);
-            let bounds = sources.bounds.batch;
-            let (told, sent_bytes, due) = (cursor, 0, None);
-            let turned = if cursor.index < turned { 0 } else { turned };
-            let leases = sources.node.leases().clone();
             let sending = Sending {
                 to: from,
                 follow,
                 led,
-                leases,
+                leases: sources.node.leases().clone(),
                 stream,
-                bounds,
+                bounds: sources.bounds.batch,
                 backlog_bytes_max,
                 cursor,
-                turned,
-                told,
-                sent_bytes,
+                turned: if cursor.index < turned { 0 } else { turned },
+                told: cursor,
+                sent_bytes: 0,
                 packer,
-                due,
+                due: None,
             };
             sending.run(Arc::downgrade(&sources), sources.rpc.clone(), sources.node.written()).await;
             sources.streams.lock().remove(&key);

@@ -22,28 +22,24 @@ mod tests;
 use super::{
     control::{Agreement, NotAgreed},
     directory::RegionDirectory,
-    failover::command,
     rpc_messages::{self, Survey},
     streams::compression,
+    undone::{Undone, log_all},
 };
 use crate::region::{
     RegionNode,
-    backend::{Backend, Unavailable},
-    remote::ForwardScope,
+    backend::{Backend, command},
 };
 use futures::future::try_join_all;
 use plan::{Surveys, Unfit, begin, feeds, progress};
-use sojourn_consensus::{
-    peers::{CallError, Lane, Rpc},
-    shard::WriteError,
-};
+use sojourn_consensus::peers::{Lane, Rpc};
 use sojourn_core::{
-    NamespaceId, Op, Outcome, RegionId, ShardId, Slot, Stamp,
+    NamespaceId, Op, RegionId, ShardId, Slot, Stamp,
     control::{ControlCommand, ControlRefusal, ControlState, Region, TOMBSTONES_MAX_DEFAULT},
     state::{COLLECTED_PER_APPLY_MAX, DUE_COUNTED_MAX},
     tombstones::{Collectable, Feed, TombstoneCollection},
 };
-use sojourn_proto::wire::{WireError, encode};
+use sojourn_proto::wire::encode;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Weak, atomic::Ordering},
@@ -66,35 +62,6 @@ const COLLECTING_MAX: u64 = 64;
 /// How many times shards are given such entries, as long as tombstones are left.
 const COLLECTED_MAX: usize = 64;
 
-/// Why an attempt failed.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum NotCollected {
-    #[error("the regions of this world have not all met yet")]
-    NotFounded,
-    #[error("this node knows region {}, and what is agreed on does not", .0.0)]
-    NotAgreed(RegionId),
-    #[error("no node of region {} is known", .0.0)]
-    Unknown(RegionId),
-    #[error(transparent)]
-    Call(#[from] CallError),
-    #[error("its words make no sense: {0}")]
-    Strange(#[from] WireError),
-    #[error(transparent)]
-    Shard(#[from] WriteError),
-    #[error(transparent)]
-    Unavailable(#[from] Unavailable),
-    #[error("a shard answers {0:?}")]
-    Refused(Outcome),
-    #[error(transparent)]
-    Control(#[from] NotAgreed),
-    #[error("this region has to copy what the others have, and collects nothing before")]
-    LeftOut,
-    #[error(transparent)]
-    Unfit(#[from] Unfit),
-    #[error("not all regions have what was told when it began")]
-    NotYet,
-}
-
 /// What a node needs to collect the tombstones of its region.
 pub(crate) struct TombstoneCollector {
     pub node: RegionNode,
@@ -103,13 +70,6 @@ pub(crate) struct TombstoneCollector {
     pub agreement: Arc<dyn Agreement>,
     /// The pause between two attempts.
     pub every: Duration,
-}
-
-/// The tombstones of this region that are due.
-struct Kept {
-    count: u64,
-    /// Whether there may be more.
-    is_uncounted: bool,
 }
 
 impl TombstoneCollector {
@@ -128,23 +88,18 @@ impl TombstoneCollector {
         }
     }
 
-    async fn look(&self) -> Result<(), NotCollected> {
+    async fn look(&self) -> Result<(), Undone> {
         self.collect().await?;
         let shards = self.node.shard_reports().await?;
-        let kept = Kept {
-            count: shards.values().map(|standing| standing.tombs.due).sum(),
-            // The rest was not counted.
-            is_uncounted: shards.values().any(|standing| standing.tombs.due >= DUE_COUNTED_MAX as u64),
-        };
+        let kept = shards.values().map(|standing| standing.tombs.due).sum();
+        // The rest was not counted.
+        let may_be_more = shards.values().any(|standing| standing.tombs.due >= DUE_COUNTED_MAX as u64);
         let waiting: BTreeMap<ShardId, Stamp> =
             shards.into_iter().filter_map(|(shard, standing)| Some((shard, standing.tombs.waiting?))).collect();
         let Some(latest) = waiting.values().max() else { return Ok(()) };
-        let swept = self.find_known(*latest, kept).await;
-        let count = if swept.is_ok() {
-            &self.node.tombstone_check_counts().ended
-        } else {
-            &self.node.tombstone_check_counts().left
-        };
+        let swept = self.find_known(*latest, kept, may_be_more).await;
+        let counts = self.node.tombstone_check_counts();
+        let count = if swept.is_ok() { &counts.ended } else { &counts.left };
         count.fetch_add(1, Ordering::Relaxed);
         let known = swept?;
         tracing::debug!(epoch = known.epoch, through = known.through, "tombstones are known everywhere");
@@ -154,7 +109,7 @@ impl TombstoneCollector {
 
     /// Makes shards delete tombstones that are known to be everywhere. Where clients write, that happens along with
     /// their writes.
-    async fn collect(&self) -> Result<(), NotCollected> {
+    async fn collect(&self) -> Result<(), Undone> {
         let mut before = u64::MAX;
         for _ in 0..COLLECTED_MAX {
             let shards = self.node.shard_reports().await?;
@@ -174,16 +129,16 @@ impl TombstoneCollector {
     }
 
     /// Finds out which tombstones may be dropped: those that all regions have that are waited for; all that were made up
-    /// to the stamp `latest`, if these regions answer.
-    async fn find_known(&self, latest: Stamp, kept: Kept) -> Result<Collectable, NotCollected> {
-        let (world, (here, ..)) = (self.world()?, self.node.identity());
+    /// to the stamp `latest`, if these regions answer. `kept` tombstones of this region are due.
+    async fn find_known(&self, latest: Stamp, kept: u64, may_be_more: bool) -> Result<Collectable, Undone> {
+        let (world, here) = (self.world()?, self.node.here());
         let left_out: BTreeSet<RegionId> =
             world.regions.values().filter(|region| !region.is_waited_for()).map(|region| region.id).collect();
         if left_out.contains(&here) {
-            return Err(NotCollected::LeftOut);
+            return Err(Undone::LeftOut);
         }
-        if kept.is_uncounted || kept.count > world.failover.tombstones_max.unwrap_or(TOMBSTONES_MAX_DEFAULT) {
-            self.stop_waiting(&world, &left_out, latest, kept.count).await?;
+        if may_be_more || kept > world.failover.tombstones_max.unwrap_or(TOMBSTONES_MAX_DEFAULT) {
+            self.stop_waiting(&world, &left_out, latest, kept).await?;
         }
         let known = self.find_collectable(&world, &left_out, latest).await?;
         if !left_out.is_empty() {
@@ -202,7 +157,7 @@ impl TombstoneCollector {
         left_out: &BTreeSet<RegionId>,
         latest: Stamp,
         kept: u64,
-    ) -> Result<(), NotCollected> {
+    ) -> Result<(), Undone> {
         let away: Vec<&Region> =
             world.regions.values().filter(|region| region.is_waited_for() && region.is_replaced()).collect();
         if away.is_empty() {
@@ -215,13 +170,13 @@ impl TombstoneCollector {
             tracing::warn!(region = name, kept, "too many ended sessions are kept for a region, so it returns by copy");
             self.agreement.propose(ControlCommand::Outrun { region: region.id, tombstones: kept, at }).await?;
         }
-        Err(NotCollected::NotYet)
+        Err(Undone::NotSpread)
     }
 
     /// Makes sure that no region has begun to copy since this state of the world: it might have read what another one
     /// had before that knew of a tombstone.
-    async fn confirm(&self, world: &ControlState) -> Result<(), NotCollected> {
-        let (here, ..) = self.node.identity();
+    async fn confirm(&self, world: &ControlState) -> Result<(), Undone> {
+        let here = self.node.here();
         let epoch = world.regions.get(&here).map_or(0, |own| own.epoch);
         match self.agreement.renew(here, epoch, world.version).await {
             // The answer is the same for a region that does not act: what counts is that the state is not too old.
@@ -236,7 +191,7 @@ impl TombstoneCollector {
         world: &ControlState,
         without: &BTreeSet<RegionId>,
         latest: Stamp,
-    ) -> Result<Collectable, NotCollected> {
+    ) -> Result<Collectable, Undone> {
         let regions: BTreeSet<RegionId> =
             world.regions.keys().copied().filter(|region| !without.contains(region)).collect();
         let known = begin(world, without, &self.survey_all(&regions, latest).await?)?;
@@ -258,31 +213,31 @@ impl TombstoneCollector {
             }
             sleep(ASK_AGAIN_AFTER).await;
         }
-        Err(NotCollected::NotYet)
+        Err(Undone::NotSpread)
     }
 
     /// The latest control state, if it contains all regions that this node knows.
-    fn world(&self) -> Result<Arc<ControlState>, NotCollected> {
-        let world = self.agreement.watch().borrow().clone().ok_or(NotCollected::NotFounded)?;
-        let others = self.directory.upgrade().ok_or(NotCollected::NotFounded)?.others();
-        match others.into_iter().chain([self.node.identity().0]).find(|region| !world.regions.contains_key(region)) {
-            Some(region) => Err(NotCollected::NotAgreed(region)),
+    fn world(&self) -> Result<Arc<ControlState>, Undone> {
+        let world = self.agreement.watch().borrow().clone().ok_or(Undone::NotFounded)?;
+        let others = self.directory.upgrade().ok_or(Undone::NotFounded)?.others();
+        match others.into_iter().chain([self.node.here()]).find(|region| !world.regions.contains_key(region)) {
+            Some(region) => Err(Undone::NotInWorld(region)),
             None => Ok(world),
         }
     }
 
     /// Reports on all shards of these regions. Every shard has passed the stamp `past` by then, or has tried to.
-    async fn survey_all(&self, regions: &BTreeSet<RegionId>, past: Stamp) -> Result<Surveys, NotCollected> {
+    async fn survey_all(&self, regions: &BTreeSet<RegionId>, past: Stamp) -> Result<Surveys, Undone> {
         let surveys = regions.iter().map(async |region| Ok((*region, self.survey_of(*region, past).await?)));
         try_join_all(surveys).await.map(Surveys::from_iter)
     }
 
-    async fn survey_of(&self, region: RegionId, past: Stamp) -> Result<Survey, NotCollected> {
-        if region == self.node.identity().0 {
+    async fn survey_of(&self, region: RegionId, past: Stamp) -> Result<Survey, Undone> {
+        if region == self.node.here() {
             return survey(&self.node, past).await;
         }
-        let directory = self.directory.upgrade().ok_or(NotCollected::Unknown(region))?;
-        let mut last = NotCollected::Unknown(region);
+        let directory = self.directory.upgrade().ok_or(Undone::Unknown(region))?;
+        let mut last = Undone::Unknown(region);
         let version = self.node.written().now();
         let rpc = self.rpc.writing(version);
         for node in directory.nodes_for(region, Slot::default()) {
@@ -297,7 +252,7 @@ impl TombstoneCollector {
 
 /// A report on the shards of this region. Those that have not passed the stamp `past` log an entry first. It is
 /// stamped by the clock of the shard's leader, so a shard whose clock is behind may still not have passed it.
-pub(crate) async fn survey(node: &RegionNode, past: Stamp) -> Result<Survey, NotCollected> {
+pub(crate) async fn survey(node: &RegionNode, past: Stamp) -> Result<Survey, Undone> {
     let slots = node.region().slots.clone();
     let mut shards = node.shard_reports().await?;
     let behind: Vec<ShardId> =
@@ -315,17 +270,12 @@ async fn write(
     node: &RegionNode,
     shards: impl IntoIterator<Item = (ShardId, u64)>,
     known: Collectable,
-) -> Result<(), NotCollected> {
+) -> Result<(), Undone> {
     let keys = node.shard_keys(NamespaceId(0));
     let of_shard = |(shard, count): (ShardId, u64)| {
         let key = keys.get(&shard).cloned().into_iter();
         key.flat_map(move |key| (0..count).map(move |_| command(key.clone(), Op::Swept { known })))
     };
-    for outcome in node.write_within(ForwardScope::Region, shards.into_iter().flat_map(of_shard).collect()).await {
-        match outcome? {
-            Outcome::Done => {}
-            refused => return Err(NotCollected::Refused(refused)),
-        }
-    }
-    Ok(())
+    let commands = shards.into_iter().flat_map(of_shard).collect();
+    log_all(node, commands).await.map(drop)
 }

@@ -1,6 +1,6 @@
 //! What the reports on all shards of the world prove about tombstones.
 
-use crate::world::rpc_messages::Survey;
+use crate::{region::backend::holding, world::rpc_messages::Survey};
 use sojourn_core::{
     RegionId, ShardId, SlotTable,
     change_feed::FeedId,
@@ -44,7 +44,7 @@ pub(crate) fn begin(
     }
     for region in world.regions.values().filter(|region| !without.contains(&region.id)) {
         let survey = surveys.get(&region.id).ok_or(Unfit::Unheard(region.id))?;
-        if shards(&survey.slots) != survey.shards.keys().copied().collect() {
+        if holding(&survey.slots) != survey.shards.keys().copied().collect() {
             return Err(Unfit::Unheard(region.id));
         }
         for (shard, standing) in &survey.shards {
@@ -85,10 +85,6 @@ fn has_right(of: RegionId, home: &Region, right: Option<&Right>) -> bool {
     // Before it has promised, it does not know yet that it lacks something.
     let has_promised = home.phase == Phase::Serving || right.epoch >= home.epoch;
     !right.acts && has_all && has_promised
-}
-
-fn shards(slots: &SlotTable) -> BTreeSet<ShardId> {
-    slots.ranges().into_iter().map(|(_, _, shard)| shard).collect()
 }
 
 /// The feed that each shard's index belongs to, and the index of the last entry that changed the shard's slots. If

@@ -1,7 +1,10 @@
 //! Surveys of regions with different numbers of shards.
 
 use super::plan::{Surveys, Unfit, begin, feeds, progress};
-use crate::{region::failover::shard_report::ShardReport, world::rpc_messages::Survey};
+use crate::{
+    region::failover::shard_report::ShardReport,
+    world::{failover::tests::world_of, rpc_messages::Survey},
+};
 use sojourn_core::{
     RegionId, ShardId, SlotTable,
     change_feed::{FeedCursor, FeedId},
@@ -20,13 +23,7 @@ const NOBODY: BTreeSet<RegionId> = BTreeSet::new();
 /// Two regions that act for themselves, with two and three shards. All shards have received everything up to index
 /// 10.
 fn world() -> (ControlState, Surveys) {
-    let mut world = ControlState::default();
-    world.apply(ControlCommand::Found { world: 7 });
-    for (region, name) in [(NA, "na"), (EU, "eu")] {
-        let (entrances, name, mark) = (BTreeSet::new(), name.to_owned(), u128::from(region.0));
-        let join = ControlCommand::Join { region, mark, name, entrances, place: None, voter: None };
-        assert!(matches!(world.apply(join), ControlOutcome::Region(_)));
-    }
+    let world = world_of(&["na", "eu"]);
     let survey = |(region, count, other, others): (RegionId, u32, RegionId, u32)| {
         let rights = BTreeMap::from([(region, Right::acting(world.regions[&region].epoch))]);
         let slots = SlotTable::even(count);

@@ -49,9 +49,7 @@ async fn regions_on_opposite_sides_of_the_earth_agree_and_a_lost_one_is_replaced
     // The region of the leader is the worst one to lose.
     world.until("somebody leads", |world| world.leader().is_some()).await;
     let lost = region_of(world.leader().expect("a leader"));
-    for number in numbers(lost) {
-        world.crash(number).await;
-    }
+    world.crash_each(numbers(lost)).await;
     let lost_at = Instant::now();
     let gathering = |state: &ControlState| matches!(state.regions[&RegionId(lost)].phase, Phase::Gathering(_));
     world.until("the others are asked", |world| world.all(gathering)).await;

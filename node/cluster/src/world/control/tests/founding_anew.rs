@@ -29,9 +29,7 @@ fn is_one_group(world: &World, voters: usize) -> bool {
 async fn the_survivor_of_two_regions_goes_on_and_the_lost_one_joins_when_it_returns() {
     let mut world = two_regions(21).await;
     let before = world.state(11).expect("known");
-    for number in numbers(0) {
-        world.crash(number).await;
-    }
+    world.crash_each(numbers(0)).await;
     assert_eq!(world.control(12).fail_over(NA, false, 9).await, Err(NotAgreed::NoLeader), "nobody has said it aloud");
     let began = Instant::now();
     assert_eq!(world.control(12).fail_over(NA, true, 9).await, Ok(ControlOutcome::Done));
@@ -47,9 +45,7 @@ async fn the_survivor_of_two_regions_goes_on_and_the_lost_one_joins_when_it_retu
     world.until("it goes on", |world| world.all(|state| state.regions[&EU].draining) && is_one_group(world, 1)).await;
 
     // The others still know the old group, in which they had a vote.
-    for number in numbers(0) {
-        world.start(number).await;
-    }
+    world.start_each(numbers(0)).await;
     world.until("both vote again", |world| world.all(is_given_up) && is_one_group(world, 2)).await;
     assert_eq!(world.control(1).propose(drain(false)).await, Ok(ControlOutcome::Done));
     let founding = world.state(1).expect("known").founding();
@@ -63,9 +59,7 @@ async fn a_crash_while_the_group_is_founded_anew_does_no_harm() {
     for (seed, crash_after_ms) in [(22, 2_010), (23, 2_060), (24, 2_150), (25, 2_400), (26, 3_000)] {
         let mut world = two_regions(seed).await;
         let voter = world.state(11).and_then(|state| state.regions[&EU].voter).expect("named").0;
-        for number in numbers(0) {
-            world.crash(number).await;
-        }
+        world.crash_each(numbers(0)).await;
         let other = numbers(1).find(|number| *number != voter).expect("another node");
         let control = world.control(other).clone();
         let deciding = spawn(async move { control.fail_over(NA, true, 9).await });
@@ -78,9 +72,7 @@ async fn a_crash_while_the_group_is_founded_anew_does_no_harm() {
             assert_eq!(world.control(other).fail_over(NA, true, 9).await, Ok(ControlOutcome::Done), "seed {seed}");
         }
         world.until("there is one group", |world| is_one_group(world, 1)).await;
-        for number in numbers(0) {
-            world.start(number).await;
-        }
+        world.start_each(numbers(0)).await;
         world.until("both vote again", |world| is_one_group(world, 2)).await;
     }
 }

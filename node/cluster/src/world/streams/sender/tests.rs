@@ -8,12 +8,6 @@ use crate::region::{
 
 const BOUNDS: FeedBounds = FeedBounds { entries_max: 100, bytes_max: 1 << 20 };
 
-async fn founded(seed: u64) -> World {
-    let world = World::founded(seed, 3).await;
-    world.until("led evenly", |world| world.leads() == [1, 1, 2]).await;
-    world
-}
-
 /// The node that leads a shard, and its view of the shard.
 fn leader(world: &World, shard: ShardId) -> (RegionNode, LeaderShard) {
     let node = world.node(world.leader(shard.0).expect("a leader")).clone();
@@ -31,7 +25,7 @@ async fn page_of(world: &World, shard: ShardId) -> (SlotSet, Vec<Key>) {
 
 #[tokio::test(start_paused = true)]
 async fn a_page_speaks_only_of_slots_that_its_shard_serves() {
-    let world = founded(64).await;
+    let world = World::balanced(64).await;
     world.node(1).write(vec![set(0, 1)]).await;
     let slot = key(0).slot();
     let before = world.any().region().slots.shard(slot);
@@ -83,7 +77,7 @@ fn sending(world: &World, shard: ShardId, slots: SlotSet, bounds: FeedBounds) ->
 
 #[tokio::test(start_paused = true)]
 async fn what_is_no_business_of_a_follower_is_skipped_at_once() {
-    let world = founded(66).await;
+    let world = World::balanced(66).await;
     let table = &world.any().region().slots;
     let shard = table.shard(key(0).slot());
     let others: Vec<u64> = (1..200).filter(|number| table.shard(key(*number).slot()) == shard).collect();
@@ -100,7 +94,7 @@ async fn what_is_no_business_of_a_follower_is_skipped_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_vouches_for_nothing_and_ends_once_its_shard_serves_other_slots() {
-    let world = founded(65).await;
+    let world = World::balanced(65).await;
     let slot = key(0).slot();
     let shard = world.any().region().slots.shard(slot);
     let (node, _) = leader(&world, shard);

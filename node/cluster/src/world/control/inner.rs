@@ -1,0 +1,169 @@
+//! What the tasks of a node's part in the control group share.
+
+use super::{
+    agreement::NotAgreed,
+    cached_state::CachedState,
+    distances::Distances,
+    leader::LeaderTerm,
+    messages::{Answer, Question},
+    voter::Seen,
+};
+use crate::{
+    region::{
+        RegionNode,
+        backend::{Backend, Unavailable},
+        failover::control_group::ControlPlane,
+        rpc_messages::take,
+    },
+    world::directory::RegionDirectory,
+};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use sojourn_consensus::{
+    peers::{RemoteRoster, Reply, Rpc},
+    raft::{Agreed, RaftServer, RunningGroup},
+};
+use sojourn_core::{
+    NodeId, RegionId,
+    control::{ControlCommand, ControlOutcome, ControlState, FailoverMode, GroupTiming},
+};
+use sojourn_storage::env::spawn;
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+use tokio::time::Instant;
+
+/// How long a change may take to be committed.
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// This node's replica of the control group.
+pub(crate) type Group = RunningGroup<Agreed<ControlState>>;
+
+/// The settings that a world is founded with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ControlOptions {
+    /// Who decides when a region counts as lost.
+    pub failover: FailoverMode,
+    /// How long leases last, in ms.
+    pub lease_ms: u64,
+}
+
+pub(crate) struct Inner {
+    pub node: RegionNode,
+    pub here: RegionId,
+    /// This node's number between regions.
+    pub this: NodeId,
+    pub rpc: Rpc,
+    pub directory: Weak<RegionDirectory>,
+    pub options: ControlOptions,
+    pub known: CachedState,
+    pub inbox: RaftServer,
+    /// This node's replica of the group, if it has one.
+    pub group: Mutex<Option<Arc<Group>>>,
+    /// The node that last answered as leader.
+    pub leader: Mutex<Option<NodeId>>,
+    /// The leases that this node has granted in the term that it leads.
+    pub led: Mutex<Option<LeaderTerm>>,
+    /// When this replica saw each region change.
+    pub seen: Mutex<Seen>,
+    /// When a node of each region last asked something, in ms of the boot clock.
+    pub asked_ms: Mutex<BTreeMap<RegionId, u64>>,
+    /// Why the control group refuses to let this region join.
+    pub complaint: Mutex<Option<String>>,
+    /// Whether a change of the group's voters is under way.
+    pub changing: AtomicBool,
+    /// How far the other regions are.
+    pub distances: Mutex<Distances>,
+    /// The timeouts of the group, as this node's replica was started with them.
+    pub timing: Mutex<GroupTiming>,
+    /// Since when this node has been leading without a quorum.
+    pub alone_since: Mutex<Option<Instant>>,
+    /// Held while the group is founded anew.
+    pub founding_anew: tokio::sync::Mutex<()>,
+    pub stopping: AtomicBool,
+}
+
+impl ControlPlane for Inner {
+    fn answer(self: Arc<Self>, question: Bytes, reply: Reply) {
+        self.take(self.here, question, reply);
+    }
+
+    fn version(&self) -> u64 {
+        self.known.version()
+    }
+
+    fn propose_change(
+        self: Arc<Self>,
+        wish: ControlCommand,
+    ) -> BoxFuture<'static, Result<ControlOutcome, Unavailable>> {
+        Box::pin(async move { self.change_as_asked(wish).await })
+    }
+}
+
+impl Inner {
+    pub fn new(node: RegionNode, rpc: Rpc, directory: &Arc<RegionDirectory>, options: ControlOptions) -> Self {
+        let (here, _, number) = node.identity();
+        Self {
+            this: RemoteRoster::number(here, number),
+            known: CachedState::new(here),
+            directory: Arc::downgrade(directory),
+            inbox: RaftServer::default(),
+            group: Mutex::default(),
+            leader: Mutex::default(),
+            led: Mutex::default(),
+            seen: Mutex::default(),
+            asked_ms: Mutex::default(),
+            complaint: Mutex::default(),
+            changing: AtomicBool::new(false),
+            distances: Mutex::default(),
+            timing: Mutex::default(),
+            alone_since: Mutex::default(),
+            founding_anew: tokio::sync::Mutex::default(),
+            stopping: AtomicBool::new(false),
+            node,
+            here,
+            rpc,
+            options,
+        }
+    }
+
+    pub fn take(self: &Arc<Self>, from: RegionId, question: Bytes, reply: Reply) {
+        let inner = self.clone();
+        take(reply.version().unwrap_or(self.node.written().now()), &question, reply, |question, reply| {
+            drop(spawn(async move { reply.answer(inner.node.written(), &inner.decide(from, question).await) }));
+        });
+    }
+
+    pub async fn propose(self: &Arc<Self>, command: ControlCommand) -> Result<ControlOutcome, NotAgreed> {
+        match self.ask_leader(Question::Propose { command }, PROPOSE_TIMEOUT).await? {
+            Answer::Changed { outcome: ControlOutcome::Refused(refusal) } => Err(NotAgreed::Refused(refusal)),
+            Answer::Changed { outcome } => Ok(outcome),
+            _ => Err(NotAgreed::NoLeader),
+        }
+    }
+
+    /// This node's replica of the group, if it has one.
+    pub fn group(&self) -> Option<Arc<Group>> {
+        self.group.lock().clone()
+    }
+
+    /// The random number that tells this region from another one founded under its number; none before the region has
+    /// named its voter.
+    pub fn mark(&self) -> Option<u128> {
+        self.node.region().delegate.map(|delegate| delegate.mark)
+    }
+
+    pub fn now_ms(&self) -> u64 {
+        u64::try_from(self.node.env().clock.boot().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::Relaxed)
+    }
+}

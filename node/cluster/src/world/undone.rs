@@ -1,0 +1,53 @@
+//! What the duties of a region towards the world have in common: its shards log them, and what fails is tried again later.
+
+use super::{control::NotAgreed, tombstone_collection::plan::Unfit};
+use crate::region::{RegionNode, backend::Unavailable, remote::ForwardScope};
+use sojourn_consensus::{peers::CallError, shard::WriteError};
+use sojourn_core::{Command, Outcome, RegionId};
+use sojourn_proto::wire::WireError;
+
+/// Why a duty of this region is postponed to the next round.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Undone {
+    #[error(transparent)]
+    Shard(#[from] WriteError),
+    #[error(transparent)]
+    Unavailable(#[from] Unavailable),
+    #[error(transparent)]
+    NotAgreed(#[from] NotAgreed),
+    #[error(transparent)]
+    Call(#[from] CallError),
+    #[error("its words make no sense: {0}")]
+    Strange(#[from] WireError),
+    #[error("no node of region {} is known", .0.0)]
+    Unknown(RegionId),
+    #[error("region {} is not so far yet", .0.0)]
+    NotYet(RegionId),
+    #[error("a shard answers {0:?}")]
+    Refused(Outcome),
+    #[error("it has changed meanwhile")]
+    Overtaken,
+    #[error("the regions of this world have not all met yet")]
+    NotFounded,
+    #[error("this node knows region {}, and what is agreed on does not", .0.0)]
+    NotInWorld(RegionId),
+    #[error("this region has to copy what the others have, and collects nothing before")]
+    LeftOut,
+    #[error(transparent)]
+    Unfit(#[from] Unfit),
+    #[error("not all regions have what was told when it began")]
+    NotSpread,
+}
+
+/// Makes the shards of this region log commands. Returns how many sessions these concerned, as far as they count them.
+pub(crate) async fn log_all(node: &RegionNode, commands: Vec<Command>) -> Result<i64, Undone> {
+    let mut sessions = 0;
+    for outcome in node.write_within(ForwardScope::Region, commands).await {
+        match outcome? {
+            Outcome::Count(count) => sessions += count,
+            Outcome::Done => {}
+            refused => return Err(Undone::Refused(refused)),
+        }
+    }
+    Ok(sessions)
+}
