@@ -6,7 +6,7 @@ use crate::{
     notes::Note,
 };
 use sojourn_cluster::region::{
-    backend::{Read, Unavailable},
+    backend::{Backend, Read, Unavailable, only},
     remote::ForwardScope,
 };
 use sojourn_core::{
@@ -61,7 +61,7 @@ impl SessionMover {
         match served.migration.course(&key) {
             Course::Old { .. } => {
                 let found = self.fetch(&served, std::slice::from_ref(&key)).await?.pop().flatten();
-                let now = self.now_ms();
+                let now = self.node.now_ms();
                 let region = served.migration.region;
                 let record = found.map(|found| (key, conversion::record(&found, now, &served.policy, region)));
                 Ok(State::of_elsewhere(region, record).query(now, &|_, _| None, &query).0)
@@ -83,7 +83,7 @@ impl SessionMover {
     /// with a note that the two may differ.
     async fn relay(&self, served: &Served, command: Command, keys: &[Key]) -> Result<Outcome, Unavailable> {
         let found = self.fetch(served, keys).await?;
-        let (now, region) = (self.now_ms(), served.migration.region);
+        let (now, region) = (self.node.now_ms(), served.migration.region);
         let sessions = keys.iter().zip(&found).filter_map(|(key, found)| {
             Some((key.clone(), conversion::record(found.as_ref()?, now, &served.policy, region)))
         });
@@ -120,7 +120,7 @@ impl SessionMover {
                 // There may be a copy from a later phase.
                 None => steps.push((key.clone(), Op::Destroy)),
             }
-            notes.extend(Note::about(key, self.random_u64()));
+            notes.extend(Note::about(key, self.node.random_u64()));
         }
         if !notes.is_empty() {
             steps.extend(self.placed(views, true).await?);
@@ -134,7 +134,7 @@ impl SessionMover {
         let Some(id) = served.store.id(&change.key) else { return Ok(()) };
         let after = change.after.as_ref().and_then(conversion::stored);
         let Some(after) = after.map(|after| served.store.fitted(after)) else {
-            return served.store.call(|store| async move { store.destroy(&[id]).await }).await;
+            return served.store.destroy(&[id]).await;
         };
         let only_later = change.before.as_ref().is_some_and(|before| conversion::has_same_contents(before, &after));
         let (id, deadline) = (&*id, after.deadline);
@@ -159,7 +159,7 @@ impl SessionMover {
         };
         let count = own.len();
         steps.extend(own);
-        let notes: Vec<Note> = keys.iter().filter_map(|key| Note::about(key, self.random_u64())).collect();
+        let notes: Vec<Note> = keys.iter().filter_map(|key| Note::about(key, self.node.random_u64())).collect();
         steps.extend(notes.iter().map(Note::step));
         let outcome = self.write_here(Command { op: Op::Exec { watched, steps }, ..command }).await?;
         let Outcome::Many(outcomes) = outcome else { return Ok(outcome) };
@@ -200,7 +200,7 @@ impl SessionMover {
     /// What the old store has under these keys.
     pub(crate) async fn fetch(&self, served: &Served, keys: &[Key]) -> Result<Vec<Option<StoredSession>>, Unavailable> {
         let ids: Vec<Box<[u8]>> = keys.iter().map(|key| served.store.id(key).unwrap_or_default()).collect();
-        let found = served.store.call(|store| async move { store.get(&ids).await }).await.map_err(away)?;
+        let found = served.store.get(&ids).await.map_err(away)?;
         let session = |found| match self.taken(served, found) {
             Found::Nothing => Ok(None),
             Found::Session(session) => Ok(Some(session)),
@@ -226,12 +226,11 @@ impl SessionMover {
     }
 
     pub(crate) async fn write_here(&self, command: Command) -> Result<Outcome, Unavailable> {
-        self.node.write_within(ForwardScope::World, vec![command]).await.pop().unwrap_or(Err(Unavailable::Loading))
+        only(self.node.write_within(ForwardScope::World, vec![command]).await)
     }
 
     async fn read_here(&self, query: Query) -> Result<Answer, Unavailable> {
-        let reads = vec![Read { shard: None, query }];
-        self.node.read_directly(reads).await.pop().unwrap_or(Err(Unavailable::Loading))
+        only(self.node.read_directly(vec![Read { shard: None, query }]).await)
     }
 }
 

@@ -62,7 +62,7 @@ impl SessionMover {
             }
             self.forget_refused(namespace).await?;
             let (total, is_awaited) = (self.total(namespace, served).await?, progress.is_awaited);
-            progress = Progress { phase_since, total, is_awaited, began_at: self.now_ms(), ..progress.again() };
+            progress = Progress { phase_since, total, is_awaited, began_at: self.node.now_ms(), ..progress.again() };
         }
         let began = Instant::now();
         while progress.stage < DONE && began.elapsed() < slice {
@@ -83,7 +83,7 @@ impl SessionMover {
             if progress.stage == DONE && progress.was_copied {
                 let compared = progress.ahead.seen.max(progress.seen - progress.ahead.seen).max(progress.copied);
                 (progress.compared, progress.different) = (compared, progress.copied);
-                progress.compared_at = self.now_ms();
+                progress.compared_at = self.node.now_ms();
             }
             self.save(namespace, &mut progress).await?;
             tokio::time::sleep(pause(served, count).saturating_sub(page.elapsed())).await;

@@ -8,16 +8,16 @@ use crate::{
     questions::{Question, Reply, Report},
 };
 use futures::future::{join_all, try_join};
-use sojourn_cluster::region::backend::{Backend, Read, Unavailable};
+use sojourn_cluster::region::backend::{Backend, Unavailable};
 use sojourn_core::{
-    Answer, NamespaceId, NodeId, Query, ShardId,
+    NamespaceId, NodeId,
     migration::{Migration, NOTES, Phase, Reached},
     policy::Namespace,
     query::Filter,
     region::{RegionCommand, RegionOutcome},
 };
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -60,7 +60,7 @@ impl SessionMover {
     }
 
     async fn take_step(self: &Arc<Self>, namespace: &Namespace, migration: &Migration) -> Result<(), Unavailable> {
-        let now = self.now_ms();
+        let now = self.node.now_ms();
         let copies = matches!(migration.phase, Phase::Copied | Phase::Switched) && !migration.is_copied;
         let best = Reached { is_known_everywhere: true, ..Reached::default() };
         let is_due = copies || migration.next(&best, now).is_some();
@@ -162,16 +162,7 @@ impl SessionMover {
 
     /// How many sessions a namespace has here.
     pub(crate) async fn count(&self, namespace: NamespaceId) -> Result<u64, Unavailable> {
-        let shards: BTreeSet<ShardId> = self.node.region().slots.shards().iter().copied().collect();
-        let query = Query::Count { namespace, filter: Filter::default() };
-        let reads = shards.into_iter().map(|shard| Read { shard: Some(shard), query: query.clone() }).collect();
-        let mut sum = 0;
-        for answer in self.node.read_directly(reads).await {
-            if let Answer::Total { sessions, .. } = answer? {
-                sum += sessions;
-            }
-        }
-        Ok(sum)
+        Ok(self.node.count_sessions(namespace, Filter::default()).await?.sessions)
     }
 
     async fn note_trouble(&self, namespace: NamespaceId, error: &Unavailable) {

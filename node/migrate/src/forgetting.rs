@@ -4,7 +4,7 @@
 //! So in phase 4 the old store is believed only in the run in which it was last gone through, and gets everything anew in another.
 
 use crate::mover::{Served, SessionMover, away};
-use sojourn_cluster::region::backend::Unavailable;
+use sojourn_cluster::region::backend::{Backend, Unavailable};
 use sojourn_core::{Key, NamespaceId, migration::Migration, policy::Namespace};
 use sojourn_stores::Found;
 
@@ -35,7 +35,7 @@ impl SessionMover {
                 return Ok(true);
             }
             progress = progress.again();
-            progress.forgot_at = Some(self.now_ms());
+            progress.forgot_at = Some(self.node.now_ms());
         }
         progress.run_id = run_id;
         self.save(namespace.id, &mut progress).await.map(|()| true)
@@ -53,7 +53,7 @@ impl SessionMover {
         let (keys, _) = self.list_own(namespace, None).await?;
         let with_id = |key: Key| Some((served.store.id(&key)?, key));
         let (ids, keys): (Vec<_>, Vec<_>) = keys.into_iter().filter_map(with_id).take(WITNESSES).unzip();
-        let found = served.store.call(|store| async move { store.get(&ids).await }).await.map_err(away)?;
+        let found = served.store.get(&ids).await.map_err(away)?;
         let missing = keys.into_iter().zip(found).filter(|(_, found)| *found == Found::Nothing);
         // Their leaders know which of them are on their way, or cannot go there.
         Ok(self.reconcile_everywhere(missing.map(|(key, _)| key).collect(), true).await?.different > 0)

@@ -3,8 +3,10 @@
 //! A revocation ends what Sojourn has, without a word to the old store. So the sessions are destroyed one by one before, as if the
 //! user had logged out of each. Until phase 4 there may be some that only the old store has: those are found by reading all of it.
 
-use crate::{conversion, mover::SessionMover, mover::away};
-use futures::future::BoxFuture;
+use crate::{
+    conversion,
+    mover::{SessionMover, away},
+};
 use sojourn_cluster::{
     api::Pages,
     region::backend::{Backend, Unavailable},
@@ -20,44 +22,41 @@ const PAGE: usize = 1_000;
 
 impl SessionMover {
     /// Ends the sessions of a user, and returns how many there were.
-    pub(crate) fn log_out(
+    pub(crate) async fn end_sessions_of(
         self: Arc<Self>,
         namespace: NamespaceId,
         user: Box<[u8]>,
-    ) -> BoxFuture<'static, Result<u64, Unavailable>> {
-        Box::pin(async move {
-            let Some(served) = self.served(namespace)? else { return Ok(0) };
-            let backend: Arc<dyn Backend> = Arc::new(self.node.clone());
-            let filter = Filter { user: Some(user.clone()), ..Filter::default() };
-            let failed = |error: sojourn_proto::sessions::Failure| Unavailable::Refused(error.to_string());
-            let mut pages = Pages::of(backend, (namespace, filter), PAGE as u64, &[]).map_err(failed)?;
-            let mut ended = 0;
-            while let Some(page) = pages.next().await {
-                let keys =
-                    page.map_err(failed)?.lines.into_iter().filter_map(|line| Key::new(namespace, &line.id).ok());
-                ended += self.end_all(namespace, keys.collect()).await?;
-            }
-            if served.migration.phase >= Phase::Switched || served.policy.fields != FieldsFormat::Json {
+    ) -> Result<u64, Unavailable> {
+        let Some(served) = self.served(namespace)? else { return Ok(0) };
+        let backend: Arc<dyn Backend> = Arc::new(self.node.clone());
+        let filter = Filter { user: Some(user.clone()), ..Filter::default() };
+        let failed = |error: sojourn_proto::sessions::Failure| Unavailable::Refused(error.to_string());
+        let mut pages = Pages::of(backend, (namespace, filter), PAGE as u64, &[]).map_err(failed)?;
+        let mut ended = 0;
+        while let Some(page) = pages.next().await {
+            let keys = page.map_err(failed)?.lines.into_iter().filter_map(|line| Key::new(namespace, &line.id).ok());
+            ended += self.end_all(namespace, keys.collect()).await?;
+        }
+        if served.migration.phase >= Phase::Switched || served.policy.fields != FieldsFormat::Json {
+            return Ok(ended);
+        }
+        let mut from = None;
+        loop {
+            let (page, found) = served.store.read_page(from, PAGE).await.map_err(away)?;
+            let is_users = |found: &Found| match found {
+                Found::Session(session) => {
+                    conversion::owner(session, &served.policy).is_some_and(|owner| owner.user == user)
+                }
+                Found::Nothing | Found::Unreadable(_) => false,
+            };
+            let theirs = page.ids.iter().zip(&found).filter(|(_, found)| is_users(found));
+            let keys = theirs.filter_map(|(id, _)| Key::new(namespace, &served.store.client_id(id)).ok());
+            ended += self.end_all(namespace, keys.collect()).await?;
+            from = page.next;
+            if from.is_none() {
                 return Ok(ended);
             }
-            let mut from = None;
-            loop {
-                let (page, found) = served.store.read_page(from, PAGE).await.map_err(away)?;
-                let is_users = |found: &Found| match found {
-                    Found::Session(session) => {
-                        conversion::owner(session, &served.policy).is_some_and(|owner| owner.user == user)
-                    }
-                    Found::Nothing | Found::Unreadable(_) => false,
-                };
-                let theirs = page.ids.iter().zip(&found).filter(|(_, found)| is_users(found));
-                let keys = theirs.filter_map(|(id, _)| Key::new(namespace, &served.store.client_id(id)).ok());
-                ended += self.end_all(namespace, keys.collect()).await?;
-                from = page.next;
-                if from.is_none() {
-                    return Ok(ended);
-                }
-            }
-        })
+        }
     }
 
     async fn end_all(&self, namespace: NamespaceId, keys: Vec<Key>) -> Result<u64, Unavailable> {

@@ -180,7 +180,7 @@ impl Migrations {
             let trouble = report.map_or_else(Some, |report| report.trouble)?;
             Some((named(node), trouble))
         });
-        let blockers = reached.blockers(&migration, self.0.now_ms());
+        let blockers = reached.blockers(&migration, self.0.node.now_ms());
         Ok(MigrationStatus {
             namespace: name.to_owned(),
             current_phase: migration.phase.number(),
@@ -219,7 +219,7 @@ impl Migrations {
         if migration.phase == Phase::Copied && !migration.returns() && !force {
             self.compare_for_switch(&namespace, &migration).await?;
         }
-        let (phase, now) = (migration.phase, self.0.now_ms());
+        let (phase, now) = (migration.phase, self.0.node.now_ms());
         let (namespace, migration) = self.migration(name)?;
         if migration.phase != phase {
             return Err(MigrationError::Blocked(OVERTAKEN.to_owned()));
@@ -246,7 +246,7 @@ impl Migrations {
     /// Has all sessions compared, unless that has just been done for an earlier request, and waits a while for the result.
     async fn compare_for_switch(&self, namespace: &Namespace, migration: &Migration) -> Result<(), MigrationError> {
         let progress = self.0.progress(namespace.id).await?;
-        let is_fresh = progress.is_awaited && self.0.now_ms() < progress.compared_at + COMPARISON_COUNTS_MS;
+        let is_fresh = progress.is_awaited && self.0.node.now_ms() < progress.compared_at + COMPARISON_COUNTS_MS;
         if migration.is_copied && !is_fresh {
             self.0.begin_round(namespace, migration.clone(), true).await?;
         } else if !progress.is_whole() {
@@ -327,7 +327,8 @@ impl Migrations {
         }
         let tally = self.0.compare(&namespace, count).await?;
         let mut progress = self.0.progress(namespace.id).await?;
-        (progress.compared, progress.different, progress.compared_at) = (tally.seen, tally.different, self.0.now_ms());
+        (progress.compared, progress.different, progress.compared_at) =
+            (tally.seen, tally.different, self.0.node.now_ms());
         self.0.save(namespace.id, &mut progress).await?;
         self.status(name).await
     }

@@ -142,7 +142,7 @@ impl Mover for SessionMover {
         namespace: NamespaceId,
         user: Box<[u8]>,
     ) -> BoxFuture<'static, Result<u64, Unavailable>> {
-        SessionMover::log_out(self, namespace, user)
+        Box::pin(self.end_sessions_of(namespace, user))
     }
 
     fn answer(self: Arc<Self>, question: Bytes) -> BoxFuture<'static, Vec<u8>> {

@@ -5,9 +5,8 @@
 //! however often that is written, which bounds them. Each write gives its note another value, so that a note is removed only
 //! if nobody has written the session since.
 
-use sojourn_core::{
-    Command, Condition, Expiry, Key, NamespaceId, Op, Request, Rules, migration::note_key, policy::Policy,
-};
+use sojourn_cluster::region::backend::command;
+use sojourn_core::{Command, Condition, Expiry, Key, NamespaceId, Op, migration::note_key};
 
 /// A note that was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,16 +47,6 @@ impl Note {
     pub fn removal(&self) -> Command {
         command(self.at.clone(), Op::CompareDelete { value: self.value.clone() })
     }
-}
-
-/// The rules for everything in the reserved namespace.
-pub fn rules() -> Rules {
-    Policy::default().rules(false)
-}
-
-/// A command in the reserved namespace.
-pub fn command(key: Key, op: Op) -> Command {
-    Command { request: Request::default(), key, rules: rules(), touched: None, op }
 }
 
 #[cfg(test)]

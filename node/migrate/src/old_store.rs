@@ -58,8 +58,8 @@ struct Breaker {
 }
 
 impl Breaker {
-    /// The error with which a call fails without being made.
-    fn refuses(&mut self, now: Instant) -> Option<StoreError> {
+    /// Lets a call be made, or returns the error with which it fails without that.
+    fn admit(&mut self, now: Instant) -> Option<StoreError> {
         match self.rests_until {
             Some(until) if now < until => self.last.clone(),
             Some(_) => {
@@ -99,13 +99,8 @@ impl OldStore {
         let is_redis = ["redis", "valkey", "sojourn"].iter().any(|name| settings.scheme().starts_with(name));
         let own = settings.values().get("prefix").filter(|_| is_redis).cloned();
         let client_prefix = client_prefix.or(own).unwrap_or_else(|| USUAL_PREFIX.to_owned());
-        Ok(Self {
-            settings,
-            client_prefix,
-            store: OnceCell::new(),
-            breaker: Mutex::default(),
-            failed_save: Mutex::default(),
-        })
+        let (store, breaker, failed_save) = Default::default();
+        Ok(Self { settings, client_prefix, store, breaker, failed_save })
     }
 
     /// What decides which sessions the store shows.
@@ -163,7 +158,7 @@ impl OldStore {
     where
         F: Future<Output = Result<T, StoreError>>,
     {
-        if let Some(error) = self.breaker.lock().refuses(Instant::now()) {
+        if let Some(error) = self.breaker.lock().admit(Instant::now()) {
             return Err(error);
         }
         let result = match self.store.get_or_try_init(|| open(&self.settings)).await {
@@ -172,6 +167,16 @@ impl OldStore {
         };
         self.breaker.lock().note(result.as_ref().err(), Instant::now());
         result
+    }
+
+    /// What is there under these ids.
+    pub async fn get(&self, ids: &[Box<[u8]>]) -> Result<Vec<Found>, StoreError> {
+        self.call(|store| async move { store.get(ids).await }).await
+    }
+
+    /// Ends the sessions under these ids. The store is not asked if there are none.
+    pub async fn destroy(&self, ids: &[Box<[u8]>]) -> Result<(), StoreError> {
+        if ids.is_empty() { Ok(()) } else { self.call(|store| async move { store.destroy(ids).await }).await }
     }
 
     /// Saves a session.
@@ -184,8 +189,7 @@ impl OldStore {
     /// Some ids, and what is there under each.
     pub async fn read_page(&self, from: Option<String>, count: usize) -> Result<(ScanPage, Vec<Found>), StoreError> {
         let page = self.call(|store| async move { store.scan(from.as_deref(), count).await }).await?;
-        let ids = &page.ids;
-        let found = self.call(|store| async move { store.get(ids).await }).await?;
+        let found = self.get(&page.ids).await?;
         Ok((page, found))
     }
 
@@ -196,7 +200,7 @@ impl OldStore {
 
     /// Whether the store answers.
     pub async fn ping(&self) -> Result<(), StoreError> {
-        self.call(|store| async move { store.get(&[(*b"-").into()]).await }).await.map(drop)
+        self.get(&[(*b"-").into()]).await.map(drop)
     }
 
     /// Why the store is of no use at present; `None` if it is. This asks it, because at night a request may be long in coming.
@@ -222,14 +226,14 @@ mod tests {
     fn a_silent_store_is_asked_by_one_at_a_time() {
         let (mut breaker, began, away) = (Breaker::default(), Instant::now(), StoreError::Away("gone".to_owned()));
         for _ in 0..FAILURES_MAX {
-            assert_eq!(breaker.refuses(began), None);
+            assert_eq!(breaker.admit(began), None);
             breaker.note(Some(&away), began);
         }
-        assert_eq!(breaker.refuses(began), Some(away.clone()));
-        assert_eq!(breaker.refuses(began + REST), None, "one finds out");
-        assert_eq!(breaker.refuses(began + REST), Some(away), "the others do not");
+        assert_eq!(breaker.admit(began), Some(away.clone()));
+        assert_eq!(breaker.admit(began + REST), None, "one finds out");
+        assert_eq!(breaker.admit(began + REST), Some(away), "the others do not");
         breaker.note(None, began + REST);
-        assert_eq!(breaker.refuses(began + REST), None);
+        assert_eq!(breaker.admit(began + REST), None);
     }
 
     #[tokio::test]

@@ -1,11 +1,9 @@
 //! What a migration has reached, kept as a session of Sojourn so that it survives whoever works on it.
 
-use crate::{mover::SessionMover, notes::command, questions::Tally};
+use crate::{mover::SessionMover, questions::Tally};
 use serde::{Deserialize, Serialize};
-use sojourn_cluster::region::backend::{Read, Unavailable};
-use sojourn_core::{
-    Answer, Condition, Expiry, Fields, Key, NamespaceId, Op, Projection, Query, Stamp, migration::PROGRESS,
-};
+use sojourn_cluster::region::backend::{Backend, Unavailable, command};
+use sojourn_core::{Condition, Expiry, Fields, Key, NamespaceId, Op, Projection, Stamp, migration::PROGRESS};
 
 /// The last stage: everything was looked at.
 pub(crate) const DONE: u8 = 2;
@@ -88,53 +86,48 @@ impl Progress {
 /// When a session was last found in the old store only, in the same place.
 const FALLBACK: &[u8] = b"fallback";
 
-fn job(namespace: NamespaceId) -> Option<Key> {
-    Key::new(PROGRESS, format!("job:{}", namespace.0).as_bytes()).ok()
-}
-
-fn fallback(namespace: NamespaceId) -> Option<Key> {
-    Key::new(PROGRESS, format!("fallback:{}", namespace.0).as_bytes()).ok()
+/// Where one kind of thing that is known about a namespace's migration is kept.
+fn place(kind: &str, namespace: NamespaceId) -> Option<Key> {
+    Key::new(PROGRESS, format!("{kind}:{}", namespace.0).as_bytes()).ok()
 }
 
 impl SessionMover {
     /// What was reached; the default if nothing was yet.
     pub(crate) async fn progress(&self, namespace: NamespaceId) -> Result<Progress, Unavailable> {
-        let fields = self.read_progress(job(namespace)).await?;
+        let fields = self.read_progress("job", namespace).await?;
         Ok(fields.get(b"").and_then(|text| serde_json::from_slice(text).ok()).unwrap_or_default())
     }
 
     pub(crate) async fn save(&self, namespace: NamespaceId, progress: &mut Progress) -> Result<(), Unavailable> {
-        progress.saved_at = self.now_ms();
-        let Some(key) = job(namespace) else { return Ok(()) };
+        progress.saved_at = self.node.now_ms();
         let value = serde_json::to_vec(progress).unwrap_or_default().into();
         let op = Op::Set { value, expiry: Expiry::Never, condition: Condition::Always, get: false, owner: None };
-        self.write_here(command(key, op)).await.map(drop)
+        self.write_progress("job", namespace, op).await
     }
 
     /// When a session was last found in the old store only.
     pub(crate) async fn last_fallback(&self, namespace: NamespaceId) -> Result<Option<Stamp>, Unavailable> {
-        let fields = self.read_progress(fallback(namespace)).await?;
+        let fields = self.read_progress("fallback", namespace).await?;
         Ok(fields.get(FALLBACK).and_then(|text| std::str::from_utf8(text).ok()?.parse().ok()))
     }
 
     /// Notes that a session was found in the old store only.
     pub(crate) async fn note_fallback(&self, key: &Key) {
-        let Some(at) = fallback(key.namespace()) else { return };
-        let now = self.now_ms().to_string().into_bytes();
-        let fields = Fields::from_pairs([(FALLBACK.into(), now.into())]);
+        let now = self.node.now_ms().to_string().into_bytes();
+        let op = Op::HashSet { fields: Fields::from_pairs([(FALLBACK.into(), now.into())]), only_new: false };
         // The gate to phase 5 would open early if this were lost, so it is waited for.
-        if let Err(error) = self.write_here(command(at, Op::HashSet { fields, only_new: false })).await {
+        if let Err(error) = self.write_progress("fallback", key.namespace(), op).await {
             tracing::warn!(%error, "it was not noted that a session was in the old store only");
         }
     }
 
-    pub(crate) async fn read_progress(&self, key: Option<Key>) -> Result<Fields, Unavailable> {
-        let Some(key) = key else { return Ok(Fields::new()) };
-        let query = Query::Get { key, projection: Projection::Whole };
-        let answer = self.node.read_directly(vec![Read { shard: None, query }]).await.pop();
-        match answer.unwrap_or(Err(Unavailable::Loading))? {
-            Answer::Record(Some(view)) => Ok(view.fields),
-            _nothing => Ok(Fields::new()),
-        }
+    pub(crate) async fn read_progress(&self, kind: &str, namespace: NamespaceId) -> Result<Fields, Unavailable> {
+        let Some(key) = place(kind, namespace) else { return Ok(Fields::new()) };
+        Ok(self.node.read_session(key, Projection::Whole).await?.map_or_else(Fields::new, |view| view.fields))
+    }
+
+    pub(crate) async fn write_progress(&self, kind: &str, namespace: NamespaceId, op: Op) -> Result<(), Unavailable> {
+        let Some(key) = place(kind, namespace) else { return Ok(()) };
+        self.write_here(command(key, op)).await.map(drop)
     }
 }

@@ -1,22 +1,30 @@
 //! Brings the store that does not answer in line with the one that does.
 
 use crate::{
-    answering::Own,
+    answering::{Own, copy_rules},
     conversion,
     mover::{Served, SessionMover, away},
-    notes::{Note, command},
+    notes::Note,
     questions::Tally,
 };
 use futures::stream::{StreamExt, TryStreamExt, iter};
-use sojourn_cluster::region::backend::{Backend, Read, Unavailable};
+use sojourn_cluster::region::{
+    asking,
+    backend::{Backend, Read, Unavailable, command, holding, only},
+    remote::ForwardScope,
+};
 use sojourn_core::{
-    Answer, Key, Op, Projection, Query, ShardId, Slot, Stamp, View,
+    Answer, Command, Key, Op, Outcome, Projection, Query, ShardId, Slot, Stamp, View,
     ids::NEVER,
     migration::{Course, NOTES, Phase, note_key},
     query::Filter,
 };
 use sojourn_stores::{Found, StoreError, StoredSession};
-use std::{collections::BTreeMap, sync::Weak, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Weak,
+    time::Duration,
+};
 use tokio::time::timeout;
 
 /// How many sessions are written to the old store at the same time.
@@ -60,12 +68,10 @@ impl SessionMover {
     ) -> Result<(Tally, Vec<Key>), Unavailable> {
         let ids: Vec<Box<[u8]>> = keys.iter().filter_map(|key| served.store.id(key)).collect();
         let keys: Vec<Key> = keys.iter().filter(|key| served.store.id(key).is_some()).cloned().collect();
-        let asked = ids.clone();
-        let found = served.store.call(|store| async move { store.get(&asked).await });
-        let (found, own) = (found.await.map_err(away)?, self.own(&keys).await?);
+        let (found, own) = (served.store.get(&ids).await.map_err(away)?, self.own(&keys).await?);
         let mut tally = Tally { seen: keys.len() as u64, ..Tally::default() };
         let (mut copies, mut ended, mut returned) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut differing, mut is_believed, now) = (Vec::new(), None, self.now_ms());
+        let (mut differing, mut is_believed, now) = (Vec::new(), None, self.node.now_ms());
         for ((own, id), found) in own.into_iter().zip(ids).zip(found) {
             let Own { key, session, is_known } = own;
             let session = session.map(|session| served.store.fitted(session));
@@ -119,7 +125,7 @@ impl SessionMover {
         found: impl IntoIterator<Item = (Key, Option<StoredSession>)>,
         replace: bool,
     ) -> Result<Vec<(Key, Op)>, Unavailable> {
-        let now = self.now_ms();
+        let now = self.node.now_ms();
         let view = |stored: &StoredSession| {
             conversion::view(&conversion::record(stored, now, &served.policy, served.migration.region))
         };
@@ -135,9 +141,11 @@ impl SessionMover {
         replace: bool,
     ) -> Result<Vec<(Key, Op)>, Unavailable> {
         let users = views.iter().filter_map(|(_, view)| view.owner.as_ref()).map(|owner| owner.user.clone());
-        let users: BTreeMap<Box<[u8]>, u64> = users.filter(|user| !user.is_empty()).map(|user| (user, 0)).collect();
+        let users: BTreeSet<Box<[u8]>> = users.filter(|user| !user.is_empty()).collect();
         if !users.is_empty() {
-            let epochs = self.epochs(views[0].0.namespace(), users).await?;
+            let asked = users.iter().map(|user| (asking::shard_of_user(&self.node, user), user.clone())).collect();
+            let epochs = asking::epochs(&self.node, views[0].0.namespace(), asked).await?;
+            let epochs: BTreeMap<Box<[u8]>, u64> = users.into_iter().zip(epochs).collect();
             for owner in views.iter_mut().filter_map(|(_, view)| view.owner.as_mut()) {
                 owner.revocation_epoch = epochs.get(&owner.user).copied().unwrap_or_default();
             }
@@ -145,33 +153,13 @@ impl SessionMover {
         Ok(views.into_iter().map(|(key, view)| (key, Op::CopyIn { view: Box::new(view), replace })).collect())
     }
 
-    async fn epochs(
-        &self,
-        namespace: sojourn_core::NamespaceId,
-        mut users: BTreeMap<Box<[u8]>, u64>,
-    ) -> Result<BTreeMap<Box<[u8]>, u64>, Unavailable> {
-        let slots = self.node.region();
-        let read = |user: &[u8]| Read {
-            shard: Some(slots.slots.shard(Slot::of(user))),
-            query: Query::RevocationEpoch { namespace, user: user.into() },
-        };
-        let answers = self.node.read_directly(users.keys().map(|user| read(user)).collect()).await;
-        for (epoch, answer) in users.values_mut().zip(answers) {
-            if let Answer::Epoch(now) = answer? {
-                *epoch = now;
-            }
-        }
-        Ok(users)
-    }
-
     /// Writes each step by itself, since they are in different slots.
     async fn write_all(&self, served: &Served, steps: Vec<(Key, Op)>) -> Result<(), Unavailable> {
-        let rules = crate::answering::copy_rules(served);
-        let command = |(key, op)| sojourn_core::Command { rules, ..command(key, op) };
-        let scope = sojourn_cluster::region::remote::ForwardScope::World;
-        let written = self.node.write_within(scope, steps.into_iter().map(command).collect()).await;
+        let rules = copy_rules(served);
+        let command = |(key, op)| Command { rules, ..command(key, op) };
+        let written = self.node.write_within(ForwardScope::World, steps.into_iter().map(command).collect()).await;
         written.into_iter().try_for_each(|outcome| match outcome? {
-            sojourn_core::Outcome::Refused(refusal) => Err(Unavailable::Refused(refusal.to_string())),
+            Outcome::Refused(refusal) => Err(Unavailable::Refused(refusal.to_string())),
             _written => Ok(()),
         })
     }
@@ -183,11 +171,8 @@ impl SessionMover {
         sessions: Vec<(Key, Box<[u8]>, Option<StoredSession>)>,
     ) -> Result<Vec<Key>, Unavailable> {
         let (live, ended): (Vec<_>, Vec<_>) = sessions.into_iter().partition(|(_, _, session)| session.is_some());
-        let destroy = async |ids: Vec<Box<[u8]>>| match ids.is_empty() {
-            true => Ok(()),
-            false => served.store.call(|store| async move { store.destroy(&ids).await }).await.map_err(away),
-        };
-        destroy(ended.into_iter().map(|(_, id, _)| id).collect()).await?;
+        let ended: Vec<_> = ended.into_iter().map(|(_, id, _)| id).collect();
+        served.store.destroy(&ended).await.map_err(away)?;
         let write = |(key, id, session): (Key, Box<[u8]>, Option<StoredSession>)| async move {
             let Some(session) = session else { return Ok(None) };
             match served.store.save(&id, &session).await {
@@ -196,14 +181,14 @@ impl SessionMover {
             }
         };
         let written: Vec<_> = iter(live).map(write).buffer_unordered(WRITES_AT_ONCE).try_collect().await?;
-        let (refused, ids) = written.into_iter().flatten().unzip();
-        destroy(ids).await.map(|()| refused)
+        let (refused, ids): (_, Vec<_>) = written.into_iter().flatten().unzip();
+        served.store.destroy(&ids).await.map_err(away).map(|()| refused)
     }
 
     /// Removes notes that are followed up. What fails is found by the next look.
     pub(crate) fn remove(&self, notes: &[Note]) -> impl Future<Output = ()> + Send + use<> {
         let removals: Vec<_> = notes.iter().map(Note::removal).collect();
-        let removed = self.node.write_within(sojourn_cluster::region::remote::ForwardScope::World, removals);
+        let removed = self.node.write_within(ForwardScope::World, removals);
         async move { drop(removed.await) }
     }
 
@@ -226,9 +211,7 @@ impl SessionMover {
     /// Follows up the notes in all shards that this node leads. With `is_held` nobody writes meanwhile, so there is no need to
     /// leave out those that somebody works on.
     pub(crate) async fn follow_up_all(&self, is_held: bool) -> Result<(), Unavailable> {
-        let region = self.node.region();
-        let shards: std::collections::BTreeSet<ShardId> = region.slots.shards().iter().copied().collect();
-        for shard in shards {
+        for shard in holding(&self.node.region().slots) {
             self.follow_up(shard, is_held).await?;
         }
         Ok(())
@@ -246,8 +229,8 @@ impl SessionMover {
         loop {
             let query =
                 Query::Scan { namespace: NOTES, filter: filter.clone(), from, count: NOTES_AT_ONCE, until: None };
-            let page = self.node.read_directly(vec![Read { shard: Some(shard), query }]).await.pop();
-            let Answer::Page { lines, next } = page.unwrap_or(Err(Unavailable::Loading))? else { return Ok(()) };
+            let page = self.node.read_directly(vec![Read { shard: Some(shard), query }]).await;
+            let Answer::Page { lines, next } = only(page)? else { return Ok(()) };
             let written: Vec<(Key, Stamp)> =
                 lines.iter().filter_map(|line| Some((Key::new(NOTES, &line.id).ok()?, line.view.written))).collect();
             self.follow_up_page(written, is_held).await?;
@@ -264,7 +247,7 @@ impl SessionMover {
             query: Query::Get { key: key.clone(), projection: Projection::Whole },
         };
         let answers = self.node.read_directly(written.iter().map(read).collect()).await;
-        let now = self.now_ms();
+        let now = self.node.now_ms();
         let mut by_namespace: BTreeMap<_, Vec<Note>> = BTreeMap::new();
         for ((at, written), answer) in written.into_iter().zip(answers) {
             let Answer::Record(Some(view)) = answer? else { continue };
@@ -283,13 +266,5 @@ impl SessionMover {
             }
         }
         Ok(())
-    }
-
-    pub(crate) fn now_ms(&self) -> Stamp {
-        self.node.now_ms()
-    }
-
-    pub(crate) fn random_u64(&self) -> u64 {
-        self.node.random_u64()
     }
 }

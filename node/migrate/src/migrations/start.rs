@@ -127,7 +127,7 @@ impl Migrations {
         self.0.save(namespace.id, &mut Progress::default()).await?;
         self.0.forget_refused(namespace.id).await?;
         let region = self.0.node.region().region;
-        let first = Migration::new(store, region, SHARE, self.0.now_ms());
+        let first = Migration::new(store, region, SHARE, self.0.node.now_ms());
         self.change(&namespace, Some(Migration { phase, target: phase, ..first })).await?;
         self.status(name).await
     }
