@@ -1,9 +1,6 @@
 //! How a simulated machine's node comes up from its disk: founders as such, others by asking to be let in, as real ones do.
 
-use super::{
-    seat::{Joined, Seat},
-    world::Death,
-};
+use super::seat::{Joined, Seat};
 use sojourn_cluster::region::{
     NodeOptions, RegionNode,
     membership::{
@@ -22,6 +19,9 @@ use sojourn_storage::{
 };
 use std::{io, path::Path, sync::Arc, time::Duration};
 use tokio::sync::mpsc;
+
+/// A process ended by itself: which machine's, and which of its lives.
+pub type Death = (usize, u64);
 
 /// What a node is started with.
 pub(super) struct Parts {

@@ -5,17 +5,17 @@
 //! Travellers rename sessions from slot to slot, and now and then the node that carries one dies on the way.
 
 use super::{
-    faults,
+    asking, faults,
     ledger::{Asked, Told},
     workload::{Cell, Nature, Rename, Step, Taste},
     world::{End, World},
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use sojourn_cluster::region::{
-    backend::{Backend, Read, Unavailable},
+    backend::{Backend, Unavailable},
     relocation::rename,
 };
-use sojourn_core::{Answer, Command, Key, Outcome, Projection, Query, Refusal, Request};
+use sojourn_core::{Answer, Command, Key, Outcome, Refusal, Request};
 use sojourn_storage::env::tasks;
 use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
@@ -32,7 +32,7 @@ const REPEAT_AFTER_MS_MAX: u64 = 3_000;
 
 /// After this time nobody asks again: what was answered is remembered for a few minutes only. Without suspended machines it never
 /// takes so long.
-const ASKS_AGAIN_WITHIN: Duration = Duration::from_secs(60);
+pub const ASKS_AGAIN_WITHIN: Duration = Duration::from_secs(60);
 
 /// What a client is there for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,14 +136,13 @@ impl Client {
     async fn read(&mut self, key: Key) {
         let world = self.world.clone();
         let _under_way = world.begin_request().await;
-        let query = Query::Get { key: key.clone(), projection: Projection::Whole };
+        let query = asking::get(&key);
         let node = self.node();
         let Some(running) = self.world.running(node) else { return };
         let call = self.world.ledger.asked(self.number, Asked::Read { query: query.clone(), answer: None });
-        let reading = running.node.clone();
-        let read = running.life.spawn(async move { reading.read(vec![Read { shard: None, query }]).await });
+        let read = running.read(query);
         drop(running);
-        let Ok(Some(Ok(answer))) = read.await.map(|mut answers| answers.pop()) else { return };
+        let Ok(Ok(answer)) = read.await else { return };
         if let Answer::Record(Some(view)) = &answer {
             self.taste.versions.insert(key, view.version);
         }
@@ -223,25 +222,22 @@ impl Client {
         let write = running.life.spawn(async move { writing.write(commands).await });
         drop(running);
         let Ok(results) = write.await else { return Tried::Unknown };
-        let mut refused = None;
-        let mut outcomes = Vec::new();
-        let count = results.len();
+        let (mut outcomes, mut refusal) = (Vec::new(), None);
         for result in results {
             match result {
                 Ok(outcome) => outcomes.push(outcome),
-                Err(error @ (Unavailable::DiskFull | Unavailable::Overloaded { .. })) => {
-                    self.world.ledger.count(format!("refused: {}", name(&error)));
-                    refused = Some((refused.map_or(1, |(times, _)| times + 1), error.to_string()));
-                }
                 Err(error) => {
                     self.world.ledger.count(format!("refused: {}", name(&error)));
-                    return Tried::Unknown;
+                    if !matches!(error, Unavailable::DiskFull | Unavailable::Overloaded { .. }) {
+                        return Tried::Unknown;
+                    }
+                    refusal = Some(error.to_string());
                 }
             }
         }
-        match refused {
+        match refusal {
             None => Tried::Told(outcomes),
-            Some((times, why)) if times == count => Tried::Nothing(why),
+            Some(why) if outcomes.is_empty() => Tried::Nothing(why),
             // Parts of the batch went to different shards.
             Some(_) => Tried::Unknown,
         }
@@ -269,7 +265,8 @@ async fn die_on_the_way(world: Arc<World>, node: usize, after: Duration) {
     }
 }
 
-fn name(error: &Unavailable) -> &'static str {
+/// What keeps a region from answering, in words.
+pub fn name(error: &Unavailable) -> &'static str {
     match error {
         Unavailable::NoLeader { .. } => "no leader",
         Unavailable::HomeAway { .. } => "home away",

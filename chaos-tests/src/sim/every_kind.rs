@@ -103,7 +103,7 @@ pub fn release(args: &SimArgs, first: u64) -> anyhow::Result<()> {
 impl Kind {
     /// The same options for worlds of this kind.
     pub fn of(&self, args: &SimArgs) -> SimArgs {
-        args.of_world(self.regions, self.losses)
+        args.of_world(self.regions, self.losses, args.seconds)
     }
 }
 

@@ -1,12 +1,19 @@
 //! What is done to the machines: drawn from the seed, overlapping, and taken back after a while.
 
-use super::world::{End, World};
+use super::{
+    boot::Death,
+    clock::Suspended,
+    plan::Plan,
+    seat::Seat,
+    world::{End, World},
+};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sojourn_cluster::region::admin::{Admin, status::GroupName};
 use sojourn_consensus::peers::simulated::Weather;
 use sojourn_storage::env::simulated::SyncDelay;
 use sojourn_storage::env::tasks;
 use std::{sync::Arc, time::Duration};
+use tokio::sync::mpsc;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,60 +51,62 @@ pub enum Fault {
 }
 
 /// Every kind, as often as it is chosen.
-const MIX: [Fault; 27] = [
-    Fault::Crash,
-    Fault::Crash,
-    Fault::Crash,
-    Fault::Kill,
-    Fault::Kill,
-    Fault::PowerCut,
-    Fault::PowerCut,
-    Fault::Blackout,
-    Fault::Stop,
-    Fault::Stop,
-    Fault::Isolate,
-    Fault::Isolate,
-    Fault::Depose,
-    Fault::Depose,
-    Fault::OneWay,
-    Fault::Pair,
-    Fault::Weather,
-    Fault::Weather,
-    Fault::SlowDisk,
-    Fault::SlowDisk,
-    Fault::FailedSync,
-    Fault::FailedSync,
-    Fault::FullDisk,
-    Fault::ClockJump,
-    Fault::ClockJump,
-    Fault::Transfer,
-    Fault::Transfer,
-];
+const MIX: [Fault; 27] = {
+    use Fault::*;
+    [
+        Crash, Crash, Crash, Kill, Kill, PowerCut, PowerCut, Blackout, Stop, Stop, Isolate, Isolate, Depose, Depose,
+        OneWay, Pair, Weather, Weather, SlowDisk, SlowDisk, FailedSync, FailedSync, FullDisk, ClockJump, ClockJump,
+        Transfer, Transfer,
+    ]
+};
 
 /// Faults that have a machine as their object, whose role is counted.
-pub const ON_ONE: [Fault; 11] = [
-    Fault::Crash,
-    Fault::Kill,
-    Fault::Stop,
-    Fault::Isolate,
-    Fault::OneWay,
-    Fault::Pair,
-    Fault::SlowDisk,
-    Fault::FailedSync,
-    Fault::FullDisk,
-    Fault::ClockJump,
-    Fault::Transfer,
-];
+pub const ON_ONE: [Fault; 11] = {
+    use Fault::*;
+    [Crash, Kill, Stop, Isolate, OneWay, Pair, SlowDisk, FailedSync, FullDisk, ClockJump, Transfer]
+};
+
+/// A region whose machines are off. Processes of theirs that end by themselves are started again.
+pub fn set_up(plan: &Plan, seat: Seat, suspended: Suspended, rng: &mut StdRng) -> Arc<World> {
+    let (deaths, dying) = mpsc::unbounded_channel();
+    let world = Arc::new(World::new(plan, seat, suspended, rng, deaths));
+    drop(tasks::spawn(restart_the_dead(world.clone(), dying, StdRng::seed_from_u64(rng.random()))));
+    drop(tasks::spawn(watch_clocks(world.clone())));
+    world
+}
+
+/// Starts processes again that ended by themselves, as an init system does.
+async fn restart_the_dead(world: Arc<World>, mut dying: mpsc::UnboundedReceiver<Death>, mut rng: StdRng) {
+    while let Some(death) = dying.recv().await {
+        if world.is_current(death) {
+            world.end(death.0, End::Process);
+            world.ledger.count("processes that ended themselves");
+            restart(&world, death.0, Duration::from_millis(rng.random_range(50..800)));
+        }
+    }
+}
+
+async fn watch_clocks(world: Arc<World>) {
+    loop {
+        world.observe_clocks();
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
 
 /// The network and the disks on an ordinary day.
 pub fn calm(world: &World) {
     world.network.heal();
-    world.network.set_weather(Weather { delay_us_min: 100, delay_us_max: 2_000, ..Weather::default() });
+    world.network.set_weather(fair());
     for number in 0..world.machines.len() {
         world.stop(number, false);
         world.disk(number).clear_faults();
         world.disk(number).set_sync_delay(Some(ordinary_syncs()));
     }
+}
+
+/// The network on an ordinary day.
+fn fair() -> Weather {
+    Weather { delay_us_min: 100, delay_us_max: 2_000, ..Weather::default() }
 }
 
 /// Syncs of a disk on an ordinary day.
@@ -119,7 +128,7 @@ pub async fn run(world: Arc<World>, mut rng: StdRng) {
     while world.ledger.now() < end {
         let pause_ms_max = if world.plan.scene().is_some() { 3_000 } else { 1_500 };
         tokio::time::sleep(Duration::from_millis(rng.random_range(50..pause_ms_max))).await;
-        let preferred = world.plan.preferred().choose(&mut rng).filter(|_| rng.random_ratio(2, 3));
+        let preferred = preferred(&world.plan).choose(&mut rng).filter(|_| rng.random_ratio(2, 3));
         let Some(fault) = preferred.or_else(|| MIX.choose(&mut rng)).copied() else { return };
         if fault == Fault::ClockJump && !world.plan.has_clock_jumps() {
             continue;
@@ -140,6 +149,22 @@ pub async fn run(world: Arc<World>, mut rng: StdRng) {
     }
 }
 
+/// The faults that bring out a planted bug.
+fn preferred(plan: &Plan) -> &'static [Fault] {
+    use Fault::{Blackout, ClockJump, Crash, Depose, FailedSync, Kill, PowerCut, SlowDisk, Transfer};
+    match plan.stress {
+        Some("acknowledge-before-sync") => &[Blackout],
+        Some("keep-torn-tail") => &[SlowDisk, Crash, PowerCut, PowerCut],
+        Some("go-on-after-failed-sync") => &[FailedSync, FailedSync, Crash, PowerCut],
+        Some("applied-apart-from-data" | "purge-ahead-of-engine") => &[SlowDisk, SlowDisk, Crash, Kill],
+        Some("expiry-by-local-clock") => &[ClockJump, Crash],
+        Some("read-without-read-index") => &[Depose],
+        Some("both-owners-after-adopt") => &[Kill, Depose, Transfer],
+        Some("forget-requests-at-snapshot" | "feed-denies-gaps") => &[Kill, Crash, PowerCut, Transfer],
+        _ => &[],
+    }
+}
+
 fn fire(world: &Arc<World>, fault: Fault, machine: usize, lasts: Duration, rng: &mut StdRng) {
     let role = world.role(machine);
     world.ledger.note(format_args!("FAULT {fault:?} on node {machine} ({role}) for {lasts:?}"));
@@ -147,25 +172,25 @@ fn fire(world: &Arc<World>, fault: Fault, machine: usize, lasts: Duration, rng: 
     if ON_ONE.contains(&fault) {
         world.ledger.count(format!("{fault:?} of a {role}"));
     }
+    bring_about(world, fault, machine, lasts, rng);
+}
+
+/// Does one harm to a region, and takes it back when it has lasted.
+pub fn bring_about(world: &Arc<World>, fault: Fault, machine: usize, lasts: Duration, rng: &mut StdRng) {
     let undo: Box<dyn FnOnce(&World) + Send> = match fault {
         Fault::Crash | Fault::Kill => {
             let how = if fault == Fault::Crash { End::Power } else { End::Process };
             world.end(machine, how);
             return restart(world, machine, lasts);
         }
-        Fault::PowerCut => {
-            cut_power(world, lasts, rng);
-            return;
-        }
+        Fault::PowerCut => return restart_all(world, End::Power, lasts, rng),
         Fault::Blackout => {
             drop(tasks::spawn(black_out(world.clone(), lasts, StdRng::seed_from_u64(rng.random()))));
             return;
         }
         Fault::Stop => {
             world.stop(machine, true);
-            Box::new(move |world| {
-                world.stop(machine, false);
-            })
+            Box::new(move |world| world.stop(machine, false))
         }
         Fault::Isolate | Fault::Depose | Fault::OneWay | Fault::Pair => cut(world, fault, machine, rng),
         Fault::Weather => {
@@ -176,10 +201,7 @@ fn fire(world: &Arc<World>, fault: Fault, machine: usize, lasts: Duration, rng: 
                 stall_one_in: rng.random_range(5..100),
             };
             world.network.set_weather(weather);
-            Box::new(|world| {
-                let weather = Weather { delay_us_min: 100, delay_us_max: 2_000, ..Weather::default() };
-                world.network.set_weather(weather);
-            })
+            Box::new(|world| world.network.set_weather(fair()))
         }
         Fault::SlowDisk => {
             world.disk(machine).set_sync_delay(Some(syncs_take(5_000, 400_000)));
@@ -208,9 +230,10 @@ fn fire(world: &Arc<World>, fault: Fault, machine: usize, lasts: Duration, rng: 
     }));
 }
 
-fn cut_power(world: &Arc<World>, lasts: Duration, rng: &mut StdRng) {
+/// Ends all nodes, and starts them again one by one after a while.
+pub fn restart_all(world: &Arc<World>, how: End, lasts: Duration, rng: &mut StdRng) {
     for number in 0..world.machines.len() {
-        world.end(number, End::Power);
+        world.end(number, how);
         restart(world, number, lasts + Duration::from_millis(rng.random_range(0..300)));
     }
 }
@@ -224,9 +247,9 @@ async fn black_out(world: Arc<World>, lasts: Duration, mut rng: StdRng) {
     tokio::time::sleep(Duration::from_millis(rng.random_range(50..500))).await;
     // Not after the heal.
     if world.ledger.now() < world.plan.faults {
-        cut_power(&world, lasts, &mut rng);
+        restart_all(&world, End::Power, lasts, &mut rng);
     }
-    set(syncs_take(200, 3_000));
+    set(ordinary_syncs());
 }
 
 fn cut(world: &Arc<World>, fault: Fault, machine: usize, rng: &mut StdRng) -> Box<dyn FnOnce(&World) + Send> {
@@ -261,8 +284,15 @@ pub fn restart(world: &Arc<World>, machine: usize, after: Duration) {
     }));
 }
 
+/// Starts all machines, each at some moment before `within_ms` are over.
+pub fn switch_on(world: &Arc<World>, within_ms: u64, rng: &mut StdRng) {
+    for machine in 0..world.machines.len() {
+        restart(world, machine, Duration::from_millis(rng.random_range(0..within_ms)));
+    }
+}
+
 /// Asks the leaders on a machine to hand over to another.
-pub fn transfer(world: &Arc<World>, machine: usize, rng: &mut StdRng) {
+fn transfer(world: &Arc<World>, machine: usize, rng: &mut StdRng) {
     let Some(running) = world.running(machine) else { return };
     let target = world.machines[rng.random_range(0..world.machines.len())].id;
     for group in world.shards().map(GroupName::Shard).chain([GroupName::System]) {

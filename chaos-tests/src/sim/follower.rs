@@ -3,7 +3,6 @@
 
 use super::world::{self, Running, World};
 use rand::{Rng, rngs::StdRng};
-use sojourn_cluster::region::backend::Backend;
 use sojourn_consensus::shard::Sessions;
 use sojourn_core::{
     Key, Record, ShardId,
@@ -114,10 +113,9 @@ const PULLS_MAX: usize = 2_000;
 
 /// A node that believes to lead the shard.
 fn leader(world: &World, shard: ShardId) -> Option<(Running, Arc<Sessions>)> {
-    (0..world.machines.len()).find_map(|number| {
+    world.leaders(shard).into_iter().find_map(|number| {
         let running = world.running(number)?;
-        let leads = running.node.topology().shards.get(&shard)?.leader == Some(world.machines[number].id);
-        let sessions = running.node.sessions(shard).filter(|_| leads)?;
+        let sessions = running.node.sessions(shard)?;
         Some((running, sessions))
     })
 }

@@ -3,7 +3,11 @@
 use super::{coverage::Coverage, trace::Trace, workload::Rename};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use sojourn_core::{Answer, Command, Incarnation, Key, Outcome, Query, Stamp, Version};
+use sojourn_consensus::{
+    raft::Proposal,
+    shard::{Entry, decode_entry},
+};
+use sojourn_core::{Answer, Command, Incarnation, Key, Outcome, Query, ShardId, Stamp, Version};
 use sojourn_storage::{
     env::{EntryId, Observer},
     log::GroupId,
@@ -13,6 +17,11 @@ use tokio::time::Instant;
 
 /// A moment in the one order of all events.
 pub type Tick = u64;
+
+/// The group of a shard.
+pub fn group(shard: ShardId) -> GroupId {
+    shard.0 + 1
+}
 
 /// What a client asked and was told.
 #[derive(Clone, Debug)]
@@ -99,6 +108,7 @@ pub struct Ledger {
 }
 
 /// What the ledger holds.
+#[derive(Default)]
 pub struct Book {
     /// The order of events.
     pub trace: Trace,
@@ -136,27 +146,28 @@ impl Book {
     pub fn next(&self, node: usize, group: GroupId) -> u64 {
         self.next.get(&(node, group)).copied().unwrap_or(0)
     }
+
+    /// What was proposed to a shard and applied, in order.
+    ///
+    /// # Errors
+    /// A hole in the log, or an entry that cannot be read.
+    pub fn log(&self, shard: ShardId) -> Result<Vec<(&Seen, Entry)>, String> {
+        let mut log = Vec::new();
+        for (expected, (index, seen)) in (0..).zip(self.entries.get(&group(shard)).into_iter().flatten()) {
+            if expected != *index {
+                return Err(format!("nobody applied entry {expected} of {shard:?}, but {index} was applied"));
+            }
+            let Some(payload) = &seen.payload else { continue };
+            log.push((seen, decode_entry(&Proposal(payload.clone())).map_err(|error| error.to_string())?));
+        }
+        Ok(log)
+    }
 }
 
 impl Ledger {
     /// The ledger of a run, or of the region of a run that is called `label`, which starts now.
     pub fn new(print: bool, label: String) -> Self {
-        let book = Book {
-            trace: Trace::new(print, label.clone()),
-            tick: 0,
-            calls: Vec::new(),
-            repeats: Vec::new(),
-            promises: Vec::new(),
-            gone: Vec::new(),
-            entries: BTreeMap::new(),
-            next: BTreeMap::new(),
-            ends: Vec::new(),
-            violations: Vec::new(),
-            coverage: Coverage::default(),
-            earliest_ms: 0,
-            latest_ms: 0,
-            clocks_seen: Duration::ZERO,
-        };
+        let book = Book { trace: Trace::new(print, label.clone()), ..Book::default() };
         Self { start: Instant::now(), label, book: Arc::new(Mutex::new(book)) }
     }
 
@@ -190,6 +201,12 @@ impl Ledger {
         let what = if self.label.is_empty() { what } else { format!("{}: {what}", self.label) };
         self.note(format_args!("VIOLATION {oracle}: {what}"));
         self.with(|book| book.violations.push(Violation { oracle, what }));
+    }
+
+    /// A node starts from its disk: what it applied before is to be read again.
+    pub fn starts(&self, node: usize) {
+        self.note(format_args!("node {node} starts"));
+        self.with(|book| book.next.retain(|(of, _), _| *of != node));
     }
 
     /// A client asks.
@@ -311,13 +328,5 @@ impl Observer for Eyes {
     fn halted(&self, reason: &str) {
         self.ledger.violation("recovery", format!("node {} halted: {reason}", self.node));
         (self.on_halt)(reason);
-    }
-}
-
-impl Ledger {
-    /// A node starts from its disk: what it applied before is to be read again.
-    pub fn starts(&self, node: usize) {
-        self.note(format_args!("node {node} starts"));
-        self.with(|book| book.next.retain(|(of, _), _| *of != node));
     }
 }

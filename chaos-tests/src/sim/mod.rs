@@ -6,9 +6,11 @@
 //! `follower` copies it from outside, `faults` do harm, `ledger` writes down what happened, `settling` waits until all is quiet,
 //! `reference` and `oracles` judge it. What everyday faults do not bring about is played in `scenes`; `scene` says in which runs.
 //! `regions` runs several of them as one world, `seat` says which one a region is. `runner` plays many seeds, `every_kind` and `soak`
-//! those of all kinds of worlds. Start at [`run_seed`].
+//! those of all kinds of worlds, `prove` and `pinned` those in which one of the `bugs` is planted. Start at [`run_seed`].
 
+mod asking;
 mod boot;
+mod bugs;
 mod client;
 mod clock;
 mod coverage;
@@ -39,13 +41,14 @@ pub use runner::{SimArgs, run};
 use client::{Client, Part};
 use clock::Suspended;
 use coverage::Coverage;
-use ledger::Violation;
+use ledger::{Ledger, Violation};
+use oracles::Findings;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use seat::Seat;
 use sojourn_storage::env::tasks;
-use std::{cell::RefCell, fmt, sync::Arc, time::Duration};
-use tokio::sync::{mpsc, watch};
-use world::{Death, End, World};
+use std::{cell::RefCell, fmt, time::Duration};
+use tokio::sync::watch;
+use world::End;
 
 /// Clients of a run, by what they are there for.
 const CLIENTS: [(Part, u64); 4] = [(Part::Both, 6), (Part::Reader, 2), (Part::Repeater, 2), (Part::Traveller, 2)];
@@ -63,6 +66,18 @@ pub struct Report {
     pub trace: (u64, u64),
     /// Virtual time.
     pub lasted: Duration,
+}
+
+impl Report {
+    /// What a ledger has, and what the oracles have found afterwards.
+    fn of(plan: &Plan, ledger: &Ledger, Findings { found, mut coverage, .. }: Findings) -> Self {
+        let lasted = ledger.now();
+        ledger.with(|book| {
+            coverage.merge(&book.coverage);
+            let violations = [std::mem::take(&mut book.violations), found].concat();
+            Self { plan: plan.clone(), violations, coverage, trace: book.trace.sum(), lasted }
+        })
+    }
 }
 
 impl fmt::Display for Report {
@@ -113,15 +128,9 @@ pub fn run_seed(plan: &Plan) -> std::io::Result<Report> {
 
 async fn play(plan: &Plan) -> Report {
     let mut rng = StdRng::seed_from_u64(plan.seed);
-    let (deaths, dying) = mpsc::unbounded_channel();
-    let seat = Seat::alone(plan.nodes, world::SHARDS);
-    let world = Arc::new(World::new(plan, seat, Suspended::default(), &mut rng, deaths));
+    let world = faults::set_up(plan, Seat::alone(plan.nodes, world::SHARDS), Suspended::default(), &mut rng);
     faults::calm(&world);
-    drop(tasks::spawn(restart_the_dead(world.clone(), dying, StdRng::seed_from_u64(rng.random()))));
-    drop(tasks::spawn(watch_clocks(world.clone())));
-    for machine in 0..world.machines.len() {
-        faults::restart(&world, machine, Duration::from_millis(rng.random_range(0..50)));
-    }
+    faults::switch_on(&world, 50, &mut rng);
     let cells = workload::cells(&mut rng);
     let (end, ending) = watch::channel(false);
     let parts = CLIENTS.into_iter().flat_map(|(part, count)| (0..count).map(move |_| part));
@@ -155,39 +164,10 @@ async fn play(plan: &Plan) -> Report {
     let cells = [cells, plan.scene().map(scenes::cells).unwrap_or_default()].concat();
     let views = settling::views_of_the_settled(&world, &cells, &members, &mut copies).await;
     let holders = world::shards().map(|shard| (shard, world.holders(shard))).collect();
-    let slots = world.slots();
-    world.ledger.with(|book| {
-        let (found, coverage) = oracles::audit(&world, book, &cells, oracles::Seen { views, copies, holders, slots });
-        book.violations.extend(found);
-        book.coverage.merge(&coverage);
-        world.count_disks(&mut book.coverage);
-    });
-    let lasted = world.ledger.now();
-    let report = world.ledger.with(|book| Report {
-        plan: plan.clone(),
-        violations: std::mem::take(&mut book.violations),
-        coverage: std::mem::take(&mut book.coverage),
-        trace: book.trace.sum(),
-        lasted,
-    });
-    world.shut_down();
+    let seen = oracles::Seen { views, copies, holders, slots: world.slots() };
+    let mut findings = world.ledger.with(|book| oracles::audit(&world, book, &cells, seen));
+    world.count_disks(&mut findings.coverage);
+    let report = Report::of(plan, &world.ledger, findings);
+    world.end_all(End::Process);
     report
-}
-
-/// Starts processes again that ended by themselves, as an init system does.
-async fn restart_the_dead(world: Arc<World>, mut dying: mpsc::UnboundedReceiver<Death>, mut rng: StdRng) {
-    while let Some(death) = dying.recv().await {
-        if world.is_current(death) {
-            world.end(death.0, End::Process);
-            world.ledger.count("processes that ended themselves");
-            faults::restart(&world, death.0, Duration::from_millis(rng.random_range(50..800)));
-        }
-    }
-}
-
-async fn watch_clocks(world: Arc<World>) {
-    loop {
-        world.observe_clocks();
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
 }

@@ -42,13 +42,6 @@ const SLOTS_MOVED: usize = 16;
 /// How often a lead is asked for: it may stay where it is for good reasons.
 const LEAD_TRIES: u32 = 3;
 
-/// What one try brought.
-enum Tried {
-    Done,
-    /// Not now, and why.
-    Again(String),
-}
-
 /// Utters all wishes; returns when the last is granted, with the members that the region should have then.
 pub async fn run(world: Arc<World>, mut rng: StdRng, slots: Vec<Slot>) -> BTreeSet<NodeId> {
     let mut members = founders(&world);
@@ -56,7 +49,7 @@ pub async fn run(world: Arc<World>, mut rng: StdRng, slots: Vec<Slot>) -> BTreeS
         tokio::time::sleep(Duration::from_millis(rng.random_range(100..900))).await;
         world.ledger.note(format_args!("OPERATOR {wish:?}"));
         let mut tries = 0;
-        while let Tried::Again(why) = grant(&world, wish, &mut rng).await {
+        while let Err(why) = grant(&world, wish, &mut rng).await {
             tries += 1;
             world.ledger.note(format_args!("OPERATOR {wish:?} waits: {why}"));
             if matches!(wish, Wish::Lead(_)) && tries >= LEAD_TRIES {
@@ -127,14 +120,14 @@ impl Wish {
     }
 }
 
-/// Tries to have one wish granted.
-async fn grant(world: &Arc<World>, wish: Wish, rng: &mut StdRng) -> Tried {
+/// Tries to have one wish granted; says why not now, if it is not.
+async fn grant(world: &Arc<World>, wish: Wish, rng: &mut StdRng) -> Result<(), String> {
     let tried = match wish {
         Wish::Join => join(world),
         Wish::Kill(number) => {
             world.set_standing(number, Standing::Held);
             world.end(number, super::world::End::Power);
-            Tried::Done
+            Ok(())
         }
         Wish::Reserve
         | Wish::Drain(_)
@@ -144,11 +137,11 @@ async fn grant(world: &Arc<World>, wish: Wish, rng: &mut StdRng) -> Tried {
         | Wish::Lead(_)
         | Wish::Slot(_) => {
             let number = rng.random_range(0..world.machines.len());
-            let Some(running) = world.running(number) else { return Tried::Again(format!("node {number} is down")) };
+            let Some(running) = world.running(number) else { return Err(format!("node {number} is down")) };
             ask(world, running, wish, rng).await
         }
     };
-    if let Tried::Done = tried {
+    if tried.is_ok() {
         world.ledger.count(wish.name());
         if world.ledger.now() < world.plan.faults {
             world.ledger.count(format!("{} amid faults", wish.name()));
@@ -163,17 +156,17 @@ async fn grant(world: &Arc<World>, wish: Wish, rng: &mut StdRng) -> Tried {
 }
 
 /// Switches the spare machine on and waits until the region has seen its disk.
-fn join(world: &Arc<World>) -> Tried {
+fn join(world: &Arc<World>) -> Result<(), String> {
     let spare = world.machines.len() - 1;
     world.set_standing(spare, Standing::Invited);
     super::faults::restart(world, spare, Duration::ZERO);
     let region = world.region();
     let seen = region.and_then(|region| region.members.get(&world.machines[spare].id)?.disk).is_some();
-    if seen { Tried::Done } else { Tried::Again("it has not come in yet".to_owned()) }
+    if seen { Ok(()) } else { Err("it has not come in yet".to_owned()) }
 }
 
 /// Asks one node, as the command line does.
-async fn ask(world: &World, running: Running, wish: Wish, rng: &mut StdRng) -> Tried {
+async fn ask(world: &World, running: Running, wish: Wish, rng: &mut StdRng) -> Result<(), String> {
     let spare = world.machines[world.machines.len() - 1].id;
     let id = |number: usize| world.machines[number].id;
     let group = match rng.random_range(0..=super::world::SHARDS) {
@@ -197,19 +190,19 @@ async fn ask(world: &World, running: Running, wish: Wish, rng: &mut StdRng) -> T
             let moved = node.move_slots(from, to, (slot, slot));
             running.life.spawn(async move { moved.await.map(drop) })
         }
-        Wish::Join | Wish::Kill(_) => return Tried::Done,
+        Wish::Join | Wish::Kill(_) => return Ok(()),
     };
     drop(running);
     match asked.await {
-        Ok(Ok(())) => Tried::Done,
+        Ok(Ok(())) => Ok(()),
         // An earlier try was granted without anybody being told; or the node that was asked is behind.
         Ok(Err(AdminError::Refused(RegionRefusal::UnknownNode(node)))) if wish.removes() => {
             let gone = world.region().is_some_and(|region| region.has_removed(node));
-            if gone { Tried::Done } else { Tried::Again("whoever was asked does not know the node".to_owned()) }
+            if gone { Ok(()) } else { Err("whoever was asked does not know the node".to_owned()) }
         }
         // An earlier try was granted, or an earlier wish.
-        Ok(Err(AdminError::Refused(RegionRefusal::SlotMoves { .. }))) => Tried::Done,
-        Ok(Err(error)) => Tried::Again(error.to_string()),
-        Err(_) => Tried::Again("the node died meanwhile".to_owned()),
+        Ok(Err(AdminError::Refused(RegionRefusal::SlotMoves { .. }))) => Ok(()),
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err("the node died meanwhile".to_owned()),
     }
 }

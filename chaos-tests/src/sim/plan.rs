@@ -1,7 +1,7 @@
 //! What one run is made of: a seed and the few things that are not drawn from it.
 
 use super::{
-    faults::Fault,
+    bugs,
     scene::{self, Scene, Stage},
 };
 use sojourn_storage::env::PlantedBugs;
@@ -42,7 +42,7 @@ pub struct Plan {
 impl Plan {
     /// The bugs that are planted.
     pub fn plants(&self) -> PlantedBugs {
-        let planted = self.plant.and_then(plant).unwrap_or_default();
+        let planted = bugs::planted(self.plant);
         PlantedBugs { no_detours: planted.no_detours || !self.has_detours(), ..planted }
     }
 
@@ -54,16 +54,12 @@ impl Plan {
 
     /// What is played beside the usual faults.
     pub fn scene(&self) -> Option<Scene> {
-        let stage = match self.regions {
-            1 => Stage::Region,
-            _several if self.losses => Stage::Losses,
-            _several => Stage::World,
-        };
+        let stage = Stage::of(self.regions, self.losses);
         match self.stress {
             Some(fault) => scene::of(fault).filter(|(_, of)| *of == stage).map(|(scene, _)| scene),
             // Then regions are lost at random.
             None if self.losses && (self.seed % 3 == 1 || self.seed % 6 == 5) => None,
-            None => scene::drawn(self, stage),
+            None => scene::drawn(self.seed, stage),
         }
     }
 
@@ -128,7 +124,7 @@ impl Plan {
             _ if self.regions < 2 || self.is_long() => Losses::Unmet,
             _ if matches!(self.scene(), Some(Scene::TwoRegions | Scene::MissedFailback)) => Losses::Person,
             _ if self.losses && self.scene().is_some() => Losses::Automatic,
-            Some(bug) if LOSS_PLANTS.contains(&bug) => Losses::Automatic,
+            Some(bug) if bugs::needs_losses(bug) => Losses::Automatic,
             Some(_) => Losses::Unmet,
             None if !self.losses => Losses::Unmet,
             None if self.regions > 2 && self.seed % 3 == 1 => Losses::Automatic,
@@ -153,22 +149,6 @@ impl Plan {
     pub fn logs_in_slowly(&self) -> bool {
         self.stress == Some("revokes-by-wall-clock")
     }
-
-    /// The faults that are preferred.
-    pub fn preferred(&self) -> &'static [Fault] {
-        use Fault::{Blackout, ClockJump, Crash, Depose, FailedSync, Kill, PowerCut, SlowDisk, Transfer};
-        match self.stress {
-            Some("acknowledge-before-sync") => &[Blackout],
-            Some("keep-torn-tail") => &[SlowDisk, Crash, PowerCut, PowerCut],
-            Some("go-on-after-failed-sync") => &[FailedSync, FailedSync, Crash, PowerCut],
-            Some("applied-apart-from-data" | "purge-ahead-of-engine") => &[SlowDisk, SlowDisk, Crash, Kill],
-            Some("expiry-by-local-clock") => &[ClockJump, Crash],
-            Some("read-without-read-index") => &[Depose],
-            Some("both-owners-after-adopt") => &[Kill, Depose, Transfer],
-            Some("forget-requests-at-snapshot" | "feed-denies-gaps") => &[Kill, Crash, PowerCut, Transfer],
-            _ => &[],
-        }
-    }
 }
 
 impl fmt::Display for Plan {
@@ -187,103 +167,8 @@ impl fmt::Display for Plan {
     }
 }
 
-/// Every bug that can be planted in a region, by name.
-pub const PLANTS: [&str; 14] = [
-    "acknowledge-before-sync",
-    "go-on-after-failed-sync",
-    "keep-torn-tail",
-    "applied-apart-from-data",
-    "update-creates",
-    "expiry-by-local-clock",
-    "read-without-read-index",
-    "forget-requests-at-snapshot",
-    "purge-ahead-of-engine",
-    "touch-past-absolute",
-    "rename-keeps-both",
-    "rename-is-not-resumed",
-    "feed-denies-gaps",
-    "both-owners-after-adopt",
-];
-
-/// Every bug that can be planted in a world of several regions, by name.
-pub const WORLD_PLANTS: [&str; 11] = [
-    "cursor-apart-from-data",
-    "pieces-in-any-order",
-    "page-drops-beyond-its-span",
-    "turned-slots-stand",
-    "tombstones-by-window",
-    "raft-index-as-version",
-    "miss-without-asking",
-    "stale-copies-answer",
-    "forwarded-writes-forgotten",
-    "epoch-lowered-by-travel",
-    "revokes-by-wall-clock",
-];
-
-/// Bugs that need regions for which others act.
-pub const LOSS_PLANTS: [&str; 5] =
-    ["lease-from-receipt", "skips-old-lease", "fences-by-term-alone", "drops-orphans", "geo-opens-without-quorum"];
-
 /// Whether what is to be brought out happens in worlds of five regions only: where three regions have lost one, all others have
 /// answered.
 pub fn needs_five(stress: Option<&str>) -> bool {
     stress == Some("geo-opens-without-quorum")
-}
-
-/// The switch for the bug called `name`.
-pub fn plant(name: &str) -> Option<PlantedBugs> {
-    let mut plants = PlantedBugs::default();
-    let switch = match name {
-        "acknowledge-before-sync" => &mut plants.acknowledge_before_sync,
-        "go-on-after-failed-sync" => &mut plants.go_on_after_failed_sync,
-        "keep-torn-tail" => &mut plants.keep_torn_tail,
-        "applied-apart-from-data" => &mut plants.applied_apart_from_data,
-        "update-creates" => &mut plants.update_creates,
-        "expiry-by-local-clock" => &mut plants.expiry_by_local_clock,
-        "read-without-read-index" => &mut plants.read_without_read_index,
-        "forget-requests-at-snapshot" => &mut plants.forget_requests_at_snapshot,
-        "purge-ahead-of-engine" => &mut plants.purge_ahead_of_engine,
-        "touch-past-absolute" => &mut plants.touch_past_absolute,
-        "rename-keeps-both" => &mut plants.rename_keeps_both,
-        "rename-is-not-resumed" => &mut plants.rename_is_not_resumed,
-        "feed-denies-gaps" => &mut plants.feed_denies_gaps,
-        "both-owners-after-adopt" => &mut plants.both_owners_after_adopt,
-        "cursor-apart-from-data" => &mut plants.cursor_apart_from_data,
-        "pieces-in-any-order" => &mut plants.pieces_in_any_order,
-        "page-drops-beyond-its-span" => &mut plants.page_drops_beyond_its_span,
-        "turned-slots-stand" => &mut plants.turned_slots_stand,
-        "tombstones-by-window" => &mut plants.tombstones_by_window,
-        "raft-index-as-version" => &mut plants.raft_index_as_version,
-        "miss-without-asking" => &mut plants.miss_without_asking,
-        "stale-copies-answer" => &mut plants.stale_copies_answer,
-        "forwarded-writes-forgotten" => &mut plants.forwarded_writes_forgotten,
-        "answers-when-deposed" => &mut plants.answers_when_deposed,
-        "lease-from-receipt" => &mut plants.lease_from_receipt,
-        "skips-old-lease" => &mut plants.skips_old_lease,
-        "fences-by-term-alone" => &mut plants.fences_by_term_alone,
-        "drops-orphans" => &mut plants.drops_orphans,
-        "geo-opens-without-quorum" => &mut plants.geo_opens_without_quorum,
-        "epoch-lowered-by-travel" => &mut plants.epoch_lowered_by_travel,
-        "revokes-by-wall-clock" => &mut plants.revokes_by_wall_clock,
-        "stamps-run-ahead" => &mut plants.stamps_run_ahead,
-        "wrong-clock-leads" => &mut plants.wrong_clock_leads,
-        "tries-outlive-suspends" => &mut plants.tries_outlive_suspends,
-        "writes-end-grace" => &mut plants.writes_end_grace,
-        "heirs-give-no-grace" => &mut plants.heirs_give_no_grace,
-        "other-ways-revive" => &mut plants.other_ways_revive,
-        "destroy-misses-departures" => &mut plants.destroy_misses_departures,
-        "revocations-reach-present-regions" => &mut plants.revocations_reach_present_regions,
-        "releases-hide-orphans" => &mut plants.releases_hide_orphans,
-        "answers-share-room" => &mut plants.answers_share_room,
-        "reads-confirmed-by-position" => &mut plants.reads_confirmed_by_position,
-        "late-pages-drop" => &mut plants.late_pages_drop,
-        "time-jumps-ahead" => &mut plants.time_jumps_ahead,
-        "tombstones-by-deadline" => &mut plants.tombstones_by_deadline,
-        "missed-failbacks-unnoticed" => &mut plants.missed_failbacks_unnoticed,
-        "no-detours" => &mut plants.no_detours,
-        "failbacks-refuse" => &mut plants.failbacks_refuse,
-        _ => return None,
-    };
-    *switch = true;
-    Some(plants)
 }

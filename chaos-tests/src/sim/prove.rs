@@ -3,7 +3,9 @@
 
 use super::{
     Report,
+    bugs::BUGS,
     runner::{SimArgs, each, one},
+    scene::Stage,
 };
 use anyhow::bail;
 use std::{collections::BTreeSet, time::Instant};
@@ -43,7 +45,9 @@ pub fn run(args: &SimArgs) -> anyhow::Result<()> {
     let started = Instant::now();
     let mut wrong = Vec::new();
     println!("{:<30}{:>6}  noticed by", "planted bug", "seeds");
-    for plant in args.plants().into_iter().filter(|plant| args.plant().is_none_or(|wanted| wanted == *plant)) {
+    let is_wanted = |plant: &str| args.plant.as_deref().is_none_or(|wanted| wanted == plant);
+    let here = Stage::of(args.regions, args.losses);
+    for (plant, ..) in BUGS.into_iter().filter(|(plant, stage, ..)| *stage == here && is_wanted(plant)) {
         if !args.has_time(started) {
             println!("{plant:<30}        left out: the time was over");
             continue;

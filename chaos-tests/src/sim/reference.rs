@@ -2,15 +2,14 @@
 //!
 //! What replicas applied is one order of all writes; whether that order explains what clients saw is for the oracles.
 
-use super::{ledger::Seen, world};
-use sojourn_consensus::{
-    raft::Proposal,
-    shard::{Entry, decode_entry},
+use super::{
+    ledger::{Book, Seen},
+    world,
 };
+use sojourn_consensus::shard::Entry;
 use sojourn_core::{
     Command, Key, Life, Op, Outcome, Owner, Record, Refusal, RegionId, Request, ShardId, Slot, SlotTable, Stamp, State,
 };
-use sojourn_storage::log::GroupId;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -25,8 +24,8 @@ pub struct Step {
     pub outcome: Outcome,
     /// The stamp of its entry.
     pub stamp: Stamp,
-    /// When the first replica applied it.
-    pub tick: u64,
+    /// Its entry, as the first replica applied it.
+    pub seen: Seen,
 }
 
 /// One shard as it should be.
@@ -43,35 +42,19 @@ pub struct Shard {
     moved: BTreeMap<Slot, Vec<(usize, bool)>>,
 }
 
-/// The group of a shard.
-pub fn group(shard: ShardId) -> GroupId {
-    shard.0 + 1
-}
-
 /// All shards, from what replicas applied.
 ///
 /// # Errors
 /// A hole in the log, or an entry that cannot be read.
-pub fn shards(
-    entries: &BTreeMap<GroupId, BTreeMap<u64, Seen>>,
-    keys: &[Key],
-) -> Result<BTreeMap<ShardId, Shard>, String> {
-    let none = BTreeMap::new();
-    world::shards().map(|shard| Ok((shard, replay(entries.get(&group(shard)).unwrap_or(&none), keys)?))).collect()
-}
-
-fn replay(entries: &BTreeMap<u64, Seen>, keys: &[Key]) -> Result<Shard, String> {
-    let mut shard = Shard::new();
-    for (expected, (index, seen)) in (0..).zip(entries) {
-        if expected != *index {
-            return Err(format!("nobody applied entry {expected}, but {index} was applied"));
+pub fn shards(book: &Book, keys: &[Key]) -> Result<BTreeMap<ShardId, Shard>, String> {
+    let replay = |number| -> Result<_, String> {
+        let mut shard = Shard::new();
+        for (seen, Entry { stamp, commands, .. }) in book.log(number)? {
+            commands.into_iter().for_each(|command| shard.step(seen, stamp, command, keys));
         }
-        let Some(payload) = &seen.payload else { continue };
-        let entry = decode_entry(&Proposal(payload.clone())).map_err(|error| error.to_string())?;
-        let Entry { version: _, stamp, commands } = entry;
-        commands.into_iter().for_each(|command| shard.step(seen, stamp, command, keys));
-    }
-    Ok(shard)
+        Ok((number, shard))
+    };
+    world::shards().map(replay).collect()
 }
 
 /// Whether the user of a living session was revoked after its login, as far as the shard knows.
@@ -125,7 +108,7 @@ impl Shard {
 
     /// When the first replica reached a state.
     pub fn tick(&self, state: usize) -> u64 {
-        state.checked_sub(1).and_then(|step| self.steps.get(step)).map_or(0, |step| step.tick)
+        state.checked_sub(1).and_then(|step| self.steps.get(step)).map_or(0, |step| step.seen.tick)
     }
 
     /// Goes on with what a shard did between two states. That it took the slot over is a step of its own: it may know of a revocation that
@@ -167,7 +150,7 @@ impl Shard {
         }
         // Time goes on from where a slot came from, too.
         let stamp = stamp.max(self.state.last_stamp());
-        self.steps.push(Step { command, outcome, stamp, tick: seen.tick });
+        self.steps.push(Step { command, outcome, stamp, seen: seen.clone() });
         for key in keys {
             // Whose user was revoked is shown to nobody, whether it was destroyed yet or has only come to where that is known.
             let record = self.state.record(key).filter(|record| !is_revoked(&self.state, key, record)).cloned();
@@ -193,6 +176,6 @@ impl Shard {
 
     /// The last state that any replica had reached at `tick`.
     pub fn reached(&self, tick: u64) -> usize {
-        self.steps.partition_point(|step| step.tick < tick)
+        self.steps.partition_point(|step| step.seen.tick < tick)
     }
 }

@@ -1,10 +1,12 @@
 //! Runs many seeds, says what failed and how to repeat it, and whether the seeds reached what they are for.
 
 use super::{
-    Plan, Report, catch_panics,
+    Plan, Report,
+    bugs::BUGS,
+    catch_panics,
     coverage::Coverage,
     every_kind, faults, pinned, plan, prove, run_seed,
-    scene::{SCENES, Scene, Stage},
+    scene::{self, SCENES, Scene, Stage},
     soak,
 };
 use anyhow::{Context, bail};
@@ -39,7 +41,7 @@ pub struct SimArgs {
     seed: Option<u64>,
     /// Plants a bug; `--prove` lists them.
     #[arg(long)]
-    plant: Option<String>,
+    pub(super) plant: Option<String>,
     /// Prefers the faults that could bring out this bug, without planting it.
     #[arg(long)]
     stress: Option<String>,
@@ -63,13 +65,13 @@ pub struct SimArgs {
     nodes: Option<u64>,
     /// Regions of the world: 1 to 5.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=i64::from(REGIONS_MAX)))]
-    regions: u16,
+    pub(super) regions: u16,
     /// Loses whole regions of a world for so long that others act for them, in half of the runs.
     #[arg(long)]
-    losses: bool,
+    pub(super) losses: bool,
     /// How long faults go on in each run, in seconds of virtual time.
     #[arg(long, default_value_t = 8)]
-    seconds: u64,
+    pub(super) seconds: u64,
     /// Prints every event of the run.
     #[arg(long)]
     trace: bool,
@@ -112,36 +114,14 @@ impl SimArgs {
         Ok((plant, self.stress.as_deref().map(known).transpose()?.or(plant)))
     }
 
-    /// The bug that is asked for.
-    pub(super) fn plant(&self) -> Option<&str> {
-        self.plant.as_deref()
-    }
-
-    /// The bugs that can be planted in what is run.
-    pub(super) fn plants(&self) -> Vec<&'static str> {
-        let (stage, usual) = match self.regions {
-            1 => (Stage::Region, &plan::PLANTS[..]),
-            _several if self.losses => (Stage::Losses, &plan::LOSS_PLANTS[..]),
-            _several => (Stage::World, &plan::WORLD_PLANTS[..]),
-        };
-        let staged = SCENES.into_iter().filter(|(fault, _, of)| *of == stage && plan::plant(fault).is_some());
-        let staged = staged.map(|(fault, ..)| fault);
-        usual.iter().copied().chain(staged).collect()
-    }
-
-    /// The same for worlds of so many regions, some of which are lost for long if `losses`.
-    pub(super) fn of_world(&self, regions: u16, losses: bool) -> Self {
-        Self { regions, losses, ..self.clone() }
-    }
-
-    /// The same for runs whose faults go on for so long, in seconds of virtual time.
-    pub(super) fn lasting(&self, seconds: u64) -> Self {
-        Self { seconds, ..self.clone() }
-    }
-
     /// Seeds that run at a time.
     pub(super) fn threads(&self) -> usize {
         self.threads.max(1)
+    }
+
+    /// The same for worlds of so many regions, some of which are lost if `losses`, and faults that go on for `seconds`.
+    pub(super) fn of_world(&self, regions: u16, losses: bool, seconds: u64) -> Self {
+        Self { regions, losses, seconds, ..self.clone() }
     }
 
     /// Whether anything new may begin in a run that began at `started`.
@@ -237,13 +217,10 @@ pub(super) fn run_seeds(args: &SimArgs, seeds: &Seeds) -> anyhow::Result<()> {
 
 /// The bug called `name`.
 fn known(name: &str) -> anyhow::Result<&'static str> {
-    let staged = || SCENES.into_iter().map(|(fault, ..)| fault);
-    let usual = || plan::PLANTS.into_iter().chain(plan::WORLD_PLANTS).chain(plan::LOSS_PLANTS);
-    let all = || usual().chain(staged());
-    let bug = all().find(|known| *known == name);
-    bug.with_context(|| {
-        format!("no bug called {name} can be planted; there are: {}", all().collect::<Vec<_>>().join(", "))
-    })
+    let usual = BUGS.into_iter().map(|(bug, ..)| bug).filter(|bug| scene::of(bug).is_none());
+    let all: Vec<&'static str> = usual.chain(SCENES.map(|(fault, ..)| fault)).collect();
+    let bug = all.iter().copied().find(|known| *known == name);
+    bug.with_context(|| format!("no bug called {name} can be planted; there are: {}", all.join(", ")))
 }
 
 /// Runs plans for seeds from 1 on, each on a thread of its own, several at a time, while `more` says so and `take`
@@ -398,10 +375,10 @@ const RUNS_OF_LOSSES_DEMANDED: u64 = 50;
 
 /// Fails where the seeds did not reach what they are for; a few seeds need not.
 fn demand(args: &SimArgs, coverage: &Coverage, runs: u64) -> anyhow::Result<()> {
-    let (demanded, on_one, runs_min) = match args.regions {
-        1 => (&DEMANDED[..], &faults::ON_ONE[..], RUNS_DEMANDED),
-        _several if args.losses => (&DEMANDED_OF_LOSSES[..], &[][..], RUNS_OF_LOSSES_DEMANDED),
-        _several => (&DEMANDED_OF_WORLDS[..], &[][..], RUNS_DEMANDED),
+    let (demanded, on_one, runs_min) = match Stage::of(args.regions, args.losses) {
+        Stage::Region => (&DEMANDED[..], &faults::ON_ONE[..], RUNS_DEMANDED),
+        Stage::Losses => (&DEMANDED_OF_LOSSES[..], &[][..], RUNS_OF_LOSSES_DEMANDED),
+        Stage::World => (&DEMANDED_OF_WORLDS[..], &[][..], RUNS_DEMANDED),
     };
     if runs < runs_min {
         return Ok(());

@@ -1,6 +1,5 @@
 //! Circumstances that everyday faults do not bring about. Each has a scene of its own, which is played beside those faults.
 
-use super::plan::Plan;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 /// What happens beside the usual faults.
@@ -61,6 +60,17 @@ pub enum Stage {
     Losses,
 }
 
+impl Stage {
+    /// That of so many regions, some of which are lost for long if `losses`.
+    pub fn of(regions: u16, losses: bool) -> Self {
+        match regions {
+            1 => Self::Region,
+            _several if losses => Self::Losses,
+            _several => Self::World,
+        }
+    }
+}
+
 /// Every scene with the fault that it brings out, by name, and where it is played.
 pub const SCENES: [(&str, Scene, Stage); 21] = [
     ("stamps-run-ahead", Scene::Rush, Stage::Region),
@@ -98,11 +108,11 @@ pub fn of(name: &str) -> Option<(Scene, Stage)> {
 const DRAWN_ONE_IN: u32 = 3;
 
 /// The scene of a run in which no bug is looked for, if it has one.
-pub fn drawn(plan: &Plan, stage: Stage) -> Option<Scene> {
+pub fn drawn(seed: u64, stage: Stage) -> Option<Scene> {
     // It takes a gigabyte and several seconds.
     let is_heavy = |scene: Scene| scene == Scene::LargeAnswers;
     let fitting = SCENES.into_iter().filter(|(_, scene, of)| *of == stage && !is_heavy(*scene));
     let fitting: Vec<Scene> = fitting.map(|(_, scene, _)| scene).collect();
-    let mut rng = StdRng::seed_from_u64(plan.seed ^ OWN_SEED);
+    let mut rng = StdRng::seed_from_u64(seed ^ OWN_SEED);
     fitting.choose(&mut rng).copied().filter(|_| rng.random_ratio(1, DRAWN_ONE_IN))
 }

@@ -2,6 +2,7 @@
 //! every member, and nothing moves any more; then looks at all replicas at one moment.
 
 use super::{
+    asking::{self, set},
     faults,
     follower::Copies,
     operator,
@@ -14,7 +15,7 @@ use sojourn_cluster::region::{
     backend::{Backend, Topology},
 };
 use sojourn_consensus::raft::GroupFigures;
-use sojourn_core::{Command, Expiry, Key, NodeId, Op, Projection, Query, Request, Stamp, placement};
+use sojourn_core::{Expiry, NodeId, Rules, Stamp, placement};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -154,20 +155,9 @@ fn is_anything_on_its_way(world: &World) -> bool {
 
 async fn writes(world: &World, machine: usize, number: usize, cell: &Cell) -> bool {
     let Some(running) = world.running(machine) else { return false };
-    let id = format!("{{cell {number}}}final");
-    let Ok(key) = Key::new(sojourn_core::NamespaceId(0), id.as_bytes()) else { return false };
-    let op = Op::Set {
-        value: Box::default(),
-        expiry: Expiry::Never,
-        condition: sojourn_core::Condition::Always,
-        get: false,
-        owner: None,
-    };
-    let rules = sojourn_core::Rules { refuse_after_destroy: false, ..cell.rules };
-    let command = Command { request: Request::default(), key, rules, touched: None, op };
-    let node = running.node.clone();
-    let written = running.life.spawn(async move { node.write(vec![command]).await }).await;
-    written.is_ok_and(|results| results.iter().all(Result::is_ok))
+    let Some(key) = asking::key(&format!("{{cell {number}}}final")) else { return false };
+    let rules = Rules { refuse_after_destroy: false, ..cell.rules };
+    matches!(running.write(asking::command(&key, rules, set(b"", Expiry::Never))).await, Ok(Ok(_)))
 }
 
 /// What every replica answers for every session by itself; cold fields are read from its engine.
@@ -179,7 +169,7 @@ async fn views(world: &World, cells: &[Cell]) -> Views {
         for machine in world.holders(shard) {
             let Some(running) = world.running(machine) else { continue };
             let Some(sessions) = running.node.sessions(shard) else { continue };
-            let query = Query::Get { key: key.clone(), projection: Projection::Whole };
+            let query = asking::get(key);
             let read = running.life.spawn(async move { sessions.query(0, &query).await }).await;
             match read {
                 Ok(Ok((answer, _))) => drop(views.insert((machine, key.clone()), answer)),

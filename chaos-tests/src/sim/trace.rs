@@ -6,7 +6,7 @@ use std::{
 };
 
 /// The events of a run, hashed as they come.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Trace {
     hash: u64,
     events: u64,

@@ -1,10 +1,13 @@
 //! What clients of the simulation do: a few sessions, wanted by many at once.
 
-use super::world;
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use super::{
+    asking::{self, create},
+    world,
+};
+use rand::{Rng, rngs::StdRng};
 use sojourn_core::{
-    Command, Condition, Expiry, Fields, Key, Kind, NamespaceId, Op, Owner, Projection, Request, Rules, SlotTable,
-    Version, command::ExpireCondition, policy::Policy, touch,
+    Command, Condition, Expiry, Fields, Key, Op, Owner, Projection, Rules, SlotTable, Version,
+    command::ExpireCondition, policy::Policy, touch,
 };
 use std::collections::BTreeMap;
 
@@ -38,7 +41,7 @@ pub fn cells(rng: &mut StdRng) -> Vec<Cell> {
     let natures = [Mixed, Mixed, Mixed, Mixed, Steady, Steady, Counter, Counter];
     let cells = natures.into_iter().enumerate().map(|(number, nature)| {
         let ids = (1..=3).map(|length| format!("{{cell {number}}}{}", "k".repeat(length)));
-        let keys = ids.filter_map(|id| Key::new(NamespaceId(0), id.as_bytes()).ok()).collect();
+        let keys = ids.filter_map(|id| asking::key(&id)).collect();
         Cell { nature, keys, rules: rules(rng, number, nature) }
     });
     cells.chain([Cell { nature: Nature::Moving, keys: apart(), rules: Policy::default().rules(false) }]).collect()
@@ -53,7 +56,7 @@ const APART_PER_SHARD: usize = 2;
 /// Ids in slots of their own, as many in each shard.
 fn apart() -> Vec<Key> {
     let slots = SlotTable::even(world::SHARDS);
-    let ids = (0..1_000).filter_map(|number| Key::new(NamespaceId(0), format!("moving {number}").as_bytes()).ok());
+    let ids = (0..1_000).filter_map(|number| asking::key(&format!("moving {number}")));
     let mut keys: Vec<Key> = Vec::new();
     for key in ids {
         let there = |other: &&Key| slots.shard(other.slot()) == slots.shard(key.slot());
@@ -160,7 +163,7 @@ impl Taste {
     fn pick(&mut self) -> (Cell, Key) {
         let cell = self.rng.random_range(0..self.cells.len());
         let cell = self.cells[cell].clone();
-        let key = cell.keys[self.rng.random_range(0..cell.keys.len())].clone();
+        let key = self.other(&cell);
         (cell, key)
     }
 
@@ -172,16 +175,15 @@ impl Taste {
             Nature::Mixed => self.mixed(&cell, &key),
             Nature::Moving => self.moving(&key),
         };
-        Command { request: Request::default(), key, rules: cell.rules, touched: None, op }
+        asking::command(&key, cell.rules, op)
     }
 
     fn value(&mut self) -> Box<[u8]> {
-        let pad = if self.rng.random_ratio(1, 20) { 3_000 } else { self.rng.random_range(0..40) };
-        format!("{}-{}-{}", self.client, self.asked, "v".repeat(pad)).into_bytes().into()
+        asking::value(self.client, self.asked, 3_000, &mut self.rng)
     }
 
     fn name(&mut self) -> Box<[u8]> {
-        [b"a", b"b", b"c"].choose(&mut self.rng).map_or_else(Box::default, |name| Box::from(&name[..]))
+        asking::field_name(&mut self.rng)
     }
 
     fn fields(&mut self) -> Fields {
@@ -205,13 +207,9 @@ impl Taste {
                 let fields = Fields::from_pairs([mark, (self.name(), self.value())]);
                 // Of a user whom nobody revokes.
                 let user = Owner { user: Box::from(&b"traveller"[..]), ..Owner::default() };
-                let owner = Some(Box::new(user));
-                Op::Create { kind: Kind::Hash, fields, expiry: Expiry::Never, absolute_deadline: None, owner }
+                create(fields, Expiry::Never, Some(Box::new(user)))
             }
-            4..=8 => {
-                let (set, if_version) = (self.fields(), self.seen(key));
-                Op::Patch { set, remove: vec![self.name()], if_version, expiry: Expiry::Never, owner: None }
-            }
+            4..=8 => self.patch(key),
             _ => Op::Destroy,
         }
     }
@@ -220,15 +218,9 @@ impl Taste {
     fn steady(&mut self, cell: &Cell, key: &Key) -> Op {
         match self.rng.random_range(0..13) {
             0 | 1 => self.set(Expiry::Never),
-            2 => {
-                let (kind, fields) = (Kind::Hash, self.fields());
-                Op::Create { kind, fields, expiry: Expiry::Never, absolute_deadline: None, owner: None }
-            }
+            2 => create(self.fields(), Expiry::Never, None),
             3 => Op::Put { fields: self.fields(), if_version: self.seen(key), expiry: Expiry::Never, owner: None },
-            4 | 5 => {
-                let (set, if_version) = (self.fields(), self.seen(key));
-                Op::Patch { set, remove: vec![self.name()], if_version, expiry: Expiry::Never, owner: None }
-            }
+            4 | 5 => self.patch(key),
             6 => Op::Destroy,
             7 => Op::Rename { to: self.other(cell), replace: self.rng.random() },
             8 => Op::HashSet { fields: self.fields(), only_new: self.rng.random() },
@@ -253,6 +245,11 @@ impl Taste {
         let watched = watched.map(|version| (key.clone(), Some(version))).into_iter().collect();
         let steps = (0..self.rng.random_range(1..=3)).map(|_| (self.other(cell), step(self)));
         Op::Exec { watched, steps: steps.collect() }
+    }
+
+    fn patch(&mut self, key: &Key) -> Op {
+        let (set, if_version) = (self.fields(), self.seen(key));
+        Op::Patch { set, remove: vec![self.name()], if_version, expiry: Expiry::Never, owner: None }
     }
 
     fn set(&mut self, expiry: Expiry) -> Op {
@@ -280,10 +277,7 @@ impl Taste {
 
     fn mixed(&mut self, cell: &Cell, key: &Key) -> Op {
         match self.rng.random_range(0..24) {
-            0..=3 => {
-                let (kind, fields, expiry, owner) = (Kind::Hash, self.fields(), self.expiry(), self.owner());
-                Op::Create { kind, fields, expiry, absolute_deadline: None, owner }
-            }
+            0..=3 => create(self.fields(), self.expiry(), self.owner()),
             4 | 5 => {
                 let (fields, if_version) = (self.fields(), self.seen(key));
                 Op::Put { fields, if_version, expiry: self.expiry(), owner: self.owner() }

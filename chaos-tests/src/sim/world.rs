@@ -1,39 +1,49 @@
 //! A region of simulated machines, alone or one of several: started, crashed and started again.
 
 use super::{
-    boot::{self, NotStarted, Opened, Parts, Seams},
+    boot::{self, Death, NotStarted, Opened, Parts, Seams},
     clock::{MachineClock, Suspended},
     coverage::Coverage,
     ledger::{Eyes, Ledger},
     plan::Plan,
     scene::Scene,
-    scenes,
     seat::{Joined, Seat},
 };
 use parking_lot::Mutex;
 use rand::{Rng, rngs::StdRng};
 use sojourn_cluster::{
-    region::{Ended, NodeOptions, RegionNode, admin::status::GroupName, backend::Backend},
-    world::control::Control,
+    region::{
+        Ended, NodeOptions, RegionNode,
+        admin::status::GroupName,
+        backend::{Backend, Unavailable},
+    },
+    world::control::{Agreement, Control, NotAgreed},
 };
 use sojourn_consensus::{peers::simulated::SimulatedNetwork, raft::GroupOptions, shard::ProposerOptions};
-use sojourn_core::{NodeId, ShardId, SlotTable, region::RegionState};
+use sojourn_core::{
+    Answer, Command, NodeId, Outcome, Query, ShardId, SlotTable,
+    control::{ControlCommand, ControlOutcome, ControlState},
+    region::RegionState,
+};
 use sojourn_storage::{
     engine::StorageOptions,
     env::{Env, Life, simulated::SimulatedDisk},
     log::GroupId,
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc};
+use tokio::{
+    sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc},
+    task::JoinHandle,
+};
 
 /// Shards of a region that is alone.
 pub const SHARDS: u32 = 2;
 
+/// Entries of one rush, see [`Scene::Rush`].
+pub const RUSH_ENTRIES: usize = 200;
+
 /// The group of what the region agrees on; shard `n` is group `n + 1`.
 pub const SYSTEM_GROUP: GroupId = 0;
-
-/// A process ended by itself: which machine's, and which of its lives.
-pub type Death = (usize, u64);
 
 /// A region under simulation.
 pub struct World {
@@ -102,6 +112,32 @@ pub struct Running {
     pub node: RegionNode,
     /// Its part in what all regions agree on, if there are several.
     pub control: Option<Control>,
+}
+
+/// What is asked here runs as a task of the node, and ends with it.
+impl Running {
+    /// Has it write.
+    pub fn write(&self, command: Command) -> JoinHandle<Result<Outcome, Unavailable>> {
+        let node = self.node.clone();
+        self.life.spawn(async move { node.write_one(command).await })
+    }
+
+    /// Has it read.
+    pub fn read(&self, query: Query) -> JoinHandle<Result<Answer, Unavailable>> {
+        let node = self.node.clone();
+        self.life.spawn(async move { node.read_one(None, query).await })
+    }
+
+    /// Has all regions agree on a change; none if nobody answers.
+    pub async fn propose(&self, command: ControlCommand) -> Option<Result<ControlOutcome, NotAgreed>> {
+        let control = self.control.clone()?;
+        self.life.spawn(async move { control.propose(command).await }).await.ok()
+    }
+
+    /// What all regions agree on, as far as it knows.
+    pub fn agreed(&self) -> Option<Arc<ControlState>> {
+        self.control.as_ref()?.watch().borrow().clone()
+    }
 }
 
 /// How a node ended.
@@ -230,10 +266,10 @@ impl World {
         true
     }
 
-    /// Ends all nodes when a run is over. They and their networks keep each other alive until then.
-    pub fn shut_down(&self) {
+    /// Ends all nodes. They and their networks keep each other alive until then.
+    pub fn end_all(&self, how: End) {
         for number in 0..self.machines.len() {
-            self.end(number, End::Process);
+            self.end(number, how);
         }
     }
 
@@ -312,15 +348,25 @@ impl World {
         Some(Running { life: state.life.clone()?, node: state.node.clone()?, control })
     }
 
+    /// The node of some machine, if the one that is chosen is up.
+    pub fn any(&self, rng: &mut StdRng) -> Option<Running> {
+        self.running(rng.random_range(0..self.machines.len()))
+    }
+
+    /// All nodes that are up.
+    pub fn all_running(&self) -> impl Iterator<Item = Running> {
+        (0..self.machines.len()).filter_map(|number| self.running(number))
+    }
+
     /// The disk of a machine.
     pub fn disk(&self, number: usize) -> SimulatedDisk {
         self.machines[number].state.lock().disk.clone()
     }
 
-    /// Stops a machine's process as SIGSTOP does, or lets it go on. Returns whether one runs.
-    pub fn stop(&self, number: usize, stopped: bool) -> bool {
+    /// Stops a machine's process as SIGSTOP does, or lets it go on.
+    pub fn stop(&self, number: usize, stopped: bool) {
         let life = self.machines[number].state.lock().life.clone();
-        life.as_ref().inspect(|life| life.stop(stopped)).is_some()
+        life.inspect(|life| life.stop(stopped));
     }
 
     /// Suspends all machines for a while, with the processes that run on them.
@@ -436,7 +482,7 @@ impl World {
         let Seat { nodes, .. } = self.seat;
         let founders = self.machines.iter().map(|machine| machine.id).filter(|id| id.0 <= nodes);
         let founders = founders.map(|id| self.seat.founder(id)).collect();
-        let options = NodeOptions {
+        let mut options = NodeOptions {
             world: 7,
             region: self.seat.region,
             region_name: self.seat.name.clone(),
@@ -478,10 +524,12 @@ impl World {
                 ..ProposerOptions::default()
             },
         };
-        let options = match self.plan.scene() {
-            Some(Scene::Rush) => NodeOptions { proposer: scenes::proposer_options(options.proposer), ..options },
-            _ => options,
-        };
+        if self.plan.scene() == Some(Scene::Rush) {
+            // Every write is logged at once and by itself.
+            let proposer = &mut options.proposer;
+            proposer.entries_in_flight_max = RUSH_ENTRIES;
+            (proposer.commands_pipelined_min, proposer.commands_per_entry_max) = (1, 1);
+        }
         let state = machine.state.lock();
         let death = (number, state.lives);
         let (network, seat, deaths) = (self.network.clone(), self.seat.clone(), self.deaths.clone());

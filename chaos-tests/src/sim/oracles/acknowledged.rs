@@ -1,10 +1,7 @@
 //! Nothing acknowledged is lost, and nothing happened that clients were told did not.
 
 use super::{Evidence, Findings};
-use crate::sim::{
-    ledger::{Asked, Told},
-    reference,
-};
+use crate::sim::ledger::{Asked, Told, group};
 
 /// Compares what was told with what all replicas hold in the end.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
@@ -33,7 +30,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         }
     }
     for shard in crate::sim::world::shards() {
-        let group = reference::group(shard);
+        let group = group(shard);
         let last = evidence.book.entries.get(&group).and_then(|entries| entries.keys().next_back());
         for &number in evidence.holders(shard) {
             let next = evidence.book.next(number, group);

@@ -4,8 +4,7 @@
 //! go by the earlier one, and catch up slowly.
 
 use super::{Evidence, Findings};
-use crate::sim::ledger::Asked;
-use sojourn_core::{Answer, Incarnation, Key, Query, View, ids::NEVER};
+use sojourn_core::{Incarnation, Key, View, ids::NEVER};
 use std::collections::BTreeMap;
 
 /// How far stamps may be ahead of what the clocks were last seen to allow: they are looked at now and then, and a busy
@@ -14,14 +13,10 @@ const SLACK_MS: u64 = 1_000;
 
 /// Looks at every stamp and at every deadline that a client saw.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
-    for entries in evidence.shards.iter().map(|(shard, reference)| (shard, &reference.steps)) {
-        let (shard, steps) = entries;
+    for (shard, reference) in &evidence.shards {
         let mut last = 0;
-        let seen = evidence.book.entries.get(&crate::sim::reference::group(*shard));
-        let latest: BTreeMap<u64, u64> =
-            seen.into_iter().flatten().map(|(_, seen)| (seen.tick, seen.latest_ms)).collect();
-        for step in steps {
-            let latest_ms = latest.get(&step.tick).copied().unwrap_or(NEVER);
+        for step in &reference.steps {
+            let latest_ms = step.seen.latest_ms;
             if step.stamp > last + 1 && step.stamp > latest_ms.saturating_add(SLACK_MS) {
                 let ahead_ms = step.stamp - latest_ms;
                 findings.report(format!("an entry of {shard:?} is stamped {ahead_ms} ms later than any clock allows"));
@@ -30,11 +25,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         }
     }
     let mut absolute: BTreeMap<(&Key, Incarnation), u64> = BTreeMap::new();
-    for (number, call) in evidence.calls.iter().enumerate() {
-        let Asked::Read { query: Query::Get { key, .. }, answer: Some(Answer::Record(Some(view))) } = &call.asked
-        else {
-            continue;
-        };
+    for (number, call, key, view) in evidence.found() {
         judge_view(number, view, call.earliest_ms, findings);
         let fixed = evidence.cell(key).is_some_and(|cell| !cell.rules.absolute_moves);
         let first = *absolute.entry((key, view.incarnation)).or_insert(view.absolute_deadline);

@@ -1,16 +1,11 @@
 //! A session that has ended for good is never back, by whatever command.
 
 use super::{Evidence, Findings};
-use crate::sim::ledger::Asked;
-use sojourn_core::{Answer, Life, Query};
+use sojourn_core::Life;
 
 /// Looks at all that was read of ids that nobody may use again, and at what their shards' logs say.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
-    for (number, call) in evidence.calls.iter().enumerate() {
-        let Asked::Read { query: Query::Get { key, .. }, answer: Some(Answer::Record(Some(view))) } = &call.asked
-        else {
-            continue;
-        };
+    for (number, call, key, view) in evidence.found() {
         if let Some((_, told_at)) = evidence.book.gone.iter().find(|(gone, at)| gone == key && *at < call.invoked) {
             findings.report(format!("call {number}: {key:?} had ended at {told_at} and was read as {view:?}"));
         }

@@ -6,7 +6,7 @@ use sojourn_core::{Key, Life, Stamp};
 /// Compares the follower's copies with what the shards should be.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     for (shard, reference) in &evidence.shards {
-        let mut copy = evidence.copies.records(*shard);
+        let mut copy = evidence.seen.copies.records(*shard);
         // Nobody outside follows slots from shard to shard yet.
         let stays = |key: &Key| !evidence.lanes.contains_key(&key.slot());
         copy.retain(|key, _| stays(key));

@@ -130,13 +130,13 @@ fn write(
 /// The earliest state after this side of a rename, which took place while it was asked for.
 fn renamed(shard: &Shard, operation: &Operation<'_>, here: &Key, other: &Key, lowest: usize) -> Result<usize, String> {
     let happened = |step: &(usize, &Step)| {
-        let (_, Step { command, outcome, tick, .. }) = step;
+        let (_, Step { command, outcome, seen, .. }) = step;
         let did = match &command.op {
             Op::Move { step: MoveStep::Depart { to, .. } } => to == other && matches!(outcome, Outcome::Record(_)),
             Op::Move { step: MoveStep::Arrive { from, .. } } => from == other && *outcome == Outcome::Count(1),
             _ => false,
         };
-        did && command.key == *here && (operation.invoked..=operation.ended).contains(tick)
+        did && command.key == *here && (operation.invoked..=operation.ended).contains(&seen.tick)
     };
     let found = shard.steps.iter().enumerate().skip(lowest).find(happened).map(|(step, _)| step + 1);
     found.ok_or_else(|| {

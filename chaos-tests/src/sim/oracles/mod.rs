@@ -22,12 +22,12 @@ mod told;
 use super::{
     coverage::Coverage,
     follower::Copies,
-    ledger::{Asked, Book, Call, Violation},
+    ledger::{Asked, Book, Call, Told, Violation},
     reference::{self, Shard},
     workload::Cell,
     world::World,
 };
-use sojourn_core::{Answer, Key, Query, ShardId, Slot, SlotTable};
+use sojourn_core::{Answer, Command, Key, Outcome, Query, ShardId, Slot, SlotTable, View};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What the oracles look at when all is over.
@@ -44,19 +44,14 @@ pub struct Evidence<'a> {
     pub cells: &'a [Cell],
     /// The machines; those of members are all running.
     pub world: &'a World,
-    /// The machines that should have a replica of each shard.
-    pub holders: &'a BTreeMap<ShardId, Vec<usize>>,
-    /// What each node's replica answers in the end.
-    pub views: &'a Views,
-    /// What the follower has in the end.
-    pub copies: &'a Copies,
-    slots: SlotTable,
+    /// What is seen in the end.
+    pub seen: Seen,
 }
 
 impl Evidence<'_> {
     /// The shard that has to hold a session.
     pub fn shard_of(&self, key: &Key) -> ShardId {
-        self.slots.shard(key.slot())
+        self.seen.slots.shard(key.slot())
     }
 
     /// What is judged by itself of which the session is a part: its shard, or its slot if that was ever moved.
@@ -72,7 +67,28 @@ impl Evidence<'_> {
 
     /// The machines that should have a replica of a shard.
     pub fn holders(&self, shard: ShardId) -> &[usize] {
-        self.holders.get(&shard).map_or(&[][..], Vec::as_slice)
+        self.seen.holders.get(&shard).map_or(&[][..], Vec::as_slice)
+    }
+
+    /// All writes of which clients were told the outcome, each with its call and the number of that.
+    pub fn told(&self) -> Vec<(usize, &Call, &Command, &Outcome)> {
+        let mut told = Vec::new();
+        for (number, call) in self.calls.iter().enumerate() {
+            if let Asked::Write { commands, told: Told::Outcomes(outcomes) } = &call.asked {
+                told.extend(commands.iter().zip(outcomes).map(|(command, outcome)| (number, call, command, outcome)));
+            }
+        }
+        told
+    }
+
+    /// The same for all reads that found a session.
+    pub fn found(&self) -> impl Iterator<Item = (usize, &Call, &Key, &View)> {
+        self.calls.iter().enumerate().filter_map(|(number, call)| match &call.asked {
+            Asked::Read { query: Query::Get { key, .. }, answer: Some(Answer::Record(Some(view))) } => {
+                Some((number, call, key, &**view))
+            }
+            _other => None,
+        })
     }
 
     /// The cell of a session.
@@ -96,11 +112,14 @@ pub struct Seen {
     pub slots: SlotTable,
 }
 
-/// Collects what one oracle finds.
+/// Collects what oracles find.
+#[derive(Default)]
 pub struct Findings {
-    oracle: &'static str,
-    found: Vec<Violation>,
-    /// What the oracle reached.
+    /// The one that is asked.
+    pub oracle: &'static str,
+    /// Promises that were broken.
+    pub found: Vec<Violation>,
+    /// What the oracles reached.
     pub coverage: Coverage,
 }
 
@@ -108,19 +127,14 @@ pub struct Findings {
 const FINDINGS_MAX: usize = 3;
 
 impl Findings {
-    /// Nothing yet of `oracle`.
-    pub fn of(oracle: &'static str) -> Self {
-        Self { oracle, found: Vec::new(), coverage: Coverage::default() }
-    }
-
-    /// What was found.
-    pub fn into_found(self) -> Vec<Violation> {
-        self.found
+    /// The logs cannot be replayed, so no oracle can be asked.
+    pub fn of_disagreement(what: String) -> Self {
+        Self { found: vec![Violation { oracle: "agreement", what }], ..Self::default() }
     }
 
     /// A promise was broken.
     pub fn report(&mut self, what: String) {
-        if self.found.len() < FINDINGS_MAX {
+        if self.found.iter().filter(|found| found.oracle == self.oracle).count() < FINDINGS_MAX {
             self.found.push(Violation { oracle: self.oracle, what });
         }
     }
@@ -147,7 +161,7 @@ const ALL: [(&str, Oracle); 15] = [
 ];
 
 /// Asks all oracles.
-pub fn audit(world: &World, book: &Book, cells: &[Cell], seen: Seen) -> (Vec<Violation>, Coverage) {
+pub fn audit(world: &World, book: &Book, cells: &[Cell], seen: Seen) -> Findings {
     let gone = book.gone.iter().map(|(key, _)| key);
     let read = book.calls.iter().filter_map(|call| match &call.asked {
         Asked::Read { query: Query::Get { key, .. }, .. } => Some(key),
@@ -155,21 +169,16 @@ pub fn audit(world: &World, book: &Book, cells: &[Cell], seen: Seen) -> (Vec<Vio
     });
     let keys: BTreeSet<&Key> = cells.iter().flat_map(|cell| &cell.keys).chain(gone).chain(read).collect();
     let keys: Vec<Key> = keys.into_iter().cloned().collect();
-    let shards = match reference::shards(&book.entries, &keys) {
+    let shards = match reference::shards(book, &keys) {
         Ok(shards) => shards,
-        Err(what) => return (vec![Violation { oracle: "agreement", what }], Coverage::default()),
+        Err(what) => return Findings::of_disagreement(what),
     };
     let lanes = reference::lanes(&shards);
-    let Seen { views, copies, holders, slots } = &seen;
-    let slots = slots.clone();
-    let evidence = Evidence { calls: &book.calls, book, shards, lanes, cells, world, holders, views, copies, slots };
-    let mut coverage = Coverage::default();
-    let mut violations = Vec::new();
+    let evidence = Evidence { calls: &book.calls, book, shards, lanes, cells, world, seen };
+    let mut findings = Findings::default();
     for (oracle, check) in ALL {
-        let mut findings = Findings::of(oracle);
+        findings.oracle = oracle;
         check(&evidence, &mut findings);
-        coverage.merge(&findings.coverage);
-        violations.extend(findings.found);
     }
-    (violations, coverage)
+    findings
 }

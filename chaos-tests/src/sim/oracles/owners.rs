@@ -25,7 +25,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
                 findings.report(format!("at {tick} {slot:?} is served by {owners:?}"));
             }
         }
-        let agreed = evidence.slots.shard(slot);
+        let agreed = evidence.seen.slots.shard(slot);
         if owners != BTreeSet::from([agreed]) {
             findings.report(format!("in the end {slot:?} is served by {owners:?} where {agreed:?} should"));
         }

@@ -7,7 +7,6 @@
 
 use super::{Evidence, Findings};
 use crate::sim::{
-    ledger::{Asked, Told},
     reference::Shard,
     workload::{MARK, Nature},
 };
@@ -86,7 +85,7 @@ fn one_at_a_time(evidence: &Evidence<'_>, keys: &[&Key], findings: &mut Findings
 /// Every mark that somebody was told of, and that nothing ended, is under one id in the end.
 fn where_they_are(evidence: &Evidence<'_>, keys: &[&Key], ended: &BTreeSet<Mark>, findings: &mut Findings) {
     let mut found: BTreeMap<Mark, BTreeSet<&Key>> = BTreeMap::new();
-    for ((_, key), answer) in evidence.views {
+    for ((_, key), answer) in &evidence.seen.views {
         if let (true, Answer::Record(Some(view))) = (keys.contains(&key), answer) {
             found.entry(view.fields.get(MARK).map_or_else(Mark::default, Mark::from)).or_default().insert(key);
         }
@@ -94,17 +93,14 @@ fn where_they_are(evidence: &Evidence<'_>, keys: &[&Key], ended: &BTreeSet<Mark>
     for (mark, keys) in found.iter().filter(|(mark, keys)| mark.is_empty() || keys.len() > 1) {
         findings.report(format!("the mark {mark:?} is found under {keys:?} in the end"));
     }
-    for (number, call) in evidence.calls.iter().enumerate() {
-        let Asked::Write { commands, told: Told::Outcomes(outcomes) } = &call.asked else { continue };
-        for (command, outcome) in commands.iter().zip(outcomes) {
-            let (Op::Create { fields, .. }, Outcome::Written { .. }) = (&command.op, outcome) else { continue };
-            let Some(mark) = fields.get(MARK).map(Mark::from) else { continue };
-            if !ended.contains(&mark) && !found.contains_key(&mark) {
-                let text = format!("call {number}: the session created as {:?} is under no id in the end", command.key);
-                findings.report(text);
-            }
-            findings.coverage.count("marked sessions looked for");
+    for (number, _, command, outcome) in evidence.told() {
+        let (Op::Create { fields, .. }, Outcome::Written { .. }) = (&command.op, outcome) else { continue };
+        let Some(mark) = fields.get(MARK).map(Mark::from) else { continue };
+        if !ended.contains(&mark) && !found.contains_key(&mark) {
+            let text = format!("call {number}: the session created as {:?} is under no id in the end", command.key);
+            findings.report(text);
         }
+        findings.coverage.count("marked sessions looked for");
     }
 }
 

@@ -1,13 +1,12 @@
 //! After the heal all replicas are equal, and equal to what their log says they should be.
 
 use super::{Evidence, Findings};
-use sojourn_core::{
-    Answer, Body, Key, NamespaceId, Projection, Query, Record, ShardId, Stamp, State, query::Filter, state::Meta,
-};
+use crate::sim::{asking, world::World};
+use sojourn_core::{Answer, Body, Key, NamespaceId, Query, Record, ShardId, Stamp, State, query::Filter, state::Meta};
 
 /// Everything of a state that can be compared.
 #[derive(PartialEq)]
-pub struct Picture {
+struct Picture {
     meta: Meta,
     records: Vec<(Key, Record)>,
     due: Vec<(Key, Stamp)>,
@@ -16,7 +15,7 @@ pub struct Picture {
 
 impl Picture {
     /// That of a state.
-    pub fn of(state: &State) -> Self {
+    fn of(state: &State) -> Self {
         let records = state.records(None).map(|(key, record)| (key.clone(), head(record))).collect();
         let due = state.due(Stamp::MAX, usize::MAX).into_iter();
         let users = ["user 0", "user 1", "user 2", "traveller"].into_iter().map(|user| {
@@ -33,7 +32,7 @@ impl Picture {
     }
 
     /// What differs from `right`, in words.
-    pub fn difference(&self, right: &Self) -> Option<String> {
+    fn difference(&self, right: &Self) -> Option<String> {
         let record = self.records.iter().zip(&right.records).find(|(ours, theirs)| ours != theirs);
         if self.records.len() != right.records.len() || record.is_some() {
             let (ours, theirs) = (self.records.len(), right.records.len());
@@ -54,32 +53,20 @@ impl Picture {
 }
 
 /// A record without its fields, which are in memory here and only on the disk there.
-fn head(record: &Record) -> Record {
+pub fn head(record: &Record) -> Record {
     record.with_body(Body::Cold { bytes: record.body_bytes(), field_count: record.field_count() })
 }
 
 /// Compares all replicas of all shards.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     for (shard, reference) in &evidence.shards {
-        let right = Picture::of(&reference.state);
-        for &number in evidence.holders(*shard) {
-            match picture(evidence, number, *shard) {
-                Some(picture) => {
-                    if let Some(what) = picture.difference(&right) {
-                        findings.report(format!("node {number}, {shard:?}: {what}"));
-                    }
-                    findings.coverage.count("replicas compared");
-                }
-                None => findings.report(format!("node {number} does not serve {shard:?} after the heal")),
-            }
-        }
-        let sound = State::restore(reference.state.meta(), whole(&reference.state));
-        if let Some(what) = Picture::of(&sound).difference(&right) {
+        compare(evidence.world, *shard, evidence.holders(*shard), &reference.state, findings);
+        if let Some(what) = Picture::of(&restored(&reference.state)).difference(&Picture::of(&reference.state)) {
             findings.report(format!("{shard:?}: the index is not what its records say: {what}"));
         }
     }
-    for ((number, key), answer) in evidence.views {
-        let query = Query::Get { key: key.clone(), projection: Projection::Whole };
+    for ((number, key), answer) in &evidence.seen.views {
+        let query = asking::get(key);
         let state = evidence.shards.get(&evidence.shard_of(key)).map(|shard| &shard.state);
         let right = state.map(|state| state.query(0, &|_, _| None, &query).0);
         if right.as_ref() != Some(answer) {
@@ -88,11 +75,22 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     }
 }
 
-fn whole(state: &State) -> impl Iterator<Item = (Key, Record)> {
-    state.records(None).map(|(key, record)| (key.clone(), Record::clone(record)))
+/// A copy of a state, made from what is stored of it.
+pub fn restored(state: &State) -> State {
+    State::restore(state.meta(), state.records(None).map(|(key, record)| (key.clone(), Record::clone(record))))
 }
 
-fn picture(evidence: &Evidence<'_>, number: usize, shard: ShardId) -> Option<Picture> {
-    let running = evidence.world.running(number)?;
-    Some(running.node.sessions(shard)?.audit(Picture::of))
+/// Compares the replicas of a shard on some machines with what is right.
+pub fn compare(world: &World, shard: ShardId, holders: &[usize], right: &State, findings: &mut Findings) {
+    let (name, right) = (&world.seat.name, Picture::of(right));
+    for &number in holders {
+        let Some(sessions) = world.running(number).and_then(|running| running.node.sessions(shard)) else {
+            findings.report(format!("node {number} of {name} does not serve {shard:?} after the heal"));
+            continue;
+        };
+        if let Some(what) = sessions.audit(Picture::of).difference(&right) {
+            findings.report(format!("node {number} of {name}, {shard:?}: {what}"));
+        }
+        findings.coverage.count("replicas compared");
+    }
 }

@@ -72,24 +72,20 @@ fn counters(evidence: &Evidence<'_>, findings: &mut Findings) {
 }
 
 fn value(evidence: &Evidence<'_>, node: usize, key: &Key) -> i64 {
-    let Some(Answer::Record(Some(view))) = evidence.views.get(&(node, key.clone())) else { return 0 };
+    let Some(Answer::Record(Some(view))) = evidence.seen.views.get(&(node, key.clone())) else { return 0 };
     view.fields.get(b"").and_then(|text| std::str::from_utf8(text).ok()?.parse().ok()).unwrap_or(0)
 }
 
 fn refusals(evidence: &Evidence<'_>, findings: &mut Findings) {
-    for (number, call) in evidence.calls.iter().enumerate() {
-        let Asked::Write { commands, told: Told::Outcomes(outcomes) } = &call.asked else { continue };
-        for (command, outcome) in commands.iter().zip(outcomes) {
-            let Some(shard) = evidence.right(evidence.place_of(&command.key)) else { continue };
-            let request = (command.request.origin, command.request.sequence);
-            let steps = shard.requests.get(&request).into_iter().flatten();
-            let happened =
-                steps.map(|step| &shard.steps[*step].outcome).find(|other| !matches!(other, Outcome::Refused(_)));
-            if let (Outcome::Refused(refusal), Some(happened)) = (outcome, happened) {
-                findings.report(format!(
-                    "call {number}: refused ({refusal}), but another copy of it answered {happened:?}"
-                ));
-            }
+    for (number, _, command, outcome) in evidence.told() {
+        let Some(shard) = evidence.right(evidence.place_of(&command.key)) else { continue };
+        let request = (command.request.origin, command.request.sequence);
+        let steps = shard.requests.get(&request).into_iter().flatten();
+        let happened =
+            steps.map(|step| &shard.steps[*step].outcome).find(|other| !matches!(other, Outcome::Refused(_)));
+        if let (Outcome::Refused(refusal), Some(happened)) = (outcome, happened) {
+            findings
+                .report(format!("call {number}: refused ({refusal}), but another copy of it answered {happened:?}"));
         }
     }
 }

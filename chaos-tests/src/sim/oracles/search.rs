@@ -5,14 +5,12 @@
 //! depends on the time. The search is bounded; one that gives up is counted and accuses nobody. Versions are counted by
 //! slot, so a cell is left out if a session of a scene happens to lie in its slot.
 
-use super::{Evidence, Findings};
+use super::{Evidence, Findings, replicas::restored};
 use crate::sim::{
     ledger::{Asked, Call, Told},
     workload::{Cell, Nature},
 };
-use sojourn_core::{
-    Answer, Command, Incarnation, Key, Outcome, Query, Record, Refusal, RegionId, Request, State, View,
-};
+use sojourn_core::{Answer, Command, Incarnation, Key, Outcome, Query, Refusal, RegionId, Request, State, View};
 use std::{
     collections::HashSet,
     hash::{DefaultHasher, Hash, Hasher},
@@ -68,10 +66,9 @@ fn operations(evidence: &Evidence<'_>, cell: &Cell) -> Vec<Operation> {
     for call in evidence.calls {
         let ended = call.ended.unwrap_or(u64::MAX);
         match &call.asked {
-            Asked::Read { query: Query::Get { key, projection }, answer: Some(Answer::Record(view)) } => {
+            Asked::Read { query: query @ Query::Get { key, .. }, answer: Some(Answer::Record(view)) } => {
                 if cell.keys.contains(key) {
-                    let query = Query::Get { key: key.clone(), projection: projection.clone() };
-                    let what = What::Read { query, answer: view.as_deref().cloned().map(timeless) };
+                    let what = What::Read { query: query.clone(), answer: view.as_deref().cloned().map(timeless) };
                     found.push(Operation { invoked: call.invoked, ended, what });
                 }
             }
@@ -175,10 +172,10 @@ fn step(state: &State, operation: &Operation) -> Option<State> {
     match &operation.what {
         What::Read { query, answer } => {
             let (Answer::Record(view), _) = state.query(STAMP, &|_, _| None, query) else { return None };
-            (view.map(|view| timeless(*view)) == *answer).then(|| fork(state))
+            (view.map(|view| timeless(*view)) == *answer).then(|| restored(state))
         }
         What::Write { command, told } => {
-            let mut after = fork(state);
+            let mut after = restored(state);
             let outcome = timeless_outcome(after.apply(STAMP, command.clone(), &mut Vec::new()));
             told.as_ref().is_none_or(|told| *told == outcome).then_some(after)
         }
@@ -187,11 +184,6 @@ fn step(state: &State, operation: &Operation) -> Option<State> {
 
 /// The time of everything.
 const STAMP: u64 = 1_000;
-
-fn fork(state: &State) -> State {
-    let records = state.records(None).map(|(key, record)| (key.clone(), Record::clone(record)));
-    State::restore(state.meta(), records)
-}
 
 /// A view without what depends on the time.
 fn timeless(view: View) -> View {

@@ -4,9 +4,6 @@
 //! jumped follows the jump by a tenth of all the time that it stood.
 
 use super::{Evidence, Findings};
-use crate::sim::{ledger::Tick, reference::group};
-use sojourn_core::Stamp;
-use std::collections::BTreeMap;
 
 /// How far a stamp may be ahead of all clocks, in ms.
 const AHEAD_MS_MAX: u64 = 50;
@@ -24,10 +21,8 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     }
     let stood_ms = if evidence.world.plan.has_clock_jumps() { STOOD_MS } else { 0 };
     for (shard, reference) in &evidence.shards {
-        let entries = evidence.book.entries.get(&group(*shard)).into_iter().flatten();
-        let clocks: BTreeMap<Tick, Stamp> = entries.map(|(_, entry)| (entry.tick, entry.latest_ms)).collect();
         for step in &reference.steps {
-            let Some(latest_ms) = clocks.get(&step.tick) else { continue };
+            let latest_ms = step.seen.latest_ms;
             if step.stamp > latest_ms + AHEAD_MS_MAX + LOOKED_MS + stood_ms {
                 let (ahead_ms, op) = (step.stamp - latest_ms, &step.command.op);
                 findings.report(format!("{shard:?}: an entry is stamped {ahead_ms} ms ahead of all clocks: {op:?}"));

@@ -3,10 +3,7 @@
 //! What was promised to a session does not hold for the next one under its id, nor after a write that gives it another lifetime.
 
 use super::{Evidence, Findings};
-use crate::sim::{
-    ledger::{Asked, Told},
-    reference::Step,
-};
+use crate::sim::reference::Step;
 use sojourn_core::{Incarnation, Key, Life, Op, Outcome, Record, Stamp, Version};
 use std::collections::BTreeMap;
 
@@ -50,13 +47,10 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
 
 fn promises<'a>(evidence: &'a Evidence<'_>) -> Promises<'a> {
     let mut promises = Promises::new();
-    for call in evidence.calls {
-        let Asked::Write { commands, told: Told::Outcomes(outcomes) } = &call.asked else { continue };
-        for (command, outcome) in commands.iter().zip(outcomes) {
-            if let Outcome::Written { incarnation, version, deadline } = outcome {
-                let promised = promises.entry((&command.key, *incarnation, *version)).or_default();
-                *promised = (*deadline).max(*promised);
-            }
+    for (.., command, outcome) in evidence.told() {
+        if let Outcome::Written { incarnation, version, deadline } = outcome {
+            let promised = promises.entry((&command.key, *incarnation, *version)).or_default();
+            *promised = (*deadline).max(*promised);
         }
     }
     for (key, incarnation, version, deadline) in &evidence.book.promises {

@@ -6,11 +6,15 @@ use super::{
     history::Asked,
     workload::{Taste, rules},
 };
-use crate::sim::{ledger::Told, regions::workload::Nature, world::Running};
+use crate::sim::{
+    client::{ASKS_AGAIN_WITHIN, name},
+    ledger::Told,
+    regions::workload::Nature,
+};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use sojourn_cluster::region::{
     admin::bulk::{BulkOperation, BulkOutcome},
-    backend::{Backend, Read, Unavailable},
+    backend::Backend,
 };
 use sojourn_core::{Answer, Command, Key, Op, Outcome, Projection, Query, Refusal, Request, Token, Version};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -18,10 +22,6 @@ use tokio::sync::watch;
 
 /// How often a client asks in all before it gives up.
 const TRIES: u32 = 3;
-
-/// After this time nobody asks again: what was answered is remembered for a few minutes only. Without suspended machines it never
-/// takes so long.
-const ASKS_AGAIN_WITHIN: Duration = Duration::from_secs(60);
 
 /// A client of the world.
 pub struct Client {
@@ -67,16 +67,10 @@ impl Client {
         self.home.unwrap_or_else(|| self.rng.random_range(0..regions))
     }
 
-    /// A node of a region, if the one that is chosen is up.
-    fn node(&mut self, region: usize) -> Option<Running> {
-        let world = &self.regions.all[region];
-        world.running(self.rng.random_range(0..world.machines.len()))
-    }
-
     async fn read(&mut self) {
         let Some(session) = self.regions.catalog.to_read(&mut self.rng) else { return };
         let region = self.region();
-        let Some(running) = self.node(region) else { return };
+        let Some(running) = self.regions.all[region].any(&mut self.rng) else { return };
         let key = session.key;
         let token = self.tokens.get(&key).copied();
         let asked = Asked::Read { key: key.clone(), token, answer: None };
@@ -86,20 +80,17 @@ impl Client {
             Some(_) => Query::Get { key: asked, projection },
             None => Query::GetSince { key: asked, projection, token },
         };
-        let node = running.node.clone();
-        let read = running.life.spawn(async move { node.read(vec![Read { shard: None, query }]).await });
+        let read = running.read(query);
         drop(running);
-        match read.await.map(|mut answers| answers.pop()) {
-            Ok(Some(Ok(Answer::Record(view) | Answer::Seen { view, .. }))) => {
+        match read.await {
+            Ok(Ok(Answer::Record(view) | Answer::Seen { view, .. })) => {
                 if let Some(view) = &view {
                     self.seen.insert(key.clone(), view.version);
                     self.pass_along(key, Token::of(view));
                 }
                 self.regions.history.answered(call, view);
             }
-            Ok(Some(Err(error))) => {
-                self.regions.history.ledger.count(format!("reads without answer: {}", name(&error)))
-            }
+            Ok(Err(error)) => self.regions.history.ledger.count(format!("reads without answer: {}", name(&error))),
             Ok(_) | Err(_) => self.regions.history.ledger.count("reads without answer"),
         }
     }
@@ -133,11 +124,8 @@ impl Client {
 
     /// Asks once; none if nobody knows what became of it.
     async fn try_write(&mut self, region: usize, command: &Command) -> Option<Outcome> {
-        let running = self.node(region)?;
-        let (node, commands) = (running.node.clone(), vec![command.clone()]);
-        let write = running.life.spawn(async move { node.write(commands).await });
-        drop(running);
-        match write.await.ok()?.pop()? {
+        let write = self.regions.all[region].any(&mut self.rng)?.write(command.clone());
+        match write.await.ok()? {
             Ok(outcome) => Some(outcome),
             Err(error) => {
                 self.regions.history.ledger.count(format!("refused: {}", name(&error)));
@@ -170,7 +158,7 @@ impl Client {
     async fn revoke(&mut self) {
         let (user, epoch) = self.regions.catalog.to_revoke(&mut self.rng);
         let region = self.region();
-        let Some(running) = self.node(region) else { return };
+        let Some(running) = self.regions.all[region].any(&mut self.rng) else { return };
         let asked = Asked::Revoke { user: user.clone(), epoch };
         let call = self.regions.history.asked(self.number, region, asked);
         let op = Op::Revoke { user: user.clone(), epoch, count_max: 10 };
@@ -198,21 +186,5 @@ impl Client {
             self.regions.catalog.revoked(&user, highest.max().unwrap_or(0).max(epoch));
             self.regions.history.ledger.count("revocations that not all acknowledged");
         }
-    }
-}
-
-/// What keeps a region from answering, in words.
-pub(super) fn name(error: &Unavailable) -> &'static str {
-    match error {
-        Unavailable::NoLeader { .. } => "no leader",
-        Unavailable::HomeAway { .. } => "home away",
-        Unavailable::DiskFull => "disk full",
-        Unavailable::Overloaded { .. } => "overloaded",
-        Unavailable::Loading => "loading",
-        Unavailable::NotCopied { .. } => "not copied",
-        Unavailable::NotActing { .. } => "nobody acts",
-        Unavailable::Undecided(_) => "undecided",
-        Unavailable::OldStore { .. } => "old store away",
-        Unavailable::Refused(_) => "refused",
     }
 }

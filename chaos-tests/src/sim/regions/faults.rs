@@ -3,10 +3,10 @@
 
 use super::Regions;
 use crate::sim::{
-    faults as region_faults,
+    faults::{Fault as OfNode, bring_about, restart_all},
     plan::{Losses, Plan},
     scene::Scene,
-    world::{End, World},
+    world::End,
 };
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 use sojourn_consensus::peers::simulated::{SimulatedNetwork, Weather};
@@ -46,27 +46,13 @@ pub enum Fault {
 }
 
 /// Every kind, as often as it is chosen.
-pub const MIX: [Fault; 19] = [
-    Fault::Part,
-    Fault::Part,
-    Fault::OneWay,
-    Fault::OneWay,
-    Fault::Isolate,
-    Fault::Isolate,
-    Fault::Lose,
-    Fault::Lose,
-    Fault::Restart,
-    Fault::Storm,
-    Fault::Storm,
-    Fault::Crash,
-    Fault::Kill,
-    Fault::Kill,
-    Fault::Stop,
-    Fault::Split,
-    Fault::Transfer,
-    Fault::FullDisk,
-    Fault::ClockJump,
-];
+pub const MIX: [Fault; 19] = {
+    use Fault::*;
+    [
+        Part, Part, OneWay, OneWay, Isolate, Isolate, Lose, Lose, Restart, Storm, Storm, Crash, Kill, Kill, Stop,
+        Split, Transfer, FullDisk, ClockJump,
+    ]
+};
 
 /// How much longer than others long runs do harm, and regions in them are apart: longer than tombstones of some sessions stand.
 const LONG: u32 = 4;
@@ -133,7 +119,7 @@ fn preferred(plan: &Plan) -> &'static [Fault] {
 
 fn fire(regions: &Arc<Regions>, fault: Fault, rng: &mut StdRng) {
     let region = rng.random_range(0..regions.all.len());
-    let world = regions.all[region].clone();
+    let world = &regions.all[region];
     let machine = rng.random_range(0..world.machines.len());
     let mut lasts = Duration::from_millis(rng.random_range(50..3_500));
     if regions.plan.is_long() && matches!(fault, Fault::Part | Fault::OneWay | Fault::Isolate | Fault::Lose) {
@@ -147,10 +133,8 @@ fn fire(regions: &Arc<Regions>, fault: Fault, rng: &mut StdRng) {
             cut(regions, &ways, silent, true);
             Box::new(move |regions| cut(regions, &ways, silent, false))
         }
-        Fault::Lose | Fault::Restart => {
-            let how = if fault == Fault::Lose { End::Power } else { End::Process };
-            return end_region(&world, how, lasts, rng);
-        }
+        Fault::Lose => return restart_all(world, End::Power, lasts, rng),
+        Fault::Restart => return restart_all(world, End::Process, lasts, rng),
         Fault::Storm => {
             let weather = Weather {
                 delay_us_min: 5_000,
@@ -162,26 +146,12 @@ fn fire(regions: &Arc<Regions>, fault: Fault, rng: &mut StdRng) {
             let fair = fair(&regions.plan, rng);
             Box::new(move |regions| regions.wan.set_weather(fair))
         }
-        Fault::Crash | Fault::Kill => {
-            world.end(machine, if fault == Fault::Crash { End::Power } else { End::Process });
-            return region_faults::restart(&world, machine, lasts / 2);
-        }
-        Fault::Stop => {
-            world.stop(machine, true);
-            Box::new(move |_| {
-                world.stop(machine, false);
-            })
-        }
-        Fault::Split => {
-            split(&world, machine, true);
-            Box::new(move |_| split(&world, machine, false))
-        }
-        Fault::FullDisk => {
-            let disk = world.disk(machine);
-            disk.set_capacity_bytes(disk.used_bytes() + rng.random_range(0..60_000));
-            Box::new(move |_| world.disk(machine).set_capacity_bytes(u64::MAX))
-        }
-        Fault::Transfer => return region_faults::transfer(&world, machine, rng),
+        Fault::Crash => return bring_about(world, OfNode::Crash, machine, lasts / 2, rng),
+        Fault::Kill => return bring_about(world, OfNode::Kill, machine, lasts / 2, rng),
+        Fault::Stop => return bring_about(world, OfNode::Stop, machine, lasts, rng),
+        Fault::Split => return bring_about(world, OfNode::Isolate, machine, lasts, rng),
+        Fault::FullDisk => return bring_about(world, OfNode::FullDisk, machine, lasts, rng),
+        Fault::Transfer => return bring_about(world, OfNode::Transfer, machine, lasts, rng),
         Fault::ClockJump => {
             world.machines[machine].clock.jump(*[-30_000, -2_000, 1_500, 30_000].choose(rng).unwrap_or(&1_000));
             return;
@@ -196,14 +166,9 @@ fn fire(regions: &Arc<Regions>, fault: Fault, rng: &mut StdRng) {
 
 /// The ways between nodes that a fault cuts, each from one node to another.
 fn ways_hit(regions: &Regions, fault: Fault, region: usize, rng: &mut StdRng) -> Vec<(NodeId, NodeId)> {
-    let others: Vec<usize> = (0..regions.all.len()).filter(|other| *other != region).collect();
+    let others = regions.others(region);
     let hit = if fault == Fault::Isolate { others } else { others.choose(rng).copied().into_iter().collect() };
-    let mut ways = ways(regions, region, hit);
-    if fault == Fault::OneWay {
-        let own = regions.numbers(region);
-        ways.retain(|(from, _)| own.contains(from));
-    }
-    ways
+    if fault == Fault::OneWay { ways_out(regions, region, hit) } else { ways(regions, region, hit) }
 }
 
 /// All ways between the nodes of a region and those of others.
@@ -219,23 +184,14 @@ pub fn ways(regions: &Regions, region: usize, others: impl IntoIterator<Item = u
     ways
 }
 
+/// Those of them that lead out of the region.
+pub fn ways_out(regions: &Regions, region: usize, others: impl IntoIterator<Item = usize>) -> Vec<(NodeId, NodeId)> {
+    let own = regions.numbers(region);
+    ways(regions, region, others).into_iter().filter(|(from, _)| own.contains(from)).collect()
+}
+
 /// Cuts ways, silently or not, or mends them.
 pub fn cut(regions: &Regions, ways: &[(NodeId, NodeId)], silent: bool, cut: bool) {
     let set = if silent { SimulatedNetwork::hush } else { SimulatedNetwork::cut };
     ways.iter().for_each(|(from, to)| set(&regions.wan, *from, *to, cut));
-}
-
-fn split(world: &World, machine: usize, cut: bool) {
-    let id = world.machines[machine].id;
-    for other in world.machines.iter().map(|machine| machine.id).filter(|other| *other != id) {
-        world.network.cut(id, other, cut);
-        world.network.cut(other, id, cut);
-    }
-}
-
-fn end_region(world: &Arc<World>, how: End, lasts: Duration, rng: &mut StdRng) {
-    for machine in 0..world.machines.len() {
-        world.end(machine, how);
-        region_faults::restart(world, machine, lasts + Duration::from_millis(rng.random_range(0..300)));
-    }
 }

@@ -32,6 +32,13 @@ pub struct Opening {
     pub cut: BTreeMap<(RegionId, ShardId), Gap>,
 }
 
+impl Opening {
+    /// Whether what was ordered before may be missing since.
+    pub fn may_lack(&self, by: &By) -> bool {
+        !self.answered.contains(&by.region) && by.is_beyond(&self.cut)
+    }
+}
+
 /// A region has settled what it wrote for a home.
 #[derive(Clone, Debug)]
 pub struct Reconciled {
@@ -73,11 +80,6 @@ impl Hands {
         self.reigns.get(&(home, epoch))?.acting(slot)
     }
 
-    /// The first change of hands of a home after somebody acted under `epoch`.
-    pub fn next_opening(&self, home: RegionId, epoch: u32) -> Option<&Opening> {
-        self.openings.iter().find(|opening| opening.home == home && opening.epoch > epoch)
-    }
-
     /// The last epoch before `epoch` under which a region acted for a home.
     pub fn last_acted(&self, by: RegionId, home: RegionId, epoch: u32) -> Option<u32> {
         let reigns = self.reigns.range((home, 0)..(home, epoch)).rev();
@@ -94,10 +96,8 @@ impl Hands {
 
     /// Whether what a shard ordered with this stamp may be missing where others began to act after it.
     pub fn is_cut(&self, by: &By) -> bool {
-        self.next_opening(by.home, by.epoch).is_some_and(|opening| {
-            let gap = opening.cut.get(&(by.region, by.shard));
-            !opening.answered.contains(&by.region) && gap.is_none_or(|gap| by.is_beyond(gap))
-        })
+        let next = self.openings.iter().find(|opening| opening.home == by.home && opening.epoch > by.epoch);
+        next.is_some_and(|opening| opening.may_lack(by))
     }
 
     fn take(&mut self, at: Duration, command: ControlCommand) {
@@ -172,9 +172,9 @@ pub struct By {
 }
 
 impl By {
-    /// Whether it may be missing where this is.
-    pub fn is_beyond(&self, gap: &Gap) -> bool {
-        (self.stamp, self.index) > (gap.stamp, gap.index)
+    /// Whether it may be missing where this is the cut.
+    pub fn is_beyond(&self, cut: &BTreeMap<(RegionId, ShardId), Gap>) -> bool {
+        cut.get(&(self.region, self.shard)).is_none_or(|gap| (self.stamp, self.index) > (gap.stamp, gap.index))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{
     Regions,
-    faults::{cut, ways},
+    faults::{cut, ways, ways_out},
 };
 use crate::sim::{
     faults as region_faults,
@@ -144,10 +144,8 @@ fn preferred(regions: &Regions) -> Option<usize> {
         return None;
     }
     // Whoever leads the control group has granted itself a lease, of which the next leader knows nothing.
-    let leads = |world: &Arc<World>| {
-        let running = (0..world.machines.len()).filter_map(|machine| world.running(machine));
-        running.filter_map(|running| running.control).any(|control| control.leads())
-    };
+    let leads =
+        |world: &Arc<World>| world.all_running().filter_map(|running| running.control).any(|control| control.leads());
     regions.all.iter().position(leads)
 }
 
@@ -155,21 +153,14 @@ async fn lose(regions: &Arc<Regions>, region: usize, loss: Loss, lasts: Duration
     let world = &regions.all[region];
     match loss {
         Loss::Power | Loss::Killed => {
-            let how = if loss == Loss::Power { End::Power } else { End::Process };
-            for machine in 0..world.machines.len() {
-                world.end(machine, how);
-            }
+            world.end_all(if loss == Loss::Power { End::Power } else { End::Process });
             tokio::time::sleep(lasts).await;
-            for machine in 0..world.machines.len() {
-                region_faults::restart(world, machine, Duration::from_millis(rng.random_range(0..300)));
-            }
+            region_faults::switch_on(world, 300, rng);
         }
         Loss::CutOff | Loss::Silenced | Loss::Mute => {
-            let mut ways = ways(regions, region, (0..regions.all.len()).filter(|other| *other != region));
-            if loss == Loss::Mute {
-                let own = regions.numbers(region);
-                ways.retain(|(from, _)| own.contains(from));
-            }
+            let others = regions.others(region);
+            let ways =
+                if loss == Loss::Mute { ways_out(regions, region, others) } else { ways(regions, region, others) };
             let silent = loss == Loss::Silenced;
             cut(regions, &ways, silent, true);
             tokio::time::sleep(lasts).await;
@@ -186,7 +177,7 @@ async fn lose(regions: &Arc<Regions>, region: usize, loss: Loss, lasts: Duration
 
 async fn daze(regions: &Regions, region: usize, lasts: Duration) {
     let (world, own) = (&regions.all[region], regions.numbers(region));
-    let mut ways = ways(regions, region, (0..regions.all.len()).filter(|other| *other != region));
+    let mut ways = ways(regions, region, regions.others(region));
     ways.retain(|(_, to)| own.contains(to));
     // Long enough for every node to ask for its leases.
     cut(regions, &ways, true, true);

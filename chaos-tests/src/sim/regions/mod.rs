@@ -28,11 +28,9 @@ use super::{
     clock::Suspended,
     faults as region_faults,
     plan::{Losses, Plan},
-    restart_the_dead,
     scene::Scene,
     seat::{Abroad, Seat},
-    watch_clocks,
-    world::World,
+    world::{End, World},
 };
 use client::Client;
 use contacts::Contacts;
@@ -52,7 +50,7 @@ use std::{
     },
     time::Duration,
 };
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use workload::Catalog;
 
 /// Names of regions, in the order of their numbers.
@@ -116,11 +114,7 @@ impl Regions {
                 shards: if has_two_shards { 2 } else { shards },
                 abroad: Some(Arc::new(abroad)),
             };
-            let (deaths, dying) = mpsc::unbounded_channel();
-            let world = Arc::new(World::new(plan, seat, suspended.clone(), rng, deaths));
-            drop(tasks::spawn(restart_the_dead(world.clone(), dying, StdRng::seed_from_u64(rng.random()))));
-            drop(tasks::spawn(watch_clocks(world.clone())));
-            world
+            region_faults::set_up(plan, seat, suspended.clone(), rng)
         });
         let all = regions.collect();
         let catalog = Catalog::new(plan.regions, mint_key, plan.logs_in_slowly());
@@ -151,6 +145,11 @@ impl Regions {
     /// The latest time that any running node believes in, in ms since the Unix epoch.
     pub fn latest_ms(&self) -> u64 {
         self.all.iter().map(|world| world.ledger.with(|book| book.latest_ms)).max().unwrap_or(0)
+    }
+
+    /// All regions but one.
+    pub fn others(&self, region: usize) -> Vec<usize> {
+        (0..self.all.len()).filter(|other| *other != region).collect()
     }
 
     /// The numbers by which the nodes of a region are known to others.
@@ -193,9 +192,7 @@ pub async fn play(plan: &Plan) -> Report {
     faults::calm(&regions, &mut rng);
     for world in &regions.all {
         region_faults::calm(world);
-        for machine in 0..world.machines.len() {
-            region_faults::restart(world, machine, Duration::from_millis(rng.random_range(0..50)));
-        }
+        region_faults::switch_on(world, 50, &mut rng);
     }
     // Drawn from the seed alone: what others draw stays as it is.
     let own = |number: u64| StdRng::seed_from_u64(!plan.seed ^ number);
@@ -248,27 +245,16 @@ pub async fn play(plan: &Plan) -> Report {
     // What was decided before the heal may be agreed on after it: somebody sees to that to the end.
     decided.send_replace(true);
     let report = report(&regions, healed);
-    regions.all.iter().for_each(|world| world.shut_down());
+    regions.all.iter().for_each(|world| world.end_all(End::Process));
     report
 }
 
 /// What all ledgers say together.
 fn report(regions: &Arc<Regions>, healed: Duration) -> Report {
     let ledger = &regions.history.ledger;
-    let lasted = ledger.now();
-    ledger.with(|book| book.coverage.add("seconds until all was equal", (lasted - healed).as_secs()));
-    let (found, coverage) = oracles::audit(regions);
-    let mut report = ledger.with(|book| {
-        book.violations.extend(found);
-        book.coverage.merge(&coverage);
-        Report {
-            plan: regions.plan.clone(),
-            violations: std::mem::take(&mut book.violations),
-            coverage: std::mem::take(&mut book.coverage),
-            trace: book.trace.sum(),
-            lasted,
-        }
-    });
+    let healing = ledger.now() - healed;
+    ledger.with(|book| book.coverage.add("seconds until all was equal", healing.as_secs()));
+    let mut report = Report::of(&regions.plan, ledger, oracles::audit(regions));
     for world in &regions.all {
         world.ledger.with(|book| {
             report.violations.append(&mut book.violations);

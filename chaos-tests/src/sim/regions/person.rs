@@ -4,10 +4,7 @@
 use super::Regions;
 use crate::sim::{plan::Losses, world::Running};
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
-use sojourn_cluster::{
-    region::backend::Backend,
-    world::control::{Agreement, NotAgreed},
-};
+use sojourn_cluster::{region::backend::Backend, world::control::NotAgreed};
 use sojourn_core::{
     RegionId,
     control::{Cause, ControlCommand, ControlState, Phase, Region},
@@ -87,16 +84,15 @@ pub fn unmet(regions: &Regions) -> Option<String> {
 fn nodes(regions: &Regions) -> impl Iterator<Item = (&str, usize, Option<Arc<ControlState>>)> {
     let nodes = regions.all.iter().flat_map(|world| (0..world.machines.len()).map(move |machine| (world, machine)));
     nodes.map(|(world, machine)| {
-        let known = world.running(machine).and_then(|running| running.control?.watch().borrow().clone());
+        let known = world.running(machine).and_then(|running| running.agreed());
         (&*world.seat.name, machine, known)
     })
 }
 
 /// A node, and what it knows of the world.
 fn look(regions: &Regions, rng: &mut StdRng) -> Option<(Running, Arc<ControlState>)> {
-    let world = regions.all.choose(rng)?;
-    let running = world.running(rng.random_range(0..world.machines.len()))?;
-    let known = running.control.as_ref()?.watch().borrow().clone()?;
+    let running = regions.all.choose(rng)?.any(rng)?;
+    let known = running.agreed()?;
     Some((running, known))
 }
 
@@ -106,13 +102,12 @@ fn is_settled(known: &ControlState, region: RegionId) -> bool {
 }
 
 async fn wish(regions: &Regions, running: &Running, what: &str, command: impl FnOnce(u64) -> ControlCommand) {
-    let Some(control) = running.control.clone() else { return };
     let command = command(running.node.now_ms());
     regions.history.ledger.note(format_args!("a person wishes {command:?}"));
-    let answer = running.life.spawn(async move { control.propose(command).await }).await;
+    let answer = running.propose(command).await;
     regions.history.ledger.count(match answer {
-        Ok(Ok(_)) => format!("person: {what}s agreed on"),
-        Ok(Err(NotAgreed::Refused(_))) => format!("person: {what}s refused"),
-        Ok(Err(_)) | Err(_) => format!("person: {what}s that nobody answered"),
+        Some(Ok(_)) => format!("person: {what}s agreed on"),
+        Some(Err(NotAgreed::Refused(_))) => format!("person: {what}s refused"),
+        Some(Err(_)) | None => format!("person: {what}s that nobody answered"),
     });
 }

@@ -12,14 +12,12 @@ use crate::sim::{
     ledger::{Book, Seen},
     world::World,
 };
-use sojourn_consensus::{
-    raft::Proposal,
-    shard::{Entry, decode_entry},
-};
+use sojourn_consensus::shard::Entry;
 use sojourn_core::{
-    Command, Incarnation, Key, Life, Op, Outcome, Record, RegionId, ShardId, SlotSet, SlotTable, Stamp, State, Version,
+    Body, Command, Fields, Incarnation, Key, Life, Op, Outcome, Record, RegionId, ShardId, SlotSet, SlotTable, Stamp,
+    State, Version,
     reconciliation::Tally,
-    state::{self, Effect},
+    state::{self, Conflict, Effect, JOURNAL},
     tombstones::Collectable,
 };
 use sojourn_storage::env::PlantedBugs;
@@ -176,30 +174,22 @@ pub fn replay(regions: &Regions) -> Result<Reference, String> {
 
 impl Reference {
     fn replay_shard(&mut self, world: &World, shard: ShardId, book: &Book) -> Result<State, String> {
-        let name = &world.seat.name;
         let (mut state, table) = (State::new(world.seat.region, 1), SlotTable::even(world.seat.shards));
         let mut done = as_done(world);
-        let none = BTreeMap::new();
-        for (expected, (index, seen)) in (0..).zip(book.entries.get(&(shard.0 + 1)).unwrap_or(&none)) {
-            if expected != *index {
-                return Err(format!("{name}: nobody applied entry {expected} of {shard:?}, but {index} was applied"));
-            }
-            self.replay_entry((world.seat.region, shard, *index), (&mut state, &mut done, &table), seen)?;
+        for entry in book.log(shard).map_err(|what| format!("{}: {what}", world.seat.name))? {
+            self.replay_entry((world.seat.region, shard), (&mut state, &mut done, &table), entry);
         }
         Ok(state)
     }
 
     fn replay_entry(
         &mut self,
-        (id, shard, index): (RegionId, ShardId, u64),
+        (id, shard): (RegionId, ShardId),
         (state, done, table): (&mut State, &mut Option<State>, &SlotTable),
-        seen: &Seen,
-    ) -> Result<(), String> {
-        let Some(payload) = &seen.payload else { return Ok(()) };
-        let entry = decode_entry(&Proposal(payload.clone())).map_err(|error| error.to_string())?;
-        let Entry { version: _, stamp, commands } = entry;
+        (seen, Entry { stamp, commands, .. }): (&Seen, Entry),
+    ) {
         let region = usize::from(id.0);
-        let by = |home, epoch| By { region: id, shard, home, epoch, stamp, index, at: seen.at };
+        let by = |home, epoch| By { region: id, shard, home, epoch, stamp, index: seen.id.index, at: seen.at };
         for command in commands {
             let (request, key) = (command.request, command.key.clone());
             let settled = matches!(command.op, Op::Settle { .. });
@@ -254,8 +244,10 @@ impl Reference {
             }
             match (about, &outcome) {
                 (About::Assumption(home, epoch), Outcome::Done) => {
-                    let place = |record: &Record| ((record.incarnation, record.version), record.home);
-                    let held = state.records(None).map(|(key, record)| (key.clone(), place(record))).collect();
+                    let held = state
+                        .records(None)
+                        .map(|(key, record)| (key.clone(), (rank_of(record), record.home)))
+                        .collect();
                     let served = state.served(table, shard);
                     self.assumed.push(Assumed { by: by(home, epoch), held, served });
                 }
@@ -263,26 +255,30 @@ impl Reference {
                     self.promised.entry((id, home, epoch)).or_insert(seen.at);
                 }
                 (About::Settlement(by, home, mine), Outcome::Settled(tally)) => {
-                    let request = (request.origin, request.sequence);
-                    self.settlements.push(Settlement {
-                        by,
-                        home,
-                        epoch: state.acts_for(home).unwrap_or(0),
-                        request,
-                        at: seen.at,
-                        mine,
-                        tally: *tally,
-                    });
+                    let (request, epoch) = ((request.origin, request.sequence), state.acts_for(home).unwrap_or(0));
+                    self.settlements.push(Settlement { by, home, epoch, request, at: seen.at, mine, tally: *tally });
                 }
                 _ => {}
             }
             if request.origin != 0 && !settled {
-                let rank = state.record(&key).map(|record| (record.incarnation, record.version));
+                let rank = state.record(&key).map(|record| rank_of(record));
                 let applied = Applied { region, at: seen.at, outcome, found, stamp, rank, by: acting };
                 self.requests.entry((request.origin, request.sequence)).or_default().push(applied);
             }
         }
-        Ok(())
+    }
+
+    /// What was ordered of a session.
+    pub fn history(&self, key: &Key) -> &[Change] {
+        self.histories.get(key).map_or(&[], Vec::as_slice)
+    }
+
+    /// The entries of the journals of all regions.
+    pub fn conflicts(&self) -> impl Iterator<Item = Conflict> {
+        self.shards.values().flat_map(|state| {
+            let entries = state.records(None).filter(|(key, _)| key.namespace() == JOURNAL);
+            entries.filter_map(move |(key, _)| Conflict::from_fields(fields(state, key)?))
+        })
     }
 
     /// Whether all that was done for a request may be missing where others began to act after it.
@@ -302,14 +298,13 @@ impl Reference {
 
     /// Whether the change of a session with this rank may be missing where others began to act after it.
     pub fn is_change_cut(&self, key: &Key, rank: Rank) -> bool {
-        let mut changes = self.histories.get(key).into_iter().flatten();
-        changes.any(|change| change.rank() == rank && !change.settled && self.hands.is_cut(&change.by))
+        self.history(key).iter().any(|change| change.rank() == rank && !change.settled && self.hands.is_cut(&change.by))
     }
 
     /// These places of a session and all before them that whoever wrote next knew.
     pub fn leading_to(&self, key: &Key, places: impl IntoIterator<Item = Rank>) -> BTreeSet<Rank> {
         let mut bases: BTreeMap<Rank, Vec<Rank>> = BTreeMap::new();
-        for change in self.histories.get(key).into_iter().flatten() {
+        for change in self.history(key) {
             bases.entry(change.rank()).or_default().extend(change.base);
         }
         let mut next: Vec<Rank> = places.into_iter().collect();
@@ -333,8 +328,7 @@ impl Reference {
 
     /// The first place at or after `floor` at which the session does not live.
     pub fn first_end(&self, key: &Key, floor: Rank) -> Option<Rank> {
-        let history = self.histories.get(key)?;
-        history.iter().filter(|change| !change.lives()).map(Change::rank).find(|rank| *rank >= floor)
+        self.history(key).iter().filter(|change| !change.lives()).map(Change::rank).find(|rank| *rank >= floor)
     }
 }
 
@@ -347,6 +341,14 @@ fn as_done(world: &World) -> Option<State> {
         done.plants = plants;
         done
     })
+}
+
+/// The fields of a session.
+pub fn fields<'a>(state: &'a State, key: &Key) -> Option<&'a Fields> {
+    match &state.record(key)?.body {
+        Body::Hot(fields) => Some(fields),
+        Body::Cold { .. } => None,
+    }
 }
 
 fn rank_of(record: &Record) -> Rank {
@@ -372,8 +374,7 @@ impl About {
             Op::Assume { home, epoch } => Self::Assumption(*home, *epoch),
             Op::Promise { home, epoch, .. } => Self::Promise(*home, *epoch),
             Op::Settle { by, home, orphans, .. } => {
-                let rank = |record: &Record| (record.incarnation, record.version);
-                let mine = orphans.iter().map(|orphan| (orphan.key.clone(), rank(&orphan.mine)));
+                let mine = orphans.iter().map(|orphan| (orphan.key.clone(), rank_of(&orphan.mine)));
                 Self::Settlement(*by, *home, mine.collect())
             }
             _ => Self::Other,

@@ -6,12 +6,19 @@ use super::{
     person,
     workload::{Nature, Session, rules},
 };
-use crate::sim::{faults as region_faults, plan::Losses, world::World};
+use crate::sim::{
+    asking::{self, set},
+    faults as region_faults,
+    ledger::group,
+    oracles::replicas::head,
+    plan::Losses,
+    world::World,
+};
 use rand::rngs::StdRng;
-use sojourn_cluster::{region::backend::Backend, world::control::Agreement};
+use sojourn_cluster::region::backend::Backend;
 use sojourn_consensus::shard::Sessions;
 use sojourn_core::{
-    Body, Command, Condition, Expiry, Life, NamespaceId, Op, Record, Request, ShardId, Stamp,
+    Condition, Expiry, Life, NamespaceId, Op, Record, ShardId, Stamp,
     control::{ControlCommand, Residency, WorldPolicy},
     policy::Policy,
     region::RegionState,
@@ -74,21 +81,16 @@ async fn wait_for_others(regions: &Regions) -> bool {
     let waits = |region: &RegionState| {
         region.namespaces.get(&NamespaceId(0)).is_some_and(|namespace| namespace.policy.ack_regions == ACK_REGIONS)
     };
-    let nodes = regions.all.iter().flat_map(|world| (0..world.machines.len()).map(|machine| world.running(machine)));
-    if nodes.flatten().all(|running| waits(&running.node.region())) {
+    if regions.all.iter().flat_map(|world| world.all_running()).all(|running| waits(&running.node.region())) {
         return true;
     }
     let Some(running) = regions.all[0].running(0) else { return false };
-    let (Some(control), Some(known)) =
-        (running.control.clone(), running.node.region().namespaces.get(&NamespaceId(0)).cloned())
-    else {
-        return false;
-    };
+    let Some(known) = running.node.region().namespaces.get(&NamespaceId(0)).cloned() else { return false };
     let policy = Policy { ack_regions: ACK_REGIONS, ..known.policy };
     let policy = Box::new(WorldPolicy { policy, residency: Residency::Anywhere });
     let command = ControlCommand::SetNamespace { name: known.name, over: None, policy };
     // What was not agreed on is tried again.
-    let _agreed = running.life.spawn(async move { control.propose(command).await }).await;
+    let _agreed = running.propose(command).await;
     false
 }
 
@@ -97,29 +99,13 @@ const ACK_REGIONS: u16 = 1;
 
 async fn make(world: &Arc<World>, session: &Session) -> bool {
     let Some(running) = world.running(0) else { return false };
-    let op = match session.nature {
-        Nature::Counter => Op::Set {
-            value: Box::from(&b"0"[..]),
-            expiry: Expiry::Never,
-            condition: Condition::IfAbsent,
-            get: false,
-            owner: None,
-        },
-        Nature::Register | Nature::Minted | Nature::Fresh | Nature::Owned | Nature::Contested | Nature::Brief => {
-            Op::Set {
-                value: Box::default(),
-                expiry: Expiry::Never,
-                condition: Condition::Always,
-                get: false,
-                owner: None,
-            }
-        }
+    let op = if session.nature == Nature::Counter {
+        let value = Box::from(&b"0"[..]);
+        Op::Set { value, expiry: Expiry::Never, condition: Condition::IfAbsent, get: false, owner: None }
+    } else {
+        set(b"", Expiry::Never)
     };
-    let (key, rules) = (session.key.clone(), rules(session.nature));
-    let command = Command { request: Request::default(), key, rules, touched: None, op };
-    let node = running.node.clone();
-    let written = running.life.spawn(async move { node.write(vec![command]).await }).await;
-    written.is_ok_and(|results| results.iter().all(Result::is_ok))
+    matches!(running.write(asking::command(&session.key, rules(session.nature), op)).await, Ok(Ok(_)))
 }
 
 /// Takes all faults back and starts what is down.
@@ -209,7 +195,7 @@ fn behind(world: &World) -> Option<String> {
 /// The replica of a shard that has applied most, if it runs.
 fn latest(world: &World, shard: ShardId) -> Option<Arc<Sessions>> {
     let holders = world.holders(shard).into_iter();
-    let latest = holders.max_by_key(|number| world.ledger.with(|book| book.next(*number, shard.0 + 1)))?;
+    let latest = holders.max_by_key(|number| world.ledger.with(|book| book.next(*number, group(shard))))?;
     world.running(latest)?.node.sessions(shard)
 }
 
@@ -250,15 +236,10 @@ fn picture(world: &World) -> Option<(Records, Stamp)> {
     for shard in world.shards() {
         latest(world, shard)?.audit(|state| {
             now = now.max(state.last_stamp());
-            records.extend(state.records(None).map(|(key, record)| (key.clone(), whole(record))));
+            records.extend(state.records(None).map(|(key, record)| (key.clone(), head(record))));
         });
     }
     Some((records, now))
-}
-
-/// A record as it is compared: fields that are on disk only are compared by number and size.
-fn whole(record: &Record) -> Record {
-    record.with_body(Body::Cold { bytes: record.body_bytes(), field_count: record.field_count() })
 }
 
 /// The records of a region in the end.

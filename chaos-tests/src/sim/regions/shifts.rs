@@ -23,8 +23,7 @@ pub async fn run(regions: Arc<Regions>, mut rng: StdRng, end: watch::Receiver<bo
         let number = rng.random_range(0..regions.all.len());
         let world = &regions.all[number];
         let shards = world.seat.shards;
-        let machine = rng.random_range(0..world.machines.len());
-        let Some(running) = world.running(machine).filter(|_| shards > 1) else { continue };
+        let Some(running) = world.any(&mut rng).filter(|_| shards > 1) else { continue };
         let (node, slot) = (running.node.clone(), session.key.slot());
         let from = node.region().slots.shard(slot);
         let to = ShardId((from.0 + rng.random_range(1..shards)) % shards);

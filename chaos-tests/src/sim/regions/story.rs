@@ -6,12 +6,8 @@ use crate::sim::{
     ledger::{Book, Violation},
     world::World,
 };
-use sojourn_consensus::{
-    raft::Proposal,
-    shard::{Entry, decode_entry},
-};
+use sojourn_consensus::shard::Entry;
 use sojourn_core::{Command, Op, Record, ShardId, State};
-use std::collections::BTreeMap;
 
 /// Prints it to standard error, where events are.
 #[allow(clippy::print_stderr)]
@@ -39,10 +35,9 @@ type Lines = Vec<(std::time::Duration, String)>;
 
 /// What a shard logged about homes and about the sessions that are told of.
 fn tell(world: &World, shard: ShardId, book: &Book, is_told_of: &impl Fn(&str) -> bool, lines: &mut Lines) {
-    let (name, mut state, none) = (&world.seat.name, State::new(world.seat.region, 1), BTreeMap::new());
-    for (index, seen) in book.entries.get(&(shard.0 + 1)).unwrap_or(&none) {
-        let Some(payload) = &seen.payload else { continue };
-        let Ok(Entry { version: _, stamp, commands }) = decode_entry(&Proposal(payload.clone())) else { return };
+    let (name, mut state) = (&world.seat.name, State::new(world.seat.region, 1));
+    for (seen, Entry { stamp, commands, .. }) in book.log(shard).unwrap_or_default() {
+        let index = seen.id.index;
         for command in commands {
             let (what, mut effects) = (about(&command), Vec::new());
             let outcome = state.apply(stamp, command, &mut effects);

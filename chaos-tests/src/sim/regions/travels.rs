@@ -34,8 +34,7 @@ async fn keep_moving(regions: Arc<Regions>, mut rng: StdRng, end: watch::Receive
         }
         let Some(session) = last.clone() else { continue };
         let (asked, to) = (rng.random_range(0..regions.all.len()), rng.random_range(0..regions.plan.regions));
-        let world = &regions.all[asked];
-        let Some(running) = world.running(rng.random_range(0..world.machines.len())) else { continue };
+        let Some(running) = regions.all[asked].any(&mut rng) else { continue };
         let (node, key) = (running.node.clone(), session.key);
         regions.history.ledger.note(format_args!("region {asked} is asked to move {key:?} to region {to}"));
         let moved = running.life.spawn(async move { node.move_session(key, RegionId(to)).await });

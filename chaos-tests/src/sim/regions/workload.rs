@@ -1,9 +1,10 @@
 //! The sessions of a world under simulation, and what clients do with them.
 
+use crate::sim::asking::{self, create};
 use parking_lot::Mutex;
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 use sojourn_core::{
-    Command, Condition, Expiry, Fields, Key, Kind, NamespaceId, Op, Owner, RegionId, Request, Rules, Slot, Version,
+    Command, Condition, Expiry, Fields, Key, Kind, NamespaceId, Op, Owner, RegionId, Rules, Slot, Version,
     minted_ids::{MintKey, Minted},
     policy::Policy,
 };
@@ -124,8 +125,7 @@ impl Catalog {
 const LATE: usize = 4;
 
 fn session(nature: Nature, home: Option<usize>, name: &str) -> Option<Session> {
-    let key = Key::new(NamespaceId(0), name.as_bytes()).ok()?;
-    Some(Session { key, nature, home })
+    Some(Session { key: asking::key(name)?, nature, home })
 }
 
 fn user(rng: &mut StdRng) -> Box<[u8]> {
@@ -180,8 +180,7 @@ impl Taste {
             }
             _ => self.born(catalog, rng, now_ms)?,
         };
-        let rules = rules(session.nature);
-        Some(Command { request: Request::default(), key: session.key, rules, touched: None, op })
+        Some(asking::command(&session.key, rules(session.nature), op))
     }
 
     /// A session that is not there yet.
@@ -210,22 +209,16 @@ impl Taste {
     }
 
     fn value(&self, rng: &mut StdRng) -> Box<[u8]> {
-        let pad = if rng.random_ratio(1, 20) { 2_000 } else { rng.random_range(0..40) };
-        format!("{}-{}-{}", self.client, self.asked, "v".repeat(pad)).into_bytes().into()
+        asking::value(self.client, self.asked, 2_000, rng)
     }
 
     fn fields(&self, rng: &mut StdRng) -> Fields {
-        let name = [b"a", b"b", b"c"].choose(rng).map_or_else(Box::default, |name| Box::from(&name[..]));
-        Fields::from_pairs([(name, self.value(rng))])
+        Fields::from_pairs([(asking::field_name(rng), self.value(rng))])
     }
 
     fn patch(&self, rng: &mut StdRng, if_version: Option<Version>) -> Op {
         let (set, remove) = (self.fields(rng), vec![Box::from(&b"c"[..])]);
         Op::Patch { set, remove, if_version, expiry: Expiry::Never, owner: None }
-    }
-
-    fn create(&self, rng: &mut StdRng, expiry: Expiry) -> Op {
-        Op::Create { kind: Kind::Hash, fields: self.fields(rng), expiry, absolute_deadline: None, owner: None }
     }
 
     fn set(&self, rng: &mut StdRng, expiry: Expiry, condition: Condition) -> Op {
@@ -235,7 +228,7 @@ impl Taste {
     fn register(&self, rng: &mut StdRng, seen: Option<Version>) -> Op {
         match rng.random_range(0..10) {
             0..=2 => self.set(rng, Expiry::Never, Condition::Always),
-            3 => self.create(rng, Expiry::Never),
+            3 => create(self.fields(rng), Expiry::Never, None),
             4 => Op::Destroy,
             5 => self.set(rng, Expiry::Never, Condition::IfPresent),
             _ => {
@@ -252,7 +245,7 @@ impl Taste {
         };
         match rng.random_range(0..6) {
             0..=2 => self.set(rng, expiry, Condition::Always),
-            3 => self.create(rng, expiry),
+            3 => create(self.fields(rng), expiry, None),
             4 => Op::Destroy,
             _ => self.patch(rng, None),
         }

@@ -1,8 +1,9 @@
 //! Somebody is answered so much that a shard has no room for all that it has to remember, while others ask for their answers again.
 
 use super::{Player, named};
+use crate::sim::asking::{nameless, set};
 use rand::Rng;
-use sojourn_core::{Command, Condition, Expiry, Op, Outcome, Projection, Request};
+use sojourn_core::{Command, Expiry, Op, Outcome, Projection, Request};
 use std::time::Duration;
 
 /// The size of a session that is read again and again, in bytes.
@@ -19,10 +20,7 @@ pub async fn play(mut player: Player) {
     while player.pause(2_500).await {
         let Some(key) = named("large", 6).get(player.rng.random_range(0..6_usize)).cloned() else { return };
         let Some(leader) = player.leader_of(&key) else { continue };
-        let value = vec![b'v'; VALUE_BYTES].into();
-        let (expiry, condition) = (Expiry::Never, Condition::Always);
-        let set = Op::Set { value, expiry, condition, get: false, owner: None };
-        if player.write_at(leader, player.nameless(&key, set)).await.is_none() {
+        if player.write_at(leader, nameless(&key, set(&vec![b'v'; VALUE_BYTES], Expiry::Never))).await.is_none() {
             continue;
         }
         // Not in the ledger, whose trace would have all of it.
@@ -30,7 +28,7 @@ pub async fn play(mut player: Player) {
         sequence += 1;
         let request = Request { origin: ORIGIN, sequence, settled: sequence };
         let op = Op::Exec { watched: Vec::new(), steps: reads };
-        let read = Command { request, ..player.nameless(&key, op) };
+        let read = Command { request, ..nameless(&key, op) };
         if let Some(Outcome::Many(_)) = player.write_at(leader, read).await {
             player.world.ledger.count("answers that take all room");
         }
@@ -38,7 +36,7 @@ pub async fn play(mut player: Player) {
         // The next request says that the answer is not needed any more.
         sequence += 1;
         let request = Request { origin: ORIGIN, sequence, settled: sequence };
-        let settling = Command { request, ..player.nameless(&key, Op::Destroy) };
+        let settling = Command { request, ..nameless(&key, Op::Destroy) };
         let _settled = player.write_at(leader, settling).await;
     }
 }

@@ -2,8 +2,9 @@
 //! take that for the answer to what it has asked since.
 
 use super::{Player, named};
+use crate::sim::asking::set;
 use rand::{Rng, seq::IndexedRandom};
-use sojourn_core::{Condition, Expiry, Key, NodeId, Op};
+use sojourn_core::{Expiry, Key, NodeId};
 use sojourn_storage::env::tasks;
 use std::time::Duration;
 
@@ -45,12 +46,7 @@ async fn depose(player: &mut Player, number: u64, key: &Key, leader: usize) {
     hush(true, &others, true);
     // One entry is under way: the others have it, and their answers wait.
     let (mut before, own_key) = (player.other(10 * number), key.clone());
-    let writing = tasks::spawn(async move {
-        let command = before.command(&own_key, set(b"before"));
-        let call = before.asked(&command);
-        let outcome = before.write_at(leader, command).await;
-        before.told(call, outcome);
-    });
+    let writing = tasks::spawn(async move { before.write_once(leader, &own_key, set(b"before", Expiry::Never)).await });
     tokio::time::sleep(Duration::from_millis(player.rng.random_range(25..45))).await;
     hush(false, &others, true);
     // The others elect one, who writes.
@@ -80,21 +76,13 @@ async fn depose(player: &mut Player, number: u64, key: &Key, leader: usize) {
 /// Writes through the next leader as soon as there is one. Returns its number if it answers in time: the old leader does not wait for
 /// answers for long.
 async fn write_elsewhere(player: &mut Player, key: &Key, leader: usize) -> Option<usize> {
-    let (shard, until) = (player.slots().shard(key.slot()), player.world.ledger.now() + ELECTED_WITHIN);
+    let (shard, until) = (player.world.slots().shard(key.slot()), player.world.ledger.now() + ELECTED_WITHIN);
     while player.world.ledger.now() < until {
         if let Some(next) = player.world.leaders(shard).into_iter().find(|number| *number != leader) {
-            let command = player.command(key, set(b"since"));
-            let call = player.asked(&command);
-            let outcome = player.write_at(next, command).await;
-            let is_told = outcome.is_some();
-            player.told(call, outcome);
+            let is_told = player.write_once(next, key, set(b"since", Expiry::Never)).await;
             return (is_told && player.world.ledger.now() < until).then_some(next);
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     None
-}
-
-fn set(value: &[u8]) -> Op {
-    Op::Set { value: value.into(), expiry: Expiry::Never, condition: Condition::Always, get: false, owner: None }
 }

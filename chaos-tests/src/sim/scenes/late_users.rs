@@ -2,9 +2,13 @@
 //! they come back just before the deadline.
 
 use super::{Player, TRIES, named};
-use crate::sim::{faults, world::End};
+use crate::sim::{
+    asking::{create, nameless},
+    faults,
+    world::End,
+};
 use rand::Rng;
-use sojourn_core::{Expiry, Fields, Key, Kind, Op, Outcome, Stamp};
+use sojourn_core::{Expiry, Fields, Key, Op, Outcome, Stamp};
 use std::time::Duration;
 
 /// How long before the deadline users come back, in ms: clocks of machines are apart.
@@ -45,14 +49,12 @@ pub async fn play(mut player: Player) {
 async fn promise(player: &mut Player, key: &Key) -> Option<Stamp> {
     // Deadlines of shorter lifetimes are always logged.
     let ms = player.rng.random_range(70_000..110_000);
-    let (kind, expiry) = (Kind::Hash, Expiry::After { ms });
-    let op = Op::Create { kind, fields: fields(b"a"), expiry, absolute_deadline: None, owner: None };
-    player.write(key, op).await?;
+    player.write(key, create(fields(b"a"), Expiry::After { ms }, None)).await?;
     // A tenth of the lifetime may stay unlogged.
     player.world.suspend(Duration::from_millis(ms / 10 * 8 / 10));
     for _try in 0..TRIES {
         let number = player.any();
-        if let Some(outcome) = player.write_at(number, player.nameless(key, Op::Touch)).await {
+        if let Some(outcome) = player.write_at(number, nameless(key, Op::Touch)).await {
             let Outcome::Written { incarnation, version, deadline } = outcome else { return None };
             player.world.ledger.promised(key, incarnation, version, deadline);
             return Some(deadline);

@@ -12,19 +12,15 @@ mod suspend;
 mod used_ids;
 mod wrong_clock;
 
-pub use rush::proposer_options;
-
 use super::{
+    asking::{self, nameless},
     ledger::{Asked, Told},
     scene::Scene,
     workload::{Cell, Nature},
     world::World,
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use sojourn_cluster::region::backend::{Backend, Read};
-use sojourn_core::{
-    Answer, Command, Key, NamespaceId, Op, Outcome, Projection, Query, Request, SlotTable, View, policy::Policy,
-};
+use sojourn_core::{Answer, Command, Key, Op, Outcome, Request, View, policy::Policy};
 use std::{sync::Arc, time::Duration};
 
 /// The first number of those who ask in scenes; clients of the region have lower ones.
@@ -50,19 +46,7 @@ pub async fn play(scene: Scene, world: Arc<World>, cells: Vec<Cell>) {
         Scene::RefusedRenames => refused_renames::play(player).await,
         Scene::LargeAnswers => large_answers::play(player).await,
         Scene::LateAnswers => late_answers::play(player).await,
-        // Those of worlds.
-        Scene::RevocationsAmidCuts
-        | Scene::OvertakenPages
-        | Scene::FarWays
-        | Scene::WeeksAway
-        | Scene::LateUsersOfLostRegions
-        | Scene::LostGifts
-        | Scene::DeposedForwarder
-        | Scene::LongCut
-        | Scene::MissedFailback
-        | Scene::OneLink
-        | Scene::Failback
-        | Scene::TwoRegions => {}
+        _of_worlds => {}
     }
 }
 
@@ -80,7 +64,7 @@ pub fn cells(scene: Scene) -> Vec<Cell> {
 
 /// The sessions `name 0` to `name N`, each in a slot of its own.
 fn named(name: &str, count: usize) -> Vec<Key> {
-    (0..count).filter_map(|number| Key::new(NamespaceId(0), format!("{name} {number}").as_bytes()).ok()).collect()
+    (0..count).filter_map(|number| asking::key(&format!("{name} {number}"))).collect()
 }
 
 /// Somebody who plays a scene.
@@ -107,11 +91,7 @@ impl Player {
 
     /// The machine that leads the shard of a session.
     fn leader_of(&self, key: &Key) -> Option<usize> {
-        self.world.leader(self.slots().shard(key.slot()))
-    }
-
-    fn slots(&self) -> SlotTable {
-        self.world.slots()
+        self.world.leader(self.world.slots().shard(key.slot()))
     }
 
     /// Some machine.
@@ -123,13 +103,7 @@ impl Player {
     fn command(&mut self, key: &Key, op: Op) -> Command {
         self.sequence += 1;
         let request = Request { origin: self.client, sequence: self.sequence, settled: self.sequence };
-        Command { request, ..self.nameless(key, op) }
-    }
-
-    /// A write that the node which is asked gives a name, as it does for clients of Redis.
-    fn nameless(&self, key: &Key, op: Op) -> Command {
-        let (request, rules) = (Request::default(), Policy::default().rules(false));
-        Command { request, key: key.clone(), rules, touched: None, op }
+        Command { request, ..nameless(key, op) }
     }
 
     /// Writes through one node after the other until it is told, and writes that down.
@@ -150,11 +124,18 @@ impl Player {
 
     /// Writes through one node, once.
     async fn write_at(&self, number: usize, command: Command) -> Option<Outcome> {
-        let running = self.world.running(number)?;
-        let node = running.node.clone();
-        let written = running.life.spawn(async move { node.write(vec![command]).await });
-        drop(running);
-        tokio::time::timeout(PATIENCE, written).await.ok()?.ok()?.pop()?.ok()
+        let written = self.world.running(number)?.write(command);
+        tokio::time::timeout(PATIENCE, written).await.ok()?.ok()?.ok()
+    }
+
+    /// The same for the next write of this client, which is written down. Returns whether it was told.
+    async fn write_once(&mut self, number: usize, key: &Key, op: Op) -> bool {
+        let command = self.command(key, op);
+        let call = self.asked(&command);
+        let outcome = self.write_at(number, command).await;
+        let is_told = outcome.is_some();
+        self.told(call, outcome);
+        is_told
     }
 
     fn asked(&self, command: &Command) -> usize {
@@ -169,12 +150,11 @@ impl Player {
     /// Reads through one node, once, and writes that down.
     async fn read_at(&self, number: usize, key: &Key) -> Option<Option<Box<View>>> {
         let running = self.world.running(number)?;
-        let query = Query::Get { key: key.clone(), projection: Projection::Whole };
+        let query = asking::get(key);
         let call = self.world.ledger.asked(self.client, Asked::Read { query: query.clone(), answer: None });
-        let node = running.node.clone();
-        let read = running.life.spawn(async move { node.read(vec![Read { shard: None, query }]).await });
+        let read = running.read(query);
         drop(running);
-        let answer = tokio::time::timeout(PATIENCE, read).await.ok()?.ok()?.pop()?.ok()?;
+        let answer = tokio::time::timeout(PATIENCE, read).await.ok()?.ok()?.ok()?;
         self.world.ledger.answered(call, answer.clone());
         if let Answer::Record(view) = answer { Some(view) } else { None }
     }

@@ -16,8 +16,7 @@ const DATABASE: u32 = 1;
 /// Creates the namespace, if it is not there, and waits until every node that runs knows it.
 pub async fn found(player: &mut Player) -> Option<NamespaceId> {
     while player.pause(100).await {
-        let running: Vec<Running> =
-            (0..player.world.machines.len()).filter_map(|number| player.world.running(number)).collect();
+        let running: Vec<Running> = player.world.all_running().collect();
         let known: Vec<Option<NamespaceId>> = running.iter().map(number_at).collect();
         match (known.first(), running.first()) {
             (Some(Some(number)), _) if known.iter().all(Option::is_some) => return Some(*number),
@@ -44,5 +43,5 @@ pub async fn connect(player: &mut Player) -> Option<Redis> {
     let number = player.any();
     let mut redis = Redis::connect(&player.world.running(number)?);
     let selected = redis.say(&[b"SELECT", DATABASE.to_string().as_bytes()]).await?;
-    (selected == Reply::Status("OK".to_owned())).then_some(redis)
+    (selected == Reply::Okay).then_some(redis)
 }

@@ -1,12 +1,12 @@
 //! A client of Redis under simulation: the real endpoint of a node, over a connection in memory.
 
 use crate::{
-    resp::{Reply, decode, encode},
+    resp::{Reply, exchange},
     sim::world::Running,
 };
 use sojourn_gateway::resp::{RespOptions, Server};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+use tokio::io::DuplexStream;
 
 /// Bytes that may be on their way in each direction.
 const ROOM_BYTES: usize = 64 << 10;
@@ -33,21 +33,6 @@ impl Redis {
 
     /// Sends a command and waits for its reply; none if nobody knows what became of it.
     pub async fn say(&mut self, words: &[&[u8]]) -> Option<Reply> {
-        tokio::time::timeout(PATIENCE, self.ask(words)).await.ok()?
-    }
-
-    async fn ask(&mut self, words: &[&[u8]]) -> Option<Reply> {
-        let mut out = Vec::new();
-        encode(words, &mut out);
-        self.stream.write_all(&out).await.ok()?;
-        loop {
-            if let Some((reply, length)) = decode(&self.input).ok()? {
-                self.input.drain(..length);
-                return Some(reply);
-            }
-            if self.stream.read_buf(&mut self.input).await.ok()? == 0 {
-                return None;
-            }
-        }
+        tokio::time::timeout(PATIENCE, exchange(&mut self.stream, &mut self.input, words)).await.ok()?.ok()
     }
 }

@@ -29,15 +29,15 @@ pub async fn play(mut player: Player) {
 async fn rename(player: &mut Player, once: NamespaceId, number: u64) -> Option<()> {
     let (from, to) = apart(player, once, number)?;
     let (mut one, mut other) = (once::connect(player).await?, once::connect(player).await?);
-    one.say(&[b"SET", from.id(), b"v"]).await.filter(|reply| *reply == Reply::Status("OK".to_owned()))?;
+    one.say(&[b"SET", from.id(), b"v"]).await.filter(|reply| *reply == Reply::Okay)?;
     one.say(&[b"SET", to.id(), b"v"]).await?;
-    one.say(&[b"DEL", to.id()]).await.filter(|reply| *reply == Reply::Number(1))?;
+    one.say(&[b"DEL", to.id()]).await.filter(|reply| *reply == Reply::Int(1))?;
     player.world.ledger.gone(to.clone());
     let from_id = from.id().to_vec();
     let renaming = tasks::spawn(async move { drop(other.say(&[b"RENAME", &from_id, to.id()]).await) });
     tokio::time::sleep(Duration::from_millis(player.rng.random_range(0..LATER_MS_MAX))).await;
     let destroyed = one.say(&[b"DEL", from.id()]).await;
-    if let Some(Reply::Number(_)) = destroyed {
+    if let Some(Reply::Int(_)) = destroyed {
         player.world.ledger.gone(from.clone());
     }
     // A task that panicked is a finding of its own.
@@ -48,7 +48,7 @@ async fn rename(player: &mut Player, once: NamespaceId, number: u64) -> Option<(
 
 /// Two ids that no other rename has, in different shards.
 fn apart(player: &Player, once: NamespaceId, number: u64) -> Option<(Key, Key)> {
-    let slots = player.slots();
+    let slots = player.world.slots();
     let from = Key::new(once, format!("from {number}").as_bytes()).ok()?;
     let others = (0..64).filter_map(|turn| Key::new(once, format!("to {number}.{turn}").as_bytes()).ok());
     let shard = slots.shard(from.slot());

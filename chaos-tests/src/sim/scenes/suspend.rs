@@ -2,9 +2,12 @@
 //! answer.
 
 use super::{Player, named};
-use crate::sim::workload::{Cell, Nature};
+use crate::sim::{
+    asking::{nameless, set},
+    workload::{Cell, Nature},
+};
 use rand::{Rng, seq::IndexedRandom};
-use sojourn_core::{Condition, Expiry, Key, Op, state::ANSWER_LEAP_MS_MAX};
+use sojourn_core::{Expiry, Key, Op, state::ANSWER_LEAP_MS_MAX};
 use sojourn_storage::env::tasks;
 use std::time::Duration;
 
@@ -54,11 +57,8 @@ async fn suspend(player: &mut Player, number: u64, key: &Key, leader: usize, awa
     world.stop(away, true);
     for _piece in 0..PIECES {
         world.suspend(Duration::from_millis(ANSWER_LEAP_MS_MAX - 1_000));
-        let (value, expiry) = (Box::default(), Expiry::After { ms: 1_000 });
-        let op = Op::Set { value, expiry, condition: Condition::Always, get: false, owner: None };
-        let command = beside(player, key).map(|beside| player.nameless(&beside, op));
-        let Some(command) = command else { break };
-        if player.write_at(leader, command).await.is_none() {
+        let Some(beside) = beside(player, key) else { break };
+        if player.write_at(leader, nameless(&beside, set(b"", Expiry::After { ms: 1_000 }))).await.is_none() {
             break;
         }
     }
@@ -71,6 +71,6 @@ async fn suspend(player: &mut Player, number: u64, key: &Key, leader: usize, awa
 
 /// Another session in the same shard, in a slot that nobody looks at.
 fn beside(player: &Player, key: &Key) -> Option<Key> {
-    let (slots, shard) = (player.slots(), player.slots().shard(key.slot()));
+    let (slots, shard) = (player.world.slots(), player.world.slots().shard(key.slot()));
     named("beside", 32).into_iter().find(|other| slots.shard(other.slot()) == shard)
 }

@@ -2,7 +2,7 @@
 //! of Redis write to these ids in every way that there is.
 
 use super::{Player, once, redis::Redis};
-use crate::resp::Reply;
+use crate::{resp::Reply, sim::asking::nameless};
 use rand::{Rng, seq::IndexedRandom};
 use sojourn_cluster::region::backend::Backend;
 use sojourn_core::{
@@ -60,7 +60,7 @@ pub async fn play(mut player: Player) {
         }
         let used = if number % 2 == 0 { minted(&mut player).await } else { refused(&mut player, once, number).await };
         let Some((key, mut redis)) = used else { continue };
-        if redis.say(&[b"DEL", key.id()]).await != Some(Reply::Number(1)) {
+        if redis.say(&[b"DEL", key.id()]).await != Some(Reply::Int(1)) {
             continue;
         }
         player.world.ledger.gone(key.clone());
@@ -107,7 +107,7 @@ async fn minted(player: &mut Player) -> Option<(Key, Redis)> {
     let absolute_deadline = Some(minted.absolute_deadline);
     let fields = Fields::value(Box::from(&b"v"[..]));
     let op = Op::Create { kind: Kind::String, fields, expiry: Expiry::Default, absolute_deadline, owner: None };
-    let command = Command { rules: policy.rules(true), ..player.nameless(&key, op) };
+    let command = Command { rules: policy.rules(true), ..nameless(&key, op) };
     match player.write_at(number, command).await? {
         Outcome::Written { .. } => Some((key, Redis::connect(&running))),
         _refused => None,
@@ -118,6 +118,6 @@ async fn minted(player: &mut Player) -> Option<(Key, Redis)> {
 async fn refused(player: &mut Player, once: NamespaceId, number: u64) -> Option<(Key, Redis)> {
     let key = Key::new(once, format!("once {number}").as_bytes()).ok()?;
     let mut redis = once::connect(player).await?;
-    let is_set = redis.say(&[b"SET", key.id(), b"v"]).await? == Reply::Status("OK".to_owned());
+    let is_set = redis.say(&[b"SET", key.id(), b"v"]).await? == Reply::Okay;
     is_set.then_some((key, redis))
 }

@@ -38,9 +38,7 @@ pub async fn play_return(mut player: Player) {
     if player.rng.random() {
         player.pause(2_000).await;
     }
-    for machine in 0..world.machines.len() {
-        world.end(machine, End::Process);
-    }
+    world.end_all(End::Process);
     let by_ms = *WRONG_BY_MS.choose(&mut player.rng).unwrap_or(&30_000);
     world.machines[victim].clock.jump(by_ms);
     world.ledger.note(format_args!("the clock of node {victim} is {by_ms} ms off when all start"));

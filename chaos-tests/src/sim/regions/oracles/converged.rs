@@ -17,8 +17,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     for session in evidence.sessions.values() {
         let records: Vec<Option<&Record>> = all.iter().map(|records| records.get(&session.key).copied()).collect();
         let Some(first) = records.first().copied().flatten() else { continue };
-        let history = evidence.reference.histories.get(&session.key);
-        let last = history.and_then(|history| history.last());
+        let last = evidence.reference.history(&session.key).last();
         let is_dropped = |last: &Change| {
             let mut regions = evidence.regions.all.iter().map(|world| world.seat.region);
             regions.any(|region| evidence.reference.collected.contains(&(region, session.key.clone(), last.rank())))

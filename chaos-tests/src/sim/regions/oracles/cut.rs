@@ -38,7 +38,7 @@ fn check_shard(evidence: &Evidence<'_>, findings: &mut Findings, opening: &Openi
                 let is_theirs = other.by.region == change.by.region && other.by.home != opening.home;
                 is_theirs && other.rank() < change.rank() && evidence.reference.hands.is_cut(&other.by)
             };
-            if is_beyond(opening, change)
+            if opening.may_lack(&change.by)
                 || (change.record.version.home_epoch > 0 && history.iter().any(is_cut_elsewhere))
             {
                 missing += u64::from(lacks(assumed, key, change));
@@ -62,12 +62,6 @@ fn check_shard(evidence: &Evidence<'_>, findings: &mut Findings, opening: &Openi
         }
     }
     findings.coverage.add("changes beyond a cut", missing);
-}
-
-/// Whether a change is one of those that may be missing.
-fn is_beyond(opening: &Opening, change: &Change) -> bool {
-    let gap = opening.cut.get(&(change.by.region, change.by.shard));
-    !opening.answered.contains(&change.by.region) && gap.is_none_or(|gap| change.by.is_beyond(gap))
 }
 
 fn lacks(assumed: &Assumed, key: &Key, change: &Change) -> bool {

@@ -9,7 +9,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         return;
     }
     for dropped in &evidence.reference.dropped {
-        let history = evidence.reference.histories.get(&dropped.key).into_iter().flatten();
+        let history = evidence.reference.history(&dropped.key).iter();
         let mut ends = history.filter(|change| change.record.incarnation >= dropped.incarnation && !change.lives());
         if !dropped.is_overdue && !ends.any(|change| change.by.at <= dropped.at) {
             findings.report(format!(

@@ -1,19 +1,14 @@
 //! What somebody was told to be written is found in the end, in the session or in the journal, whoever was lost meanwhile.
 
-use super::{Evidence, Findings};
-use sojourn_core::{
-    Body, Fields, Key, State,
-    state::{Conflict, JOURNAL},
-};
+use super::{Evidence, Findings, reference::fields};
+use sojourn_core::{Fields, state::Conflict};
 
 /// Looks for each value that nobody has replaced.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     let promises = evidence.regions.history.promises();
-    if promises.values.is_empty() {
-        return;
-    }
+
     let states = || evidence.reference.shards.values();
-    let conflicts: Vec<Conflict> = states().flat_map(conflicts).collect();
+    let conflicts: Vec<Conflict> = evidence.reference.conflicts().collect();
     for (key, value) in &promises.values {
         let is_current = states().any(|state| fields(state, key).is_some_and(|fields| has(fields, value)));
         let mut entries = conflicts.iter().filter(|conflict| conflict.key == *key);
@@ -31,16 +26,4 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
 
 fn has(fields: &Fields, value: &[u8]) -> bool {
     fields.iter().any(|(_, other)| other == value)
-}
-
-fn fields<'a>(state: &'a State, key: &Key) -> Option<&'a Fields> {
-    match &state.record(key)?.body {
-        Body::Hot(fields) => Some(fields),
-        Body::Cold { .. } => None,
-    }
-}
-
-fn conflicts(state: &State) -> Vec<Conflict> {
-    let entries = state.records(None).filter(|(key, _)| key.namespace() == JOURNAL);
-    entries.filter_map(|(key, _)| Conflict::from_fields(fields(state, key)?)).collect()
 }

@@ -39,7 +39,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
 
 /// All writes of a session that are part of what became of it.
 fn what_is_known(evidence: &Evidence<'_>, key: &Key) -> BTreeSet<Rank> {
-    let history = evidence.reference.histories.get(key).into_iter().flatten();
+    let history = evidence.reference.history(key).iter();
     let settled = evidence.reference.settlements.iter().flat_map(|settlement| &settlement.mine);
     let settled = settled.filter(|(of, _)| of == key).map(|(_, rank)| *rank);
     let overdue = evidence.reference.dropped.iter().filter(|dropped| dropped.is_overdue && dropped.key == *key);

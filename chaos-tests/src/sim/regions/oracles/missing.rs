@@ -19,12 +19,9 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             continue;
         };
         let request = (command.request.origin, command.request.sequence);
-        let once = match evidence.nature(&command.key) {
-            // Until its region comes back.
-            _ if evidence.may_be_lost(request) => false,
-            Some(Nature::Minted | Nature::Owned | Nature::Fresh) => true,
-            _ => false,
-        };
+        // What was lost may be missing until its region comes back.
+        let once = !evidence.may_be_lost(request)
+            && matches!(evidence.nature(&command.key), Some(Nature::Minted | Nature::Owned | Nature::Fresh));
         if once && matches!(command.op, Op::Create { .. }) && matches!(outcomes.first(), Some(Outcome::Written { .. }))
         {
             created.insert(&command.key, ended.tick);
@@ -33,8 +30,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     for (number, call) in evidence.calls.iter().enumerate() {
         let Asked::Read { key, answer: Some(None), .. } = &call.asked else { continue };
         let Some(since) = created.get(key).filter(|since| **since < call.invoked.tick) else { continue };
-        let history = evidence.reference.histories.get(key);
-        let ended = history.is_some_and(|history| history.iter().any(|change| !change.lives()));
+        let ended = evidence.reference.history(key).iter().any(|change| !change.lives());
         let revoked = evidence.nature(key) == Some(Nature::Owned);
         if !ended && !revoked && !evidence.is_out_of_reach(call, key) {
             findings.report(format!(

@@ -30,7 +30,7 @@ use super::{
     settling, story,
     workload::{Nature, Session},
 };
-use crate::sim::{coverage::Coverage, ledger::Violation, oracles::Findings};
+use crate::sim::oracles::Findings;
 use sojourn_core::Key;
 use std::collections::BTreeMap;
 
@@ -58,7 +58,7 @@ impl Evidence<'_> {
     pub fn is_out_of_reach(&self, call: &Call, key: &Key) -> bool {
         let (Some(answered), Some(Nature::Fresh) | None) = (call.ended, self.nature(key)) else { return false };
         let here = self.regions.all[call.region].seat.region;
-        let changes = self.reference.histories.get(key).into_iter().flatten();
+        let changes = self.reference.history(key).iter();
         let mut regions = changes.flat_map(|change| [change.by.region, change.record.home]);
         regions.any(|there| there != here && self.regions.contacts.were_apart(here, there, answered.at))
     }
@@ -94,26 +94,23 @@ const ALL: [(&str, Oracle); 19] = [
 ];
 
 /// Asks all oracles.
-pub fn audit(regions: &Regions) -> (Vec<Violation>, Coverage) {
+pub fn audit(regions: &Regions) -> Findings {
     let reference = match reference::replay(regions) {
         Ok(reference) => reference,
-        Err(what) => return (vec![Violation { oracle: "agreement", what }], Coverage::default()),
+        Err(what) => return Findings::of_disagreement(what),
     };
     let sessions = regions.catalog.all().into_iter().map(|session| (session.key.clone(), session)).collect();
     let records = regions.all.iter().map(|world| settling::records(world)).collect();
     let evidence = Evidence { regions, calls: regions.history.calls(), reference, records, sessions };
-    let mut coverage = Coverage::default();
-    let mut violations = Vec::new();
+    let mut findings = Findings::default();
     for (oracle, check) in ALL {
-        let mut findings = Findings::of(oracle);
+        findings.oracle = oracle;
         check(&evidence, &mut findings);
-        coverage.merge(&findings.coverage);
-        violations.extend(findings.into_found());
     }
-    story::print(regions, &violations);
+    story::print(regions, &findings.found);
     let (taken, left) = evidence.reference.pieces;
-    coverage.add("sweeps that shards have logged", evidence.reference.sweeps);
-    coverage.add("pieces of streams taken in", taken);
-    coverage.add("pieces that did not follow", left);
-    (violations, coverage)
+    findings.coverage.add("sweeps that shards have logged", evidence.reference.sweeps);
+    findings.coverage.add("pieces of streams taken in", taken);
+    findings.coverage.add("pieces that did not follow", left);
+    findings
 }

@@ -12,11 +12,7 @@ use crate::sim::regions::{
     hands::{By, Reconciled},
     reference::{Change, Rank, Settlement},
 };
-use sojourn_core::{
-    Body, Key, RegionId, State,
-    reconciliation::Tally,
-    state::{Conflict, JOURNAL},
-};
+use sojourn_core::{Key, RegionId, reconciliation::Tally};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -24,7 +20,9 @@ use std::{
 
 /// Compares what was changed after each cut with what was settled.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
-    let conflicts = conflicts(evidence);
+    let conflicts = evidence.reference.conflicts();
+    let conflicts: BTreeSet<_> =
+        conflicts.map(|entry| (entry.key, (entry.mine.incarnation, entry.mine.version))).collect();
     for reconciled in &evidence.reference.hands.reconciled {
         check_return(evidence, findings, reconciled, &conflicts);
     }
@@ -92,7 +90,7 @@ fn check_return(
 
 /// The places of a session that others than `by` have written, or that it has settled for any home.
 fn taken_over(evidence: &Evidence<'_>, key: &Key, by: RegionId) -> Vec<Rank> {
-    let history = evidence.reference.histories.get(key).into_iter().flatten();
+    let history = evidence.reference.history(key).iter();
     let written = history.filter(|change| change.by.region != by).map(Change::rank);
     let settled = evidence.reference.settlements.iter().filter(|settlement| settlement.by == by);
     let settled = settled.flat_map(|settlement| &settlement.mine).filter(|(of, _)| of == key);
@@ -108,19 +106,12 @@ fn held_by_others<'a>(evidence: &'a Evidence<'_>, key: &'a Key, by: RegionId) ->
 /// The last of what a region changed of each session after the cut and before it heard of it.
 fn written_after<'a>(evidence: &'a Evidence<'_>, reconciled: &Reconciled) -> BTreeMap<&'a Key, &'a Change> {
     let mut last: BTreeMap<&Key, &Change> = BTreeMap::new();
-    let is_orphan = |by: &By| {
-        let gap = reconciled.cut.get(&(by.region, by.shard));
-        let Reconciled { by: region, home, epoch, .. } = *reconciled;
-        let since = evidence.reference.hands.last_acted(region, home, epoch);
-        by.region == region
-            && by.home == reconciled.home
-            && since == Some(by.epoch)
-            && gap.is_none_or(|gap| by.is_beyond(gap))
-    };
-    // Until it had heard of its loss, it merged what several regions had created at once, as ever.
     let Reconciled { by, home, epoch, .. } = *reconciled;
-    let acted = evidence.reference.hands.last_acted(by, home, epoch).unwrap_or(0);
-    let promised = evidence.reference.promised.range((by, home, acted + 1)..=(by, home, epoch)).next();
+    let acted = evidence.reference.hands.last_acted(by, home, epoch);
+    let is_orphan =
+        |of: &By| (of.region, of.home, Some(of.epoch)) == (by, home, acted) && of.is_beyond(&reconciled.cut);
+    // Until it had heard of its loss, it merged what several regions had created at once, as ever.
+    let promised = evidence.reference.promised.range((by, home, acted.unwrap_or(0) + 1)..=(by, home, epoch)).next();
     let heard_at = promised.map_or(Duration::ZERO, |(_, at)| *at);
     for (key, history) in &evidence.reference.histories {
         let is_merged = |change: &Change| {
@@ -139,19 +130,6 @@ fn written_after<'a>(evidence: &'a Evidence<'_>, reconciled: &Reconciled) -> BTr
         }
     }
     last
-}
-
-/// What the journals of all regions name, by session and what its region had.
-fn conflicts(evidence: &Evidence<'_>) -> BTreeSet<(Key, Rank)> {
-    let entries = |state: &State| -> Vec<(Key, Rank)> {
-        let records = state.records(None).filter(|(key, _)| key.namespace() == JOURNAL);
-        let entries = records.filter_map(|(_, record)| match &record.body {
-            Body::Hot(fields) => Conflict::from_fields(fields),
-            Body::Cold { .. } => None,
-        });
-        entries.map(|entry| (entry.key, (entry.mine.incarnation, entry.mine.version))).collect()
-    };
-    evidence.reference.shards.values().flat_map(entries).collect()
 }
 
 fn add(sum: Tally, more: Tally) -> Tally {

@@ -97,7 +97,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
 /// answer then, that it had been given up.
 fn is_unaware(evidence: &Evidence<'_>, key: &Key, rank: Rank, at: Duration) -> bool {
     let reference = &evidence.reference;
-    let is_home = |home| reference.histories.get(key).into_iter().flatten().any(|change| change.by.home == home);
+    let is_home = |home| reference.history(key).iter().any(|change| change.by.home == home);
     let openings = reference.hands.openings.iter();
     let mut openings = openings.filter(|opening| opening.epoch <= rank.1.epoch && is_home(opening.home));
     evidence.regions.plan.losses() == Losses::Person

@@ -9,7 +9,7 @@ const CLOCKS_APART_MS: Stamp = 1_100;
 /// Looks for sessions that expired early.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     for (key, rank, deadline) in evidence.regions.history.promises().deadlines {
-        let history = evidence.reference.histories.get(&key).into_iter().flatten();
+        let history = evidence.reference.history(&key).iter();
         let mut later = history.filter(|change| change.rank() > rank);
         if let Some(change) = later.next()
             && let Life::Dead { at, expired: true, .. } = change.record.life.get()

@@ -1,12 +1,10 @@
 //! A leader forwards a write to its home region, where it arrives late. Meanwhile another node has become leader, and its copy is fresh
 //! without that write. Whoever is told of the write has to see it there all the same.
 
-use super::{PATIENCE, Player, faults, set};
-use sojourn_cluster::region::{
-    admin::{Admin, status::GroupName},
-    backend::{Backend, Read},
-};
-use sojourn_core::{Answer, Command, Expiry, Projection, Query, Request};
+use super::{PATIENCE, Player, faults};
+use crate::sim::asking::{self, nameless, set};
+use sojourn_cluster::region::admin::{Admin, status::GroupName};
+use sojourn_core::{Answer, Expiry};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -25,7 +23,7 @@ pub async fn play(mut player: Player) {
 async fn play_once(player: &mut Player) -> Option<()> {
     let regions = player.regions.clone();
     let here = regions.all.iter().position(|world| world.machines.len() > 1)?;
-    let (world, home, key) = (&regions.all[here], player.others(here)[0], player.key("forwarded")?);
+    let (world, home, key) = (&regions.all[here], player.regions.others(here)[0], player.key("forwarded")?);
     player.write(&[home], &key, &set(b"old", Expiry::Never), PATIENCE).await?;
     sleep(COPIED_WITHIN).await;
     let shard = world.slots().shard(key.slot());
@@ -36,10 +34,7 @@ async fn play_once(player: &mut Player) -> Option<()> {
     let back: Vec<_> = regions.numbers(home).into_iter().map(|node| (node, numbers[new])).collect();
 
     faults::cut(&regions, &there, true, true);
-    let (request, op) = (Request::default(), set(b"new", Expiry::Never));
-    let (node, command) =
-        (deposed.node.clone(), Command { request, key: key.clone(), rules: player.rules, touched: None, op });
-    let written = deposed.life.spawn(async move { node.write(vec![command]).await });
+    let written = deposed.write(nameless(&key, set(b"new", Expiry::Never)));
     let (node, to) = (deposed.node.clone(), world.machines[new].id);
     drop(deposed.life.spawn(async move { node.transfer_leader(GroupName::Shard(shard), to).await }));
     sleep(COPIED_WITHIN).await;
@@ -50,9 +45,8 @@ async fn play_once(player: &mut Player) -> Option<()> {
         faults::cut(&regions, &back, true, false);
     };
     let reading = async {
-        timeout(PATIENCE, written).await.ok()?.ok()?.pop()?.ok()?;
-        let (node, query) = (heir.node.clone(), Query::Get { key: key.clone(), projection: Projection::Whole });
-        heir.life.spawn(async move { node.read(vec![Read { shard: None, query }]).await }).await.ok()?.pop()?.ok()
+        timeout(PATIENCE, written).await.ok()?.ok()?.ok()?;
+        heir.read(asking::get(&key)).await.ok()?.ok()
     };
     let ((), answer) = futures::future::join(mending, reading).await;
     if !matches!(answer?, Answer::Record(Some(view)) if view.fields.get(b"") == Some(b"new")) {

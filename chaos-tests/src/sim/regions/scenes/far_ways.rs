@@ -2,7 +2,6 @@
 //! same.
 
 use super::Player;
-use sojourn_cluster::world::control::Agreement;
 use sojourn_core::{RegionId, control::ControlCommand};
 use std::time::Duration;
 
@@ -30,8 +29,6 @@ pub async fn play(mut player: Player) {
 async fn change(player: &mut Player) -> bool {
     let (asked, region) = (player.any(), player.any());
     let Some(running) = player.node(asked) else { return false };
-    let Some(control) = running.control.clone() else { return false };
     let region = RegionId(u16::try_from(region).unwrap_or(0));
-    let proposing = async move { control.propose(ControlCommand::Drain { region, draining: false }).await };
-    matches!(running.life.spawn(proposing).await, Ok(Ok(_)))
+    matches!(running.propose(ControlCommand::Drain { region, draining: false }).await, Some(Ok(_)))
 }

@@ -1,10 +1,13 @@
 //! Users are told a deadline that their region keeps in memory. The region is lost, others act for it, and the users come back there
 //! just before the deadline.
 
-use super::{CHANGED_HANDS_WITHIN, Player, set};
-use crate::sim::regions::reference::Rank;
+use super::{CHANGED_HANDS_WITHIN, Player};
+use crate::sim::{
+    asking::{create, set},
+    regions::reference::Rank,
+};
 use rand::Rng;
-use sojourn_core::{Expiry, Fields, Key, Kind, Op, Outcome, Stamp};
+use sojourn_core::{Expiry, Fields, Key, Op, Outcome, Stamp};
 use std::time::Duration;
 
 /// How long before the deadline users come back, in ms: clocks of regions are apart.
@@ -24,7 +27,7 @@ pub async fn play(mut player: Player) {
         }
         let Some((deadline, told)) = promise(&mut player, home, &key).await else { continue };
         player.regions.history.promised(key.clone(), told, deadline);
-        let others = player.others(home);
+        let others = player.regions.others(home);
         player.lose(home);
         // Who writes the region's sessions acts for it.
         if player.write(&others, &probe, &probing, CHANGED_HANDS_WITHIN).await.is_some() {
@@ -42,9 +45,8 @@ pub async fn play(mut player: Player) {
 async fn promise(player: &mut Player, home: usize, key: &Key) -> Option<(Stamp, Rank)> {
     // Deadlines of shorter lifetimes are always logged.
     let ms = player.rng.random_range(70_000..110_000);
-    let (kind, fields) = (Kind::Hash, Fields::from_pairs([(Box::from(&b"a"[..]), Box::from(&b"v"[..]))]));
-    let op = Op::Create { kind, fields, expiry: Expiry::After { ms }, absolute_deadline: None, owner: None };
-    player.write_at(home, key, op).await?;
+    let fields = Fields::from_pairs([(Box::from(&b"a"[..]), Box::from(&b"v"[..]))]);
+    player.write_at(home, key, create(fields, Expiry::After { ms }, None)).await?;
     tokio::time::sleep(COPIED_WITHIN).await;
     // A tenth of the lifetime may stay unlogged.
     player.regions.suspend(Duration::from_millis(ms / 10 * 7 / 10));

@@ -2,7 +2,8 @@
 //! timeout, which each write moves. After the heal it does not live again where it was destroyed. The third region may hear of it before
 //! it hears of its end.
 
-use super::{PATIENCE, Player, set};
+use super::{PATIENCE, Player};
+use crate::sim::asking::set;
 use sojourn_core::{Expiry, Op, Outcome, tombstones::CLOCK_SLACK_MS};
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ const USED_EVERY_MS: u64 = 15_000;
 pub async fn play(mut player: Player) {
     (player.rules.absolute_ms, player.rules.tombstone_ms) = (ABSOLUTE_MS, 1_000);
     let apart = player.any();
-    let (others, using) = (player.others(apart), set(b"used", Expiry::Never));
+    let (others, using) = (player.regions.others(apart), set(b"used", Expiry::Never));
     let (Some(key), Some(beside)) = (player.key("on both sides"), player.key("beside")) else { return };
     let pass = |player: &Player| player.regions.suspend(Duration::from_millis(USED_EVERY_MS));
     player.cut_off(apart, true);

@@ -1,7 +1,8 @@
 //! A region is cut off. It writes to sessions of its own and gives some of them to another region; then it is lost, before anybody has
 //! heard of either. Others write to some of them meanwhile.
 
-use super::{CHANGED_HANDS_WITHIN, Player, set};
+use super::{CHANGED_HANDS_WITHIN, Player};
+use crate::sim::asking::set;
 use sojourn_core::{Expiry, Key, Outcome, RegionId};
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ pub async fn play(mut player: Player) {
     while player.pause(300).await {
         player.until_content().await;
         let home = player.any();
-        let others = player.others(home);
+        let others = player.regions.others(home);
         let mut sessions = Vec::new();
         for (is_given, is_written) in SESSIONS {
             let Some(key) = player.key("gift") else { return };

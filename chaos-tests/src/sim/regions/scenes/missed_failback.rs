@@ -1,7 +1,8 @@
 //! A region is down while a successor writes a session of another region and gives it back. When it returns, it reaches the home
 //! region and not the successor, so that no stream tells it of that write.
 
-use super::{CHANGED_HANDS_WITHIN, PATIENCE, Player, faults, set};
+use super::{CHANGED_HANDS_WITHIN, PATIENCE, Player, faults};
+use crate::sim::asking::set;
 use sojourn_cluster::{region::backend::Backend, world::control::Agreement};
 use sojourn_core::{
     Expiry, RegionId,
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 pub async fn play(mut player: Player) {
     let away = player.any();
-    let home = player.others(away)[0];
+    let home = player.regions.others(away)[0];
     let Some(key) = player.key("written by a successor") else { return };
     player.write(&[home], &key, &set(b"before", Expiry::Never), PATIENCE).await;
     tokio::time::sleep(Duration::from_millis(700)).await;
@@ -62,6 +63,6 @@ pub async fn replace(player: &mut Player, home: usize) -> Option<usize> {
 /// The region that acts for a home region, as far as that one knows.
 pub fn acting(player: &Player, home: usize) -> Option<usize> {
     let world = &player.regions.all[home];
-    let known = world.running(0)?.control?.watch().borrow().clone()?;
+    let known = world.running(0)?.agreed()?;
     known.regions.get(&world.seat.region)?.holders().first().map(|region| usize::from(region.0))
 }

@@ -14,20 +14,16 @@ mod weeks_away;
 
 use super::{Regions, faults, history::Asked, person};
 use crate::sim::{
-    faults as region_faults,
+    asking, faults as region_faults,
     scene::Scene,
     world::{End, Running},
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use sojourn_cluster::region::backend::{Backend, Read};
-use sojourn_core::{
-    Answer, Command, Condition, Expiry, Key, Life, NamespaceId, Op, Outcome, Projection, Query, Request, Rules, View,
-    policy::Policy,
-};
+use sojourn_core::{Answer, Key, Life, Op, Outcome, Rules, View, policy::Policy};
 use std::{sync::Arc, time::Duration};
 
-/// The first number of those who ask in scenes; clients of the world have lower ones.
-const FIRST_CLIENT: u64 = 1_001;
+/// The number of whoever asks in scenes; clients of the world have lower ones.
+const CLIENT: u64 = 1_001;
 
 /// How long each try may take.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -43,8 +39,7 @@ pub fn is_alone(scene: Scene) -> bool {
 /// Plays a scene until `over`.
 pub async fn play(scene: Scene, regions: Arc<Regions>, over: Duration) {
     let rng = StdRng::seed_from_u64(!regions.plan.seed);
-    let player =
-        Player { regions, rng, over, client: FIRST_CLIENT, sequence: 0, rules: Policy::default().rules(false) };
+    let player = Player { regions, rng, over, sequence: 0, rules: Policy::default().rules(false) };
     match scene {
         Scene::RevocationsAmidCuts => revocations::play(player).await,
         Scene::OvertakenPages => overtaken_pages::play(player).await,
@@ -58,16 +53,7 @@ pub async fn play(scene: Scene, regions: Arc<Regions>, over: Duration) {
         Scene::MissedFailback => missed_failback::play(player).await,
         Scene::OneLink => unnoticed::cut_one_link(player).await,
         Scene::Failback => unnoticed::fail_back(player).await,
-        // Those of a region that is alone.
-        Scene::Rush
-        | Scene::WrongClock
-        | Scene::TwoComeBack
-        | Scene::Suspend
-        | Scene::LateUsers
-        | Scene::UsedIds
-        | Scene::RefusedRenames
-        | Scene::LargeAnswers
-        | Scene::LateAnswers => {}
+        _of_a_region_alone => {}
     }
 }
 
@@ -76,7 +62,6 @@ struct Player {
     regions: Arc<Regions>,
     rng: StdRng,
     over: Duration,
-    client: u64,
     sequence: u64,
     /// Those of what it writes.
     rules: Rules,
@@ -95,26 +80,19 @@ impl Player {
         self.rng.random_range(0..self.regions.all.len())
     }
 
-    /// All regions but one.
-    fn others(&self, region: usize) -> Vec<usize> {
-        (0..self.regions.all.len()).filter(|other| *other != region).collect()
-    }
-
     /// A node of a region, if the one that is chosen is up.
     fn node(&mut self, region: usize) -> Option<Running> {
-        let world = &self.regions.all[region];
-        world.running(self.rng.random_range(0..world.machines.len()))
+        self.regions.all[region].any(&mut self.rng)
     }
 
     /// Writes through a region, once, and writes that down. The node that is asked names the request.
     async fn write_at(&mut self, region: usize, key: &Key, op: Op) -> Option<Outcome> {
         let running = self.node(region)?;
-        let command = Command { request: Request::default(), key: key.clone(), rules: self.rules, touched: None, op };
+        let command = asking::command(key, self.rules, op);
         self.regions.history.ledger.note(format_args!("region {region} is asked for {command:?}"));
-        let node = running.node.clone();
-        let written = running.life.spawn(async move { node.write(vec![command]).await });
+        let written = running.write(command);
         drop(running);
-        let outcome = tokio::time::timeout(PATIENCE, written).await.ok()?.ok()?.pop()?.ok()?;
+        let outcome = tokio::time::timeout(PATIENCE, written).await.ok()?.ok()?.ok()?;
         self.regions.history.ledger.note(format_args!("it was told {outcome:?}"));
         Some(outcome)
     }
@@ -138,13 +116,10 @@ impl Player {
             let region = through[self.rng.random_range(0..through.len())];
             let Some(running) = self.node(region) else { continue };
             let asked = Asked::Read { key: key.clone(), token: None, answer: None };
-            let call = self.regions.history.asked(self.client, region, asked);
-            let (node, query) = (running.node.clone(), Query::Get { key: key.clone(), projection: Projection::Whole });
-            let read = running.life.spawn(async move { node.read(vec![Read { shard: None, query }]).await });
+            let call = self.regions.history.asked(CLIENT, region, asked);
+            let read = running.read(asking::get(key));
             drop(running);
-            if let Ok(Ok(mut answers)) = tokio::time::timeout(PATIENCE, read).await
-                && let Some(Ok(Answer::Record(view))) = answers.pop()
-            {
+            if let Ok(Ok(Ok(Answer::Record(view)))) = tokio::time::timeout(PATIENCE, read).await {
                 self.regions.history.answered(call, view.clone());
                 return Some(view);
             }
@@ -163,15 +138,12 @@ impl Player {
     /// The next session of this scene.
     fn key(&mut self, name: &str) -> Option<Key> {
         self.sequence += 1;
-        Key::new(NamespaceId(0), format!("{name} {}", self.sequence).as_bytes()).ok()
+        asking::key(&format!("{name} {}", self.sequence))
     }
 
     /// All machines of a region lose power.
     fn lose(&self, region: usize) {
-        let world = &self.regions.all[region];
-        for machine in 0..world.machines.len() {
-            world.end(machine, End::Power);
-        }
+        self.regions.all[region].end_all(End::Power);
     }
 
     /// They are switched on again.
@@ -182,7 +154,7 @@ impl Player {
 
     /// Cuts a region off from all others, or mends the ways.
     fn cut_off(&self, region: usize, is_cut: bool) {
-        let ways = faults::ways(&self.regions, region, self.others(region));
+        let ways = faults::ways(&self.regions, region, self.regions.others(region));
         faults::cut(&self.regions, &ways, false, is_cut);
     }
 
@@ -196,9 +168,4 @@ impl Player {
         // What does not settle is noticed after the heal.
         let _settled = tokio::time::timeout(CHANGED_HANDS_WITHIN, settling).await;
     }
-}
-
-/// Creates or replaces a plain session.
-fn set(value: &[u8], expiry: Expiry) -> Op {
-    Op::Set { value: value.into(), expiry, condition: Condition::Always, get: false, owner: None }
 }

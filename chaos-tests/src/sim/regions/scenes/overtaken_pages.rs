@@ -1,11 +1,14 @@
 //! Slots go to another shard while a page of them is on its way to other regions, and the other shard tells of new sessions in them
 //! before the page arrives.
 
-use super::{Player, set};
-use crate::sim::world::World;
+use super::Player;
+use crate::sim::{
+    asking::{self, set},
+    world::World,
+};
 use rand::{Rng, seq::IndexedRandom};
 use sojourn_cluster::region::admin::{Admin, status::GroupName};
-use sojourn_core::{Expiry, Key, NamespaceId, NodeId, ShardId, Slot, ids::SLOTS};
+use sojourn_core::{Expiry, Key, NodeId, ShardId, Slot, ids::SLOTS};
 use std::{sync::Arc, time::Duration};
 
 /// Slots that are moved together.
@@ -57,7 +60,8 @@ async fn overtake(player: &mut Player, region: usize) -> Option<()> {
     }
     let leader = world.leader(here)?;
     let own = player.regions.numbers(region)[leader];
-    let theirs: Vec<NodeId> = player.others(region).iter().flat_map(|other| player.regions.numbers(*other)).collect();
+    let theirs: Vec<NodeId> =
+        player.regions.others(region).iter().flat_map(|other| player.regions.numbers(*other)).collect();
     let hush = |player: &Player, hushed| theirs.iter().for_each(|to| player.regions.wan.hush(own, *to, hushed));
     hush(player, true);
     // Others copy the slots from the shard that has taken them over. What they are answered waits, so that only one thing comes at a
@@ -123,6 +127,6 @@ async fn move_slots(
 fn sessions(player: &mut Player, (first, last): (Slot, Slot)) -> Vec<Key> {
     player.sequence += 1;
     let names = (0..50_000).map(|number| format!("page {}.{number}", player.sequence));
-    let keys = names.filter_map(|name| Key::new(NamespaceId(0), name.as_bytes()).ok());
+    let keys = names.filter_map(|name| asking::key(&name));
     keys.filter(|key| (first..=last).contains(&key.slot())).take(2 * SESSIONS).collect()
 }

@@ -1,7 +1,7 @@
 //! Users are revoked while one region or another is cut off, by the call that applications make. Callers do not wait for long.
 
 use super::Player;
-use crate::sim::world::Running;
+use crate::sim::{asking::create, world::Running};
 use rand::Rng;
 use sojourn_cluster::{
     api::{Api, NamespaceScope},
@@ -11,7 +11,7 @@ use sojourn_cluster::{
         home_choice::{DefaultRegion, HomeChooser, HomeOptions, Region, SingleRegion},
     },
 };
-use sojourn_core::{Expiry, Fields, Kind, Op, Owner, region::DEFAULT_NAMESPACE, routing::Countries};
+use sojourn_core::{Expiry, Fields, Owner, region::DEFAULT_NAMESPACE, routing::Countries};
 use sojourn_proto::sessions::calls::Revoke;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -27,14 +27,13 @@ pub async fn play(mut player: Player) {
         for region in 0..player.regions.all.len() {
             let Some(key) = player.key("login") else { return };
             let owner = Owner { user: user.clone(), revocation_epoch: 0, labels: BTreeMap::new() };
-            let (kind, fields, expiry) = (Kind::Hash, Fields::new(), Expiry::Never);
-            let op = Op::Create { kind, fields, expiry, absolute_deadline: None, owner: Some(Box::new(owner)) };
+            let op = create(Fields::new(), Expiry::Never, Some(Box::new(owner)));
             let _created = player.write_at(region, &key, op).await;
         }
         let away = player.any();
         player.cut_off(away, true);
         tokio::time::sleep(Duration::from_millis(player.rng.random_range(0..300))).await;
-        let others = player.others(away);
+        let others = player.regions.others(away);
         let asked = others[player.rng.random_range(0..others.len())];
         if let Some(running) = player.node(asked) {
             player.regions.history.ledger.note(format_args!("region {asked} is asked to revoke user {number}"));

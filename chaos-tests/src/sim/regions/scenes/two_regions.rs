@@ -1,6 +1,7 @@
 //! One of two regions is lost, and a person has the other one act for it.
 
-use super::{Player, set};
+use super::Player;
+use crate::sim::asking::set;
 use sojourn_cluster::region::backend::Backend;
 use sojourn_core::{Expiry, RegionId};
 use std::time::Duration;
@@ -12,7 +13,7 @@ pub async fn play(mut player: Player) {
     while player.pause(300).await {
         player.until_content().await;
         let home = player.any();
-        let others = player.others(home);
+        let others = player.regions.others(home);
         let (Some(key), op) = (player.key("of a lost region"), set(b"", Expiry::Never)) else { return };
         if player.write(&[home], &key, &op, ACTS_WITHIN).await.is_none() {
             continue;

@@ -3,13 +3,15 @@
 use super::{
     CHANGED_HANDS_WITHIN, PATIENCE, Player, faults,
     missed_failback::{acting, replace},
-    set,
 };
-use crate::sim::regions::Regions;
+use crate::sim::{
+    asking::{self, nameless, set},
+    regions::Regions,
+};
 use futures::future::join_all;
 use rand::Rng;
 use sojourn_cluster::region::backend::{Backend, Read};
-use sojourn_core::{Answer, Command, Expiry, Key, Op, Outcome, Projection, Query, Request, policy::Policy};
+use sojourn_core::{Answer, Expiry, Key, Outcome};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -30,10 +32,9 @@ pub async fn cut_one_link(mut player: Player) {
     let keys = sessions(&mut player).await;
     sleep(SETTLED_AFTER).await;
     let one = player.any();
-    let (regions, own) = (player.regions.clone(), player.regions.numbers(one));
-    let mut ways = faults::ways(&regions, one, [player.others(one)[0]]);
+    let (regions, other) = (player.regions.clone(), [player.regions.others(one)[0]]);
     let (is_one_way, is_silent): (bool, bool) = player.rng.random();
-    ways.retain(|(from, _)| !is_one_way || own.contains(from));
+    let ways = if is_one_way { faults::ways_out(&regions, one, other) } else { faults::ways(&regions, one, other) };
     regions
         .history
         .ledger
@@ -90,7 +91,7 @@ async fn sessions(player: &mut Player) -> Vec<Key> {
 async fn oldest_copy_within(regions: &Regions, time: Duration) -> Duration {
     let (until, mut oldest) = (Instant::now() + time, Duration::ZERO);
     while Instant::now() < until {
-        let nodes = regions.all.iter().flat_map(|world| (0..world.machines.len()).filter_map(|at| world.running(at)));
+        let nodes = regions.all.iter().flat_map(|world| world.all_running());
         oldest = nodes.flat_map(|running| running.node.stream_lags()).map(|(_, lag)| lag.age).fold(oldest, Ord::max);
         sleep(Duration::from_millis(50)).await;
     }
@@ -129,10 +130,8 @@ async fn visit(regions: &Regions, region: usize, key: &Key) -> Option<()> {
     let running = regions.all[region].running(0)?;
     let (node, key) = (running.node.clone(), key.clone());
     let visiting = running.life.spawn(async move {
-        let query = Query::Get { key: key.clone(), projection: Projection::Whole };
-        let read = node.read(vec![Read { shard: None, query }]).await;
-        let (rules, op): (_, Op) = (Policy::default().rules(false), set(b"visited", Expiry::Never));
-        let written = node.write(vec![Command { request: Request::default(), key, rules, touched: None, op }]).await;
+        let read = node.read(vec![Read { shard: None, query: asking::get(&key) }]).await;
+        let written = node.write(vec![nameless(&key, set(b"visited", Expiry::Never))]).await;
         (read, written)
     });
     drop(running);
