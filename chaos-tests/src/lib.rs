@@ -1,8 +1,10 @@
 //! Shows what Sojourn survives and how fast it is.
 
+pub mod admin;
 pub mod compare;
 pub mod examples;
 pub mod faults;
+pub mod figures;
 pub mod fuzz;
 pub mod load;
 pub mod migration;

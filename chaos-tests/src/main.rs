@@ -32,18 +32,18 @@ enum Commands {
 #[allow(clippy::print_stderr)]
 fn main() -> ExitCode {
     let done = match Arguments::parse().command {
-        Commands::Faults(args) => sojourn_chaos_tests::faults::run(&args).map_err(|error| format!("{error:#}")),
-        Commands::Fuzz(args) => sojourn_chaos_tests::fuzz::run(&args).map_err(|error| format!("{error:#}")),
-        Commands::Sim(args) => sojourn_chaos_tests::sim::run(&args).map_err(|error| error.to_string()),
-        Commands::Migrate(args) => sojourn_chaos_tests::migration::run(&args).map_err(|error| format!("{error:#}")),
-        Commands::Scale(args) => sojourn_chaos_tests::scale::run(&args).map_err(|error| format!("{error:#}")),
-        Commands::Upgrade(args) => sojourn_chaos_tests::upgrade::run(&args).map_err(|error| format!("{error:#}")),
-        Commands::World(args) => sojourn_chaos_tests::world::run(&args).map_err(|error| format!("{error:#}")),
+        Commands::Faults(args) => sojourn_chaos_tests::faults::run(&args),
+        Commands::Fuzz(args) => sojourn_chaos_tests::fuzz::run(&args),
+        Commands::Sim(args) => sojourn_chaos_tests::sim::run(&args),
+        Commands::Migrate(args) => sojourn_chaos_tests::migration::run(&args),
+        Commands::Scale(args) => sojourn_chaos_tests::scale::run(&args),
+        Commands::Upgrade(args) => sojourn_chaos_tests::upgrade::run(&args),
+        Commands::World(args) => sojourn_chaos_tests::world::run(&args),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("{error}");
+            eprintln!("{error:#}");
             ExitCode::FAILURE
         }
     }

@@ -1,47 +1,36 @@
-//! As much of Redis's protocol as a client needs: commands out, RESP2 replies in.
-//!
-//! See the protocol's specification, "RESP versions".
+//! As much of Redis's protocol as a client needs. The crate `redis` reads replies, except those that a load only glances at.
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
+use redis::ServerError;
 use std::{
-    io::{Read, Write},
+    io::Write,
     net::{SocketAddr, TcpStream},
     thread,
     time::{Duration, Instant},
 };
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
+pub use redis::Value as Reply;
 
 /// How long a server may refuse for now, on a machine that stands still at times, and when it is asked again.
-const REFUSED_MAX: Duration = Duration::from_secs(180);
-const PAUSE: Duration = Duration::from_millis(10);
+pub(crate) const REFUSED_MAX: Duration = Duration::from_secs(180);
+pub(crate) const PAUSE: Duration = Duration::from_millis(10);
 
 /// What servers say to commands that may be sent again: they look for a leader, or have just started.
 const FOR_NOW: [&str; 4] = ["CLUSTERDOWN", "TRYAGAIN", "LOADING", "MASTERDOWN"];
 
-/// A reply.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Reply {
-    /// `+OK`.
-    Status(String),
-    /// `-ERR ...`.
-    Error(String),
-    /// `:1`.
-    Number(i64),
-    /// A value, or none.
-    Bytes(Option<Vec<u8>>),
-    /// Several.
-    Array(Vec<Reply>),
+/// The text of a reply, if it has one.
+pub fn text(reply: &Reply) -> Option<String> {
+    match reply {
+        Reply::Okay => Some("OK".to_owned()),
+        Reply::BulkString(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
+        _other => None,
+    }
 }
 
-impl Reply {
-    /// Its text, if it has one.
-    pub fn text(&self) -> Option<String> {
-        match self {
-            Self::Status(text) => Some(text.clone()),
-            Self::Number(number) => Some(number.to_string()),
-            Self::Bytes(Some(bytes)) => Some(String::from_utf8_lossy(bytes).into_owned()),
-            Self::Error(_) | Self::Bytes(None) | Self::Array(_) => None,
-        }
-    }
+/// An error as the server has said it.
+pub fn said(error: &ServerError) -> String {
+    format!("{} {}", error.code(), error.details().unwrap_or_default())
 }
 
 /// Whether an error's text says that the same may be asked again.
@@ -75,11 +64,10 @@ fn head(mark: u8, mut number: usize, out: &mut Vec<u8>) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// A line that begins at `at`, without its end, and where the next begins.
-fn line(bytes: &[u8], at: usize) -> Option<(&[u8], usize)> {
-    let rest = bytes.get(at..)?;
-    let end = rest.iter().position(|byte| *byte == b'\r')?;
-    (rest.len() > end + 1).then(|| (&rest[..end], at + end + 2))
+/// A line at the beginning of `bytes`, without its end, and where the next begins.
+fn line(bytes: &[u8]) -> Option<(&[u8], usize)> {
+    let end = bytes.iter().position(|byte| *byte == b'\r')?;
+    (bytes.len() > end + 1).then(|| (&bytes[..end], end + 2))
 }
 
 fn number(digits: &[u8]) -> Option<i64> {
@@ -90,37 +78,35 @@ fn number(digits: &[u8]) -> Option<i64> {
 ///
 /// # Errors
 /// What is not RESP2.
-pub fn decode(bytes: &[u8]) -> anyhow::Result<Option<(Reply, usize)>> {
-    decode_at(bytes, 0)
+fn decode(bytes: &[u8]) -> anyhow::Result<Option<(Reply, usize)>> {
+    let (mut length, mut lacking) = (0, 1);
+    while lacking > 0 {
+        let Some((part, part_length)) = glance(&bytes[length..])? else { return Ok(None) };
+        let items = if let Glance::Array(count) = part { count.max(0) } else { 0 };
+        (length, lacking) = (length + part_length, lacking - 1 + items);
+    }
+    Ok(Some((redis::parse_redis_value(&bytes[..length])?, length)))
 }
 
-fn decode_at(bytes: &[u8], at: usize) -> anyhow::Result<Option<(Reply, usize)>> {
-    let Some((text, next)) = line(bytes, at) else { return Ok(None) };
-    let (mark, text) = text.split_first().context("an empty line")?;
-    let count = || number(text).with_context(|| format!("{:?} is no number", String::from_utf8_lossy(text)));
-    let words = || String::from_utf8_lossy(text).into_owned();
-    let reply = match mark {
-        b'+' => Reply::Status(words()),
-        b'-' => Reply::Error(words()),
-        b':' => Reply::Number(count()?),
-        b'$' | b'*' if count()? < 0 => Reply::Bytes(None),
-        b'$' => {
-            let length = usize::try_from(count()?)?;
-            let Some(body) = bytes.get(next..next + length + 2) else { return Ok(None) };
-            return Ok(Some((Reply::Bytes(Some(body[..length].to_vec())), next + length + 2)));
+/// Sends a command and waits for its reply. `input` has what was read from the stream and is not used yet.
+///
+/// # Errors
+/// The connection broke.
+pub async fn exchange(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    input: &mut Vec<u8>,
+    arguments: &[&[u8]],
+) -> anyhow::Result<Reply> {
+    let mut out = Vec::new();
+    encode(arguments, &mut out);
+    stream.write_all(&out).await?;
+    loop {
+        if let Some((reply, length)) = decode(input)? {
+            input.drain(..length);
+            return Ok(reply);
         }
-        b'*' => {
-            let (mut items, mut next) = (Vec::new(), next);
-            for _ in 0..count()? {
-                let Some((item, after)) = decode_at(bytes, next)? else { return Ok(None) };
-                items.push(item);
-                next = after;
-            }
-            return Ok(Some((Reply::Array(items), next)));
-        }
-        other => bail!("{:?} begins no reply", char::from(*other)),
-    };
-    Ok(Some((reply, next)))
+        ensure!(stream.read_buf(input).await? > 0, "the server closed the connection");
+    }
 }
 
 /// A reply that load is checked by, without copying it.
@@ -145,7 +131,7 @@ pub enum Glance<'a> {
 /// # Errors
 /// What is no plain reply.
 pub fn glance(bytes: &[u8]) -> anyhow::Result<Option<(Glance<'_>, usize)>> {
-    let Some((text, next)) = line(bytes, 0) else { return Ok(None) };
+    let Some((text, next)) = line(bytes) else { return Ok(None) };
     let (mark, text) = text.split_first().context("an empty line")?;
     let glance = match (mark, number(text)) {
         (b'+', _) => Glance::Ok,
@@ -168,7 +154,6 @@ pub struct Client {
     timeout: Duration,
     /// None after a call that failed: what is left of it would be taken for the next reply.
     stream: Option<TcpStream>,
-    input: Vec<u8>,
 }
 
 impl Client {
@@ -177,7 +162,7 @@ impl Client {
     /// # Errors
     /// Nobody listens.
     pub fn connect(address: SocketAddr, timeout: Duration) -> anyhow::Result<Self> {
-        Ok(Self { address, timeout, stream: Some(open(address, timeout)?), input: Vec::new() })
+        Ok(Self { address, timeout, stream: Some(open(address, timeout)?) })
     }
 
     /// Sends a command and waits for its reply. Connects anew after a call that failed.
@@ -187,27 +172,11 @@ impl Client {
     pub fn call(&mut self, arguments: &[&[u8]]) -> anyhow::Result<Reply> {
         let mut out = Vec::new();
         encode(arguments, &mut out);
-        let mut stream = match self.stream.take() {
-            Some(stream) => stream,
-            None => {
-                self.input.clear();
-                open(self.address, self.timeout)?
-            }
-        };
+        let mut stream = self.stream.take().map_or_else(|| open(self.address, self.timeout), Ok)?;
         stream.write_all(&out)?;
-        let mut chunk = [0_u8; 16 * 1024];
-        loop {
-            if let Some((reply, length)) = decode(&self.input)? {
-                self.input.drain(..length);
-                self.stream = Some(stream);
-                return Ok(reply);
-            }
-            let count = stream.read(&mut chunk)?;
-            if count == 0 {
-                bail!("the server closed the connection");
-            }
-            self.input.extend_from_slice(&chunk[..count]);
-        }
+        let reply = redis::Parser::new().parse_value(&mut stream)?;
+        self.stream = Some(stream);
+        Ok(reply)
     }
 
     /// As [`Client::call`], but sends the command again while the server refuses it for now. So it may be carried out twice.
@@ -218,11 +187,22 @@ impl Client {
         let began = Instant::now();
         loop {
             let reply = self.call(arguments)?;
-            let is_refused = matches!(&reply, Reply::Error(error) if is_for_now(error));
+            let is_refused = matches!(&reply, Reply::ServerError(error) if is_for_now(error.code()));
             if !is_refused || began.elapsed() > REFUSED_MAX {
                 return Ok(reply);
             }
             thread::sleep(PAUSE);
+        }
+    }
+
+    /// The value of a session, as soon as the server does not refuse for now.
+    ///
+    /// # Errors
+    /// See [`Client::call`]; or it refuses for good.
+    pub fn get(&mut self, id: &str) -> anyhow::Result<Option<String>> {
+        match self.until_answered(&[b"GET", id.as_bytes()])? {
+            Reply::Nil => Ok(None),
+            reply => text(&reply).map(Some).with_context(|| format!("{id} cannot be read: {reply:?}")),
         }
     }
 
@@ -233,7 +213,7 @@ impl Client {
     pub fn say(&mut self, text: &str) -> anyhow::Result<Reply> {
         let words: Vec<&[u8]> = text.split_ascii_whitespace().map(str::as_bytes).collect();
         match self.call(&words)? {
-            Reply::Error(error) => bail!("`{text}` is answered with: {error}"),
+            Reply::ServerError(error) => bail!("`{text}` is answered with: {}", said(&error)),
             reply => Ok(reply),
         }
     }
@@ -263,8 +243,8 @@ mod tests {
         for length in 0..bytes.len() {
             assert_eq!(decode(&bytes[..length]).expect("sound"), None, "{length}");
         }
-        let inner = Reply::Array(vec![Reply::Bytes(None)]);
-        let reply = Reply::Array(vec![Reply::Number(7), Reply::Bytes(Some(b"hi".to_vec())), inner]);
+        let inner = Reply::Array(vec![Reply::Nil]);
+        let reply = Reply::Array(vec![Reply::Int(7), Reply::BulkString(b"hi".to_vec()), inner]);
         assert_eq!(decode(bytes).expect("sound"), Some((reply, bytes.len())));
     }
 

@@ -5,15 +5,17 @@
 //! session that was ended is there again, a user is logged out.
 
 use crate::{
+    admin::{self, ASK_TIMEOUT},
     load::Done,
-    process::{Node, Request, wait_until},
-    resp::{Client, Reply, is_for_now},
+    process::{Node, wait_until},
+    resp::{Client, Reply, is_for_now, said, text},
 };
 use anyhow::{Context, ensure};
 use parking_lot::Mutex;
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
 use std::{
     collections::BTreeSet,
+    fmt,
     net::SocketAddr,
     ops::Range,
     slice,
@@ -24,9 +26,6 @@ use std::{
     thread::JoinHandle,
     time::{Duration, Instant},
 };
-
-/// Longer than a node tries on a machine that stands still at times, so that nothing of a request that failed comes later.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// For how long one user may be told that nobody leads. Another leader is found in a second or two; the rest is for a machine that stands
 /// still at times.
@@ -87,6 +86,48 @@ impl Counts {
             logged_out: self.logged_out + other.logged_out,
             longest_ms: self.longest_ms.max(other.longest_ms),
         }
+    }
+
+    /// How often what must never happen did.
+    pub fn broken(&self) -> u64 {
+        self.lost + self.revived + self.logged_out
+    }
+}
+
+/// What users saw in each step of a run.
+#[derive(Clone, Debug, Default)]
+pub struct Report {
+    /// What happened, and what they saw meanwhile.
+    pub rows: Vec<(String, Counts)>,
+    /// Whether something is done that has requests fail again and again.
+    pub expects_failures: bool,
+}
+
+impl Report {
+    /// Checks that no promise was broken.
+    ///
+    /// # Errors
+    /// One was.
+    pub fn check(&self) -> anyhow::Result<()> {
+        let holds = |counts: &Counts| counts.broken() == 0 && (self.expects_failures || counts.failures_in_a_row == 0);
+        ensure!(self.rows.iter().all(|(_, counts)| holds(counts)), "promises were broken\n{self}");
+        Ok(())
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "| step | visits | failed once | failed again | lost | revived | logged out | longest wait |")?;
+        writeln!(f, "| --- | --- | --- | --- | --- | --- | --- | --- |")?;
+        for (step, counts) in &self.rows {
+            let Counts { visits, failures, failures_in_a_row, lost, revived, logged_out, longest_ms } = counts;
+            let once = failures - failures_in_a_row;
+            writeln!(
+                f,
+                "| {step} | {visits} | {once} | {failures_in_a_row} | {lost} | {revived} | {logged_out} | {longest_ms} ms |"
+            )?;
+        }
+        Ok(())
     }
 }
 
@@ -199,11 +240,8 @@ impl Visitors {
     /// The sessions that are in use.
     pub fn sessions(&self) -> Vec<String> {
         let memories = self.users.iter().map(|user| user.memory.lock());
-        memories
-            .filter(|memory| memory.acknowledged > 0)
-            .map(|memory| memory.session.clone())
-            .filter(|id| !id.is_empty())
-            .collect()
+        let in_use = memories.filter(|memory| memory.acknowledged > 0 && !memory.session.is_empty());
+        in_use.map(|memory| memory.session.clone()).collect()
     }
 
     /// What was seen since the last call.
@@ -211,12 +249,23 @@ impl Visitors {
         self.users.iter().map(|user| std::mem::take(&mut *user.counts.lock())).fold(Counts::default(), Counts::plus)
     }
 
+    /// The same of several groups of users together.
+    pub fn take_all_counts(all: &[Self]) -> Counts {
+        all.iter().map(Self::take_counts).fold(Counts::default(), Counts::plus)
+    }
+
     /// Each visit since the last call: when it began, and how long it took until it was written, with all tries.
     pub fn take_done(&self) -> Vec<Done> {
         self.users.iter().flat_map(|user| std::mem::take(&mut *user.done.lock())).collect()
     }
 
-    /// Ends all visits, then looks at every session once more: `look` returns the text of one.
+    /// Ends all visits, then looks at every session once more at a node.
+    pub fn stop_at(self, node: &Node) -> anyhow::Result<Counts> {
+        let mut client = node.connect()?;
+        self.stop(|session| client.get(session))
+    }
+
+    /// The same where `look` returns the text of a session.
     pub fn stop(mut self, mut look: impl FnMut(&str) -> anyhow::Result<Option<String>>) -> anyhow::Result<Counts> {
         self.stop.store(true, Ordering::Relaxed);
         for thread in std::mem::take(&mut self.threads) {
@@ -276,45 +325,33 @@ impl User {
             if std::mem::replace(&mut nodes, wanted) != wanted {
                 connected = None;
             }
-            let client = match connected
-                .take()
-                .map_or_else(|| Client::connect(nodes[at % nodes.len()].resp, ANSWER_TIMEOUT), Ok)
-            {
-                Ok(client) => connected.insert(client),
-                Err(_) => {
-                    at += 1;
+            let node = nodes[at % nodes.len()];
+            connected = connected.take().or_else(|| Client::connect(node.resp, ASK_TIMEOUT).ok());
+            let Some(client) = &mut connected else {
+                at += 1;
+                continue;
+            };
+            let visited = self.visit(client, (number, ways[logins % ways.len()], node.http), &mut unknown);
+            let (error, is_in_a_row) = match visited {
+                Ok(()) => {
+                    (has_failed, leaderless_since) = (false, None);
                     continue;
                 }
-            };
-            let visited =
-                self.visit(client, (number, ways[logins % ways.len()], nodes[at % nodes.len()].http), &mut unknown);
-            if let Err(Failed::NoAnswer(error) | Failed::NoLeader(error)) = &visited {
-                self.failures.lock().insert(error.clone());
-            }
-            match visited {
-                Ok(()) => (has_failed, leaderless_since) = (false, None),
                 Err(Failed::Strange(error)) => return Err(error),
-                // The next node is asked, over a new connection: an answer to this one may still come.
-                Err(Failed::NoAnswer(error)) => {
-                    let mut counts = self.counts.lock();
-                    counts.failures += 1;
-                    if has_failed {
-                        counts.failures_in_a_row += 1;
-                        self.errors.lock().push(error);
-                    }
-                    has_failed = true;
-                    (connected, at) = (None, at + 1);
-                }
+                Err(Failed::NoAnswer(error)) => (error, std::mem::replace(&mut has_failed, true)),
                 Err(Failed::NoLeader(error)) => {
-                    let mut counts = self.counts.lock();
-                    counts.failures += 1;
-                    if leaderless_since.get_or_insert_with(Instant::now).elapsed() > LEADERLESS_MAX {
-                        counts.failures_in_a_row += 1;
-                        self.errors.lock().push(error);
-                    }
-                    (connected, at) = (None, at + 1);
+                    (error, leaderless_since.get_or_insert_with(Instant::now).elapsed() > LEADERLESS_MAX)
                 }
+            };
+            self.failures.lock().insert(error.clone());
+            let mut counts = self.counts.lock();
+            counts.failures += 1;
+            if is_in_a_row {
+                counts.failures_in_a_row += 1;
+                self.errors.lock().push(error);
             }
+            // The next node is asked, over a new connection: an answer to this one may still come.
+            (connected, at) = (None, at + 1);
         }
         Ok(())
     }
@@ -336,12 +373,12 @@ impl User {
         let began = *self.visits_since.lock().get_or_insert_with(Instant::now);
         let found = ask(client, &[b"GET", session.as_bytes()])?;
         let views = match found {
-            Reply::Bytes(None) => 0,
-            reply => views(&reply.text().unwrap_or_default()).map_err(Failed::Strange)?,
+            Reply::Nil => 0,
+            reply => views(&text(&reply).unwrap_or_default()).map_err(Failed::Strange)?,
         };
         if views < acknowledged {
             let mut counts = self.counts.lock();
-            if found_nothing(views) { counts.logged_out += 1 } else { counts.lost += 1 }
+            if views == 0 { counts.logged_out += 1 } else { counts.lost += 1 }
         } else if views > acknowledged + *unknown {
             return Err(Failed::Strange(anyhow::anyhow!("{views} visits, {acknowledged} and {unknown} were made")));
         }
@@ -351,8 +388,7 @@ impl User {
         }
         let value = format!(r#"{{"cookie":{{"originalMaxAge":3600000}},"user":"u-{number}","views":{}}}"#, views + 1);
         *unknown += 1;
-        if ask(client, &[b"SET", session.as_bytes(), value.as_bytes(), b"EX", LIFETIME_S.as_bytes()])?.text().is_none()
-        {
+        if ask(client, &[b"SET", session.as_bytes(), value.as_bytes(), b"EX", LIFETIME_S.as_bytes()])? != Reply::Okay {
             return Err(Failed::NoAnswer("no OK for SET".to_owned()));
         }
         *unknown = 0;
@@ -398,16 +434,12 @@ impl User {
             memory.ended.clone()
         };
         for session in ended.iter().rev().take(5) {
-            if !matches!(ask(client, &[b"GET", session.as_bytes()])?, Reply::Bytes(None)) {
+            if !matches!(ask(client, &[b"GET", session.as_bytes()])?, Reply::Nil) {
                 self.counts.lock().revived += 1;
             }
         }
         Ok(())
     }
-}
-
-fn found_nothing(views: u64) -> bool {
-    views == 0
 }
 
 /// How a session ends.
@@ -426,6 +458,9 @@ pub enum LogoutWay {
 impl LogoutWay {
     /// All ways.
     pub const ALL: &'static [Self] = &[Self::Del, Self::Transaction, Self::Operator, Self::Revocation];
+
+    /// Those that need no settings, and that the first release has.
+    pub const PLAIN: &'static [Self] = &[Self::Del, Self::Transaction, Self::Operator];
 }
 
 /// Why a visit came to nothing.
@@ -441,19 +476,18 @@ enum Failed {
 fn ask(client: &mut Client, arguments: &[&[u8]]) -> Result<Reply, Failed> {
     let asked = Instant::now();
     match client.call(arguments) {
-        Ok(Reply::Error(error)) if is_for_now(&error) && asked.elapsed() >= REQUEST_TIMEOUT => {
-            Err(Failed::NoLeader(error))
+        Ok(Reply::ServerError(error)) if is_for_now(error.code()) && asked.elapsed() >= REQUEST_TIMEOUT => {
+            Err(Failed::NoLeader(said(&error)))
         }
-        Ok(Reply::Error(error)) => Err(Failed::NoAnswer(error)),
+        Ok(Reply::ServerError(error)) => Err(Failed::NoAnswer(said(&error))),
         Err(error) => Err(Failed::NoAnswer(error.to_string())),
         Ok(reply) => Ok(reply),
     }
 }
 
 fn post(http: SocketAddr, path: &str, json: &str) -> Result<(), Failed> {
-    let request = Request { method: "POST", json, timeout: ANSWER_TIMEOUT, ..Request::get(path) };
     let asked = Instant::now();
-    match request.send(http) {
+    match admin::request("POST", path, json).send(http) {
         Ok(response) if response.status == 200 => Ok(()),
         Ok(response) if response.status == 503 && asked.elapsed() >= REQUEST_TIMEOUT => {
             Err(Failed::NoLeader(format!("{path}: {}", response.body)))

@@ -2,10 +2,11 @@
 //!
 //! `cargo run --release -p sojourn-chaos-tests --bin compare -- --quick`; published figures are of `--profile dist`.
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use clap::Parser;
 use sojourn_chaos_tests::{
     compare::{AppPlan, Part, Plan, compare, compare_app},
+    figures::{save, tell},
     peers::Store,
     process::{Profile, sojourn_binary},
 };
@@ -64,29 +65,16 @@ fn main() -> anyhow::Result<()> {
         arguments.publish.is_none() || profile == Some(Profile::Dist),
         "published figures are of the profile `dist`: cargo run --profile dist -p sojourn-chaos-tests --bin compare"
     );
-    let mut tell = |line: &str| {
-        // Nobody may be reading.
-        let _unread = writeln!(stderr(), "{line}");
-    };
+
     if arguments.app {
         let table = compare_app(&app_plan(&arguments), &mut tell)?;
         writeln!(stdout(), "{table}")?;
-        return publish(&arguments, &table);
+        return save(arguments.publish.as_deref(), &table);
     }
     let report = compare(&plan(&arguments)?, &mut tell)?;
     writeln!(stdout(), "{report}")?;
-    publish(&arguments, &report.to_string())?;
-    if let Some(file) = arguments.json {
-        let text = serde_json::to_string_pretty(&report)?;
-        std::fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
-    }
-    Ok(())
-}
-
-/// Writes what was measured to where it is to be published from.
-fn publish(arguments: &Arguments, tables: &str) -> anyhow::Result<()> {
-    let Some(file) = &arguments.publish else { return Ok(()) };
-    std::fs::write(file, tables).with_context(|| format!("cannot write {}", file.display()))
+    save(arguments.publish.as_deref(), &report.to_string())?;
+    save(arguments.json.as_deref(), &serde_json::to_string_pretty(&report)?)
 }
 
 fn app_plan(arguments: &Arguments) -> AppPlan {

@@ -60,7 +60,7 @@ impl Open {
             if let Servers::Region(region) = &store.servers {
                 name_users(region)?;
             }
-            let address = store.target.addresses().first().context("a store has an address")?;
+            let address = store.target.addresses.first().context("a store has an address")?;
             launch = launch.variable("REDIS_URL", format!("redis://{address}"));
         }
         let (address, process) = start(launch)?;

@@ -6,9 +6,10 @@
 //!
 //! System calls are left out, since `/proc/PID/io` counts neither `send` nor `recv`.
 
-use super::{Plan, rates::median};
+use super::Plan;
 use crate::{
-    load::{Confirm, Distribution, Keys, Load, Operation, Stop, Target, Values, run as run_load},
+    figures::median,
+    load::{Keys, Load, Operation, Target, fill},
     process::{Node, Region, RegionOptions, context_switches, cpu_times},
 };
 use anyhow::{Context, bail};
@@ -68,9 +69,7 @@ pub struct Cost {
 
 pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec<Budget>> {
     let region = Region::start(&RegionOptions { shards: 1, place: plan.place.clone(), ..RegionOptions::default() })?;
-    let everywhere = Target::Resp { addresses: region.resp_addresses(), confirm: Confirm::None };
-    let filling = load(Operation::Create, Keys::Counting(0), Stop::Operations(SESSIONS));
-    run_load(&everywhere, &filling, || {}).with_context(|| region.tails())?;
+    fill(&Target::of(&region), 0..SESSIONS, VALUE_BYTES, CONNECTIONS).with_context(|| region.tails())?;
     let mut loads: Vec<(Operation, &Route, Vec<[Cost; 3]>)> = Vec::new();
     for operation in [Operation::Update, Operation::Get] {
         loads.extend(ROUTES.iter().map(|route| (operation, route, Vec::new())));
@@ -95,23 +94,18 @@ pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec
     Ok(budgets)
 }
 
-fn load(operation: Operation, keys: Keys, stop: Stop) -> Load {
-    Load { operation, keys, values: Values::new(VALUE_BYTES), connections: CONNECTIONS, stop }
-}
-
 /// What an operation costs each node of a route.
 fn turn(region: &Region, operation: Operation, route: &Route, plan: &Plan) -> anyhow::Result<[Cost; 3]> {
-    let stop = Stop::After { warm_up: plan.warm_up, measured: plan.measured };
-    let load = load(operation, Keys::drawn(SESSIONS, Distribution::Uniform), stop);
+    let load = Load::new(operation, Keys::Uniform(SESSIONS), VALUE_BYTES, CONNECTIONS);
     // There is one shard, so any session tells.
     let leader = || region.lead("any").map(|lead| lead.node);
     for _ in 0..TRIES {
         let led_by = leader()?;
         let nodes = route.nodes.map(|(_, after)| &region.nodes()[(led_by + after) % region.nodes().len()]);
         let count = || nodes.iter().copied().map(Counts::of).collect::<anyhow::Result<Vec<Counts>>>();
-        let target = Target::Resp { addresses: vec![nodes[0].resp], confirm: Confirm::None };
+        let target = Target::of(region).only(nodes[0].resp);
         let mut before = Ok(Vec::new());
-        let measured = run_load(&target, &load, || before = count()).with_context(|| region.tails())?;
+        let measured = load.run(&target, plan.turn(), || before = count()).with_context(|| region.tails())?;
         let (before, after) = (before?, count()?);
         if leader()? == led_by {
             return Ok([0, 1, 2].map(|at: usize| cost(&before[at], &after[at], measured.operations)));

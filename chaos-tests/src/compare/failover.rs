@@ -3,9 +3,10 @@
 //! The survivors are asked to write at once and again until one of them has; a try that is not answered soon is given up, as
 //! a patient client would, since it may have gone to the dead leader.
 
-use super::{Plan, rates::median};
+use super::Plan;
 use crate::{
-    load::{Connection, KEY_BYTES, Operation, Refused, Target, etcd_status, write_key},
+    figures::median,
+    load::{Connection, EtcdStatus, KEY_BYTES, Operation, Target, etcd_status, key_of, runtime},
     peers::{Running, Servers, Store},
     process::{Child, wait_until},
 };
@@ -15,7 +16,6 @@ use rustix::process::Signal;
 use serde::Serialize;
 use std::{
     collections::BTreeMap,
-    net::SocketAddr,
     time::{Duration, Instant},
 };
 use tokio::time::{sleep, timeout};
@@ -31,6 +31,8 @@ const GAP_MAX: Duration = Duration::from_secs(120);
 
 /// Keys that are tried to find one for each shard.
 const KEYS_TRIED: u64 = 32;
+
+const VALUE: &[u8] = b"after the leader";
 
 /// How long one store's writes stood still.
 #[derive(Clone, Debug, Serialize)]
@@ -72,10 +74,6 @@ fn measure(store: Store, plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Res
     Ok(failover)
 }
 
-fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()
-}
-
 /// Whom to kill, and a session of each shard that it leads.
 struct Victim {
     position: usize,
@@ -87,9 +85,7 @@ fn victim(running: &Running) -> anyhow::Result<Victim> {
         Servers::Region(region) => {
             let mut led: BTreeMap<usize, BTreeMap<i64, u64>> = BTreeMap::new();
             for session in 0..KEYS_TRIED {
-                let mut key = [0; KEY_BYTES];
-                write_key(session, &mut key);
-                let lead = region.lead(std::str::from_utf8(&key)?)?;
+                let lead = region.lead(std::str::from_utf8(&key_of(session))?)?;
                 led.entry(lead.node).or_default().insert(lead.first_slot, session);
             }
             // The one that leads most: its loss is felt most.
@@ -98,11 +94,11 @@ fn victim(running: &Running) -> anyhow::Result<Victim> {
         }
         Servers::Processes(_) => {
             let leads = |status: &anyhow::Result<_>| {
-                status.as_ref().is_ok_and(|status: &crate::load::EtcdStatus| status.leader == Some(status.member))
+                status.as_ref().is_ok_and(|status: &EtcdStatus| status.leader == Some(status.member))
             };
             let (runtime, mut position) = (runtime()?, None);
             wait_until("a member that leads", GAP_MAX, || {
-                let statuses = running.target.addresses().iter().map(|at| etcd_status(*at));
+                let statuses = running.target.addresses.iter().map(|at| etcd_status(*at));
                 position = runtime.block_on(join_all(statuses)).iter().position(leads);
                 position.is_some()
             })?;
@@ -112,16 +108,16 @@ fn victim(running: &Running) -> anyhow::Result<Victim> {
 }
 
 async fn gap(running: &Running, victim: &Victim) -> anyhow::Result<Duration> {
-    let survivors: Vec<SocketAddr> = running.target.addresses().to_vec();
-    let survivors = survivors.iter().enumerate().filter(|(position, _)| *position != victim.position);
+    let survivors = running.target.addresses.iter().enumerate().filter(|(position, _)| *position != victim.position);
     let survivors: Vec<Target> = survivors.map(|(_, address)| running.target.only(*address)).collect();
     let mut writers = Vec::new();
     for session in &victim.sessions {
         let mut own = Vec::new();
         for survivor in &survivors {
-            let mut writer = Writer::open(survivor, *session).await?;
-            timeout(GAP_MAX, writer.write_first()).await.context("no write before the leader is killed")??;
-            own.push(writer);
+            let (mut connection, key) = (Connection::open(survivor, 0).await?, key_of(*session));
+            let first = connection.until_done(Operation::Update, &key, VALUE);
+            timeout(GAP_MAX, first).await.context("no write before the leader is killed")??;
+            own.push(Writer { target: survivor.clone(), key, connection: Some(connection) });
         }
         writers.push(own);
     }
@@ -144,25 +140,9 @@ struct Writer {
 }
 
 impl Writer {
-    async fn open(target: &Target, session: u64) -> anyhow::Result<Self> {
-        let mut key = [0; KEY_BYTES];
-        write_key(session, &mut key);
-        Ok(Self { target: target.clone(), key, connection: Some(Connection::open(target, 0).await?) })
-    }
-
     async fn write(&mut self) -> anyhow::Result<()> {
         let Some(connection) = &mut self.connection else { bail!("not connected") };
-        connection.perform(Operation::Update, &self.key, b"after the leader").await
-    }
-
-    /// Writes, as soon as the store does not refuse.
-    async fn write_first(&mut self) -> anyhow::Result<()> {
-        loop {
-            match self.write().await {
-                Err(error) if error.is::<Refused>() => sleep(PAUSE).await,
-                done => return done,
-            }
-        }
+        connection.perform(Operation::Update, &self.key, VALUE).await
     }
 
     async fn write_at_last(mut self) -> anyhow::Result<()> {

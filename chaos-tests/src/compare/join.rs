@@ -4,9 +4,10 @@
 
 use super::{Plan, rates::fill};
 use crate::{
-    load::{Distribution, Done, Going, Keys, Load, Operation, Steady, Stop, Values, run as run_load, steady},
+    admin::is_spread,
+    load::{DELAYED_MS, Delays, Going, Keys, Load, Operation, steady},
     peers::{Servers, Store},
-    process::{Region, Usage, forget_peak, wait_until},
+    process::{Region, Usage, forget_peak},
 };
 use anyhow::{Context, bail};
 use serde::Serialize;
@@ -37,12 +38,6 @@ const BEFORE_TIMES: f64 = 3.0;
 /// The longest that joining may take.
 const JOIN_MAX: Duration = Duration::from_secs(600);
 
-/// How often it is looked whether the node has joined.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
-
-/// A write that takes longer is counted as delayed, in milliseconds: no snapshot may do that.
-const DELAYED_MS: f64 = 50.0;
-
 /// One joining.
 #[derive(Clone, Debug, Serialize)]
 pub struct Join {
@@ -64,62 +59,15 @@ pub struct Join {
     pub grown_bytes_max: u64,
 }
 
-/// How long writes took, from when they were due.
-#[derive(Clone, Copy, Debug, Serialize)]
-pub struct Delays {
-    /// How many.
-    pub writes: usize,
-    /// Half took no longer.
-    pub p50_ms: f64,
-    /// 99 of 100 took no longer.
-    pub p99_ms: f64,
-    /// 999 of 1000 took no longer.
-    pub p999_ms: f64,
-    /// None took longer.
-    pub max_ms: f64,
-    /// How many took longer than 50 ms.
-    pub over_50_ms: usize,
-}
-
-impl Delays {
-    /// How long those of `done` took that were due in a time.
-    ///
-    /// # Errors
-    /// None was.
-    pub(crate) fn of(done: &[Done], from: Instant, until: Instant) -> anyhow::Result<Self> {
-        let then = done.iter().filter(|one| (from..until).contains(&one.due));
-        let mut took_ms: Vec<f64> = then.map(|one| one.took.as_secs_f64() * 1e3).collect();
-        took_ms.sort_unstable_by(f64::total_cmp);
-        let last = took_ms.len().checked_sub(1).context("no write was due")?;
-        let at = |part: f64| took_ms[(last as f64 * part) as usize];
-        Ok(Self {
-            writes: took_ms.len(),
-            p50_ms: at(0.5),
-            p99_ms: at(0.99),
-            p999_ms: at(0.999),
-            max_ms: at(1.0),
-            over_50_ms: took_ms.iter().filter(|took_ms| **took_ms > DELAYED_MS).count(),
-        })
-    }
-}
-
 pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Join> {
     let mut running = Store::Sojourn.start(&plan.place, false)?;
     let Servers::Region(region) = &running.servers else { bail!("Sojourn runs as a region") };
     // A node gets no sessions from a shard that has them all: the three nodes that it is on are enough.
     region.spread(JOIN_MAX).with_context(|| running.tails())?;
-    fill(&running, VALUE_BYTES, 0, plan.sessions_held)?;
-    let load = Load {
-        operation: Operation::Update,
-        keys: Keys::drawn(plan.sessions_held, Distribution::Uniform),
-        values: Values::new(VALUE_BYTES),
-        connections: CONNECTIONS,
-        stop: Stop::After { warm_up: plan.warm_up, measured: plan.measured },
-    };
-    let writes_per_s = (run_load(&running.target, &load, || {})?.rate() * LOAD_PART).max(WRITES_PER_S_MIN);
-    let Load { operation, keys, values, connections, .. } = load;
-    let load = Steady { operation, keys, values, connections, operations_per_s: writes_per_s };
-    let load = steady(&running.target, &load)?;
+    fill(&running, VALUE_BYTES, plan.sessions_held)?;
+    let load = Load::new(Operation::Update, Keys::Uniform(plan.sessions_held), VALUE_BYTES, CONNECTIONS);
+    let writes_per_s = (load.run(&running.target, plan.turn(), || {})?.rate() * LOAD_PART).max(WRITES_PER_S_MIN);
+    let load = steady(running.target.clone(), load, writes_per_s)?;
     let Servers::Region(region) = &mut running.servers else { bail!("Sojourn runs as a region") };
     let joined = watch(region, &load, plan);
     let joined = joined.with_context(|| running.tails());
@@ -168,11 +116,8 @@ fn watch(region: &mut Region, load: &Going, plan: &Plan) -> anyhow::Result<Watch
     let before = forget_peaks(region)?;
     let added = Instant::now();
     let position = region.add_node()?;
-    wait_until("replicas and leads on the new node", JOIN_MAX, || {
-        // Every node tells of itself for a status: asked without pause, it would be a load of its own.
-        sleep(LOOK_EVERY);
-        load.has_failed() || region.status().is_ok_and(|status| is_spread(&status))
-    })?;
+    let has_joined = |status: &Status| status.members.len() > position && is_spread(status);
+    region.until("replicas and leads on the new node", JOIN_MAX, |status| load.has_failed() || has_joined(status))?;
     let spread = Instant::now();
     let after = usages(region)?;
     let grown = before.iter().zip(&after);
@@ -191,20 +136,4 @@ fn forget_peaks(region: &Region) -> anyhow::Result<Vec<Usage>> {
         forget_peak(node.child()?.id())?;
     }
     usages(region)
-}
-
-/// Whether every shard is where it should be, and replicas and leads are as even as can be.
-pub(crate) fn is_spread(status: &Status) -> bool {
-    let shards = || status.groups.iter().filter(|group| group.group != "system");
-    let settled = shards().all(|group| {
-        let votes = group.replicas.iter().filter(|replica| replica.votes).count();
-        group.leader.is_some() && !group.changing && votes == 3 && group.replicas.len() == votes
-    });
-    let even = |counts: &dyn Fn(&str) -> usize| {
-        let counts: Vec<usize> = status.members.iter().map(|member| counts(&member.node)).collect();
-        counts.iter().max().zip(counts.iter().min()).is_some_and(|(most, least)| most - least <= 1)
-    };
-    let replicas = |node: &str| shards().filter(|group| group.replicas.iter().any(|one| one.node == node)).count();
-    let leads = |node: &str| shards().filter(|group| group.leader.as_deref() == Some(node)).count();
-    settled && status.members.iter().all(|member| member.state == "ready") && even(&replicas) && even(&leads)
 }

@@ -27,7 +27,7 @@ pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec
 fn measure(store: Store, plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Memory> {
     let running = store.start(&plan.place, false)?;
     let before = resident_bytes(&running)?;
-    let filled = fill(&running, VALUE_BYTES, 0, plan.sessions_held)?;
+    let filled = fill(&running, VALUE_BYTES, plan.sessions_held)?;
     let added = resident_bytes(&running)? - before;
     let servers = running.processes().len() as f64;
     let memory = Memory {

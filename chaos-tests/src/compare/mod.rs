@@ -15,8 +15,7 @@ mod verify;
 mod web;
 
 pub use app::{AppPlan, compare_app};
-pub use join::Delays;
-pub(crate) use join::is_spread;
+
 pub use plan::{Part, Plan};
 pub use report::Report;
 

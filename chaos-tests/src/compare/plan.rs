@@ -1,7 +1,7 @@
 //! What is measured, how long, and how often.
 
 use crate::{
-    load::{Distribution, Operation},
+    load::{Distribution, Operation, Stop},
     peers::Store,
 };
 use std::{path::PathBuf, time::Duration};
@@ -103,6 +103,11 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// When a turn ends.
+    pub(super) fn turn(&self) -> Stop {
+        Stop::After { warm_up: self.warm_up, measured: self.measured }
+    }
+
     /// The headline figures, in about two minutes.
     pub fn quick(place: PathBuf) -> Self {
         let workloads =

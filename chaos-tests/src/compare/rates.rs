@@ -2,7 +2,8 @@
 
 use super::{Plan, plan::Workload};
 use crate::{
-    load::{Keys, Load, Measured, Operation, Stop, Values, run as run_load},
+    figures::median,
+    load::{self, Keys, Load, Measured, Operation},
     peers::{Running, Store},
     process::Usage,
 };
@@ -59,7 +60,7 @@ pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec
         let mut running = Vec::new();
         for store in &plan.stores {
             let store = store.start(&plan.place, false)?;
-            fill(&store, value_bytes, 0, sessions)?;
+            fill(&store, value_bytes, sessions)?;
             running.push(store);
         }
         let mut created = sessions;
@@ -71,16 +72,9 @@ pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec
     Ok(rates)
 }
 
-/// Writes sessions `from..to`.
-pub(super) fn fill(running: &Running, value_bytes: usize, from: u64, to: u64) -> anyhow::Result<Measured> {
-    let load = Load {
-        operation: Operation::Create,
-        keys: Keys::Counting(from),
-        values: Values::new(value_bytes),
-        connections: FILLING_CONNECTIONS,
-        stop: Stop::Operations(to - from),
-    };
-    run_load(&running.target, &load, || {}).with_context(|| format!("{}:\n{}", running.store.name(), running.tails()))
+/// Creates so many sessions.
+pub(super) fn fill(running: &Running, value_bytes: usize, sessions: u64) -> anyhow::Result<Measured> {
+    load::fill(&running.target, 0..sessions, value_bytes, FILLING_CONNECTIONS).with_context(|| running.failed())
 }
 
 fn compare(
@@ -119,20 +113,14 @@ fn compare(
 const CREATED_PER_ROUND: u64 = 10_000_000;
 
 fn turn(running: &Running, workload: &Workload, plan: &Plan, created: u64) -> anyhow::Result<Turn> {
-    let load = Load {
-        operation: workload.operation,
-        keys: match workload.operation {
-            Operation::Create => Keys::Counting(created),
-            Operation::Update | Operation::Get => Keys::drawn(workload.sessions, workload.distribution),
-        },
-        values: Values::new(workload.value_bytes),
-        connections: workload.connections,
-        stop: Stop::After { warm_up: plan.warm_up, measured: plan.measured },
+    let keys = match workload.operation {
+        Operation::Create => Keys::Counting(created),
+        Operation::Update | Operation::Get => Keys::drawn(workload.sessions, workload.distribution),
     };
+    let load = Load::new(workload.operation, keys, workload.value_bytes, workload.connections);
     let mut before = Ok(Usage::default());
-    let name = running.store.name();
-    let measured = run_load(&running.target, &load, || before = running.usage())
-        .with_context(|| format!("{} of {name}:\n{}", workload.name(), running.tails()))?;
+    let measured = load.run(&running.target, plan.turn(), || before = running.usage());
+    let measured = measured.with_context(|| format!("{} of {}", workload.name(), running.failed()))?;
     let (before, after) = (before?, running.usage()?);
     Ok(Turn { measured, used: Usage { cpu: after.cpu.saturating_sub(before.cpu), ..after } })
 }
@@ -154,10 +142,4 @@ fn summary(store: Store, workload: &Workload, turns: &[Turn]) -> Rate {
         generator_cpu_us: of(&|turn| micros_each(turn, turn.measured.generator_cpu)),
         resident_mib: of(&|turn| turn.used.resident_bytes as f64 / f64::from(1 << 20)),
     }
-}
-
-/// The middle one; of an even number, the lower of the two.
-pub(super) fn median(mut figures: Vec<f64>) -> f64 {
-    figures.sort_unstable_by(f64::total_cmp);
-    figures.get(figures.len().saturating_sub(1) / 2).copied().unwrap_or(f64::NAN)
 }

@@ -9,14 +9,8 @@ pub type Ratios = BTreeMap<String, f64>;
 
 pub(super) fn of(report: &Report) -> Ratios {
     let mut ratios = Ratios::new();
-    let peers = [
-        ("etcd", Store::Etcd),
-        ("redis_wait", Store::RedisWait),
-        ("redis_aof_always", Store::RedisAlone),
-        ("valkey_waitaof", Store::ValkeyWaitaof),
-        ("nats_r3", Store::Nats),
-    ];
-    for (name, peer) in peers {
+    for peer in Store::ALL.into_iter().filter(|store| *store != Store::Sojourn) {
+        let name = peer.name();
         add(&mut ratios, format!("write_vs_{name}"), rate(report, "update", peer, |rate| rate.operations_per_s));
         add(&mut ratios, format!("write_p99_vs_{name}"), rate(report, "update", peer, |rate| rate.p99_ms));
         add(&mut ratios, format!("create_vs_{name}"), rate(report, "create", peer, |rate| rate.operations_per_s));

@@ -4,7 +4,8 @@ use super::{
     Participant, budget::Budget, failover::Failover, join::Join, memory::Memory, rates::Rate, ratios::Ratios,
     restart::Restart, secured::Secured, verify::Syncs, web::Web,
 };
-use comfy_table::{CellAlignment, Table, presets::ASCII_MARKDOWN};
+use crate::figures::table;
+use comfy_table::Table;
 use serde::Serialize;
 use std::fmt;
 
@@ -45,7 +46,7 @@ impl Report {
     }
 
     fn rates_table(&self) -> Table {
-        let mut table = table(&[
+        let head = &[
             "load",
             "store",
             "ops/s",
@@ -56,7 +57,8 @@ impl Report {
             "syncs/op at 64",
             "server RSS MiB",
             "sojourn is",
-        ]);
+        ];
+        let mut table = table(head, 2);
         for rate in &self.rates {
             let own = self.rates.iter().find(|own| own.store == "sojourn" && own.workload == rate.workload);
             let ratio = own.map_or(f64::NAN, |own| own.operations_per_s / rate.operations_per_s);
@@ -77,7 +79,7 @@ impl Report {
     }
 
     fn others_table(&self) -> Table {
-        let mut table = table(&["figure", "store", "value"]);
+        let mut table = table(&["figure", "store", "value"], 2);
         for one in &self.failover {
             let value = format!("{:.3} s, longest {:.3} s", one.median_s, one.max_s);
             table.add_row(["write gap after SIGKILL of a leader, median", one.store, &value]);
@@ -113,7 +115,7 @@ impl Report {
     }
 
     fn budget_table(&self) -> Table {
-        let mut table = table(&[
+        let head = &[
             "load",
             "node that",
             "user CPU us/op",
@@ -121,7 +123,8 @@ impl Report {
             "context switches/op",
             "log entries/op",
             "log syncs/op",
-        ]);
+        ];
+        let mut table = table(head, 2);
         for one in &self.budget {
             table.add_row([
                 format!("{}, clients at {}", one.operation, one.clients_at),
@@ -137,7 +140,7 @@ impl Report {
     }
 
     fn ratios_table(&self) -> Table {
-        let mut table = table(&["ratio", "value"]);
+        let mut table = table(&["ratio", "value"], 2);
         for (name, ratio) in &self.ratios {
             table.add_row([name.clone(), format!("{ratio:.2}")]);
         }
@@ -155,12 +158,4 @@ impl fmt::Display for Report {
         }
         Ok(())
     }
-}
-
-fn table(head: &[&str]) -> Table {
-    let mut table = Table::new();
-    table.load_preset(ASCII_MARKDOWN).set_header(head);
-    let figures = table.column_iter_mut().skip(2);
-    figures.for_each(|column| column.set_cell_alignment(CellAlignment::Right));
-    table
 }

@@ -2,7 +2,7 @@
 
 use super::{Plan, rates::fill};
 use crate::{
-    load::{KEY_BYTES, write_key},
+    load::key_of,
     peers::{Servers, Store},
     resp::Reply,
 };
@@ -26,16 +26,14 @@ pub struct Restart {
 
 pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Restart> {
     let mut running = Store::Sojourn.start(&plan.place, false)?;
-    fill(&running, VALUE_BYTES, 0, plan.sessions_held)?;
+    fill(&running, VALUE_BYTES, plan.sessions_held)?;
     let Servers::Region(region) = &mut running.servers else { bail!("Sojourn runs as a region") };
     region.kill(NODE)?;
     let started = Instant::now();
     region.start_node(NODE)?;
     region.wait_ready()?;
-    let mut key = [0; KEY_BYTES];
-    write_key(plan.sessions_held / 2, &mut key);
-    let read = region.nodes()[NODE].connect()?.until_answered(&[b"GET", &key])?;
-    ensure!(matches!(read, Reply::Bytes(Some(_))), "a session is gone after the restart: {read:?}");
+    let read = region.nodes()[NODE].connect()?.until_answered(&[b"GET", &key_of(plan.sessions_held / 2)])?;
+    ensure!(matches!(read, Reply::BulkString(_)), "a session is gone after the restart: {read:?}");
     let restart = Restart { sessions: plan.sessions_held, seconds: started.elapsed().as_secs_f64() };
     tell(&format!(
         "sojourn: a node with {} sessions answers {:.2} s after its start",

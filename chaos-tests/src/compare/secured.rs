@@ -1,8 +1,9 @@
 //! What TLS and a login cost: reads of one region with and without them, in turn.
 
-use super::{Plan, rates::median};
+use super::Plan;
 use crate::{
-    load::{Confirm, Distribution, Keys, Load, Login, Operation, Stop, Target, Values, run as run_load},
+    figures::median,
+    load::{Keys, Load, Login, Operation, Protocol, Target, fill},
     process::{PASSWORD, RegionOptions, SecuredRegion, USER},
 };
 use anyhow::Context;
@@ -32,28 +33,17 @@ pub struct Secured {
 
 pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Secured> {
     let secured = SecuredRegion::start(&RegionOptions { place: plan.place.clone(), ..RegionOptions::default() })?;
-    let addresses = secured.region.resp_addresses();
+
     let login = Login { user: USER, password: PASSWORD, tls: trusting(&secured.authority())? };
-    let plain = Target::Resp { addresses: addresses.clone(), confirm: Confirm::None };
-    let by_user = Target::Secured { addresses, login };
-    let load = |operation, keys, stop| Load {
-        operation,
-        keys,
-        values: Values::new(VALUE_BYTES),
-        connections: CONNECTIONS,
-        stop,
-    };
-    let drive = |target: &Target, load: &Load| run_load(target, load, || {}).with_context(|| secured.region.tails());
-    drive(&plain, &load(Operation::Create, Keys::Counting(0), Stop::Operations(SESSIONS)))?;
-    let reads = load(
-        Operation::Get,
-        Keys::drawn(SESSIONS, Distribution::Uniform),
-        Stop::After { warm_up: plan.warm_up, measured: plan.measured },
-    );
+    let plain = Target::of(&secured.region);
+    let by_user = Target { protocol: Protocol::Secured(login), ..plain.clone() };
+    fill(&plain, 0..SESSIONS, VALUE_BYTES, CONNECTIONS).with_context(|| secured.region.tails())?;
+    let reads = Load::new(Operation::Get, Keys::Uniform(SESSIONS), VALUE_BYTES, CONNECTIONS);
+    let read = |target: &Target| reads.run(target, plan.turn(), || {}).with_context(|| secured.region.tails());
     let (mut without, mut with) = (Vec::new(), Vec::new());
     for _ in 0..plan.rounds {
-        without.push(drive(&plain, &reads)?.rate());
-        with.push(drive(&by_user, &reads)?.rate());
+        without.push(read(&plain)?.rate());
+        with.push(read(&by_user)?.rate());
     }
     let rates = Secured { plain_per_s: median(without), secured_per_s: median(with) };
     tell(&format!(

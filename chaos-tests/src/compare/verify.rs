@@ -5,7 +5,7 @@
 
 use super::Plan;
 use crate::{
-    load::{Keys, Load, Operation, Stop, Values, run as run_load},
+    load::fill,
     peers::{Running, Store},
 };
 use anyhow::{Context, ensure};
@@ -62,15 +62,7 @@ fn holds(syncs: &[u64], writes: u64, servers_min: usize) -> bool {
 /// Syncs of each server while the sessions of a range are written.
 fn count(running: &Running, sessions: std::ops::Range<u64>, connections: usize) -> anyhow::Result<Vec<u64>> {
     let before = running.syncs();
-    let load = Load {
-        operation: Operation::Create,
-        keys: Keys::Counting(sessions.start),
-        values: Values::new(1024),
-        connections,
-        stop: Stop::Operations(sessions.end - sessions.start),
-    };
-    run_load(&running.target, &load, || {})
-        .with_context(|| format!("{}:\n{}", running.store.name(), running.tails()))?;
+    fill(&running.target, sessions, 1024, connections).with_context(|| running.failed())?;
     let after = running.syncs();
     ensure!(before.len() == after.len(), "a server of {} ended", running.store.name());
     Ok(after.iter().zip(&before).map(|(after, before)| after - before).collect())

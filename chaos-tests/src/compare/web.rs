@@ -1,9 +1,10 @@
 //! A web application that has its sessions in Sojourn, and the same one with `tower-sessions` and its store for Redis.
 
-use super::{Plan, rates::median};
+use super::Plan;
 use crate::{
+    figures::median,
     peers::{Running, Servers, Store},
-    process::workspace,
+    process::{self, workspace},
 };
 use anyhow::{Context, ensure};
 use serde::Serialize;
@@ -67,12 +68,11 @@ fn program() -> anyhow::Result<PathBuf> {
 fn turn(program: &Path, running: &Running, request: &str, plan: &Plan) -> anyhow::Result<Turn> {
     let (store, address) = match &running.servers {
         Servers::Region(region) => ("sojourn", region.nodes()[0].grpc),
-        Servers::Processes(_) => ("redis", running.target.addresses()[0]),
+        Servers::Processes(_) => ("redis", running.target.addresses[0]),
     };
     let seconds = plan.measured.as_secs_f64().to_string();
-    let output = Command::new(program).args([store, &address.to_string(), &seconds, request]).output()?;
-    let [out, err] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
-    ensure!(output.status.success(), "the web application failed with {store}: {err}\n{}", running.tails());
+    let out = process::run(Command::new(program).args([store, &address.to_string(), &seconds, request]))
+        .with_context(|| running.failed())?;
     let figures: Vec<f64> = out.split_whitespace().filter_map(|figure| figure.parse().ok()).collect();
     figures.try_into().ok().with_context(|| format!("the web application says {out:?}"))
 }

@@ -1,8 +1,9 @@
 //! Watches how long it takes until what was written in one region is read in another.
 
 use crate::{
+    admin::ASK_TIMEOUT,
     process::{Node, wait_until},
-    resp::{Client, Reply},
+    resp::{Client, Reply, text},
 };
 use std::{
     net::SocketAddr,
@@ -13,8 +14,6 @@ use std::{
     thread::{sleep, spawn},
     time::{Duration, Instant},
 };
-
-const ASK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a write may stay unseen before the run is given up.
 const SEEN_MAX: Duration = Duration::from_secs(120);
@@ -71,7 +70,7 @@ fn watch(way: &Weak<Way>, name: &str, mut writer: Asker, mut reader: Asker) {
                 written = writer.say(&format!("SET {key} {seen} EX 600")).map(|_| (seen.to_string(), Instant::now()))
             }
             Some((value, at))
-                if reader.say(&format!("GET {key}")).and_then(|reply| reply.text()).as_ref() == Some(value) =>
+                if reader.say(&format!("GET {key}")).and_then(|reply| text(&reply)).as_ref() == Some(value) =>
             {
                 way.longest_ms.fetch_max(u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX), Relaxed);
                 way.seen.fetch_add(1, Relaxed);

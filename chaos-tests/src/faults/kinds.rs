@@ -1,16 +1,18 @@
 //! The faults, and the planned moves.
 
 use super::{NODES, REGIONS, Stage};
-use crate::process::{Region, Request, until_done};
+use crate::{
+    admin::{self, AGREED_MAX},
+    figures::tell,
+    process::{Region, Request, until_done},
+    resp::Reply,
+};
 use anyhow::ensure;
 use rand::Rng;
 use rustix::process::Signal;
 use serde::Serialize;
-use sojourn_gateway::http::api::{DrainRegion, FailBack, FailOver, MoveSession, Regions, Transfer};
+use sojourn_gateway::http::api::{DrainRegion, FailBack, FailOver, MoveSession, Transfer};
 use std::time::Duration;
-
-/// How long regions may take to agree on something.
-const AGREED_MAX: Duration = Duration::from_secs(120);
 
 /// How long a link is cut, in seconds: longer than a lease.
 const CUT_S: u64 = 12;
@@ -64,8 +66,8 @@ fn cut(stage: &Stage, at: Place, one_way: bool) -> anyhow::Result<()> {
 }
 
 fn break_connections(stage: &Stage, at: Place) -> anyhow::Result<()> {
-    let pair = stage.world.pair(at.region, at.other)?;
-    [pair, pair.back()].into_iter().for_each(|pair| stage.world.wan().break_connections(pair));
+    stage.world.break_connections(at.region, at.other)?;
+    stage.world.break_connections(at.other, at.region)?;
     stage.lasts(1)
 }
 
@@ -101,7 +103,7 @@ fn flood(stage: &Stage, region: usize) -> anyhow::Result<()> {
         rand::rng().fill(&mut value[..]);
         let key = format!("flood:{}:{number}", stage.report.steps());
         let reply = client.until_answered(&[b"SET", key.as_bytes(), &value, b"EX", b"20"])?;
-        ensure!(reply.text().is_some(), "{key} is not written: {reply:?}");
+        ensure!(reply == Reply::Okay, "{key} is not written: {reply:?}");
     }
     stage.serves()
 }
@@ -133,7 +135,7 @@ fn move_sessions(stage: &Stage, at: Place) -> anyhow::Result<()> {
         let answer = request.send(region.nodes()[at.node].http)?;
         // Its user may have logged out.
         if answer.status != 200 {
-            super::tell(&format!("  not moved: {}", answer.body));
+            tell(&format!("  not moved: {}", answer.body));
         }
     }
     Ok(())
@@ -166,10 +168,10 @@ fn fail_over_and_back(stage: &mut Stage, name: &'static str, at: Place) -> anyho
 
 /// Waits until a region is in one of these phases.
 fn reaches(stage: &Stage, at: Place, phases: &[&str]) -> anyhow::Result<()> {
+    let regions = stage.world.regions();
     until_done("a handover to end", AGREED_MAX, || {
         std::thread::sleep(Duration::from_millis(250));
-        let answer = Request::get("/v1/regions").send(stage.world.regions()[at.other].nodes()[0].http)?;
-        let region = serde_json::from_str::<Regions>(&answer.body)?.regions.swap_remove(at.region);
+        let region = admin::region(regions[at.other].first().http, regions[at.region].name())?;
         ensure!(phases.contains(&&*region.phase), "{region:?}");
         Ok(())
     })
@@ -177,11 +179,5 @@ fn reaches(stage: &Stage, at: Place, phases: &[&str]) -> anyhow::Result<()> {
 
 /// Asks until it is done: a move is refused while the one before has not ended.
 fn post(region: &Region, path: &str, body: &impl Serialize) -> anyhow::Result<()> {
-    let json = serde_json::to_string(body)?;
-    let request = Request { method: "POST", json: &json, timeout: AGREED_MAX, ..Request::get(path) };
-    until_done(path, AGREED_MAX, || {
-        let answer = request.send(region.nodes()[0].http)?;
-        ensure!(answer.status == 200, "{}", answer.body);
-        Ok(())
-    })
+    admin::insist(region.first().http, path, body)
 }

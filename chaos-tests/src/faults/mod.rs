@@ -10,8 +10,9 @@ mod report;
 mod small_disk;
 
 use crate::{
+    figures::tell,
     process::{Profile, RegionOptions, World, WorldOptions, sojourn_binary},
-    upgrade::{earlier, finalize, look},
+    upgrade::{earlier, finalize},
     visitors::{Counts, LogoutWay, Visitors},
 };
 use anyhow::Context;
@@ -22,7 +23,7 @@ use report::Report;
 use small_disk::SmallDisk;
 use std::{
     collections::BTreeSet,
-    io::{Write, stderr, stdout},
+    io::{Write, stdout},
     thread::sleep,
     time::{Duration, Instant},
 };
@@ -35,8 +36,6 @@ const ASKED: usize = 2;
 
 /// Of each region, so many users stay at home, and so many travel to the next region.
 const USERS: usize = 2;
-
-const WAYS: &[LogoutWay] = &[LogoutWay::Del, LogoutWay::Transaction, LogoutWay::Operator];
 
 /// Brings about one fault at a time in three regions while users visit.
 #[derive(Debug, Parser)]
@@ -84,17 +83,12 @@ pub fn run(args: &FaultsArgs) -> anyhow::Result<()> {
     played.and_then(|()| stage.report.check()).inspect_err(|_| tell(&stage.world.tails()))
 }
 
-fn tell(line: &str) {
-    // Nobody may be reading.
-    let _unread = writeln!(stderr(), "{line}");
-}
-
 impl Stage {
     fn set(world: World, small_disk: Option<SmallDisk>) -> anyhow::Result<Self> {
         world.wait_leased()?;
         let asked = |region: usize| &world.regions()[region % REGIONS].nodes()[..ASKED];
         let routes = (0..REGIONS).flat_map(|home| [[asked(home), asked(home)], [asked(home), asked(home + 1)]]);
-        let visit = |(route, first)| Visitors::travelling(first..first + USERS, route, WAYS);
+        let visit = |(route, first)| Visitors::travelling(first..first + USERS, route, LogoutWay::PLAIN);
         let visitors = routes.zip((0..).step_by(USERS)).map(visit).collect::<anyhow::Result<_>>()?;
         let copies = Copies::watch(&(0..REGIONS).map(asked).collect::<Vec<_>>());
         Ok(Self { visitors, copies, world, small_disk, report: Report::default() })
@@ -171,8 +165,7 @@ impl Stage {
 
     /// What users saw since the last call, and how many ms it took at most until a write was seen in another region.
     fn noticed(&self) -> (Counts, u64) {
-        let counts = self.visitors.iter().map(Visitors::take_counts).fold(Counts::default(), Counts::plus);
-        (counts, self.copies.take_longest_ms())
+        (Visitors::take_all_counts(&self.visitors), self.copies.take_longest_ms())
     }
 
     /// Ends all visits, and looks for every session that was used. For one that has ended, all regions are asked, so that takes long.
@@ -182,8 +175,8 @@ impl Stage {
         let looked = std::thread::scope(|scope| {
             let looking = all.into_iter().enumerate().map(|(number, visitors)| {
                 // Where they have visited: another region may show what was a second ago.
-                let nodes = regions[number.div_ceil(2) % REGIONS].nodes();
-                scope.spawn(move || visitors.stop(look(nodes)?))
+                let node = regions[number.div_ceil(2) % REGIONS].first();
+                scope.spawn(move || visitors.stop_at(node))
             });
             looking.collect::<Vec<_>>().into_iter().map(|looking| looking.join()).collect::<Vec<_>>()
         });

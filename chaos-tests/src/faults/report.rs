@@ -43,7 +43,7 @@ impl Report {
 
     /// Fails if a promise was broken.
     pub fn check(&self) -> anyhow::Result<()> {
-        let is_broken = |counts: &Counts| counts.lost + counts.revived + counts.logged_out > 0;
+        let is_broken = |counts: &Counts| counts.broken() > 0;
         let rows: Vec<_> =
             self.rows.iter().filter(|row| is_broken(&row.counts)).map(|row| (row.name, row.counts)).collect();
         ensure!(!is_broken(&self.all), "promises were broken: {rows:?}");

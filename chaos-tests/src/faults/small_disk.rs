@@ -1,8 +1,9 @@
 //! A disk in memory that can be filled. Only this process and what it starts see it, and it ends with them.
 
-use anyhow::{Context, ensure};
+use crate::process::run;
+use anyhow::Context;
 use rustix::thread::{UnshareFlags, unshare_unsafe};
-use std::{ffi::OsStr, fs, io::Write, os::unix::fs::symlink, path::Path, process::Command};
+use std::{fs, io::Write, os::unix::fs::symlink, path::Path, process::Command};
 use tempfile::{NamedTempFile, TempDir};
 
 const SIZE: &str = "size=1g";
@@ -15,19 +16,16 @@ impl SmallDisk {
         // SAFETY: this thread goes on sharing its open files.
         #[allow(unsafe_code)]
         unsafe { unshare_unsafe(UnshareFlags::NEWNS) }.context("only root may mount a small one")?;
-        run("mount", ["--make-rprivate", "/"])?;
+        run(Command::new("mount").args(["--make-rprivate", "/"]))?;
         let place = tempfile::tempdir()?;
-        run(
-            "mount",
-            ["-t", "tmpfs", "-o", SIZE, "sojourn"].map(OsStr::new).into_iter().chain([place.path().as_os_str()]),
-        )?;
+        run(Command::new("mount").args(["-t", "tmpfs", "-o", SIZE, "sojourn"]).arg(place.path()))?;
         Ok(Self(place))
     }
 
     /// Moves a directory here, and leaves a link in its place.
     pub fn take(&self, directory: &Path) -> anyhow::Result<()> {
         let here = self.0.path().join("data");
-        run("cp", [OsStr::new("-a"), directory.as_os_str(), here.as_os_str()])?;
+        run(Command::new("cp").arg("-a").arg(directory).arg(&here))?;
         fs::remove_dir_all(directory)?;
         Ok(symlink(here, directory)?)
     }
@@ -43,12 +41,6 @@ impl SmallDisk {
 impl Drop for SmallDisk {
     fn drop(&mut self) {
         // Else an empty directory is left behind.
-        let _busy = run("umount", [self.0.path()]);
+        let _busy = run(Command::new("umount").arg(self.0.path()));
     }
-}
-
-fn run(program: &str, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> anyhow::Result<()> {
-    let output = Command::new(program).args(arguments).output().with_context(|| format!("cannot run {program}"))?;
-    ensure!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr).trim());
-    Ok(())
 }

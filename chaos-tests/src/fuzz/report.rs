@@ -4,8 +4,9 @@ use super::{
     run::{Finding, Tally},
     targets::Target,
 };
+use crate::figures;
 use anyhow::{Context, bail, ensure};
-use comfy_table::{CellAlignment, Table, presets::ASCII_MARKDOWN};
+use comfy_table::Table;
 use std::{fmt::Write, fs, path::Path, time::Duration};
 
 /// Lists targets with what they read.
@@ -42,15 +43,14 @@ pub fn conclude(tallies: &[Tally], directory: &Path) -> anyhow::Result<()> {
 }
 
 fn table(tallies: &[Tally]) -> Table {
-    let mut table = Table::new();
-    table.load_preset(ASCII_MARKDOWN).set_header(["target", "inputs", "accepted", "seconds", "inputs a second"]);
+    let mut table = figures::table(&["target", "inputs", "accepted", "seconds", "inputs a second"], 1);
     for tally in tallies {
         table.add_row(row(tally.target.name, tally.tried, tally.accepted, tally.took));
     }
     let sum = |of: fn(&Tally) -> u64| tallies.iter().map(of).sum::<u64>();
     let took: Duration = tallies.iter().map(|tally| tally.took).sum();
     table.add_row(row("all", sum(|tally| tally.tried), sum(|tally| tally.accepted), took));
-    table.column_iter_mut().skip(1).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
+
     table
 }
 

@@ -1,8 +1,9 @@
 //! The closed loop: every connection asks, waits for the answer, and asks again.
 
 use super::{
-    keys::{KEY_BYTES, Keys, write_key},
-    target::{Connection, Operation, Refused, Target},
+    keys::{Keys, key_of},
+    net::runtime,
+    target::{Connection, Operation, Target},
     values::Values,
 };
 use crate::process::usage;
@@ -12,6 +13,7 @@ use hdrhistogram::Histogram;
 use rand::{SeedableRng, rngs::SmallRng};
 use std::{
     cell::{Cell, RefCell},
+    ops::Range,
     time::{Duration, Instant},
 };
 use tokio::task::unconstrained;
@@ -21,9 +23,6 @@ const LATENCY_US_MAX: u64 = 60_000_000;
 
 /// A server that answers nothing for so long never will.
 const STALL_MAX: Duration = Duration::from_secs(120);
-
-/// Between a refusal and the next try.
-pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// When a load ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,8 +49,27 @@ pub struct Load {
     pub values: Values,
     /// How many connections ask at a time.
     pub connections: usize,
-    /// Until when.
-    pub stop: Stop,
+}
+
+impl Load {
+    /// With values of so many bytes, as sessions have them.
+    pub fn new(operation: Operation, keys: Keys, value_bytes: usize, connections: usize) -> Self {
+        Self { operation, keys, values: Values::new(value_bytes), connections }
+    }
+
+    /// Sends it and waits for its end. `on_start` is called when the warm-up is over.
+    ///
+    /// # Errors
+    /// Any operation failed for good: a comparison of wrong answers means nothing.
+    pub fn run(&self, target: &Target, stop: Stop, on_start: impl FnOnce()) -> anyhow::Result<Measured> {
+        runtime()?.block_on(run(target, self, stop, on_start))
+    }
+}
+
+/// Creates these sessions, each once. Fails as [`Load::run`] does.
+pub fn fill(target: &Target, sessions: Range<u64>, value_bytes: usize, connections: usize) -> anyhow::Result<Measured> {
+    let load = Load::new(Operation::Create, Keys::Counting(sessions.start), value_bytes, connections);
+    load.run(target, Stop::Operations(sessions.end - sessions.start), || {})
 }
 
 /// What was measured.
@@ -84,6 +102,7 @@ impl Measured {
 /// Shared by all connections of one load; they run on one thread.
 struct Shared<'a> {
     load: &'a Load,
+    stop: Stop,
     latency_us: RefCell<Histogram<u64>>,
     begun: Cell<u64>,
     refused: Cell<u64>,
@@ -108,24 +127,16 @@ impl Shared<'_> {
     }
 }
 
-/// Sends a load and waits for its end. `on_start` is called when the warm-up is over.
-///
-/// # Errors
-/// Any operation failed for good: a comparison of wrong answers means nothing.
-pub fn run(target: &Target, load: &Load, on_start: impl FnOnce()) -> anyhow::Result<Measured> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(run_here(target, load, on_start))
-}
-
-async fn run_here(target: &Target, load: &Load, on_start: impl FnOnce()) -> anyhow::Result<Measured> {
+async fn run(target: &Target, load: &Load, stop: Stop, on_start: impl FnOnce()) -> anyhow::Result<Measured> {
     let connections = try_join_all((0..load.connections).map(|number| Connection::open(target, number))).await?;
-    let (warm_up, measured) = match load.stop {
+    let (warm_up, measured) = match stop {
         Stop::After { warm_up, measured } => (warm_up, Some(measured)),
         Stop::Operations(_) => (Duration::ZERO, None),
     };
     let from = Instant::now() + warm_up;
     let shared = Shared {
         load,
+        stop,
         latency_us: RefCell::new(Histogram::new_with_bounds(1, LATENCY_US_MAX, 3)?),
         begun: Cell::new(0),
         refused: Cell::new(0),
@@ -172,27 +183,20 @@ async fn stalled(begun: &Cell<u64>) {
 async fn work(shared: &Shared<'_>, mut connection: Connection, seed: u64) -> anyhow::Result<()> {
     let load = shared.load;
     let mut random = SmallRng::seed_from_u64(seed);
-    let mut key = [0; KEY_BYTES];
     loop {
         let begun = shared.begun.get();
-        if load.stop == Stop::Operations(begun) {
+        if shared.stop == Stop::Operations(begun) {
             return Ok(());
         }
         shared.begun.set(begun + 1);
-        let number = load.keys.draw(begun, &mut random);
-        write_key(number, &mut key);
+        let key = key_of(load.keys.draw(begun, &mut random));
         let asked = Instant::now();
         if shared.is_over(asked) {
             return Ok(());
         }
         let value = load.values.draw(&mut random);
-        while let Err(error) = connection.perform(load.operation, &key, value).await {
-            if !error.is::<Refused>() {
-                return Err(error.context(format!("{} of session {number}", load.operation.name())));
-            }
-            shared.refused.set(shared.refused.get() + 1);
-            tokio::time::sleep(RETRY_PAUSE).await;
-        }
+        let refused = connection.until_done(load.operation, &key, value).await?;
+        shared.refused.set(shared.refused.get() + refused);
         shared.note(asked, Instant::now())?;
     }
 }

@@ -14,14 +14,16 @@ pub enum Distribution {
 /// Bytes of a key: what connect-redis writes for an express-session, `sess:` and 32 characters.
 pub const KEY_BYTES: usize = 37;
 
-/// Writes the key of session `number`.
-pub fn write_key(number: u64, key: &mut [u8; KEY_BYTES]) {
+/// The key of session `number`.
+pub fn key_of(number: u64) -> [u8; KEY_BYTES] {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    let mut key = [0; KEY_BYTES];
     key[..5].copy_from_slice(b"sess:");
     let bits = (u128::from(scatter(number)) << 64) | u128::from(scatter(!number));
     for (position, digit) in key[5..].iter_mut().enumerate() {
         *digit = DIGITS[(bits >> (124 - 4 * position)) as usize & 15];
     }
+    key
 }
 
 /// A bijection that spreads neighbours, the finalizer of SplitMix64 (Steele, Lea, Flood 2014).
@@ -109,9 +111,7 @@ mod tests {
 
     #[test]
     fn keys_differ_and_have_the_length_of_real_ones() {
-        let (mut first, mut second) = ([0; KEY_BYTES], [0; KEY_BYTES]);
-        write_key(1, &mut first);
-        write_key(2, &mut second);
+        let (first, second) = (key_of(1), key_of(2));
         assert_ne!(first, second);
         assert!(first.starts_with(b"sess:") && first.is_ascii());
     }

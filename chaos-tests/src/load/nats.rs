@@ -2,10 +2,10 @@
 //!
 //! See the NATS client protocol, and ADR-8 (key-value) and ADR-31 (direct get) of its architecture records.
 
-use super::target::Refused;
-use anyhow::{Context, bail, ensure};
+use super::{net::connect, target::Refused};
+use anyhow::{bail, ensure};
 use rand::Rng;
-use std::{io::Write, net::SocketAddr, time::Duration};
+use std::{io::Write, net::SocketAddr, ops::Range, time::Duration};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -30,19 +30,13 @@ pub struct NatsConnection {
     input: Vec<u8>,
 }
 
-/// What a message was, once it is there whole: its length, and where its payload is.
-struct Message {
-    payload: std::ops::Range<usize>,
-}
-
 impl NatsConnection {
     /// Connects and subscribes to an inbox of its own.
     ///
     /// # Errors
     /// Nobody listens, or it is no NATS.
     pub async fn open(address: SocketAddr) -> anyhow::Result<Self> {
-        let stream = TcpStream::connect(address).await.with_context(|| format!("cannot connect to {address}"))?;
-        stream.set_nodelay(true)?;
+        let stream = connect(address).await?;
         let inbox = format!("_INBOX.{:016x}", rand::rng().random::<u64>());
         let mut connection = Self { stream, inbox, out: Vec::new(), input: Vec::new() };
         let hello =
@@ -69,8 +63,8 @@ impl NatsConnection {
         }
     }
 
-    /// Publishes `payload` to `subject` and waits for the answer, which stays in the buffer until the next request.
-    async fn request(&mut self, subject: [&[u8]; 2], payload: &[u8]) -> anyhow::Result<Message> {
+    /// Publishes `payload` to `subject` and says where the answer is in the buffer, until the next request.
+    async fn request(&mut self, subject: [&[u8]; 2], payload: &[u8]) -> anyhow::Result<Range<usize>> {
         self.input.clear();
         self.out.clear();
         self.out.extend_from_slice(b"PUB ");
@@ -93,7 +87,7 @@ impl NatsConnection {
                 while self.input.len() < payload.end + 2 {
                     self.fill().await?;
                 }
-                return Ok(Message { payload });
+                return Ok(payload);
             }
             if line.starts_with(b"PING") {
                 self.stream.write_all(b"PONG\r\n").await?;
@@ -109,15 +103,15 @@ impl NatsConnection {
     /// # Errors
     /// It refuses, or nobody answers.
     pub async fn ask(&mut self, subject: &str, json: &str) -> anyhow::Result<String> {
-        let message = self.request([subject.as_bytes(), b""], json.as_bytes()).await?;
-        let answer = String::from_utf8_lossy(&self.input[message.payload]).into_owned();
+        let place = self.request([subject.as_bytes(), b""], json.as_bytes()).await?;
+        let answer = String::from_utf8_lossy(&self.input[place]).into_owned();
         ensure!(!answer.as_bytes().starts_with(NO_RESPONDERS), "nobody answers {subject}");
         ensure!(!answer.contains(r#""error":"#), "refused: {answer}");
         Ok(answer)
     }
 
     /// As [`NatsConnection::request`], about a session.
-    async fn session(&mut self, subject: [&[u8]; 2], payload: &[u8]) -> anyhow::Result<Message> {
+    async fn session(&mut self, subject: [&[u8]; 2], payload: &[u8]) -> anyhow::Result<Range<usize>> {
         if let Ok(answer) = timeout(LOST_AFTER, self.request(subject, payload)).await {
             return answer;
         }
@@ -128,8 +122,8 @@ impl NatsConnection {
 
     /// Writes a session.
     pub(super) async fn put(&mut self, key: &[u8], value: &[u8]) -> anyhow::Result<()> {
-        let message = self.session([SUBJECTS.as_bytes(), key], value).await?;
-        let answer = &self.input[message.payload];
+        let place = self.session([SUBJECTS.as_bytes(), key], value).await?;
+        let answer = &self.input[place];
         if answer.starts_with(NO_RESPONDERS) || answer.starts_with(NO_LEADER) {
             return Err(Refused("the bucket has no leader".to_owned()).into());
         }
@@ -140,8 +134,8 @@ impl NatsConnection {
 
     /// Reads a session from any replica: not linearizable.
     pub(super) async fn get(&mut self, key: &[u8]) -> anyhow::Result<()> {
-        let message = self.session([DIRECT_GET.as_bytes(), key], b"").await?;
-        if self.input[message.payload].starts_with(NO_SUCH_HEAD) {
+        let place = self.session([DIRECT_GET.as_bytes(), key], b"").await?;
+        if self.input[place].starts_with(NO_SUCH_HEAD) {
             return Err(Refused("the replica has not heard of the session yet".to_owned()).into());
         }
         Ok(())

@@ -2,10 +2,11 @@
 
 use super::{
     keys::KEY_BYTES,
+    net::connect,
     target::{Confirm, Refused},
 };
 use crate::resp::{Glance, encode, glance, is_for_now};
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
 use std::{fmt, net::SocketAddr};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
@@ -47,16 +48,14 @@ pub struct RespConnection<S = TcpStream> {
 impl RespConnection {
     /// Connects.
     pub async fn open(address: SocketAddr, confirm: Confirm) -> anyhow::Result<Self> {
-        let stream = TcpStream::connect(address).await.with_context(|| format!("cannot connect to {address}"))?;
-        stream.set_nodelay(true)?;
-        Ok(Self::over(stream, confirm))
+        Ok(Self::over(connect(address).await?, confirm))
     }
 }
 
 impl RespConnection<TlsStream<TcpStream>> {
     /// Connects over TLS and logs in.
     pub async fn log_in(address: SocketAddr, Login { user, password, tls }: &Login) -> anyhow::Result<Self> {
-        let RespConnection { stream, .. } = RespConnection::open(address, Confirm::None).await?;
+        let stream = connect(address).await?;
         let mut connection = Self::over(tls.connect(ServerName::from(address.ip()), stream).await?, Confirm::None);
         encode(&[b"AUTH", user.as_bytes(), password.as_bytes()], &mut connection.out);
         connection.send().await?;

@@ -4,15 +4,18 @@
 //! waits meanwhile; a closed loop would only ask less and show a single slow answer ("coordinated omission", Gil Tene).
 
 use super::{
-    drive::RETRY_PAUSE,
-    keys::{KEY_BYTES, Keys, write_key},
-    target::{Connection, Operation, Refused, Target},
-    values::Values,
+    drive::Load,
+    keys::key_of,
+    net::runtime,
+    target::{Connection, Target},
 };
+use crate::figures;
 use anyhow::{Context, anyhow};
 use futures::future::try_join_all;
 use rand::{SeedableRng, rngs::SmallRng};
+use serde::Serialize;
 use std::{
+    ops::Range,
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
@@ -21,21 +24,6 @@ use tokio::{
     task::unconstrained,
 };
 
-/// What to send.
-#[derive(Clone, Debug)]
-pub struct Steady {
-    /// The operation.
-    pub operation: Operation,
-    /// Of which sessions.
-    pub keys: Keys,
-    /// What is written.
-    pub values: Values,
-    /// How many connections take turns.
-    pub connections: usize,
-    /// Operations that are due in a second.
-    pub operations_per_s: f64,
-}
-
 /// An operation that was done.
 #[derive(Clone, Copy, Debug)]
 pub struct Done {
@@ -43,6 +31,44 @@ pub struct Done {
     pub due: Instant,
     /// From then until it was answered.
     pub took: Duration,
+}
+
+/// How long those took that were due in a time, in ms.
+pub fn took_ms(done: &[Done], due: Range<Instant>) -> Vec<f64> {
+    done.iter().filter(|one| due.contains(&one.due)).map(|one| one.took.as_secs_f64() * 1e3).collect()
+}
+
+/// A write that takes longer is counted as delayed, in milliseconds: no snapshot may do that.
+pub const DELAYED_MS: f64 = 50.0;
+
+/// How long writes took, from when they were due.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Delays {
+    /// How many.
+    pub writes: usize,
+    /// Half took no longer.
+    pub p50_ms: f64,
+    /// 99 of 100 took no longer.
+    pub p99_ms: f64,
+    /// 999 of 1000 took no longer.
+    pub p999_ms: f64,
+    /// None took longer.
+    pub max_ms: f64,
+    /// How many took longer than 50 ms.
+    pub over_50_ms: usize,
+}
+
+impl Delays {
+    /// How long those of `done` took that were due in a time.
+    ///
+    /// # Errors
+    /// None was.
+    pub(crate) fn of(done: &[Done], from: Instant, until: Instant) -> anyhow::Result<Self> {
+        let mut took_ms = took_ms(done, from..until);
+        let (writes, over_50_ms) = (took_ms.len(), took_ms.iter().filter(|took_ms| **took_ms > DELAYED_MS).count());
+        let mut at = |part| figures::at(&mut took_ms, part).context("no write was due");
+        Ok(Self { writes, p50_ms: at(0.5)?, p99_ms: at(0.99)?, p999_ms: at(0.999)?, max_ms: at(1.0)?, over_50_ms })
+    }
 }
 
 /// A steady load that goes on in threads of its own until it is ended.
@@ -67,18 +93,14 @@ impl Going {
     }
 }
 
-/// Begins a load. All its connections are open when this returns.
+/// Begins a load of which so many operations are due in a second. All its connections are open when this returns.
 ///
 /// # Errors
 /// There are no threads left.
-pub fn steady(target: &Target, load: &Steady) -> anyhow::Result<Going> {
+pub fn steady(target: Target, load: Load, operations_per_s: f64) -> anyhow::Result<Going> {
     let (end, ending) = watch::channel(None);
     let (begun, begins) = std::sync::mpsc::channel();
-    let (target, load) = (target.clone(), load.clone());
-    let work = move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(run(&target, &load, (begun, ending)))
-    };
+    let work = move || runtime()?.block_on(run(&target, &load, operations_per_s, (begun, ending)));
     let load = thread::Builder::new().name("steady-load".to_owned()).spawn(work).context("cannot start a thread")?;
     // If it fails before, whoever ends it is told why.
     let _failed = begins.recv();
@@ -87,7 +109,8 @@ pub fn steady(target: &Target, load: &Steady) -> anyhow::Result<Going> {
 
 async fn run(
     target: &Target,
-    load: &Steady,
+    load: &Load,
+    operations_per_s: f64,
     (begun, ending): (std::sync::mpsc::Sender<()>, watch::Receiver<Option<Instant>>),
 ) -> anyhow::Result<Vec<Done>> {
     let connections = try_join_all((0..load.connections).map(|number| Connection::open(target, number))).await?;
@@ -96,7 +119,7 @@ async fn run(
     let workers = connections.into_iter().zip(taken).zip(0..);
     let workers = workers.map(|((connection, turns), seed)| work(load, connection, turns, seed));
     // Timers of the runtime are a millisecond coarse, which is as much as a write takes.
-    let every = Duration::from_secs_f64(1.0 / load.operations_per_s);
+    let every = Duration::from_secs_f64(1.0 / operations_per_s);
     let clock = thread::Builder::new().name("steady-clock".to_owned()).spawn(move || tick(every, &turns, &ending))?;
     // All connections are one task, see the closed loop.
     let done = unconstrained(try_join_all(workers)).await?;
@@ -117,24 +140,16 @@ fn tick(every: Duration, turns: &[mpsc::UnboundedSender<(u64, Instant)>], ending
 }
 
 async fn work(
-    load: &Steady,
+    load: &Load,
     mut connection: Connection,
     mut turns: mpsc::UnboundedReceiver<(u64, Instant)>,
     seed: u64,
 ) -> anyhow::Result<Vec<Done>> {
     let mut random = SmallRng::seed_from_u64(seed);
-    let mut key = [0; KEY_BYTES];
     let mut done = Vec::new();
     while let Some((number, due)) = turns.recv().await {
-        let session = load.keys.draw(number, &mut random);
-        write_key(session, &mut key);
-        let value = load.values.draw(&mut random);
-        while let Err(error) = connection.perform(load.operation, &key, value).await {
-            if !error.is::<Refused>() {
-                return Err(error.context(format!("{} of session {session}", load.operation.name())));
-            }
-            tokio::time::sleep(RETRY_PAUSE).await;
-        }
+        let key = key_of(load.keys.draw(number, &mut random));
+        connection.until_done(load.operation, &key, load.values.draw(&mut random)).await?;
         done.push(Done { due, took: due.elapsed() });
     }
     Ok(done)
@@ -143,7 +158,7 @@ async fn work(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::load::{Confirm, Distribution};
+    use crate::load::{Confirm, Keys, Operation, Protocol};
     use std::{
         io::{Read, Write},
         net::{SocketAddr, TcpListener},
@@ -171,15 +186,8 @@ mod tests {
 
     #[test]
     fn whatever_waits_behind_a_stall_is_charged_for_it() {
-        let target = Target::Resp { addresses: vec![server()], confirm: Confirm::None };
-        let load = Steady {
-            operation: Operation::Update,
-            keys: Keys::drawn(10, Distribution::Uniform),
-            values: Values::new(100),
-            connections: 1,
-            operations_per_s: 200.0,
-        };
-        let going = steady(&target, &load).expect("it begins");
+        let target = Target { addresses: vec![server()], protocol: Protocol::Resp(Confirm::None) };
+        let going = steady(target, Load::new(Operation::Update, Keys::Uniform(10), 100, 1), 200.0).expect("it begins");
         thread::sleep(3 * STALL);
         let done = going.end().expect("all were answered");
         let late = done.iter().filter(|one| one.took > STALL / 10).count();

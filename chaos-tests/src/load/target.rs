@@ -6,9 +6,13 @@ use super::{
     nats::NatsConnection,
     resp::{Login, RespConnection},
 };
-use std::net::SocketAddr;
+use crate::process::Region;
+use std::{net::SocketAddr, time::Duration};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
+
+/// Between a refusal and the next try.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// What every operation does to one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -43,56 +47,38 @@ pub enum Confirm {
     Synced,
 }
 
-/// Where load goes. Connections are spread evenly over the addresses.
+/// What a server speaks.
 #[derive(Clone, Debug)]
-pub enum Target {
-    /// Redis's protocol.
-    Resp {
-        /// Where.
-        addresses: Vec<SocketAddr>,
-        /// What makes a write done.
-        confirm: Confirm,
-    },
-    /// Redis's protocol over TLS, by a user.
-    Secured {
-        /// Where.
-        addresses: Vec<SocketAddr>,
-        /// The user.
-        login: Login,
-    },
+pub enum Protocol {
+    /// Redis's, and what makes a write done.
+    Resp(Confirm),
+    /// Redis's over TLS, by a user.
+    Secured(Login),
     /// etcd's API over gRPC.
-    Etcd {
-        /// Where.
-        addresses: Vec<SocketAddr>,
-    },
-    /// A JetStream key-value bucket over NATS's protocol.
-    Nats {
-        /// Where.
-        addresses: Vec<SocketAddr>,
-    },
+    Etcd,
+    /// NATS's, to a JetStream key-value bucket.
+    Nats,
+}
+
+/// Where load goes.
+#[derive(Clone, Debug)]
+pub struct Target {
+    /// Connections are spread evenly over these.
+    pub addresses: Vec<SocketAddr>,
+    /// What is spoken there.
+    pub protocol: Protocol,
 }
 
 impl Target {
-    /// Where it listens.
-    pub fn addresses(&self) -> &[SocketAddr] {
-        match self {
-            Self::Resp { addresses, .. }
-            | Self::Secured { addresses, .. }
-            | Self::Etcd { addresses }
-            | Self::Nats { addresses } => addresses,
-        }
+    /// The nodes of a region that run.
+    pub fn of(region: &Region) -> Self {
+        Self { addresses: region.resp_addresses(), protocol: Protocol::Resp(Confirm::None) }
     }
 
     /// The same, at one address.
     #[must_use]
     pub fn only(&self, address: SocketAddr) -> Self {
-        let addresses = vec![address];
-        match self {
-            Self::Resp { confirm, .. } => Self::Resp { addresses, confirm: *confirm },
-            Self::Secured { login, .. } => Self::Secured { addresses, login: login.clone() },
-            Self::Etcd { .. } => Self::Etcd { addresses },
-            Self::Nats { .. } => Self::Nats { addresses },
-        }
+        Self { addresses: vec![address], protocol: self.protocol.clone() }
     }
 }
 
@@ -103,13 +89,13 @@ pub struct Refused(pub String);
 
 /// One connection of a load, which waits for each answer before it asks again.
 pub enum Connection {
-    /// See [`Target::Resp`].
+    /// See [`Protocol::Resp`].
     Resp(RespConnection),
-    /// See [`Target::Secured`].
+    /// See [`Protocol::Secured`].
     Secured(Box<RespConnection<TlsStream<TcpStream>>>),
-    /// See [`Target::Etcd`].
+    /// See [`Protocol::Etcd`].
     Etcd(EtcdConnection),
-    /// See [`Target::Nats`].
+    /// See [`Protocol::Nats`].
     Nats(NatsConnection),
 }
 
@@ -119,12 +105,12 @@ impl Connection {
     /// # Errors
     /// Nobody listens.
     pub async fn open(target: &Target, number: usize) -> anyhow::Result<Self> {
-        let address = target.addresses()[number % target.addresses().len()];
-        Ok(match target {
-            Target::Resp { confirm, .. } => Self::Resp(RespConnection::open(address, *confirm).await?),
-            Target::Secured { login, .. } => Self::Secured(Box::new(RespConnection::log_in(address, login).await?)),
-            Target::Etcd { .. } => Self::Etcd(EtcdConnection::open(address).await?),
-            Target::Nats { .. } => Self::Nats(NatsConnection::open(address).await?),
+        let address = target.addresses[number % target.addresses.len()];
+        Ok(match &target.protocol {
+            Protocol::Resp(confirm) => Self::Resp(RespConnection::open(address, *confirm).await?),
+            Protocol::Secured(login) => Self::Secured(Box::new(RespConnection::log_in(address, login).await?)),
+            Protocol::Etcd => Self::Etcd(EtcdConnection::open(address).await?),
+            Protocol::Nats => Self::Nats(NatsConnection::open(address).await?),
         })
     }
 
@@ -144,5 +130,26 @@ impl Connection {
             Self::Nats(connection) if write => connection.put(key, value).await,
             Self::Nats(connection) => connection.get(key).await,
         }
+    }
+
+    /// The same, again and again while the server refuses for now. Returns how often it did.
+    ///
+    /// # Errors
+    /// The operation failed for good.
+    pub async fn until_done(
+        &mut self,
+        operation: Operation,
+        key: &[u8; KEY_BYTES],
+        value: &[u8],
+    ) -> anyhow::Result<u64> {
+        let mut refused = 0;
+        while let Err(error) = self.perform(operation, key, value).await {
+            if !error.is::<Refused>() {
+                return Err(error.context(format!("{} of {}", operation.name(), key.escape_ascii())));
+            }
+            refused += 1;
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        Ok(refused)
     }
 }

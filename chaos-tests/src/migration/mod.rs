@@ -6,21 +6,20 @@
 pub mod mishaps;
 mod old_store;
 mod operator;
-mod report;
+
 mod sleepers;
 
 pub use old_store::{OldStore, StoreKind};
-pub use report::{Report, Row};
 
 use crate::{
+    figures::tell,
     process::{Region, RegionOptions},
-    resp::Reply,
-    visitors::{LogoutWay, Visitors},
+    visitors::{LogoutWay, Report, Visitors},
 };
-use anyhow::{Context, bail};
+use anyhow::Context;
 use clap::Parser;
 use operator::Operator;
-use std::io::{Write, stderr, stdout};
+use std::io::{Write, stdout};
 
 /// Moves sessions from another store and back under load, with nodes and that store killed on the way.
 #[derive(Debug, Parser)]
@@ -94,10 +93,6 @@ impl Plan {
 /// # Errors
 /// A program is missing, the migration does not go on, or a promise was broken.
 pub fn run(args: &MigrateArgs) -> anyhow::Result<()> {
-    let mut tell = |line: &str| {
-        // Nobody may be reading.
-        let _unread = writeln!(stderr(), "{line}");
-    };
     if let Some(name) = &args.mishaps {
         return mishaps::play(name, mishaps::CROWD, &mut tell);
     }
@@ -116,12 +111,13 @@ pub fn migrate(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report
     let mut store = OldStore::start(plan.from)?;
     let mut region = Region::start(&RegionOptions::default())?;
     sleepers::log_in(&store)?;
-    let operator = Operator::new(&region)?;
+    let operator = Operator::new(&region);
     operator.begin(&store.url())?;
     let visitors = Visitors::start(0..plan.visitors, region.nodes(), LogoutWay::ALL)?;
-    let (mut report, mut phase) = (Report::default(), 1);
+    let (mut report, mut phase) = (Report { rows: Vec::new(), expects_failures: true }, 1);
     for &(next, fault) in &plan.steps {
-        tell(&format!("phase {phase} to {next}, killed: {fault:?}"));
+        let what = format!("phase {phase} to {next}, killed: {fault:?}");
+        tell(&what);
         let mut step = || -> anyhow::Result<()> {
             if next != phase {
                 operator.go(phase, next)?;
@@ -145,18 +141,20 @@ pub fn migrate(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report
             }
             visitors.go_on()
         };
-        step().with_context(|| format!("phase {phase} to {next}, killed: {fault:?}\n{}", region.tails()))?;
+        step().with_context(|| format!("{what}\n{}", region.tails()))?;
         let mut counts = visitors.take_counts();
         counts.logged_out += sleepers::missing(&region)?;
-        report.add((phase, next), fault, counts);
+        report.rows.push((what, counts));
         phase = next;
     }
     let mut client = region.nodes()[0].connect()?;
-    let look = |session: &str| match client.until_answered(&[b"GET", session.as_bytes()])? {
-        _ if phase < 4 => store.session(session.trim_start_matches("sess:")),
-        Reply::Error(error) => bail!("{session}: {error}"),
-        reply => Ok(reply.text()),
+    let look = |session: &str| {
+        if phase >= 4 {
+            return client.get(session);
+        }
+        client.until_answered(&[b"GET", session.as_bytes()])?;
+        store.session(session.trim_start_matches("sess:"))
     };
-    report.add((phase, phase), Fault::None, visitors.stop(look)?);
+    report.rows.push((format!("phase {phase} in the end"), visitors.stop(look)?));
     Ok(report)
 }

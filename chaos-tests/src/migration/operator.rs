@@ -1,14 +1,15 @@
 //! Moves the migration from phase to phase as an operator does, through whichever node answers.
 
-use crate::process::{Region, Request, until_done, wait_until};
+use crate::{
+    admin::{self, DEFAULT_NAMESPACE},
+    process::{Region, Request, until_done, wait_until},
+};
 use anyhow::{Context, ensure};
 use sojourn_gateway::http::api::{AdvanceMigration, BeginMigration, MigrationStatus, RollBack};
 use std::{net::SocketAddr, time::Duration};
 
 /// The namespace that Redis clients use without a password.
 const NAMESPACE: &str = "default";
-
-const ASK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a phase may take to begin while sessions are copied and nodes come back.
 const PHASE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -18,15 +19,14 @@ pub struct Operator {
 }
 
 impl Operator {
-    pub fn new(region: &Region) -> anyhow::Result<Self> {
-        Ok(Self { nodes: region.nodes().iter().map(|node| node.http).collect() })
+    pub fn new(region: &Region) -> Self {
+        Self { nodes: region.nodes().iter().map(|node| node.http).collect() }
     }
 
     /// Begins to move, in a namespace that knows whose session is whose.
     pub fn begin(&self, url: &str) -> anyhow::Result<()> {
         let json = r#"{"settings":{"fields":"json","user_path":"user"}}"#;
-        let path = format!("/v1/namespaces/{NAMESPACE}");
-        let change = Request { method: "PATCH", json, timeout: ASK_TIMEOUT, ..Request::get(&path) };
+        let change = admin::request("PATCH", DEFAULT_NAMESPACE, json);
         until_done("the namespace to change", PHASE_TIMEOUT, || self.answer(&change))?;
         let store = [("url".to_owned(), url.to_owned())].into();
         let begin = BeginMigration { namespace: NAMESPACE.to_owned(), store, phase: 1, force: false };
@@ -64,11 +64,11 @@ impl Operator {
     }
 
     fn status(&self) -> anyhow::Result<MigrationStatus> {
-        self.ask(&Request { timeout: ASK_TIMEOUT, ..Request::get(&path("")) })
+        self.ask(&admin::request("GET", &path(""), ""))
     }
 
     fn post(&self, path: &str, json: &str) -> anyhow::Result<MigrationStatus> {
-        self.ask(&Request { method: "POST", json, timeout: ASK_TIMEOUT, ..Request::get(path) })
+        self.ask(&admin::request("POST", path, json))
     }
 
     fn ask(&self, request: &Request<'_>) -> anyhow::Result<MigrationStatus> {

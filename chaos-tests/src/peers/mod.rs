@@ -6,11 +6,10 @@
 mod etcd;
 mod nats;
 mod redis;
-mod sojourn;
 
 use crate::{
     load::Target,
-    process::{Child, Usage, tool},
+    process::{Child, Launch, Region, RegionOptions, Usage, tool},
 };
 use anyhow::{Context, bail};
 use std::{
@@ -113,7 +112,12 @@ impl Store {
         let data = tempfile::Builder::new().prefix(&format!("compare-{}-", self.name())).tempdir_in(place)?;
         let site = Site { program, place: data.path().to_owned(), trace_syncs };
         let (servers, target) = match self {
-            Self::Sojourn => sojourn::start(&site)?,
+            Self::Sojourn => {
+                let region =
+                    Region::start(&RegionOptions { place: site.place, trace_syncs, ..RegionOptions::default() })?;
+                let target = Target::of(&region);
+                (Servers::Region(Box::new(region)), target)
+            }
             Self::Etcd => etcd::start(&site)?,
             Self::RedisAlone | Self::RedisWait | Self::ValkeyWaitaof => redis::start(self, &site)?,
             Self::Nats => nats::start(&site)?,
@@ -154,12 +158,21 @@ struct Site {
     trace_syncs: bool,
 }
 
+impl Site {
+    /// A server with a directory of its own.
+    fn launch(&self, name: String, directory: &Path) -> Launch {
+        let mut launch = Launch::new(name, &self.program, directory);
+        launch.trace_syncs = self.trace_syncs;
+        launch
+    }
+}
+
 /// The servers of a store.
 pub enum Servers {
     /// Processes of others.
     Processes(Vec<Child>),
     /// Ours.
-    Region(Box<crate::process::Region>),
+    Region(Box<Region>),
 }
 
 /// A running store; all of it ends when this is dropped.
@@ -189,10 +202,8 @@ impl Running {
     /// One of them ended.
     pub fn usage(&self) -> anyhow::Result<Usage> {
         let usages: Result<Vec<_>, _> = self.processes().into_iter().map(Child::usage).collect();
-        Ok(usages
-            .with_context(|| format!("a server of {} ended:\n{}", self.store.name(), self.tails()))?
-            .into_iter()
-            .sum())
+        let usages = usages.with_context(|| format!("a server of {} ended:\n{}", self.store.name(), self.tails()))?;
+        Ok(usages.into_iter().sum())
     }
 
     /// Starts a server that was killed again, with its data, and waits until all of them are ready.
@@ -210,7 +221,7 @@ impl Running {
                 children[position].kill()?;
                 children[position] = Child::start(children[position].launch().clone())?;
                 match self.store {
-                    Store::Etcd => etcd::wait_ready(self.target.addresses()),
+                    Store::Etcd => etcd::wait_ready(&self.target.addresses),
                     other => bail!("{} is not restarted here", other.name()),
                 }
             }
@@ -220,6 +231,11 @@ impl Running {
     /// How often each of its processes has synced, where that is counted.
     pub fn syncs(&self) -> Vec<u64> {
         self.processes().into_iter().filter_map(Child::syncs).collect()
+    }
+
+    /// Its name and the ends of all its logs, for what has failed.
+    pub fn failed(&self) -> String {
+        format!("{}:\n{}", self.store.name(), self.tails())
     }
 
     /// The ends of all its logs.

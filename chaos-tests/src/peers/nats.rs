@@ -2,8 +2,8 @@
 
 use super::{Servers, Site};
 use crate::{
-    load::{Target, create_nats_bucket},
-    process::{Child, Launch, free_addresses, wait_until},
+    load::{Protocol, Target, create_nats_bucket, runtime},
+    process::{Child, free_addresses, wait_until},
 };
 use anyhow::bail;
 use std::{fs, net::SocketAddr, time::Duration};
@@ -22,7 +22,7 @@ const FOUNDED_WITHIN: Duration = Duration::from_secs(30);
 const ASK_EVERY: Duration = Duration::from_millis(100);
 
 pub(super) fn start(site: &Site) -> anyhow::Result<(Servers, Target)> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = runtime()?;
     let mut refusals = String::new();
     for founding in 0..FOUNDINGS_MAX {
         let (children, clients) = found(site, founding)?;
@@ -38,7 +38,7 @@ pub(super) fn start(site: &Site) -> anyhow::Result<(Servers, Target)> {
             refusal.is_none()
         });
         let Err(error) = ready else {
-            return Ok((Servers::Processes(children), Target::Nats { addresses: clients }));
+            return Ok((Servers::Processes(children), Target { addresses: clients, protocol: Protocol::Nats }));
         };
         let tails = children.iter().map(Child::tail).collect::<String>();
         let refusal = refusal.map(|refusal| refusal.to_string()).unwrap_or_default();
@@ -58,10 +58,8 @@ fn found(site: &Site, founding: u32) -> anyhow::Result<(Vec<Child>, Vec<SocketAd
         let file = directory.join("nats.conf");
         let store = directory.join("data");
         fs::write(&file, configuration(position, *client, *route, routes, &store.display().to_string()))?;
-        let mut launch = Launch::new(format!("nats-{position}"), &site.program, &directory)
-            .arguments(["--config".into(), file.into_os_string()]);
-        launch.trace_syncs = site.trace_syncs;
-        children.push(Child::start(launch)?);
+        let launch = site.launch(format!("nats-{position}"), &directory);
+        children.push(Child::start(launch.arguments(["--config".into(), file.into_os_string()]))?);
     }
     Ok((children, clients.to_vec()))
 }

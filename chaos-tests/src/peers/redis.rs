@@ -2,9 +2,9 @@
 
 use super::{READY_TIMEOUT, Servers, Site, Store};
 use crate::{
-    load::{Confirm, Target},
+    load::{Confirm, Protocol, Target},
     process::{Child, Launch, free_addresses, wait_until},
-    resp::{Client, Reply},
+    resp::{Client, Reply, text},
 };
 use anyhow::Context;
 use std::{net::SocketAddr, time::Duration};
@@ -27,15 +27,14 @@ pub(super) fn start(store: Store, site: &Site) -> anyhow::Result<(Servers, Targe
     }
     let ready = wait_until("Redis to be ready", READY_TIMEOUT, || is_ready(&addresses, confirm).unwrap_or(false));
     ready.with_context(|| children.iter().map(Child::tail).collect::<String>())?;
-    Ok((Servers::Processes(children), Target::Resp { addresses: vec![primary], confirm }))
+    Ok((Servers::Processes(children), Target { addresses: vec![primary], protocol: Protocol::Resp(confirm) }))
 }
 
 fn server(store: Store, site: &Site, position: usize, address: SocketAddr, primary: SocketAddr) -> Launch {
     let port = address.port().to_string();
     let place = site.place.join(format!("server-{position}"));
-    let mut launch = Launch::new(format!("{}-{position}", store.name()), &site.program, place);
-    launch.trace_syncs = site.trace_syncs;
-    let launch = launch
+    let launch = site
+        .launch(format!("{}-{position}", store.name()), &place)
         .arguments(["--port", &port, "--bind", "127.0.0.1", "--daemonize", "no", "--save", ""])
         .arguments(["--appendonly", "yes", "--appendfsync", "always"]);
     if address == primary {
@@ -50,12 +49,12 @@ fn is_ready(addresses: &[SocketAddr], confirm: Confirm) -> anyhow::Result<bool> 
     for address in addresses {
         clients.push(Client::connect(*address, ANSWER_TIMEOUT)?);
     }
-    let info = clients[0].say("INFO replication")?.text().unwrap_or_default();
+    let info = text(&clients[0].say("INFO replication")?).unwrap_or_default();
     if info.matches("state=online").count() + 1 != addresses.len() {
         return Ok(false);
     }
     for client in &mut clients {
-        let info = client.say("INFO persistence")?.text().unwrap_or_default();
+        let info = text(&client.say("INFO persistence")?).unwrap_or_default();
         if !info.contains("aof_rewrite_in_progress:0") || !info.contains("aof_rewrite_scheduled:0") {
             return Ok(false);
         }
@@ -66,6 +65,6 @@ fn is_ready(addresses: &[SocketAddr], confirm: Confirm) -> anyhow::Result<bool> 
         Confirm::Received => clients[0].say("WAIT 1 500")?,
         Confirm::Synced => clients[0].say("WAITAOF 1 1 500")?,
     };
-    Ok(matches!(&replicas, Reply::Number(1..))
-        || matches!(&replicas, Reply::Array(both) if matches!(both[..], [_, Reply::Number(1..)])))
+    Ok(matches!(&replicas, Reply::Int(1..))
+        || matches!(&replicas, Reply::Array(both) if matches!(both[..], [_, Reply::Int(1..)])))
 }

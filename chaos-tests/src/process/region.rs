@@ -1,7 +1,10 @@
 //! A region of real nodes on the loopback, and what may happen to them.
 
-use super::{Child, Launch, Profile, Request, Usage, free_addresses, http_get, sojourn_binary, wait_until};
-use crate::resp::{Client, Reply};
+use super::{Child, Launch, Profile, free_addresses, http_get, sojourn_binary, wait_until};
+use crate::{
+    admin::{self, ASK_TIMEOUT, standing},
+    resp::{Client, Reply},
+};
 use anyhow::{Context, bail, ensure};
 use rustix::process::Signal;
 use sojourn_gateway::http::api::{AddMember, Added, Addresses, SpreadSlots, Status};
@@ -21,10 +24,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(180);
 /// How long a node may take to hand its work over and end.
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// How long a question to a node may take.
-const ASK_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// How often it is looked whether the sessions are spread.
+/// How often its status is looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// The file that says how wrong a node's clock is.
@@ -66,6 +66,12 @@ impl Default for RegionOptions {
     }
 }
 
+impl RegionOptions {
+    pub(super) fn binary(&self) -> anyhow::Result<PathBuf> {
+        self.program.clone().map_or_else(|| sojourn_binary(self.profile), Ok)
+    }
+}
+
 /// One node: where it listens, and its process unless it is down.
 pub struct Node {
     /// Its number in the region, from 1.
@@ -89,6 +95,10 @@ impl Node {
     /// The node is down.
     pub fn child(&self) -> anyhow::Result<&Child> {
         self.child.as_ref().with_context(|| format!("node {} is down", self.id))
+    }
+
+    fn take_child(&mut self) -> anyhow::Result<Child> {
+        self.child.take().with_context(|| format!("node {} is down already", self.id))
     }
 
     /// Its name, by which operators know it.
@@ -179,7 +189,7 @@ impl Region {
     /// # Errors
     /// The binary does not build, or a node cannot be started.
     pub fn begin(options: &RegionOptions, addresses: &[SocketAddr]) -> anyhow::Result<Self> {
-        let binary = options.program.clone().map_or_else(|| sojourn_binary(options.profile), Ok)?;
+        let binary = options.binary()?;
         let data = tempfile::Builder::new().prefix("sojourn-region-").tempdir_in(&options.place)?;
         let name = &options.name;
         let founders: Vec<String> = addresses
@@ -195,9 +205,7 @@ impl Region {
             let keys = [("node.id", id.to_string()), ("region.founders", founders.clone())];
             region.prepare(id, own, &keys)?;
         }
-        for position in 0..region.nodes.len() {
-            region.start_node(position)?;
-        }
+        (0..region.nodes.len()).try_for_each(|position| region.start_node(position))?;
         Ok(region)
     }
 
@@ -241,11 +249,7 @@ impl Region {
         let asked = self.running()?;
         let [peers, resp, grpc, http] = [0, 1, 2, 3].map(|at: usize| own[at].to_string());
         let member = AddMember { node: name.clone(), addresses: Addresses { peers, resp, grpc, http } };
-        let json = serde_json::to_string(&member)?;
-        let request = Request { method: "POST", json: &json, timeout: ASK_TIMEOUT, ..Request::get("/v1/members") };
-        let response = request.send(asked.http)?;
-        ensure!(response.status == 200, "node {} does not let {name} in: {}", asked.id, response.body);
-        let Added { id } = serde_json::from_str(&response.body)?;
+        let Added { id } = serde_json::from_str(&admin::post(asked.http, "/v1/members", &member)?)?;
         let keys = [("join", asked.peers.to_string()), ("node.name", name)];
         self.prepare(usize::try_from(id)?, own, &keys)?;
         self.start_node(position)?;
@@ -258,17 +262,11 @@ impl Region {
     /// The region refuses, or they do not in time.
     pub fn spread(&self, timeout: Duration) -> anyhow::Result<()> {
         let json = serde_json::to_string(&SpreadSlots { over: self.options.shards })?;
-        let request = Request { method: "POST", json: &json, timeout: ASK_TIMEOUT, ..Request::get("/v1/slots/spread") };
-        request.until_done(self.running()?.http, timeout)?;
+        admin::request("POST", "/v1/slots/spread", &json).until_done(self.running()?.http, timeout)?;
         let share = |status: &Status| {
             status.slot_moves.is_empty() && status.groups.iter().all(|group| group.slots.is_none_or(|slots| slots > 1))
         };
-        wait_until("all shards to share the sessions", timeout, || {
-            // Every node tells of itself for a status: asked without pause, it would be a load of its own.
-            sleep(LOOK_EVERY);
-            self.status().is_ok_and(|status| share(&status))
-        })
-        .map(drop)
+        self.until("all shards to share the sessions", timeout, share).map(drop)
     }
 
     /// The region as one of its nodes tells it.
@@ -281,6 +279,30 @@ impl Region {
         Ok(serde_json::from_str(&body)?)
     }
 
+    /// Its status, as soon as it is as it should be.
+    ///
+    /// # Errors
+    /// It is not in time; the text says how it stands.
+    pub fn until(
+        &self,
+        what: &str,
+        wait_max: Duration,
+        mut is_so: impl FnMut(&Status) -> bool,
+    ) -> anyhow::Result<Status> {
+        let mut seen = None;
+        let waited = wait_until(what, wait_max, || {
+            seen = self.status().ok();
+            let is_over = seen.as_ref().is_some_and(&mut is_so);
+            if !is_over {
+                // Every node tells of itself for a status: asked without pause, it would be a load of its own.
+                sleep(LOOK_EVERY);
+            }
+            is_over
+        });
+        waited.with_context(|| seen.as_ref().map_or_else(|| "no node tells how the region is".to_owned(), standing))?;
+        seen.context("nobody has looked at the region")
+    }
+
     fn running(&self) -> anyhow::Result<&Node> {
         self.nodes.iter().find(|node| node.child.is_some()).context("all nodes are down")
     }
@@ -290,18 +312,14 @@ impl Region {
         &self.nodes
     }
 
+    /// Its first node: a region has one at least.
+    pub fn first(&self) -> &Node {
+        &self.nodes[0]
+    }
+
     /// Where the nodes that run take Redis clients.
     pub fn resp_addresses(&self) -> Vec<SocketAddr> {
         self.nodes.iter().filter(|node| node.child.is_some()).map(|node| node.resp).collect()
-    }
-
-    /// What all running nodes have used.
-    ///
-    /// # Errors
-    /// One ended by itself.
-    pub fn usage(&self) -> anyhow::Result<Usage> {
-        let children = self.nodes.iter().filter_map(|node| node.child.as_ref());
-        Ok(children.map(Child::usage).collect::<Result<Vec<_>, _>>()?.into_iter().sum())
     }
 
     /// Has a node run another binary from its next start on.
@@ -334,9 +352,7 @@ impl Region {
     /// # Errors
     /// It is down already.
     pub fn kill(&mut self, position: usize) -> anyhow::Result<()> {
-        let node = &mut self.nodes[position];
-        let mut child = node.child.take().with_context(|| format!("node {} is down already", node.id))?;
-        Ok(child.kill()?)
+        Ok(self.nodes[position].take_child()?.kill()?)
     }
 
     /// Asks a node to end, which hands its leaderships over first.
@@ -344,9 +360,7 @@ impl Region {
     /// # Errors
     /// It is down already, does not end in time or ends with a failure.
     pub fn shut_down(&mut self, position: usize) -> anyhow::Result<()> {
-        let node = &mut self.nodes[position];
-        let mut child = node.child.take().with_context(|| format!("node {} is down already", node.id))?;
-        child.terminate(STOP_TIMEOUT)
+        self.nodes[position].take_child()?.terminate(STOP_TIMEOUT)
     }
 
     /// Holds a node with SIGSTOP: it is there, and does nothing.
@@ -392,7 +406,7 @@ impl Region {
     /// Nobody answers, or nobody leads in time.
     pub fn lead(&self, key: &str) -> anyhow::Result<Lead> {
         let mut client = self.running()?.connect()?;
-        let Reply::Number(slot) = client.say(&format!("CLUSTER KEYSLOT {key}"))? else {
+        let Reply::Int(slot) = client.say(&format!("CLUSTER KEYSLOT {key}"))? else {
             bail!("CLUSTER KEYSLOT answers no number")
         };
         let mut led = Ok(None);
@@ -420,10 +434,10 @@ fn leader(slots: &Reply, slot: i64) -> Option<(i64, u16)> {
     let Reply::Array(ranges) = slots else { return None };
     ranges.iter().find_map(|range| {
         let Reply::Array(range) = range else { return None };
-        let [Reply::Number(first), Reply::Number(last), Reply::Array(leader), ..] = range.as_slice() else {
+        let [Reply::Int(first), Reply::Int(last), Reply::Array(leader), ..] = range.as_slice() else {
             return None;
         };
-        let Some(Reply::Number(port)) = leader.get(1) else { return None };
+        let Some(Reply::Int(port)) = leader.get(1) else { return None };
         (*first..=*last).contains(&slot).then_some((*first, u16::try_from(*port).ok()?))
     })
 }

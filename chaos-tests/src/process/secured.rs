@@ -1,8 +1,8 @@
 //! A region to which clients speak TLS as a user. Those without either are let in as well, since they are on this machine.
 
-use super::{Region, RegionOptions, http_get, sojourn_binary, wait_until};
-use anyhow::{Context, ensure};
-use std::{path::PathBuf, process::Command, time::Duration};
+use super::{Node, Region, RegionOptions, http_get, run, wait_until};
+use crate::admin::AGREED_MAX;
+use std::{path::PathBuf, process::Command};
 use tempfile::TempDir;
 
 /// The user, who may write the sessions of the default namespace.
@@ -10,9 +10,6 @@ pub const USER: &str = "shop";
 
 /// The user's password.
 pub const PASSWORD: &str = "correct-horse-battery";
-
-/// How long all nodes may take to hear of the user.
-const TOLD_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A running region with a certificate for clients.
 pub struct SecuredRegion {
@@ -27,7 +24,7 @@ impl SecuredRegion {
     /// # Errors
     /// As [`Region::start`].
     pub fn start(options: &RegionOptions) -> anyhow::Result<Self> {
-        let program = options.program.clone().map_or_else(|| sojourn_binary(options.profile), Ok)?;
+        let program = options.binary()?;
         let files = tempfile::Builder::new().prefix("sojourn-certificates-").tempdir_in(&options.place)?;
         let certs = |arguments: &[&str]| {
             run(Command::new(&program).arg("certs").args(arguments).arg("--dir").arg(files.path()))
@@ -39,16 +36,12 @@ impl SecuredRegion {
             options.settings.push((key.to_owned(), files.path().join(name).display().to_string()));
         }
         let region = Region::start(&options)?;
-        let first = region.nodes().first().context("a region has nodes")?.http.to_string();
+        let first = region.first().http.to_string();
         let mut create = Command::new(&program);
         create.args(["user", "create", USER, "--grant", "default:write", "--password", "--node", &first]);
         run(create.env("SOJOURN_NEW_PASSWORD", PASSWORD))?;
-        wait_until("all nodes to know the user", TOLD_TIMEOUT, || {
-            region
-                .nodes()
-                .iter()
-                .all(|node| http_get(node.http, "/v1/users").is_ok_and(|(_, users)| users.contains(USER)))
-        })?;
+        let knows = |node: &Node| http_get(node.http, "/v1/users").is_ok_and(|(_, users)| users.contains(USER));
+        wait_until("all nodes to know the user", AGREED_MAX, || region.nodes().iter().all(knows))?;
         Ok(Self { region, files })
     }
 
@@ -56,10 +49,4 @@ impl SecuredRegion {
     pub fn authority(&self) -> PathBuf {
         self.files.path().join("authority.pem")
     }
-}
-
-fn run(command: &mut Command) -> anyhow::Result<()> {
-    let output = command.output()?;
-    ensure!(output.status.success(), "{command:?} fails: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(())
 }

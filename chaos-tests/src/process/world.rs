@@ -1,7 +1,7 @@
 //! Several regions of real nodes, with ways between them that can be delayed and cut.
 
 use super::{Region, RegionOptions, Request, free_addresses};
-use crate::resp::Reply;
+use crate::{admin::AGREED_MAX, resp::Reply};
 use anyhow::Context;
 use rand::Rng;
 use sojourn_node::wan::{Pair, Report, Wan};
@@ -10,12 +10,6 @@ use tokio::{net::TcpListener, runtime::Runtime};
 
 /// Where a node listens: peers, Redis clients, gRPC, HTTP.
 const PORTS_PER_NODE: usize = 4;
-
-/// How long regions may take to know each other.
-const MEET_TIMEOUT: Duration = Duration::from_secs(180);
-
-/// How long regions may take to agree on leases, once they are up.
-const LEASED_MAX: Duration = Duration::from_secs(180);
 
 /// What world to start.
 #[derive(Clone, Debug)]
@@ -101,8 +95,8 @@ impl World {
     fn wait_met(&self) -> anyhow::Result<()> {
         for node in self.regions.iter().flat_map(Region::nodes) {
             let mut client = node.connect()?;
-            super::wait_until("the regions to meet", MEET_TIMEOUT, || {
-                matches!(client.call(&[b"GET", b"nobody:has:it"]), Ok(Reply::Bytes(None)))
+            super::wait_until("the regions to meet", AGREED_MAX, || {
+                matches!(client.call(&[b"GET", b"nobody:has:it"]), Ok(Reply::Nil))
             })?;
         }
         Ok(())
@@ -113,8 +107,8 @@ impl World {
     /// # Errors
     /// They do not in time.
     pub fn wait_leased(&self) -> anyhow::Result<()> {
-        let http = self.regions.first().and_then(|region| region.nodes().first()).context("a world has nodes")?.http;
-        super::wait_until("the regions to write under leases", LEASED_MAX, || {
+        let http = self.regions[0].first().http;
+        super::wait_until("the regions to write under leases", AGREED_MAX, || {
             let status = Request::get("/v1/regions").send(http);
             status.is_ok_and(|status| status.body.matches(r#""leased":true"#).count() == self.regions.len())
         })
@@ -131,6 +125,11 @@ impl World {
         &mut self.regions
     }
 
+    /// Where the nodes of each region that run take Redis clients.
+    pub fn resp_addresses(&self) -> Vec<Vec<SocketAddr>> {
+        self.regions.iter().map(Region::resp_addresses).collect()
+    }
+
     /// Adds a node to a running region as an operator does, without waiting for it. Returns its position there.
     ///
     /// # Errors
@@ -143,16 +142,17 @@ impl World {
         region.add_node_at(&addresses)
     }
 
-    /// The ways between them.
-    pub fn wan(&self) -> &Wan {
-        &self.wan
-    }
-
-    /// The way from one region to another, by their positions.
+    /// Breaks the connections of the way from one region to another, with all that is on its way.
     ///
     /// # Errors
     /// There is no such region.
-    pub fn pair(&self, from: usize, to: usize) -> anyhow::Result<Pair> {
+    pub fn break_connections(&self, from: usize, to: usize) -> anyhow::Result<()> {
+        self.wan.break_connections(self.pair(from, to)?);
+        Ok(())
+    }
+
+    /// The way from one region to another, by their positions.
+    fn pair(&self, from: usize, to: usize) -> anyhow::Result<Pair> {
         Ok(self.wan.pair(self.regions[from].name(), self.regions[to].name())?)
     }
 

@@ -10,18 +10,18 @@ mod report;
 pub use report::{Parts, Report, Row};
 
 use crate::{
-    compare::{Delays, is_spread},
-    load::{Confirm, Done, Keys, Load, Operation, Stop, Target, Values, run as run_load},
+    admin::is_spread,
+    figures::tell,
+    load::{Delays, Done, Keys, Load, Operation, Stop, Target},
     process::{Region, RegionOptions},
-    upgrade::look,
     visitors::{Counts, LogoutWay, Visitors},
 };
 use anyhow::Context;
 use clap::{Parser, value_parser};
-use operator::{leave, until};
+use operator::leave;
 use sojourn_gateway::http::api::Status;
 use std::{
-    io::{Write, stderr, stdout},
+    io::{Write, stdout},
     mem,
     path::PathBuf,
     thread::sleep,
@@ -36,9 +36,6 @@ const QUIET: Duration = Duration::from_secs(5);
 
 /// Connections over which sessions are created and read.
 const CONNECTIONS: usize = 64;
-
-/// Ways to log out that need no settings.
-const WAYS: &[LogoutWay] = &[LogoutWay::Del, LogoutWay::Transaction, LogoutWay::Operator];
 
 /// Grows a region from three nodes to more while users visit, and shrinks it again.
 #[derive(Debug, Parser)]
@@ -68,10 +65,7 @@ pub struct ScaleArgs {
 /// # Errors
 /// A node does not start, a step does not end in time, or a promise was broken.
 pub fn run(args: &ScaleArgs) -> anyhow::Result<()> {
-    let report = scale(args, &mut |line| {
-        // Nobody may be reading.
-        let _unread = writeln!(stderr(), "{line}");
-    })?;
+    let report = scale(args, &mut tell)?;
     writeln!(stdout(), "{report}")?;
     report.check()
 }
@@ -141,7 +135,7 @@ impl Scaling<'_> {
     /// What all nodes have written to their logs since they started.
     fn written_bytes(&self) -> anyhow::Result<u64> {
         let all_tell = |status: &Status| status.members.iter().all(|member| member.log.is_some());
-        let status = until(&self.region, "all nodes to tell of their logs", self.step_max(), all_tell)?;
+        let status = self.region.until("all nodes to tell of their logs", self.step_max(), all_tell)?;
         Ok(status.members.iter().filter_map(|member| member.log).map(|log| log.written_bytes).sum())
     }
 
@@ -151,22 +145,15 @@ impl Scaling<'_> {
 
     /// Creates or reads each of the sessions.
     fn use_each(&self, operation: Operation) -> anyhow::Result<()> {
-        let target = Target::Resp { addresses: self.region.resp_addresses(), confirm: Confirm::None };
-        let load = Load {
-            operation,
-            keys: Keys::Counting(0),
-            values: Values::new(self.args.bytes),
-            connections: CONNECTIONS,
-            stop: Stop::Operations(self.args.sessions),
-        };
-        run_load(&target, &load, || {}).map(drop)
+        let load = Load::new(operation, Keys::Counting(0), self.args.bytes, CONNECTIONS);
+        load.run(&Target::of(&self.region), Stop::Operations(self.args.sessions), || {}).map(drop)
     }
 
     /// Lets users visit for each of the last `nodes` nodes. All of them know all nodes that there are by now.
     fn welcome(&mut self, nodes: usize) -> anyhow::Result<()> {
         let visitors = self.args.visitors as usize;
         let (all, coming) = (self.region.nodes().len() * visitors, nodes * visitors);
-        self.visitors.push(Visitors::start(all - coming..all, self.region.nodes(), WAYS)?);
+        self.visitors.push(Visitors::start(all - coming..all, self.region.nodes(), LogoutWay::PLAIN)?);
         Ok(())
     }
 
@@ -187,12 +174,12 @@ impl Scaling<'_> {
     ) -> anyhow::Result<()> {
         (self.tell)(what);
         let step_max = self.step_max();
-        let before = until(&self.region, "the region to answer", step_max, |_| true)?;
+        let before = self.region.until("the region to answer", step_max, |_| true)?;
         let began = Instant::now();
         let rests =
             |status: &Status| status.members.len() == nodes && is_spread(status) && status.slot_moves.is_empty();
         let after = act(&mut self.region, step_max, &mut *self.tell)
-            .and_then(|()| until(&self.region, "the region to be at rest", step_max, rests))
+            .and_then(|()| self.region.until("the region to be at rest", step_max, rests))
             .with_context(|| what.to_owned())?;
         let ended = Instant::now();
         // Whoever waits for an answer is waited for.
@@ -209,7 +196,7 @@ impl Scaling<'_> {
             held: Parts::of(&after.groups, names(), report::has),
             // On a machine that stands still, nobody may have begun a visit in a short step.
             visits: Delays::of(&done, began, ended).or_else(|_| Delays::of(&done, began, Instant::now()))?,
-            counts: self.visitors.iter().map(Visitors::take_counts).fold(Counts::default(), Counts::plus),
+            counts: Visitors::take_all_counts(&self.visitors),
         };
         (self.tell)(&format!("  {row}"));
         self.report.rows.push(row);
@@ -224,7 +211,7 @@ impl Scaling<'_> {
         }
         let mut counts = Counts::default();
         for visitors in mem::take(&mut self.visitors) {
-            counts = counts.plus(visitors.stop(look(self.region.nodes())?)?);
+            counts = counts.plus(visitors.stop_at(self.region.first())?);
         }
         let last = self.report.rows.last_mut().context("no step was taken")?;
         last.counts = last.counts.plus(counts);

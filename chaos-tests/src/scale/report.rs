@@ -1,7 +1,6 @@
 //! What came of each step, as a table.
 
-use crate::{compare::Delays, visitors::Counts};
-use comfy_table::{CellAlignment, Table, presets::ASCII_MARKDOWN};
+use crate::{figures::table, load::Delays, visitors::Counts};
 use sojourn_core::ids::SLOTS;
 use sojourn_gateway::http::api::Group;
 use std::fmt;
@@ -95,7 +94,7 @@ impl Report {
         let all = self.rows.iter().map(|row| row.counts).fold(Counts::default(), Counts::plus);
         let Counts { lost, revived, logged_out, failures_in_a_row, .. } = all;
         anyhow::ensure!(
-            lost + revived + logged_out + failures_in_a_row == 0,
+            all.broken() + failures_in_a_row == 0,
             "promises were broken: {lost} visits were lost, {revived} sessions came back after their end, {logged_out} users \
              were logged out, {failures_in_a_row} requests failed at the second try"
         );
@@ -105,8 +104,7 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut table = Table::new();
-        table.load_preset(ASCII_MARKDOWN).set_header([
+        let head = [
             "step",
             "nodes",
             "s",
@@ -123,7 +121,8 @@ impl fmt::Display for Report {
             "lost",
             "revived",
             "logged out",
-        ]);
+        ];
+        let mut table = table(&head, 1);
         for Row { step, nodes, seconds, moved, copied, led, held, visits, counts } in &self.rows {
             let Counts { visits: all, failures, failures_in_a_row, lost, revived, logged_out, longest_ms } = counts;
             table.add_row([
@@ -145,7 +144,7 @@ impl fmt::Display for Report {
                 logged_out.to_string(),
             ]);
         }
-        table.column_iter_mut().skip(1).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
+
         let Self { session_bytes, log_bytes, .. } = self;
         writeln!(out, "{table}\n\nA session of {session_bytes} bytes took {log_bytes:.0} bytes of each node's log.")
     }

@@ -6,37 +6,27 @@
 pub mod earlier;
 
 use crate::{
-    process::{
-        Node, Profile, Region, RegionOptions, Request, World, WorldOptions, sojourn_binary, until_done, wait_until,
-    },
+    admin::{self, AGREED_MAX, DEFAULT_NAMESPACE},
+    figures::tell,
+    process::{Node, Profile, Region, RegionOptions, World, WorldOptions, sojourn_binary, until_done, wait_until},
     resp::Reply,
-    visitors::{Counts, LogoutWay, Visitors},
+    visitors::{LogoutWay, Report, Visitors},
 };
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use clap::Parser;
-use sojourn_gateway::http::api::{Namespace, Upgrade};
+use sojourn_gateway::http::api::Upgrade;
 use std::{
-    fmt,
-    io::{Write, stderr, stdout},
+    io::{Write, stdout},
     path::{Path, PathBuf},
     time::Duration,
 };
 use tempfile::TempDir;
-
-/// How long a question may take, on a machine that stands still at times.
-const ASK_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// How long nodes may take to agree on something.
-const AGREED_MAX: Duration = Duration::from_secs(180);
 
 /// How long an earlier build may take to refuse.
 const REFUSE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// After this time a region has what another one was told.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
-
-/// Ways to log out that the first release has.
-const WAYS: &[LogoutWay] = &[LogoutWay::Del, LogoutWay::Transaction, LogoutWay::Operator];
 
 /// Replaces the build of a region's nodes one by one while users visit.
 #[derive(Debug, Parser)]
@@ -52,59 +42,11 @@ pub struct UpgradeArgs {
     visitors: usize,
 }
 
-/// What users saw while one node was replaced, or nothing was.
-#[derive(Clone, Debug)]
-pub struct Row {
-    /// What happened.
-    pub step: String,
-    /// What users saw.
-    pub counts: Counts,
-}
-
-/// All steps.
-#[derive(Clone, Debug, Default)]
-pub struct Report(pub Vec<Row>);
-
-impl Report {
-    /// Checks that no promise was broken.
-    ///
-    /// # Errors
-    /// One was.
-    pub fn check(&self) -> anyhow::Result<()> {
-        let broken = |row: &Row| {
-            let Counts { lost, revived, logged_out, failures_in_a_row, .. } = row.counts;
-            lost + revived + logged_out + failures_in_a_row
-        };
-        ensure!(self.0.iter().map(broken).sum::<u64>() == 0, "promises were broken\n{self}");
-        Ok(())
-    }
-}
-
-impl fmt::Display for Report {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "| step | visits | failed once | failed again | lost | revived | logged out | longest wait |")?;
-        writeln!(f, "| --- | --- | --- | --- | --- | --- | --- | --- |")?;
-        for Row { step, counts } in &self.0 {
-            let Counts { visits, failures, failures_in_a_row, lost, revived, logged_out, longest_ms } = counts;
-            let once = failures - failures_in_a_row;
-            writeln!(
-                f,
-                "| {step} | {visits} | {once} | {failures_in_a_row} | {lost} | {revived} | {logged_out} | {longest_ms} ms |"
-            )?;
-        }
-        Ok(())
-    }
-}
-
 /// Runs it with the build that the arguments name, and prints the table.
 ///
 /// # Errors
 /// A node does not start, or a promise was broken.
 pub fn run(args: &UpgradeArgs) -> anyhow::Result<()> {
-    let mut tell = |line: &str| {
-        // Nobody may be reading.
-        let _unread = writeln!(stderr(), "{line}");
-    };
     let of = if args.world { upgrade_world } else { upgrade_region };
     let report = of(args.from.as_deref(), args.visitors, &mut tell)?;
     writeln!(stdout(), "{report}")?;
@@ -118,7 +60,7 @@ pub fn run(args: &UpgradeArgs) -> anyhow::Result<()> {
 pub fn upgrade_region(from: Option<&Path>, users: usize, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report> {
     let builds = Builds::find(from)?;
     let mut region = Region::start(&builds.earlier_region())?;
-    let visitors = Visitors::start(0..users, region.nodes(), WAYS)?;
+    let visitors = Visitors::start(0..users, region.nodes(), LogoutWay::PLAIN)?;
     visitors.go_on()?;
     let mut report = Report::default();
     let there_and_back = [(0, true), (1, true), (1, false), (0, false), (0, true), (1, true), (2, true)];
@@ -128,7 +70,7 @@ pub fn upgrade_region(from: Option<&Path>, users: usize, tell: &mut dyn FnMut(&s
         replace(&mut region, position, if is_new { &builds.new } else { &builds.old })
             .and_then(|()| visitors.go_on())
             .with_context(|| format!("{step}\n{}", region.tails()))?;
-        report.0.push(Row { step, counts: visitors.take_counts() });
+        report.rows.push((step, visitors.take_counts()));
     }
     revokes(region.nodes()).context("before the upgrade is finalized")?;
     let is_same_format = is_finalized(&region.nodes()[0])?;
@@ -136,14 +78,14 @@ pub fn upgrade_region(from: Option<&Path>, users: usize, tell: &mut dyn FnMut(&s
     finalize(region.nodes(), region.nodes())?;
     revokes(region.nodes()).context("after the upgrade was finalized")?;
     visitors.go_on()?;
-    report.0.push(Row { step: "the upgrade is finalized".to_owned(), counts: visitors.take_counts() });
+    report.rows.push(("the upgrade is finalized".to_owned(), visitors.take_counts()));
     if !is_same_format {
         refuses(&mut region, &builds.old)?;
         replace(&mut region, 0, &builds.new)?;
         visitors.go_on()?;
     }
-    let counts = visitors.stop(look(region.nodes())?)?;
-    report.0.push(Row { step: "the old build has tried to come back".to_owned(), counts });
+    let counts = visitors.stop_at(region.first())?;
+    report.rows.push(("the old build has tried to come back".to_owned(), counts));
     Ok(report)
 }
 
@@ -155,15 +97,13 @@ pub fn upgrade_world(from: Option<&Path>, users: usize, tell: &mut dyn FnMut(&st
     let builds = Builds::find(from)?;
     let mut world = World::start(&WorldOptions { region: builds.earlier_region(), ..WorldOptions::default() })?;
     world.wait_leased()?;
-    let visit = |(region, first): (&Region, usize)| Visitors::start(first..first + users, region.nodes(), WAYS);
+    let visit =
+        |(region, first): (&Region, usize)| Visitors::start(first..first + users, region.nodes(), LogoutWay::PLAIN);
     let visitors: Vec<Visitors> =
         world.regions().iter().zip((0..).step_by(users)).map(visit).collect::<anyhow::Result<_>>()?;
     let go_on = || visitors.iter().try_for_each(Visitors::go_on);
     let mut report = Report::default();
-    let mut note = |step: String| {
-        let counts = visitors.iter().map(Visitors::take_counts).fold(Counts::default(), Counts::plus);
-        report.0.push(Row { step, counts });
-    };
+    let mut note = |step: String| report.rows.push((step, Visitors::take_all_counts(&visitors)));
     for region in 0..world.regions().len() {
         for position in 0..world.regions()[region].nodes().len() {
             let step = format!("node {} of {} gets the new build", position + 1, world.regions()[region].name());
@@ -186,14 +126,14 @@ pub fn upgrade_world(from: Option<&Path>, users: usize, tell: &mut dyn FnMut(&st
     for (number, visitors) in visitors.into_iter().enumerate() {
         // Each region has what users of the next one were told.
         let next = &world.regions()[(number + 1) % world.regions().len()];
-        let (mut look, mut has_settled) = (look(next.nodes())?, false);
+        let (mut client, mut has_settled) = (next.first().connect()?, false);
         let counts = visitors.stop(|session| {
             if !std::mem::replace(&mut has_settled, true) {
                 std::thread::sleep(SETTLE_TIME);
             }
-            look(session)
+            client.get(session)
         })?;
-        report.0.push(Row { step: format!("looked at from {}", next.name()), counts });
+        report.rows.push((format!("looked at from {}", next.name()), counts));
     }
     Ok(report)
 }
@@ -227,68 +167,39 @@ fn replace(region: &mut Region, position: usize, build: &Path) -> anyhow::Result
     region.wait_ready().map(drop)
 }
 
-/// The text of a session, as a node tells it.
-pub(crate) fn look(nodes: &[Node]) -> anyhow::Result<impl FnMut(&str) -> anyhow::Result<Option<String>>> {
-    let mut client = nodes[0].connect()?;
-    Ok(move |session: &str| match client.until_answered(&[b"GET", session.as_bytes()])? {
-        Reply::Error(error) => bail!("{session}: {error}"),
-        reply => Ok(reply.text()),
-    })
-}
-
 /// Logs a user out everywhere.
 fn revokes(nodes: &[Node]) -> anyhow::Result<()> {
-    const NAMESPACE: &str = "/v1/namespaces/default";
-    let ask = |method, path, json| {
-        let request = Request { method, json, timeout: ASK_TIMEOUT, ..Request::get(path) };
-        request.until_done(nodes[0].http, AGREED_MAX).map(drop)
-    };
-    ask("PATCH", NAMESPACE, r#"{"settings":{"fields":"json","user_path":"user"}}"#)?;
-    let knows = |node: &Node| {
-        let said = Request::get(NAMESPACE).send(node.http).ok()?;
-        let known: Namespace = serde_json::from_str(&said.body).ok()?;
-        (known.settings.get("user_path")? == "user").then_some(())
-    };
-    wait_until("all nodes to know whose a session is", AGREED_MAX, || nodes.iter().all(|node| knows(node).is_some()))?;
+    let ask = |method, path, json| admin::request(method, path, json).until_done(nodes[0].http, AGREED_MAX).map(drop);
+    ask("PATCH", DEFAULT_NAMESPACE, r#"{"settings":{"fields":"json","user_path":"user"}}"#)?;
+    admin::wait_settings(nodes, &[("user_path", "user")])?;
     let mut clients = nodes.iter().map(Node::connect).collect::<anyhow::Result<Vec<_>>>()?;
     for (id, client) in (0..).zip(&mut clients) {
         let set = client.until_answered(&[b"SET", format!("theirs:{id}").as_bytes(), br#"{"user":"somebody"}"#])?;
-        ensure!(set.text().is_some(), "{set:?}");
+        ensure!(set == Reply::Okay, "{set:?}");
     }
     ask("POST", "/v1/sessions/revoke", r#"{"user":"somebody"}"#)?;
     for (id, client) in (0..).zip(clients.iter_mut().rev()) {
         let found = client.until_answered(&[b"GET", format!("theirs:{id}").as_bytes()])?;
-        ensure!(found == Reply::Bytes(None), "a user who was logged out everywhere has {found:?}");
+        ensure!(found == Reply::Nil, "a user who was logged out everywhere has {found:?}");
     }
     Ok(())
 }
 
 /// Finalizes the upgrade through the first of `asked`, and waits until all of `nodes` say so.
 pub(crate) fn finalize(asked: &[Node], nodes: &[Node]) -> anyhow::Result<()> {
-    let request = Request { method: "POST", json: "{}", timeout: ASK_TIMEOUT, ..Request::get("/v1/upgrade/finalize") };
     // It is refused while a node does not say which format it knows.
-    until_done("the upgrade to be finalized", AGREED_MAX, || {
-        let answer = request.send(asked[0].http)?;
-        ensure!(answer.status == 200, "not finalized: {}", answer.body);
-        Ok(())
-    })?;
-    let is_done = |node| upgrade_status(node).is_ok_and(|upgrade| upgrade.finalized);
+    admin::insist(asked[0].http, "/v1/upgrade/finalize", &serde_json::json!({}))?;
+    let is_done = |node: &Node| admin::get(node.http, "/v1/upgrade").is_ok_and(|upgrade: Upgrade| upgrade.finalized);
     wait_until("all nodes to write the new format", AGREED_MAX, || nodes.iter().all(is_done)).map(drop)
 }
 
 /// Whether the newest format is written already, once all nodes have said that they know it.
 fn is_finalized(node: &Node) -> anyhow::Result<bool> {
     until_done("all nodes to say which format they know", AGREED_MAX, || {
-        let upgrade = upgrade_status(node)?;
+        let upgrade: Upgrade = admin::get(node.http, "/v1/upgrade")?;
         ensure!(upgrade.blocked_by.is_empty(), "{upgrade:?}");
         Ok(upgrade.finalized)
     })
-}
-
-fn upgrade_status(node: &Node) -> anyhow::Result<Upgrade> {
-    let answer = Request { timeout: ASK_TIMEOUT, ..Request::get("/v1/upgrade") }.send(node.http)?;
-    ensure!(answer.status == 200, "no status of the upgrade: {}", answer.body);
-    Ok(serde_json::from_str(&answer.body)?)
 }
 
 /// Starts the earlier build where this one has written: it has to end and to say why.

@@ -1,36 +1,32 @@
 //! A connection for Redis commands, one after the other, opened again when it breaks.
 
-use crate::resp::{Reply, decode, encode};
+use crate::{
+    admin::ASK_TIMEOUT,
+    load::connect,
+    resp::{PAUSE, REFUSED_MAX, Reply, exchange, said},
+};
 use anyhow::{Context, bail};
 use std::{
     net::SocketAddr,
     time::{Duration, Instant},
 };
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
     time::{sleep, timeout},
 };
 
-/// How long an answer may take: longer than nodes try.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// How long a node may refuse, and when it is asked again.
-const REFUSED_MAX: Duration = Duration::from_secs(180);
-const PAUSE: Duration = Duration::from_millis(10);
-
 /// A connection to one node.
 pub(super) struct Asker {
     address: SocketAddr,
+    /// None after a question that failed: what is left of it would be taken for the next answer.
     stream: Option<TcpStream>,
-    input: Vec<u8>,
     patience: Duration,
 }
 
 impl Asker {
     /// One that connects when it asks.
     pub fn new(address: SocketAddr) -> Self {
-        Self { address, stream: None, input: Vec::new(), patience: ANSWER_TIMEOUT }
+        Self { address, stream: None, patience: ASK_TIMEOUT }
     }
 
     /// One that hangs up when no answer has come for this long.
@@ -43,14 +39,9 @@ impl Asker {
     /// # Errors
     /// No answer, or none in time; what was asked may have been done.
     pub async fn ask(&mut self, arguments: &[&[u8]]) -> anyhow::Result<Reply> {
-        let patience = self.patience;
-        let answer = timeout(patience, self.exchange(arguments)).await;
-        let answer = answer.map_err(|_| anyhow::anyhow!("no answer for {patience:?}")).and_then(|answer| answer);
-        if answer.is_err() {
-            // What is left of it would be taken for the next answer.
-            self.stream = None;
-        }
-        answer
+        timeout(self.patience, self.exchange(arguments))
+            .await
+            .with_context(|| format!("no answer for {:?}", self.patience))?
     }
 
     /// What the node answers once it does not refuse, as it does while a leader is looked for or a way is cut.
@@ -61,7 +52,7 @@ impl Asker {
         let began = Instant::now();
         loop {
             let refusal = match self.ask(arguments).await {
-                Ok(Reply::Error(refusal)) => refusal,
+                Ok(Reply::ServerError(refusal)) => said(&refusal),
                 Ok(reply) => return Ok(reply),
                 Err(error) => error.to_string(),
             };
@@ -74,25 +65,12 @@ impl Asker {
     }
 
     async fn exchange(&mut self, arguments: &[&[u8]]) -> anyhow::Result<Reply> {
-        if self.stream.is_none() {
-            let stream = TcpStream::connect(self.address).await;
-            let stream = stream.with_context(|| format!("cannot connect to {}", self.address))?;
-            stream.set_nodelay(true)?;
-            self.input.clear();
-            self.stream = Some(stream);
-        }
-        let Some(stream) = &mut self.stream else { bail!("not connected") };
-        let mut out = Vec::new();
-        encode(arguments, &mut out);
-        stream.write_all(&out).await?;
-        loop {
-            if let Some((reply, length)) = decode(&self.input)? {
-                self.input.drain(..length);
-                return Ok(reply);
-            }
-            if stream.read_buf(&mut self.input).await? == 0 {
-                bail!("{} closed the connection", self.address);
-            }
-        }
+        let mut stream = match self.stream.take() {
+            Some(stream) => stream,
+            None => connect(self.address).await?,
+        };
+        let reply = exchange(&mut stream, &mut Vec::new(), arguments).await?;
+        self.stream = Some(stream);
+        Ok(reply)
     }
 }

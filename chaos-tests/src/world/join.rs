@@ -2,10 +2,13 @@
 //!
 //! The load is open and steady: a write that has to wait counts from when it was due.
 
-use super::{Plan, Row, bytes::until_followed};
+use super::{
+    Plan, Row,
+    loads::{VALUE_BYTES, until_followed, updates},
+};
 use crate::{
-    compare::{Delays, is_spread},
-    load::{Confirm, Going, Keys, Operation, Steady, Target, Values, steady},
+    admin::is_spread,
+    load::{Delays, Going, Keys, Load, Operation, Target, steady},
     process::{World, wait_until},
 };
 use anyhow::Context;
@@ -13,8 +16,6 @@ use std::{
     thread::sleep,
     time::{Duration, Instant},
 };
-
-const VALUE_BYTES: usize = 1024;
 
 /// So many that a write hardly ever waits for a connection.
 const CONNECTIONS: usize = 64;
@@ -27,9 +28,9 @@ const JOIN_MAX: Duration = Duration::from_secs(600);
 
 pub(super) fn run(plan: &Plan, world: &mut World) -> anyhow::Result<Vec<Row>> {
     // A node gets no sessions from a shard that has them all: the three nodes that it is on are enough.
-    let region = world.regions().first().context("a world has regions")?;
+    let region = &world.regions()[0];
     region.spread(JOIN_MAX).and_then(|()| fill(plan, world)).with_context(|| world.tails())?;
-    let going = begin(plan, world, Operation::Update, Keys::Between { first: 0, count: plan.sessions })?;
+    let going = steady(Target::of(region), updates(plan, 0, CONNECTIONS), plan.operations_per_s)?;
     let watched = watch(plan, world, &going);
     let (done, watched) = (going.end()?, watched.with_context(|| world.tails())?);
     let (begun, added, spread) = watched;
@@ -51,17 +52,11 @@ pub(super) fn run(plan: &Plan, world: &mut World) -> anyhow::Result<Vec<Row>> {
 
 /// Creates the sessions, each once, and waits until the other regions have them.
 fn fill(plan: &Plan, world: &World) -> anyhow::Result<()> {
-    let going = begin(plan, world, Operation::Create, Keys::Counting(0))?;
+    let load = Load::new(Operation::Create, Keys::Counting(0), VALUE_BYTES, CONNECTIONS);
+    let going = steady(Target::of(&world.regions()[0]), load, plan.operations_per_s)?;
     sleep(Duration::from_secs_f64(plan.sessions as f64 / plan.operations_per_s));
     let created = going.end()?.len() as u64;
     until_followed(world, created)
-}
-
-fn begin(plan: &Plan, world: &World, operation: Operation, keys: Keys) -> anyhow::Result<Going> {
-    let region = world.regions().first().context("a world has regions")?;
-    let target = Target::Resp { addresses: region.resp_addresses(), confirm: Confirm::None };
-    let (values, operations_per_s) = (Values::new(VALUE_BYTES), plan.operations_per_s);
-    steady(&target, &Steady { operation, keys, values, connections: CONNECTIONS, operations_per_s })
 }
 
 /// From when on was measured, when the node came, and when it had its part.
@@ -71,7 +66,7 @@ fn watch(plan: &Plan, world: &mut World, load: &Going) -> anyhow::Result<(Instan
     sleep(plan.measured);
     let added = Instant::now();
     world.add_node(0)?;
-    let region = world.regions().first().context("a world has regions")?;
+    let region = &world.regions()[0];
     wait_until("replicas and leads on the new node", JOIN_MAX, || {
         load.has_failed() || region.status().is_ok_and(|status| is_spread(&status))
     })?;

@@ -4,10 +4,15 @@
 //! Every region is written to at a steady rate. Beside that probes write a session in one region and read it in another until
 //! they see it; each read counts from its beginning to its end, so a probe is late rather than early.
 
-use super::{Plan, Row, asker::Asker, report::at};
+use super::{
+    Plan, Row,
+    asker::Asker,
+    loads::{self, updates},
+};
 use crate::{
-    load::{Confirm, Going, Keys, Operation, Steady, Target, Values, steady},
-    process::{Region, World},
+    figures::at,
+    load::{Going, Target, runtime, steady},
+    process::World,
     resp::Reply,
 };
 use anyhow::{Context, ensure};
@@ -20,8 +25,6 @@ use tokio::time::sleep;
 
 /// Connections of each region's load: so many that a write hardly ever waits for one.
 const CONNECTIONS: usize = 64;
-
-const VALUE_BYTES: usize = 1024;
 
 /// Probes from each region to each other one.
 const PROBES_PER_PAIR: usize = 2;
@@ -37,27 +40,18 @@ const LOOK_EVERY: Duration = Duration::from_millis(1);
 const SEEN_MAX: Duration = Duration::from_secs(120);
 
 pub(super) fn run(plan: &Plan, world: &World) -> anyhow::Result<Vec<Row>> {
-    let mut rows = Vec::new();
-    for writes_per_s in &plan.lag_writes_per_s {
-        let measured = under_load(plan, world, *writes_per_s).with_context(|| world.tails());
-        rows.extend(measured?);
-    }
-    Ok(rows)
+    let rows = plan.lag_writes_per_s.iter().map(|writes_per_s| under_load(plan, world, *writes_per_s));
+    Ok(rows.collect::<anyhow::Result<Vec<_>>>().with_context(|| world.tails())?.concat())
 }
 
 fn under_load(plan: &Plan, world: &World, writes_per_s: f64) -> anyhow::Result<Vec<Row>> {
-    let loads = world.regions().iter().zip(0..).map(|(region, number)| begin(plan, (region, number), writes_per_s));
-    let loads: Vec<Going> = loads.collect::<anyhow::Result<_>>()?;
+    let begin = |(number, region)| steady(Target::of(region), updates(plan, number, CONNECTIONS), writes_per_s);
+    let loads: Vec<Going> = world.regions().iter().enumerate().map(begin).collect::<anyhow::Result<_>>()?;
     std::thread::sleep(plan.warm_up);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = runtime()?;
     let until = Instant::now() + plan.measured;
     let (from, probed) = (Instant::now(), runtime.block_on(probe_all(plan, world, until)));
-    let mut written_ms = Vec::new();
-    for load in loads {
-        let done = load.end()?;
-        let then = done.iter().filter(|one| (from..until).contains(&one.due));
-        written_ms.extend(then.map(|one| one.took.as_secs_f64() * 1e3));
-    }
+    let mut written_ms = loads::end(loads, from..until)?;
     let mut lags_ms = probed?;
     let (probes, rate) = (lags_ms.len(), format!("{writes_per_s:.0} writes/s in each region"));
     let part = |values: &mut Vec<f64>, part| at(values, part).context("nothing was measured");
@@ -70,16 +64,8 @@ fn under_load(plan: &Plan, world: &World, writes_per_s: f64) -> anyhow::Result<V
     ])
 }
 
-fn begin(plan: &Plan, (region, number): (&Region, u64), operations_per_s: f64) -> anyhow::Result<Going> {
-    let target = Target::Resp { addresses: region.resp_addresses(), confirm: Confirm::None };
-    // Each region has sessions of its own: those of another one would be written there.
-    let keys = Keys::Between { first: number * plan.sessions, count: plan.sessions };
-    let values = Values::new(VALUE_BYTES);
-    steady(&target, &Steady { operation: Operation::Update, keys, values, connections: CONNECTIONS, operations_per_s })
-}
-
 async fn probe_all(plan: &Plan, world: &World, until: Instant) -> anyhow::Result<Vec<f64>> {
-    let addresses: Vec<Vec<SocketAddr>> = world.regions().iter().map(Region::resp_addresses).collect();
+    let addresses = world.resp_addresses();
     let pairs = (0..addresses.len()).flat_map(|from| (0..addresses.len()).map(move |to| (from, to)));
     let probes = pairs.filter(|(from, to)| from != to).flat_map(|pair| (0..PROBES_PER_PAIR).map(move |n| (pair, n)));
     let probes = probes.map(|((from, to), number)| {
@@ -104,12 +90,12 @@ async fn probe(
         }
         let (session, value) = (format!("{session}:{}", number % SESSIONS_PER_PROBE), number.to_string());
         let written = writer.until_answered(&[b"SET", session.as_bytes(), value.as_bytes(), b"EX", b"3600"]).await?;
-        ensure!(written == Reply::Status("OK".to_owned()), "{session} cannot be written: {written:?}");
+        ensure!(written == Reply::Okay, "{session} cannot be written: {written:?}");
         let acknowledged = Instant::now();
         sleep(delay.saturating_sub(EARLY)).await;
         loop {
             let read = reader.until_answered(&[b"GET", session.as_bytes()]).await?;
-            if read == Reply::Bytes(Some(value.clone().into_bytes())) {
+            if read == Reply::BulkString(value.clone().into_bytes()) {
                 break;
             }
             ensure!(acknowledged.elapsed() < SEEN_MAX, "{session} is not seen in another region: {read:?}");

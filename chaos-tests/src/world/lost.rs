@@ -1,9 +1,12 @@
 //! How soon a lost region's sessions are writable elsewhere: all its nodes are killed at once, and their sessions written
 //! through another region until every write was acknowledged.
 
-use super::{Plan, Row, asker::Asker, bytes::until_followed, report::at};
+use super::{Plan, Row, asker::Asker, loads::until_followed};
 use crate::{
-    process::{Request, World, wait_until},
+    admin::{self, AGREED_MAX},
+    figures::at,
+    load::runtime,
+    process::{World, wait_until},
     resp::Reply,
 };
 use anyhow::{Context, ensure};
@@ -16,12 +19,6 @@ use tokio::time::sleep;
 
 /// How long it may take with leases of ten seconds.
 const SECONDS_WANTED_MAX: f64 = 15.0;
-
-/// How long regions may take to agree on that, once they are up.
-const AGREED_MAX: Duration = Duration::from_secs(180);
-
-/// How long one question about it may take.
-const ASK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sessions of the region, enough for some in each of its shards.
 const SESSIONS: u64 = 32;
@@ -59,7 +56,7 @@ fn id(number: u64) -> String {
 fn decide_by_leases(plan: &Plan, world: &World) -> Result<(), String> {
     let http = world.regions()[1].nodes()[0].http;
     let json = format!(r#"{{"failover":"automatic","lease_ms":{}}}"#, plan.lease.as_millis());
-    let request = Request { method: "POST", json: &json, timeout: ASK_TIMEOUT, ..Request::get("/v1/regions/policy") };
+    let request = admin::request("POST", "/v1/regions/policy", &json);
     let mut answer = Ok(());
     // If they do not in time, the last answer says why.
     let _in_time = wait_until("the regions to agree on leases", AGREED_MAX, || {
@@ -79,7 +76,7 @@ fn lose(plan: &Plan, world: &mut World) -> anyhow::Result<Result<Duration, Strin
     if let Err(why) = decide_by_leases(plan, world) {
         return Ok(Err(why));
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = runtime()?;
     let mut writer = Asker::new(world.regions()[0].nodes()[0].resp);
     for number in 0..SESSIONS {
         let id = id(number);
@@ -88,9 +85,7 @@ fn lose(plan: &Plan, world: &mut World) -> anyhow::Result<Result<Duration, Strin
     until_followed(world, SESSIONS)?;
     let lost = &mut world.regions_mut()[0];
     let killed = Instant::now();
-    for position in 0..lost.nodes().len() {
-        lost.kill(position)?;
-    }
+    (0..lost.nodes().len()).try_for_each(|position| lost.kill(position))?;
     let others: Vec<Vec<SocketAddr>> = world.regions()[1..].iter().map(|region| region.resp_addresses()).collect();
     let until = killed + plan.takeover_max;
     let through = |number: u64| others[0][number as usize % others[0].len()];
@@ -113,7 +108,7 @@ async fn shown(address: SocketAddr, id: &str) -> anyhow::Result<()> {
         // However long the answer takes: it may say what was so when it was asked for.
         let age = written.elapsed();
         let read = asker.until_answered(&[b"GET", id.as_bytes()]).await?;
-        if read == Reply::Bytes(Some(b"after".to_vec())) {
+        if read == Reply::BulkString(b"after".to_vec()) {
             return Ok(());
         }
         ensure!(age < STALE_MAX, "{id} was written long ago, and reads {read:?}");
@@ -126,7 +121,7 @@ async fn write(address: SocketAddr, number: u64, until: Instant) -> Result<(), S
     let mut asker = Asker::new(address);
     loop {
         let refusal = match asker.ask(&[b"SET", id(number).as_bytes(), b"after", b"EX", b"86400"]).await {
-            Ok(Reply::Status(_)) => return Ok(()),
+            Ok(Reply::Okay) => return Ok(()),
             Ok(other) => format!("{other:?}"),
             Err(error) => error.to_string(),
         };

@@ -7,6 +7,7 @@ mod asker;
 mod bytes;
 mod join;
 mod lag;
+mod loads;
 mod losses;
 mod lost;
 mod near;
@@ -21,19 +22,17 @@ pub use plan::{Figure, Plan};
 pub use report::{Report, Row};
 
 use crate::{
+    admin::AGREED_MAX,
+    figures::{save, tell},
     process::{World, wait_until},
     resp::Reply,
 };
 use anyhow::Context;
 use clap::Parser;
 use std::{
-    io::{Write, stderr, stdout},
+    io::{Write, stdout},
     path::PathBuf,
-    time::Duration,
 };
-
-/// How long a region may take to end all sessions.
-const CLEARED_MAX: Duration = Duration::from_secs(180);
 
 /// Measures a world of three regions with 80 ms between them.
 #[derive(Debug, Parser)]
@@ -77,16 +76,9 @@ pub fn run(args: &WorldArgs) -> anyhow::Result<()> {
     plan.destroys = args.destroys.unwrap_or(plan.destroys);
     plan.region_losses = args.region_losses.unwrap_or(plan.region_losses);
     anyhow::ensure!(args.smoke || !cfg!(debug_assertions), "a debug build is no measure: run with `--release`");
-    let report = measure(&plan, &mut |line| {
-        // Nobody may be reading.
-        let _unread = writeln!(stderr(), "{line}");
-    })?;
+    let report = measure(&plan, &mut tell)?;
     writeln!(stdout(), "{report}")?;
-    if let Some(file) = &args.json {
-        let text = serde_json::to_string_pretty(&report)?;
-        std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))?;
-    }
-    Ok(())
+    save(args.json.as_deref(), &serde_json::to_string_pretty(&report)?)
 }
 
 /// Runs a plan and tells what it measures as it goes.
@@ -142,8 +134,7 @@ fn apart(left: &mut Option<World>, measure: impl FnOnce() -> anyhow::Result<Vec<
 
 /// Ends all sessions, and waits until every region knows.
 fn clear(world: &World) -> anyhow::Result<()> {
-    let node = world.regions().first().and_then(|region| region.nodes().first()).context("a world has nodes")?;
-    let (mut client, done) = (node.connect()?, Reply::Status("OK".to_owned()));
-    wait_until("all sessions to end", CLEARED_MAX, || client.say("FLUSHDB").is_ok_and(|said| said == done))?;
-    bytes::until_followed(world, 0)
+    let mut client = world.regions()[0].first().connect()?;
+    wait_until("all sessions to end", AGREED_MAX, || client.say("FLUSHDB").is_ok_and(|said| said == Reply::Okay))?;
+    loads::until_followed(world, 0)
 }

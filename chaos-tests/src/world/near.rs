@@ -3,10 +3,9 @@
 
 use super::{
     Plan, Row,
-    report::at,
     revoke::{AT_ONCE, client_of},
 };
-use crate::process::World;
+use crate::{figures::at, process::World};
 use anyhow::{Context, bail, ensure};
 use futures::{
     future::try_join,

@@ -1,13 +1,13 @@
 //! What is measured, how long, and how often.
 
-use crate::process::{Region, RegionOptions, Request, World, WorldOptions, wait_until};
+use crate::{
+    admin::AGREED_MAX,
+    process::{Region, RegionOptions, World, WorldOptions, wait_until},
+};
 use std::{
     path::PathBuf,
     time::{Duration, Instant},
 };
-
-/// How long they may take to spread their leads.
-const SETTLED_MAX: Duration = Duration::from_secs(180);
 
 /// One figure of a world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -212,7 +212,7 @@ impl Plan {
     /// Waits until nobody hands a lead over any more.
     pub(super) fn wait_settled(&self, regions: &[Region]) -> anyhow::Result<()> {
         let (mut leaders, mut since) = (leaders(regions), Instant::now());
-        wait_until("all leads to stay where they are", SETTLED_MAX, || {
+        wait_until("all leads to stay where they are", AGREED_MAX, || {
             let now = self::leaders(regions);
             if now != leaders {
                 (leaders, since) = (now, Instant::now());
@@ -223,14 +223,8 @@ impl Plan {
     }
 }
 
-/// Who leads what in each region, as its first node tells.
-fn leaders(regions: &[Region]) -> Vec<Vec<String>> {
-    let of_region = |region: &Region| {
-        let http = region.nodes().first()?.http;
-        let status = Request::get("/v1/status").send(http).ok()?;
-        let status: serde_json::Value = serde_json::from_str(&status.body).ok()?;
-        let groups = status.get("groups")?.as_array()?;
-        Some(groups.iter().map(|group| group.get("leader").map_or_else(String::new, ToString::to_string)).collect())
-    };
-    regions.iter().map(|region| of_region(region).unwrap_or_default()).collect()
+/// Who leads what in each region.
+fn leaders(regions: &[Region]) -> Vec<Vec<Option<String>>> {
+    let groups = regions.iter().map(|region| region.status().map(|status| status.groups).unwrap_or_default());
+    groups.map(|groups| groups.into_iter().map(|group| group.leader).collect()).collect()
 }

@@ -86,13 +86,6 @@ impl fmt::Display for Report {
     }
 }
 
-/// The value that `part` of them do not exceed; they are sorted here.
-pub(super) fn at(values: &mut [f64], part: f64) -> Option<f64> {
-    values.sort_unstable_by(f64::total_cmp);
-    let last = values.len().checked_sub(1)?;
-    values.get((last as f64 * part) as usize).copied()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -106,15 +99,5 @@ mod tests {
         assert_eq!(missing.holds, None);
         let report = Report { delay_ms: 80.0, rows: vec![row, missing] }.to_string();
         assert!(report.contains("12.35 ms") && report.contains("not yet: nobody takes over"), "{report}");
-    }
-
-    #[test]
-    fn parts_of_values_are_found_and_none_of_none() {
-        let mut values = vec![3.0, 1.0, 2.0, 4.0, 5.0];
-        assert_eq!(
-            (at(&mut values, 0.5), at(&mut values, 0.99), at(&mut values, 1.0)),
-            (Some(3.0), Some(4.0), Some(5.0))
-        );
-        assert_eq!(at(&mut [], 0.5), None);
     }
 }

@@ -4,11 +4,8 @@
 //! A save (`SET ... XX`) and a touch (`EXPIRE`) never create. So none that is sent after the destroy was acknowledged may
 //! succeed, the region that destroyed may not find the session any more, and once all is healed nobody may.
 
-use super::{Plan, Row, asker::Asker};
-use crate::{
-    process::{Region, World, wait_until},
-    resp::Reply,
-};
+use super::{Plan, Row, asker::Asker, loads::until_known};
+use crate::{load::runtime, process::World, resp::Reply};
 use anyhow::{Context, anyhow, bail};
 use futures::{
     future::{join_all, try_join_all},
@@ -16,7 +13,7 @@ use futures::{
 };
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use std::{
-    cell::Cell,
+    cell::{Cell, RefCell},
     net::SocketAddr,
     sync::atomic::{AtomicBool, Ordering},
     thread,
@@ -39,10 +36,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// How many saves each saver sends after the destroy was acknowledged.
 const LATE_SAVES: usize = 3;
 
-/// How long healed regions may take to have heard of everything.
-const SETTLE_MAX: Duration = Duration::from_secs(180);
-
-/// What became of one session, or of all.
+/// What became of all sessions.
 #[derive(Clone, Copy, Debug, Default)]
 struct Raced {
     destroyed: u64,
@@ -52,21 +46,6 @@ struct Raced {
     late_saves: u64,
     /// Sessions that the region that destroyed them still found.
     found_at_once: u64,
-    /// Sessions that some region found in the end.
-    found_in_the_end: u64,
-}
-
-impl std::iter::Sum for Raced {
-    fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
-        all.fold(Self::default(), |sum, one| Self {
-            destroyed: sum.destroyed + one.destroyed,
-            saves: sum.saves + one.saves,
-            unanswered: sum.unanswered + one.unanswered,
-            late_saves: sum.late_saves + one.late_saves,
-            found_at_once: sum.found_at_once + one.found_at_once,
-            found_in_the_end: sum.found_in_the_end + one.found_in_the_end,
-        })
-    }
 }
 
 pub(super) fn run(plan: &Plan, world: &World) -> anyhow::Result<Vec<Row>> {
@@ -81,7 +60,7 @@ pub(super) fn run(plan: &Plan, world: &World) -> anyhow::Result<Vec<Row>> {
     let seconds = began.elapsed().as_secs_f64();
     world.heal();
     let found_in_the_end = audit(plan, world).with_context(|| world.tails())?;
-    let Raced { destroyed, saves, unanswered, late_saves, found_at_once, .. } = raced;
+    let Raced { destroyed, saves, unanswered, late_saves, found_at_once } = raced;
     let note = format!(
         "{saves} saves and touches succeeded before, {unanswered} were not answered; {cuts} cuts in {seconds:.0} s; \
          {late_saves} succeeded after a destroy, {found_at_once} sessions were found at once after, {found_in_the_end} in the end"
@@ -113,12 +92,12 @@ fn cut_and_heal(world: &World, stop: &AtomicBool) -> anyhow::Result<u64> {
 }
 
 fn race_all(plan: &Plan, world: &World) -> anyhow::Result<Raced> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let addresses: Vec<Vec<SocketAddr>> = world.regions().iter().map(Region::resp_addresses).collect();
-    let addresses = &addresses;
-    let races = stream::iter(0..plan.destroys).map(|number| race(addresses, number));
-    let raced: Vec<Raced> = runtime.block_on(races.buffer_unordered(AT_ONCE).try_collect())?;
-    Ok(raced.into_iter().sum())
+    let runtime = runtime()?;
+    let addresses = world.resp_addresses();
+    let raced = RefCell::default();
+    let races = stream::iter(0..plan.destroys).map(|number| race(&addresses, number, &raced));
+    runtime.block_on(races.buffer_unordered(AT_ONCE).try_collect::<()>())?;
+    Ok(raced.into_inner())
 }
 
 fn id(number: u64) -> String {
@@ -126,7 +105,7 @@ fn id(number: u64) -> String {
 }
 
 /// One session from its creation until some time after its end.
-async fn race(addresses: &[Vec<SocketAddr>], number: u64) -> anyhow::Result<Raced> {
+async fn race(addresses: &[Vec<SocketAddr>], number: u64, raced: &RefCell<Raced>) -> anyhow::Result<()> {
     let mut random = SmallRng::seed_from_u64(number);
     let mut at = || {
         let region = &addresses[random.random_range(0..addresses.len())];
@@ -146,16 +125,18 @@ async fn race(addresses: &[Vec<SocketAddr>], number: u64) -> anyhow::Result<Race
         ended?;
         // One that is asked for at home may not be answered while a way is cut.
         let found = destroyer.ask(&[b"GET", id.as_bytes()]).await;
-        Ok::<_, anyhow::Error>(u64::from(matches!(found, Ok(Reply::Bytes(Some(_))))))
+        let mut raced = raced.borrow_mut();
+        raced.destroyed += 1;
+        raced.found_at_once += u64::from(matches!(found, Ok(Reply::BulkString(_))));
+        anyhow::Ok(())
     };
-    let saving = join_all(savers.into_iter().map(|saver| save(saver, &id, &destroyed)));
-    let (found_at_once, saved) = tokio::join!(ending, saving);
-    Ok(Raced { destroyed: 1, found_at_once: found_at_once?, ..saved.into_iter().sum() })
+    let saving = join_all(savers.into_iter().map(|saver| save(saver, &id, &destroyed, raced)));
+    tokio::join!(ending, saving).0
 }
 
 /// Saves and touches in turn until some time after the end.
-async fn save(mut saver: Asker, id: &str, destroyed: &Cell<bool>) -> Raced {
-    let (mut raced, mut late) = (Raced::default(), 0);
+async fn save(mut saver: Asker, id: &str, destroyed: &Cell<bool>, raced: &RefCell<Raced>) {
+    let mut late = 0;
     for turn in 0_u64.. {
         let was_destroyed = destroyed.get();
         late += usize::from(was_destroyed);
@@ -169,27 +150,23 @@ async fn save(mut saver: Asker, id: &str, destroyed: &Cell<bool>) -> Raced {
             &[b"EXPIRE", id.as_bytes(), b"3000"]
         };
         match saver.ask(asked).await {
-            Ok(Reply::Status(_) | Reply::Number(1)) if was_destroyed => raced.late_saves += 1,
-            Ok(Reply::Status(_) | Reply::Number(1)) => raced.saves += 1,
-            Ok(Reply::Error(_)) | Err(_) => raced.unanswered += 1,
+            Ok(Reply::Okay | Reply::Int(1)) if was_destroyed => raced.borrow_mut().late_saves += 1,
+            Ok(Reply::Okay | Reply::Int(1)) => raced.borrow_mut().saves += 1,
+            Ok(Reply::ServerError(_)) | Err(_) => raced.borrow_mut().unanswered += 1,
             Ok(_missing) => {}
         }
         sleep(PAUSE).await;
     }
-    raced
 }
 
 /// How many sessions are found in any region once all have heard of everything.
 fn audit(plan: &Plan, world: &World) -> anyhow::Result<u64> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = runtime()?;
     let mut found = 0;
     for region in world.regions() {
-        let node = region.nodes().first().context("a region has nodes")?;
-        let mut client = node.connect()?;
-        let what = format!("{} to let all sessions go", region.name());
-        // If it does not, what is left is found below.
-        let _settled =
-            wait_until(&what, SETTLE_MAX, || client.say("DBSIZE").is_ok_and(|known| known == Reply::Number(0)));
+        // If it does not let all sessions go, what is left is found below.
+        let _settled = until_known(region, 0);
+        let node = region.first();
         let lookers = (0..AT_ONCE as u64).map(|looker| find(node.resp, (looker..plan.destroys).step_by(AT_ONCE)));
         found += runtime.block_on(try_join_all(lookers))?.into_iter().sum::<u64>();
     }
@@ -201,8 +178,8 @@ async fn find(node: SocketAddr, numbers: impl Iterator<Item = u64>) -> anyhow::R
     let (mut looker, mut found) = (Asker::new(node), 0);
     for number in numbers {
         match looker.until_answered(&[b"GET", id(number).as_bytes()]).await? {
-            Reply::Bytes(None) => {}
-            Reply::Bytes(Some(_)) => found += 1,
+            Reply::Nil => {}
+            Reply::BulkString(_) => found += 1,
             other => bail!("{} cannot be looked for: {other:?}", id(number)),
         }
     }

@@ -1,7 +1,11 @@
 //! How long it takes to log a user out everywhere, with all regions up, and whether the user is out then.
 
-use super::{Plan, Row, near, report::at};
-use crate::process::{Region, World};
+use super::{Plan, Row, near};
+use crate::{
+    figures::at,
+    load::runtime,
+    process::{Region, World},
+};
 use anyhow::{Context, ensure};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use sojourn_client::{Builder, Client, NewSession};
@@ -15,7 +19,7 @@ const DEADLINE: Duration = Duration::from_secs(120);
 const EVERYWHERE_MAX: Duration = Duration::from_secs(60);
 
 pub(super) fn run(plan: &Plan, world: &World) -> anyhow::Result<Vec<Row>> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = runtime()?;
     let measured = runtime.block_on(async {
         let revoked = revoke_all(plan, world).await?;
         anyhow::Ok((revoked, near::measure(plan, world).await?))

@@ -2,18 +2,17 @@
 //!
 //! The load is a third of what the whole world can do, and open: a write that has to wait counts from when it was due.
 
-use super::{Plan, Row, report::at};
+use super::{
+    Plan, Row,
+    loads::{self, updates},
+};
 use crate::{
-    load::{Confirm, Going, Keys, Load, Operation, Steady, Stop, Target, Values, run as run_load, steady},
+    figures::at,
+    load::{Going, Stop, Target, steady},
     process::{Region, RegionOptions},
 };
 use anyhow::{Context, anyhow};
-use std::{
-    thread,
-    time::{Duration, Instant},
-};
-
-const VALUE_BYTES: usize = 1024;
+use std::thread;
 
 /// Connections of each region while its saturation is looked for.
 const SATURATING_CONNECTIONS: usize = 32;
@@ -52,28 +51,13 @@ pub(super) fn run(plan: &Plan) -> anyhow::Result<Vec<Row>> {
     ])
 }
 
-/// Sessions of each region's own: those of another one would be written there.
-fn keys(plan: &Plan, region: usize) -> Keys {
-    Keys::Between { first: region as u64 * plan.sessions, count: plan.sessions }
-}
-
-fn target(region: &Region) -> Target {
-    Target::Resp { addresses: region.resp_addresses(), confirm: Confirm::None }
-}
-
 /// Writes a second that all regions together can do.
 fn saturation(plan: &Plan, regions: &[&Region]) -> anyhow::Result<f64> {
-    let load = |region: usize| Load {
-        operation: Operation::Update,
-        keys: keys(plan, region),
-        values: Values::new(VALUE_BYTES),
-        connections: SATURATING_CONNECTIONS,
-        stop: Stop::After { warm_up: plan.warm_up, measured: plan.measured / 2 },
-    };
+    let stop = Stop::After { warm_up: plan.warm_up, measured: plan.measured / 2 };
     let rates = thread::scope(|scope| {
         let loads = regions.iter().enumerate().map(|(number, region)| {
-            let (target, load) = (target(region), load(number));
-            scope.spawn(move || run_load(&target, &load, || {}).map(|measured| measured.rate()))
+            let (target, load) = (Target::of(region), updates(plan, number, SATURATING_CONNECTIONS));
+            scope.spawn(move || load.run(&target, stop, || {}).map(|measured| measured.rate()))
         });
         // All of them are begun before the first is waited for.
         let loads: Vec<_> = loads.collect();
@@ -84,30 +68,9 @@ fn saturation(plan: &Plan, regions: &[&Region]) -> anyhow::Result<f64> {
 
 /// The 99th percentile of writes in all regions, each with an equal part of the load.
 fn p99_ms(plan: &Plan, regions: &[&Region], total_per_s: f64) -> anyhow::Result<f64> {
-    let loads = regions.iter().enumerate().map(|(number, region)| {
-        let load = Steady {
-            operation: Operation::Update,
-            keys: keys(plan, number),
-            values: Values::new(VALUE_BYTES),
-            connections: CONNECTIONS,
-            operations_per_s: total_per_s / regions.len() as f64,
-        };
-        steady(&target(region), &load)
-    });
-    let loads: Vec<Going> = loads.collect::<anyhow::Result<_>>()?;
-    thread::sleep(plan.warm_up);
-    let from = Instant::now();
-    thread::sleep(plan.measured);
-    let until = Instant::now();
-    let mut took_ms = Vec::new();
-    for load in loads {
-        let done = load.end()?;
-        let then = done.iter().filter(|one| (from..until).contains(&one.due));
-        took_ms.extend(then.map(|one| milliseconds(one.took)));
-    }
-    at(&mut took_ms, 0.99).context("no write was due")
-}
-
-fn milliseconds(duration: Duration) -> f64 {
-    duration.as_secs_f64() * 1e3
+    let per_s = total_per_s / regions.len() as f64;
+    let begin =
+        |(number, region): (usize, &&Region)| steady(Target::of(region), updates(plan, number, CONNECTIONS), per_s);
+    let loads: Vec<Going> = regions.iter().enumerate().map(begin).collect::<anyhow::Result<_>>()?;
+    at(&mut loads::watch(plan, loads, plan.measured)?, 0.99).context("no write was due")
 }

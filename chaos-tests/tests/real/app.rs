@@ -1,15 +1,16 @@
 //! Applications of others: their packages, their processes, and visitors that count.
 
 use anyhow::{Context, anyhow, ensure};
-pub use sojourn_chaos_tests::examples::{copy_from, copy_of, install};
+pub use sojourn_chaos_tests::examples::{copy_from, copy_of};
+pub use sojourn_chaos_tests::process::required;
 use sojourn_chaos_tests::{
     examples,
-    process::{Child, Launch, Region, Request, tool, wait_until},
+    process::{Child, Launch, Region, Request, wait_until},
 };
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
 use std::{
     net::SocketAddr,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::{Duration, Instant},
 };
@@ -24,11 +25,20 @@ const READING_TIME: Duration = Duration::from_millis(20);
 /// How long the visitors may take to get on, whatever happens to the nodes.
 pub const PROGRESS_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// A program that `.ci/run` installs: without it a test of a developer is skipped, one of CI fails.
-pub fn required(name: &str) -> Option<PathBuf> {
-    let program = tool(name);
-    assert!(program.is_some() || !crate::skipped(&format!("{name} is not installed")), "{name} is not installed");
-    program
+/// Installs the packages of a project of Node.js.
+pub fn install_npm(npm: &Path, directory: &Path) -> anyhow::Result<()> {
+    examples::install(directory, "package-lock.json", &[(npm.as_os_str(), &["ci", "--no-audit", "--no-fund"])])
+}
+
+/// The same for one of Python. Returns the interpreter that has them.
+pub fn install_pip(python: &Path, directory: &Path) -> anyhow::Result<PathBuf> {
+    let pip = directory.join("venv/bin/pip");
+    let steps: [(_, &[&str]); 2] = [
+        (python.as_os_str(), &["-m", "venv", "venv"]),
+        (pip.as_os_str(), &["install", "--quiet", "-r", "requirements.txt"]),
+    ];
+    examples::install(directory, "requirements.txt", &steps)?;
+    Ok(directory.join("venv/bin/python"))
 }
 
 /// A running application.

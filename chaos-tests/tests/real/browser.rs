@@ -1,8 +1,8 @@
 //! The example application of the Rust client in a real browser. `express` has that of Express.
 
-use crate::app::{App, install, required};
+use crate::app::{App, install_npm, required};
 use anyhow::{Context, ensure};
-use sojourn_chaos_tests::process::{Launch, Region, RegionOptions, workspace};
+use sojourn_chaos_tests::process::{Launch, Region, RegionOptions, run, workspace};
 use std::{
     env, fs,
     path::{Path, PathBuf},
@@ -18,7 +18,7 @@ const PACKAGES: [&str; 2] = ["node/tests/browser/package.json", "node/tests/brow
 fn people_use_the_axum_example() -> anyhow::Result<()> {
     let programs = ["node", "npm", "chromium"].map(required);
     let [Some(node), Some(npm), Some(chromium)] = programs else { return Ok(()) };
-    let packages: [(_, &[&str]); 1] = [(npm.as_os_str(), &["ci", "--no-audit", "--no-fund"])];
+
     // The other test with a browser has a folder of its own: it may install its packages at the same time.
     let clicks = Path::new(env!("CARGO_TARGET_TMPDIR")).join("browser-of-shop");
     fs::create_dir_all(&clicks)?;
@@ -26,7 +26,7 @@ fn people_use_the_axum_example() -> anyhow::Result<()> {
         let name = Path::new(file).file_name().unwrap_or_default();
         fs::copy(workspace().join(file), clicks.join(name)).with_context(|| format!("cannot copy {file}"))?;
     }
-    install(&clicks, "package-lock.json", &packages)?;
+    install_npm(&npm, &clicks)?;
 
     let _alone = crate::alone();
     let region = Region::start(&RegionOptions { nodes: 1, shards: 1, ..RegionOptions::default() })?;
@@ -36,10 +36,7 @@ fn people_use_the_axum_example() -> anyhow::Result<()> {
     let mut people = Command::new(node);
     people.arg(clicks.join("shop.mjs")).env("CHROMIUM", chromium);
     people.env("SHOP", format!("http://{}", shop.address));
-    let output = people.output()?;
-    let [out, err] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
-    ensure!(output.status.success(), "after these steps:\n{out}\n{err}");
-    Ok(())
+    run(&mut people).map(drop)
 }
 
 /// The example of the client crate. `cargo test --workspace` has built it; who tests this package alone may have an old one.

@@ -68,6 +68,6 @@ async fn count(client: &Client, id: &SessionId, acknowledged: &AtomicU64, stop: 
     Ok(())
 }
 
-fn visits(session: &Session) -> u64 {
+pub fn visits(session: &Session) -> u64 {
     session.text("visits").and_then(|text| text.parse().ok()).unwrap_or_default()
 }

@@ -4,9 +4,11 @@ use crate::{
     app::{App, PROGRESS_TIMEOUT},
     express::shop,
 };
-use anyhow::ensure;
 use serde_json::Value;
-use sojourn_chaos_tests::process::{Launch, Node, Region, RegionOptions, Request};
+use sojourn_chaos_tests::{
+    admin,
+    process::{Launch, Node, Region, RegionOptions},
+};
 use std::{fs, thread};
 
 /// How many requests change the session at the same time, each a field of its own.
@@ -20,9 +22,7 @@ fn crossing_requests_keep_each_others_changes_where_saves_are_merged() -> anyhow
     let region = Region::start(&RegionOptions { nodes: 1, ..RegionOptions::default() })?;
     let node = &region.nodes()[0];
     let json = r#"{"namespace":"merged","settings":{"db":"1","fields":"json","concurrent_saves":"merge"}}"#;
-    let create = Request { method: "POST", json, timeout: PROGRESS_TIMEOUT, ..Request::get("/v1/namespaces") };
-    let created = create.send(node.http)?;
-    ensure!(created.status == 200, "no namespace: {}", created.body);
+    admin::ask(node.http, "POST", "/v1/namespaces", json)?;
     let app = App::start(Launch::new("crossing", &shop.node, &shop.directory).arguments(["crossing.js"]), node.resp)?;
 
     let plain = Visitor::new(&app, 0)?;

@@ -1,6 +1,6 @@
 //! The ordinary Django app of `deploy/examples/django`, behind which a region loses its leader and restarts.
 
-use crate::app::{App, Visitor, as_any, copy_of, hurt, install, required, with_traffic};
+use crate::app::{App, Visitor, as_any, copy_of, hurt, install_pip, required, with_traffic};
 use anyhow::ensure;
 use sojourn_chaos_tests::process::{Launch, Region, RegionOptions};
 
@@ -14,15 +14,10 @@ const ASKED: usize = 0;
 fn django_sessions_survive_the_leader_and_a_rolling_restart() -> anyhow::Result<()> {
     let Some(python) = required("python3") else { return Ok(()) };
     let directory = copy_of("django")?;
-    let pip = directory.join("venv/bin/pip");
-    let steps: [(_, &[&str]); 2] = [
-        (python.as_os_str(), &["-m", "venv", "venv"]),
-        (pip.as_os_str(), &["install", "--quiet", "-r", "requirements.txt"]),
-    ];
-    install(&directory, "requirements.txt", &steps)?;
+    let python = install_pip(&python, &directory)?;
     let _alone = crate::alone();
     let mut region = Region::start(&RegionOptions::default())?;
-    let launch = Launch::new("django", directory.join("venv/bin/python"), &directory).arguments(["app.py"]);
+    let launch = Launch::new("django", python, &directory).arguments(["app.py"]);
     let apps = [App::start(launch, region.nodes()[ASKED].resp)?];
 
     let visitors = with_traffic(&apps, VISITORS, |traffic| {

@@ -1,17 +1,18 @@
 //! A region of three is drained while its sessions are read and written in all of them: each visitor goes from region to region
 //! with a token, and finds what was written last, wherever the session is by then. A node that gives them away is killed.
 
-use crate::app::PROGRESS_TIMEOUT;
+use crate::{app::PROGRESS_TIMEOUT, counts::visits};
 use anyhow::{Context, ensure};
 use futures::future::try_join_all;
 use sojourn_chaos_tests::{
-    process::{Region, Request, World, WorldOptions, until_done, wait_until},
-    resp::{self, Reply, is_for_now},
+    admin,
+    process::{Region, World, WorldOptions, until_done, wait_until},
+    resp::{self, Reply, is_for_now, said},
 };
-use sojourn_client::{Client, Error, NewSession, Put, Session, SessionId};
+use sojourn_client::{Client, Error, NewSession, Put, SessionId};
 use sojourn_core::Slot;
 use sojourn_gateway::http::api::{
-    DrainRegion, DrainWhatIf, Draining, List, Page, RegionStatus, Regions, Session as Shown, Which,
+    DrainRegion, DrainWhatIf, Draining, List, Page, RegionStatus, Session as Shown, Which,
 };
 use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
@@ -28,9 +29,6 @@ const DOOMED: usize = 60;
 
 /// How long all of it may take on a busy machine.
 const DRAINED_MAX: Duration = Duration::from_secs(180);
-
-/// How long a question may take.
-const ASK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a visitor looks at an answer, at most.
 const READING_TIME: Duration = Duration::from_millis(20);
@@ -60,7 +58,7 @@ fn drained(world: &mut World) -> anyhow::Result<()> {
     // Shards that look for a leader say nothing.
     until_done("what a drain would do", DRAINED_MAX, || foreseen(world, all))?;
 
-    let (stop, acknowledged) = (AtomicBool::new(false), counters());
+    let (stop, acknowledged) = (AtomicBool::new(false), [const { AtomicU64::new(0) }; VISITED]);
     std::thread::scope(|scope| {
         let visitors = ids.iter().zip(&acknowledged).map(|(id, told)| visit(&clients, id, told, &stop));
         let visiting = scope.spawn(|| runtime.block_on(try_join_all(visitors)));
@@ -104,14 +102,6 @@ async fn create(client: &Client) -> Result<SessionId, Error> {
     }
 }
 
-fn counters() -> Vec<AtomicU64> {
-    (0..VISITED).map(|_| AtomicU64::new(0)).collect()
-}
-
-fn visits(session: &Session) -> u64 {
-    session.text("visits").and_then(|text| text.parse().ok()).unwrap_or_default()
-}
-
 /// Reads and writes a session in one region after the other until told to stop. The token goes along.
 async fn visit(clients: &[Client], id: &SessionId, told: &AtomicU64, stop: &AtomicBool) -> anyhow::Result<()> {
     let mut seen = clients[NA].token(id).context("whoever created it has a token")?;
@@ -151,7 +141,7 @@ fn drain_under_visits(world: &mut World, told: &[AtomicU64], failed: impl Fn() -
         let mut client = asked.next().context("a world has regions")?.nodes()[1].connect()?;
         let id = format!("doomed:{number}");
         wait_until("the session to end", DRAINED_MAX, || {
-            matches!(client.call(&[b"DEL", id.as_bytes()]), Ok(Reply::Number(_)))
+            matches!(client.call(&[b"DEL", id.as_bytes()]), Ok(Reply::Int(_)))
         })?;
     }
     // A session that is written without pause leaves when no answer of it may be asked for again, which is a matter of luck.
@@ -182,17 +172,11 @@ fn homes(world: &World) -> anyhow::Result<Vec<u64>> {
 }
 
 fn na(asked: &Region) -> anyhow::Result<RegionStatus> {
-    let request = Request { timeout: ASK_TIMEOUT, ..Request::get("/v1/regions") };
-    let regions: Regions = serde_json::from_str(&request.send(asked.nodes()[1].http)?.body)?;
-    regions.regions.into_iter().next().context("no region")
+    admin::region(asked.nodes()[1].http, "na")
 }
 
 fn post(asked: &Region, path: &str, body: &impl serde::Serialize) -> anyhow::Result<String> {
-    let json = serde_json::to_string(body)?;
-    let request = Request { method: "POST", json: &json, timeout: ASK_TIMEOUT, ..Request::get(path) };
-    let response = request.send(asked.nodes()[1].http)?;
-    ensure!(response.status == 200, "{path} is refused: {}", response.body);
-    Ok(response.body)
+    admin::post(asked.nodes()[1].http, path, body)
 }
 
 /// What would become of them is said, and nothing happens.
@@ -211,11 +195,11 @@ fn what_was_idle_or_ended_is_so(world: &World) -> anyhow::Result<()> {
         let mut client = region.nodes()[2].connect()?;
         for number in 0..IDLE {
             let read = client.until_answered(&[b"GET", format!("idle:{number}").as_bytes()])?;
-            ensure!(read == Reply::Bytes(Some(number.to_string().into_bytes())), "idle:{number} reads {read:?}");
+            ensure!(read == Reply::BulkString(number.to_string().into_bytes()), "idle:{number} reads {read:?}");
         }
         for number in 0..DOOMED {
             let read = client.until_answered(&[b"GET", format!("doomed:{number}").as_bytes()])?;
-            ensure!(read == Reply::Bytes(None), "doomed:{number} lives in {}: {read:?}", region.name());
+            ensure!(read == Reply::Nil, "doomed:{number} lives in {}: {read:?}", region.name());
         }
     }
     until_done("its state", DRAINED_MAX, || {
@@ -238,13 +222,13 @@ fn nothing_idle_is_left_in_it(world: &mut World) -> anyhow::Result<()> {
         let mut client = region.nodes()[0].connect()?;
         for number in 0..IDLE {
             let id = format!("idle:{number}");
-            let mut written = Ok(Reply::Bytes(None));
+            let mut written = Ok(Reply::Nil);
             wait_until("whoever leads the session", DRAINED_MAX, || {
                 written = client.call(&[b"SET", id.as_bytes(), b"after", b"XX", b"EX", b"86400"]);
-                !matches!(&written, Ok(Reply::Error(error)) if is_for_now(error) && !error.contains(&of_na))
+                !matches!(&written, Ok(Reply::ServerError(error)) if is_for_now(error.code()) && !said(error).contains(&of_na))
             })?;
             let written = written?;
-            ensure!(written == Reply::Status("OK".to_owned()), "{id} in {}: {written:?}", region.name());
+            ensure!(written == Reply::Okay, "{id} in {}: {written:?}", region.name());
         }
     }
     Ok(())

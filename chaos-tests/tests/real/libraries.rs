@@ -2,9 +2,9 @@
 //!
 //! Those of Java are missing: Debian has no package of Jedis or Lettuce.
 
-use crate::app::{copy_from, install, required};
+use crate::app::{copy_from, install_npm, install_pip, required};
 use anyhow::ensure;
-use sojourn_chaos_tests::process::{PASSWORD, RegionOptions, SecuredRegion, USER};
+use sojourn_chaos_tests::process::{PASSWORD, RegionOptions, SecuredRegion, USER, run};
 use std::process::Command;
 
 /// How long a client may take to connect, write and read.
@@ -15,20 +15,15 @@ fn the_usual_libraries_connect_over_tls_as_a_user() -> anyhow::Result<()> {
     let programs = (required("node"), required("npm"), required("python3"), required("php"));
     let (Some(node), Some(npm), Some(python), Some(php)) = programs else { return Ok(()) };
     let directory = copy_from("chaos-tests/tests/real", "libraries")?;
-    install(&directory, "package-lock.json", &[(npm.as_os_str(), &["ci", "--no-audit", "--no-fund"])])?;
-    let pip = directory.join("venv/bin/pip");
-    let steps: [(_, &[&str]); 2] = [
-        (python.as_os_str(), &["-m", "venv", "venv"]),
-        (pip.as_os_str(), &["install", "--quiet", "-r", "requirements.txt"]),
-    ];
-    install(&directory, "requirements.txt", &steps)?;
+    install_npm(&npm, &directory)?;
+    let python = install_pip(&python, &directory)?;
 
     let _alone = crate::alone();
     let secured = SecuredRegion::start(&RegionOptions { nodes: 1, ..RegionOptions::default() })?;
     let port = secured.region.nodes()[0].resp.port();
     let authority = secured.authority();
     let trusted = format!("openssl.cafile={}", authority.display());
-    let python = directory.join("venv/bin/python");
+
     let clients: [(_, &[&str]); 4] = [
         (&node, &["node-redis.js"]),
         (&node, &["ioredis.js"]),
@@ -40,9 +35,8 @@ fn the_usual_libraries_connect_over_tls_as_a_user() -> anyhow::Result<()> {
         client.arg(TIMEOUT_S).arg(program).args(arguments).current_dir(&directory);
         client.env("REDIS_URL", format!("rediss://{USER}:{PASSWORD}@localhost:{port}"));
         // How each of them is told of an authority that the system does not know.
-        let output = client.env("NODE_EXTRA_CA_CERTS", &authority).env("SSL_CERT_FILE", &authority).output()?;
-        let [said, complaint] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
-        ensure!(output.status.success() && said.trim() == "apples", "{arguments:?} says {said}{complaint}");
+        let said = run(client.env("NODE_EXTRA_CA_CERTS", &authority).env("SSL_CERT_FILE", &authority))?;
+        ensure!(said.trim() == "apples", "{arguments:?} says {said}");
     }
     Ok(())
 }

@@ -4,7 +4,7 @@
 use crate::{app::required, beside};
 use anyhow::{Context, ensure};
 use sojourn_chaos_tests::process::{
-    Child, Launch, Region, RegionOptions, Request, free_addresses, wait_until, workspace,
+    self, Child, Launch, Region, RegionOptions, Request, free_addresses, wait_until, workspace,
 };
 use std::{
     env, fs,
@@ -186,7 +186,7 @@ impl Project {
     fn cargo(&self, arguments: &[&str], node: SocketAddr) -> anyhow::Result<String> {
         let mut command = cargo(&self.directory);
         command.args(arguments).env("CARGO_TARGET_DIR", &self.target).env("NODE", node.to_string());
-        finish(command)
+        process::run(&mut command)
     }
 }
 
@@ -195,14 +195,6 @@ fn cargo(directory: &Path) -> Command {
     // Nobody reads where in these builds something is.
     command.current_dir(directory).env("CARGO_PROFILE_DEV_DEBUG", "0").env("CARGO_INCREMENTAL", "0");
     command
-}
-
-/// What a command prints. Without success, an error with all that it said.
-fn finish(mut command: Command) -> anyhow::Result<String> {
-    let output = command.output().with_context(|| format!("cannot run {command:?}"))?;
-    let [out, err] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
-    ensure!(output.status.success(), "{command:?} ends with {}:\n{out}\n{err}", output.status);
-    Ok(out)
 }
 
 /// A repository with the files of the workspace as they are, committed or not. The same files are the same commit.
@@ -216,7 +208,7 @@ fn repository(git: &Path, kept: &Path) -> anyhow::Result<PathBuf> {
             let who = [("NAME", "test"), ("EMAIL", "test@example.invalid"), ("DATE", "2000-01-01T00:00:00Z")];
             command.envs(who.map(|(what, value)| (format!("GIT_{role}_{what}"), value)));
         }
-        finish(command).map(|out| out.trim().to_owned())
+        process::run(&mut command).map(|out| out.trim().to_owned())
     };
     run("init --quiet --initial-branch=main")?;
     // Nodes of earlier builds are large, and nobody builds them.
@@ -241,13 +233,13 @@ fn packages(kept: &Path) -> anyhow::Result<[PathBuf; 3]> {
         "--target-dir",
     ]);
     command.arg(&made).args(PACKAGES.map(|package| format!("--package={package}")));
-    finish(command)?;
+    process::run(&mut command)?;
     for package in PACKAGES {
         // Cargo looks at times to see what to build, and all files in a package have the same.
         let mut unpack = Command::new("tar");
         unpack.current_dir(&made).args(["--extract", "--touch", "--file"]);
         unpack.arg(format!("package/{package}-{version}.crate"));
-        finish(unpack)?;
+        process::run(&mut unpack)?;
     }
     Ok(PACKAGES.map(|package| made.join(format!("{package}-{version}"))))
 }

@@ -2,7 +2,7 @@
 
 use crate::app::required;
 use anyhow::{Context, ensure};
-use sojourn_chaos_tests::process::{Child, Launch, Region, RegionOptions, wait_until};
+use sojourn_chaos_tests::process::{self, Child, Launch, Region, RegionOptions, wait_until};
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
 use std::{
     collections::BTreeSet,
@@ -21,11 +21,7 @@ const TOOL_TIMEOUT: Duration = Duration::from_secs(180);
 fn run(program: &Path, port: u16, arguments: &[&str]) -> anyhow::Result<String> {
     let mut command = Command::new("timeout");
     command.arg(TOOL_TIMEOUT.as_secs().to_string()).arg(program).args(["-p", &port.to_string()]).args(arguments);
-    let output = command.output()?;
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    let complaint = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(output.status.success(), "{program:?} {arguments:?} ends with {}: {said}{complaint}", output.status);
-    Ok(said)
+    process::run(&mut command)
 }
 
 /// Runs a tool, and up to so many times more if the node has looked in vain for a leader for as long as nodes do: a machine that stands

@@ -7,7 +7,7 @@ mod redis;
 use super::{OldStore, StoreKind, operator::Operator};
 use crate::{
     process::{Profile, Region, RegionOptions, sojourn_binary, wait_until},
-    resp::{Client, Reply},
+    resp::{Client, Reply, said},
 };
 use anyhow::{Context, bail, ensure};
 use std::{
@@ -96,13 +96,13 @@ impl Stage<'_> {
     }
 
     fn go(&self, from: u8, to: u8) -> anyhow::Result<()> {
-        Operator::new(self.region)?.go(from, to)
+        Operator::new(self.region).go(from, to)
     }
 
     /// Sends a command of the application.
     fn ask(&mut self, words: &str) -> anyhow::Result<Reply> {
         match self.app.until_answered(&words.split(' ').map(str::as_bytes).collect::<Vec<_>>())? {
-            Reply::Error(error) => bail!("{words:.80}: {error}"),
+            Reply::ServerError(error) => bail!("{words:.80}: {}", said(&error)),
             reply => Ok(reply),
         }
     }
@@ -115,7 +115,7 @@ impl Stage<'_> {
     fn are_logged_in(&mut self, group: &str, users: usize, wanted: usize) -> anyhow::Result<()> {
         let mut found = 0;
         for user in 0..users {
-            found += usize::from(self.ask(&format!("GET sess:{group}-{user}"))?.text().is_some());
+            found += usize::from(self.app.get(&format!("sess:{group}-{user}"))?.is_some());
         }
         ensure!(found == wanted, "{found} of {users} users of the group {group:?} are logged in, not {wanted}");
         Ok(())

@@ -31,7 +31,7 @@ pub fn time_zones(stage: &mut Stage<'_>) -> anyhow::Result<()> {
         stage.refuses(&format!("{} --time-zone UTC", stage.start()), "h too")?;
         stage.says(&stage.start(), "phase 1 of 5")?;
         let left = stage.ask("TTL sess:a")?;
-        ensure!(matches!(left, Reply::Number(3_400..=3_601)), "a session of an hour has {left:?} in {zone}");
+        ensure!(matches!(left, Reply::Int(3_400..=3_601)), "a session of an hour has {left:?} in {zone}");
         stage.clear()?;
     }
     stage.store.sql(&format!("SET timezone = 'Asia/Tokyo'; {SAVE}"))?;
@@ -65,6 +65,6 @@ pub fn pooled(stage: &mut Stage<'_>) -> anyhow::Result<()> {
         stage.go(from, to)?;
     }
     let counts = visitors.stop(|session| stage.store.session(session.trim_start_matches("sess:")))?;
-    ensure!(counts.lost + counts.revived + counts.logged_out == 0, "{counts:?}");
+    ensure!(counts.broken() == 0, "{counts:?}");
     Ok(())
 }

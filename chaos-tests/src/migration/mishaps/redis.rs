@@ -29,7 +29,7 @@ pub fn wrong_starts(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     redis.say("REPLICAOF NO ONE")?;
 
     stage.says(&start, "look empty through Sojourn")?;
-    let cart = stage.ask("GET sess:cart")?.text().context("the cart is gone")?;
+    let cart = stage.app.get("sess:cart")?.context("the cart is gone")?;
     stage.ask(&format!("SET sess:cart {}", cart.replace('{', "{\"more\":1,")))?;
     stage.says("export --quiet", &format!("its sessions are in {own}"))
 }
@@ -119,7 +119,7 @@ pub fn spring(stage: &mut Stage<'_>) -> anyhow::Result<()> {
             (format!("ZCOUNT {ALL}sessions:expirations 1800000000000 1800000000000"), 40..=40),
         ] {
             let reply = redis.say(&command)?;
-            ensure!(matches!(reply, Reply::Number(number) if wanted.contains(&number)), "{command}: {reply:?}");
+            ensure!(matches!(reply, Reply::Int(number) if wanted.contains(&number)), "{command}: {reply:?}");
         }
     }
     Ok(())
@@ -134,7 +134,7 @@ pub fn redacts(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     stage.ask(&format!("SET sess:saved {whole}"))?;
     stage.go(1, 5)?;
     for id in ["copied", "saved"] {
-        let text = stage.ask(&format!("GET sess:{id}"))?.text();
+        let text = stage.app.get(&format!("sess:{id}"))?;
         ensure!(text == Some(format!("{{{KEPT}")), "{id}: {text:?}");
     }
     Ok(())
@@ -161,7 +161,7 @@ pub fn forgotten_instance(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     stage.says("migrate advance default", "phase 4 of 5")?;
     (stage.tell)(&format!("they were compared, {} a second", rate(began)));
     stage.go(4, 5)?;
-    let found = [stage.ask("GET sess:direct")?.text(), stage.ask("GET sess:crowd-8")?.text()];
+    let found = [stage.app.get("sess:direct")?, stage.app.get("sess:crowd-8")?];
     ensure!(found == [Some("{}".to_owned()), None], "{found:?}");
     Ok(())
 }

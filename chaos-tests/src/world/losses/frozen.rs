@@ -7,19 +7,19 @@
 use super::{
     Kind,
     operator::{self, Operator},
-    script::{ACTING_MAX, BACK_MAX, until},
     told::now_ms,
 };
 use crate::{
-    process::{Region, World, wait_until},
-    resp::Reply,
-    world::{Plan, Row, asker::Asker},
+    load::runtime,
+    process::World,
+    resp::{REFUSED_MAX, Reply, said, text},
+    world::{Plan, Row, asker::Asker, loads::until_known},
 };
 use anyhow::{Context, anyhow, bail};
 use futures::future::try_join_all;
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IteratorRandom};
-use sojourn_gateway::http::api::RegionStatus;
 use std::{
+    cell::RefCell,
     collections::{BTreeMap, BTreeSet, VecDeque},
     net::SocketAddr,
     sync::atomic::{AtomicBool, Ordering},
@@ -33,9 +33,6 @@ const PEOPLE: u64 = 64;
 /// How long their clients wait for an answer before they ask another region.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// How long one thing may be refused by everybody.
-const REFUSED_MAX: Duration = Duration::from_secs(180);
-
 /// Between two things that one of them does, at most.
 const PAUSE_MAX_MS: u64 = 50;
 
@@ -45,13 +42,10 @@ const REMEMBERED: usize = 64;
 /// How long the others act, and how long the region has gone on, before the next thing happens.
 const ON_THEIR_OWN: Duration = Duration::from_secs(2);
 
-/// How long all regions may take to have heard of everything.
-const SETTLE_MAX: Duration = Duration::from_secs(180);
-
 /// Sessions that are looked at in the end: more than there ever are.
 const SCANNED: &[u8] = b"1000000";
 
-/// What one of them did, or all.
+/// What they did.
 #[derive(Clone, Debug, Default)]
 struct Visits {
     sent_again: u64,
@@ -92,32 +86,32 @@ pub(in crate::world) fn frozen(plan: &Plan) -> anyhow::Result<Vec<Row>> {
 fn freeze(plan: &Plan, world: &World, round: usize) -> anyhow::Result<()> {
     let regions = world.regions();
     let held = &regions[round % regions.len()];
-    let operator = Operator::at(&regions[(round + 1) % regions.len()])?;
-    let serves = |region: &RegionStatus| region.phase == "serving" && region.leased;
-    until(operator, held.name(), "to serve", BACK_MAX, serves)?;
+    let operator = Operator::at(&regions[(round + 1) % regions.len()], held);
+    operator.until_serving()?;
     sleep(plan.warm_up);
     (0..held.nodes().len()).try_for_each(|position| held.hold(position))?;
     // By leases, however hasty the plan is: nobody may say that a region is down which is not.
-    until(operator, held.name(), "to be acted for", ACTING_MAX, |region| region.phase == "open")?;
+    operator.until_acted_for()?;
     sleep(ON_THEIR_OWN);
     (0..held.nodes().len()).try_for_each(|position| held.release(position))?;
-    let settled = |region: &RegionStatus| region.phase == "returning" && !region.diverged;
-    until(operator, held.name(), "to have its writes settled", BACK_MAX, settled)?;
+    operator.until_settled()?;
     sleep(ON_THEIR_OWN);
-    operator.fail_back(held.name())?;
-    until(operator, held.name(), "to serve again", BACK_MAX, serves).map(drop)
+    operator.fail_back()
 }
 
 fn visit_all(world: &World, stop: &AtomicBool) -> anyhow::Result<Visits> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let regions: Vec<Vec<SocketAddr>> = world.regions().iter().map(Region::resp_addresses).collect();
-    let people = (0..PEOPLE).map(|number| Person::new(&regions, number).visit(stop));
-    let visits = runtime.block_on(try_join_all(people))?;
-    Ok(visits.into_iter().fold(Visits::default(), |sum, one| Visits {
-        sent_again: sum.sent_again + one.sent_again,
-        stories: sum.stories.into_iter().chain(one.stories).collect(),
-        seen_again: &sum.seen_again | &one.seen_again,
-    }))
+    let runtime = runtime()?;
+    let regions = world.resp_addresses();
+    let visits = RefCell::default();
+    let person = |number| Person {
+        regions: &regions,
+        number,
+        random: SmallRng::seed_from_u64(number),
+        visits: &visits,
+        gone: VecDeque::new(),
+    };
+    runtime.block_on(try_join_all((0..PEOPLE).map(|number| person(number).visit(stop))))?;
+    Ok(visits.into_inner())
 }
 
 /// One who logs in, does something and logs out, each through whatever node is asked.
@@ -125,18 +119,13 @@ struct Person<'a> {
     regions: &'a [Vec<SocketAddr>],
     number: u64,
     random: SmallRng,
-    visits: Visits,
+    visits: &'a RefCell<Visits>,
     /// What was destroyed last.
     gone: VecDeque<String>,
 }
 
-impl<'a> Person<'a> {
-    fn new(regions: &'a [Vec<SocketAddr>], number: u64) -> Self {
-        let random = SmallRng::seed_from_u64(number);
-        Self { regions, number, random, visits: Visits::default(), gone: VecDeque::new() }
-    }
-
-    async fn visit(mut self, stop: &AtomicBool) -> anyhow::Result<Visits> {
+impl Person<'_> {
+    async fn visit(mut self, stop: &AtomicBool) -> anyhow::Result<()> {
         for login in 0_u64.. {
             if stop.load(Ordering::Relaxed) {
                 break;
@@ -148,7 +137,7 @@ impl<'a> Person<'a> {
             self.gone.push_back(id);
             self.look_back().await;
         }
-        Ok(self.visits)
+        Ok(())
     }
 
     /// Looks for a session that is gone, through any region; one that cannot tell is not asked again.
@@ -158,8 +147,8 @@ impl<'a> Person<'a> {
         }
         let Some(id) = self.gone.iter().choose(&mut self.random).cloned() else { return };
         let (region, mut asker) = self.anyone();
-        if let Ok(Reply::Bytes(Some(_))) = self.ask((region, &mut asker), &[b"GET", id.as_bytes()]).await {
-            self.visits.seen_again.insert(id);
+        if let Ok(Reply::BulkString(_)) = self.ask((region, &mut asker), &[b"GET", id.as_bytes()]).await {
+            self.visits.borrow_mut().seen_again.insert(id);
         }
     }
 
@@ -171,7 +160,7 @@ impl<'a> Person<'a> {
             if began.elapsed() > REFUSED_MAX {
                 bail!("`{}` is refused: {refusal}", String::from_utf8_lossy(&arguments.join(&b' ')));
             }
-            self.visits.sent_again += 1;
+            self.visits.borrow_mut().sent_again += 1;
             self.pause().await;
             region = (region + 1) % self.regions.len();
             asker = self.someone_in(region);
@@ -184,14 +173,14 @@ impl<'a> Person<'a> {
     async fn ask(&mut self, (region, asker): (usize, &mut Asker), arguments: &[&[u8]]) -> Result<Reply, String> {
         let sent_ms = now_ms();
         let answer = match asker.ask(arguments).await {
-            Ok(Reply::Error(refusal)) => Err(refusal),
+            Ok(Reply::ServerError(refusal)) => Err(said(&refusal)),
             answer => answer.map_err(|error| error.to_string()),
         };
         let text = |part: &[u8]| String::from_utf8_lossy(part).into_owned();
         let (asked, took_ms) = (text(&arguments.join(&b' ')), now_ms().saturating_sub(sent_ms));
         let line =
             format!("at {sent_ms} region {region} was asked for `{asked}` and said {answer:?} after {took_ms} ms");
-        self.visits.stories.entry(text(arguments[1])).or_default().push(line);
+        self.visits.borrow_mut().stories.entry(text(arguments[1])).or_default().push(line);
         answer
     }
 
@@ -214,19 +203,14 @@ impl<'a> Person<'a> {
 fn left(world: &World) -> anyhow::Result<BTreeSet<String>> {
     let mut left = BTreeSet::new();
     for region in world.regions() {
-        let mut client = region.nodes().first().context("a region has nodes")?.connect()?;
         // If they do not go, they are told.
-        let _settled = wait_until("all sessions to be gone", SETTLE_MAX, || {
-            client.say("DBSIZE").is_ok_and(|known| known == Reply::Number(0))
-        });
+        let _settled = until_known(region, 0);
+        let mut client = region.first().connect()?;
         let Reply::Array(page) = client.until_answered(&[b"SCAN", b"0", b"COUNT", SCANNED])? else {
             bail!("SCAN has no page")
         };
         let Some(Reply::Array(ids)) = page.into_iter().nth(1) else { bail!("a page of SCAN has no ids") };
-        left.extend(ids.into_iter().filter_map(|id| match id {
-            Reply::Bytes(Some(id)) => Some(String::from_utf8_lossy(&id).into_owned()),
-            _other => None,
-        }));
+        left.extend(ids.iter().filter_map(text));
     }
     Ok(left)
 }

@@ -20,8 +20,8 @@ pub(super) async fn look(node: SocketAddr, told: &[Told]) -> anyhow::Result<Vec<
         let (mut asker, mut found) = (Asker::new(node), Vec::new());
         for told in told.iter().skip(looker).step_by(AT_ONCE) {
             found.push(match asker.until_answered(&[b"GET", told.id.as_bytes()]).await? {
-                Reply::Bytes(None) => 0,
-                Reply::Bytes(Some(value)) => std::str::from_utf8(&value)?.parse()?,
+                Reply::Nil => 0,
+                Reply::BulkString(value) => std::str::from_utf8(&value)?.parse()?,
                 other => bail!("{} cannot be read: {other:?}", told.id),
             });
         }

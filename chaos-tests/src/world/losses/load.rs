@@ -1,8 +1,8 @@
 //! Writes that go on while a region is lost: each session has one client, which writes one number after the other.
 
 use super::told::{Told, Write, now_ms};
-use crate::{process::wait_until, resp::Reply, world::asker::Asker};
-use anyhow::{Context, anyhow, bail};
+use crate::{load::runtime, process::wait_until, resp::Reply, world::asker::Asker};
+use anyhow::{anyhow, bail};
 use futures::future::{BoxFuture, join_all};
 use std::{
     net::SocketAddr,
@@ -66,10 +66,10 @@ impl Load {
     /// Creates the sessions, each in its home, then begins.
     pub fn begin(place: Place) -> anyhow::Result<Self> {
         let signs = Arc::new(Signs::default());
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let runtime = runtime()?;
         let before = runtime.block_on(place.sessions())?;
-        let (writers, acknowledged) = runtime.block_on(writers(&place, &signs))?;
-        let mut clients: Vec<BoxFuture<'static, Vec<Told>>> = writers;
+        let (mut clients, acknowledged) = runtime.block_on(writers(&place, &signs))?;
+
         clients.extend(runtime.block_on(enders(&place, &signs))?);
         // A write to a session of which a region has not heard yet would create another one there, with another home.
         let regions = place.regions.len();
@@ -78,10 +78,9 @@ impl Load {
         wait_until("all regions to know the sessions", FOLLOWED_MAX, || {
             runtime.block_on(place.sessions()).is_ok_and(|count| count == wanted)
         })?;
-        clients
-            .extend((0..place.regions.len()).map(|via| -> BoxFuture<'static, Vec<Told>> {
-                Box::pin(newcomers(place.clone(), via, signs.clone()))
-            }));
+        for via in 0..regions {
+            clients.push(Box::pin(newcomers(place.clone(), via, signs.clone())));
+        }
         let work = move || Ok(runtime.block_on(join_all(clients)).into_iter().flatten().collect());
         let thread = std::thread::Builder::new().name("losses".to_owned()).spawn(work)?;
         Ok(Self { signs, thread, acknowledged })
@@ -126,17 +125,17 @@ impl Signs {
 }
 
 impl Place {
-    fn address(&self, via: usize, number: usize) -> anyhow::Result<SocketAddr> {
+    fn asker(&self, via: usize, number: usize) -> Asker {
         let nodes = &self.regions[via];
-        nodes.get(number % nodes.len().max(1)).copied().context("a region has nodes")
+        Asker::new(nodes[number % nodes.len()])
     }
 
     /// How many sessions each region knows.
     async fn sessions(&self) -> anyhow::Result<Vec<i64>> {
         let mut counts = Vec::new();
         for via in 0..self.regions.len() {
-            match Asker::new(self.address(via, 0)?).until_answered(&[b"DBSIZE"]).await? {
-                Reply::Number(count) => counts.push(count),
+            match self.asker(via, 0).until_answered(&[b"DBSIZE"]).await? {
+                Reply::Int(count) => counts.push(count),
                 other => bail!("sessions cannot be counted: {other:?}"),
             }
         }
@@ -144,7 +143,7 @@ impl Place {
     }
 
     async fn create(&self, id: String, home: usize, number: usize) -> anyhow::Result<Told> {
-        let mut asker = Asker::new(self.address(home, number)?);
+        let mut asker = self.asker(home, number);
         let sent_ms = now_ms();
         asker.until_answered(&[b"SET", id.as_bytes(), b"1", b"EX", b"86400"]).await?;
         let write = Write { number: 1, sent_ms, acknowledged_ms: Some(now_ms()) };
@@ -167,11 +166,20 @@ async fn writers(place: &Place, signs: &Arc<Signs>) -> anyhow::Result<Clients> {
             if via != place.lost && !quits {
                 acknowledged.push(count.clone());
             }
-            let asker = Asker::new(place.address(via, number)?);
+            let asker = place.asker(via, number);
             clients.push(Box::pin(write(asker, told, signs.clone(), quits, count)));
         }
     }
     Ok((clients, acknowledged))
+}
+
+/// Writes a number to a session, once.
+async fn set(asker: &mut Asker, id: &str, number: u64, condition: Option<&'static [u8]>) -> Write {
+    let (value, sent_ms) = (number.to_string(), now_ms());
+    let mut words: Vec<&[u8]> = vec![b"SET", id.as_bytes(), value.as_bytes(), b"EX", b"86400"];
+    words.extend(condition);
+    let acknowledged_ms = matches!(asker.ask(&words).await, Ok(Reply::Okay)).then(now_ms);
+    Write { number, sent_ms, acknowledged_ms }
 }
 
 async fn write(mut asker: Asker, mut told: Told, signs: Arc<Signs>, quits: bool, count: Arc<AtomicU64>) -> Vec<Told> {
@@ -179,12 +187,10 @@ async fn write(mut asker: Asker, mut told: Told, signs: Arc<Signs>, quits: bool,
         if signs.stops() || (quits && signs.is_lost()) {
             break;
         }
-        let (value, sent_ms) = (number.to_string(), now_ms());
-        let answer = asker.ask(&[b"SET", told.id.as_bytes(), value.as_bytes(), b"EX", b"86400"]).await;
-        let acknowledged_ms = matches!(answer, Ok(Reply::Status(_))).then(now_ms);
-        told.writes.push(Write { number, sent_ms, acknowledged_ms });
-        count.fetch_add(u64::from(acknowledged_ms.is_some()), Ordering::Relaxed);
-        sleep(if acknowledged_ms.is_some() { WRITE_PAUSE } else { REFUSED_PAUSE }).await;
+        let write = set(&mut asker, &told.id, number, None).await;
+        told.writes.push(write);
+        count.fetch_add(u64::from(write.acknowledged_ms.is_some()), Ordering::Relaxed);
+        sleep(if write.acknowledged_ms.is_some() { WRITE_PAUSE } else { REFUSED_PAUSE }).await;
     }
     vec![told]
 }
@@ -196,7 +202,7 @@ async fn enders(place: &Place, signs: &Arc<Signs>) -> anyhow::Result<Vec<BoxFutu
         let doomed = (0..DOOMED_PER_REGION)
             .map(|number| place.create(format!("{}:end:{via}:{number}", place.name), place.lost, number));
         let doomed = futures::future::try_join_all(doomed).await?;
-        clients.push(Box::pin(destroy(Asker::new(place.address(via, via)?), doomed, signs.clone())));
+        clients.push(Box::pin(destroy(place.asker(via, via), doomed, signs.clone())));
     }
     Ok(clients)
 }
@@ -208,13 +214,11 @@ async fn destroy(mut asker: Asker, mut doomed: Vec<Told>, signs: Arc<Signs>) -> 
             break;
         }
         // A save that comes too late finds nothing: it never creates.
-        let (id, sent_ms) = (told.id.clone(), now_ms());
-        let saved = asker.ask(&[b"SET", id.as_bytes(), b"2", b"XX", b"EX", b"86400"]).await;
-        let acknowledged_ms = matches!(saved, Ok(Reply::Status(_))).then(now_ms);
-        told.writes.push(Write { number: 2, sent_ms, acknowledged_ms });
+        let id = told.id.clone();
+        told.writes.push(set(&mut asker, &id, 2, Some(b"XX")).await);
         let end = told.end.insert(Write { number: 3, sent_ms: now_ms(), acknowledged_ms: None });
         while !signs.stops() {
-            if let Ok(Reply::Number(_)) = asker.ask(&[b"DEL", id.as_bytes()]).await {
+            if let Ok(Reply::Int(_)) = asker.ask(&[b"DEL", id.as_bytes()]).await {
                 end.acknowledged_ms = Some(now_ms());
                 break;
             }
@@ -228,16 +232,14 @@ async fn destroy(mut asker: Asker, mut doomed: Vec<Told>, signs: Arc<Signs>) -> 
 /// New sessions, one after the other, of which nobody hears again.
 async fn newcomers(place: Place, via: usize, signs: Arc<Signs>) -> Vec<Told> {
     let mut all = Vec::new();
-    let Ok(address) = place.address(via, via) else { return all };
-    let mut asker = Asker::new(address);
+    let mut asker = place.asker(via, via);
     for number in 0_u64.. {
         if signs.stops() {
             break;
         }
-        let (id, sent_ms) = (format!("{}:new:{via}:{number}", place.name), now_ms());
-        let answer = asker.ask(&[b"SET", id.as_bytes(), b"1", b"EX", b"86400"]).await;
-        let acknowledged_ms = matches!(answer, Ok(Reply::Status(_))).then(now_ms);
-        all.push(Told { id, home: via, writes: vec![Write { number: 1, sent_ms, acknowledged_ms }], end: None });
+        let id = format!("{}:new:{via}:{number}", place.name);
+        let write = set(&mut asker, &id, 1, None).await;
+        all.push(Told { id, home: via, writes: vec![write], end: None });
         sleep(CREATE_PAUSE).await;
     }
     all

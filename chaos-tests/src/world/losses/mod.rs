@@ -14,8 +14,8 @@ mod operator;
 mod script;
 mod told;
 
-use super::{Plan, Row, report::at};
-use crate::process::RegionOptions;
+use super::{Plan, Row};
+use crate::{figures::at, process::RegionOptions};
 use anyhow::Context;
 pub(super) use frozen::frozen;
 use script::Loss;

@@ -1,52 +1,66 @@
 //! What an operator does about a lost region, and what one is shown.
 
 use super::Kind;
-use crate::process::{Region, Request, Response, World, until_done, wait_until};
-use anyhow::{Context, ensure};
-use serde::Serialize;
-use sojourn_gateway::http::api::{
-    Change, Conflict, Conflicts, FailBack, FailOver, ListConflicts, Namespace, RegionStatus, Regions,
+use crate::{
+    admin::{self, AGREED_MAX, DEFAULT_NAMESPACE},
+    process::{Region, World, until_done},
 };
-use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
+use anyhow::ensure;
+use serde::Serialize;
+use sojourn_gateway::http::api::{Change, Conflict, Conflicts, FailBack, FailOver, ListConflicts, RegionStatus};
+use std::{net::SocketAddr, time::Duration};
 
-/// How long one question may take.
-const ASK_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// How long regions may take to agree on something.
-const AGREED_MAX: Duration = Duration::from_secs(180);
+/// How long it may take until others act for a region, or until it is back.
+const PHASE_MAX: Duration = Duration::from_secs(300);
 
 /// Entries of the journal that are asked for at a time.
 const PAGE: u64 = 1_000;
 
-/// Asks one node.
-#[derive(Clone, Copy)]
+/// Asks one node about a region.
 pub(super) struct Operator {
     http: SocketAddr,
+    /// The region's name.
+    pub name: String,
 }
 
 impl Operator {
-    /// One who asks the first node of a region.
-    pub fn at(region: &Region) -> anyhow::Result<Self> {
-        Ok(Self { http: region.nodes().first().context("a region has nodes")?.http })
+    /// One who asks the first node of a region about another.
+    pub fn at(asked: &Region, about: &Region) -> Self {
+        Self { http: asked.first().http, name: about.name().to_owned() }
     }
 
-    /// A region as this one's shows it.
-    pub fn region(&self, name: &str) -> anyhow::Result<RegionStatus> {
-        let regions: Regions = read(&self.send("GET", "/v1/regions", "")?)?;
-        let mut regions = regions.regions.into_iter();
-        regions.find(|region| region.region == name).with_context(|| format!("region {name} is not known yet"))
+    /// Waits until the region writes its own sessions.
+    pub fn until_serving(&self) -> anyhow::Result<()> {
+        self.until("to serve", |region| region.phase == "serving" && region.leased).map(drop)
     }
 
-    /// Says that a region is down, once the others agree.
-    pub fn give_up(&self, name: &str) -> anyhow::Result<()> {
-        let body = FailOver { region: name.to_owned(), force: true };
-        self.until_done(("/v1/regions/failover", &body), |region| region.phase != "serving", name)
+    /// Waits until others write them.
+    pub fn until_acted_for(&self) -> anyhow::Result<RegionStatus> {
+        self.until("to be acted for", |region| region.phase == "open")
     }
 
-    /// Gives a region its own sessions back.
-    pub fn fail_back(&self, name: &str) -> anyhow::Result<()> {
-        let body = FailBack { region: name.to_owned() };
-        self.until_done(("/v1/regions/failback", &body), |region| region.phase != "returning", name)
+    /// Waits until it is back, and all that only it had is settled.
+    pub fn until_settled(&self) -> anyhow::Result<RegionStatus> {
+        self.until("to have its writes settled", |region| region.phase == "returning" && !region.diverged)
+    }
+
+    fn until(&self, what: &str, holds: impl Fn(&RegionStatus) -> bool) -> anyhow::Result<RegionStatus> {
+        until_done(&format!("{} {what}", self.name), PHASE_MAX, || {
+            let region = admin::region(self.http, &self.name)?;
+            ensure!(holds(&region), "it was last seen as {region:?}");
+            Ok(region)
+        })
+    }
+
+    /// Says that the region is down, once the others agree.
+    pub fn give_up(&self) -> anyhow::Result<()> {
+        self.end_phase("serving", "/v1/regions/failover", &FailOver { region: self.name.clone(), force: true })
+    }
+
+    /// Gives it its own sessions back, and waits until it writes them.
+    pub fn fail_back(&self) -> anyhow::Result<()> {
+        self.end_phase("returning", "/v1/regions/failback", &FailBack { region: self.name.clone() })?;
+        self.until_serving()
     }
 
     /// The whole journal, with values.
@@ -54,7 +68,7 @@ impl Operator {
         let (mut all, mut list) = (Vec::new(), ListConflicts::default());
         (list.limit, list.show_ids, list.values) = (Some(PAGE), true, true);
         loop {
-            let page: Conflicts = read(&self.send("POST", "/v1/regions/conflicts", &serde_json::to_string(&list)?)?)?;
+            let page: Conflicts = serde_json::from_str(&admin::post(self.http, "/v1/regions/conflicts", &list)?)?;
             all.extend(page.conflicts);
             list.from = page.next;
             if list.from.is_none() {
@@ -64,49 +78,22 @@ impl Operator {
     }
 
     /// Asks until it is agreed on: an answer may be lost, and then the same is refused.
-    fn until_done(
-        &self,
-        (path, body): (&str, &impl Serialize),
-        is_done: impl Fn(&RegionStatus) -> bool,
-        name: &str,
-    ) -> anyhow::Result<()> {
-        let json = serde_json::to_string(body)?;
-        let mut said = String::new();
-        let waited = wait_until(&format!("{path} of {name}"), AGREED_MAX, || {
-            match self.send("POST", path, &json) {
-                Ok(response) if response.status == 200 => return true,
-                Ok(response) => said = response.body,
-                Err(error) => said = error.to_string(),
-            }
-            self.region(name).is_ok_and(|region| is_done(&region))
-        });
-        waited.with_context(|| said).map(drop)
+    fn end_phase(&self, phase: &str, path: &str, body: &impl Serialize) -> anyhow::Result<()> {
+        let has_ended = || admin::region(self.http, &self.name).is_ok_and(|region| region.phase != phase);
+        until_done(&format!("{path} of {}", self.name), AGREED_MAX, || match admin::post(self.http, path, body) {
+            Err(refusal) if !has_ended() => Err(refusal),
+            _done => Ok(()),
+        })
     }
-
-    fn send(&self, method: &str, path: &str, json: &str) -> anyhow::Result<Response> {
-        Request { method, json, timeout: ASK_TIMEOUT, ..Request::get(path) }.send(self.http)
-    }
-}
-
-fn read<T: serde::de::DeserializeOwned>(response: &Response) -> anyhow::Result<T> {
-    ensure!(response.status == 200, "refused: {}", response.body);
-    Ok(serde_json::from_str(&response.body)?)
 }
 
 /// Has all regions read at home, so that an answer is never an old copy's, and write as `kind` says.
 pub(super) fn prepare(world: &World, kind: Kind) -> anyhow::Result<()> {
     let ack = if kind == Kind::Geo { "geo" } else { "local" };
-    let settings =
-        BTreeMap::from([("ack", ack), ("reads", "home")].map(|(name, value)| (name.to_owned(), value.to_owned())));
-    let json = serde_json::to_string(&Change { settings: settings.clone(), password_hash: None })?;
-    const PATH: &str = "/v1/namespaces/default";
-    let first = Operator::at(world.regions().first().context("a world has regions")?)?;
-    until_done("the namespace to change", AGREED_MAX, || read::<Namespace>(&first.send("PATCH", PATH, &json)?))?;
-    for node in world.regions().iter().flat_map(Region::nodes) {
-        wait_until("all nodes to know the namespace", AGREED_MAX, || {
-            let known = Operator { http: node.http }.send("GET", PATH, "").and_then(|said| read::<Namespace>(&said));
-            known.is_ok_and(|known| settings.iter().all(|(name, value)| known.settings.get(name) == Some(value)))
-        })?;
-    }
-    Ok(())
+    let settings = [("ack", ack), ("reads", "home")];
+    let owned = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let json = serde_json::to_string(&Change { settings: owned.into(), password_hash: None })?;
+    let first = world.regions()[0].first().http;
+    until_done("the namespace to change", AGREED_MAX, || admin::ask(first, "PATCH", DEFAULT_NAMESPACE, &json))?;
+    world.regions().iter().try_for_each(|region| admin::wait_settings(region.nodes(), &settings))
 }

@@ -1,0 +1,94 @@
+//! What operators ask of a node over HTTP.
+
+use crate::process::{Node, Request, until_done, wait_until};
+use anyhow::{Context, ensure};
+use serde::{Serialize, de::DeserializeOwned};
+use sojourn_gateway::http::api::{Group, Member, Namespace, RegionStatus, Regions, Replica, Status};
+use std::{net::SocketAddr, time::Duration};
+
+/// How long a question may take, on a machine that stands still at times.
+pub const ASK_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long nodes and regions may take to agree on something.
+pub const AGREED_MAX: Duration = Duration::from_secs(180);
+
+/// The namespace that Redis clients use without a password.
+pub const DEFAULT_NAMESPACE: &str = "/v1/namespaces/default";
+
+/// A request that may take as long as a question may.
+pub fn request<'a>(method: &'a str, path: &'a str, json: &'a str) -> Request<'a> {
+    Request { method, json, timeout: ASK_TIMEOUT, ..Request::get(path) }
+}
+
+/// Asks once; the body of the answer.
+///
+/// # Errors
+/// The node does not answer, or refuses.
+pub fn ask(http: SocketAddr, method: &str, path: &str, json: &str) -> anyhow::Result<String> {
+    let response = request(method, path, json).send(http)?;
+    ensure!(response.status == 200, "{method} {path} is answered with {}: {}", response.status, response.body);
+    Ok(response.body)
+}
+
+/// What a node shows at a path. Fails as [`ask`] does.
+pub fn get<T: DeserializeOwned>(http: SocketAddr, path: &str) -> anyhow::Result<T> {
+    Ok(serde_json::from_str(&ask(http, "GET", path, "")?)?)
+}
+
+/// Posts once; the body of the answer. Fails as [`ask`] does.
+pub fn post(http: SocketAddr, path: &str, body: &impl Serialize) -> anyhow::Result<String> {
+    ask(http, "POST", path, &serde_json::to_string(body)?)
+}
+
+/// Posts again and again, whatever speaks against it. Fails if that does not pass in time.
+pub fn insist(http: SocketAddr, path: &str, body: &impl Serialize) -> anyhow::Result<()> {
+    until_done(path, AGREED_MAX, || post(http, path, body).map(drop))
+}
+
+/// A region as a node shows it. Fails if the node does not know it.
+pub fn region(http: SocketAddr, name: &str) -> anyhow::Result<RegionStatus> {
+    let mut regions = get::<Regions>(http, "/v1/regions")?.regions.into_iter();
+    regions.find(|region| region.region == name).with_context(|| format!("region {name} is not known yet"))
+}
+
+/// Waits until all of these nodes know of settings of the default namespace. Fails if they do not in time.
+pub fn wait_settings(nodes: &[Node], settings: &[(&str, &str)]) -> anyhow::Result<()> {
+    let has_all = |known: Namespace| {
+        settings.iter().all(|(name, value)| known.settings.get(*name).is_some_and(|known| known == value))
+    };
+    let knows = |node: &Node| get(node.http, DEFAULT_NAMESPACE).is_ok_and(has_all);
+    wait_until("all nodes to know the namespace", AGREED_MAX, || nodes.iter().all(knows)).map(drop)
+}
+
+/// Whether every shard is where it should be, and replicas and leads are as even as can be.
+pub(crate) fn is_spread(status: &Status) -> bool {
+    let shards = || status.groups.iter().filter(|group| group.group != "system");
+    let settled = shards().all(|group| {
+        let votes = group.replicas.iter().filter(|replica| replica.votes).count();
+        group.leader.is_some() && !group.changing && votes == 3 && group.replicas.len() == votes
+    });
+    let even = |counts: &dyn Fn(&str) -> usize| {
+        let counts: Vec<usize> = status.members.iter().map(|member| counts(&member.node)).collect();
+        counts.iter().max().zip(counts.iter().min()).is_some_and(|(most, least)| most - least <= 1)
+    };
+    let replicas = |node: &str| shards().filter(|group| group.replicas.iter().any(|one| one.node == node)).count();
+    let leads = |node: &str| shards().filter(|group| group.leader.as_deref() == Some(node)).count();
+    settled && status.members.iter().all(|member| member.state == "ready") && even(&replicas) && even(&leads)
+}
+
+/// How a region stands that does not get where it should, in one line.
+pub(crate) fn standing(status: &Status) -> String {
+    let member = |Member { node, state, .. }: &Member| format!("{node} is {state}");
+    let all: Vec<String> = status.members.iter().map(member).chain(status.groups.iter().map(place)).collect();
+    format!("{}, {} moves of slots wait", all.join(", "), status.slot_moves.len())
+}
+
+/// Who has a replica of a group, and who leads it.
+pub(crate) fn place(Group { group, leader, replicas, .. }: &Group) -> String {
+    let replica = |Replica { node, votes, behind_entries, .. }: &Replica| match behind_entries {
+        Some(behind) if !votes => format!("{node} (which learns, {behind} entries behind)"),
+        Some(_) | None => node.clone(),
+    };
+    let nodes: Vec<String> = replicas.iter().map(replica).collect();
+    format!("{group} is on {} and led by {}", nodes.join(" "), leader.as_deref().unwrap_or("nobody"))
+}

@@ -1,0 +1,58 @@
+//! What all runs with real processes do with what they measure, and how they tell of it.
+
+use anyhow::Context;
+use comfy_table::{CellAlignment, Table, presets::ASCII_MARKDOWN};
+use std::{
+    io::{Write, stderr},
+    path::Path,
+};
+
+/// Tells whoever watches how far a run is.
+pub fn tell(line: &str) {
+    // Nobody may be reading.
+    let _unread = writeln!(stderr(), "{line}");
+}
+
+/// A table in Markdown that has figures from this column on.
+pub fn table(head: &[&str], first_figure: usize) -> Table {
+    let mut table = Table::new();
+    table.load_preset(ASCII_MARKDOWN).set_header(head);
+    table.column_iter_mut().skip(first_figure).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
+    table
+}
+
+/// Writes a report into a file, if one is named.
+///
+/// # Errors
+/// It cannot be written.
+pub fn save(file: Option<&Path>, text: &str) -> anyhow::Result<()> {
+    let Some(file) = file else { return Ok(()) };
+    std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
+}
+
+/// The value that `part` of them do not exceed; they are sorted here.
+pub fn at(values: &mut [f64], part: f64) -> Option<f64> {
+    values.sort_unstable_by(f64::total_cmp);
+    let last = values.len().checked_sub(1)?;
+    values.get((last as f64 * part) as usize).copied()
+}
+
+/// The middle one; of an even number, the lower of the two.
+pub fn median(mut values: Vec<f64>) -> f64 {
+    at(&mut values, 0.5).unwrap_or(f64::NAN)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_of_values_are_found_and_none_of_none() {
+        let mut values = vec![3.0, 1.0, 2.0, 4.0, 5.0];
+        assert_eq!(
+            (at(&mut values, 0.5), at(&mut values, 0.99), at(&mut values, 1.0)),
+            (Some(3.0), Some(4.0), Some(5.0))
+        );
+        assert_eq!(at(&mut [], 0.5), None);
+    }
+}

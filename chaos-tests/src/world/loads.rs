@@ -1,0 +1,48 @@
+//! The loads under which a world is measured.
+
+use super::Plan;
+use crate::{
+    admin::AGREED_MAX,
+    load::{Going, Keys, Load, Operation, took_ms},
+    process::{Region, World, wait_until},
+    resp::Reply,
+};
+use std::{
+    ops::Range,
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+pub(super) const VALUE_BYTES: usize = 1024;
+
+/// Writes to the sessions of one region. Each has its own: those of another one would be written there.
+pub(super) fn updates(plan: &Plan, region: usize, connections: usize) -> Load {
+    let keys = Keys::Between { first: region as u64 * plan.sessions, count: plan.sessions };
+    Load::new(Operation::Update, keys, VALUE_BYTES, connections)
+}
+
+/// Lets loads warm up and go on for a while, and ends them. How long those operations took that were due meanwhile, in ms.
+pub(super) fn watch(plan: &Plan, loads: Vec<Going>, time: Duration) -> anyhow::Result<Vec<f64>> {
+    sleep(plan.warm_up);
+    let from = Instant::now();
+    sleep(time);
+    end(loads, from..Instant::now())
+}
+
+/// Ends loads. How long those operations took that were due in a time, in ms.
+pub(super) fn end(loads: Vec<Going>, due: Range<Instant>) -> anyhow::Result<Vec<f64>> {
+    let done = loads.into_iter().map(Going::end).collect::<anyhow::Result<Vec<_>>>()?;
+    Ok(took_ms(&done.concat(), due))
+}
+
+/// Waits until every region knows so many sessions.
+pub(super) fn until_followed(world: &World, sessions: u64) -> anyhow::Result<()> {
+    world.regions().iter().try_for_each(|region| until_known(region, sessions))
+}
+
+/// The same for one region.
+pub(super) fn until_known(region: &Region, sessions: u64) -> anyhow::Result<()> {
+    let (mut client, wanted) = (region.first().connect()?, Reply::Int(i64::try_from(sessions)?));
+    let what = format!("{} to know {sessions} sessions", region.name());
+    wait_until(&what, AGREED_MAX, || client.say("DBSIZE").is_ok_and(|known| known == wanted)).map(drop)
+}
