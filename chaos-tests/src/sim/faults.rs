@@ -8,7 +8,7 @@ use super::{
     world::{End, World},
 };
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use sojourn_cluster::region::admin::{Admin, status::GroupName};
+use sojourn_cluster::region::admin::status::GroupName;
 use sojourn_consensus::peers::simulated::Weather;
 use sojourn_storage::env::simulated::SyncDelay;
 use sojourn_storage::env::tasks;

@@ -4,7 +4,7 @@
 use super::world::{Running, Standing, World};
 use rand::{Rng, rngs::StdRng};
 use sojourn_cluster::region::{
-    admin::{Admin, AdminError, status::GroupName},
+    admin::{AdminError, status::GroupName},
     backend::Backend,
 };
 use sojourn_core::{NodeId, ShardId, Slot, region::RegionRefusal};
@@ -176,19 +176,25 @@ async fn ask(world: &World, running: Running, wish: Wish, rng: &mut StdRng) -> R
     let node = running.node.clone();
     let asked = match wish {
         Wish::Reserve => {
-            let added = node.add_node(world.seat.name_of(spare), world.seat.addresses(spare));
-            running.life.spawn(async move { added.await.map(drop) })
+            let (name, addresses) = (world.seat.name_of(spare), world.seat.addresses(spare));
+            running.life.spawn(async move { node.add_node(name, addresses).await.map(drop) })
         }
-        Wish::Drain(number) => running.life.spawn(node.drain(id(number), true)),
-        Wish::Undrain(number) => running.life.spawn(node.drain(id(number), false)),
-        Wish::Remove(number) => running.life.spawn(node.remove_node(id(number), false)),
-        Wish::RemoveDead(number) => running.life.spawn(node.remove_node(id(number), true)),
-        Wish::Lead(number) => running.life.spawn(node.transfer_leader(group, id(number))),
+        Wish::Drain(number) | Wish::Undrain(number) => {
+            let (drained, draining) = (id(number), matches!(wish, Wish::Drain(_)));
+            running.life.spawn(async move { node.drain(drained, draining).await })
+        }
+        Wish::Remove(number) | Wish::RemoveDead(number) => {
+            let (removed, force) = (id(number), matches!(wish, Wish::RemoveDead(_)));
+            running.life.spawn(async move { node.remove_node(removed, force).await })
+        }
+        Wish::Lead(number) => {
+            let to = id(number);
+            running.life.spawn(async move { node.transfer_leader(group, to).await })
+        }
         Wish::Slot(slot) => {
             let from = node.region().slots.shard(slot);
             let to = ShardId((from.0 + rng.random_range(1..super::world::SHARDS)) % super::world::SHARDS);
-            let moved = node.move_slots(from, to, (slot, slot));
-            running.life.spawn(async move { moved.await.map(drop) })
+            running.life.spawn(async move { node.move_slots(from, to, (slot, slot)).await.map(drop) })
         }
         Wish::Join | Wish::Kill(_) => return Ok(()),
     };

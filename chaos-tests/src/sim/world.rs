@@ -17,7 +17,7 @@ use sojourn_cluster::{
         admin::status::GroupName,
         backend::{Backend, Unavailable},
     },
-    world::control::{Agreement, Control, NotAgreed},
+    world::control::{Control, NotAgreed},
 };
 use sojourn_consensus::{peers::simulated::SimulatedNetwork, raft::GroupOptions, shard::ProposerOptions};
 use sojourn_core::{

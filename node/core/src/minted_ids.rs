@@ -125,6 +125,11 @@ impl MintKey {
         halves(mac)[0]
     }
 
+    /// The same as people are shown it.
+    pub fn pseudonym(&self, namespace: NamespaceId, id: &[u8]) -> String {
+        format!("#{:016x}", self.stand_in(namespace, id))
+    }
+
     /// A number by which regions find out whether they have the same key. It does not give the key away.
     pub fn mark(&self) -> u64 {
         halves(self.mac(b"mark"))[0]

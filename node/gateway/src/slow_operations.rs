@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use sojourn_cluster::region::backend::Backend;
 use sojourn_consensus::trace::{self, Served, TraceParent, Tracer, Wait};
 use sojourn_core::{Key, NamespaceId};
+use sojourn_storage::env::millis;
 use std::{collections::VecDeque, fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 /// How many slow operations are kept.
@@ -76,12 +77,12 @@ impl SlowOperations {
         let Operation { protocol, name, namespace, key, client } = about();
         let region = self.backend.region();
         let key = key.or_else(|| story.session.take());
-        let session = key.map(|key| format!("#{:016x}", region.mint_key.stand_in(key.namespace(), key.id())));
+        let session = key.map(|key| region.mint_key.pseudonym(key.namespace(), key.id()));
         let namespace = namespace.and_then(|id| region.namespaces.get(&id)).map(|namespace| namespace.name.clone());
         let client = client.map(|client| client.to_string());
         if story.is_slow {
             let waits = story.waits.clone();
-            let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+            let took_ms = millis(took);
             tracing::debug!(protocol, operation = name, namespace, session, took_ms, ?waits, "an operation was slow");
             let slow = SlowOperation {
                 at: self.backend.now_ms(),

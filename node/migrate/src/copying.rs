@@ -154,7 +154,7 @@ impl SessionMover {
         let topology = self.node.topology();
         let mut by_leader: BTreeMap<(NodeId, ShardId), Vec<Key>> = BTreeMap::new();
         for key in keys {
-            let shard = topology.slots().shard(key.slot());
+            let shard = topology.shard_of(&key);
             let leader = topology.shards.get(&shard).and_then(|place| place.leader);
             let no_leader = Unavailable::NoLeader { shard: shard.0, retry_after_ms: 500 };
             by_leader.entry((leader.ok_or(no_leader)?, shard)).or_default().push(key);

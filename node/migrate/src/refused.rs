@@ -20,7 +20,7 @@ impl SessionMover {
     }
 
     pub(crate) async fn note_refused(&self, key: &Key, reason: &str) -> Result<(), Unavailable> {
-        let session = format!("#{:016x}", self.node.region().mint_key.stand_in(key.namespace(), key.id()));
+        let session = self.node.region().mint_key.pseudonym(key.namespace(), key.id());
         tracing::warn!(session, reason, "the old store does not take a session, which ends if the migration goes back");
         let fields = Fields::from_slices(vec![(session.as_bytes(), reason.as_bytes())]);
         self.write_progress(LIST, key.namespace(), Op::HashSet { fields, only_new: false }).await

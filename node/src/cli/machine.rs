@@ -2,11 +2,12 @@
 
 use anyhow::Context;
 use rand::TryRngCore;
+use sojourn_storage::env::millis;
 use std::time::UNIX_EPOCH;
 
 /// The time in ms since the Unix epoch.
 pub fn now_ms() -> u64 {
-    u64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
+    millis(UNIX_EPOCH.elapsed().unwrap_or_default())
 }
 
 /// Bytes that nobody can guess.

@@ -2,10 +2,7 @@
 
 use super::Regions;
 use rand::{Rng, rngs::StdRng};
-use sojourn_cluster::region::{
-    admin::{Admin, AdminError},
-    backend::Backend,
-};
+use sojourn_cluster::region::{admin::AdminError, backend::Backend};
 use sojourn_core::{ShardId, region::RegionRefusal};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
@@ -28,7 +25,7 @@ pub async fn run(regions: Arc<Regions>, mut rng: StdRng, end: watch::Receiver<bo
         let from = node.region().slots.shard(slot);
         let to = ShardId((from.0 + rng.random_range(1..shards)) % shards);
         regions.history.ledger.note(format_args!("region {number} is asked to move {slot:?} from {from:?} to {to:?}"));
-        let moved = running.life.spawn(node.move_slots(from, to, (slot, slot)));
+        let moved = running.life.spawn(async move { node.move_slots(from, to, (slot, slot)).await });
         drop(running);
         regions.history.ledger.count(match moved.await {
             Ok(Ok(_)) => "slots to be moved",

@@ -4,7 +4,7 @@
 use super::Player;
 use crate::sim::world::End;
 use rand::{Rng, seq::IndexedRandom};
-use sojourn_cluster::region::admin::{Admin, status::GroupName};
+use sojourn_cluster::region::admin::status::GroupName;
 use std::time::Duration;
 
 /// How wrong the clock may be, in ms.

@@ -4,7 +4,7 @@
 //! for each request cannot wait tens of milliseconds every time. So correct passwords are remembered under a fast
 //! hash with a key that never leaves the process.
 
-use super::user_secrets::{self, hex, is_same, unhex};
+use super::user_secrets::{self, is_same};
 use parking_lot::Mutex;
 use ring::{hmac, pbkdf2};
 use std::{collections::HashSet, num::NonZeroU32};
@@ -29,7 +29,7 @@ pub const CHECKS_AT_ONCE_MAX: usize = 2;
 /// hash in hexadecimal.
 pub fn hash(password: &[u8], salt: &[u8; 16]) -> String {
     let hash = derive(password, salt, ROUNDS);
-    format!("{SCHEME}${ROUNDS}${}${}", hex(salt), hex(&hash))
+    format!("{SCHEME}${ROUNDS}${}${}", hex::encode(salt), hex::encode(hash))
 }
 
 /// Whether `password` has the stored hash `stored`, of a namespace or of a user. Takes as long as computing the hash did.
@@ -46,8 +46,8 @@ pub fn parse(stored: &str) -> Option<(u32, Vec<u8>, [u8; 32])> {
     let mut parts = stored.split('$');
     let (scheme, rounds, salt, hash) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
     let rounds = rounds.parse().ok().filter(|rounds| (1..=ROUNDS_MAX).contains(rounds))?;
-    let hash = unhex(hash)?.try_into().ok()?;
-    (scheme == SCHEME && parts.next().is_none()).then_some((rounds, unhex(salt)?, hash))
+    let hash = hex::decode(hash).ok()?.try_into().ok()?;
+    (scheme == SCHEME && parts.next().is_none()).then_some((rounds, hex::decode(salt).ok()?, hash))
 }
 
 /// The first block of PBKDF2's output, which is all that a 32-byte hash needs.
@@ -113,12 +113,12 @@ mod tests {
     fn derives_as_rfc_7914_says() {
         // RFC 7914, section 11, first vector: the first 32 of its 64 bytes.
         let derived = derive(b"passwd", b"salt", 1);
-        assert_eq!(hex(&derived), "55ac046e56e3089fec1691c22544b605f94185216dde0465e68b9d57c20dacbc");
+        assert_eq!(hex::encode(derived), "55ac046e56e3089fec1691c22544b605f94185216dde0465e68b9d57c20dacbc");
     }
 
     #[test]
     fn what_was_hashed_is_verified_and_nothing_else() {
-        let stored = format!("{SCHEME}$10$00ff$").to_owned() + &hex(&derive(b"secret", &[0, 255], 10));
+        let stored = format!("{SCHEME}$10$00ff$").to_owned() + &hex::encode(derive(b"secret", &[0, 255], 10));
         assert!(verify(b"secret", &stored));
         for (password, stored) in [
             (b"secreT".as_slice(), stored.as_str()),

@@ -20,17 +20,17 @@ const PASSES_MAX: u32 = 16;
 /// The hash of a password: `argon2id$memory$passes$salt$hash`, salt and hash in hexadecimal.
 pub fn hash_password(password: &[u8], salt: &[u8; 16]) -> String {
     let hash = derive(password, salt, MEMORY_KIB, PASSES).unwrap_or_default();
-    format!("{PASSWORD_SCHEME}${MEMORY_KIB}${PASSES}${}${}", hex(salt), hex(&hash))
+    format!("{PASSWORD_SCHEME}${MEMORY_KIB}${PASSES}${}${}", hex::encode(salt), hex::encode(hash))
 }
 
 /// The hash of a token: `sha256$hash`.
 pub fn hash_token(token: &[u8]) -> String {
-    format!("{TOKEN_SCHEME}${}", hex(&Sha256::digest(token)))
+    format!("{TOKEN_SCHEME}${}", hex::encode(Sha256::digest(token)))
 }
 
 /// A token for `user` from 32 random bytes. It names its user, so it is all that a machine has to send.
 pub fn token(user: &str, random: &[u8; 32]) -> String {
-    format!("{TOKEN_PREFIX}{user}_{}", hex(random))
+    format!("{TOKEN_PREFIX}{user}_{}", hex::encode(random))
 }
 
 const TOKEN_PREFIX: &str = "sojourn_";
@@ -45,13 +45,13 @@ pub fn user_of_token(token: &str) -> Option<&str> {
 pub fn verify(secret: &[u8], stored: &str) -> Option<bool> {
     let (scheme, rest) = stored.split_once('$')?;
     match scheme {
-        TOKEN_SCHEME => Some(is_same(&Sha256::digest(secret), &unhex(rest)?)),
+        TOKEN_SCHEME => Some(is_same(&Sha256::digest(secret), &hex::decode(rest).ok()?)),
         PASSWORD_SCHEME => {
             let parts: Vec<&str> = rest.split('$').collect();
             let [memory, passes, salt, hash] = parts.as_slice() else { return Some(false) };
             let memory = memory.parse().ok().filter(|memory| *memory <= MEMORY_KIB_MAX)?;
             let passes = passes.parse().ok().filter(|passes| *passes <= PASSES_MAX)?;
-            Some(is_same(&derive(secret, &unhex(salt)?, memory, passes)?, &unhex(hash)?))
+            Some(is_same(&derive(secret, &hex::decode(salt).ok()?, memory, passes)?, &hex::decode(hash).ok()?))
         }
         _ => None,
     }
@@ -67,16 +67,6 @@ fn derive(password: &[u8], salt: &[u8], memory_kib: u32, passes: u32) -> Option<
 /// Compares all bytes, so that the duration does not show where the first difference is.
 pub(super) fn is_same(found: &[u8], expected: &[u8]) -> bool {
     found.len() == expected.len() && found.iter().zip(expected).fold(0, |different, (a, b)| different | (a ^ b)) == 0
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-pub(super) fn unhex(text: &str) -> Option<Vec<u8>> {
-    let digit = |digit: u8| char::from(digit).to_digit(16);
-    let pair = |pair: &[u8]| u8::try_from(digit(pair[0])? << 4 | digit(*pair.get(1)?)?).ok();
-    text.as_bytes().chunks(2).map(pair).collect()
 }
 
 #[cfg(test)]

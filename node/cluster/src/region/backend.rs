@@ -119,6 +119,11 @@ impl Topology {
         &self.region.slots
     }
 
+    /// The shard that holds a session.
+    pub fn shard_of(&self, key: &Key) -> ShardId {
+        self.slots().shard(key.slot())
+    }
+
     /// The shards that hold slots.
     pub fn holding(&self) -> BTreeSet<ShardId> {
         holding(self.slots())

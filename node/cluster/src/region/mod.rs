@@ -1,6 +1,6 @@
 //! One region: a cluster of nodes that hold its shards, as gateways and operators see it.
 //!
-//! Gateways call [`backend::Backend`], operators call [`admin::Admin`]; [`RegionNode`] implements both.
+//! Gateways call [`backend::Backend`], which [`RegionNode`] implements; what operators call is in [`admin`].
 
 pub mod admin;
 pub mod asking;

@@ -29,7 +29,7 @@ pub use streams::sender::StreamBounds;
 
 use crate::region::{RegionNode, membership::join::NotJoinedYet};
 use contacts::Contacts;
-use control::{Agreement, Control, ControlOptions};
+use control::{Control, ControlOptions};
 use futures::future::BoxFuture;
 use namespaces::run_namespaces;
 use remote_sessions::RemoteClient;
@@ -185,21 +185,20 @@ pub fn join(
             control.watch(),
         );
         control.start(world).await;
-        let agreement: Arc<dyn Agreement> = Arc::new(control);
-        failover::start(&node, &directory, &rpc, &agreement);
+        failover::start(&node, &directory, &rpc, &control);
         let env = node.env().clone();
         let (others, directory) = (directory.others(), Arc::downgrade(&directory));
         let collector = TombstoneCollector {
             node: node.clone(),
             directory: directory.clone(),
             rpc: rpc.clone(),
-            agreement: agreement.clone(),
+            control: control.clone(),
             every: sweep_every,
         };
         env.spawn("world-tombs", collector.run());
         let known = directory.clone();
         env.spawn("world-revocations", run_revocations(node.clone(), move || known.strong_count() > 0));
-        env.spawn("world-namespaces", run_namespaces(node.clone(), directory.clone(), agreement));
+        env.spawn("world-namespaces", run_namespaces(node.clone(), directory.clone(), control));
         for region in others {
             env.spawn("world-contact", contacts.clone().keep(region));
         }

@@ -8,7 +8,7 @@
 //! then use one state, a region that is cut off continues with what it has, and namespaces from before the region
 //! joined have a place.
 
-use super::{control::Agreement, directory::RegionDirectory, undone::Undone};
+use super::{control::Control, directory::RegionDirectory, undone::Undone};
 use crate::region::{RegionNode, admin::bulk::BulkOperation, backend::Backend};
 use sojourn_core::{
     NamespaceId, Op,
@@ -29,8 +29,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// Runs a round whenever this node leads its region's system group and something has changed, until `directory` is
 /// dropped.
-pub(crate) async fn run_namespaces(node: RegionNode, directory: Weak<RegionDirectory>, agreement: Arc<dyn Agreement>) {
-    let mut world = agreement.watch();
+pub(crate) async fn run_namespaces(node: RegionNode, directory: Weak<RegionDirectory>, control: Control) {
+    let mut world = control.watch();
     let mut done: Option<(Arc<RegionState>, Arc<ControlState>)> = None;
     let mut said = Vec::new();
     while directory.strong_count() > 0 {
@@ -40,7 +40,7 @@ pub(crate) async fn run_namespaces(node: RegionNode, directory: Weak<RegionDirec
         };
         match known.filter(|_| node.is_coordinator()) {
             Some(known) if !is_done(&known) => {
-                done = match round(&node, &*agreement, &region, &known).await {
+                done = match round(&node, &control, &region, &known).await {
                     Ok(false) => {
                         complain(&mut said, region.contradictions(&known));
                         Some((region, known))
@@ -65,7 +65,7 @@ pub(crate) async fn run_namespaces(node: RegionNode, directory: Weak<RegionDirec
 /// Does what is due now. Returns whether there was anything.
 async fn round(
     node: &RegionNode,
-    agreement: &dyn Agreement,
+    control: &Control,
     region: &RegionState,
     world: &ControlState,
 ) -> Result<bool, Undone> {
@@ -74,12 +74,12 @@ async fn round(
     if let Some(command) = region.next_to_bring(world) {
         // The command is not logged: it may contain the hash of a password.
         tracing::info!("bringing what this region had of its own into the world");
-        agreement.propose(command).await?;
+        control.propose(command).await?;
         return Ok(true);
     }
     if let Some(command) = region.next_user_to_bring(world) {
         tracing::info!("bringing a user of this region into the world");
-        agreement.propose(command).await?;
+        control.propose(command).await?;
         return Ok(true);
     }
     let mut any = false;

@@ -1,7 +1,7 @@
 //! Timeouts and limits of Raft groups, and the openraft configuration made from them.
 
 use openraft::{Config, SnapshotPolicy};
-use sojourn_storage::log::GroupId;
+use sojourn_storage::{env::millis, log::GroupId};
 use std::{io, sync::Arc, time::Duration};
 
 /// Timeouts and limits of Raft groups.
@@ -73,12 +73,11 @@ impl GroupOptions {
     }
 
     pub(super) fn config(&self, group: GroupId, may_lead: bool) -> io::Result<Arc<Config>> {
-        let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let config = Config {
             cluster_name: format!("group {group}"),
-            heartbeat_interval: ms(self.heartbeat),
-            election_timeout_min: ms(self.election_min),
-            election_timeout_max: ms(self.election_max),
+            heartbeat_interval: millis(self.heartbeat),
+            election_timeout_min: millis(self.election_min),
+            election_timeout_max: millis(self.election_max),
             install_snapshot_timeout: 60_000,
             snapshot_policy: SnapshotPolicy::Never,
             // `RunningGroup::save` decides when the log is purged; openraft must never do it by its own rules.

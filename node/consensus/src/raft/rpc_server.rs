@@ -19,7 +19,7 @@ use openraft::{
 };
 use parking_lot::Mutex;
 use sojourn_core::NodeId;
-use sojourn_storage::log::GroupId;
+use sojourn_storage::{env::millis, log::GroupId};
 use std::{
     collections::{BTreeMap, VecDeque},
     io,
@@ -128,7 +128,7 @@ impl RaftServer {
 /// that has it confirms no earlier leader any more.
 fn quiet_ms(group: &dyn Group, leader: &LeaderId) -> Option<u64> {
     let quiet = group.votes_for(leader).then(|| group.vote_history().since_earlier_leader(leader)).flatten()?;
-    Some(u64::try_from(quiet.as_millis()).unwrap_or(u64::MAX))
+    Some(millis(quiet))
 }
 
 type Results = BoxStream<'static, Result<StreamAppendResult<Types>, Fatal<Types>>>;

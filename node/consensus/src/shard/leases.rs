@@ -11,7 +11,7 @@
 use super::{Sessions, WriteError, entry::WriteBatch};
 use parking_lot::RwLock;
 use sojourn_core::{Key, Outcome, Refusal, RegionId, State, control::FailoverMode, lease::Lease};
-use sojourn_storage::env::Clock;
+use sojourn_storage::env::{Clock, millis};
 use std::{
     collections::BTreeMap,
     sync::{
@@ -52,7 +52,7 @@ impl Leases {
     /// start, because another region may have taken over in the meantime. When the time is up the node answers anyway:
     /// without leases, a region that is cut off stays available.
     pub fn doubt(&self, patience: Duration) {
-        let patience_ms = u64::try_from(patience.as_millis()).unwrap_or(u64::MAX);
+        let patience_ms = millis(patience);
         self.doubt_until_ms.store(self.now_ms().saturating_add(patience_ms), Ordering::Relaxed);
     }
 

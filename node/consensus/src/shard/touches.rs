@@ -138,7 +138,7 @@ impl Touches {
     }
 
     /// The commands to log before writes to `keys` that are proposed now. The ticket has to be passed to
-    /// [`Touches::arrived`] once the result of the entry is known.
+    /// [`Touches::finish_write`] once the result of the entry is known.
     pub fn begin_write(&self, now: Stamp, state: &RwLock<State>, keys: Arc<[Key]>) -> (Vec<Command>, Ticket) {
         let mut held = self.held.write();
         let mut ahead = BTreeMap::new();

@@ -220,7 +220,7 @@ impl Authenticated {
         let address = self.peer.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
         let who = Who { name: name.to_owned(), role: role.name().to_owned(), address };
         // The hash under which sessions are listed.
-        let hash = |user| format!("#{:016x}", self.region.mint_key.stand_in(self.namespace, user));
+        let hash = |user| self.region.mint_key.pseudonym(self.namespace, user);
         let same = [(PORT, "grpc".to_owned()), ("namespace", namespace.to_owned())];
         let target = same.into_iter().chain(users.iter().map(|(role, user)| (*role, hash(user))));
         let target: Target = target.map(|(kind, name)| (kind.to_owned(), name)).collect();

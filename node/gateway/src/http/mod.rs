@@ -90,7 +90,7 @@ impl Endpoint {
         let node = Node {
             backend: Arc::new(node.edge()),
             stored: Arc::new(node.clone()),
-            admin: Arc::new(node),
+            admin: node,
             metrics,
             home_chooser: guide,
             migrations,

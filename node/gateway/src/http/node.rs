@@ -4,11 +4,8 @@ use super::admin::BrowserLogins;
 use crate::{access::Gatekeeper, audit::Audit, metrics::Metrics, slow_operations::SlowOperations};
 use parking_lot::Mutex;
 use sojourn_cluster::{
-    region::{admin::Admin, backend::Backend, requests::quota::Quota},
-    world::{
-        control::{Agreement, Control},
-        routing::home_choice::HomeChooser,
-    },
+    region::{RegionNode, backend::Backend, requests::quota::Quota},
+    world::{control::Control, routing::home_choice::HomeChooser},
 };
 use sojourn_core::{NodeId, RegionId, control::ControlState};
 use sojourn_migrate::Migrations;
@@ -20,7 +17,7 @@ pub(super) struct Node {
     pub backend: Arc<dyn Backend>,
     /// The same with values as they are stored.
     pub stored: Arc<dyn Backend>,
-    pub admin: Arc<dyn Admin>,
+    pub admin: RegionNode,
     pub metrics: Arc<Metrics>,
     pub home_chooser: Arc<HomeChooser>,
     pub migrations: Migrations,

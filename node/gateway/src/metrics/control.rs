@@ -1,10 +1,7 @@
 //! Metrics of the state that the regions have agreed on, as this node knows it.
 
 use super::maker::{Maker, signed};
-use sojourn_cluster::{
-    region::RegionNode,
-    world::control::{Agreement, Control},
-};
+use sojourn_cluster::{region::RegionNode, world::control::Control};
 
 /// Measures the control group and the regions in its state.
 pub(super) fn measure(make: &Maker<'_>, control: &Control, node: &RegionNode) -> prometheus::Result<()> {

@@ -4,6 +4,7 @@
 use super::reply::Protocol;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use sojourn_storage::env::millis;
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -167,7 +168,7 @@ impl Client {
     /// Records the time and the command of a request.
     pub fn note_use(&self, now: Instant, command: usize) {
         let since = now.saturating_duration_since(self.connected);
-        self.used_ms.store(u64::try_from(since.as_millis()).unwrap_or(u64::MAX), Relaxed);
+        self.used_ms.store(millis(since), Relaxed);
         self.command.store(u16::try_from(command).unwrap_or(u16::MAX), Relaxed);
     }
 

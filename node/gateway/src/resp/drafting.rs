@@ -64,7 +64,7 @@ pub fn plan(
     decide: impl Fn(&[Found], &mut Reply) -> Result<Steps, Error> + Send + Sync + 'static,
 ) -> Planned {
     let topology = call.server.topology();
-    let shard = |key: &Key| topology.slots().shard(key.slot());
+    let shard = |key: &Key| topology.shard_of(key);
     if keys.windows(2).any(|pair| shard(&pair[0]) != shard(&pair[1])) {
         return Err(APART);
     }

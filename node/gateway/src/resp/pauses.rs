@@ -4,6 +4,7 @@
 //! node now ran an old `SET`, it could bring back a session that was destroyed since. The Redis protocol has no
 //! deadlines for requests, so the node checks whether the client has hung up instead.
 
+use sojourn_storage::env::millis;
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::{Duration, Instant},
@@ -55,7 +56,7 @@ impl Pauses {
     }
 
     fn now_ms(&self) -> u64 {
-        u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
+        millis(self.began.elapsed())
     }
 }
 

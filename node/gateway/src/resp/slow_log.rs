@@ -9,6 +9,7 @@ use super::{
 use crate::slow_operations::Operation;
 use parking_lot::Mutex;
 use sojourn_core::{Key, Stamp};
+use sojourn_storage::env::millis;
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed},
@@ -96,7 +97,7 @@ impl SlowLog {
     }
 
     fn add_spike(&self, event: &'static str, at_ms: Stamp, took: Duration) {
-        let (second, took_ms) = (at_ms / 1_000, u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
+        let (second, took_ms) = (at_ms / 1_000, millis(took));
         let mut spikes = self.spikes.lock();
         let Spikes { latest, worst_ms } = spikes.entry(event).or_default();
         *worst_ms = took_ms.max(*worst_ms);

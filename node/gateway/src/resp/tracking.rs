@@ -162,7 +162,7 @@ impl Tracking {
     fn add_reader(&self, client: &Arc<Client>, topology: &Topology, keys: impl Iterator<Item = Key>) {
         let mut table = self.table.lock();
         for key in keys {
-            let shard = topology.slots().shard(key.slot());
+            let shard = topology.shard_of(&key);
             if !is_heard(topology, shard) {
                 // The connection sends this after the reply.
                 client.push(&invalid(Some(&key)));

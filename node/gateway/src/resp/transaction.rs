@@ -185,7 +185,7 @@ fn is_one_shard(run: &Run<'_>, planned: &[Planned]) -> bool {
     let mut shards = Vec::new();
     for plan in planned.iter().filter_map(|planned| planned.plan.as_ref().ok()) {
         let Some(keys) = keys(plan) else { return false };
-        shards.extend(keys.into_iter().map(|key| topology.slots().shard(key.slot())));
+        shards.extend(keys.into_iter().map(|key| topology.shard_of(key)));
     }
     let has_several = shards.len() > 1 || planned.len() > 1 && planned.iter().any(Planned::is_script);
     has_several && shards.windows(2).all(|pair| pair[0] == pair[1])

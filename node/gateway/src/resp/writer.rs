@@ -92,7 +92,7 @@ pub async fn renew_epochs(server: &Server, steps: &mut [(Key, Op)]) -> Result<()
     let topology = server.topology();
     let reads = owned.iter().map(|(key, owner)| {
         let query = Query::RevocationEpoch { namespace: key.namespace(), user: owner.user.clone() };
-        Read { shard: Some(topology.slots().shard(key.slot())), query }
+        Read { shard: Some(topology.shard_of(key)), query }
     });
     let answers = server.backend.read(reads.collect()).await;
     for ((key, owner), answer) in owned.into_iter().zip(answers) {

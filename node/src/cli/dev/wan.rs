@@ -9,6 +9,7 @@ use anyhow::{Context, ensure};
 use clap::Subcommand;
 use serde::{Deserialize, Serialize};
 use sojourn_gateway::notation::{about, about_bytes, parse_duration, parse_size, show_duration, show_size};
+use sojourn_storage::env::millis;
 use std::{str::FromStr, time::Duration};
 use tokio::net::TcpListener;
 
@@ -146,8 +147,16 @@ impl From<Report> for LinkLine {
     fn from(report: Report) -> Self {
         let Report { from, to, link, connections, bytes_total } = report;
         let Link { delay, jitter, bytes_per_s_max, cut } = link;
-        let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-        Self { from, to, delay_ms: ms(delay), jitter_ms: ms(jitter), bytes_per_s_max, cut, connections, bytes_total }
+        Self {
+            from,
+            to,
+            delay_ms: millis(delay),
+            jitter_ms: millis(jitter),
+            bytes_per_s_max,
+            cut,
+            connections,
+            bytes_total,
+        }
     }
 }
 

@@ -3,6 +3,11 @@
 use parking_lot::Mutex;
 use std::time::Duration;
 
+/// A duration in whole milliseconds.
+pub fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// The wall clock is for timestamps, the boot clock for leases and timeouts. Never use one in place of the other.
 pub trait Clock: Send + Sync + 'static {
     /// Milliseconds since the Unix epoch according to this machine; may jump.
@@ -13,7 +18,7 @@ pub trait Clock: Send + Sync + 'static {
 
     /// The same in milliseconds.
     fn boot_ms(&self) -> u64 {
-        u64::try_from(self.boot().as_millis()).unwrap_or(u64::MAX)
+        millis(self.boot())
     }
 
     /// CPU time that this process has used so far; `None` where it is not measured.

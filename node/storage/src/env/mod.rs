@@ -14,7 +14,7 @@ pub mod tasks;
 mod watch;
 mod watched_files;
 
-pub use clock::{Clock, SlewedClock};
+pub use clock::{Clock, SlewedClock, millis};
 pub use disk::{Disk, DiskFile, DiskLock, FileMark, SyncFuture};
 pub use machine::{copies_on_write, machine_memory_bytes, memory_bytes, raise_open_files};
 pub use planted_bugs::PlantedBugs;

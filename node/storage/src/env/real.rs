@@ -1,6 +1,6 @@
 //! The interfaces of [`Env`], implemented with the operating system.
 
-use super::{Clock, Disk, DiskFile, DiskLock, Env, FileMark, PlantedBugs, Random, Spawn, SyncFuture, Work};
+use super::{Clock, Disk, DiskFile, DiskLock, Env, FileMark, PlantedBugs, Random, Spawn, SyncFuture, Work, millis};
 use rand::TryRngCore;
 use std::{
     fs,
@@ -35,9 +35,7 @@ pub struct RealClock {
 
 impl Clock for RealClock {
     fn wall_ms(&self) -> u64 {
-        SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+        SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, millis)
     }
 
     fn boot(&self) -> Duration {

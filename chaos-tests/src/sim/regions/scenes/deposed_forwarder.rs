@@ -3,7 +3,7 @@
 
 use super::{PATIENCE, Player, faults};
 use crate::sim::asking::{self, nameless, set};
-use sojourn_cluster::region::admin::{Admin, status::GroupName};
+use sojourn_cluster::region::admin::status::GroupName;
 use sojourn_core::{Answer, Expiry};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};

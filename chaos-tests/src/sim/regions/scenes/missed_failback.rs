@@ -3,7 +3,7 @@
 
 use super::{CHANGED_HANDS_WITHIN, PATIENCE, Player, faults};
 use crate::sim::asking::set;
-use sojourn_cluster::{region::backend::Backend, world::control::Agreement};
+use sojourn_cluster::region::backend::Backend;
 use sojourn_core::{
     Expiry, RegionId,
     control::{Cause, ControlCommand},

@@ -7,7 +7,7 @@ use crate::sim::{
     world::World,
 };
 use rand::{Rng, seq::IndexedRandom};
-use sojourn_cluster::region::admin::{Admin, status::GroupName};
+use sojourn_cluster::region::admin::status::GroupName;
 use sojourn_core::{Expiry, Key, NodeId, ShardId, Slot, ids::SLOTS};
 use std::{sync::Arc, time::Duration};
 
@@ -94,8 +94,9 @@ async fn lead_apart(player: &mut Player, world: &Arc<World>, one: ShardId, other
         let others: Vec<usize> = (0..world.machines.len()).filter(|number| *number != leader).collect();
         let target = world.machines[*others.choose(&mut player.rng)?].id;
         let running = world.running(leader)?;
+        let node = running.node.clone();
         // Whether it has handed over shows below.
-        let _asked = running.life.spawn(running.node.transfer_leader(GroupName::Shard(one), target)).await;
+        let _asked = running.life.spawn(async move { node.transfer_leader(GroupName::Shard(one), target).await }).await;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     (world.leader(one)? != world.leader(other)?).then_some(())
@@ -110,7 +111,8 @@ async fn move_slots(
 ) -> Option<()> {
     let (world, until) = (player.regions.all[region].clone(), player.regions.history.ledger.now() + MOVED_WITHIN);
     let running = player.node(region)?;
-    let asked = running.life.spawn(running.node.move_slots(from, to, range));
+    let node = running.node.clone();
+    let asked = running.life.spawn(async move { node.move_slots(from, to, range).await });
     drop(running);
     // Whether they have gone shows in the table.
     let _answer = tokio::time::timeout(MOVED_WITHIN, asked).await;

@@ -13,24 +13,20 @@ use super::{
     failover::shard_report::SessionsByHome,
     membership::rebalance::{Rebalance, WhatIf, foresee_with},
     node::{Inner, RegionNode},
-    relocation::session_move::{Moved, NotMoved},
     rpc_messages,
 };
-use futures::future::{BoxFuture, FutureExt, TryFutureExt};
-use session_trace::RegionTrace;
 use sojourn_consensus::{
     peers::{CallError, Lane},
     raft::NotTransferred,
 };
 use sojourn_core::{
-    Key, NodeId, RegionId, ShardId, Slot,
+    NodeId, ShardId, Slot,
     placement::GroupName,
     region::{Addresses, RegionCommand, RegionOutcome, RegionRefusal},
 };
 use sojourn_proto::wire::{Wire, decode_all, decode_in, encode};
 use status::RegionStatus;
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
-use upgrade::RegionFormats;
+use std::{collections::BTreeSet, time::Duration};
 use wait_applied::HEAR_TIMEOUT;
 
 /// How long another node may take to answer.
@@ -98,166 +94,99 @@ pub enum AdminError {
     },
 }
 
-/// What operators may do. The gateways' handlers only translate requests into these calls.
-pub trait Admin: Send + Sync + 'static {
+/// What operators may do. The gateways' handlers only translate requests into these calls; each fails as [`AdminError`] says.
+impl RegionNode {
     /// The region, its members and its groups. Members that do not answer within a second are shown without a status.
-    fn status(&self) -> BoxFuture<'static, RegionStatus>;
+    pub async fn status(&self) -> RegionStatus {
+        self.inner.region_status().await
+    }
 
     /// Transfers the leadership of a group to one of its voters, which has to run and to have caught up. Completes
     /// when that node leads.
-    fn transfer_leader(&self, group: GroupName, to: NodeId) -> BoxFuture<'static, Result<(), AdminError>>;
+    pub async fn transfer_leader(&self, group: GroupName, to: NodeId) -> Result<(), AdminError> {
+        self.inner.transfer_leader(group, to).await
+    }
 
     /// Reserves a number for a node that will be started with `--join` under this name and peers address.
-    fn add_node(&self, name: String, addresses: Addresses) -> BoxFuture<'static, Result<NodeId, AdminError>>;
+    pub async fn add_node(&self, name: String, addresses: Addresses) -> Result<NodeId, AdminError> {
+        match self.agree(RegionCommand::AddMember { name, addresses, disk: None }).await? {
+            RegionOutcome::Node(id) => Ok(id),
+            _other => Err(Unavailable::Loading.into()),
+        }
+    }
 
     /// Starts or stops draining a node. Its leaderships move at once, its replicas as far as the other nodes can take
-    /// them: [`MemberStatus`](super::admin::status::MemberStatus) shows what is left.
-    fn drain(&self, node: NodeId, draining: bool) -> BoxFuture<'static, Result<(), AdminError>>;
+    /// them: [`MemberStatus`](status::MemberStatus) shows what is left.
+    pub async fn drain(&self, node: NodeId, draining: bool) -> Result<(), AdminError> {
+        self.agree(RegionCommand::DrainMember { id: node, draining }).await.map(drop)
+    }
 
     /// The replicas and leaderships that are being moved, and those that will be. With `what_if`, as if that change
     /// were made; it is not.
-    fn rebalance(&self, what_if: WhatIf) -> BoxFuture<'static, Result<Rebalance, AdminError>>;
+    pub async fn rebalance(&self, what_if: WhatIf) -> Result<Rebalance, AdminError> {
+        let (status, activity) = tokio::join!(self.inner.known_status(), self.inner.activity());
+        let shards = activity.into_values().flatten().flat_map(|node| node.shards);
+        let bytes = shards.map(|(shard, activity)| (shard, activity.bytes())).collect();
+        Ok(Rebalance { bytes, ..foresee_with(status?, what_if)? })
+    }
 
     /// Pauses or resumes the moving of replicas, and limits its bytes per second, where 0 means no limit. `None`
     /// leaves a setting as it is.
-    fn set_rebalancing(
-        &self,
-        paused: Option<bool>,
-        bytes_per_s_max: Option<u64>,
-    ) -> BoxFuture<'static, Result<(), AdminError>>;
+    pub async fn set_rebalancing(&self, paused: Option<bool>, bytes_per_s_max: Option<u64>) -> Result<(), AdminError> {
+        self.agree(RegionCommand::SetRebalancing { paused, bytes_per_s_max }).await.map(drop)
+    }
 
     /// Starts to move slots to another shard and returns the number of the move, which the status shows. Moves are
     /// carried out one after the other.
-    fn move_slots(
-        &self,
-        from: ShardId,
-        to: ShardId,
-        slots: (Slot, Slot),
-    ) -> BoxFuture<'static, Result<u64, AdminError>>;
+    pub async fn move_slots(&self, from: ShardId, to: ShardId, (first, last): (Slot, Slot)) -> Result<u64, AdminError> {
+        match self.agree(RegionCommand::MoveSlots { from, to, first, last }).await? {
+            RegionOutcome::SlotMove(number) => Ok(number),
+            _other => Err(Unavailable::Loading.into()),
+        }
+    }
 
     /// Starts to move slots until the first `over` shards share them equally.
-    fn spread_slots(&self, over: u32) -> BoxFuture<'static, Result<(), AdminError>>;
+    pub async fn spread_slots(&self, over: u32) -> Result<(), AdminError> {
+        self.agree(RegionCommand::SpreadSlots { over }).await.map(drop)
+    }
 
     /// Cancels a move of slots: those that have not moved yet stay.
-    fn give_slots_up(&self, number: u64) -> BoxFuture<'static, Result<(), AdminError>>;
-
-    /// Moves a session to another home region, and waits until that region orders its writes.
-    fn move_session(&self, key: Key, to: RegionId) -> BoxFuture<'static, Result<Moved, NotMoved>>;
-
-    /// What each region knows of a session, this one first.
-    fn trace_session(&self, key: Key) -> BoxFuture<'static, Vec<(RegionId, Result<RegionTrace, Unavailable>)>>;
+    pub async fn give_slots_up(&self, number: u64) -> Result<(), AdminError> {
+        self.agree(RegionCommand::GiveSlotsUp { number }).await.map(drop)
+    }
 
     /// How many sessions are at home in each region, by the copies that this region has.
-    fn homes(&self) -> BoxFuture<'static, Result<SessionsByHome, AdminError>>;
-
-    /// The formats of all regions, this one first; of one that does not answer, the reason.
-    fn formats(&self) -> BoxFuture<'static, Vec<Result<RegionFormats, Unavailable>>>;
-
-    /// Has all regions write the format of this build, if all nodes know it.
-    fn finalize_upgrade(&self) -> BoxFuture<'static, Result<(), AdminError>>;
+    pub async fn homes(&self) -> Result<SessionsByHome, AdminError> {
+        self.sessions_by_home().await.map_err(|_| AdminError::NoStanding)
+    }
 
     /// Removes a node that has no vote any more. With `force`, also removes a dead one; its votes go to other nodes.
-    fn remove_node(&self, node: NodeId, force: bool) -> BoxFuture<'static, Result<(), AdminError>>;
-}
-
-impl Admin for RegionNode {
-    fn status(&self) -> BoxFuture<'static, RegionStatus> {
-        let inner = self.inner.clone();
-        Box::pin(async move { inner.region_status().await })
-    }
-
-    fn transfer_leader(&self, group: GroupName, to: NodeId) -> BoxFuture<'static, Result<(), AdminError>> {
-        Box::pin(self.inner.clone().transfer_leader(group, to))
-    }
-
-    fn add_node(&self, name: String, addresses: Addresses) -> BoxFuture<'static, Result<NodeId, AdminError>> {
-        Box::pin(self.inner.clone().agree(RegionCommand::AddMember { name, addresses, disk: None }).map(|outcome| {
-            match outcome? {
-                RegionOutcome::Node(id) => Ok(id),
-                _other => Err(Unavailable::Loading.into()),
+    pub async fn remove_node(&self, node: NodeId, force: bool) -> Result<(), AdminError> {
+        let status = self.inner.known_status().await?;
+        let member = status.members.get(&node).ok_or(RegionRefusal::UnknownNode(node))?;
+        let name = member.member.name.clone();
+        if !force && !member.votes_in.is_empty() {
+            return Err(AdminError::StillVotes { node: name, votes_in: member.votes_in.clone() });
+        }
+        if force && member.is_alive() && !member.votes_in.is_empty() {
+            return Err(AdminError::Alive { node: name });
+        }
+        for &group in &member.votes_in {
+            let others = status.groups[&group].voters.iter().filter(|voter| **voter != node);
+            let alive =
+                others.filter(|voter| status.members.get(voter).is_some_and(|member| member.is_alive())).count();
+            let needed = status.groups[&group].voters.len() / 2 + 1;
+            if alive < needed {
+                return Err(AdminError::QuorumAtRisk { node: name, group, alive: alive as u64, needed: needed as u64 });
             }
-        }))
+        }
+        self.agree(RegionCommand::RemoveMember { id: node }).await.map(drop)
     }
 
-    fn drain(&self, node: NodeId, draining: bool) -> BoxFuture<'static, Result<(), AdminError>> {
-        Box::pin(self.inner.clone().agree(RegionCommand::DrainMember { id: node, draining }).map_ok(drop))
-    }
-
-    fn rebalance(&self, what_if: WhatIf) -> BoxFuture<'static, Result<Rebalance, AdminError>> {
-        let inner = self.inner.clone();
-        Box::pin(async move {
-            let (status, activity) = tokio::join!(inner.known_status(), inner.activity());
-            let shards = activity.into_values().flatten().flat_map(|node| node.shards);
-            let bytes = shards.map(|(shard, activity)| (shard, activity.bytes())).collect();
-            Ok(Rebalance { bytes, ..foresee_with(status?, what_if)? })
-        })
-    }
-
-    fn set_rebalancing(
-        &self,
-        paused: Option<bool>,
-        bytes_per_s_max: Option<u64>,
-    ) -> BoxFuture<'static, Result<(), AdminError>> {
-        Box::pin(self.inner.clone().agree(RegionCommand::SetRebalancing { paused, bytes_per_s_max }).map_ok(drop))
-    }
-
-    fn move_slots(
-        &self,
-        from: ShardId,
-        to: ShardId,
-        (first, last): (Slot, Slot),
-    ) -> BoxFuture<'static, Result<u64, AdminError>> {
-        Box::pin(self.inner.clone().agree(RegionCommand::MoveSlots { from, to, first, last }).map(|outcome| {
-            match outcome? {
-                RegionOutcome::SlotMove(number) => Ok(number),
-                _other => Err(Unavailable::Loading.into()),
-            }
-        }))
-    }
-
-    fn spread_slots(&self, over: u32) -> BoxFuture<'static, Result<(), AdminError>> {
-        Box::pin(self.inner.clone().agree(RegionCommand::SpreadSlots { over }).map_ok(drop))
-    }
-
-    fn give_slots_up(&self, number: u64) -> BoxFuture<'static, Result<(), AdminError>> {
-        Box::pin(self.inner.clone().agree(RegionCommand::GiveSlotsUp { number }).map_ok(drop))
-    }
-
-    fn move_session(&self, key: Key, to: RegionId) -> BoxFuture<'static, Result<Moved, NotMoved>> {
-        let node = self.clone();
-        Box::pin(async move { Self::move_session(&node, key, to).await })
-    }
-
-    fn trace_session(&self, key: Key) -> BoxFuture<'static, Vec<(RegionId, Result<RegionTrace, Unavailable>)>> {
-        let node = self.clone();
-        Box::pin(async move { Self::trace_session(&node, key).await })
-    }
-
-    fn homes(&self) -> BoxFuture<'static, Result<SessionsByHome, AdminError>> {
-        let node = self.clone();
-        Box::pin(async move { Self::sessions_by_home(&node).await.map_err(|_| AdminError::NoStanding) })
-    }
-
-    fn formats(&self) -> BoxFuture<'static, Vec<Result<RegionFormats, Unavailable>>> {
-        let node = self.clone();
-        Box::pin(async move { Self::formats(&node).await })
-    }
-
-    fn finalize_upgrade(&self) -> BoxFuture<'static, Result<(), AdminError>> {
-        let node = self.clone();
-        Box::pin(async move { Ok(Self::finalize_upgrade(&node).await?) })
-    }
-
-    fn remove_node(&self, node: NodeId, force: bool) -> BoxFuture<'static, Result<(), AdminError>> {
-        Box::pin(self.inner.clone().remove_node(node, force))
-    }
-}
-
-impl Inner {
     /// Changes the region's agreed state; a refusal is an error. Then waits a moment until this node has applied the
     /// change.
-    async fn agree(self: Arc<Self>, command: RegionCommand) -> Result<RegionOutcome, AdminError> {
-        let changed = self.change(command.clone()).await.map_err(|error| match error {
+    async fn agree(&self, command: RegionCommand) -> Result<RegionOutcome, AdminError> {
+        let changed = self.inner.clone().change(command.clone()).await.map_err(|error| match error {
             // It names a shard, since that is what clients know.
             Unavailable::NoLeader { .. } => AdminError::NoLeader(GroupName::System),
             error => error.into(),
@@ -265,12 +194,14 @@ impl Inner {
         match changed? {
             RegionOutcome::Refused(refusal) => Err(refusal.into()),
             outcome => {
-                self.wait_applied(&command, HEAR_TIMEOUT).await;
+                self.inner.wait_applied(&command, HEAR_TIMEOUT).await;
                 Ok(outcome)
             }
         }
     }
+}
 
+impl Inner {
     /// Asks another member, in the format that the region writes; `None` if it does not answer in time.
     async fn ask_node<T: Wire>(&self, node: NodeId, call: u8, parts: &[&[u8]]) -> Option<T> {
         let version = self.written().now();
@@ -286,7 +217,7 @@ impl Inner {
         Ok(self.region_status().await)
     }
 
-    async fn transfer_leader(self: Arc<Self>, group: GroupName, to: NodeId) -> Result<(), AdminError> {
+    async fn transfer_leader(&self, group: GroupName, to: NodeId) -> Result<(), AdminError> {
         let status = self.known_status().await?;
         if !status.region.members.contains_key(&to) {
             return Err(RegionRefusal::UnknownNode(to).into());
@@ -320,27 +251,5 @@ impl Inner {
                 None => Err(NotTransferred::NotLeader),
             },
         }
-    }
-
-    async fn remove_node(self: Arc<Self>, node: NodeId, force: bool) -> Result<(), AdminError> {
-        let status = self.known_status().await?;
-        let member = status.members.get(&node).ok_or(RegionRefusal::UnknownNode(node))?;
-        let name = member.member.name.clone();
-        if !force && !member.votes_in.is_empty() {
-            return Err(AdminError::StillVotes { node: name, votes_in: member.votes_in.clone() });
-        }
-        if force && member.is_alive() && !member.votes_in.is_empty() {
-            return Err(AdminError::Alive { node: name });
-        }
-        for &group in &member.votes_in {
-            let others = status.groups[&group].voters.iter().filter(|voter| **voter != node);
-            let alive =
-                others.filter(|voter| status.members.get(voter).is_some_and(|member| member.is_alive())).count();
-            let needed = status.groups[&group].voters.len() / 2 + 1;
-            if alive < needed {
-                return Err(AdminError::QuorumAtRisk { node: name, group, alive: alive as u64, needed: needed as u64 });
-            }
-        }
-        self.agree(RegionCommand::RemoveMember { id: node }).await.map(drop)
     }
 }

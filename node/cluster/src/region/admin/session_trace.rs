@@ -11,6 +11,7 @@ use sojourn_core::{
     placement::GroupName,
 };
 use sojourn_proto::{wire::encode, wire_struct};
+use sojourn_storage::env::millis;
 
 /// What a region knows of a session.
 #[derive(Clone, Debug, PartialEq)]
@@ -127,7 +128,7 @@ impl Inner {
             ending: sessions.ending(key),
             is_leaving: sessions.audit(|state| state.is_leaving(key)),
             is_noted: note.is_some_and(|note| note.life == Life::Live),
-            copied_ms: age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
+            copied_ms: age.map(millis),
         })
     }
 }

@@ -13,6 +13,7 @@ use sojourn_core::{
     region::{Member, RegionState},
 };
 use sojourn_proto::wire_struct;
+use sojourn_storage::env::millis;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -157,7 +158,7 @@ impl Inner {
         let Load { busy_permille, advice } = *self.load.lock();
         NodeStatus {
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            up_ms: u64::try_from((self.env.clock.boot() - self.started).as_millis()).unwrap_or(u64::MAX),
+            up_ms: millis(self.env.clock.boot() - self.started),
             ready: self.is_ready(),
             busy_permille,
             advice,

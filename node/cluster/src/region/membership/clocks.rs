@@ -27,7 +27,7 @@ use sojourn_core::{
     clock::{CLOCKS_APART_MS_MAX, Reading, is_off, region_clocks},
 };
 use sojourn_proto::wire::{WrittenFormat, decode_all};
-use sojourn_storage::env::{Clock, SlewedClock};
+use sojourn_storage::env::{Clock, SlewedClock, millis};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Weak},
@@ -196,7 +196,7 @@ impl Inner {
         let is_alone = known.remove(&this) && known.is_empty();
         let answers: Vec<_> = join_all(known.into_iter().map(|node| self.ask_clocks(node))).await;
         let now = self.env.clock.boot();
-        let passed_ms = |at: Duration| u64::try_from(now.saturating_sub(at).as_millis()).unwrap_or(u64::MAX);
+        let passed_ms = |at: Duration| millis(now.saturating_sub(at));
         let others: BTreeMap<NodeId, Reading> = answers
             .iter()
             .filter_map(|answer| match answer {

@@ -9,6 +9,7 @@ use sojourn_core::{
     Answer, Key, Life, Projection, Query, Record, RegionId, Stamp, Token,
     policy::{Policy, Reads},
 };
+use sojourn_storage::env::millis;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -329,9 +330,7 @@ pub(crate) fn as_asked(query: &Query, answer: Answer) -> Result<Answer, WriteErr
 /// Adds the age of the local copy to an answer.
 pub(crate) fn aged(answer: Answer, age: Duration) -> Answer {
     match answer {
-        Answer::Seen { view, token, .. } => {
-            Answer::Seen { view, token, age_ms: u64::try_from(age.as_millis()).unwrap_or(u64::MAX) }
-        }
+        Answer::Seen { view, token, .. } => Answer::Seen { view, token, age_ms: millis(age) },
         answer => answer,
     }
 }

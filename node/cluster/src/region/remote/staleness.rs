@@ -6,7 +6,7 @@
 
 use parking_lot::Mutex;
 use sojourn_core::{Key, RegionId, Slot, change_feed::FeedCursor, change_stream::Source};
-use sojourn_storage::env::{Clock, PlantedBugs};
+use sojourn_storage::env::{Clock, PlantedBugs, millis};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
@@ -135,7 +135,7 @@ impl Staleness {
     /// that have been heard from.
     pub fn ages_ms(&self) -> BTreeMap<Source, u64> {
         let (known, now) = (self.known.lock(), self.clock.boot());
-        let age_ms = |heard: &SourceState| u64::try_from(now.saturating_sub(heard.at).as_millis()).unwrap_or(u64::MAX);
+        let age_ms = |heard: &SourceState| millis(now.saturating_sub(heard.at));
         known.heard.iter().map(|(source, heard)| (*source, age_ms(heard))).collect()
     }
 

@@ -14,6 +14,7 @@ use crate::region::{
     remote::ForwardScope,
 };
 use sojourn_core::{Answer, Command, Key, Op, Outcome, Query, Refusal, ShardId, Slot, region::RegionState};
+use sojourn_storage::env::millis;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
@@ -38,7 +39,7 @@ impl RetryBudget {
     /// It took too long.
     async fn wait(&mut self, shard: ShardId) -> Result<(), Unavailable> {
         if Instant::now() >= self.until {
-            let retry_after_ms = u64::try_from(ASK_AGAIN_AFTER.as_millis()).unwrap_or(u64::MAX);
+            let retry_after_ms = millis(ASK_AGAIN_AFTER);
             return Err(Unavailable::NoLeader { shard: shard.0, retry_after_ms });
         }
         if self.tries > 0 {

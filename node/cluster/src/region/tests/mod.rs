@@ -19,7 +19,7 @@ pub(crate) mod turns;
 
 use super::{
     NodeOptions, RegionNode,
-    admin::{Admin, AdminError},
+    admin::AdminError,
     backend::{Backend, Read, command},
     membership::{
         identity::{DataDirectory, Expected, IdentityError, NodeIdentity},

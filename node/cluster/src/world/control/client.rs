@@ -6,9 +6,9 @@
 //! the region's own voter.
 
 use super::{
-    agreement::NotAgreed,
     inner::Inner,
     messages::{Answer, Figures, Question},
+    not_agreed::NotAgreed,
     server::NEWS_WAIT,
 };
 use crate::region::backend::Backend;

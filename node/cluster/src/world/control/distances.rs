@@ -9,6 +9,7 @@ use sojourn_core::{
     NodeId, RegionId, Slot,
     control::{GroupTiming, RoundTrips},
 };
+use sojourn_storage::env::millis;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Weak},
@@ -77,7 +78,7 @@ impl Inner {
         let Some(node): Option<NodeId> = node else { return };
         let began = Instant::now();
         if let Some(Answer::Distance { longest_ms }) = self.ask(node, &Question::Distance, ANSWER_TIMEOUT).await {
-            let round_trip_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+            let round_trip_ms = millis(began.elapsed());
             let mut distances = self.distances.lock();
             distances.measured.entry(region).or_default().note(round_trip_ms);
             distances.told_ms.insert(region, longest_ms);

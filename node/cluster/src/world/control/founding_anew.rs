@@ -8,9 +8,9 @@
 //! old voter still sends or promises concerns the old group alone.
 
 use super::{
-    agreement::NotAgreed,
     inner::Inner,
     messages::{Answer, Logged, Question},
+    not_agreed::NotAgreed,
 };
 use crate::region::backend::Backend;
 use futures::future::join_all;

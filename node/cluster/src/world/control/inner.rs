@@ -1,11 +1,11 @@
 //! What the tasks of a node's part in the control group share.
 
 use super::{
-    agreement::NotAgreed,
     cached_state::CachedState,
     distances::Distances,
     leader::LeaderTerm,
     messages::{Answer, Question},
+    not_agreed::NotAgreed,
     voter::Seen,
 };
 use crate::{
@@ -160,7 +160,7 @@ impl Inner {
     }
 
     pub fn now_ms(&self) -> u64 {
-        u64::try_from(self.node.env().clock.boot().as_millis()).unwrap_or(u64::MAX)
+        self.node.env().clock.boot_ms()
     }
 
     pub fn is_stopping(&self) -> bool {

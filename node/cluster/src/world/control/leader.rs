@@ -17,7 +17,7 @@ use sojourn_core::{
     lease::{Grants, assumed_ms, shortest_ms},
     placement::plan_step,
 };
-use sojourn_storage::env::spawn;
+use sojourn_storage::env::{millis, spawn};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Weak, atomic::Ordering},
@@ -209,7 +209,7 @@ impl Inner {
             return;
         }
         let Some(quiet) = group.quorum_since_earlier_leader().await else { return };
-        let quiet_ms = u64::try_from(quiet.as_millis()).unwrap_or(u64::MAX);
+        let quiet_ms = millis(quiet);
         let before_ms = self.now_ms().saturating_sub(quiet_ms);
         if let Some(led) = self.led.lock().as_mut().filter(|led| led.term == term) {
             led.grants.counting_from(before_ms);
@@ -252,7 +252,7 @@ impl Inner {
                 figures.followers.iter().filter(|(voter, _)| RemoteRoster::region_of(**voter) == Some(*region));
             let voted = voters.filter_map(|(_, voter)| Some(now_ms.saturating_sub(voter.silent_ms?))).max();
             let answered = directory.as_ref().and_then(|directory| directory.heard(*region));
-            let answered = answered.map(|at| u64::try_from(at.as_millis()).unwrap_or(u64::MAX));
+            let answered = answered.map(millis);
             voted.max(answered).max(asked_ms.get(region).copied())
         };
         state.regions.keys().filter_map(|region| Some((*region, heard(region)?))).collect()

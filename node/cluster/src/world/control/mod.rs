@@ -9,7 +9,6 @@
 //! Timeouts follow the distances between the regions (`distances`). If too many regions are lost to agree on anything,
 //! a person can have the others go on without them (`founding_anew`).
 
-pub(crate) mod agreement;
 pub(crate) mod cached_state;
 pub(crate) mod client;
 pub(crate) mod distances;
@@ -17,20 +16,20 @@ mod founding_anew;
 mod inner;
 pub(crate) mod leader;
 pub mod messages;
+pub(crate) mod not_agreed;
 pub(crate) mod operator_changes;
 pub(crate) mod server;
 #[cfg(test)]
 mod tests;
 pub(crate) mod voter;
 
-pub use agreement::{Agreement, NotAgreed};
 pub use inner::ControlOptions;
 pub use messages::Figures;
+pub use not_agreed::NotAgreed;
 
 use super::directory::RegionDirectory;
 use crate::region::RegionNode;
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use inner::Inner;
 use messages::{Answer, Question};
 use sojourn_consensus::peers::{RemoteRoster, Reply, Rpc};
@@ -118,7 +117,7 @@ impl Control {
     /// for it. If the control group has lost its quorum, the regions that answer then go on without the others.
     ///
     /// # Errors
-    /// As [`Agreement::propose`].
+    /// As [`Control::propose`].
     pub async fn fail_over(&self, region: RegionId, force: bool, at: Stamp) -> Result<ControlOutcome, NotAgreed> {
         let inner = self.inner.clone();
         // It is completed even if the operator does not wait for the answer.
@@ -145,32 +144,40 @@ impl Control {
             self.inner.end_group(&group).await;
         }
     }
+
+    /// The latest state that this node knows; receivers are woken when it changes. None until the control group is
+    /// founded and this region has joined it.
+    pub fn watch(&self) -> WatchReceiver<Option<Arc<ControlState>>> {
+        self.inner.known.watch()
+    }
+
+    /// Proposes a change to the leader of the control group, in whichever region that is. Retries for a few seconds.
+    /// If the first try succeeded without an answer, the second one may be refused, so a caller that must know the
+    /// result looks at the state.
+    ///
+    /// # Errors
+    /// No leader answers. A refused change is [`NotAgreed::Refused`], never an outcome.
+    pub async fn propose(&self, command: ControlCommand) -> Result<ControlOutcome, NotAgreed> {
+        self.inner.propose(command).await
+    }
+
+    /// Asks the leader of the control group, once a quorum has confirmed it, for what this region needs to write
+    /// sessions of `home` under `epoch`; `seen` is the version of the state that this node knows. Callers read
+    /// CLOCK_BOOTTIME before they ask, and pass that time to [`sojourn_core::lease::Lease::renewed`].
+    ///
+    /// # Errors
+    /// As [`Control::propose`].
+    pub async fn renew(&self, home: RegionId, epoch: u32, seen: u64) -> Result<Grant, NotAgreed> {
+        match self.inner.ask_leader(Question::Renew { home, epoch, seen }, RENEW_TIMEOUT).await? {
+            Answer::Granted { grant } => Ok(grant),
+            Answer::Refused { refusal } => Err(NotAgreed::Refused(refusal)),
+            _ => Err(NotAgreed::NoLeader),
+        }
+    }
 }
 
 /// How long the caller of a change waits until its own node knows the new state.
 const HEAR_TIMEOUT: Duration = Duration::from_secs(1);
-
-impl Agreement for Control {
-    fn watch(&self) -> WatchReceiver<Option<Arc<ControlState>>> {
-        self.inner.known.watch()
-    }
-
-    fn propose(&self, command: ControlCommand) -> BoxFuture<'static, Result<ControlOutcome, NotAgreed>> {
-        let inner = self.inner.clone();
-        Box::pin(async move { inner.propose(command).await })
-    }
-
-    fn renew(&self, home: RegionId, epoch: u32, seen: u64) -> BoxFuture<'static, Result<Grant, NotAgreed>> {
-        let inner = self.inner.clone();
-        Box::pin(async move {
-            match inner.ask_leader(Question::Renew { home, epoch, seen }, RENEW_TIMEOUT).await? {
-                Answer::Granted { grant } => Ok(grant),
-                Answer::Refused { refusal } => Err(NotAgreed::Refused(refusal)),
-                _ => Err(NotAgreed::NoLeader),
-            }
-        })
-    }
-}
 
 impl RemoteControl {
     /// Handles a message from a node of another region. Returns those that are not for the control group.

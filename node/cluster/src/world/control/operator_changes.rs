@@ -1,6 +1,6 @@
 //! Changes that operators ask for through any node of any region. They are agreed on, or refused with the reason.
 
-use super::{agreement::NotAgreed, inner::Inner};
+use super::{inner::Inner, not_agreed::NotAgreed};
 use crate::region::backend::Unavailable;
 use sojourn_core::control::{ControlCommand, ControlOutcome};
 use std::{sync::Arc, time::Duration};

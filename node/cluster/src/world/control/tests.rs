@@ -8,7 +8,6 @@ use super::{Answer, Question, *};
 use crate::{
     region::{
         NodeOptions,
-        admin::Admin,
         membership::identity::NodeIdentity,
         tests::{env_of, member, open_log},
     },

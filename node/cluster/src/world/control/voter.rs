@@ -1,9 +1,9 @@
 //! This node's replica of the control group, if its region has named it to vote, and how a region joins the world.
 
 use super::{
-    agreement::NotAgreed,
     inner::{Group, Inner},
     messages::{Answer, Question},
+    not_agreed::NotAgreed,
 };
 use crate::region::{backend::Backend, node::control_group};
 use futures::future::join_all;

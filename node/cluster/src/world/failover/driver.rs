@@ -13,7 +13,7 @@ use crate::{
         failover::{catch_up_pages::CatchUpPage, shard_report::ShardReport},
     },
     world::{
-        control::{Agreement, NotAgreed},
+        control::{Control, NotAgreed},
         directory::RegionDirectory,
         rpc_messages::{self, CatchUpReply, CatchUpRequest},
         streams::{compression, followers::sources},
@@ -62,7 +62,7 @@ pub(crate) struct Driver {
     pub node: RegionNode,
     pub directory: Weak<RegionDirectory>,
     pub rpc: Rpc,
-    pub agreement: Arc<dyn Agreement>,
+    pub control: Control,
 }
 
 /// The result of one round.
@@ -78,7 +78,7 @@ struct Round {
 impl Driver {
     /// Carries out the duties whenever this node leads its region's system group, until the node is gone.
     pub async fn run(self) {
-        let mut world = self.agreement.watch();
+        let mut world = self.control.watch();
         let (mut due, mut chores) = (None, BackgroundDuties::default());
         while self.directory.strong_count() > 0 {
             let coordinates = self.node.is_coordinator();
@@ -329,7 +329,7 @@ impl Driver {
     }
 
     pub(crate) async fn propose(&self, command: ControlCommand) -> Result<(), Undone> {
-        match self.agreement.propose(command).await {
+        match self.control.propose(command).await {
             // This step was agreed on before, or another one was. The next round shows which.
             Err(NotAgreed::Refused(ControlRefusal::Phase(_) | ControlRefusal::NotActing { .. })) => Ok(()),
             proposed => proposed.map(|_| ()).map_err(Undone::from),

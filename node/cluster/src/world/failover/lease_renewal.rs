@@ -7,13 +7,13 @@
 use crate::{
     region::RegionNode,
     world::{
-        control::{Agreement, NotAgreed},
+        control::{Control, NotAgreed},
         revocations::catch_up,
     },
 };
 use futures::future::join_all;
 use sojourn_core::control::{ControlState, FailoverMode, Grant};
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 /// How often a lease is renewed within its duration.
@@ -36,8 +36,8 @@ const FIRST_LEASE_WITHIN: Duration = Duration::from_secs(6);
 const IDLE: Duration = Duration::from_secs(1);
 
 /// Renews the leases of this node as long as `is_wanted` returns true.
-pub(crate) async fn run_renewals(node: RegionNode, agreement: Arc<dyn Agreement>, is_wanted: impl Fn() -> bool) {
-    let (mut world, leases) = (agreement.watch(), node.leases());
+pub(crate) async fn run_renewals(node: RegionNode, control: Control, is_wanted: impl Fn() -> bool) {
+    let (mut world, leases) = (control.watch(), node.leases());
     if node.may_be_fenced() {
         leases.doubt(PATIENCE);
     }
@@ -49,17 +49,17 @@ pub(crate) async fn run_renewals(node: RegionNode, agreement: Arc<dyn Agreement>
             leases.doubt(FIRST_LEASE_WITHIN);
         }
         let pause = match known {
-            Some(known) if needs_leases || leases.is_in_doubt() => renew(&*agreement, &node, &known).await,
+            Some(known) if needs_leases || leases.is_in_doubt() => renew(&control, &node, &known).await,
             Some(_) | None => IDLE,
         };
         // A new control state wakes this early, since another region may act for a home region then. Its sender lives
-        // as long as `agreement`.
+        // as long as `control`.
         let _changed = timeout(pause, world.changed()).await;
     }
 }
 
 /// Asks for all leases that this region needs. Returns how long to wait before the next renewal.
-async fn renew(agreement: &dyn Agreement, node: &RegionNode, world: &ControlState) -> Duration {
+async fn renew(control: &Control, node: &RegionNode, world: &ControlState) -> Duration {
     let (here, leases, plants) = (node.here(), node.leases(), node.env().planted_bugs);
     let every = Duration::from_millis(world.failover.lease_ms) / RENEWALS_PER_LEASE;
     let acts = || world.regions.values().filter(|home| home.holders().contains(&here));
@@ -70,7 +70,7 @@ async fn renew(agreement: &dyn Agreement, node: &RegionNode, world: &ControlStat
     let (began, acts) = (Instant::now(), acts());
     let asked = acts.map(|home| async move {
         let sent_ms = leases.now_ms();
-        let ask = || agreement.renew(home.id, home.epoch, world.version);
+        let ask = || control.renew(home.id, home.epoch, world.version);
         // Ask a second time when the next renewal is due: the first request may have gone to a node that does not
         // answer any more.
         let answer = async {

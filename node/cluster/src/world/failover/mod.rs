@@ -20,7 +20,7 @@ pub(crate) mod start_over;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use super::{control::Agreement, directory::RegionDirectory};
+use super::{control::Control, directory::RegionDirectory};
 use crate::region::RegionNode;
 use driver::Driver;
 use lease_renewal::run_renewals;
@@ -30,14 +30,14 @@ use sojourn_storage::env::WatchReceiver;
 use std::sync::{Arc, Weak};
 
 /// Starts the tasks of a node that concern failover. They run until `directory` is dropped.
-pub(crate) fn start(node: &RegionNode, directory: &Arc<RegionDirectory>, rpc: &Rpc, agreement: &Arc<dyn Agreement>) {
+pub(crate) fn start(node: &RegionNode, directory: &Arc<RegionDirectory>, rpc: &Rpc, control: &Control) {
     let env = node.env().clone();
     let directory = Arc::downgrade(directory);
     let wanted = directory.clone();
-    let renewals = run_renewals(node.clone(), agreement.clone(), move || wanted.strong_count() > 0);
+    let renewals = run_renewals(node.clone(), control.clone(), move || wanted.strong_count() > 0);
     env.spawn("world-renewals", renewals);
-    env.spawn("world-openings", run_openings(node.clone(), directory.clone(), agreement.watch()));
-    let driver = Driver { node: node.clone(), directory, rpc: rpc.clone(), agreement: agreement.clone() };
+    env.spawn("world-openings", run_openings(node.clone(), directory.clone(), control.watch()));
+    let driver = Driver { node: node.clone(), directory, rpc: rpc.clone(), control: control.clone() };
     env.spawn("world-handovers", driver.run());
 }
 

@@ -387,7 +387,7 @@ impl Follower {
                     if self.led.sessions().turned() != turned {
                         return Err(Ended::Turned);
                     }
-                    let ping_ms = u64::try_from(self.node.env().clock.boot().as_millis()).unwrap_or(u64::MAX);
+                    let ping_ms = self.node.env().clock.boot_ms();
                     tick(taken_bytes, logged_index, Some(ping_ms));
                 }
                 event = timeout_at(silent_at, arrivals.recv()) => {

@@ -20,7 +20,7 @@ pub(crate) mod plan;
 mod tests;
 
 use super::{
-    control::{Agreement, NotAgreed},
+    control::{Control, NotAgreed},
     directory::RegionDirectory,
     rpc_messages::{self, Survey},
     streams::compression,
@@ -67,7 +67,7 @@ pub(crate) struct TombstoneCollector {
     pub node: RegionNode,
     pub directory: Weak<RegionDirectory>,
     pub rpc: Rpc,
-    pub agreement: Arc<dyn Agreement>,
+    pub control: Control,
     /// The pause between two attempts.
     pub every: Duration,
 }
@@ -168,7 +168,7 @@ impl TombstoneCollector {
         for region in away {
             let (name, at) = (&region.name, self.node.now_ms());
             tracing::warn!(region = name, kept, "too many ended sessions are kept for a region, so it returns by copy");
-            self.agreement.propose(ControlCommand::Outrun { region: region.id, tombstones: kept, at }).await?;
+            self.control.propose(ControlCommand::Outrun { region: region.id, tombstones: kept, at }).await?;
         }
         Err(Undone::NotSpread)
     }
@@ -178,7 +178,7 @@ impl TombstoneCollector {
     async fn confirm(&self, world: &ControlState) -> Result<(), Undone> {
         let here = self.node.here();
         let epoch = world.regions.get(&here).map_or(0, |own| own.epoch);
-        match self.agreement.renew(here, epoch, world.version).await {
+        match self.control.renew(here, epoch, world.version).await {
             // The answer is the same for a region that does not act: what counts is that the state is not too old.
             Ok(_) | Err(NotAgreed::Refused(ControlRefusal::NotActing { .. })) => Ok(()),
             Err(error) => Err(error.into()),
@@ -218,7 +218,7 @@ impl TombstoneCollector {
 
     /// The latest control state, if it contains all regions that this node knows.
     fn world(&self) -> Result<Arc<ControlState>, Undone> {
-        let world = self.agreement.watch().borrow().clone().ok_or(Undone::NotFounded)?;
+        let world = self.control.watch().borrow().clone().ok_or(Undone::NotFounded)?;
         let others = self.directory.upgrade().ok_or(Undone::NotFounded)?.others();
         match others.into_iter().chain([self.node.here()]).find(|region| !world.regions.contains_key(region)) {
             Some(region) => Err(Undone::NotInWorld(region)),

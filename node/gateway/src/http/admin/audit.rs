@@ -1,6 +1,6 @@
 //! The audit log of the node that is asked: recording what is asked of it, and showing that.
 
-use super::{HttpError, sessions::stand_in};
+use super::HttpError;
 use crate::{
     access::Caller,
     audit::{Action, Audit, AuditError, Entry, Fields, Kind, Outcome, Wanted, Who, target},
@@ -146,7 +146,7 @@ fn pseudonym(node: &Node, namespace: &str, id: &str) -> String {
     let region = node.backend.region();
     // There are no sessions in a namespace that does not exist.
     let namespace = region.namespace(namespace).ok();
-    namespace.map_or_else(|| "?".to_owned(), |namespace| stand_in(&region.mint_key, namespace, &unescape(id)))
+    namespace.map_or_else(|| "?".to_owned(), |namespace| region.mint_key.pseudonym(namespace, &unescape(id)))
 }
 
 /// How an action ended, by its answer.

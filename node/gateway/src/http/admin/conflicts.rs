@@ -2,7 +2,7 @@
 //!
 //! Every region has a copy of every entry, so any node of any region answers for the world.
 
-use super::{Body, HttpError, error::other_version, namespaces, scan::Scan, sessions::stand_in};
+use super::{Body, HttpError, error::other_version, namespaces, scan::Scan};
 use crate::{
     http::{
         Node,
@@ -133,6 +133,6 @@ fn shown(node: &Node, mut conflict: state::Conflict, show_ids: bool, values: boo
     let region = node.backend.topology().region.clone();
     let (namespace, id) = (conflict.key.namespace(), conflict.key.id());
     let name = region.namespaces.get(&namespace).map_or_else(|| namespace.0.to_string(), |known| known.name.clone());
-    let session = if show_ids { escape(id) } else { stand_in(&region.mint_key, namespace, id) };
+    let session = if show_ids { escape(id) } else { region.mint_key.pseudonym(namespace, id) };
     Conflict::of(&conflict, (name, session), values, |region| node.region_name(region))
 }

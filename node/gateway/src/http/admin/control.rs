@@ -9,7 +9,7 @@ use crate::http::{
     },
 };
 use axum::{Json, extract::State, http::StatusCode};
-use sojourn_cluster::world::control::{Agreement, Control, NotAgreed};
+use sojourn_cluster::world::control::{Control, NotAgreed};
 use sojourn_core::{
     NodeId, RegionId,
     control::{ControlCommand, ControlState, FailoverMode, Phase, Region},

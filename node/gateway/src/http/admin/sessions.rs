@@ -13,10 +13,10 @@ use axum::{Extension, Json, extract::State, http::StatusCode};
 use sojourn_cluster::api::revocations::{self, Revoked};
 use sojourn_consensus::trace;
 use sojourn_core::{
-    Command, Key, NamespaceId, Op, Outcome, Projection, RegionId, Request,
+    Command, Key, Op, Outcome, Projection, RegionId, Request,
     access::Role,
     command::{ExpireCondition, Expiry},
-    minted_ids::{MintKey, Provenance},
+    minted_ids::Provenance,
     policy::Namespace,
     query::{Filter, Line, PAGE_COUNT_MAX, View},
 };
@@ -63,7 +63,7 @@ pub async fn revoke(State(node): State<Node>, body: Body<RevokeUser>) -> Answer<
         let mend = format!("name a user, and wait at most {WAIT_MS_MAX} ms for other regions");
         return Err(HttpError::new(StatusCode::BAD_REQUEST, "nobody to revoke, or too long a wait", &mend));
     }
-    let hashed = stand_in(&node.backend.topology().region.mint_key, namespace.id, &user);
+    let hashed = node.backend.topology().region.mint_key.pseudonym(namespace.id, &user);
     tracing::info!(target: "audit", namespace = namespace.name, user = hashed, "a user's sessions are revoked");
     let (wait, at) = (Duration::from_millis(wait_ms), (namespace.id, namespace.policy.rules(true)));
     let revoking = revocations::revoke(&*node.backend, at, &user, wait);
@@ -108,7 +108,7 @@ pub async fn list(State(node): State<Node>, body: Body<List>) -> Answer<Page> {
     let limit = limit.unwrap_or(LIMIT).clamp(1, LIMIT_MAX);
     let scan = Scan::new(&node, namespace, filter(&node, which));
     let region = node.backend.topology().region.clone();
-    let name = |id: &[u8]| if show_ids { escape(id) } else { stand_in(&region.mint_key, namespace, id) };
+    let name = |id: &[u8]| if show_ids { escape(id) } else { region.mint_key.pseudonym(namespace, id) };
     let mut page = Page { sessions: Vec::new(), next: from.or(scan.first()) };
     let mut looked = 0;
     while let Some(place) = page.next {
@@ -118,7 +118,7 @@ pub async fn list(State(node): State<Node>, body: Body<List>) -> Answer<Page> {
         }
         let (mut lines, next) = scan.page(place, if listed_as.is_some() { LIMIT_MAX } else { left }).await?;
         if let Some(wanted) = &listed_as {
-            lines.retain(|line| stand_in(&region.mint_key, namespace, &line.id) == *wanted);
+            lines.retain(|line| region.mint_key.pseudonym(namespace, &line.id) == *wanted);
         }
         let now = node.backend.now_ms();
         let shown = |Line { id, view }: &Line| Session::of((name(id), node.region_name(view.home)), view, false, now);
@@ -143,10 +143,6 @@ fn filter(node: &Node, which: Which) -> Filter {
     }
 }
 
-pub(super) fn stand_in(mint_key: &MintKey, namespace: NamespaceId, id: &[u8]) -> String {
-    format!("#{:016x}", mint_key.stand_in(namespace, id))
-}
-
 /// An operator's write. The audit log names the session by a keyed hash instead of its id.
 pub(super) fn command(node: &Node, namespace: &Namespace, key: Key, what: &str, op: Op) -> Command {
     audit(node, namespace, key.id(), what);
@@ -164,6 +160,6 @@ async fn write(node: &Node, namespace: &Namespace, id: &[u8], what: &str, op: Op
 }
 
 pub(super) fn audit(node: &Node, namespace: &Namespace, id: &[u8], what: &str) {
-    let session = stand_in(&node.backend.topology().region.mint_key, namespace.id, id);
+    let session = node.backend.topology().region.mint_key.pseudonym(namespace.id, id);
     tracing::info!(target: "audit", namespace = namespace.name, session, "a session is {what}");
 }

@@ -16,7 +16,8 @@ use axum::{
     routing::get,
 };
 use sojourn_consensus::{peers::RemoteRoster, trace};
-use std::time::{Duration, Instant};
+use sojourn_storage::env::millis;
+use std::time::Instant;
 
 /// Its routes.
 pub(super) fn routes() -> Router<Node> {
@@ -25,7 +26,7 @@ pub(super) fn routes() -> Router<Node> {
 
 async fn list(State(node): State<Node>) -> Json<SlowOperations> {
     let operations = node.slow.latest().into_iter().map(|slow| shown(&node, slow)).collect();
-    let slow_after_ms = ms(node.slow.slow_after());
+    let slow_after_ms = millis(node.slow.slow_after());
     Json(SlowOperations { node: node.audit.node().to_owned(), slow_after_ms, operations })
 }
 
@@ -46,11 +47,12 @@ fn waited(node: &Node, trace::Wait { reason, node: at, took }: trace::Wait) -> W
             node.name_of(region, at).unwrap_or_else(|| at.0.to_string())
         }
     };
-    Wait { reason: reason.name().to_owned(), node: name, region: region.map(|id| node.region_name(id)), ms: ms(took) }
-}
-
-fn ms(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+    Wait {
+        reason: reason.name().to_owned(),
+        node: name,
+        region: region.map(|id| node.region_name(id)),
+        ms: millis(took),
+    }
 }
 
 /// Follows requests about sessions. Others, such as those of the dashboard, often wait for nodes that are down.

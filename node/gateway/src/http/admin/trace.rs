@@ -2,7 +2,6 @@
 
 use super::{
     Answer, Body, conflicts, namespaces,
-    sessions::stand_in,
     trace_answer::{self, Origin, Story},
 };
 use crate::{
@@ -54,10 +53,8 @@ pub async fn show(State(node): State<Node>, body: Body<TraceSession>) -> Answer<
         }
     };
     let user = story.user();
-    let (session, user_hash) = (
-        stand_in(&region.mint_key, namespace.id, &id),
-        user.map(|user| stand_in(&region.mint_key, namespace.id, user)),
-    );
+    let (session, user_hash) =
+        (region.mint_key.pseudonym(namespace.id, &id), user.map(|user| region.mint_key.pseudonym(namespace.id, user)));
     let (user, created_at) = (user.map(escape), story.created());
     let regions = traces.iter().map(|(region, trace)| shown(name(*region), trace, &name)).collect();
     Ok(Json(SessionTrace { answer, notes, session, user, user_hash, created_at, regions, conflicts, now }))

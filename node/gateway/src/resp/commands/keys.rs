@@ -180,7 +180,7 @@ fn rename_to(call: &mut Call<'_>, replace: bool, tell: Tell) -> Planned {
 /// Whether one log entry can change both sessions.
 pub fn in_one_shard(call: &Call<'_>, from: &Key, to: &Key) -> bool {
     let topology = call.server.topology();
-    from.slot() == to.slot() || topology.slots().shard(from.slot()) == topology.slots().shard(to.slot())
+    from.slot() == to.slot() || topology.shard_of(from) == topology.shard_of(to)
 }
 
 fn copy(call: &mut Call<'_>) -> Planned {

@@ -26,7 +26,7 @@ pub fn msetnx(call: &mut Call<'_>) -> Planned {
     let topology = call.server.topology();
     let mut shards: BTreeMap<ShardId, Steps> = BTreeMap::new();
     for (key, op) in strings::pairs(call)? {
-        shards.entry(topology.slots().shard(key.slot())).or_default().push((key, op));
+        shards.entry(topology.shard_of(&key)).or_default().push((key, op));
     }
     if shards.len() > 1 {
         // What is taken back could not be created again.

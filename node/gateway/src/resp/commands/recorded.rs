@@ -100,9 +100,7 @@ fn target(call: &Call<'_>) -> Result<Target, Error> {
         "client|kill" => Some(("clients", text(&words[2..]))),
         "config|set" => Some(("settings", text(&words[2..].iter().step_by(2).copied().collect::<Vec<_>>()))),
         // The hash under which sessions are listed.
-        "sojourn.revoke" => {
-            Some(("user", format!("#{:016x}", namespace.region.mint_key.stand_in(namespace.id, call.args.at(1)))))
-        }
+        "sojourn.revoke" => Some(("user", namespace.region.mint_key.pseudonym(namespace.id, call.args.at(1)))),
         _ => None,
     };
     let same = [(PORT, "redis".to_owned()), ("namespace", namespace.name.clone())];

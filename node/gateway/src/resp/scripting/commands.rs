@@ -69,7 +69,7 @@ impl Commands {
             server,
             runtime: Handle::current(),
             declared: Vec::new(),
-            shard: beside.map(|key| topology.slots().shard(key.slot())),
+            shard: beside.map(|key| topology.shard_of(key)),
             topology,
             only_reads: false,
             has_strayed: false,
@@ -207,7 +207,7 @@ impl Commands {
     /// Reads sessions that the draft lacks.
     fn fetch(&mut self, keys: Vec<&Key>) -> Result<(), Error> {
         for key in &keys {
-            let shard = self.topology.slots().shard(key.slot());
+            let shard = self.topology.shard_of(key);
             if *self.shard.get_or_insert(shard) != shard {
                 return self.refuse(CROSS_SHARD);
             }

@@ -144,7 +144,7 @@ impl Script {
 /// Reads the sessions that the client has named, as far as they can be used together.
 async fn read_ahead(server: &Server, mut keys: Vec<Key>) -> Result<Draft, Error> {
     let topology = server.topology();
-    let shard = |key: &Key| topology.slots().shard(key.slot());
+    let shard = |key: &Key| topology.shard_of(key);
     if let Some(first) = keys.first().map(shard) {
         keys.retain(|key| shard(key) == first);
     }

@@ -1,10 +1,7 @@
 //! Streams and copies of a shard whose slots move to another one.
 
 use super::*;
-use crate::region::{
-    admin::Admin,
-    tests::{World, key, set},
-};
+use crate::region::tests::{World, key, set};
 
 const BOUNDS: FeedBounds = FeedBounds { entries_max: 100, bytes_max: 1 << 20 };
 
