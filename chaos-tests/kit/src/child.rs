@@ -169,8 +169,7 @@ impl Child {
     /// # Errors
     /// The process ended.
     pub fn signal(&self, signal: Signal) -> anyhow::Result<()> {
-        let id = Pid::from_raw(i32::try_from(self.id())?).context("process 0 is nobody")?;
-        kill_process(id, signal).with_context(|| format!("cannot signal {}", self.name()))
+        kill_process(Pid::from_child(&self.process), signal).with_context(|| format!("cannot signal {}", self.name()))
     }
 
     /// Ends it at once, as a power cut of the process would.
@@ -187,17 +186,14 @@ impl Child {
     /// # Errors
     /// It did not end in time, or with a failure.
     pub fn terminate(&mut self, timeout: Duration) -> anyhow::Result<()> {
-        let id = Pid::from_raw(i32::try_from(self.id())?).context("process 0 is nobody")?;
-        let ended = pidfd_open(id, PidfdFlags::empty())?;
+        let ended = pidfd_open(Pid::from_child(&self.process), PidfdFlags::empty())?;
         self.signal(Signal::TERM)?;
         let timeout = Timespec { tv_sec: i64::try_from(timeout.as_secs())?, tv_nsec: timeout.subsec_nanos().into() };
         if poll(&mut [PollFd::new(&ended, PollFlags::IN)], Some(&timeout))? == 0 {
             bail!("{} does not end when asked to:\n{}", self.name(), self.tail());
         }
         let status = self.process.wait()?;
-        if !status.success() {
-            bail!("{} ended with {status}:\n{}", self.name(), self.tail());
-        }
+        ensure!(status.success(), "{} ended with {status}:\n{}", self.name(), self.tail());
         Ok(())
     }
 
@@ -210,9 +206,8 @@ impl Child {
     pub fn syncs(&self) -> Option<u64> {
         let trace = self.launch.trace_syncs.then(|| fs::read(self.launch.trace()).ok())??;
         // `sync_file_range` is not counted: it promises nothing after a crash.
-        let begun =
-            |line: &&[u8]| ["fsync(", "fdatasync(", "msync("].iter().any(|call| contains(line, call.as_bytes()));
-        Some(trace.split(|byte| *byte == b'\n').filter(begun).count() as u64)
+        let begun = |line: &&str| ["fsync(", "fdatasync(", "msync("].iter().any(|call| line.contains(call));
+        Some(String::from_utf8_lossy(&trace).lines().filter(begun).count() as u64)
     }
 }
 
@@ -225,10 +220,6 @@ impl Drop for Child {
             let _unheard = io::Write::write_all(&mut io::stderr(), shown.as_bytes());
         }
     }
-}
-
-fn contains(line: &[u8], part: &[u8]) -> bool {
-    line.windows(part.len()).any(|window| window == part)
 }
 
 fn tail(log: &Path) -> String {

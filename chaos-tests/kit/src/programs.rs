@@ -69,11 +69,23 @@ impl Said {
         self.out
     }
 
-    /// The complaint of a program that has to fail.
+    /// It has to end with `code`, and with all these texts in its standard output.
     #[track_caller]
-    pub fn refused(self) -> String {
-        assert_eq!(self.code, 1, "{}{}", self.out, self.err);
-        self.err
+    pub fn prints(&self, code: i32, texts: &[&str]) {
+        assert!(self.code == code && texts.iter().all(|text| self.out.contains(text)), "{texts:?}: {self:?}");
+    }
+
+    /// The same for its standard error.
+    #[track_caller]
+    pub fn reports(&self, code: i32, texts: &[&str]) {
+        assert!(self.code == code && texts.iter().all(|text| self.err.contains(text)), "{texts:?}: {self:?}");
+    }
+
+    /// The same for either of them.
+    #[track_caller]
+    pub fn says(&self, code: i32, texts: &[&str]) {
+        let has = |text: &&str| self.out.contains(text) || self.err.contains(text);
+        assert!(self.code == code && texts.iter().all(has), "{texts:?}: {self:?}");
     }
 }
 

@@ -2,7 +2,7 @@
 
 use anyhow::bail;
 use std::{
-    fmt::Display,
+    fmt::{Debug, Display},
     time::{Duration, Instant},
 };
 
@@ -66,11 +66,25 @@ pub fn until_seen<T>(what: &str, mut look: impl FnMut() -> Result<T, String>) ->
     }
 }
 
+/// As [`until_seen`], where what is seen and what is wanted are of one kind.
+#[track_caller]
+pub fn until_found<T: Debug>(what: &str, mut look: impl FnMut() -> T, is_right: impl Fn(&T) -> bool) -> T {
+    until_seen(what, || match look() {
+        found if is_right(&found) => Ok(found),
+        seen => Err(format!("{seen:?}")),
+    })
+}
+
 /// As [`until`], in a task.
-pub async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+pub async fn eventually(what: &str, holds: impl AsyncFnMut() -> bool) {
+    within(PATIENCE, what, holds).await;
+}
+
+/// As [`eventually`], with a limit of its own.
+pub async fn within(limit: Duration, what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let began = Instant::now();
     while !holds().await {
-        assert!(began.elapsed() < PATIENCE, "still waiting: {what}");
+        assert!(began.elapsed() < limit, "still waiting: {what}");
         tokio::time::sleep(LOOK_EVERY).await;
     }
 }
@@ -85,4 +99,29 @@ pub async fn until_ok<T, E: Display>(mut ask: impl AsyncFnMut() -> Result<T, E>)
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
+}
+
+/// A test asks again at once while it is refused for now, which must end within `limit`. Any other answer is returned.
+pub async fn retried<T, E: Display>(
+    limit: Duration,
+    is_for_now: impl Fn(&E) -> bool,
+    mut ask: impl AsyncFnMut() -> Result<T, E>,
+) -> Result<T, E> {
+    let began = Instant::now();
+    loop {
+        match ask().await {
+            Err(error) if is_for_now(&error) => assert!(began.elapsed() < limit, "{error}"),
+            answer => return answer,
+        }
+    }
+}
+
+/// Tries what a machine may spoil by standing still, until `works` says that it has not. `why` is said if all tries are spoilt.
+pub async fn in_one_of(tries: usize, why: &str, mut works: impl AsyncFnMut(usize) -> bool) {
+    for number in 0..tries {
+        if works(number).await {
+            return;
+        }
+    }
+    panic!("each of {tries} times, {why}");
 }

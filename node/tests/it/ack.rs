@@ -1,17 +1,8 @@
 //! Writes that wait for another region (`ack = "geo"`), with real processes that are frozen and killed.
 
-use super::dev::World;
-use sojourn_test_kit::{free_ports, until};
+use super::dev::{World, eu, na};
+use sojourn_test_kit::until;
 use std::time::{Duration, Instant};
-
-/// Where the Redis port of node `node` of a region is, from the first port on.
-const fn na(node: u16) -> u16 {
-    10 * node + 1
-}
-
-const fn eu(node: u16) -> u16 {
-    100 + 10 * node + 1
-}
 
 /// Longer than a write waits for other regions, and than a read for its home; shorter than any client waits.
 const IN_TIME: Duration = Duration::from_secs(15);
@@ -20,8 +11,7 @@ const WRITES: u16 = 40;
 
 #[test]
 fn what_is_acknowledged_outlives_its_region() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let world = World::start_with(free_ports(300), directory.path(), &["--regions", "na,eu"]);
+    let world = World::start(300, &["--regions", "na,eu"]);
     world.set_default(&[("ack", "geo")]);
 
     writes_pass_while_another_region_is_up(&world);
@@ -29,13 +19,7 @@ fn what_is_acknowledged_outlives_its_region() {
     what_was_acknowledged_is_in_the_other_region_when_the_first_is_killed(&world);
 }
 
-fn act(world: &World<'_>, act: &str, nodes: [&str; 3]) {
-    for node in nodes {
-        assert_eq!(world.dev(&[act, node]).code, 0, "{act} {node}");
-    }
-}
-
-fn writes_pass_while_another_region_is_up(world: &World<'_>) {
+fn writes_pass_while_another_region_is_up(world: &World) {
     // The streams come up after the nodes.
     until("the first write is acknowledged", || world.redis_at(na(0), "SET first v EX 3600") == "+OK");
     for number in 0..10 {
@@ -49,8 +33,8 @@ fn writes_pass_while_another_region_is_up(world: &World<'_>) {
     until("theirs is acknowledged", || world.redis_at(eu(0), "SET theirs v EX 3600") == "+OK");
 }
 
-fn without_one_they_are_refused_in_time_and_repeated_later(world: &World<'_>) {
-    act(world, "stop", ["eu-0", "eu-1", "eu-2"]);
+fn without_one_they_are_refused_in_time_and_repeated_later(world: &World) {
+    world.dev_all("stop", "eu");
     until("the write is refused for this reason", || {
         let began = Instant::now();
         let refused = world.redis_at(na(0), "SET a:0 w EX 3600");
@@ -67,13 +51,13 @@ fn without_one_they_are_refused_in_time_and_repeated_later(world: &World<'_>) {
         assert!(away.starts_with("-CLUSTERDOWN"), "{away}");
         began.elapsed() < IN_TIME
     });
-    act(world, "cont", ["eu-0", "eu-1", "eu-2"]);
+    world.dev_all("cont", "eu");
     until("the write is acknowledged", || world.redis_at(na(0), "SET a:0 w EX 3600") == "+OK");
     until("what they order is read", || world.redis_at(na(2), "GET theirs") == "v");
 }
 
 /// Writes until another region has it: a busy one may be late.
-fn acknowledged(world: &World<'_>, port: u16, line: &str) {
+fn acknowledged(world: &World, port: u16, line: &str) {
     until("the write is acknowledged", || {
         let answer = world.answer_at(port, line);
         assert!(answer == "+OK" || answer.starts_with("-NOREPLICAS"), "{line}: {answer}");
@@ -81,7 +65,7 @@ fn acknowledged(world: &World<'_>, port: u16, line: &str) {
     });
 }
 
-fn what_was_acknowledged_is_in_the_other_region_when_the_first_is_killed(world: &World<'_>) {
+fn what_was_acknowledged_is_in_the_other_region_when_the_first_is_killed(world: &World) {
     let sessions = |port| world.answer_at(port, "DBSIZE")[1..].parse::<u16>().expect("a number");
     until("both know the same", || sessions(na(0)) == sessions(eu(0)));
     let before = sessions(eu(0));
@@ -91,7 +75,7 @@ fn what_was_acknowledged_is_in_the_other_region_when_the_first_is_killed(world: 
     // No time passes between the last answer and this: what was answered is there.
     assert_eq!(sessions(eu(1)), before + WRITES);
     acknowledged(world, na(0), "SET last:0 w EX 3600");
-    act(world, "kill", ["na-0", "na-1", "na-2"]);
+    world.dev_all("kill", "na");
     assert_eq!(sessions(eu(2)), before + WRITES, "with their home gone");
     let read = world.redis_at(eu(0), "GET last:0");
     assert!(read == "w" || read.starts_with("-CLUSTERDOWN"), "nothing older: {read}");

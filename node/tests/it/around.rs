@@ -1,11 +1,11 @@
 //! What goes on around a node: signals, supervisors, Sentinel and cluster clients.
 
-use crate::dev::World;
+use crate::dev::{World, na};
 use rustix::process::{Pid, Signal, kill_process};
-use sojourn_test_kit::{free_ports, until, until_seen};
+use sojourn_test_kit::{Said, free_ports, until, until_found, until_seen};
 use std::{
     collections::BTreeSet,
-    io::{BufRead, BufReader, Write},
+    io::Write,
     net::TcpStream,
     time::{Duration, Instant},
 };
@@ -17,35 +17,28 @@ const ENDED_WITHIN: Duration = Duration::from_secs(30);
 
 #[test]
 fn a_region_gets_along_with_what_is_around_it() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let world = World::start_with(free_ports(100), directory.path(), &["--regions", "na"]);
+    let world = World::start(100, &["--regions", "na"]);
     a_selected_database_can_be_given_to_a_namespace(&world);
     all_sentinels_name_one_primary_and_tell_of_the_next(&world);
     sighup_ends_nobody_and_sigterm_waits_for_no_half_request(&world);
     no_second_node_may_stop(&world);
 }
 
-fn a_selected_database_can_be_given_to_a_namespace(world: &World<'_>) {
+fn a_selected_database_can_be_given_to_a_namespace(world: &World) {
     assert_eq!(world.answer_at(1, "SELECT 5"), "+OK");
     world.done(&["namespace", "create", "basket", "--db", "5"]);
 }
 
 /// Sends a command to a node; the lines of what it says from then on.
-fn listen(world: &World<'_>, node: u16, command: &str) -> impl Iterator<Item = String> + use<> {
-    let mut stream = TcpStream::connect(("127.0.0.1", world.base_port + 10 * node + 1)).expect("connected");
-    stream.set_read_timeout(Some(Duration::from_secs(120))).expect("a timeout");
-    stream.write_all(format!("{command}\r\n").as_bytes()).expect("written");
-    BufReader::new(stream).lines().map(|line| line.expect("it goes on"))
+fn listen(world: &World, node: u16, command: &str) -> impl Iterator<Item = String> + use<> {
+    world.send(na(node), &format!("{command}\r\n"))
 }
 
-fn all_sentinels_name_one_primary_and_tell_of_the_next(world: &World<'_>) {
+fn all_sentinels_name_one_primary_and_tell_of_the_next(world: &World) {
     let port = |node| listen(world, node, "SENTINEL GET-MASTER-ADDR-BY-NAME cache").nth(4).expect("a port");
-    let mut named = BTreeSet::new();
-    until("all nodes name the same primary", || {
-        named = NODES.map(port).into();
-        named.len() == 1
-    });
-    let port_of = |node: &u16| (world.base_port + 10 * node + 1).to_string();
+    let named = || BTreeSet::from(NODES.map(port));
+    let named = until_found("all nodes name the same primary", named, |named| named.len() == 1);
+    let port_of = |node: &u16| (world.base_port + na(*node)).to_string();
     let next = NODES.into_iter().find(|node| !named.contains(&port_of(node))).expect("another node");
     let mut news = listen(world, 0, "SUBSCRIBE +switch-master");
     assert_eq!(news.nth(5).as_deref(), Some(":1"));
@@ -55,9 +48,9 @@ fn all_sentinels_name_one_primary_and_tell_of_the_next(world: &World<'_>) {
     assert!(news.any(|line| line.starts_with("cache 127.0.0.1 ") && line.ends_with(&port_of(&next))));
 }
 
-fn sighup_ends_nobody_and_sigterm_waits_for_no_half_request(world: &World<'_>) {
+fn sighup_ends_nobody_and_sigterm_waits_for_no_half_request(world: &World) {
     let pid = Pid::from_raw(world.pids()[2]).expect("a pid");
-    let mut half = TcpStream::connect(("127.0.0.1", world.base_port + 22)).expect("connected");
+    let mut half = TcpStream::connect(world.at(22)).expect("connected");
     half.write_all(b"GET /readyz HTTP/1.1\r\nHo").expect("written");
     kill_process(pid, Signal::HUP).expect("signalled");
     assert_eq!(world.answer_at(21, "SET after:hup 1"), "+OK");
@@ -67,12 +60,10 @@ fn sighup_ends_nobody_and_sigterm_waits_for_no_half_request(world: &World<'_>) {
     assert!(asked.elapsed() < ENDED_WITHIN);
 }
 
-fn no_second_node_may_stop(world: &World<'_>) {
-    until_seen("a node says that it is needed", || {
-        let said = world.run(&["cluster", "ok-to-stop"]);
-        (said.code == 1 && said.err.contains("until na-2 is back")).then_some(()).ok_or(format!("{said:?}"))
-    });
-    assert_eq!(world.dev(&["start", "na-2"]).code, 0);
+fn no_second_node_may_stop(world: &World) {
+    let is_needed = |said: &Said| said.code == 1 && said.err.contains("until na-2 is back");
+    until_found("a node says that it is needed", || world.run(&["cluster", "ok-to-stop"]), is_needed);
+    world.dev(&["start", "na-2"]).done();
     assert!(world.done(&["cluster", "ok-to-stop", "--wait"]).out.ends_with("can be stopped.\n"));
 }
 
@@ -83,7 +74,7 @@ fn in_cluster_mode_each_key_counts_at_one_node() {
     dev.env("SOJOURN_RESP_CLUSTER", "true");
     let world = World::start_in(dev, free_ports(100), directory.path(), &["--regions", "na"]);
     for key in 0..20 {
-        let is_taken = |node: &u16| world.redis_at(10 * node + 1, &format!("SET key:{key} 1")) == "+OK";
+        let is_taken = |node: &u16| world.redis_at(na(*node), &format!("SET key:{key} 1")) == "+OK";
         until("its leader takes the key", || NODES.iter().any(is_taken));
     }
     for command in ["DBSIZE", "KEYS *"] {

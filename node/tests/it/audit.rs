@@ -2,7 +2,7 @@
 
 use crate::dev::World;
 use serde_json::Value;
-use sojourn_test_kit::{Attended, Said, free_ports, until};
+use sojourn_test_kit::{Attended, free_ports, until_found};
 use std::{
     fs,
     io::{BufRead, BufReader},
@@ -35,21 +35,17 @@ fn what_administrators_do_is_recorded() {
     a_changed_line_is_found(&world, &log);
 }
 
-fn login(world: &World<'_>, id: &str) {
+fn login(world: &World, id: &str) {
     assert_eq!(world.answer_at(1, &format!(r#"SET {id} "{{\"user\":\"{USER}\"}}" EX 3600"#)), "+OK");
 }
 
 /// The lines of a node, or of all.
-fn lines(world: &World<'_>, more: &[&str]) -> Vec<Value> {
+fn lines(world: &World, more: &[&str]) -> Vec<Value> {
     let exported = world.done(&[&["audit", "export"][..], more].concat());
     exported.out.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
-fn says(said: &Said, code: i32, text: &str) {
-    assert!(said.code == code && format!("{}{}", said.out, said.err).contains(text), "{text}: {said:?}");
-}
-
-fn actions_are_recorded_without_ids(world: &World<'_>, log: &Path) {
+fn actions_are_recorded_without_ids(world: &World, log: &Path) {
     login(world, ID);
     let listed: Value = world.json(&["session", "list"]);
     world.done(&["session", "get", ID]);
@@ -57,25 +53,19 @@ fn actions_are_recorded_without_ids(world: &World<'_>, log: &Path) {
     world.done(&["session", "destroy", ID]);
     world.done(&["session", "revoke", USER]);
     assert_eq!(world.run(&["namespace", "create", "default"]).code, 1);
-    let (mut found, expected) = (
-        Vec::new(),
-        [
-            "namespace.set begun",
-            "namespace.set done",
-            "session.get done",
-            "session.destroy begun",
-            "session.destroy done",
-            "session.revoke begun",
-            "session.revoke done",
-            "namespace.create begun",
-            "namespace.create refused",
-        ],
-    );
+    let expected = [
+        "namespace.set begun",
+        "namespace.set done",
+        "session.get done",
+        "session.destroy begun",
+        "session.destroy done",
+        "session.revoke begun",
+        "session.revoke done",
+        "namespace.create begun",
+        "namespace.create refused",
+    ];
     // Nobody waits for the line about an end.
-    until("all ends are there", || {
-        found = lines(world, &[]);
-        found.len() == expected.len()
-    });
+    let found = until_found("all ends are there", || lines(world, &[]), |found| found.len() == expected.len());
     let told = |line: &Value| format!("{} {}", line["action"], line["outcome"]).replace('"', "");
     assert_eq!(found.iter().map(told).collect::<Vec<_>>(), expected);
     let (settings, destroyed, refused) = (&found[0]["target"], &found[4], &found[8]);
@@ -94,12 +84,11 @@ fn actions_are_recorded_without_ids(world: &World<'_>, log: &Path) {
     assert_eq!(world.run(&["audit", "show", "--who", "nobody"]).out.lines().count(), 1);
 }
 
-fn a_full_disk_stops_administration_and_no_session(world: &World<'_>, full: &Path) {
-    let node = format!("127.0.0.1:{}", world.base_port + 12);
-    let run = |arguments: &[&str]| world.run(&[arguments, &["--node", &node]].concat());
+fn a_full_disk_stops_administration_and_no_session(world: &World, full: &Path) {
+    let run = |arguments: &[&str]| world.run_at(12, arguments);
     login(world, "kept");
-    says(&run(&["session", "destroy", "kept"]), 1, "the disk is full");
-    says(&run(&["session", "get", "kept", "--values"]), 1, "make room");
+    run(&["session", "destroy", "kept"]).says(1, &["the disk is full"]);
+    run(&["session", "get", "kept", "--values"]).says(1, &["make room"]);
     assert_eq!(run(&["session", "get", "kept"]).code, 0, "this shows no contents");
     assert!(world.answer_at(11, "GET kept").contains(USER), "it was not destroyed");
     assert_eq!(world.answer_at(11, "SET more v EX 3600"), "+OK");
@@ -107,26 +96,22 @@ fn a_full_disk_stops_administration_and_no_session(world: &World<'_>, full: &Pat
     assert_eq!(run(&["session", "destroy", "kept"]).code, 0);
 }
 
-fn lines_of_all_nodes_come_in_one_order_and_can_be_checked(world: &World<'_>, directory: &Path) {
-    let mut all = Vec::new();
-    until("the last end is there", || {
-        all = lines(world, &["--all"]);
-        all.last().is_some_and(|line| line["node"] == "na-1" && line["outcome"] == "done")
-    });
+fn lines_of_all_nodes_come_in_one_order_and_can_be_checked(world: &World, directory: &Path) {
+    let is_last = |line: &Value| line["node"] == "na-1" && line["outcome"] == "done";
+    let all = until_found("the last end is there", || lines(world, &["--all"]), |all| all.last().is_some_and(is_last));
     assert!(all.iter().any(|line| line["node"] == "na-0") && all.is_sorted_by_key(|line| line["at"].as_u64()));
     let file = directory.join("all.jsonl").display().to_string();
     let text = world.run(&["audit", "export", "--all"]).out;
     fs::write(&file, &text).expect("written");
-    let checked = world.run(&["audit", "verify", "--file", &file]);
-    assert!(checked.code == 0 && checked.out.contains("na-0: ") && checked.out.contains("na-1: "), "{checked:?}");
+    world.run(&["audit", "verify", "--file", &file]).prints(0, &["na-0: ", "na-1: "]);
     fs::write(&file, text.replacen("session.destroy", "session.get", 1)).expect("written");
-    says(&world.run(&["audit", "verify", "--file", &file]), 1, "line 4 was changed after it had been written");
-    says(&world.run(&["audit", "export", "--csv"]), 0, "\"namespace.set\"");
+    world.run(&["audit", "verify", "--file", &file]).says(1, &["line 4 was changed after it had been written"]);
+    world.run(&["audit", "export", "--csv"]).says(0, &["\"namespace.set\""]);
 }
 
-fn new_lines_are_followed(world: &World<'_>) {
+fn new_lines_are_followed(world: &World) {
     let mut command = crate::sojourn();
-    command.args(["audit", "show", "--follow", "--node", &format!("127.0.0.1:{}", world.base_port + 2)]);
+    command.args(["audit", "show", "--follow", "--node", &world.at(2)]);
     let mut following = Attended::start(command.stdout(Stdio::piped()));
     let mut lines = BufReader::new(following.0.stdout.take().expect("piped")).lines().map_while(Result::ok);
     assert!(lines.by_ref().any(|line| line.contains("namespace.create")), "what is there comes first");
@@ -134,9 +119,9 @@ fn new_lines_are_followed(world: &World<'_>) {
     assert!(lines.by_ref().any(|line| line.contains("rebalance.set")), "then what happens");
 }
 
-fn a_changed_line_is_found(world: &World<'_>, log: &Path) {
-    says(&world.run(&["audit", "verify", "--all"]), 0, "are in order");
+fn a_changed_line_is_found(world: &World, log: &Path) {
+    world.run(&["audit", "verify", "--all"]).says(0, &["are in order"]);
     let content = fs::read_to_string(log.join(FILE)).expect("a file");
     fs::write(log.join(FILE), content.replacen("session.get", "session.ttl", 1)).expect("written");
-    says(&world.run(&["audit", "verify"]), 1, "line 3 was changed after it had been written");
+    world.run(&["audit", "verify"]).says(1, &["line 3 was changed after it had been written"]);
 }

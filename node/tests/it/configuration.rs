@@ -20,12 +20,6 @@ fn sojourn(name: Option<&str>) -> Command {
     program
 }
 
-/// The exit code of a command, and what it said.
-fn told(mut program: Command) -> (i32, String) {
-    let Said { code, out, err } = said(&mut program);
-    (code, out + &err)
-}
-
 /// Its ports are next to each other: for nodes, Redis clients, gRPC clients and HTTP.
 fn write(file: &Path, first: u16) {
     let members = NAMES.iter().zip(0..).map(|(name, at)| {
@@ -44,19 +38,12 @@ async fn nodes_found_a_region_by_one_file() {
     let (file, first) = (directory.path().join("node.toml"), free_ports(PORTS_PER_NODE * 3));
     write(&file, first);
 
-    let ask = |name: Option<&str>, words: &[&str]| {
-        let mut program = sojourn(name);
-        program.arg("config").args(words).arg(&file);
-        told(program)
-    };
-    let (code, said) = ask(Some("na-2"), &["check"]);
-    assert!(code == 0 && said.contains("na-2 of region na"), "{said}");
-    let (code, said) = ask(None, &["check"]);
-    assert!(code == 1 && said.contains("say which of the members this node is: na-1, na-2, na-3"), "{said}");
-    let (code, said) = ask(Some("na-2"), &["show", "--effective"]);
+    let ask = |name: Option<&str>, words: &[&str]| said(sojourn(name).arg("config").args(words).arg(&file));
+    ask(Some("na-2"), &["check"]).says(0, &["na-2 of region na"]);
+    ask(None, &["check"]).says(1, &["say which of the members this node is: na-1, na-2, na-3"]);
     let listens = format!("# resp = \"127.0.0.1:{}\"\n", first + PORTS_PER_NODE + 1);
-    assert!(code == 0 && said.contains(&listens), "{said}");
-    assert!(said.contains("name = \"na-2\" # SOJOURN_NODE_NAME\n") && said.contains("node.toml:2\n"), "{said}");
+    let effective = ask(Some("na-2"), &["show", "--effective"]);
+    effective.says(0, &[&listens, "name = \"na-2\" # SOJOURN_NODE_NAME\n", "node.toml:2\n"]);
 
     let start = |name: &&str| {
         let mut program = sojourn(Some(*name));
@@ -71,8 +58,7 @@ async fn nodes_found_a_region_by_one_file() {
     wire::Client::connect(resp(0)).await.expect("SET cart apples", "+OK").await;
     wire::Client::connect(resp(2)).await.expect("GET cart", r"$6\r\napples").await;
     let http = format!("127.0.0.1:{}", first + 3);
-    let mut program = sojourn(None);
-    program.args(["cluster", "members", "--node", &http]);
-    let (_, members) = told(program);
+    let Said { out, err, .. } = said(sojourn(None).args(["cluster", "members", "--node", &http]));
+    let members = out + &err;
     assert!(NAMES.iter().all(|name| members.contains(name)), "{members}");
 }

@@ -1,13 +1,9 @@
 //! Three regions of real processes agree on who acts for whom.
 
-use super::dev::World;
+use super::dev::{World, entry};
 use serde_json::Value;
-use sojourn_test_kit::{free_ports, until};
-use std::{
-    io::{Read, Write},
-    net::TcpStream,
-    time::{Duration, Instant},
-};
+use sojourn_test_kit::{until, until_found};
+use std::time::{Duration, Instant};
 
 /// How long `sojourn dev` waits for regions before it shows a world that has not met.
 const MEET_MAX: Duration = Duration::from_secs(30);
@@ -20,10 +16,9 @@ const REGIONS: [(&str, u16); 3] = [("na", 2), ("eu", 102), ("apac", 202)];
 
 #[test]
 fn three_regions_agree_and_decide_over_a_lost_one() {
-    let directory = tempfile::tempdir().expect("a directory");
     // Nothing is said of regions: three are started.
     let began = Instant::now();
-    let world = World::start_with(free_ports(400), directory.path(), &[]);
+    let world = World::start(400, &[]);
 
     what_is_called_ready_can_lose_a_region(&world, began.elapsed() < MEET_MAX);
     all_nodes_know_the_three_regions(&world);
@@ -35,15 +30,8 @@ fn three_regions_agree_and_decide_over_a_lost_one() {
 }
 
 /// What the node with this HTTP port says of the regions.
-fn status_at(world: &World<'_>, port: u16) -> Value {
-    let node = format!("127.0.0.1:{}", world.base_port + port);
-    let mut status = Value::Null;
-    until("the node answers", || {
-        let said = world.run(&["region", "status", "-o", "json", "--node", &node]);
-        status = serde_json::from_str(&said.out).unwrap_or_default();
-        !status.is_null()
-    });
-    status
+fn status_at(world: &World, port: u16) -> Value {
+    until_found("the node answers", || world.shown_at(port, &["region", "status"]), |status| !status.is_null())
 }
 
 /// Does something at a node, which has to show it at once. One that needs longer than [`HEARD_MAX`] to hear of it answers before.
@@ -56,37 +44,25 @@ fn seen_at_once(act: impl FnOnce(), is_seen: impl Fn() -> bool) {
     assert!(is_seen(), "who asked sees it at once");
 }
 
-fn metrics_at(world: &World<'_>, port: u16) -> String {
-    let mut stream = TcpStream::connect(("127.0.0.1", world.base_port + port)).expect("connected");
-    stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").expect("asked");
-    let mut text = String::new();
-    stream.read_to_string(&mut text).expect("answered");
-    text
-}
-
 fn region<'a>(status: &'a Value, name: &str) -> &'a Value {
-    let regions = status["regions"].as_array().map(Vec::as_slice).unwrap_or_default();
-    regions.iter().find(|region| region["region"] == name).unwrap_or(&Value::Null)
+    entry(&status["regions"], "region", name)
 }
 
 fn voters(status: &Value) -> usize {
     status["control"]["voters"].as_array().map_or(0, Vec::len)
 }
 
-fn what_is_called_ready_can_lose_a_region(world: &World<'_>, was_waited_for: bool) {
+fn what_is_called_ready_can_lose_a_region(world: &World, was_waited_for: bool) {
     let is_ready =
         |status: &Value| voters(status) == 3 && REGIONS.iter().all(|(name, _)| region(status, name)["leased"] == true);
     for (_, first) in REGIONS {
-        let mut status = Value::Null;
-        until("the leader of the control group answers", || {
-            status = status_at(world, first);
-            status["control"].is_object() && (was_waited_for || is_ready(&status))
-        });
+        let is_told = |status: &Value| status["control"].is_object() && (was_waited_for || is_ready(status));
+        let status = until_found("the leader of the control group answers", || status_at(world, first), is_told);
         assert!(is_ready(&status), "{status}");
     }
 }
 
-fn all_nodes_know_the_three_regions(world: &World<'_>) {
+fn all_nodes_know_the_three_regions(world: &World) {
     for (_, first) in REGIONS {
         for node in 0..3 {
             until("a node knows all regions, and who votes for them", || {
@@ -95,36 +71,30 @@ fn all_nodes_know_the_three_regions(world: &World<'_>) {
             });
         }
     }
-    let metrics = metrics_at(world, 112);
+    let metrics = world.metrics(112);
     assert!(metrics.contains("sojourn_region_served{region=\"apac\"} 1\n"), "{metrics}");
     let text = world.run(&["region", "status"]).out;
     assert!(text.starts_with("Control group: ") && text.contains("losses are met by leases of 10s"), "{text}");
 }
 
-fn what_one_region_decides_the_others_see(world: &World<'_>) {
-    let node = |port: u16| format!("127.0.0.1:{}", world.base_port + port);
+fn what_one_region_decides_the_others_see(world: &World) {
     seen_at_once(
-        || drop(world.done(&["region", "drain", "na", "--node", &node(212)])),
+        || drop(world.done_at(212, &["region", "drain", "na"])),
         || region(&status_at(world, 212), "na")["draining"] == true,
     );
     until("another region sees it", || region(&status_at(world, 122), "na")["draining"] == true);
     world.done(&["region", "drain", "na", "--undo"]);
-    world.done(&["region", "policy", "--lease", "4s", "--failover", "operator", "--node", &node(102)]);
+    world.done_at(102, &["region", "policy", "--lease", "4s", "--failover", "operator"]);
     until("the policy is known", || {
         let status = status_at(world, 222);
         status["lease_ms"] == 4_000 && status["failover"] == "operator"
     });
 }
 
-fn a_namespace_is_the_same_in_all_regions(world: &World<'_>) {
-    let node = |port: u16| format!("127.0.0.1:{}", world.base_port + port);
-    let act = |act: &[&str], port: u16| world.run(&[&["namespace"], act, &["--node", &node(port)]].concat());
-    let setting = |port: u16, name: &str| {
-        let shown = act(&["show", "shop", "-o", "json"], port);
-        let shown: Value = serde_json::from_str(&shown.out).unwrap_or_default();
-        shown["settings"][name].clone()
-    };
-    let done = |act: &[&str], port: u16| drop(world.done(&[&["namespace"], act, &["--node", &node(port)]].concat()));
+fn a_namespace_is_the_same_in_all_regions(world: &World) {
+    let act = |act: &[&str], port: u16| world.run_at(port, &[&["namespace"], act].concat());
+    let done = |act: &[&str], port: u16| drop(world.done_at(port, &[&["namespace"], act].concat()));
+    let setting = |port: u16, name: &str| world.shown_at(port, &["namespace", "show", "shop"])["settings"][name].take();
     seen_at_once(
         || done(&["create", "shop", "--idle-timeout", "30m", "--db", "3", "--password"], 112),
         || setting(112, "idle_timeout") == "30m",
@@ -133,21 +103,17 @@ fn a_namespace_is_the_same_in_all_regions(world: &World<'_>) {
     done(&["set", "shop", "--idle-timeout", "45m"], 222);
     until("the change is known", || setting(2, "idle_timeout") == "45m" && setting(122, "idle_timeout") == "45m");
     assert_eq!(setting(2, "db"), "3", "what was not named stays");
-    let again = act(&["create", "shop"], 2);
-    assert!(again.code == 1 && again.err.contains("the namespace shop exists"), "{again:?}");
+    act(&["create", "shop"], 2).reports(1, &["the namespace shop exists"]);
     seen_at_once(|| done(&["drop", "shop"], 2), || act(&["show", "shop"], 2).code == 1);
     until("it is gone in another region", || act(&["show", "shop"], 202).code == 1);
 }
 
-fn the_loss_of_a_voter_is_survived(world: &World<'_>) {
-    let mut leader = Value::Null;
-    until("the control group has a leader", || {
-        leader = status_at(world, 2)["control"]["leader"].clone();
-        leader.is_object()
-    });
+fn the_loss_of_a_voter_is_survived(world: &World) {
+    let leader = || status_at(world, 2)["control"]["leader"].take();
+    let leader = until_found("the control group has a leader", leader, Value::is_object);
     let (of, node) = (leader["region"].as_str().expect("a region"), leader["node"].as_u64().expect("a node"));
     let name = format!("{of}-{}", node - 1);
-    assert_eq!(world.dev(&["kill", &name]).code, 0);
+    world.dev(&["kill", &name]).done();
     // The other nodes of its region hear what is agreed on by way of other regions.
     let (_, first) = REGIONS.iter().find(|(region, _)| *region == of).expect("one of the three");
     let port = first + if node == 2 { 20 } else { 10 };
@@ -155,13 +121,12 @@ fn the_loss_of_a_voter_is_survived(world: &World<'_>) {
         let control = status_at(world, port)["control"].clone();
         control["leader"]["region"].as_str().is_some_and(|region| region != of)
     });
-    let at = format!("127.0.0.1:{}", world.base_port + port);
     seen_at_once(
-        || drop(world.done(&["region", "drain", "eu", "--node", &at])),
+        || drop(world.done_at(port, &["region", "drain", "eu"])),
         || region(&status_at(world, port), "eu")["draining"] == true,
     );
-    world.done(&["region", "drain", "eu", "--undo", "--node", &at]);
-    assert_eq!(world.dev(&["start", &name]).code, 0);
+    world.done_at(port, &["region", "drain", "eu", "--undo"]);
+    world.dev(&["start", &name]).done();
     let again = first + 10 * u16::try_from(node - 1).expect("small");
     until("it has heard what was agreed on meanwhile", || {
         let status = status_at(world, again);
@@ -169,7 +134,7 @@ fn the_loss_of_a_voter_is_survived(world: &World<'_>) {
     });
 }
 
-fn wishes_that_cannot_be_are_refused_with_what_to_do(world: &World<'_>) {
+fn wishes_that_cannot_be_are_refused_with_what_to_do(world: &World) {
     for (wish, says) in [
         (["failback", "eu"], "eu writes its sessions itself"),
         (["failover", "mars"], "no region mars in this world: it has na, eu, apac"),
@@ -180,18 +145,14 @@ fn wishes_that_cannot_be_are_refused_with_what_to_do(world: &World<'_>) {
             refused.err.contains(says)
         });
     }
-    let short = world.run(&["region", "policy", "--lease", "10ms"]);
-    assert!(short.code == 1 && short.err.contains("leases last 1000 to"), "{short:?}");
+    world.run(&["region", "policy", "--lease", "10ms"]).reports(1, &["leases last 1000 to"]);
 }
 
-fn a_region_that_is_given_up_is_fenced_and_the_others_are_asked(world: &World<'_>) {
+fn a_region_that_is_given_up_is_fenced_and_the_others_are_asked(world: &World) {
     let before = region(&status_at(world, 102), "na")["epoch"].as_u64().expect("an epoch");
-    for node in ["na-0", "na-1", "na-2"] {
-        assert_eq!(world.dev(&["kill", node]).code, 0);
-    }
-    let node = format!("127.0.0.1:{}", world.base_port + 112);
+    world.dev_all("kill", "na");
     until("two regions have a leader", || status_at(world, 112)["control"]["leader"]["region"].is_string());
-    world.done(&["region", "failover", "na", "--force", "--node", &node]);
+    world.done_at(112, &["region", "failover", "na", "--force"]);
     until("nobody is waited for any more", || {
         let status = status_at(world, 222);
         let na = region(&status, "na");

@@ -1,7 +1,7 @@
 //! The dashboard in a real browser, before a real world of which nodes are killed.
 
 use crate::dev::World;
-use sojourn_test_kit::{free_ports, required, said, until};
+use sojourn_test_kit::{required, said, until};
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -15,8 +15,7 @@ const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/browser");
 fn somebody_who_is_woken_sees_what_is_wrong_and_mends_it() {
     let [Some(node), Some(npm), Some(chromium)] = ["node", "npm", "chromium"].map(required) else { return };
     let scripts = installed(&npm);
-    let directory = tempfile::tempdir().expect("a directory");
-    let world = World::start_with(free_ports(100), directory.path(), &["--regions", "na"]);
+    let world = World::start(100, &["--regions", "na"]);
     world.set_default(&[("fields", "json"), ("user_path", "user")]);
     let mut client = redis::Client::open(("127.0.0.1", world.base_port + 1)).expect("an address");
     for (id, user) in [("a", "ada"), ("b", "ada"), ("c", "ada"), ("d", "<img src=x onerror=alert(1)>")] {
@@ -38,7 +37,7 @@ fn somebody_who_is_woken_sees_what_is_wrong_and_mends_it() {
     });
 
     let mut clicks = Command::new(node);
-    clicks.arg(scripts.join("dashboard.mjs")).env("CHROMIUM", chromium).env("DATA_DIR", directory.path());
+    clicks.arg(scripts.join("dashboard.mjs")).env("CHROMIUM", chromium).env("DATA_DIR", &world.data_dir);
     clicks.env("SOJOURN", crate::program()).env("PAGE", format!("http://127.0.0.1:{}", world.base_port + 2));
     eprint!("{}", said(&mut clicks).done());
 }

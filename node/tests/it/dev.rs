@@ -3,14 +3,15 @@
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
-use sojourn_test_kit::{Attended, PATIENCE, Request, Response, Said, free_ports, said, until, until_seen};
+use sojourn_test_kit::{Attended, PATIENCE, Request, Response, Said, free_ports, said, until, until_found};
 use std::{
     io::{BufRead, BufReader, Write},
-    net::TcpStream,
-    path::Path,
+    net::{SocketAddr, TcpStream},
+    path::{Path, PathBuf},
     process::{Command, Stdio},
     time::{Duration, Instant},
 };
+use tempfile::TempDir;
 
 /// For how long a node may refuse for now, on a busy machine.
 const REFUSED_MAX: Duration = Duration::from_secs(60);
@@ -21,26 +22,40 @@ const FOR_NOW: [&str; 3] = ["-CLUSTERDOWN", "-TRYAGAIN", "-LOADING"];
 /// What the commands say of something that may succeed when it is done again.
 const AGAIN: [&str; 4] = ["again", "no leader", "have not all met", "did not answer within"];
 
-/// A running `sojourn dev`.
-pub struct World<'a> {
-    process: Attended,
-    pub base_port: u16,
-    data_dir: &'a Path,
+/// Where the Redis port of a node of the first region is, from the first port on. Its HTTP port is the next one.
+pub const fn na(node: u16) -> u16 {
+    10 * node + 1
 }
 
-impl<'a> World<'a> {
-    /// Starts a world of one region and waits until it says how to use it.
-    fn start(base_port: u16, data_dir: &'a Path) -> Self {
-        Self::start_with(base_port, data_dir, &["--regions", "na"])
+/// The same for the second region.
+pub const fn eu(node: u16) -> u16 {
+    100 + na(node)
+}
+
+/// A running `sojourn dev`.
+pub struct World {
+    process: Attended,
+    pub base_port: u16,
+    pub data_dir: PathBuf,
+    /// Behind the process, so that it goes after it.
+    _own_dir: Option<TempDir>,
+}
+
+impl World {
+    /// Starts a world on so many free ports and in a directory of its own, and waits until it says how to use it.
+    pub fn start(ports: u16, more: &[&str]) -> Self {
+        let directory = tempfile::tempdir().expect("a directory");
+        let world = Self::start_with(free_ports(ports), directory.path(), more);
+        Self { _own_dir: Some(directory), ..world }
     }
 
-    /// As [`World::start`], with more arguments.
-    pub fn start_with(base_port: u16, data_dir: &'a Path, more: &[&str]) -> Self {
+    /// As [`World::start`], where the test says.
+    pub fn start_with(base_port: u16, data_dir: &Path, more: &[&str]) -> Self {
         Self::start_in(crate::sojourn(), base_port, data_dir, more)
     }
 
     /// As [`World::start_with`], by a command that has the environment of the nodes.
-    pub fn start_in(mut command: Command, base_port: u16, data_dir: &'a Path, more: &[&str]) -> Self {
+    pub fn start_in(mut command: Command, base_port: u16, data_dir: &Path, more: &[&str]) -> Self {
         command.args(["dev", "--base-port", &base_port.to_string(), "--data-dir"]).arg(data_dir).args(more);
         let mut process = Attended::start(command.stdout(Stdio::piped()));
         let mut lines = BufReader::new(process.0.stdout.take().expect("piped")).lines();
@@ -48,12 +63,17 @@ impl<'a> World<'a> {
         assert!(ready, "dev ended before it was ready");
         // What it says later must not fill the pipe.
         std::thread::spawn(move || lines.for_each(drop));
-        Self { process, base_port, data_dir }
+        Self { process, base_port, data_dir: data_dir.to_owned(), _own_dir: None }
+    }
+
+    /// The address of the port that is so far from the first.
+    pub fn at(&self, port: u16) -> String {
+        format!("127.0.0.1:{}", self.base_port + port)
     }
 
     /// Runs `sojourn` with these arguments against this world.
     pub fn run(&self, arguments: &[&str]) -> Said {
-        let nodes = [2, 12, 22].map(|port| format!("127.0.0.1:{}", self.base_port + port)).join(",");
+        let nodes = [2, 12, 22].map(|port| self.at(port)).join(",");
         let mut command = crate::sojourn();
         command.args(arguments).env("SOJOURN_NODE", nodes).env("SOJOURN_NAMESPACE_PASSWORD", "secret");
         said(&mut command)
@@ -78,6 +98,21 @@ impl<'a> World<'a> {
         serde_json::from_str(&said.out).expect("JSON")
     }
 
+    /// As [`World::run`], at the node with this HTTP port.
+    pub fn run_at(&self, port: u16, arguments: &[&str]) -> Said {
+        self.run(&[arguments, &["--node", &self.at(port)]].concat())
+    }
+
+    /// As [`World::done`], at the node with this HTTP port.
+    pub fn done_at(&self, port: u16, arguments: &[&str]) -> Said {
+        self.done(&[arguments, &["--node", &self.at(port)]].concat())
+    }
+
+    /// What the node with this HTTP port shows as JSON at present; null if it does not.
+    pub fn shown_at(&self, port: u16, arguments: &[&str]) -> Value {
+        serde_json::from_str(&self.run_at(port, &[arguments, &["-o", "json"]].concat()).out).unwrap_or_default()
+    }
+
     /// Changes settings of the default namespace, and waits until all nodes have heard of that.
     pub fn set_default(&self, settings: &[(&str, &str)]) {
         let flags =
@@ -85,16 +120,24 @@ impl<'a> World<'a> {
         let flags: Vec<String> = flags.collect();
         let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
         self.done(&[&["namespace", "set", "default"], &flags[..]].concat());
-        let nodes: Value = serde_json::from_str(&self.dev(&["status", "-o", "json"]).out).expect("JSON");
-        for node in nodes.as_array().expect("nodes") {
-            let node = node["http"].as_str().expect("an address");
-            until_seen("all nodes have heard of the settings", || {
-                let shown = self.run(&["namespace", "show", "default", "-o", "json", "--node", node]);
-                let shown: Value = serde_json::from_str(&shown.out).unwrap_or_default();
-                let has_heard = settings.iter().all(|(name, value)| shown["settings"][*name] == *value);
-                if has_heard { Ok(()) } else { Err(format!("{node}: {shown}")) }
-            });
+        for node in self.nodes() {
+            let http: SocketAddr = node["http"].as_str().and_then(|http| http.parse().ok()).expect("an address");
+            let shown = || self.shown_at(http.port() - self.base_port, &["namespace", "show", "default"]);
+            let has_heard = |shown: &Value| settings.iter().all(|(name, value)| shown["settings"][*name] == *value);
+            until_found(&format!("{http} has heard of the settings"), shown, has_heard);
         }
+    }
+
+    /// The exit code of `sojourn doctor` with these flags, and what it finds.
+    pub fn findings(&self, flags: &[&str]) -> (i32, Vec<Value>) {
+        let Said { code, out, err } = self.run(&[&["doctor", "--output=json"], flags].concat());
+        let mut said: Value = serde_json::from_str(&out).unwrap_or_else(|_| panic!("{out}{err}"));
+        (code, serde_json::from_value(said["findings"].take()).expect("a list"))
+    }
+
+    /// The figures of the node with this HTTP port.
+    pub fn metrics(&self, port: u16) -> String {
+        http_get(self.base_port + port, "/metrics").expect("answered").body
     }
 
     /// The JSON that the first node answers to `GET path`, once it can.
@@ -112,27 +155,39 @@ impl<'a> World<'a> {
 
     /// `sojourn dev <act>`.
     pub fn dev(&self, act: &[&str]) -> Said {
-        said(crate::sojourn().arg("dev").args(act).arg("--data-dir").arg(self.data_dir))
+        said(crate::sojourn().arg("dev").args(act).arg("--data-dir").arg(&self.data_dir))
+    }
+
+    /// The same for each node of a region of three.
+    pub fn dev_all(&self, act: &str, region: &str) {
+        (0..3).for_each(|node| drop(self.dev(&[act, &format!("{region}-{node}")]).done()));
+    }
+
+    fn nodes(&self) -> Vec<Value> {
+        serde_json::from_str(&self.dev(&["status", "-o", "json"]).out).expect("JSON")
     }
 
     /// The processes of its nodes.
     pub fn pids(&self) -> Vec<i32> {
-        let status = self.dev(&["status", "-o", "json"]);
-        let nodes: Value = serde_json::from_str(&status.out).expect("JSON");
-        let pids = nodes.as_array().expect("nodes").iter().filter_map(|node| node["pid"].as_i64());
+        let pids = self.nodes().into_iter().filter_map(|node| node["pid"].as_i64());
         pids.map(|pid| i32::try_from(pid).expect("a pid")).collect()
     }
 
     fn signal(&self, signal: Signal) {
-        let pid = Pid::from_raw(i32::try_from(self.process.0.id()).expect("a pid")).expect("a pid");
-        kill_process(pid, signal).expect("signalled");
+        kill_process(Pid::from_child(&self.process.0), signal).expect("signalled");
     }
 
-    /// Sends one inline command to the port that is so far from the first, as a Redis client would; the first line of the answer.
+    /// Sends requests to the port that is so far from the first, as a Redis client would; the lines that come from then on.
+    pub fn send(&self, port: u16, requests: &str) -> impl Iterator<Item = String> + use<> {
+        let mut stream = TcpStream::connect(self.at(port)).expect("connected");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        stream.write_all(requests.as_bytes()).expect("written");
+        BufReader::new(stream).lines().map(|line| line.expect("answered"))
+    }
+
+    /// The same for one inline command; the first line of the answer, or its value.
     pub fn redis_at(&self, port: u16, line: &str) -> String {
-        let mut stream = TcpStream::connect(("127.0.0.1", self.base_port + port)).expect("connected");
-        stream.write_all(format!("{line}\r\n").as_bytes()).expect("written");
-        let mut lines = BufReader::new(stream).lines().map(|line| line.expect("answered"));
+        let mut lines = self.send(port, &format!("{line}\r\n"));
         let first = lines.next().expect("answered");
         match first.strip_prefix('$').filter(|length| *length != "-1") {
             Some(_length) => lines.next().expect("a value"),
@@ -169,6 +224,11 @@ impl<'a> World<'a> {
     }
 }
 
+/// The entry of a list that has this name under `key`; null if there is none.
+pub fn entry<'a>(list: &'a Value, key: &str, name: &str) -> &'a Value {
+    list.as_array().into_iter().flatten().find(|entry| entry[key] == name).unwrap_or(&Value::Null)
+}
+
 fn is_for_now(answer: &str) -> bool {
     FOR_NOW.iter().any(|code| answer.starts_with(code))
 }
@@ -181,7 +241,7 @@ fn is_running(pid: i32) -> bool {
 fn a_world_is_started_broken_mended_and_ended() {
     let directory = tempfile::tempdir().expect("a directory");
     let base_port = free_ports(100);
-    let mut world = World::start(base_port, directory.path());
+    let mut world = World::start_with(base_port, directory.path(), &["--regions", "na"]);
 
     only_one_world_at_a_time(&world);
     sessions_are_listed_and_ended(&world);
@@ -198,29 +258,26 @@ fn a_world_is_started_broken_mended_and_ended() {
     drop(world);
 
     // What was stored is there again; and however the world ends, its nodes end with it.
-    let world = World::start(base_port, directory.path());
+    let world = World::start_with(base_port, directory.path(), &["--regions", "na"]);
     until("all sessions are counted", || world.json(&["session", "count"])["sessions"] == 2);
     let pids = world.pids();
     assert_eq!(pids.len(), 3);
     world.signal(Signal::KILL);
     until("the nodes end with their world", || pids.iter().all(|pid| !is_running(*pid)));
-    let status = world.dev(&["status"]);
-    assert!(status.code == 1 && status.err.contains("no world runs in"), "{status:?}");
+    world.dev(&["status"]).reports(1, &["no world runs in"]);
 }
 
-fn only_one_world_at_a_time(world: &World<'_>) {
-    let again = world.dev(&[]);
-    assert!(again.code == 1 && again.err.contains("a world runs in"), "{again:?}");
+fn only_one_world_at_a_time(world: &World) {
+    world.dev(&[]).reports(1, &["a world runs in"]);
     let elsewhere = tempfile::tempdir().expect("a directory");
     let mut command = crate::sojourn();
     command.args(["dev", "--base-port", &world.base_port.to_string(), "--data-dir"]).arg(elsewhere.path());
-    let taken = said(&mut command);
-    assert!(taken.code == 1 && taken.err.contains("--base-port"), "{taken:?}");
+    said(&mut command).reports(1, &["--base-port"]);
 }
 
-fn sessions_are_listed_and_ended(world: &World<'_>) {
+fn sessions_are_listed_and_ended(world: &World) {
     for (node, id) in [(0, "sess:a"), (1, "sess:b"), (2, "sess:c")] {
-        assert_eq!(world.answer_at(10 * node + 1, &format!("SET {id} value EX 3600")), "+OK");
+        assert_eq!(world.answer_at(na(node), &format!("SET {id} value EX 3600")), "+OK");
     }
     assert_eq!(world.json(&["session", "count"])["sessions"], 3);
     assert_eq!(world.json(&["session", "count", "--expiring-within", "30m"])["sessions"], 0);
@@ -233,40 +290,35 @@ fn sessions_are_listed_and_ended(world: &World<'_>) {
     let ttl = world.json(&["session", "ttl", "sess:a", "--set", "10m"])["ttl_ms"].as_u64().expect("a number");
     assert!((500_000..=600_000).contains(&ttl), "{ttl}");
     world.done(&["session", "destroy", "sess:c"]);
-    let gone = world.run(&["session", "get", "sess:c"]);
-    assert!(gone.code == 1 && gone.err.contains("no session with this id"), "{gone:?}");
+    world.run(&["session", "get", "sess:c"]).reports(1, &["no session with this id"]);
     assert_eq!(world.answer_at(11, "GET sess:c"), "$-1");
 }
 
-fn namespaces_come_and_go(world: &World<'_>) {
+fn namespaces_come_and_go(world: &World) {
     let create = ["namespace", "create", "shop", "--idle-timeout", "30m", "--fields", "json", "--user-path", "user"];
     world.done(&create);
     let names = || world.json(&["namespace", "list"]).as_array().expect("a list").len();
     until("the node has heard of it", || names() == 2);
     world.done(&["namespace", "set", "shop", "--touch-interval", "never", "--db", "3", "--password"]);
-    until_seen("the node has heard of the change", || {
-        let shop = world.json(&["namespace", "show", "shop"]);
+    let shop = || world.json(&["namespace", "show", "shop"]);
+    until_found("the node has heard of the change", shop, |shop| {
         let settings = &shop["settings"];
-        let is_right = settings["idle_timeout"] == "30m" && settings["touch_interval"] == "never";
-        if is_right && shop["has_password"] == true { Ok(()) } else { Err(shop.to_string()) }
+        settings["idle_timeout"] == "30m" && settings["touch_interval"] == "never" && shop["has_password"] == true
     });
-    let unknown = world.run(&["namespace", "set", "shap", "--db", "4"]);
-    assert!(unknown.code == 1 && unknown.err.contains("shap") && unknown.err.contains("namespace list"), "{unknown:?}");
+    world.run(&["namespace", "set", "shap", "--db", "4"]).reports(1, &["shap", "namespace list"]);
     world.done(&["namespace", "drop", "shop"]);
     until("the node has heard of its end", || names() == 1);
 }
 
-fn a_killed_node_stays_down_until_it_is_started(world: &World<'_>) {
-    let killed = world.dev(&["kill", "na-0"]);
-    assert!(killed.code == 0 && killed.out.contains("na-0 is down"), "{killed:?}");
+fn a_killed_node_stays_down_until_it_is_started(world: &World) {
+    world.dev(&["kill", "na-0"]).prints(0, &["na-0 is down"]);
     assert_eq!(world.pids().len(), 2);
     // The first node that is asked is the one that is down.
     until("the others lead all shards", || world.run(&["cluster", "status"]).out.contains("not ready: na-0"));
     assert_eq!(world.json(&["session", "get", "sess:b"])["id"], "sess:b");
-    let started = world.dev(&["start", "na-0"]);
-    assert_eq!(started.code, 0, "{started:?}");
+    world.dev(&["start", "na-0"]).done();
     until("the node is back", || world.run(&["cluster", "members"]).out.contains("3 of 3 nodes ready\n"));
-    assert_eq!(world.dev(&["stop", "na-1"]).code, 0);
+    world.dev(&["stop", "na-1"]).done();
     let status = world.dev(&["status"]);
     assert!(status.out.contains("frozen"), "{status:?}");
     what_clients_gave_up_while_a_node_was_frozen_is_not_done(world);
@@ -274,19 +326,15 @@ fn a_killed_node_stays_down_until_it_is_started(world: &World<'_>) {
 }
 
 /// `na-1` is frozen.
-fn what_clients_gave_up_while_a_node_was_frozen_is_not_done(world: &World<'_>) {
+fn what_clients_gave_up_while_a_node_was_frozen_is_not_done(world: &World) {
     const PORT: u16 = 11;
-    let login = |id: &str| {
-        let mut stream = TcpStream::connect(("127.0.0.1", world.base_port + PORT)).expect("connected");
-        stream.write_all(format!("SET {id} v EX 3600\r\n").as_bytes()).expect("written");
-        stream
-    };
+    let login = |id: &str| world.send(PORT, &format!("SET {id} v EX 3600\r\n"));
     drop(login("sess:given-up"));
-    let waits = login("sess:waited-for");
+    let mut waits = login("sess:waited-for");
     // A pause has to be longer than what a busy node takes.
     std::thread::sleep(Duration::from_millis(1_500));
-    assert_eq!(world.dev(&["cont", "na-1"]).code, 0);
-    let answer = BufReader::new(waits).lines().next().expect("answered").expect("a line");
+    world.dev(&["cont", "na-1"]).done();
+    let answer = waits.next().expect("answered");
     if is_for_now(&answer) {
         world.answer_at(PORT, "SET sess:waited-for v EX 3600");
     }
@@ -296,32 +344,28 @@ fn what_clients_gave_up_while_a_node_was_frozen_is_not_done(world: &World<'_>) {
     world.change_at(PORT, "DEL sess:waited-for", ":1", ":0");
 }
 
-fn a_node_that_does_not_start_says_why(world: &World<'_>) {
+fn a_node_that_does_not_start_says_why(world: &World) {
     let (data, kept) = (world.data_dir.join("na-1"), world.data_dir.join("kept"));
-    assert_eq!(world.dev(&["kill", "na-1"]).code, 0);
+    world.dev(&["kill", "na-1"]).done();
     std::fs::rename(&data, &kept).expect("moved");
     // On a busy machine `dev start` may stop waiting before the node has asked the others.
-    until_seen("the node is refused", || match world.dev(&["start", "na-1"]) {
-        refused if refused.code == 1 && refused.err.contains("another data directory") => Ok(()),
-        said => Err(format!("{said:?}")),
-    });
+    let is_refused = |said: &Said| said.code == 1 && said.err.contains("another data directory");
+    until_found("the node is refused", || world.dev(&["start", "na-1"]), is_refused);
     std::fs::remove_dir_all(&data).expect("removed");
     std::fs::rename(&kept, &data).expect("moved back");
-    assert_eq!(world.dev(&["start", "na-1"]).code, 0);
+    world.dev(&["start", "na-1"]).done();
     until("the node is back", || world.run(&["cluster", "members"]).out.contains("3 of 3 nodes ready\n"));
 }
 
 /// Gives the lead of shard 0 to `node`, once it can take it.
-fn until_led_by(world: &World<'_>, node: &str) {
-    until_seen("the lead is handed over", || {
-        let handed_over = world.run(&["cluster", "transfer-leader", "0", node]);
-        let groups = world.json(&["cluster", "status"])["groups"].clone();
-        let shard = groups.as_array().expect("groups").iter().find(|group| group["group"] == "0").expect("shard 0");
-        if shard["leader"] == node { Ok(()) } else { Err(format!("{handed_over:?} {shard}")) }
+fn until_led_by(world: &World, node: &str) {
+    let hand_over = || (world.run(&["cluster", "transfer-leader", "0", node]), world.json(&["cluster", "status"]));
+    until_found("the lead is handed over", hand_over, |(_, then)| {
+        entry(&then["groups"], "group", "0")["leader"] == node
     });
 }
 
-fn moves_are_shown_and_held_up(world: &World<'_>) {
+fn moves_are_shown_and_held_up(world: &World) {
     let [peers, resp, grpc, http] = ["--peers", "--resp", "--grpc", "--http"].map(|flag| [flag, "127.0.0.1:9"]);
     let node = [peers, resp, grpc, http].concat();
     let planned = world.run(&[&["cluster", "add-node", "na-3", "--dry-run"], &node[..]].concat());
@@ -332,19 +376,15 @@ fn moves_are_shown_and_held_up(world: &World<'_>) {
     let held = world.json(&["cluster", "rebalance", "--pause", "--limit", "10MiB"]);
     assert_eq!((&held["paused"], &held["bytes_per_s_max"]), (&true.into(), &(10 << 20).into()));
     assert_eq!(world.json(&["cluster", "rebalance", "--resume", "--limit", "0"])["paused"], false);
-    let advice = world.run(&["cluster", "advice"]);
-    assert!(advice.code == 0 && advice.out.contains("not judged yet"), "{advice:?}");
+    world.run(&["cluster", "advice"]).prints(0, &["not judged yet"]);
 }
 
-fn misuse_is_told_apart_from_failure(world: &World<'_>) {
+fn misuse_is_told_apart_from_failure(world: &World) {
     assert_eq!(world.run(&["session", "list", "--label", "x"]).code, 2);
     assert_eq!(world.run(&["sesion"]).code, 2);
-    let unknown = world.run(&["cluster", "drain", "na-9"]);
-    assert!(unknown.code == 1 && unknown.err.contains("no node na-9"), "{unknown:?}");
-    let refused = world.dev(&["kill", "na-9"]);
-    assert!(refused.code == 1 && refused.err.contains("it has na-0, na-1, na-2"), "{refused:?}");
-    let nowhere = said(crate::sojourn().args(["cluster", "status", "--node", "127.0.0.1:1"]));
-    assert!(nowhere.code == 1 && nowhere.err.contains("no node answers"), "{nowhere:?}");
+    world.run(&["cluster", "drain", "na-9"]).reports(1, &["no node na-9"]);
+    world.dev(&["kill", "na-9"]).reports(1, &["it has na-0, na-1, na-2"]);
+    said(crate::sojourn().args(["cluster", "status", "--node", "127.0.0.1:1"])).reports(1, &["no node answers"]);
 }
 
 /// Founder `number` of three, whose ports follow `base`.

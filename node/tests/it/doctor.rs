@@ -3,7 +3,9 @@
 use crate::dev::World;
 use serde_json::Value;
 use sojourn_gateway::notation::parse_duration;
-use sojourn_test_kit::{Attended, Launch, Said, free_ports, required, run, said, servers::Server, until, until_seen};
+use sojourn_test_kit::{
+    Attended, Launch, Said, free_ports, required, run, said, servers::Server, until, until_found, until_seen,
+};
 use std::{
     fs,
     io::{BufRead, BufReader},
@@ -76,28 +78,19 @@ fn a_world_is_well_until_a_node_is_lost_and_mended_as_the_doctor_says() {
 }
 
 /// A few visits in each region.
-fn visit(world: &World<'_>) {
+fn visit(world: &World) {
     for (number, port) in [1, 101, 201].into_iter().enumerate() {
         world.redis_at(port, &format!("SET sess:{number} value EX 3600"));
         world.redis_at(port, &format!("GET sess:{number}"));
     }
 }
 
-/// What the doctor says, with the state that its exit code stands for.
-fn doctor(world: &World<'_>) -> (i32, Value) {
-    let Said { code, out, err } = world.run(&[&["doctor", "-o", "json"][..], &LENIENT].concat());
-    (code, serde_json::from_str(&out).unwrap_or_else(|_| panic!("{out}{err}")))
-}
-
 /// Waits until the doctor says this to people.
-fn until_said(what: &str, arguments: &[&str], is_it: impl Fn(&Said) -> bool, world: &World<'_>) {
-    until_seen(what, || {
-        let said = world.run(&[&["doctor"][..], &LENIENT, arguments].concat());
-        if is_it(&said) { Ok(()) } else { Err(format!("{said:?}")) }
-    });
+fn until_said(what: &str, arguments: &[&str], is_it: impl Fn(&Said) -> bool, world: &World) {
+    until_found(what, || world.run(&[&["doctor"][..], &LENIENT, arguments].concat()), is_it);
 }
 
-fn nothing_is_said_of_a_healthy_world(world: &World<'_>) {
+fn nothing_is_said_of_a_healthy_world(world: &World) {
     // Regions that have just met may still compare their copies. It finds the other regions by itself.
     let is_well = |said: &Said| {
         let begins = said.out.starts_with("All is well: leaders, regions, nodes, ");
@@ -108,29 +101,26 @@ fn nothing_is_said_of_a_healthy_world(world: &World<'_>) {
     assert!(nobody.code == 3 && nobody.out.starts_with("No region could be looked at."), "{nobody:?}");
 }
 
-fn a_page_shows_the_world(world: &World<'_>) {
+fn a_page_shows_the_world(world: &World) {
     visit(world);
     until("sessions are counted", || world.done(&["session", "stats"]).out.contains("\ndefault  "));
     until("the page shows all nodes", || first_line_of_top(world).starts_with("3 regions, 9 of 9 nodes ready, "));
 }
 
-fn first_line_of_top(world: &World<'_>) -> String {
-    let node = format!("127.0.0.1:{}", world.base_port + 2);
-    let mut top = Attended::start(crate::sojourn().args(["top", "--node", &node]).stdout(Stdio::piped()));
+fn first_line_of_top(world: &World) -> String {
+    let mut top = Attended::start(crate::sojourn().args(["top", "--node", &world.at(2)]).stdout(Stdio::piped()));
     BufReader::new(top.0.stdout.take().expect("piped")).lines().next().expect("a line").expect("text")
 }
 
-fn no_alert_fires_and_every_panel_has_data(prometheus: &Prometheus, world: &World<'_>) {
+fn no_alert_fires_and_every_panel_has_data(prometheus: &Prometheus, world: &World) {
     until("Prometheus has looked twenty times", || {
         visit(world);
         !prometheus.ask("min(count_over_time(up[5m])) >= 20").is_empty()
     });
     // Whether this machine is quick enough is not the question here. If it stands still for some seconds, alerts in haste take that for
     // minutes, and end when it goes on.
-    until_seen("no alert fires", || match prometheus.ask(r#"ALERTS{alertstate="firing", kind!~"slow|disk_fills"}"#) {
-        fired if fired.is_empty() => Ok(()),
-        fired => Err(fired),
-    });
+    let fired = || prometheus.ask(r#"ALERTS{alertstate="firing", kind!~"slow|disk_fills"}"#);
+    until_found("no alert fires", fired, String::is_empty);
     let dashboard = fs::read_to_string(deploy("grafana/sojourn.json")).expect("the dashboard");
     let dashboard: Value = serde_json::from_str(&dashboard).expect("JSON");
     let mut count = 0;
@@ -151,10 +141,10 @@ fn no_alert_fires_and_every_panel_has_data(prometheus: &Prometheus, world: &Worl
 }
 
 /// Kills a node that does not vote for its region, and returns its name.
-fn a_lost_node_is_said(world: &World<'_>) -> String {
+fn a_lost_node_is_said(world: &World) -> String {
     let status = world.json(&["region", "status"]);
     let node = if status["regions"][0]["voter"] == 2 { "na-2" } else { "na-1" };
-    assert_eq!(world.dev(&["kill", node]).code, 0);
+    world.dev(&["kill", node]).done();
     let first = format!("SOJOURN WARNING - {node} does not answer. Until that is over, na-0 and ");
     let is_alone =
         |said: &Said| said.code == 1 && said.out.starts_with(&first) && said.out.contains(" | critical=0 warning=1\n");
@@ -162,12 +152,11 @@ fn a_lost_node_is_said(world: &World<'_>) -> String {
     node.to_owned()
 }
 
-fn the_remedy_mends_it(world: &World<'_>, node: &str, directory: &Path) {
+fn the_remedy_mends_it(world: &World, node: &str, directory: &Path) {
     let remedy = &format!("sojourn dev start {node}");
-    until_seen("the remedy is told first", || {
-        let (_, said) = doctor(world);
-        if said["findings"][0]["remedy"] == *remedy { Ok(()) } else { Err(said.to_string()) }
-    });
+    let findings = || world.findings(&LENIENT).1;
+    let is_first = |findings: &Vec<Value>| findings.first().is_some_and(|first| first["remedy"] == *remedy);
+    until_found("the remedy is told first", findings, is_first);
     world.paste(remedy, directory).done();
     until_said("all is well again", &[], |said| said.code == 0, world);
 }

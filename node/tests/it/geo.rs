@@ -39,7 +39,7 @@ async fn an_operator_is_told_where_an_address_would_be_at_home() {
     let text = sojourn(&["region", "route", "2001:630::1", "--node", &node_address]).done();
     assert!(text.contains("why          the table sends GB to eu\n"), "{text}");
     let refused = sojourn(&["region", "route", "example.org", "--node", &node_address]);
-    assert!(refused.refused().contains("\"example.org\" is no address"));
+    refused.reports(1, &["\"example.org\" is no address"]);
 }
 
 #[test]
@@ -55,7 +55,6 @@ fn a_database_that_cannot_be_used_keeps_a_node_from_starting() {
         let anywhere = ["--listen-grpc", "--listen-resp", "--listen-http", "--listen-peers"];
         let anywhere = anywhere.into_iter().flat_map(|flag| [flag, "127.0.0.1:0"]);
         let arguments = ["serve", "--node-data-dir", &data_dir, "--geo-database", &name];
-        let error = sojourn(&arguments.into_iter().chain(anywhere).collect::<Vec<_>>()).refused();
-        assert!(error.contains(&name) && error.contains(said), "{error}");
+        sojourn(&arguments.into_iter().chain(anywhere).collect::<Vec<_>>()).reports(1, &[&name, said]);
     }
 }

@@ -1,21 +1,12 @@
 //! A region of real processes is lost, others act for it, and it comes back.
 
-use super::dev::World;
+use super::dev::{World, entry, eu, na};
 use serde_json::Value;
-use sojourn_test_kit::{free_ports, until};
+use sojourn_test_kit::until;
 use std::time::{Duration, Instant};
 
-/// Where the Redis port of node `node` of a region is, from the first port on.
-const fn na(node: u16) -> u16 {
-    10 * node + 1
-}
-
-const fn eu(node: u16) -> u16 {
-    100 + 10 * node + 1
-}
-
 const fn apac(node: u16) -> u16 {
-    200 + 10 * node + 1
+    200 + na(node)
 }
 
 /// The leases that the world was founded with: one may still run.
@@ -40,8 +31,7 @@ fn others_act_for_a_region_that_stops_and_it_acknowledges_nothing_stale_when_it_
 
 /// The whole story; or what was late in its beginning.
 fn tell() -> Result<(), String> {
-    let directory = tempfile::tempdir().expect("a directory");
-    let world = World::start_with(free_ports(400), directory.path(), &["--regions", "na,eu,apac"]);
+    let world = World::start(400, &["--regions", "na,eu,apac"]);
     write_under_leases(&world);
     log_in(&world);
     an_heir_acts_within_the_lease_and_a_moment(&world)?;
@@ -52,15 +42,11 @@ fn tell() -> Result<(), String> {
 }
 
 /// What the node with this Redis port says of region `name`.
-fn region(world: &World<'_>, port: u16, name: &str) -> Value {
-    let node = format!("127.0.0.1:{}", world.base_port + port + 1);
-    let said = world.run(&["region", "status", "-o", "json", "--node", &node]);
-    let status: Value = serde_json::from_str(&said.out).unwrap_or_default();
-    let regions = status["regions"].as_array().cloned().unwrap_or_default();
-    regions.into_iter().find(|region| region["region"] == name).unwrap_or_default()
+fn region(world: &World, port: u16, name: &str) -> Value {
+    entry(&world.shown_at(port + 1, &["region", "status"])["regions"], "region", name).clone()
 }
 
-fn write_under_leases(world: &World<'_>) {
+fn write_under_leases(world: &World) {
     until("the regions agree", || region(world, eu(0), "apac")["phase"] == "serving");
     world.done(&["region", "policy", "--failover", "automatic", "--lease", "2s"]);
     for name in ["na", "eu", "apac"] {
@@ -69,36 +55,30 @@ fn write_under_leases(world: &World<'_>) {
 }
 
 /// Sessions of users who came in through na.
-fn log_in(world: &World<'_>) {
+fn log_in(world: &World) {
     for number in 0..20 {
         let set = || world.redis_at(na(number % 3), &format!("SET sess:{number} first EX 3600"));
         until("na writes", || set() == "+OK");
     }
 }
 
-fn an_heir_acts_within_the_lease_and_a_moment(world: &World<'_>) -> Result<(), String> {
+fn an_heir_acts_within_the_lease_and_a_moment(world: &World) -> Result<(), String> {
     until("eu holds what na has written", || world.redis_at(eu(1), "DBSIZE") == ":20");
     let parted = Instant::now();
     // Written and acknowledged while na has its lease still, and heard of by nobody else.
     for pair in ["na-eu", "na-apac"] {
-        let cut = world.dev(&["wan", "cut", pair]);
-        assert_eq!(cut.code, 0, "{cut:?}");
+        world.dev(&["wan", "cut", pair]).done();
     }
     let unheard = world.redis_at(na(0), "SET sess:4 unheard EX 3600");
     if unheard != "+OK" {
         assert!(unheard.starts_with("-CLUSTERDOWN"), "{unheard}");
         return Err(format!("a region that is cut off acknowledges nothing {:?} later: {unheard}", parted.elapsed()));
     }
-    let stopped = world.dev(&["stop", "na"]);
-    assert!(stopped.code == 0 && stopped.out.contains("na-2 is frozen"), "{stopped:?}");
+    world.dev(&["stop", "na"]).prints(0, &["na-2 is frozen"]);
     let lost = Instant::now();
     let stolen = world.redis_at(eu(0), "SET sess:0 stolen EX 3600");
     assert!(stolen.starts_with("-CLUSTERDOWN") || parted.elapsed() > STILL_LEASED, "na may still write: {stolen}");
-    let mut heir = String::new();
-    until("somebody writes sessions of na", || {
-        heir = world.redis_at(eu(0), "SET sess:0 second EX 3600");
-        heir == "+OK"
-    });
+    until("somebody writes sessions of na", || world.redis_at(eu(0), "SET sess:0 second EX 3600") == "+OK");
     let took = lost.elapsed();
     eprintln!("sessions of na are writable {took:?} after it was stopped");
     if took >= LEASE + SLACK {
@@ -111,7 +91,7 @@ fn an_heir_acts_within_the_lease_and_a_moment(world: &World<'_>) -> Result<(), S
     Ok(())
 }
 
-fn what_was_written_before_is_there(world: &World<'_>) {
+fn what_was_written_before_is_there(world: &World) {
     until("who does not act asks who does", || world.redis_at(apac(1), "GET sess:0") == "second");
     for number in 1..20_u16 {
         for port in [eu(number % 3), apac(number % 3)] {
@@ -131,9 +111,9 @@ fn what_was_written_before_is_there(world: &World<'_>) {
     assert_eq!(world.answer_at(apac(2), "SET new:1 fresh EX 3600"), "+OK", "a new visitor");
 }
 
-fn what_goes_on_acknowledges_nothing_stale(world: &World<'_>) {
-    assert_eq!(world.dev(&["cont", "na"]).code, 0);
-    assert_eq!(world.dev(&["wan", "heal"]).code, 0);
+fn what_goes_on_acknowledges_nothing_stale(world: &World) {
+    world.dev(&["cont", "na"]).done();
+    world.dev(&["wan", "heal"]).done();
     // From the first moment on: an answer is as the others have it, or none.
     let answers = |port, command: &str, right: &str| {
         let answer = world.redis_at(port, command);
@@ -153,12 +133,11 @@ fn what_goes_on_acknowledges_nothing_stale(world: &World<'_>) {
 }
 
 /// What `region conflicts` says at the node with this Redis port.
-fn conflicts(world: &World<'_>, port: u16, more: &[&str]) -> String {
-    let node = format!("127.0.0.1:{}", world.base_port + port + 1);
-    world.done(&[&["region", "conflicts", "--node", &node], more].concat()).out
+fn conflicts(world: &World, port: u16, more: &[&str]) -> String {
+    world.done_at(port + 1, &[&["region", "conflicts"], more].concat()).out
 }
 
-fn what_lost_is_shown_in_every_region(world: &World<'_>) {
+fn what_lost_is_shown_in_every_region(world: &World) {
     until("what na wrote is settled", || region(world, eu(0), "na")["orphans"]["journaled"] == 1);
     for port in [na(2), eu(1), apac(0)] {
         until("the journal says so", || conflicts(world, port, &["--show-ids"]).contains("sess:4"));

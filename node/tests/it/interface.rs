@@ -2,13 +2,13 @@
 //! messages, figures. This build must have all of it, and what it adds is recorded there.
 
 use crate::{
-    dev::{World, http_get},
+    dev::World,
     wire::{self, bulk, parts, shown},
 };
 use serde_json::{Value, json};
 use sojourn_node::{cli, config::KEYS};
 use sojourn_proto::sessions::{CLIENT_ADDRESS_METADATA, NAMESPACE_METADATA, PASSWORD_METADATA};
-use sojourn_test_kit::{PATIENCE, Request, free_ports, until};
+use sojourn_test_kit::{PATIENCE, Request, until, until_found};
 use std::{
     collections::BTreeSet,
     env, fs,
@@ -67,8 +67,7 @@ async fn offered(recorded: &Lines) -> Lines {
     messages(&mut lines);
     client(&mut lines);
 
-    let directory = tempfile::tempdir().expect("a directory");
-    let world = World::start_with(free_ports(200), directory.path(), &["--regions", "na,eu", "--nodes", "1"]);
+    let world = World::start(200, &["--regions", "na,eu", "--nodes", "1"]);
     for (meaning, arguments) in [
         ("done", ["session", "count"]),
         ("failed", ["export", "--namespace=nowhere"]),
@@ -185,7 +184,7 @@ fn files(directory: &Path) -> Vec<PathBuf> {
 }
 
 /// Asks the first node over HTTP: the status and, if it is JSON, the answer.
-fn ask(world: &World<'_>, method: &str, path: &str, json: &str) -> (u16, Value) {
+fn ask(world: &World, method: &str, path: &str, json: &str) -> (u16, Value) {
     let request = Request { method, json, timeout: PATIENCE, ..Request::get(path) };
     let answer = request.send(([127, 0, 0, 1], world.base_port + 2).into()).expect("answered");
     (answer.status, serde_json::from_str(&answer.body).unwrap_or_default())
@@ -206,7 +205,7 @@ fn names(before: &str, answer: &Value, lines: &mut Lines) {
 }
 
 /// What requests answer that say something. Names that applications choose are `*` here.
-fn answers(world: &World<'_>, lines: &mut Lines) {
+fn answers(world: &World, lines: &mut Lines) {
     let sessions = json!([
         {"id": "k", "fields": {"*": "1"}, "user": "u", "labels": {"*": "1"}},
         {"id": "s", "value": "1"},
@@ -249,7 +248,7 @@ fn answers(world: &World<'_>, lines: &mut Lines) {
 }
 
 /// All routes of the HTTP endpoint.
-fn routes(world: &World<'_>, lines: &mut Lines) {
+fn routes(world: &World, lines: &mut Lines) {
     for (before, source) in ROUTES {
         for route in source.split(".route(\"").skip(1) {
             let (path, handlers) = route.split_once('"').expect("a path");
@@ -264,7 +263,7 @@ fn routes(world: &World<'_>, lines: &mut Lines) {
 }
 
 /// What a route takes, or what it answers if it only shows something.
-fn requests(world: &World<'_>, method: &str, path: &str, lines: &mut Lines) {
+fn requests(world: &World, method: &str, path: &str, lines: &mut Lines) {
     let (route, path) = (format!("http {method} {path}"), path.replace("{name}", NAMESPACE));
     if method == "GET" {
         names(&format!("{route} gives "), &ask(world, method, &path, "").1, lines);
@@ -280,12 +279,9 @@ fn requests(world: &World<'_>, method: &str, path: &str, lines: &mut Lines) {
 }
 
 /// The figures for Prometheus, with the names of their labels.
-fn metrics(world: &World<'_>, lines: &mut Lines) {
-    let mut text = String::new();
-    until("the regions follow each other", || {
-        text = http_get(world.base_port + 2, "/metrics").expect("answered").body;
-        text.contains("sojourn_stream_lag_seconds{")
-    });
+fn metrics(world: &World, lines: &mut Lines) {
+    let has_streams = |text: &String| text.contains("sojourn_stream_lag_seconds{");
+    let text = until_found("the regions follow each other", || world.metrics(2), has_streams);
     for line in text.lines().filter(|line| line.starts_with("sojourn_")) {
         let (name, _) = line.split_once(['{', ' ']).expect("a name and a value");
         let labels = line[name.len()..].split('"').step_by(2);

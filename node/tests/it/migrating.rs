@@ -1,12 +1,11 @@
 //! What people are told who move sessions from another store.
 
 use crate::dev::World;
-use sojourn_test_kit::free_ports;
 
 #[test]
 fn a_dry_run_names_what_speaks_against_a_migration() {
-    let (directory, files) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
-    let world = World::start_with(free_ports(100), directory.path(), &["--regions", "na", "--nodes", "1"]);
+    let files = tempfile::tempdir().expect("a directory");
+    let world = World::start(100, &["--regions", "na", "--nodes", "1"]);
     let url = format!("file:{}", files.path().display());
     let tried = |namespace: &str| world.done(&["migrate", "start", namespace, "--url", &url, "--dry-run"]).out;
 
@@ -19,6 +18,6 @@ fn a_dry_run_names_what_speaks_against_a_migration() {
     world.done(&["namespace", "create", "shop"]);
     world.done(&["migrate", "start", "shop", "--url", &url]);
     let back = world.run(&["migrate", "rollback", "shop", "--to", "1"]);
-    assert!(back.code == 1 && back.err.contains("name an earlier one"), "{back:?}");
+    back.reports(1, &["name an earlier one"]);
     assert!(!back.err.contains("from phase"), "nothing is foretold that does not happen: {back:?}");
 }

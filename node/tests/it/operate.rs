@@ -2,7 +2,7 @@
 
 use crate::dev::World;
 use serde_json::{Value, json};
-use sojourn_test_kit::{Said, free_ports, until, until_seen};
+use sojourn_test_kit::{Said, until, until_found};
 use std::{
     io::Write,
     process::{Command, Stdio},
@@ -10,8 +10,7 @@ use std::{
 
 #[test]
 fn people_are_asked_scripts_are_told_and_both_see_the_whole_region() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let world = World::start_with(free_ports(100), directory.path(), &["--regions", "na"]);
+    let world = World::start(100, &["--regions", "na"]);
 
     a_script_is_told_and_goes_on(&world);
     a_person_is_asked_and_watches(&world);
@@ -21,8 +20,8 @@ fn people_are_asked_scripts_are_told_and_both_see_the_whole_region() {
 }
 
 /// Runs a line with `sojourn` at a terminal of its own, where somebody types this.
-fn at_terminal(world: &World<'_>, command: &str, typed: &str) -> Said {
-    let nodes = format!("127.0.0.1:{},127.0.0.1:{}", world.base_port + 2, world.base_port + 12);
+fn at_terminal(world: &World, command: &str, typed: &str) -> Said {
+    let nodes = [world.at(2), world.at(12)].join(",");
     let line = command.replacen("sojourn", &crate::program(), 1);
     let mut terminal = Command::new("script");
     terminal.args(["--quiet", "--return", "--command", &line, "/dev/null"]).env("SOJOURN_NODE", nodes);
@@ -32,13 +31,12 @@ fn at_terminal(world: &World<'_>, command: &str, typed: &str) -> Said {
     running.wait_with_output().expect("it ends").into()
 }
 
-fn is_draining(world: &World<'_>, node: &str) -> bool {
-    let members = world.json(&["cluster", "members"])["members"].clone();
-    let members = members.as_array().expect("members").iter();
-    members.filter(|member| member["node"] == node).any(|member| member["draining"] == true)
+fn is_draining(world: &World, node: &str) -> bool {
+    let members = world.json(&["cluster", "members"])["members"].take();
+    members.as_array().expect("members").iter().any(|member| member["node"] == node && member["draining"] == true)
 }
 
-fn a_script_is_told_and_goes_on(world: &World<'_>) {
+fn a_script_is_told_and_goes_on(world: &World) {
     let plan = world.json(&["cluster", "drain", "na-2", "--dry-run"]);
     // Three nodes have all replicas, so none can take another one.
     assert_eq!((&plan["kept"][0]["node"], &plan["spare_nodes"]), (&"na-2".into(), &1.into()), "{plan}");
@@ -57,26 +55,22 @@ fn a_script_is_told_and_goes_on(world: &World<'_>) {
     assert!(yaml.out.starts_with("---\n") && yaml.out.contains("\nregion: na\n"), "{yaml:?}");
 }
 
-fn a_person_is_asked_and_watches(world: &World<'_>) {
+fn a_person_is_asked_and_watches(world: &World) {
     let refused = at_terminal(world, "sojourn cluster drain na-1", "n\n");
-    assert!(refused.code == 1 && refused.out.contains("Go on? [y/N]"), "{refused:?}");
+    refused.prints(1, &["Go on? [y/N]"]);
     assert!(refused.out.contains("nothing was changed") && !is_draining(world, "na-1"), "{refused:?}");
 
     let drained = at_terminal(world, "sojourn cluster drain na-1", "y\n");
-    assert_eq!(drained.code, 0, "{drained:?}");
+    drained.prints(0, &["Ctrl-C ends the watching, not the work.", "na-1 leads nothing any more and keeps "]);
     until("the node has heard of it", || is_draining(world, "na-1"));
-    for seen in ["Ctrl-C ends the watching, not the work.", "na-1 leads nothing any more and keeps "] {
-        assert!(drained.out.contains(seen), "{seen}: {drained:?}");
-    }
     let undone = at_terminal(world, "sojourn cluster drain na-1 --undo", "");
     assert!(undone.code == 0 && !undone.out.contains("Go on?"), "{undone:?}");
     until("the node has heard of it", || !is_draining(world, "na-1"));
 }
 
-fn what_destroys_takes_a_name(world: &World<'_>) {
+fn what_destroys_takes_a_name(world: &World) {
     world.done(&["namespace", "create", "shop"]);
-    let refused = at_terminal(world, "sojourn namespace drop shop", "y\n");
-    assert!(refused.code == 1 && refused.out.contains("Type shop to go on"), "{refused:?}");
+    at_terminal(world, "sojourn namespace drop shop", "y\n").prints(1, &["Type shop to go on"]);
     let piped = at_terminal(world, "set -m; sojourn namespace drop shop 2>&1 | cat >/dev/null", "\n");
     assert!(piped.out.contains("Type shop to go on"), "{piped:?}");
     assert_eq!(world.json(&["namespace", "show", "shop"])["namespace"], "shop");
@@ -89,7 +83,7 @@ fn what_destroys_takes_a_name(world: &World<'_>) {
     until("the node has heard of it", || world.run(&["namespace", "show", "shop"]).code == 1);
 }
 
-fn sessions_are_ended_as_they_are_listed(world: &World<'_>) {
+fn sessions_are_ended_as_they_are_listed(world: &World) {
     let unknown = world.done(&["session", "revoke", "8"]).out;
     assert!(unknown.contains("does not know whose they are") && !unknown.contains("logged out"), "{unknown}");
     let listed = world.json(&["session", "list", "--pattern", "a"])[0]["id"].as_str().expect("a hash").to_owned();
@@ -102,14 +96,12 @@ fn sessions_are_ended_as_they_are_listed(world: &World<'_>) {
 }
 
 /// What a node tells of all, once it misses no others than these and all sessions are counted. It waits a second for each.
-fn stats(world: &World<'_>, silent: &[&str]) -> Value {
-    until_seen("the node tells of all others", || {
-        let told = world.get("/v1/stats");
-        if told["silent"] == json!(silent) && told["sessions"] == 3 { Ok(told) } else { Err(told.to_string()) }
-    })
+fn stats(world: &World, silent: &[&str]) -> Value {
+    let is_whole = |told: &Value| told["silent"] == json!(silent) && told["sessions"] == 3;
+    until_found("the node tells of all others", || world.get("/v1/stats"), is_whole)
 }
 
-fn figures_are_those_of_all_nodes(world: &World<'_>) {
+fn figures_are_those_of_all_nodes(world: &World) {
     for (port, id) in [(1, "a"), (11, "b"), (21, "c")] {
         assert_eq!(world.answer_at(port, &format!("SET {id} v EX 3600")), "+OK");
     }
@@ -117,7 +109,7 @@ fn figures_are_those_of_all_nodes(world: &World<'_>) {
     let by_node = ["na-0", "na-1", "na-2"].map(|node| &told["nodes"][node]["operations"]["set"]["ok"]);
     assert_eq!((by_node, &told["all"]["operations"]["set"]["ok"]), ([&1.into(); 3], &3.into()), "{told}");
 
-    assert_eq!(world.dev(&["kill", "na-2"]).code, 0);
+    world.dev(&["kill", "na-2"]).done();
     until("the others lead all shards", || world.run(&["cluster", "status"]).out.contains("not ready: na-2"));
     let told = stats(world, &["na-2"]);
     assert_eq!(told["all"]["operations"]["set"]["ok"], 2, "{told}");

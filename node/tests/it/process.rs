@@ -1,7 +1,7 @@
 //! A node in a process of its own, for what can only be measured from outside.
 
 use crate::wire;
-use sojourn_test_kit::{Attended, eventually, free_ports};
+use sojourn_test_kit::{Attended, Usage, eventually, free_ports, usage};
 use std::{
     net::{Ipv4Addr, SocketAddr},
     path::Path,
@@ -67,14 +67,9 @@ impl Process {
         open.expect("the node runs").count()
     }
 
-    /// The bytes of memory that it has resident.
-    pub fn memory_bytes(&self) -> u64 {
-        self.status_bytes("VmRSS:")
-    }
-
-    /// A number of bytes that the kernel knows of it.
-    fn status_bytes(&self, name: &str) -> u64 {
-        self.status(name).trim_end_matches(" kB").parse::<u64>().expect("a number") * 1_024
+    /// What it has used.
+    pub fn usage(&self) -> Usage {
+        usage(self.child.0.id()).expect("the node runs")
     }
 
     /// What the kernel says of it after `name`: see proc_pid_status(5).
@@ -154,15 +149,13 @@ async fn a_transaction_reads_no_more_than_a_reply_may_have() {
         client.send_raw(format!("MULTI\r\n{reads}EXEC\r\n").as_bytes()).await;
         // The connection ends instead of the last one.
         while client.try_reply().await.is_some() {}
-        let most = node.status_bytes("VmHWM:");
+        let most = node.usage().resident_bytes_peak;
         assert!(most < MEMORY_BYTES_MAX, "{keys:?} took {most} bytes");
     }
     // Of each value, only a byte is sent.
     let mut client = wire::Client::connect(node.resp).await;
     client.send_raw(format!("MULTI\r\n{}EXEC\r\n", "GETRANGE {t}a 0 0\r\n".repeat(70)).as_bytes()).await;
-    for _queued in 0..=70 {
-        client.reply().await;
-    }
+    let _queued = client.replies(71).await;
     let reply = client.reply().await;
     let parts = wire::parts(&reply);
     assert_eq!(parts[67], b"$1\r\nv\r\n");

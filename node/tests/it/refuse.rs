@@ -2,7 +2,7 @@
 //! wherever somebody begins another one under its id.
 
 use super::dev::World;
-use sojourn_test_kit::{free_ports, until};
+use sojourn_test_kit::until;
 
 /// Where the Redis port of a region's only node is, from the first port on.
 const fn port(region: u16) -> u16 {
@@ -16,15 +16,10 @@ const BEGINNINGS: [&str; 5] = ["SET {} new EX 3600", "SET {} new NX EX 3600", "H
 
 #[test]
 fn an_id_that_was_destroyed_through_one_region_is_refused_through_every_other() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let world = World::start_with(free_ports(400), directory.path(), &["--regions", "na,eu,apac", "--nodes", "1"]);
+    let world = World::start(400, &["--regions", "na,eu,apac", "--nodes", "1"]);
     world.done(&["namespace", "set", "default", "--after-destroy", "refuse"]);
-    until("all regions refuse", || {
-        (0..REGIONS).all(|region| {
-            let node = format!("127.0.0.1:{}", world.base_port + port(region) + 1);
-            world.run(&["namespace", "show", "default", "--node", &node, "-o", "json"]).out.contains("\"refuse\"")
-        })
-    });
+    let shown = |region| world.run_at(port(region) + 1, &["namespace", "show", "default", "-o", "json"]).out;
+    until("all regions refuse", || (0..REGIONS).all(|region| shown(region).contains("\"refuse\"")));
 
     at_once(&world);
     once_all_have_heard(&world);
@@ -41,7 +36,7 @@ fn id((home, ends, begins): (u16, u16, u16)) -> String {
     format!("sess:{home}:{ends}:{begins}")
 }
 
-fn refuses(world: &World<'_>, at: u16, id: &str) {
+fn refuses(world: &World, at: u16, id: &str) {
     for beginning in BEGINNINGS {
         let said = world.answer_at(at, &beginning.replace("{}", id));
         assert!(said.starts_with("-ERR") && said.contains("destroyed"), "{beginning} {id} at {at}: {said}");
@@ -52,7 +47,7 @@ fn refuses(world: &World<'_>, at: u16, id: &str) {
     }
 }
 
-fn at_once(world: &World<'_>) {
+fn at_once(world: &World) {
     for triple in triples() {
         let (home, ends, begins) = triple;
         let id = id(triple);
@@ -62,7 +57,7 @@ fn at_once(world: &World<'_>) {
     }
 }
 
-fn once_all_have_heard(world: &World<'_>) {
+fn once_all_have_heard(world: &World) {
     until("all regions have let the sessions go", || {
         (0..REGIONS).all(|region| world.redis_at(port(region), "DBSIZE") == ":0")
     });
@@ -71,17 +66,17 @@ fn once_all_have_heard(world: &World<'_>) {
     }
 }
 
-fn while_the_region_that_knows_is_cut_off(world: &World<'_>) {
+fn while_the_region_that_knows_is_cut_off(world: &World) {
     until("the session is written", || world.redis_at(port(0), "SET sess:cut v EX 3600") == "+OK");
     for pair in ["na-eu", "na-apac"] {
-        assert_eq!(world.dev(&["wan", "cut", pair]).code, 0);
+        world.dev(&["wan", "cut", pair]).done();
     }
     assert_eq!(world.redis_at(port(0), "DEL sess:cut"), ":1", "its lease is not over yet");
     for region in 1..REGIONS {
         let said = world.redis_at(port(region), "SET sess:cut new NX EX 3600");
         assert!(said == "$-1" || said.starts_with("-CLUSTERDOWN"), "nobody else may know that it is over: {said}");
     }
-    assert_eq!(world.dev(&["wan", "heal"]).code, 0);
+    world.dev(&["wan", "heal"]).done();
     for region in 1..REGIONS {
         until("it is heard that the session is over", || world.redis_at(port(region), "GET sess:cut") == "$-1");
         refuses(world, port(region), "sess:cut");
@@ -89,7 +84,7 @@ fn while_the_region_that_knows_is_cut_off(world: &World<'_>) {
 }
 
 /// Tombstones stand as they did: it is the namespace that refuses.
-fn until_the_namespace_says_otherwise(world: &World<'_>) {
+fn until_the_namespace_says_otherwise(world: &World) {
     world.done(&["namespace", "set", "default", "--after-destroy", "create"]);
     for triple in triples().filter(|(home, ends, _)| home != ends) {
         let (_, _, begins) = triple;

@@ -205,13 +205,9 @@ async fn look(connection: &mut MultiplexedConnection, kind: &str, key: &str) -> 
 async fn worlds_of_earlier_builds_open_whole() {
     opens("bc39559-stopped").await;
     opens("bc39559-killed").await;
-    opens("format-4-stopped").await;
-    opens("format-5-stopped").await;
-    opens("format-6-stopped").await;
-    opens("format-7-stopped").await;
-    opens("format-8-stopped").await;
-    opens("format-9-stopped").await;
-    opens("format-10-stopped").await;
+    for format in 4..=10 {
+        opens(&format!("format-{format}-stopped")).await;
+    }
 }
 
 /// `tests/released/client.rs` is the source of the program.

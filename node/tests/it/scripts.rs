@@ -6,7 +6,10 @@ use crate::{
 };
 use futures::future::join_all;
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
-use sojourn_test_kit::region::{NODES, Region};
+use sojourn_test_kit::{
+    in_one_of,
+    region::{NODES, Region},
+};
 use std::{
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
     time::Instant,
@@ -286,12 +289,8 @@ async fn scripts_of_all_nodes_lose_no_update(region: &Region) {
 }
 
 async fn scripts_of_all_nodes_take_turns(region: &Region) {
-    for number in 0..TRIES {
-        if take_turns(region, &format!("turns:{number}")).await {
-            return;
-        }
-    }
-    panic!("each time, the region has no leader for too long");
+    let works = async |number| take_turns(region, &format!("turns:{number}")).await;
+    in_one_of(TRIES, "the region has no leader for too long", works).await;
 }
 
 /// Clients at all nodes add to one number without a pause. None is left behind, whichever node leads its shard; or `false` if nobody has
@@ -299,10 +298,7 @@ async fn scripts_of_all_nodes_take_turns(region: &Region) {
 async fn take_turns(region: &Region, key: &str) -> bool {
     const CLIENTS: usize = 3 * NODES;
     const EACH: usize = 20;
-    let mut clients = Vec::new();
-    for at in 0..CLIENTS {
-        clients.push(Client::connect(region.resp(at % NODES)).await);
-    }
+    let clients = Client::connect_all(region, CLIENTS).await;
     let added: [AtomicUsize; CLIENTS] = std::array::from_fn(|_| AtomicUsize::new(0));
     let added = &added;
     let add = |(at, mut client): (usize, Client)| async move {
@@ -351,8 +347,7 @@ async fn scripts_are_part_of_their_transaction(region: &Region) {
         let (mut client, mut in_doubt) = (Client::connect(region.resp(node)).await, 0);
         for _ in 0..EACH {
             let (reply, adding) = until_run(async || {
-                client.expect("MULTI", "+OK").await;
-                client.expect("INCR {pair}1", "+QUEUED").await;
+                client.queue(&["INCR {pair}1"]).await;
                 client.call(&eval(ADD_ONE, "1", &["{pair}2"], &[])).await;
                 client.call(&eval(ARE_SAME, "2", &["{pair}1", "{pair}2"], &[])).await;
                 client.ask("EXEC").await
@@ -365,11 +360,9 @@ async fn scripts_are_part_of_their_transaction(region: &Region) {
     };
     let in_doubt: usize = join_all([0, 1, 2].map(add)).await.into_iter().sum();
     let mut client = Client::connect(region.resp(0)).await;
-    client.expect("MULTI", "+OK").await;
-    client.expect("SET {pair}1 lost", "+QUEUED").await;
+    client.queue(&["SET {pair}1 lost"]).await;
     client.call(&eval("while true do end", "0", &[], &[])).await;
-    let reply = client.ask("EXEC").await;
-    assert!(reply.starts_with("-ERR the script ran longer than"), "{reply}");
+    client.expect_start("EXEC", "-ERR the script ran longer than").await;
     check_count(region, "{pair}1", EACH * 3, in_doubt).await;
 }
 
@@ -395,12 +388,8 @@ async fn transactions_run_in_order_if_scripts_use_several_shards(region: &Region
 }
 
 async fn pipelined_scripts_keep_their_order(region: &Region) {
-    for number in 0..TRIES {
-        if keep_their_order(region, number).await {
-            return;
-        }
-    }
-    panic!("each time, the region has no leader for too long, or a script no processor");
+    let works = async |number| keep_their_order(region, number).await;
+    in_one_of(TRIES, "the region has no leader for too long, or a script no processor", works).await;
 }
 
 /// Scripts on different keys run beside each other; each still sees what came before it. Or `false` if this machine stood still, so that
@@ -420,10 +409,7 @@ async fn keep_their_order(region: &Region, number: usize) -> bool {
     }
     let asked = Instant::now();
     client.send_raw(&bytes).await;
-    let mut replies = Vec::new();
-    for _ in 0..ROUNDS * keys.len() * 3 {
-        replies.push(shown(&client.reply().await));
-    }
+    let replies: Vec<String> = client.replies(ROUNDS * keys.len() * 3).await.iter().map(|reply| shown(reply)).collect();
     let is_late = |reply: &String| {
         let has_no_leader = reply.starts_with("-CLUSTERDOWN") && asked.elapsed() >= REQUEST_TIMEOUT;
         has_no_leader || reply.starts_with(PAUSED)
@@ -497,9 +483,8 @@ async fn keys_of_several_shards_are_refused_whole(region: &Region) {
     assert!(reply.starts_with("-CROSSSLOT"), "{reply}");
     client.expect(&format!("EXISTS {}", keys.join(" ")), ":0").await;
     // Without keys, those that it uses count.
-    client
-        .expect("EVAL \"redis.call('set', 'undeclared', 1) return redis.call('get', 'undeclared')\" 0", "$1\\r\\n1")
-        .await;
+    let undeclared = "EVAL \"redis.call('set', 'undeclared', 1) return redis.call('get', 'undeclared')\" 0";
+    client.expect(undeclared, "$1\\r\\n1").await;
     client.expect("EVAL \"return #redis.call('keys', 'undeclared')\" 0", ":1").await;
 }
 

@@ -5,7 +5,7 @@
 
 use crate::{process::Process, wire};
 use parking_lot::Mutex;
-use sojourn_client::{Client, NewSession, Patch};
+use sojourn_client::{Client, NewSession, Patch, SessionId};
 use sojourn_cluster::{
     edge::Keys,
     region::{
@@ -18,7 +18,7 @@ use sojourn_core::{
     region::{DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_NAME, RegionCommand, RegionOutcome},
 };
 use sojourn_node::config::NodeConfig;
-use sojourn_test_kit::{eventually, region::Region};
+use sojourn_test_kit::{eventually, region::Region, said};
 use std::{
     collections::BTreeMap,
     fs,
@@ -108,9 +108,7 @@ async fn sealed_sessions_are_nowhere_to_be_read() {
 async fn nothing_is_sealed_without_keys() {
     let node = Process::start().await;
     let arguments = ["namespace", "set", "default", "--seal", "true", "--node", &node.http.to_string()];
-    let refused = Command::new(crate::program()).args(arguments).output().await.expect("it runs");
-    let text = String::from_utf8_lossy(&refused.stderr);
-    assert!(!refused.status.success() && text.contains("alone") && text.contains("sojourn keys new"), "{text}");
+    said(crate::sojourn().args(arguments)).reports(1, &["alone", "sojourn keys new"]);
 }
 
 /// Writes markers in every way that Redis clients have.
@@ -130,12 +128,10 @@ async fn write(resp: &mut wire::Client, secret: &str) {
         ("RPUSH {t}list a b".to_owned(), ":2"),
         (format!("LINSERT {{t}}list AFTER b {secret}-list"), ":3"),
         (format!("EVAL \"return redis.call('SET', KEYS[1], ARGV[1])\" 1 script {secret}-script"), "+OK"),
-        ("MULTI".to_owned(), "+OK"),
-        (format!("SET multi {secret}-multi"), "+QUEUED"),
-        ("APPEND multi -more".to_owned(), "+QUEUED"),
     ] {
         resp.expect(&line, reply).await;
     }
+    resp.queue(&[&format!("SET multi {secret}-multi"), "APPEND multi -more"]).await;
     resp.call(&[b"EXEC"]).await;
     assert_eq!(resp.call(&[b"SET", b"long", long.as_bytes()]).await, b"+OK\r\n");
     let moved = resp.call(&[b"LMOVE", b"{t}list", b"{t}moved", b"RIGHT", b"LEFT"]).await;
@@ -143,10 +139,8 @@ async fn write(resp: &mut wire::Client, secret: &str) {
     // A lock is released only by its owner, who knows its value.
     resp.expect(&format!("SET lock {secret}-lock NX"), "+OK").await;
     let release = "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('del',KEYS[1]) else return 0 end";
-    let arguments = |value: &str| [b"EVAL".to_vec(), release.into(), b"1".to_vec(), b"lock".to_vec(), value.into()];
-    for (value, reply) in [("another".to_owned(), b":0\r\n"), (format!("{secret}-lock"), b":1\r\n")] {
-        let words = arguments(&value);
-        assert_eq!(resp.call(&words.each_ref().map(|word| &word[..])).await, reply);
+    for (value, reply) in [("another".to_owned(), ":0"), (format!("{secret}-lock"), ":1")] {
+        resp.expect(&format!("EVAL \"{release}\" 1 lock {value}"), reply).await;
     }
 }
 
@@ -173,7 +167,7 @@ async fn read(resp: &mut wire::Client, secret: &str) {
 }
 
 /// Creates, changes and renames a session by gRPC.
-async fn write_by_grpc(address: SocketAddr, secret: &str) -> (sojourn_client::SessionId, Client) {
+async fn write_by_grpc(address: SocketAddr, secret: &str) -> (SessionId, Client) {
     let client = Client::connect([address.to_string()]).await.expect("a client");
     let created =
         client.create(NewSession::new().field("created", format!("{secret}-created"))).await.expect("created");

@@ -8,23 +8,29 @@ use sojourn_gateway::client_stream::{ClientStream, PortTls};
 use sojourn_storage::env::RealEnv;
 use sojourn_test_kit::said;
 use std::{fs, io::ErrorKind};
+use tempfile::TempDir;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
 };
 
 /// Runs `sojourn certs` in a directory.
-pub fn certs(directory: &str, arguments: &[&str]) {
-    said(crate::sojourn().arg("certs").args(arguments).args(["--dir", directory])).done();
+fn certs(directory: &TempDir, arguments: &[&str]) {
+    said(crate::sojourn().arg("certs").args(arguments).arg("--dir").arg(directory.path())).done();
+}
+
+/// A directory with an authority, and with `node.pem` and `node.key` for this host.
+pub fn certified(host: &str) -> TempDir {
+    let directory = tempfile::tempdir().expect("a directory");
+    certs(&directory, &["init"]);
+    certs(&directory, &["server", "node", "--host", host]);
+    directory
 }
 
 #[tokio::test]
 async fn clients_are_secured_by_the_nodes_certificate_and_may_need_one_themselves() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let place = directory.path().to_str().expect("text");
-    certs(place, &["init"]);
-    certs(place, &["server", "node", "--host", "127.0.0.1"]);
-    certs(place, &["client", "shop"]);
+    let directory = certified("127.0.0.1");
+    certs(&directory, &["client", "shop"]);
     let file = |name: &str| directory.path().join(name).display().to_string();
     let read = |name: &str| fs::read(file(name)).expect("made");
     let (certificate, key, authority) = (file("node.pem"), file("node.key"), file("authority.pem"));
@@ -65,10 +71,7 @@ async fn clients_are_secured_by_the_nodes_certificate_and_may_need_one_themselve
 /// The clock runs ahead as soon as nothing happens.
 #[tokio::test(start_paused = true)]
 async fn who_greets_half_or_does_not_read_loses_the_connection() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let place = directory.path().to_str().expect("text");
-    certs(place, &["init"]);
-    certs(place, &["server", "node", "--host", "127.0.0.1"]);
+    let directory = certified("127.0.0.1");
     let [certificate, key] = ["node.pem", "node.key"].map(|name| directory.path().join(name));
     let options = ClientTlsOptions { certificate, key, authority: None, accepts_tls12: false };
     let tls = ClientTls::open(&RealEnv::current(), &options).expect("good files");

@@ -1,12 +1,13 @@
 //! Why something took long, where a request went, and what became of a session.
 
-use crate::dev::World;
+use crate::dev::{World, entry};
+use parking_lot::Mutex;
 use serde_json::Value;
-use sojourn_test_kit::{free_ports, until, until_seen};
+use sojourn_test_kit::{free_ports, until, until_found};
 use std::{
     io::{BufRead, BufReader, Read, Write},
     net::{TcpListener, TcpStream},
-    sync::{Arc, Mutex},
+    sync::Arc,
     thread,
 };
 
@@ -33,7 +34,7 @@ impl Collector {
             for stream in listener.incoming() {
                 // A node that is ended breaks off.
                 if let Some(message) = message(stream.expect("a connection")) {
-                    taken.lock().expect("nobody panics with it").extend(parts_of(&message));
+                    taken.lock().extend(parts_of(&message));
                 }
             }
         });
@@ -89,17 +90,14 @@ const HAND_OVER: [&str; 4] = ["cluster", "transfer-leader", "0", "na-1"];
 const WRITES: usize = 64;
 
 /// Asks `na-0` for all of them at once. Returns how many succeed.
-fn write_to_all_shards(world: &World<'_>) -> usize {
-    let mut stream = TcpStream::connect(("127.0.0.1", world.base_port + 1)).expect("connected");
+fn write_to_all_shards(world: &World) -> usize {
     let commands: String = (0..WRITES).map(|number| format!("SET cart:{number} v EX 3600\r\n")).collect();
-    stream.write_all(commands.as_bytes()).expect("written");
-    let answers = BufReader::new(stream).lines().take(WRITES);
-    answers.filter(|answer| answer.as_ref().expect("answered") == "+OK").count()
+    world.send(1, &commands).take(WRITES).filter(|answer| answer == "+OK").count()
 }
 
 fn a_trace_leads_from_the_gateway_to_the_replicas(collector: &Collector) {
     until("a trace has all its parts", || {
-        let parts = collector.parts.lock().expect("nobody panics with it").clone();
+        let parts = collector.parts.lock().clone();
         let belongs = |part: &Part, child: &Part| {
             part.span["traceId"] == child.span["traceId"] && part.span["spanId"] == child.span["parentSpanId"]
         };
@@ -117,12 +115,12 @@ fn a_trace_leads_from_the_gateway_to_the_replicas(collector: &Collector) {
 }
 
 /// Whether one that found its leader frozen says so. On a busy machine another node may lead by then.
-fn a_slow_request_has_waited(world: &World<'_>) -> bool {
+fn a_slow_request_has_waited(world: &World) -> bool {
     until("na-1 leads a shard", || world.run(&HAND_OVER).code == 0);
-    assert_eq!(world.dev(&["stop", "na-1"]).code, 0);
+    world.dev(&["stop", "na-1"]).done();
     // They succeed as soon as others lead its shards.
     write_to_all_shards(world);
-    assert_eq!(world.dev(&["cont", "na-1"]).code, 0);
+    world.dev(&["cont", "na-1"]).done();
     let slow = world.json(&["slow", "--limit", "1000"]);
     let waited = |operation: &Value| {
         let mut waits = operation["waits"].as_array().expect("a list").iter();
@@ -136,7 +134,7 @@ fn a_slow_request_has_waited(world: &World<'_>) -> bool {
     true
 }
 
-fn the_end_of_a_session_is_explained(world: &World<'_>) {
+fn the_end_of_a_session_is_explained(world: &World) {
     world.set_default(&[("fields", "json"), ("user_path", "user")]);
     for (id, user, seconds) in [("left", 7, 3_600), ("idle", 7, 1), ("revoked", 8, 3_600), ("lives", 9, 3_600)] {
         let line = format!(r#"SET sess:{id} '{{"user":"{user}"}}' EX {seconds}"#);
@@ -148,21 +146,12 @@ fn the_end_of_a_session_is_explained(world: &World<'_>) {
     let trace = |id: &str| world.json(&["session", "trace", &format!("sess:{id}")]);
     let says = |trace: &Value, text: &str| trace["answer"].as_str().expect("a sentence").contains(text);
     // Nodes that do not answer within a second are left out.
-    until_seen("all replicas tell of a logout", || {
-        let left = trace("left");
-        let is_told = left["regions"][0]["replicas"].as_array().map(Vec::len) == Some(3);
-        if is_told && says(&left, "by a logout of user 7") { Ok(()) } else { Err(left.to_string()) }
-    });
-    until_seen("the audit log tells of a revocation", || {
-        let revoked = trace("revoked");
-        let is_logged =
-            revoked["audit"].as_array().expect("a list").iter().any(|line| line["action"] == "session.revoke");
-        if is_logged && says(&revoked, "all sessions of user 8 were revoked") {
-            Ok(())
-        } else {
-            Err(revoked.to_string())
-        }
-    });
+    let is_told = |left: &Value| left["regions"][0]["replicas"].as_array().map(Vec::len) == Some(3);
+    let is_logout = |left: &Value| is_told(left) && says(left, "by a logout of user 7");
+    until_found("all replicas tell of a logout", || trace("left"), is_logout);
+    let is_logged = |revoked: &Value| !entry(&revoked["audit"], "action", "session.revoke").is_null();
+    let is_revocation = |revoked: &Value| is_logged(revoked) && says(revoked, "all sessions of user 8 were revoked");
+    until_found("the audit log tells of a revocation", || trace("revoked"), is_revocation);
     until("a session expires", || says(&trace("idle"), "idle timeout 1s"));
     let shown = world.done(&["session", "trace", "sess:lives"]);
     assert!(shown.out.starts_with("It lives") && !shown.out.contains("sess:lives"), "{shown:?}");

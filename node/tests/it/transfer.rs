@@ -2,7 +2,7 @@
 
 use crate::{dev::World, process::Process};
 use serde_json::Value;
-use sojourn_test_kit::{Said, free_ports, until};
+use sojourn_test_kit::until;
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
 /// All kinds of sessions, by the commands that create them. The namespace finds users in values.
@@ -27,9 +27,8 @@ const EU_HTTP: u16 = 102;
 
 #[tokio::test]
 async fn sessions_go_into_files_and_come_back() {
-    let directory = tempfile::tempdir().expect("a directory");
     let files = tempfile::tempdir().expect("a directory");
-    let world = World::start_with(free_ports(300), directory.path(), &["--regions", "na,eu"]);
+    let world = World::start(300, &["--regions", "na,eu"]);
     let file = |name: &str| files.path().join(name).display().to_string();
     let (lines, backup) = (file("sessions.jsonl"), file("world.backup"));
 
@@ -53,43 +52,39 @@ async fn sessions_go_into_files_and_come_back() {
 }
 
 /// What must be equal of a session, wherever it is.
-fn shown(world: &World<'_>, node: &str, namespace: &str, id: &str) -> Value {
+fn shown(world: &World, node: &str, namespace: &str, id: &str) -> Value {
     let session = world.json(&["session", "get", id, "--values", "-n", namespace, "--node", node]);
     ["kind", "user", "fields", "ends_at", "ends_at_latest", "idle_timeout_ms"].map(|name| session[name].clone()).into()
 }
 
-fn says(said: &Said, code: i32, texts: &[&str]) {
-    assert!(said.code == code && texts.iter().all(|text| said.err.contains(text)), "{texts:?}: {said:?}");
-}
-
-fn what_was_ended_stays_so(world: &World<'_>, lines: &str) {
+fn what_was_ended_stays_so(world: &World, lines: &str) {
     let again = world.run(&["import", lines]);
-    says(&again, 1, &["Imported 0 sessions", "7 were there already", "2 lines were not accepted"]);
+    again.reports(1, &["Imported 0 sessions", "7 were there already", "2 lines were not accepted"]);
     let rejected = fs::read_to_string(format!("{lines}.rejected")).expect("written");
     assert_eq!(rejected.matches("destroyed").count(), 2, "{rejected}");
     // Not even if live sessions are overwritten.
-    says(&world.run(&["import", lines, "--replace"]), 1, &["Imported 7 sessions", "2 lines were not accepted"]);
+    world.run(&["import", lines, "--replace"]).reports(1, &["Imported 7 sessions", "2 lines were not accepted"]);
     for id in [DESTROYED, REVOKED] {
         assert_eq!(world.answer_at(1, &format!("GET {id}")), "$-1", "{id}");
     }
 }
 
-fn another_region_gets_the_same(world: &World<'_>, lines: &str) {
-    let [na, eu] = [2, EU_HTTP].map(|port| format!("127.0.0.1:{}", world.base_port + port));
+fn another_region_gets_the_same(world: &World, lines: &str) {
+    let [na, eu] = [2, EU_HTTP].map(|port| world.at(port));
     world.done(&["namespace", "create", "copy"]);
     until("the other region knows the namespace", || {
         world.run(&["namespace", "show", "copy", "--node", &eu]).code == 0
     });
     let import = || world.run(&["import", lines, "-n", "copy", "--node", &eu]);
     // Users are revoked in one namespace, and ids are destroyed in one.
-    says(&import(), 0, &["Imported 9 sessions into copy"]);
-    says(&import(), 0, &["Imported 0 sessions", "9 were there already"]);
+    import().reports(0, &["Imported 9 sessions into copy"]);
+    import().reports(0, &["Imported 0 sessions", "9 were there already"]);
     for (id, _) in SESSIONS.iter().filter(|(id, _)| ![DESTROYED, REVOKED].contains(id)) {
         assert_eq!(shown(world, &eu, "copy", id), shown(world, &na, "default", id), "{id}");
     }
 }
 
-fn what_people_write_is_read(world: &World<'_>, path: &str) {
+fn what_people_write_is_read(world: &World, path: &str) {
     let lines = [
         r#"{"id":"hand:1","value":"v","ttl":60}"#,
         r#"{"id":"hand:2","value":"v","ends_at":"2001-01-01"}"#,
@@ -98,7 +93,7 @@ fn what_people_write_is_read(world: &World<'_>, path: &str) {
         r#"{"id":"hand:5","fields":{"a":"1"}}"#,
     ];
     fs::write(path, lines.join("\n")).expect("written");
-    says(&world.run(&["import", path]), 1, &["Imported 2 sessions", "1 had ended", "2 lines were not accepted"]);
+    world.run(&["import", path]).reports(1, &["Imported 2 sessions", "1 had ended", "2 lines were not accepted"]);
     let rejected = fs::read_to_string(format!("{path}.rejected")).expect("written");
     let numbers: Vec<u64> = rejected
         .lines()
@@ -108,23 +103,23 @@ fn what_people_write_is_read(world: &World<'_>, path: &str) {
     assert_eq!(world.answer_at(1, "HGET hand:5 a"), "1");
 }
 
-fn another_world_gets_the_same(world: &World<'_>, other: &Process, backup: &str) {
+fn another_world_gets_the_same(world: &World, other: &Process, backup: &str) {
     let node = other.http.to_string();
     let restore = |file: &str, more: &[&str]| world.run(&[&["restore", file, "--node", &node][..], more].concat());
     assert!(world.run(&["backup", "verify", backup]).out.contains("is complete"));
-    says(&restore(backup, &[]), 1, &["ago in region na", "--accept-revived"]);
+    restore(backup, &[]).reports(1, &["ago in region na", "--accept-revived"]);
 
     let whole = fs::read(backup).expect("read");
     let cut = Path::new(backup).with_extension("cut").display().to_string();
     fs::write(&cut, &whole[..whole.len() - 1]).expect("written");
-    says(&restore(&cut, &["--accept-revived"]), 1, &["nothing was restored", "incomplete"]);
+    restore(&cut, &["--accept-revived"]).reports(1, &["nothing was restored", "incomplete"]);
 
-    says(&restore(backup, &["--accept-revived"]), 0, &["Restored 9 sessions"]);
-    let na = format!("127.0.0.1:{}", world.base_port + 2);
+    restore(backup, &["--accept-revived"]).reports(0, &["Restored 9 sessions"]);
+    let na = world.at(2);
     for (id, _) in SESSIONS.iter().filter(|(id, _)| ![DESTROYED, REVOKED].contains(id)) {
         assert_eq!(shown(world, &node, "default", id), shown(world, &na, "default", id), "{id}");
     }
     // This world finds users in values, too, since nobody had changed its settings.
     world.done(&["session", "destroy", "others", "--node", &node]);
-    says(&restore(backup, &["--accept-revived"]), 0, &["Restored 0 sessions", "8 were there", "1 stay ended"]);
+    restore(backup, &["--accept-revived"]).reports(0, &["Restored 0 sessions", "8 were there", "1 stay ended"]);
 }

@@ -2,8 +2,8 @@
 
 use crate::{
     process::Process,
-    tls::certs,
-    wire::{ANSWER_TIMEOUT, Client, shown},
+    tls::certified,
+    wire::{ANSWER_TIMEOUT, Client, NOT_OPENED, WRONG_PASSWORD, shown},
 };
 use sojourn_test_kit::{Said, said};
 use std::{
@@ -48,8 +48,8 @@ const ROOT: Option<(&str, &str)> = Some(("root", "r00t"));
 async fn each_user_may_do_what_the_role_and_the_grants_say() {
     let node = Process::start_with(&["--trust-loopback", "false"]).await;
     create_admin(&node, "root", "r00t").await;
-    assert!(sojourn(&node, None, "", &["user", "list"]).refused().contains("needs a login"));
-    assert!(sojourn(&node, Some(("root", "root")), "", &["user", "list"]).refused().contains("is wrong"));
+    sojourn(&node, None, "", &["user", "list"]).reports(1, &["needs a login"]);
+    sojourn(&node, Some(("root", "root")), "", &["user", "list"]).reports(1, &["is wrong"]);
     for (name, rights) in [("ann", "viewer"), ("ada", "operator")] {
         sojourn(&node, ROOT, "pw", &["user", "create", name, "--role", rights, "--password"]).done();
     }
@@ -61,21 +61,19 @@ async fn each_user_may_do_what_the_role_and_the_grants_say() {
     let (ann, ada) = (Some(("ann", "pw")), Some(("ada", "pw")));
     assert!(sojourn(&node, ann, "", &["cluster", "status"]).done().contains("alone"));
     let revoke = ["session", "revoke", "7"];
-    assert!(sojourn(&node, ann, "", &revoke).refused().contains("takes the role operator"));
+    sojourn(&node, ann, "", &revoke).reports(1, &["takes the role operator"]);
     assert!(sojourn(&node, ada, "", &revoke).done().contains("logged out"));
     let guess = ["session", "count", "--pattern", "a*"];
-    assert!(sojourn(&node, ann, "", &guess).refused().contains("takes the role operator"));
+    sojourn(&node, ann, "", &guess).reports(1, &["takes the role operator"]);
     sojourn(&node, ann, "", &guess[..2]).done();
     sojourn(&node, ada, "", &guess).done();
-    assert!(sojourn(&node, ada, "", &["user", "list"]).refused().contains("takes the role admin"));
-    assert!(
-        sojourn(&node, Some(("shop", "pw")), "", &["cluster", "status"]).refused().contains("takes the role viewer")
-    );
+    sojourn(&node, ada, "", &["user", "list"]).reports(1, &["takes the role admin"]);
+    sojourn(&node, Some(("shop", "pw")), "", &["cluster", "status"]).reports(1, &["takes the role viewer"]);
 
     // Grants, over the Redis protocol.
     let mut shop = Client::connect(node.resp).await;
     shop.expect("GET cart", "-NOAUTH Authentication required.").await;
-    shop.expect("AUTH shop wrong", "-WRONGPASS invalid username-password pair or user is disabled.").await;
+    shop.expect("AUTH shop wrong", WRONG_PASSWORD).await;
     shop.expect("AUTH shop pw", "+OK").await;
     shop.expect("SET cart apples", "+OK").await;
     shop.expect("ACL WHOAMI", r"$4\r\nshop").await;
@@ -84,14 +82,9 @@ async fn each_user_may_do_what_the_role_and_the_grants_say() {
     report.expect("GET cart", r"$6\r\napples").await;
     report.expect("DEL cart", r"-NOPERM User report has no permissions to run the \'del\' command").await;
     for for_others in ["PUBLISH news x", "SCRIPT KILL", "SCRIPT FLUSH", "CONFIG SET notify-keyspace-events Ex"] {
-        assert!(report.ask(for_others).await.starts_with("-NOPERM"), "{for_others}");
+        report.expect_start(for_others, "-NOPERM").await;
     }
-    report
-        .expect(
-            "SELECT 3",
-            "-NOPERM the password of this connection does not open the namespace of this database number",
-        )
-        .await;
+    report.expect("SELECT 3", NOT_OPENED).await;
 
     // The password of a namespace opens that, and makes nobody an operator who comes from this machine.
     sojourn(&node, ROOT, "gate", &["namespace", "set", "default", "--password"]).done();
@@ -99,14 +92,13 @@ async fn each_user_may_do_what_the_role_and_the_grants_say() {
     anybody.expect("AUTH gate", "+OK").await;
     anybody.expect("GET cart", r"$6\r\napples").await;
     for others in ["CLIENT KILL TYPE normal", "MONITOR", "SLOWLOG GET"] {
-        assert!(anybody.ask(others).await.starts_with("-NOPERM"), "{others}");
+        anybody.expect_start(others, "-NOPERM").await;
     }
 
     // As many connections as permitted.
     sojourn(&node, ROOT, "", &["user", "set", "report", "--connections", "1"]).done();
     let mut second = Client::connect(node.resp).await;
-    let refused = second.ask("AUTH report pw").await;
-    assert!(refused.starts_with("-ERR the user report has as many connections"), "{refused}");
+    second.expect_start("AUTH report pw", "-ERR the user report has as many connections").await;
     report.expect("AUTH report pw", "+OK").await;
     sojourn(&node, ROOT, "", &["user", "set", "report", "--connections", "0"]).done();
 
@@ -125,7 +117,7 @@ async fn each_user_may_do_what_the_role_and_the_grants_say() {
     }
     sojourn(&node, ROOT, "", &["user", "set", "shop", "--only-new-password"]).done();
     let mut late = Client::connect(node.resp).await;
-    late.expect("AUTH shop pw", "-WRONGPASS invalid username-password pair or user is disabled.").await;
+    late.expect("AUTH shop pw", WRONG_PASSWORD).await;
     let token = sojourn(&node, ROOT, "", &["user", "token", "shop", "deploys", "--for", "1h"]).done();
     late.expect(&format!("AUTH shop {}", token.trim()), "+OK").await;
     let nodes = || sojourn_client::Client::builder([node.grpc.to_string()]);
@@ -139,8 +131,7 @@ async fn each_user_may_do_what_the_role_and_the_grants_say() {
     assert!(nodes().token("sojourn_shop_00").expect("a text").connect().await.is_err());
     sojourn(&node, ROOT, "", &["user", "token", "shop", "deploys", "--drop"]).done();
     let mut later = Client::connect(node.resp).await;
-    let wrong = later.ask(&format!("AUTH shop {}", token.trim())).await;
-    assert!(wrong.starts_with("-WRONGPASS"), "{wrong}");
+    later.expect_start(&format!("AUTH shop {}", token.trim()), "-WRONGPASS").await;
 
     // Whoever is removed is out at once, also somebody who only listens.
     late.ask("SUBSCRIBE __keyevent@0__:set").await;
@@ -162,10 +153,7 @@ fn outside() -> Option<Ipv4Addr> {
 #[tokio::test]
 async fn the_first_admin_is_created_wherever_the_node_listens() {
     let Some(outside) = outside() else { return eprintln!("SKIPPED: this machine has no address but the loopback") };
-    let directory = tempfile::tempdir().expect("a directory");
-    let place = directory.path().to_str().expect("text");
-    certs(place, &["init"]);
-    certs(place, &["server", "node", "--host", &outside.to_string()]);
+    let directory = certified(&outside.to_string());
     let [certificate, key] = ["node.pem", "node.key"].map(|name| directory.path().join(name).display().to_string());
     let flags = ["--client-tls-certificate", &certificate, "--client-tls-key", &key];
     let node = Process::start_at(outside, &flags).await;
@@ -184,8 +172,7 @@ async fn a_thousand_wrong_logins_let_nobody_in() {
     let guesses = (0..20).map(|client| async move {
         let mut guesser = Client::connect(resp).await;
         for guess in 0..50 {
-            let answer = guesser.ask(&format!("AUTH ada {client}-{guess}")).await;
-            assert!(answer.starts_with("-WRONGPASS"), "{answer}");
+            guesser.expect_start(&format!("AUTH ada {client}-{guess}"), "-WRONGPASS").await;
         }
     });
     futures::future::join_all(guesses).await;

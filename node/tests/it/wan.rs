@@ -1,8 +1,8 @@
 //! A world whose regions are far apart: what goes between them takes its time, stands still while it is cut, and goes on.
 
-use super::dev::{World, http_get};
+use super::dev::World;
 use serde_json::Value;
-use sojourn_test_kit::{free_ports, said, until, until_seen};
+use sojourn_test_kit::{said, until, until_seen};
 use std::time::{Duration, Instant};
 
 /// Redis ports of the regions' only nodes, from the first port on.
@@ -13,9 +13,8 @@ const DELAY: Duration = Duration::from_millis(60);
 
 #[test]
 fn a_delayed_world_replicates_and_a_cut_one_says_what_it_cannot_know() {
-    let directory = tempfile::tempdir().expect("a directory");
     let arguments = ["--regions", "na,eu", "--nodes", "1", "--wan-delay", "na-eu=60ms"];
-    let world = World::start_with(free_ports(300), directory.path(), &arguments);
+    let world = World::start(300, &arguments);
 
     what_is_new_is_asked_for_and_then_copied(&world);
     figures_tell_how_far_copies_are_behind(&world, true);
@@ -25,31 +24,32 @@ fn a_delayed_world_replicates_and_a_cut_one_says_what_it_cannot_know() {
     regions_that_there_are_not_are_refused(&world);
 }
 
-fn link(world: &World<'_>, from: &str) -> Value {
-    let shown = world.dev(&["wan", "show", "-o", "json"]);
-    assert_eq!(shown.code, 0, "{shown:?}");
-    let links: Vec<Value> = serde_json::from_str(&shown.out).expect("JSON");
+fn link(world: &World, from: &str) -> Value {
+    let links: Vec<Value> = serde_json::from_str(&world.dev(&["wan", "show", "-o", "json"]).done()).expect("JSON");
     links.into_iter().find(|link| link["from"] == from).expect("a way")
 }
 
 /// What a command is answered once it is not refused for now, and how long that answer takes.
-fn timed(world: &World<'_>, port: u16, line: &str) -> (String, Duration) {
+fn timed(world: &World, port: u16, line: &str) -> (String, Duration) {
     until_seen(line, || {
         let (began, answer) = (Instant::now(), world.redis_at(port, line));
         if answer.starts_with("-CLUSTERDOWN") { Err(answer) } else { Ok((answer, began.elapsed())) }
     })
 }
 
-fn what_is_new_is_asked_for_and_then_copied(world: &World<'_>) {
+/// Whether eu gives this answer sooner than one could come from na at first.
+fn is_answered_nearby(world: &World, line: &str, right: &str) -> bool {
+    let (answer, took) = timed(world, EU, line);
+    answer == right && took < 2 * DELAY
+}
+
+fn what_is_new_is_asked_for_and_then_copied(world: &World) {
     until("the regions have met", || world.redis_at(EU, "GET nothing") == "$-1");
     assert_eq!(world.answer_at(NA, "SET sess:1 first EX 3600"), "+OK");
     let (answer, took) = timed(world, EU, "HGET nobody:knows field");
     assert_eq!(answer, "$-1");
     assert!(took >= 2 * DELAY, "the other region is asked: {took:?}");
-    until("the copy answers by itself", || {
-        let (answer, took) = timed(world, EU, "GET sess:1");
-        answer == "first" && took < 2 * DELAY
-    });
+    until("the copy answers by itself", || is_answered_nearby(world, "GET sess:1", "first"));
     let (answer, took) = timed(world, EU, "SET sess:1 second EX 3600");
     assert_eq!(answer, "+OK");
     assert!(took >= 2 * DELAY, "its home writes it: {took:?}");
@@ -60,15 +60,15 @@ fn what_is_new_is_asked_for_and_then_copied(world: &World<'_>) {
 }
 
 /// A figure of eu's node about na; the largest of all shards.
-fn figure(world: &World<'_>, name: &str) -> f64 {
-    let figures = http_get(world.base_port + EU + 1, "/metrics").expect("answered").body;
+fn figure(world: &World, name: &str) -> f64 {
+    let figures = world.metrics(EU + 1);
     let begins = format!("sojourn_{name}{{region=\"na\"");
     let lines = figures.lines().filter(|line| line.starts_with(&begins));
     let values = lines.map(|line| line.rsplit(' ').next().and_then(|value| value.parse().ok()).expect("a number"));
     values.reduce(f64::max).unwrap_or_else(|| panic!("no {name} in {figures}"))
 }
 
-fn figures_tell_how_far_copies_are_behind(world: &World<'_>, fresh: bool) {
+fn figures_tell_how_far_copies_are_behind(world: &World, fresh: bool) {
     until("the age of copies shows", || (figure(world, "stream_lag_seconds") < 1.0) == fresh);
     let age = figure(world, "stream_lag_seconds");
     assert!(age >= DELAY.as_secs_f64(), "no copy is younger than the way: {age}");
@@ -76,9 +76,8 @@ fn figures_tell_how_far_copies_are_behind(world: &World<'_>, fresh: bool) {
     assert!(figure(world, "abroad_received_bytes_total") > 100.0 && figure(world, "abroad_sent_bytes_total") > 100.0);
 }
 
-fn what_is_cut_is_unavailable_until_it_is_healed(world: &World<'_>) {
-    let cut = world.dev(&["wan", "cut", "na-eu"]);
-    assert!(cut.code == 0 && cut.out.contains("na-eu is cut"), "{cut:?}");
+fn what_is_cut_is_unavailable_until_it_is_healed(world: &World) {
+    world.dev(&["wan", "cut", "na-eu"]).prints(0, &["na-eu is cut"]);
     let carried = link(world, "na")["bytes_total"].clone();
     until("the copy is too old", || {
         world.redis_at(EU, "GET sess:1").starts_with("-CLUSTERDOWN region 0 keeps the session")
@@ -86,41 +85,32 @@ fn what_is_cut_is_unavailable_until_it_is_healed(world: &World<'_>) {
     assert_eq!(world.answer_at(NA, "SET sess:1 third EX 3600"), "+OK", "its home goes on");
     assert_eq!(link(world, "na")["bytes_total"], carried, "nothing gets across");
     figures_tell_how_far_copies_are_behind(world, false);
-    let healed = world.dev(&["wan", "heal"]);
-    assert!(healed.code == 0 && healed.out.contains("nothing is cut"), "{healed:?}");
-    until("the copy has followed", || {
-        let (answer, took) = timed(world, EU, "GET sess:1");
-        answer == "third" && took < 2 * DELAY
-    });
+    world.dev(&["wan", "heal"]).prints(0, &["nothing is cut"]);
+    until("the copy has followed", || is_answered_nearby(world, "GET sess:1", "third"));
 }
 
-fn cut_one_way_no_copy_answers_either(world: &World<'_>) {
-    assert_eq!(world.dev(&["wan", "cut", "eu-na", "--one-way"]).code, 0);
+fn cut_one_way_no_copy_answers_either(world: &World) {
+    world.dev(&["wan", "cut", "eu-na", "--one-way"]).done();
     assert_eq!((&link(world, "eu")["cut"], &link(world, "na")["cut"]), (&true.into(), &false.into()));
     // What na sends still arrives, but nobody can say how far it was asked.
     until("the copy is too old", || world.redis_at(EU, "GET sess:1").starts_with("-CLUSTERDOWN"));
-    assert_eq!(world.dev(&["wan", "heal", "na-eu"]).code, 0);
+    world.dev(&["wan", "heal", "na-eu"]).done();
     until("the copy answers again", || world.redis_at(EU, "GET sess:1") == "third");
 }
 
-fn broken_connections_are_opened_again(world: &World<'_>) {
-    assert_eq!(world.dev(&["wan", "drop", "na-eu"]).code, 0);
+fn broken_connections_are_opened_again(world: &World) {
+    world.dev(&["wan", "drop", "na-eu"]).done();
     assert_eq!(world.answer_at(NA, "SET sess:1 fourth EX 3600"), "+OK");
     until("the stream goes on", || world.redis_at(EU, "GET sess:1") == "fourth");
-    assert_eq!(world.dev(&["wan", "set", "eu-na", "--delay", "5ms", "--limit", "1MiB"]).code, 0);
-    until("a shorter way", || {
-        let (answer, took) = timed(world, EU, "SET sess:1 fifth EX 3600");
-        answer == "+OK" && took < 2 * DELAY
-    });
+    world.dev(&["wan", "set", "eu-na", "--delay", "5ms", "--limit", "1MiB"]).done();
+    until("a shorter way", || is_answered_nearby(world, "SET sess:1 fifth EX 3600", "+OK"));
 }
 
-fn regions_that_there_are_not_are_refused(world: &World<'_>) {
-    let unknown = world.dev(&["wan", "cut", "na-apac"]);
-    assert!(unknown.code == 1 && unknown.err.contains("no region apac in this world: it has na, eu"), "{unknown:?}");
+fn regions_that_there_are_not_are_refused(world: &World) {
+    world.dev(&["wan", "cut", "na-apac"]).reports(1, &["no region apac in this world: it has na, eu"]);
     assert_eq!(world.dev(&["wan", "set", "na-eu"]).code, 2, "nothing to set");
     assert_eq!(world.dev(&["wan", "cut", "naeu"]).code, 2);
     let elsewhere = tempfile::tempdir().expect("a directory");
     let arguments = ["dev", "--wan-delay", "na-moon=80ms", "--data-dir"];
-    let error = said(crate::sojourn().args(arguments).arg(elsewhere.path())).refused();
-    assert!(error.contains("no region moon"), "{error}");
+    said(crate::sojourn().args(arguments).arg(elsewhere.path())).reports(1, &["no region moon"]);
 }

@@ -1,6 +1,8 @@
 //! A client that sees raw bytes, so that tests notice what a library would smooth over.
 
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
+use sojourn_core::policy::Policy;
+use sojourn_test_kit::region::{NODES, Region};
 use std::{
     net::SocketAddr,
     time::{Duration, Instant},
@@ -17,6 +19,13 @@ pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
 /// else: they have to take turns.
 const FOR_NOW: [&[u8]; 2] = [b"-CLUSTERDOWN", b"-TRYAGAIN the node has"];
 
+/// The answer to a wrong login.
+pub const WRONG_PASSWORD: &str = "-WRONGPASS invalid username-password pair or user is disabled.";
+
+/// The answer to whoever names a database that is closed to them.
+pub const NOT_OPENED: &str =
+    "-NOPERM the password of this connection does not open the namespace of this database number";
+
 /// A connection.
 pub struct Client {
     stream: TcpStream,
@@ -31,6 +40,24 @@ impl Client {
         let stream = TcpStream::connect(address).await.expect("the endpoint takes connections");
         stream.set_nodelay(true).expect("a socket");
         Self { stream, received: Vec::new(), has_repeated: false }
+    }
+
+    /// So many connections, to the nodes of a region in turn.
+    pub async fn connect_all(region: &Region, count: usize) -> Vec<Self> {
+        let mut clients = Vec::new();
+        for at in 0..count {
+            clients.push(Self::connect(region.resp(at % NODES)).await);
+        }
+        clients
+    }
+
+    /// Creates a namespace, and connects to its database at a node.
+    pub async fn in_new_namespace(region: &Region, node: usize, name: &str, policy: Policy) -> Self {
+        let select = format!("SELECT {}", policy.database.expect("a number"));
+        region.create_namespace(name, policy).await;
+        let mut client = Self::connect(region.resp(node)).await;
+        client.expect(&select, "+OK").await;
+        client
     }
 
     /// Sends bytes as they are.
@@ -61,6 +88,15 @@ impl Client {
     /// The bytes of the next reply.
     pub async fn reply(&mut self) -> Vec<u8> {
         self.try_reply().await.expect("the connection stays open")
+    }
+
+    /// The bytes of so many replies.
+    pub async fn replies(&mut self, count: usize) -> Vec<Vec<u8>> {
+        let mut replies = Vec::new();
+        for _ in 0..count {
+            replies.push(self.reply().await);
+        }
+        replies
     }
 
     /// Whether nothing comes for `time`.
@@ -96,6 +132,26 @@ impl Client {
     /// As [`Client::ask`], where one answer is right.
     pub async fn expect(&mut self, line: &str, reply: &str) {
         assert_eq!(self.ask(line).await, reply, "{line}");
+    }
+
+    /// The same where only its beginning is certain.
+    pub async fn expect_start(&mut self, line: &str, start: &str) {
+        let reply = self.ask(line).await;
+        assert!(reply.starts_with(start), "{line}: {reply}");
+    }
+
+    /// Begins a transaction with these commands.
+    pub async fn queue(&mut self, lines: &[&str]) {
+        self.expect("MULTI", "+OK").await;
+        for line in lines {
+            self.expect(line, "+QUEUED").await;
+        }
+    }
+
+    /// The same, and carries it out, where one answer is right.
+    pub async fn transact(&mut self, lines: &[&str], reply: &str) {
+        self.queue(lines).await;
+        self.expect("EXEC", reply).await;
     }
 }
 
@@ -138,8 +194,8 @@ fn unescaped(word: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut letters = word.bytes();
     while let Some(letter) = letters.next() {
-        let byte = match (letter, letter == b'\\') {
-            (_, true) => match letters.next().expect("something after a backslash") {
+        let byte = match letter {
+            b'\\' => match letters.next().expect("something after a backslash") {
                 b'r' => b'\r',
                 b'n' => b'\n',
                 b'x' => {
@@ -148,7 +204,7 @@ fn unescaped(word: &str) -> Vec<u8> {
                 }
                 other => other,
             },
-            (plain, false) => plain,
+            plain => plain,
         };
         bytes.push(byte);
     }

@@ -1,21 +1,11 @@
 //! Two regions of real processes: sessions are read and written in both, and ended in both.
 
-use super::dev::World;
-use sojourn_test_kit::{free_ports, until};
-
-/// Where the Redis port of node `node` of a region is, from the first port on.
-const fn na(node: u16) -> u16 {
-    10 * node + 1
-}
-
-const fn eu(node: u16) -> u16 {
-    100 + 10 * node + 1
-}
+use super::dev::{World, eu, na};
+use sojourn_test_kit::until;
 
 #[test]
 fn a_session_is_the_same_in_both_regions() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let world = World::start_with(free_ports(300), directory.path(), &["--regions", "na,eu"]);
+    let world = World::start(300, &["--regions", "na,eu"]);
 
     what_one_region_writes_the_other_reads(&world);
     what_is_destroyed_in_one_region_is_gone_in_both(&world);
@@ -25,7 +15,12 @@ fn a_session_is_the_same_in_both_regions() {
     a_namespace_is_cleared_in_both_regions(&world);
 }
 
-fn what_one_region_writes_the_other_reads(world: &World<'_>) {
+/// Whether this node of each region counts so many sessions.
+fn both_hold(world: &World, node: u16, count: &str) -> bool {
+    [eu(node), na(node)].into_iter().all(|port| world.redis_at(port, "DBSIZE") == count)
+}
+
+fn what_one_region_writes_the_other_reads(world: &World) {
     // On a busy machine, `sojourn dev` shows regions that have not met yet.
     until("the regions have met", || {
         world.redis_at(na(0), "SET sess:0 at-first EX 3600") == "+OK"
@@ -51,12 +46,10 @@ fn what_one_region_writes_the_other_reads(world: &World<'_>) {
         // Logged out at once.
         world.change_at(eu(2), &format!("DEL brief:{number}"), ":1", ":0");
     }
-    until("both regions hold all", || {
-        world.redis_at(eu(1), "DBSIZE") == ":51" && world.redis_at(na(1), "DBSIZE") == ":51"
-    });
+    until("both regions hold all", || both_hold(world, 1, ":51"));
 }
 
-fn what_is_destroyed_in_one_region_is_gone_in_both(world: &World<'_>) {
+fn what_is_destroyed_in_one_region_is_gone_in_both(world: &World) {
     for (number, by) in [(0, eu(0)), (1, na(1)), (2, eu(2))] {
         let id = format!("sess:{number}");
         world.change_at(by, &format!("DEL {id}"), ":1", ":0");
@@ -67,12 +60,10 @@ fn what_is_destroyed_in_one_region_is_gone_in_both(world: &World<'_>) {
         }
         until("the other region has heard", || get(eu(1)) == "$-1");
     }
-    until("both regions have let them go", || {
-        world.redis_at(eu(1), "DBSIZE") == ":48" && world.redis_at(na(1), "DBSIZE") == ":48"
-    });
+    until("both regions have let them go", || both_hold(world, 1, ":48"));
 }
 
-fn a_session_moves_by_command(world: &World<'_>) {
+fn a_session_moves_by_command(world: &World) {
     let moved = |id: &str, to: &str| world.run(&["session", "move", id, "--to", to]);
     for node in 0..3 {
         // Written a moment ago through any node of either region, and by nobody since.
@@ -91,8 +82,7 @@ fn a_session_moves_by_command(world: &World<'_>) {
     assert!((0..3).all(|node| world.answer_at(na(node), "GET sess:7") == "moved"), "who wrote it");
     let again = world.done(&["session", "move", "sess:7", "--to", "eu"]);
     assert!(again.out.contains("already"), "{again:?}");
-    let unknown = moved("sess:7", "mars");
-    assert!(unknown.code == 1 && unknown.err.contains("it has na, eu"), "{unknown:?}");
+    moved("sess:7", "mars").reports(1, &["it has na, eu"]);
     until("what is over is not found", || {
         let none = moved("sess:0", "eu");
         assert_eq!(none.code, 1, "{none:?}");
@@ -100,12 +90,12 @@ fn a_session_moves_by_command(world: &World<'_>) {
     });
 }
 
-fn a_killed_leader_at_home_is_waited_for(world: &World<'_>) {
+fn a_killed_leader_at_home_is_waited_for(world: &World) {
     let (mut acknowledged, mut failed) = (0, 0);
     assert_eq!(world.answer_at(na(0), "SET count 0"), "+OK");
     for step in 0..60 {
         if step == 20 {
-            assert_eq!(world.dev(&["kill", "na-1"]).code, 0);
+            world.dev(&["kill", "na-1"]).done();
         }
         match world.redis_at(eu(step % 3), "INCR count") {
             number if number.starts_with(':') => acknowledged += 1,
@@ -118,14 +108,12 @@ fn a_killed_leader_at_home_is_waited_for(world: &World<'_>) {
     let counted: i64 = world.answer_at(eu(0), "GET count").parse().expect("a number");
     assert!((acknowledged..=acknowledged + failed).contains(&counted), "{acknowledged} + {failed}: {counted}");
     assert!(acknowledged >= 50, "{failed} failed");
-    assert_eq!(world.dev(&["start", "na-1"]).code, 0);
+    world.dev(&["start", "na-1"]).done();
 }
 
-fn a_lost_region_takes_its_own_sessions_with_it_and_no_others(world: &World<'_>) {
+fn a_lost_region_takes_its_own_sessions_with_it_and_no_others(world: &World) {
     assert_eq!(world.answer_at(eu(0), "SET sess:eu mine EX 3600"), "+OK");
-    for node in ["na-0", "na-1", "na-2"] {
-        assert_eq!(world.dev(&["kill", node]).code, 0);
-    }
+    world.dev_all("kill", "na");
     assert_eq!(world.answer_at(eu(1), "GET sess:eu"), "mine");
     assert_eq!(world.answer_at(eu(1), "SET sess:eu still EX 3600"), "+OK");
     assert_eq!(world.answer_at(eu(2), "SET sess:7 still EX 3600"), "+OK", "it has moved");
@@ -134,24 +122,19 @@ fn a_lost_region_takes_its_own_sessions_with_it_and_no_others(world: &World<'_>)
         assert!(refused.starts_with("-CLUSTERDOWN"), "{refused}");
         refused.starts_with("-CLUSTERDOWN region 0 keeps the session")
     });
-    let node = format!("127.0.0.1:{}", world.base_port + 102);
     until("it is said why nothing is decided", || {
-        let lonely = world.run(&["namespace", "create", "shop", "--node", &node]);
+        let lonely = world.run_at(102, &["namespace", "create", "shop"]);
         assert_eq!(lonely.code, 1, "{lonely:?}");
         lonely.err.contains("more than half of the regions must be up")
     });
-    for node in ["na-0", "na-1", "na-2"] {
-        assert_eq!(world.dev(&["start", node]).code, 0);
-    }
+    world.dev_all("start", "na");
     until("the region is back", || world.redis_at(eu(2), "GET sess:5") == "second");
     assert_eq!(world.answer_at(na(0), "GET sess:eu"), "still");
     until("na has heard", || world.redis_at(na(0), "GET sess:7") == "still");
 }
 
-fn a_namespace_is_cleared_in_both_regions(world: &World<'_>) {
+fn a_namespace_is_cleared_in_both_regions(world: &World) {
     // A region that has just come back writes nothing before the world has said that it still may.
     until("na may write again", || world.redis_at(eu(1), "FLUSHDB") == "+OK");
-    until("both regions are empty", || {
-        world.redis_at(eu(0), "DBSIZE") == ":0" && world.redis_at(na(0), "DBSIZE") == ":0"
-    });
+    until("both regions are empty", || both_hold(world, 0, ":0"));
 }

@@ -114,9 +114,14 @@ impl Region {
         self.until(|state| state.namespace(name).is_ok()).await;
     }
 
-    /// Changes a namespace's policy, and waits until every node knows.
+    /// Changes a namespace's policy.
+    pub async fn change_namespace(&self, name: &str, policy: Policy) {
+        self.change(RegionCommand::SetNamespace { name: name.to_owned(), policy }).await;
+    }
+
+    /// The same, and waits until every node knows.
     pub async fn set_namespace(&self, name: &str, policy: Policy) {
-        self.change(RegionCommand::SetNamespace { name: name.to_owned(), policy: policy.clone() }).await;
+        self.change_namespace(name, policy.clone()).await;
         self.until(|state| state.namespaces[&state.namespace(name).expect("it exists")].policy == policy).await;
     }
 

@@ -6,7 +6,7 @@ pub mod unsynced;
 
 pub use node::Node;
 
-use crate::{PATIENCE, eventually, free_ports, until_ok};
+use crate::{PATIENCE, eventually, free_ports, until_ok, until_seen};
 use futures::future::join_all;
 use sojourn_client::{Builder, Client};
 use sojourn_cluster::region::{RegionNode, backend::Backend};
@@ -70,18 +70,15 @@ impl Region {
         let mut region = Self::prepare("na", free_ports(PORTS_PER_REGION), 4, &[]);
         region._alone = Some(alone);
         region.members.iter_mut().for_each(|member| change(&mut member.config));
-        region.started().await
+        region.start_all().await;
+        region
     }
 
     /// Starts one with so many shards beside whatever else runs, and waits until it is ready.
     pub async fn start_sharded(shards: u32) -> Self {
-        Self::prepare("na", free_ports(PORTS_PER_REGION), shards, &[]).started().await
-    }
-
-    async fn started(mut self) -> Self {
-        self.revive_all().await;
-        self.until_ready().await;
-        self
+        let mut region = Self::prepare("na", free_ports(PORTS_PER_REGION), shards, &[]);
+        region.start_all().await;
+        region
     }
 
     /// Two regions of one world, `na` and `eu`, with different numbers of shards.
@@ -165,6 +162,12 @@ impl Region {
         join_all(self.members.iter_mut().map(Member::revive)).await;
     }
 
+    /// The same, and waits until the region is ready.
+    pub async fn start_all(&mut self) {
+        self.revive_all().await;
+        self.until_ready().await;
+    }
+
     /// Starts a node on the data and the ports that it had.
     pub async fn revive(&mut self, at: usize) {
         self.members[at].revive().await;
@@ -236,13 +239,9 @@ impl Region {
 
     /// The node that leads a shard, once there is one: leaders may change at any time where machines are busy.
     pub fn leader(&self, shard: u32) -> usize {
-        let mut leader = None;
+        let leader = || self.any().topology().shards[&ShardId(shard)].leader.ok_or_else(String::new);
         // It may block: nodes have runtimes of their own.
-        crate::until("the shard has a leader", || {
-            leader = self.any().topology().shards[&ShardId(shard)].leader;
-            leader.is_some()
-        });
-        position(leader.expect("waited for"))
+        position(until_seen("the shard has a leader", leader))
     }
 
     /// The node that leads each shard, once the region is ready.

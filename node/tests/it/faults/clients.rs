@@ -20,7 +20,7 @@ pub fn at_one_node(directory: &Path) -> Vec<&'static str> {
     let ward =
         Ward::new(World::start_with(free_ports(100), &data_dir, &["--regions", "na", "--nodes", "1"]), directory);
     ward.world.set_default(&[("fields", "json"), ("user_path", "user")]);
-    let faults: [Fault<'_>; 8] = [
+    let faults: [Fault; 8] = [
         ("too many sessions", |ward| a_namespace_is_full(ward, "--max-sessions", "3")),
         ("too many bytes", |ward| a_namespace_is_full(ward, "--max-bytes", "20B")),
         ("save of 3 MB", a_save_is_huge),
@@ -62,16 +62,16 @@ impl Visits {
     }
 }
 
-fn set(ward: &Ward<'_>, settings: &[&str]) {
+fn set(ward: &Ward, settings: &[&str]) {
     ward.world.done(&[&["namespace", "set", "default"], settings].concat());
 }
 
-fn ask(ward: &Ward<'_>, words: &[&str]) -> String {
+fn ask(ward: &Ward, words: &[&str]) -> String {
     let bulks: String = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
-    ward.ask_all(format!("*{}\r\n{bulks}", words.len()).as_bytes(), 1).remove(0)
+    ward.world.send(1, &format!("*{}\r\n{bulks}", words.len())).next().expect("answered")
 }
 
-fn a_namespace_is_full(ward: &Ward<'_>, limit: &str, most: &str) {
+fn a_namespace_is_full(ward: &Ward, limit: &str, most: &str) {
     set(ward, &[limit, most]);
     let mut count = 0..;
     let mut log_in = || ask(ward, &["SET", &format!("{limit}:{:?}", count.next()), r#"{"user":7}"#, "EX", "3600"]);
@@ -85,7 +85,7 @@ fn a_namespace_is_full(ward: &Ward<'_>, limit: &str, most: &str) {
     set(ward, &[limit, "none"]);
 }
 
-fn a_save_is_huge(ward: &Ward<'_>) {
+fn a_save_is_huge(ward: &Ward) {
     let save = |bytes| ask(ward, &["SET", "ada's", &format!(r#"{{"user":"ada","cart":"{}"}}"#, "x".repeat(bytes))]);
     assert!(save(10) == "+OK" && save(3_000_000).starts_with("-ERR"));
     let problem = "of the user ada in default was refused: it had 2.9 MiB, and 1.0 MiB are allowed. Its largest fields: cart (2.9 MiB)";
@@ -102,7 +102,7 @@ fn a_save_is_huge(ward: &Ward<'_>) {
 }
 
 /// Only its shard knows how large it would be.
-fn a_hash_outgrows_its_limit(ward: &Ward<'_>) {
+fn a_hash_outgrows_its_limit(ward: &Ward) {
     let add = |field| ask(ward, &["HSET", "hash", field, &"x".repeat(300_000)]);
     assert!(add("one") == ":1" && add("two").starts_with("-ERR"));
     ward.mend(
@@ -113,7 +113,7 @@ fn a_hash_outgrows_its_limit(ward: &Ward<'_>) {
     assert_eq!(add("two"), ":1");
 }
 
-fn timeouts_contradict(ward: &Ward<'_>) {
+fn timeouts_contradict(ward: &Ward) {
     set(ward, &["--idle-timeout", "3h", "--idle-timeout-max", "2h"]);
     ward.mend(
         ("warning", "contradiction"),
@@ -122,7 +122,7 @@ fn timeouts_contradict(ward: &Ward<'_>) {
     );
 }
 
-fn sizes_contradict(ward: &Ward<'_>) {
+fn sizes_contradict(ward: &Ward) {
     set(ward, &["--size-warn", "2MiB"]);
     ward.mend(
         ("warning", "contradiction"),
@@ -131,7 +131,7 @@ fn sizes_contradict(ward: &Ward<'_>) {
     );
 }
 
-fn sessions_flood_in(ward: &Ward<'_>) {
+fn sessions_flood_in(ward: &Ward) {
     ward.world.done(&["user", "create", "crawler", "--grant", "default:write"]);
     let token = ward.world.done(&["user", "token", "crawler", "one"]).out;
     let token = token.split_whitespace().find(|word| word.starts_with("sojourn_")).expect("a token");
@@ -146,7 +146,7 @@ fn sessions_flood_in(ward: &Ward<'_>) {
         [":1", "+OK"]
     );
     let slower = said["problem"].as_str().and_then(|problem| problem.split('`').nth(1)).expect("a line");
-    ward.paste(&format!("{slower} --node 127.0.0.1:{}", ward.port()));
+    ward.paste(&format!("{slower} --node {}", ward.world.at(ward.port())));
     assert!(ward.paste(said["remedy"].as_str().expect("a line")).ends_with(" sessions have ended.\n"));
     assert_eq!(
         [ask(ward, &["EXISTS", "user", "guest", "buyer"]), ask(ward, &["EXISTS", "visit:0", "visit:99"])],
@@ -155,17 +155,11 @@ fn sessions_flood_in(ward: &Ward<'_>) {
     ward.is_well("though the crawler goes on");
 }
 
-fn logins_fail(ward: &Ward<'_>) {
+fn logins_fail(ward: &Ward) {
+    let world = &ward.world;
     thread::scope(|scope| {
-        let port = ward.world.base_port + 1;
         for _ in 0..25 {
-            scope.spawn(move || {
-                let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("connected");
-                stream.write_all(b"AUTH crawler outdated\r\n").expect("written");
-                assert!(
-                    BufReader::new(stream).lines().next().expect("answered").expect("text").starts_with("-WRONGPASS")
-                );
-            });
+            scope.spawn(|| assert!(world.redis_at(1, "AUTH crawler outdated").starts_with("-WRONGPASS")));
         }
     });
     let said = ward.named(("warning", "guessing"), "refused 25 logins, 25 of them from 127.0.0.1");

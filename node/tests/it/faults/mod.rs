@@ -3,10 +3,10 @@
 
 mod clients;
 
-use crate::dev::{World, http_get};
+use crate::dev::World;
 use rustix::thread::{UnshareFlags, unshare_unsafe};
 use serde_json::Value;
-use sojourn_test_kit::{Said, free_ports, said, until, until_seen};
+use sojourn_test_kit::{free_ports, said, until, until_found, until_seen};
 use std::{
     cell::Cell,
     env,
@@ -14,19 +14,19 @@ use std::{
     io::{BufRead, BufReader, Read, Write},
     net::TcpStream,
     os::unix::fs::symlink,
-    path::Path,
+    path::{Path, PathBuf},
     process::Command,
     thread,
     time::Instant,
 };
 
 /// Only the disk that is filled on purpose may be full, and how quick this machine is, is not the question.
-const DOCTOR: [&str; 5] = ["doctor", "--output=json", "--lasting=500ms", "--disk-free=2,1", "--slow=1m"];
+const LENIENT: [&str; 3] = ["--lasting=500ms", "--disk-free=2,1", "--slow=1m"];
 
 /// The room on the disk of `na-0`: its log takes up to half of it.
 const DISK: &str = "size=512m";
 
-type Fault<'a> = (&'static str, fn(&Ward<'a>));
+type Fault = (&'static str, fn(&Ward));
 
 #[test]
 fn faults_are_named_alike_everywhere_and_mended_by_what_is_said() {
@@ -50,11 +50,11 @@ fn in_a_region(directory: &Path) -> Vec<&'static str> {
     }
     symlink(own, data_dir.join("na-0")).expect("linked");
     let ward = Ward::new(World::start_with(free_ports(100), &data_dir, &["--regions", "na"]), directory);
-    let full: [Fault<'_>; 2] = [("full disk", a_disk_is_full), ("full log", a_log_is_full)];
+    let full: [Fault; 2] = [("full disk", a_disk_is_full), ("full log", a_log_is_full)];
     if !is_small {
         eprintln!("SKIPPED: a full disk and a full log; only root may mount a small one");
     }
-    let others: [Fault<'_>; 6] = [
+    let others: [Fault; 6] = [
         ("dead node", |ward| a_node_is_silent(ward, "kill")),
         ("frozen node", |ward| a_node_is_silent(ward, "stop")),
         ("paused rebalancing", rebalancing_is_paused),
@@ -74,7 +74,7 @@ fn in_three_regions(directory: &Path) -> Vec<&'static str> {
     }
     let data_dir = directory.join(".data/dev");
     let ward = Ward::new(World::start_in(dev, free_ports(300), &data_dir, &["--nodes", "1"]), directory);
-    let faults: [Fault<'_>; 5] = [
+    let faults: [Fault; 5] = [
         ("certificate near its end", a_certificate_ends_soon),
         ("authority near its end", the_authority_ends_soon),
         ("lagging stream", a_stream_lags),
@@ -100,21 +100,21 @@ fn certify(directory: &Path, arguments: &[&str]) {
 }
 
 /// A world, and somebody who knows nothing of it but what the doctor says.
-struct Ward<'a> {
-    world: World<'a>,
+struct Ward {
+    world: World,
     /// Where `sojourn dev` was started.
-    directory: &'a Path,
+    directory: PathBuf,
     /// The region whose first node is looked at.
     region: Cell<&'static str>,
 }
 
-impl<'a> Ward<'a> {
-    fn new(world: World<'a>, directory: &'a Path) -> Self {
-        Self { world, directory, region: Cell::new("na") }
+impl Ward {
+    fn new(world: World, directory: &Path) -> Self {
+        Self { world, directory: directory.to_owned(), region: Cell::new("na") }
     }
 
     /// Brings about one fault after the other, each in a world that is well. Returns those that were mended.
-    fn go_through(&self, faults: impl IntoIterator<Item = Fault<'a>>) -> Vec<&'static str> {
+    fn go_through(&self, faults: impl IntoIterator<Item = Fault>) -> Vec<&'static str> {
         self.is_well("before anything happens");
         let mended = faults.into_iter().map(|(fault, happens)| {
             happens(self);
@@ -124,21 +124,15 @@ impl<'a> Ward<'a> {
         mended.collect()
     }
 
-    fn doctor(&self) -> (i32, Vec<Value>) {
-        let Said { code, out, err } = self.world.run(&DOCTOR);
-        let mut said: Value = serde_json::from_str(&out).unwrap_or_else(|_| panic!("{out}{err}"));
-        (code, serde_json::from_value(said["findings"].take()).expect("a list"))
-    }
-
-    /// The HTTP port of the node that is looked at.
+    /// How far the HTTP port of the node that is looked at is from the first port.
     fn port(&self) -> u16 {
         let before = ["na", "eu", "apac"].iter().take_while(|region| **region != self.region.get()).count();
-        self.world.base_port + 100 * u16::try_from(before).expect("small") + 2
+        100 * u16::try_from(before).expect("small") + 2
     }
 
     /// The alerts in the first message that the dashboard gets.
     fn on_the_dashboard(&self) -> Vec<Value> {
-        let mut stream = BufReader::new(TcpStream::connect(("127.0.0.1", self.port())).expect("connected"));
+        let mut stream = BufReader::new(TcpStream::connect(self.world.at(self.port())).expect("connected"));
         let request = "GET /v1/live HTTP/1.1\r\nHost: localhost\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\
                        Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n";
         stream.get_mut().write_all(request.as_bytes()).expect("written");
@@ -153,13 +147,13 @@ impl<'a> Ward<'a> {
     /// Waits until nobody has anything to say.
     fn is_well(&self, after: &str) {
         until_seen(&format!("all is well: {after}"), || {
-            let figures = http_get(self.port(), "/metrics").expect("answered").body;
+            let figures = self.world.metrics(self.port());
             let is_of_machine = |line: &str| line.contains("kind=\"slow\"") || line.contains("kind=\"disk_fills\"");
             match figures.lines().find(|line| line.starts_with("sojourn_finding{") && !is_of_machine(line)) {
                 Some(found) if !found.contains("region_back") => return Err(found.to_owned()),
                 _ => {}
             }
-            let (code, findings) = self.doctor();
+            let (code, findings) = self.world.findings(&LENIENT);
             // On a busy machine others may have begun to act for a region, which takes over again when somebody says so.
             for finding in findings.iter().filter(|finding| finding["kind"] == "region_back") {
                 self.paste(finding["remedy"].as_str().expect("a line"));
@@ -179,12 +173,11 @@ impl<'a> Ward<'a> {
         let figure = format!("kind=\"{kind}\",severity=\"{severity}\"}} 1");
         until(&figure, || {
             thread::sleep(std::time::Duration::from_millis(100));
-            http_get(self.port(), "/metrics").expect("answered").body.contains(&figure)
+            self.world.metrics(self.port()).contains(&figure)
         });
         eprintln!("{kind} ({problem}): found after {:.1?}", began.elapsed());
-        let (node, log) = (format!("127.0.0.1:{}", self.port()), format!(".data/dev/{}-0.log", self.region.get()));
         until_seen(problem, || {
-            let (code, findings) = self.doctor();
+            let (code, findings) = self.world.findings(&LENIENT);
             said = findings.iter().find(|finding| is_it(finding, "problem")).ok_or(format!("{findings:?}"))?.clone();
             assert!(code == 2 || code == 1 && severity == "warning", "{code}: {said}");
             let alerts = self.on_the_dashboard();
@@ -192,16 +185,14 @@ impl<'a> Ward<'a> {
                 is_it(alert, "what") && ["about", "runbook"].iter().all(|same| alert[same] == said[same])
             };
             let alert = alerts.iter().find(|alert| is_same(alert)).ok_or(format!("on the dashboard: {alerts:?}"))?;
-            let status = self.world.run(&["cluster", "status", "--node", &node]).out;
+            let status = self.world.run_at(self.port(), &["cluster", "status"]).out;
             let is_told = status.contains(problem) && status.contains(alert["mend"].as_str().expect("a line"));
             if is_told { Ok(()) } else { Err(status) }
         });
-        let log = fs::read_to_string(self.directory.join(log)).expect("a log");
+        let log = fs::read_to_string(self.world.data_dir.join(format!("{}-0.log", self.region.get()))).expect("a log");
         let level = if severity == "warning" { "WARN" } else { "ERROR" };
-        assert!(
-            log.lines().any(|line| line.contains(level) && line.contains(&format!("\"{kind}\""))),
-            "{kind} in {log}"
-        );
+        let is_logged = log.lines().any(|line| line.contains(level) && line.contains(&format!("\"{kind}\"")));
+        assert!(is_logged, "{kind} in {log}");
         said
     }
 
@@ -215,56 +206,39 @@ impl<'a> Ward<'a> {
 
     fn paste(&self, line: &str) -> String {
         // While a leader is looked for, a person does it once more.
-        until_seen(line, || {
-            let pasted = self.world.paste(line, self.directory);
-            // A file may go while `du` looks at it.
-            if pasted.code == 0 || line.starts_with("du ") { Ok(pasted.out) } else { Err(format!("{pasted:?}")) }
-        })
-    }
-
-    fn dev(&self, act: &[&str]) {
-        let said = self.world.dev(act);
-        assert_eq!(said.code, 0, "{said:?}");
+        let paste = || self.world.paste(line, &self.directory);
+        // A file may go while `du` looks at it.
+        until_found(line, paste, |pasted| pasted.code == 0 || line.starts_with("du ")).out
     }
 
     /// A figure of the first node.
     fn figure(&self, name: &str) -> f64 {
-        let figures = http_get(self.world.base_port + 2, "/metrics").expect("answered").body;
+        let figures = self.world.metrics(2);
         let value = figures.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
         value.unwrap_or_else(|| panic!("no {name} in {figures}"))
     }
-
-    /// Sends requests to the first node as a Redis client does, and waits for as many answers.
-    fn ask_all(&self, requests: &[u8], count: usize) -> Vec<String> {
-        let mut stream = TcpStream::connect(("127.0.0.1", self.world.base_port + 1)).expect("connected");
-        stream.write_all(requests).expect("written");
-        BufReader::new(stream).lines().take(count).map(|line| line.expect("answered")).collect()
-    }
 }
 
-fn a_node_is_silent(ward: &Ward<'_>, how: &str) {
-    ward.dev(&[how, "na-2"]);
+fn a_node_is_silent(ward: &Ward, how: &str) {
+    ward.world.dev(&[how, "na-2"]).done();
     let problem = "na-2 does not answer. Until that is over, na-0 and na-1 must not be lost.";
     ward.mend(("warning", "node_down"), problem, "sojourn dev start na-2");
 }
 
-fn a_clock_is_wrong(ward: &Ward<'_>) {
-    ward.dev(&["clock", "na-1", "--ahead", "2h"]);
+fn a_clock_is_wrong(ward: &Ward) {
+    ward.world.dev(&["clock", "na-1", "--ahead", "2h"]).done();
     ward.mend(("warning", "clock_off"), "The clock of na-1 is ", "sojourn dev clock na-1");
 }
 
-fn rebalancing_is_paused(ward: &Ward<'_>) {
+fn rebalancing_is_paused(ward: &Ward) {
     ward.world.done(&["cluster", "rebalance", "--pause"]);
     ward.mend(("warning", "rebalance_paused"), "Rebalancing of na is paused", "sojourn cluster rebalance --resume ");
 }
 
-fn leads_are_unbalanced(ward: &Ward<'_>) {
+fn leads_are_unbalanced(ward: &Ward) {
     ward.world.done(&["cluster", "drain", "na-1"]);
-    ward.mend(
-        ("warning", "leads"),
-        "Leads are unbalanced: na-1 leads nothing",
-        "sojourn cluster drain na-1 --undo --node ",
-    );
+    let problem = "Leads are unbalanced: na-1 leads nothing";
+    ward.mend(("warning", "leads"), problem, "sojourn cluster drain na-1 --undo --node ");
     until("na-1 leads again", || {
         let status = ward.world.json(&["cluster", "members"]);
         let members = status["members"].as_array().expect("a list");
@@ -272,9 +246,9 @@ fn leads_are_unbalanced(ward: &Ward<'_>) {
     });
 }
 
-fn a_quorum_is_lost(ward: &Ward<'_>) {
-    ward.dev(&["kill", "na-1"]);
-    ward.dev(&["kill", "na-2"]);
+fn a_quorum_is_lost(ward: &Ward) {
+    ward.world.dev(&["kill", "na-1"]).done();
+    ward.world.dev(&["kill", "na-2"]).done();
     let visits = clients::Visits::begin(ward.world.base_port + 1, "", |_| "SET visit v\r\n".to_owned());
     ward.named(("critical", "no_leader"), "of na have no leader: their sessions can be neither read nor written");
     ward.mend(("critical", "requests_fail"), "% of all: shard ", "sojourn dev start na-1");
@@ -285,7 +259,7 @@ fn a_quorum_is_lost(ward: &Ward<'_>) {
 /// The file that fills the disk of `na-0`, as one does that nobody rotates.
 const LARGE: &str = "access.log";
 
-fn fill_the_disk(ward: &Ward<'_>) {
+fn fill_the_disk(ward: &Ward) {
     // An idle node has one file of its log in use and one ready. While it makes that, its disk is not full for long.
     until("the node prepares nothing", || ward.figure("sojourn_log_room_bytes") > 6e7);
     let mut file = File::create(ward.directory.join("disk").join(LARGE)).expect("created");
@@ -300,60 +274,58 @@ fn delete(listed: &str) {
     fs::remove_file(large).expect("deleted");
 }
 
-fn a_disk_is_full(ward: &Ward<'_>) {
+fn a_disk_is_full(ward: &Ward) {
     fill_the_disk(ward);
     delete(&ward.mend(("critical", "disk_fills"), "The disk of na-0 has ", "du -ahx "));
 }
 
 /// What has been written cannot be saved on a full disk, so the log has to keep it.
-fn a_log_is_full(ward: &Ward<'_>) {
+fn a_log_is_full(ward: &Ward) {
     const COUNT: usize = 8;
     fill_the_disk(ward);
     let value = "x".repeat(1_000_000);
     let set = |number: usize| format!("*3\r\n$3\r\nSET\r\n$7\r\nlarge:{number}\r\n$1000000\r\n{value}\r\n");
     let requests = (0..COUNT).map(set).collect::<String>();
+    let write = || ward.world.send(1, &requests).take(COUNT).collect::<Vec<_>>();
     until("the log of na-0 is full", || {
-        ward.ask_all(requests.as_bytes(), COUNT);
+        write();
         ward.figure("sojourn_log_space_refused") == 1.0
     });
     delete(&ward.mend(("critical", "disk_full"), "na-0 has no room for its log and refuses writes", "du -ahx "));
-    until("writes are taken again", || ward.ask_all(requests.as_bytes(), COUNT).iter().all(|answer| answer == "+OK"));
+    until("writes are taken again", || write().iter().all(|answer| answer == "+OK"));
 }
 
-fn a_certificate_ends_soon(ward: &Ward<'_>) {
-    certify(ward.directory, &["node", "world", "--days", "2"]);
+fn a_certificate_ends_soon(ward: &Ward) {
+    certify(&ward.directory, &["node", "world", "--days", "2"]);
     ward.mend(("critical", "certificate"), "The certificate tls of na-0 ends in ", "sojourn certs renew --dir /");
 }
 
-fn the_authority_ends_soon(ward: &Ward<'_>) {
-    certify(ward.directory, &["renew", "--within", "40000d", "--days", "20"]);
+fn the_authority_ends_soon(ward: &Ward) {
+    certify(&ward.directory, &["renew", "--within", "40000d", "--days", "20"]);
     ward.mend(("warning", "certificate"), "The certificate authority of na-0 ends in ", "sojourn certs renew --dir /");
 }
 
 /// The regions, that of the control group's leader first.
-fn regions(ward: &Ward<'_>) -> [&'static str; 3] {
-    let mut status = Value::Null;
-    until("the control group has a leader", || {
-        status = ward.world.json(&["region", "status"]);
-        status["control"]["leader"].is_object()
-    });
+fn regions(ward: &Ward) -> [&'static str; 3] {
+    let status = || ward.world.json(&["region", "status"]);
+    let status = until_found("the control group has a leader", status, |told| told["control"]["leader"].is_object());
     let mut regions = ["na", "eu", "apac"];
     regions.sort_by_key(|region| status["control"]["leader"]["region"] != *region);
     regions
 }
 
-fn a_stream_lags(ward: &Ward<'_>) {
+fn a_stream_lags(ward: &Ward) {
     let [_, one, other] = regions(ward);
     ward.region.set(other);
-    ward.dev(&["wan", "set", &format!("{one}-{other}"), "--delay", "2s"]);
+    ward.world.dev(&["wan", "set", &format!("{one}-{other}"), "--delay", "2s"]).done();
     let problem = format!("{other} has copies of {one}'s sessions that are ");
     ward.mend(("warning", "lag"), &problem, &format!("sojourn dev wan heal {one}-{other} --fully"));
 }
 
-fn a_region_is_cut_off(ward: &Ward<'_>) {
+fn a_region_is_cut_off(ward: &Ward) {
     let [leader, other, cut] = regions(ward);
     for reached in [leader, other] {
-        ward.dev(&["wan", "cut", &format!("{cut}-{reached}")]);
+        ward.world.dev(&["wan", "cut", &format!("{cut}-{reached}")]).done();
     }
     ward.region.set(cut);
     ward.named(("critical", "no_lease"), "has no valid lease");
@@ -361,12 +333,12 @@ fn a_region_is_cut_off(ward: &Ward<'_>) {
     ward.mend(("critical", "region_away"), " writes its sessions.", "sojourn dev wan heal");
 }
 
-fn a_region_is_lost(ward: &Ward<'_>) {
+fn a_region_is_lost(ward: &Ward) {
     let [leader, others @ ..] = regions(ward);
     // The doctor finds the others through the first region.
     let lost = others.into_iter().find(|region| *region != "na").expect("one");
     ward.region.set(leader);
-    ward.dev(&["kill", lost]);
+    ward.world.dev(&["kill", lost]).done();
     ward.mend(("critical", "region_away"), &format!("{lost} is lost; "), &format!("sojourn dev start {lost}"));
     ward.mend(("warning", "region_back"), &format!("{lost} is back, "), &format!("sojourn region failback {lost}"));
 }

@@ -1,7 +1,11 @@
 //! Many connections, and subscribers that do not read: bounded in memory, and of no effect on others.
 
 use crate::{process::Process, wire::Client};
-use std::time::{Duration, Instant};
+use sojourn_test_kit::within;
+use std::time::Duration;
+
+/// How long a node may count a connection that is over.
+const GONE_MAX: Duration = Duration::from_secs(60);
 
 /// Idle connections to one node.
 const IDLE: usize = 10_000;
@@ -18,14 +22,14 @@ async fn idle_connections_and_deaf_subscribers_cost_little() {
 }
 
 async fn ten_thousand_idle_connections_are_served(node: &Process) {
-    let before = node.memory_bytes();
+    let before = node.usage().resident_bytes;
     let mut idle = Vec::with_capacity(IDLE);
     for _ in 0..IDLE {
         let mut client = Client::connect(node.resp).await;
         client.expect("PING", "+PONG").await;
         idle.push(client);
     }
-    let each = node.memory_bytes().saturating_sub(before) / IDLE as u64;
+    let each = node.usage().resident_bytes.saturating_sub(before) / IDLE as u64;
     assert!(each <= IDLE_BYTES_MAX, "an idle connection takes {each} bytes");
     let mut busy = Client::connect(node.resp).await;
     busy.expect("SET among v", "+OK").await;
@@ -34,11 +38,8 @@ async fn ten_thousand_idle_connections_are_served(node: &Process) {
     assert!(clients.contains(&format!("connected_clients:{}\\r", IDLE + 1)), "{clients}");
     idle[IDLE / 2].expect("GET among", r"$1\r\nv").await;
     drop(idle);
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !busy.ask("INFO clients").await.contains("connected_clients:1\\r") {
-        assert!(Instant::now() < deadline, "connections that were closed are still counted");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let is_alone = async || busy.ask("INFO clients").await.contains("connected_clients:1\\r");
+    within(GONE_MAX, "connections that were closed are not counted", is_alone).await;
 }
 
 async fn a_subscriber_that_does_not_read_is_cut(node: &Process) {
@@ -47,18 +48,15 @@ async fn a_subscriber_that_does_not_read_is_cut(node: &Process) {
     let mut listener = Client::connect(node.resp).await;
     listener.ask("SUBSCRIBE loud").await;
     let mut speaker = Client::connect(node.resp).await;
-    let before = node.memory_bytes();
+    let before = node.usage().resident_bytes;
     let message = vec![b'x'; 1_000_000];
     // More than may wait for a subscriber and than sockets hold.
     for _ in 0..100 {
         speaker.call(&[b"PUBLISH", b"loud", &message]).await;
         listener.reply().await;
     }
-    let grown = node.memory_bytes().saturating_sub(before) >> 20;
+    let grown = node.usage().resident_bytes.saturating_sub(before) >> 20;
     assert!(grown < 160, "the node grew by {grown} MiB");
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while speaker.ask("PUBSUB NUMSUB loud").await != r"*2\r\n$4\r\nloud\r\n:1" {
-        assert!(Instant::now() < deadline, "who does not read is still subscribed");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let is_cut = async || speaker.ask("PUBSUB NUMSUB loud").await == r"*2\r\n$4\r\nloud\r\n:1";
+    within(GONE_MAX, "who does not read is not subscribed", is_cut).await;
 }

@@ -23,6 +23,7 @@ const LOCK: &str = "\"if redis.call('set', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]
 const LOCK_OR_EXTEND: &str = "\"if (redis.call('exists', KEYS[1]) == 0 and ARGV[3] == 'yes') or \
      redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('set', KEYS[1], ARGV[1], 'PX', ARGV[2]) end\" 1";
 
+const DESTROYED: &str = "-ERR a session with this id was destroyed or has expired, and the id must not be used again";
 const FULL: &str = "-OOM the namespace tight is full: its max_sessions is 1";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,30 +54,21 @@ async fn a_minted_id_that_was_destroyed_stays_so(region: &Region) {
         ways.extend([format!("RENAME {other} {id}"), format!("COPY {other} {id} REPLACE")]);
     }
     for way in ways {
-        client
-            .expect(&way, "-ERR a session with this id was destroyed or has expired, and the id must not be used again")
-            .await;
+        client.expect(&way, DESTROYED).await;
         client.expect(&format!("GET {id}"), "$-1").await;
     }
     for other in others {
         client.expect(&format!("GET {other}"), r"$1\r\nx").await;
     }
-    client.expect("MULTI", "+OK").await;
-    for command in [format!("SET {id} x"), format!("EXPIRE {id} 60"), "SET near w".to_owned()] {
-        client.expect(&command, "+QUEUED").await;
-    }
-    let reply = r"*3\r\n-ERR a session with this id was destroyed or has expired, and the id must not be used again\r\n:0\r\n+OK";
-    client.expect("EXEC", reply).await;
+    let reply = format!(r"*3\r\n{DESTROYED}\r\n:0\r\n+OK");
+    client.transact(&[&format!("SET {id} x"), &format!("EXPIRE {id} 60"), "SET near w"], &reply).await;
     client.expect(&format!("GET {id}"), "$-1").await;
 }
 
 async fn a_session_ends_when_its_id_states_after_a_transaction_too(region: &Region) {
     let (id, mut client) = (mint(region, 2), Client::connect(region.resp(1)).await);
     client.expect(&format!("SET {id} v"), "+OK").await;
-    client.expect("MULTI", "+OK").await;
-    client.expect(&format!("SET {id} w"), "+QUEUED").await;
-    client.expect(&format!("EXPIRE {id} 34560000"), "+QUEUED").await;
-    client.expect("EXEC", r"*2\r\n+OK\r\n:1").await;
+    client.transact(&[&format!("SET {id} w"), &format!("EXPIRE {id} 34560000")], r"*2\r\n+OK\r\n:1").await;
     let ttl: u64 = client.ask(&format!("TTL {id}")).await[1..].parse().expect("seconds");
     assert!((29 * 86_400..=30 * 86_400).contains(&ttl), "{ttl}");
 }
@@ -104,29 +96,21 @@ async fn forged_ids_are_refused(region: &Region) {
 
 async fn nothing_is_lost_on_its_way_to_a_destroyed_set(region: &Region) {
     let policy = Policy { database: Some(7), after_destroy: AfterDestroy::Refuse, ..Policy::default() };
-    region.create_namespace("final", policy).await;
-    let mut client = Client::connect(region.resp(0)).await;
-    client.expect("SELECT 7", "+OK").await;
+    let mut client = Client::in_new_namespace(region, 0, "final", policy).await;
     client.expect("SADD {f}a x y", ":2").await;
     client.expect("SADD {f}b z", ":1").await;
     client.expect("SMOVE {f}a {f}b x", ":1").await;
     client.expect("DEL {f}b", ":1").await;
-    let refused = client.ask("SMOVE {f}a {f}b y").await;
-    assert!(refused.starts_with("-ERR SMOVE needs a destination that exists"), "{refused}");
+    client.expect_start("SMOVE {f}a {f}b y", "-ERR SMOVE needs a destination that exists").await;
     client.expect("SISMEMBER {f}a y", ":1").await;
-    let refused = "-ERR a session with this id was destroyed or has expired, and the id must not be used again";
-    client.expect("SUNIONSTORE {f}b {f}a", refused).await;
-    client.expect("MULTI", "+OK").await;
-    for command in ["SET {f}b v", "SADD {f}a w", "SINTERCARD 1 {f}a"] {
-        client.expect(command, "+QUEUED").await;
-    }
-    client.expect("EXEC", &format!(r"*3\r\n{refused}\r\n:1\r\n:2")).await;
+    client.expect("SUNIONSTORE {f}b {f}a", DESTROYED).await;
+    client.queue(&["SET {f}b v", "SADD {f}a w", "SINTERCARD 1 {f}a"]).await;
+    client.expect("EXEC", &format!(r"*3\r\n{DESTROYED}\r\n:1\r\n:2")).await;
 }
 
 async fn a_full_namespace_takes_no_sessions_by_other_ways(region: &Region) {
-    region.create_namespace("tight", Policy { database: Some(8), sessions_max: 1, ..Policy::default() }).await;
-    let mut client = Client::connect(region.resp(0)).await;
-    client.expect("SELECT 8", "+OK").await;
+    let policy = Policy { database: Some(8), sessions_max: 1, ..Policy::default() };
+    let mut client = Client::in_new_namespace(region, 0, "tight", policy).await;
     client.expect("SET there v", "+OK").await;
     // What is counted may be a second old.
     let mut number = 0;
@@ -141,9 +125,6 @@ async fn a_full_namespace_takes_no_sessions_by_other_ways(region: &Region) {
     ] {
         client.expect(&way, FULL).await;
     }
-    client.expect("MULTI", "+OK").await;
-    client.expect("SET new v", "+QUEUED").await;
-    client.expect("SET there w", "+QUEUED").await;
-    client.expect("EXEC", &format!(r"*2\r\n{FULL}\r\n+OK")).await;
+    client.transact(&["SET new v", "SET there w"], &format!(r"*2\r\n{FULL}\r\n+OK")).await;
     client.expect("RENAME there moved", "+OK").await;
 }

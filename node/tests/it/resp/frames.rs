@@ -1,7 +1,7 @@
 //! Requests as bytes: pipelines, inline commands, bad frames, sizes of ids, and clients that stop reading or sending.
 
 use crate::wire::{Client, request, shown, words};
-use sojourn_test_kit::region::Region;
+use sojourn_test_kit::{in_one_of, region::Region};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -92,18 +92,12 @@ async fn what_is_no_request_ends_only_its_connection(region: &Region) {
 
 async fn ids_have_1_to_512_bytes(region: &Region) {
     let mut client = Client::connect(region.resp(0)).await;
-    for (id, right) in [("\"\"", false), ("@1", true), ("@512", true), ("@513", false)] {
+    let too_long = "-ERR a session id has at most 512 bytes, this one has 513";
+    let empty = "-ERR a session id must not be empty";
+    for (id, error) in [("\"\"", Some(empty)), ("@1", None), ("@512", None), ("@513", Some(too_long))] {
         for command in ["SET id v", "HSET id f v", "SADD id m", "ZADD id 1 m"] {
             let reply = client.ask(&command.replace("id", id)).await;
-            let error = match id {
-                "@513" => "-ERR a session id has at most 512 bytes, this one has 513",
-                _ => "-ERR a session id must not be empty",
-            };
-            if right {
-                assert!(!reply.starts_with('-'), "{reply}")
-            } else {
-                assert_eq!(reply, error)
-            }
+            assert_eq!(reply.starts_with('-').then_some(&*reply), error, "{command}");
             client.ask(&format!("DEL {id}")).await;
         }
     }
@@ -140,8 +134,8 @@ async fn an_argument_that_is_too_large_harms_no_neighbour(region: &Region) {
     assert_eq!(client.reply().await, b"$1\r\n1\r\n");
     client.expect("EXISTS huge", ":0").await;
     client.expect("MULTI", "+OK").await;
-    assert!(client.ask(&format!("SET huge @{LARGE}")).await.starts_with("-ERR an argument"));
-    assert!(client.ask("EXEC").await.starts_with("-EXECABORT"));
+    client.expect_start(&format!("SET huge @{LARGE}"), "-ERR an argument").await;
+    client.expect_start("EXEC", "-EXECABORT").await;
 }
 
 /// Frameworks tag a cache and index sessions with as many members as there are.
@@ -221,12 +215,8 @@ async fn a_client_may_send_a_long_pipeline_before_it_reads(region: &Region) {
 /// Two ask for what takes a while to be refused, as nobody leads. One hangs up: its request is given up before the other's.
 async fn what_cannot_be_done_is_given_up_with_its_client(region: &Region) {
     // If this machine stands still until the refusal is due, nobody can tell which came first.
-    for _try in 0..10 {
-        if is_given_up_first(region).await {
-            return;
-        }
-    }
-    panic!("what a client asked for that has hung up is always tried until it is refused");
+    let why = "what a client asked for that has hung up is tried until it is refused";
+    in_one_of(10, why, async |_| is_given_up_first(region).await).await;
 }
 
 async fn is_given_up_first(region: &Region) -> bool {
@@ -243,12 +233,8 @@ async fn is_given_up_first(region: &Region) -> bool {
         }
     };
     let (is_first, refusal) = tokio::select! {
-        () = is_gone => (true, None),
-        refusal = waiting.reply() => (false, Some(refusal)),
-    };
-    let refusal = match refusal {
-        Some(refusal) => refusal,
-        None => waiting.reply().await,
+        () = is_gone => (true, waiting.reply().await),
+        refusal = waiting.reply() => (false, refusal),
     };
     assert!(refusal.starts_with(b"-CLUSTERDOWN"), "{}", shown(&refusal));
     is_first

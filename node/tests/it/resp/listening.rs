@@ -59,7 +59,7 @@ async fn messages_and_events_arrive(region: &Region, follower: usize) {
     listener.expect("SUBSCRIBE news", r"*3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1").await;
     listener.expect("PSUBSCRIBE __keyevent@0__:*", r"*3\r\n$10\r\npsubscribe\r\n$16\r\n__keyevent@0__:*\r\n:2").await;
     // RESP2: nothing but subscriptions now.
-    assert!(listener.ask("GET x").await.starts_with("-ERR Can\\'t execute \\'get\\'"));
+    listener.expect_start("GET x", "-ERR Can\\'t execute \\'get\\'").await;
     listener.expect("PING", r"*2\r\n$4\r\npong\r\n$0").await;
     let mut speaker = Client::connect(region.resp(0)).await;
     // Nobody listens at this node, but the message goes to all.
@@ -131,10 +131,7 @@ async fn scan(client: &mut Client, cursor: &str, seen: &mut BTreeSet<String>) ->
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_hold_at_every_node_and_through_a_change_of_leaders() {
     let mut region = Region::start().await;
-    let mut clients = Vec::new();
-    for at in 0..NODES {
-        clients.push(Client::connect(region.resp(at)).await);
-    }
+    let mut clients = Client::connect_all(&region, NODES).await;
     watched_keys_stop_exec(&mut clients).await;
     listeners_hear_of_what_was_done(&region, &mut clients[0]).await;
     one_of_many_sets_all_keys_and_the_others_none(&mut clients).await;
@@ -147,9 +144,7 @@ async fn transactions_hold_at_every_node_and_through_a_change_of_leaders() {
     clients[2].expect("WATCH {w}1", "+OK").await;
     region.stop_node(0).await;
     for at in [1, 2] {
-        clients[at].expect("MULTI", "+OK").await;
-        clients[at].expect("INCR {w}2", "+QUEUED").await;
-        clients[at].expect("SET {w}1 b", "+QUEUED").await;
+        clients[at].queue(&["INCR {w}2", "SET {w}1 b"]).await;
     }
     clients[1].expect("EXEC", r"*2\r\n:1\r\n+OK").await;
     clients[2].expect("EXEC", "*-1").await;
@@ -161,14 +156,11 @@ async fn watched_keys_stop_exec(clients: &mut [Client]) {
     clients[0].expect("SET {x}w 1", "+OK").await;
     clients[0].expect("WATCH {x}w", "+OK").await;
     clients[2].expect("SET {x}w 2", "+OK").await;
-    clients[0].expect("MULTI", "+OK").await;
-    clients[0].expect("SET {x}w 3", "+QUEUED").await;
-    clients[0].expect("EXEC", "*-1").await;
+    clients[0].transact(&["SET {x}w 3"], "*-1").await;
     clients[1].expect("GET {x}w", r"$1\r\n2").await;
     clients[0].expect("WATCH {x}w", "+OK").await;
-    clients[0].expect("MULTI", "+OK").await;
-    clients[0].expect("SET elsewhere 3", "+QUEUED").await;
-    assert!(clients[0].ask("EXEC").await.starts_with("-CROSSSLOT"));
+    clients[0].queue(&["SET elsewhere 3"]).await;
+    clients[0].expect_start("EXEC", "-CROSSSLOT").await;
 }
 
 async fn listeners_hear_of_what_was_done(region: &Region, speaker: &mut Client) {
@@ -243,5 +235,5 @@ async fn keys_of_several_shards_run_in_order(client: &mut Client) {
         client.expect(&format!("GET {key}"), "+QUEUED").await;
     }
     client.expect("EXEC", &format!("*10{}", r"\r\n+OK\r\n$1\r\nv".repeat(5))).await;
-    assert!(client.ask(&format!("SUNION {}", keys.join(" "))).await.starts_with("-CROSSSLOT"));
+    client.expect_start(&format!("SUNION {}", keys.join(" ")), "-CROSSSLOT").await;
 }

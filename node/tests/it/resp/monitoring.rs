@@ -83,12 +83,9 @@ async fn calls_are_counted(client: &mut Client) {
     client.expect("GET nothing", "$-1").await;
     let stats = info(client, "stats").await;
     assert_eq!((stats["keyspace_hits"].as_str(), stats["keyspace_misses"].as_str()), ("1", "1"));
-    client.expect("MULTI", "+OK").await;
-    client.expect("SET text w", "+QUEUED").await;
-    client.expect("GET text", "+QUEUED").await;
-    client.expect("EXEC", r"*2\r\n+OK\r\n$1\r\nw").await;
-    assert!(client.ask("HGET text f").await.starts_with("-WRONGTYPE"));
-    assert!(client.ask("INCR too many").await.starts_with("-ERR wrong number"));
+    client.transact(&["SET text w", "GET text"], r"*2\r\n+OK\r\n$1\r\nw").await;
+    client.expect_start("HGET text f", "-WRONGTYPE").await;
+    client.expect_start("INCR too many", "-ERR wrong number").await;
 
     let stats = info(client, "commandstats").await;
     for (command, calls, rejected, failed) in
@@ -190,7 +187,7 @@ async fn primaries_are_found_by_their_names(client: &mut Client) {
     let missing: Vec<&str> = SENTINEL_FIELDS.into_iter().filter(|name| !fields.contains_key(name.as_bytes())).collect();
     assert!(missing.is_empty(), "{missing:?}");
     assert_eq!((fields[&b"name"[..]], fields[&b"num-other-sentinels"[..]]), (&b"sessions"[..], &b"2"[..]));
-    assert!(client.ask("SENTINEL GET-MASTER-ADDR-BY-NAME whatever").await.starts_with("*2"));
+    client.expect_start("SENTINEL GET-MASTER-ADDR-BY-NAME whatever", "*2").await;
 }
 
 fn an_exporter_fills_its_dashboard(region: &Region) {

@@ -1,7 +1,7 @@
 //! What a namespace's policy decides at the endpoint: who comes in, which ids and sizes, and what is read out of values.
 
 use super::saves::crossing_saves_keep_each_others_changes;
-use crate::wire::Client;
+use crate::wire::{Client, NOT_OPENED, WRONG_PASSWORD};
 use sojourn_cluster::{
     api::passwords,
     region::backend::{Backend, Read},
@@ -39,12 +39,7 @@ async fn passwords_and_numbers_choose_the_namespace(region: &Region) {
     client.expect("SET mine default", "+OK").await;
     client.expect("ACL WHOAMI", r"$7\r\ndefault").await;
     client.expect("ACL USERS", r"*1\r\n$7\r\ndefault").await;
-    client
-        .expect(
-            "SELECT 1",
-            "-NOPERM the password of this connection does not open the namespace of this database number",
-        )
-        .await;
+    client.expect("SELECT 1", NOT_OPENED).await;
     client.expect("SELECT 16", "-ERR DB index is out of range").await;
     // A transaction that cannot go to its database writes nothing to another one.
     client.expect("MULTI", "+OK").await;
@@ -58,14 +53,9 @@ async fn passwords_and_numbers_choose_the_namespace(region: &Region) {
     client.expect("SELECT 0", "+OK").await;
     client.expect("EXISTS only-in-9", ":0").await;
     client.expect("COPY mine mine DB 9", ":1").await;
-    client
-        .expect(
-            "COPY mine mine DB 1",
-            "-NOPERM the password of this connection does not open the namespace of this database number",
-        )
-        .await;
-    client.expect("AUTH wrong", "-WRONGPASS invalid username-password pair or user is disabled.").await;
-    client.expect("AUTH shop other", "-WRONGPASS invalid username-password pair or user is disabled.").await;
+    client.expect("COPY mine mine DB 1", NOT_OPENED).await;
+    client.expect("AUTH wrong", WRONG_PASSWORD).await;
+    client.expect("AUTH shop other", WRONG_PASSWORD).await;
     client.expect("AUTH sesame", "+OK").await;
     client.expect("ACL WHOAMI", r"$4\r\nshop").await;
     client.expect("GET mine", "$-1").await;
@@ -78,9 +68,9 @@ async fn passwords_and_numbers_choose_the_namespace(region: &Region) {
     client.expect("SELECT 0", "+OK").await;
     client.expect("GET mine", r"$7\r\ndefault").await;
     client.expect("RESET", "+RESET").await;
-    assert!(client.ask("SELECT 1").await.starts_with("-NOPERM"));
+    client.expect_start("SELECT 1", "-NOPERM").await;
     let mut hello = Client::connect(region.resp(2)).await;
-    assert!(hello.ask("HELLO 3 AUTH shop sesame SETNAME app").await.starts_with("%7"));
+    hello.expect_start("HELLO 3 AUTH shop sesame SETNAME app", "%7").await;
     hello.expect("GET mine", r"$4\r\nshop").await;
     hello.expect("CLIENT GETNAME", r"$3\r\napp").await;
     let mut listed = Client::connect(region.resp(2)).await;
@@ -92,9 +82,8 @@ async fn passwords_and_numbers_choose_the_namespace(region: &Region) {
 }
 
 async fn only_ids_of_ours_where_the_policy_says_so(region: &Region) {
-    region.create_namespace("minted", Policy { database: Some(3), foreign_ids: false, ..Policy::default() }).await;
-    let mut client = Client::connect(region.resp(0)).await;
-    client.expect("SELECT 3", "+OK").await;
+    let policy = Policy { database: Some(3), foreign_ids: false, ..Policy::default() };
+    let mut client = Client::in_new_namespace(region, 0, "minted", policy).await;
     for command in ["SET id v", "HSET id f v", "SADD id m", "ZADD id 1 m", "INCR id", "APPEND id v"] {
         client.expect(command, "-ERR this namespace takes only session ids that Sojourn minted").await;
     }
@@ -110,12 +99,10 @@ async fn sizes_are_refused_with_the_largest_keys(region: &Region) {
         size_bytes_max: 300,
         ..Policy::default()
     };
-    region.create_namespace("sized", policy).await;
-    let mut client = Client::connect(region.resp(0)).await;
-    client.expect("SELECT 4", "+OK").await;
+    let mut client = Client::in_new_namespace(region, 0, "sized", policy).await;
     let json = |length: usize| format!(r#"{{"cart":"{}","user":7}}"#, "x".repeat(length));
-    for (length, reply) in [(10, "+OK"), (110, "+OK"), (220, "+OK")] {
-        assert_eq!(client.call(&[b"SET", b"sized", json(length).as_bytes()]).await, format!("{reply}\r\n").as_bytes());
+    for length in [10, 110, 220] {
+        assert_eq!(client.call(&[b"SET", b"sized", json(length).as_bytes()]).await, b"+OK\r\n");
     }
     let refused = client.call(&[b"SET", b"sized", json(300).as_bytes()]).await;
     assert_eq!(
@@ -131,9 +118,8 @@ async fn sizes_are_refused_with_the_largest_keys(region: &Region) {
 }
 
 async fn a_full_namespace_takes_what_exists_only(region: &Region) {
-    region.create_namespace("small", Policy { database: Some(5), sessions_max: 3, ..Policy::default() }).await;
-    let mut client = Client::connect(region.resp(0)).await;
-    client.expect("SELECT 5", "+OK").await;
+    let policy = Policy { database: Some(5), sessions_max: 3, ..Policy::default() };
+    let mut client = Client::in_new_namespace(region, 0, "small", policy).await;
     let mut refused = String::new();
     // What is counted may be a second old.
     for number in 0..10_000 {
@@ -157,9 +143,7 @@ async fn users_and_labels_come_out_of_json(region: &Region) {
         redact: vec!["password".to_owned(), "card.number".to_owned()],
         ..Policy::default()
     };
-    region.create_namespace("express", policy).await;
-    let mut client = Client::connect(region.resp(2)).await;
-    client.expect("SELECT 6", "+OK").await;
+    let mut client = Client::in_new_namespace(region, 2, "express", policy).await;
     let login = |user: u32, role: &str| {
         format!(r#"{{"passport":{{"user":{user},"role":"{role}"}},"password":"p","card":{{"number":1,"kind":"x"}}}}"#)
     };
@@ -215,9 +199,7 @@ async fn lifetimes_are_the_namespaces(region: &Region) {
     const HOUR_MS: u64 = 60 * 60 * 1_000;
     let policy =
         Policy { database: Some(7), idle_timeout_ms: HOUR_MS, idle_timeout_ms_max: 2 * HOUR_MS, ..Policy::default() };
-    region.create_namespace("timed", policy).await;
-    let mut client = Client::connect(region.resp(1)).await;
-    client.expect("SELECT 7", "+OK").await;
+    let mut client = Client::in_new_namespace(region, 1, "timed", policy).await;
     for (command, seconds) in
         [("SET t v", 3_600), ("SET t v EX 100", 100), ("SET t v EX 90000", 7_200), ("SET t w", 3_600)]
     {
@@ -229,11 +211,7 @@ async fn lifetimes_are_the_namespaces(region: &Region) {
     let ttl: i64 = client.ask("TTL h").await[1..].parse().expect("a number");
     assert!((3_540..=3_600).contains(&ttl), "HSET: {ttl}");
     // Each command of a transaction goes by the rules of the namespace in which it works.
-    client.expect("MULTI", "+OK").await;
-    for command in ["SET t v", "SELECT 0", "SET t v"] {
-        client.expect(command, "+QUEUED").await;
-    }
-    client.expect("EXEC", r"*3\r\n+OK\r\n+OK\r\n+OK").await;
+    client.transact(&["SET t v", "SELECT 0", "SET t v"], r"*3\r\n+OK\r\n+OK\r\n+OK").await;
     client.expect("SELECT 7", "+OK").await;
     let ttl: i64 = client.ask("TTL t").await[1..].parse().expect("a number");
     assert!((3_540..=3_600).contains(&ttl), "SET before SELECT: {ttl}");

@@ -5,8 +5,8 @@ use sojourn_proto::sessions::{
     detail_of,
     v1::{ClearRequest, RevokeRequest, sessions_client::SessionsClient},
 };
-use sojourn_test_kit::region::Region;
-use std::{fs, net::SocketAddr, path::Path, time::Instant};
+use sojourn_test_kit::{region::Region, retried};
+use std::{fs, net::SocketAddr, path::Path};
 use tonic::Status;
 
 /// The header of version 2 for a connection from `client`, as HAProxy's `send-proxy-v2` writes it.
@@ -22,12 +22,9 @@ async fn through_a_balancer(node: SocketAddr, client: [u8; 4], port: u16) -> Cli
 }
 
 /// Asks as long as that is the advice: a leader may be looked for.
-async fn done<T>(mut ask: impl AsyncFnMut() -> Result<T, Status>) {
-    let began = Instant::now();
-    while let Err(status) = ask().await {
-        let is_for_now = detail_of(&status).is_some_and(|advice| advice.retryable);
-        assert!(is_for_now && began.elapsed() < ANSWER_TIMEOUT, "{status}");
-    }
+async fn done<T>(ask: impl AsyncFnMut() -> Result<T, Status>) {
+    let is_for_now = |status: &Status| detail_of(status).is_some_and(|advice| advice.retryable);
+    retried(ANSWER_TIMEOUT, is_for_now, ask).await.expect("done");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -44,16 +41,14 @@ async fn a_client_is_who_the_balancer_says() {
     assert!(line.contains(" addr=127.0.0.1:51234 "), "{line}");
     // Another client of the same balancer does not: the default namespace is closed to it.
     let mut remote = through_a_balancer(region.resp(0), [81, 2, 69, 142], 51_235).await;
-    assert!(remote.ask("GET proxied").await.starts_with("-NOAUTH"));
+    remote.expect_start("GET proxied", "-NOAUTH").await;
     let line = local.ask("CLIENT LIST").await;
     assert!(line.contains(" addr=81.2.69.142:51235 "), "{line}");
     // Each of them has one address, though all come through the balancer's.
     let mut second = through_a_balancer(region.resp(0), [81, 2, 69, 142], 51_236).await;
     let refused = shown(&second.reply().await);
     assert!(refused.starts_with("-ERR max number of clients reached: 81.2.69.142 has as many"), "{refused}");
-    assert!(
-        through_a_balancer(region.resp(0), [81, 2, 69, 143], 51_235).await.ask("PING").await.starts_with("-NOAUTH")
-    );
+    through_a_balancer(region.resp(0), [81, 2, 69, 143], 51_235).await.expect_start("PING", "-NOAUTH").await;
     // Others can end its connection.
     local.expect("CLIENT KILL ADDR 81.2.69.142:51235", ":1").await;
     assert_eq!(remote.try_reply().await, None);

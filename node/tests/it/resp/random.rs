@@ -6,6 +6,7 @@ use super::same::Compared;
 use crate::wire::{Client, parts, request, shown, words};
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
 use sojourn_test_kit::{
+    in_one_of,
     region::{NODES, Region},
     servers::Server,
 };
@@ -124,8 +125,8 @@ const INTEGERS: [&str; 8] = ["0", "1", "-1", "2", "-3", "100", "-100", "10000000
 const FRACTIONS: [&str; 5] = ["0.5", "-2.25", "1.75", "3", "1e3"];
 
 /// Commands sent in one write.
-const CHUNK: u64 = 50;
-const CHUNKS: u64 = 60;
+const CHUNK: usize = 50;
+const CHUNKS: usize = 60;
 
 /// SplitMix64 (Steele, Lea, Flood 2014).
 struct Random(u64);
@@ -169,27 +170,20 @@ async fn random_commands_are_answered_as_redis_does() {
     // The same commands every time, unless somebody asks for others.
     let seed = given.unwrap_or(5989);
     let region = Region::start().await;
-    for _try in 0..5 {
-        if is_compared(&region, &redis, seed).await {
-            return region.stop().await;
-        }
-    }
-    panic!("the region never answers everything");
+    in_one_of(5, "the region does not answer everything", async |_| is_compared(&region, &redis, seed).await).await;
+    region.stop().await;
 }
 
 /// Compares all answers; or `false` if the region had no leader for so long that one of them was refused.
 async fn is_compared(region: &Region, redis: &Server, seed: u64) -> bool {
-    let mut nodes = Vec::new();
-    for at in 0..NODES {
-        nodes.push(Client::connect(region.resp(at)).await);
-    }
+    let mut nodes = Client::connect_all(region, NODES).await;
     let mut redis = Client::connect(redis.address).await;
     for client in [&mut nodes[0], &mut redis] {
         client.expect("FLUSHALL", "+OK").await;
     }
     let (mut random, mut late) = (Random(seed), Duration::ZERO);
     for chunk in 0..CHUNKS {
-        let node = &mut nodes[usize::try_from(chunk).expect("small") % NODES];
+        let node = &mut nodes[chunk % NODES];
         let commands: Vec<_> = (0..CHUNK).map(|_| random.command()).collect();
         let in_multi = random.below(4) == 0;
         let mut bytes: Vec<u8> = commands.iter().flat_map(|(_, command)| bytes_of(command)).collect();
@@ -207,7 +201,7 @@ async fn is_compared(region: &Region, redis: &Server, seed: u64) -> bool {
             let owned = |reply: &[u8]| parts(reply).into_iter().map(<[u8]>::to_vec).collect::<Vec<_>>();
             (owned(&ours), owned(&theirs))
         } else {
-            (replies(node).await, replies(&mut redis).await)
+            (node.replies(CHUNK).await, redis.replies(CHUNK).await)
         };
         if ours.iter().any(|reply| is_refused(reply, asked)) {
             return false;
@@ -230,17 +224,7 @@ fn is_refused(reply: &[u8], asked: Instant) -> bool {
     reply.starts_with(b"-CLUSTERDOWN") && asked.elapsed() >= REQUEST_TIMEOUT
 }
 
-async fn replies(client: &mut Client) -> Vec<Vec<u8>> {
-    let mut replies = Vec::new();
-    for _ in 0..CHUNK {
-        replies.push(client.reply().await);
-    }
-    replies
-}
-
 async fn after_queued(client: &mut Client) -> Vec<u8> {
-    for _ in 0..=CHUNK {
-        client.reply().await;
-    }
+    client.replies(1 + CHUNK).await;
     client.reply().await
 }

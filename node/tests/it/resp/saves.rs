@@ -40,11 +40,9 @@ pub async fn crossing_saves_keep_each_others_changes(region: &Region) {
         ..Policy::default()
     };
     region.create_namespace("merged", policy).await;
-    let mut clients = Vec::new();
-    for node in 0..3 {
-        let mut client = Client::connect(region.resp(node)).await;
+    let mut clients = Client::connect_all(region, 3).await;
+    for client in &mut clients {
         client.expect("SELECT 10", "+OK").await;
-        clients.push(client);
     }
     let [one, two, three] = &mut clients[..] else { panic!("three nodes") };
 
