@@ -6,7 +6,6 @@ use crate::{
 };
 use bytes::Bytes;
 use sojourn_client::NewSession;
-use sojourn_core::policy::Policy;
 use sojourn_proto::sessions::{MESSAGE_BYTES_MAX, detail_of, v1};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -22,7 +21,7 @@ async fn still_serves(namespace: &str) {
 
 #[tokio::test]
 async fn noise_ends_the_connection_and_nothing_else() {
-    client("noise", Policy::default()).await;
+    client("noise").await;
     let address = shared().await.address(0);
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".as_slice();
     let noise: Vec<u8> = (0..4_000_u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 11) as u8).collect();
@@ -40,7 +39,7 @@ async fn noise_ends_the_connection_and_nothing_else() {
 
 #[tokio::test]
 async fn idle_and_half_open_connections_cost_others_nothing() {
-    client("idle", Policy::default()).await;
+    client("idle").await;
     let address = shared().await.address(1);
     let mut idle = Vec::new();
     for at in 0..300 {
@@ -56,12 +55,8 @@ async fn idle_and_half_open_connections_cost_others_nothing() {
 
 #[tokio::test]
 async fn a_message_that_is_none_is_refused() {
-    client("wrong", Policy::default()).await;
-    let region = shared().await;
-    let address = format!("http://{}", region.address(0));
-    let channel = tonic::transport::Endpoint::from_shared(address).expect("an address").connect().await;
-    let mut grpc = tonic::client::Grpc::new(channel.expect("connected"));
-    grpc.ready().await.expect("ready");
+    client("wrong").await;
+    let mut grpc = raw::untyped(shared().await, 0).await;
     // A field of bytes where a message should be, and it is none.
     let message = v1::Field { name: Bytes::from_static(&[0xff; 64]), value: Bytes::from_static(&[0xff; 64]) };
     let codec = tonic_prost::ProstCodec::<v1::Field, v1::WriteResponse>::default();
@@ -73,7 +68,7 @@ async fn a_message_that_is_none_is_refused() {
 
 #[tokio::test]
 async fn too_large_a_message_is_refused_before_it_is_read() {
-    client("oversize", Policy::default()).await;
+    client("oversize").await;
     let mut node = raw::client(shared().await, 0).await;
     let value = Bytes::from(vec![b'x'; MESSAGE_BYTES_MAX + 1]);
     let fields = vec![v1::Field { name: bytes("a"), value }];
@@ -85,11 +80,8 @@ async fn too_large_a_message_is_refused_before_it_is_read() {
 
 #[tokio::test]
 async fn a_stranger_is_refused_before_its_message_is_read() {
-    client("before", Policy::default()).await;
-    let address = format!("http://{}", shared().await.address(0));
-    let channel = tonic::transport::Endpoint::from_shared(address).expect("an address").connect().await;
-    let mut grpc = tonic::client::Grpc::new(channel.expect("connected"));
-    grpc.ready().await.expect("ready");
+    client("before").await;
+    let mut grpc = raw::untyped(shared().await, 0).await;
     // Its message never comes: who waits for that before asking who calls waits for ever.
     let never = futures::stream::pending::<v1::CreateRequest>();
     let codec = tonic_prost::ProstCodec::<v1::CreateRequest, v1::CreateResponse>::default();
@@ -101,9 +93,7 @@ async fn a_stranger_is_refused_before_its_message_is_read() {
 
 #[tokio::test]
 async fn everybody_is_told_which_services_there_are_not() {
-    let address = format!("http://{}", shared().await.address(0));
-    let channel = tonic::transport::Endpoint::from_shared(address).expect("an address").connect().await;
-    let mut grpc = tonic::client::Grpc::new(channel.expect("connected"));
+    let mut grpc = raw::untyped(shared().await, 0).await;
     for path in ["/grpc.health.v1.Health/Check", "/sojourn.sessions.v1.SessionsToo/Get", "/"] {
         grpc.ready().await.expect("ready");
         let codec = tonic_prost::ProstCodec::<v1::TopologyRequest, v1::TopologyResponse>::default();
@@ -115,7 +105,7 @@ async fn everybody_is_told_which_services_there_are_not() {
 
 #[tokio::test]
 async fn requests_without_sense_are_told_the_mend() {
-    let named = client("mended", Policy::default()).await;
+    let named = client("mended").await;
     let id = Bytes::copy_from_slice(named.create(NewSession::new()).await.expect("created").id.expose());
     let mut node = raw::client(shared().await, 2).await;
     let nameless = v1::RequestId { origin: 0, sequence: 1, settled: 1 };

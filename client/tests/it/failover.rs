@@ -2,7 +2,7 @@
 
 use crate::{
     raw::{self, bytes, request},
-    region::{Region, SOON, connect_hasty},
+    region::{Region, SOON, connect_hasty, live},
 };
 use sojourn_client::{Client, Error, Filter, NewSession, Put, SessionId};
 use sojourn_core::policy::Policy;
@@ -20,7 +20,7 @@ use tonic::{Response, Status};
 /// how often it was acknowledged.
 async fn count_up(client: Client, id: SessionId, stop: Arc<AtomicBool>) -> u64 {
     let mut count = 0;
-    let mut version = client.get(&id).await.expect("read").expect("it lives").version;
+    let mut version = live(&client, &id).await.version;
     while !stop.load(Ordering::Relaxed) {
         let next = Put::new().field("count", (count + 1).to_string()).if_version(version);
         version = client.put(&id, next).await.expect("acknowledged in time and applied once").version;
@@ -45,13 +45,12 @@ async fn every_acknowledged_count_is_found_while_nodes_die_and_return() {
         let leader = region.leader(shard);
         region.kill(leader);
         tokio::time::sleep(Duration::from_millis(700)).await;
-        region.revive(leader).await;
-        region.until_ready().await;
+        region.start_node(leader).await;
     }
     stop.store(true, Ordering::Relaxed);
     for (id, counter) in counters {
         let count = counter.await.expect("no conflict");
-        let session = client.get(&id).await.expect("read").expect("it lives");
+        let session = live(&client, &id).await;
         assert_eq!(session.text("count"), Some(&*count.to_string()));
         assert!(count > 0);
     }
@@ -152,5 +151,5 @@ async fn without_a_quorum_calls_end_by_their_deadline_and_go_on_when_it_is_back(
 
     region.revive(one).await;
     patient.put(&id, Put::new().field("a", "3")).await.expect("written");
-    assert_eq!(patient.get(&id).await.expect("read").expect("it lives").text("a"), Some("3"));
+    assert_eq!(live(&patient, &id).await.text("a"), Some("3"));
 }

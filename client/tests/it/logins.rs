@@ -1,6 +1,6 @@
 //! A login is one call, and an application can keep its values from the nodes.
 
-use crate::region::{client, shared};
+use crate::region::{client, live, shared};
 use parking_lot::Mutex;
 use sojourn_client::{Call, Error, NewSession, Patch, Seal};
 use sojourn_core::policy::Policy;
@@ -33,7 +33,7 @@ async fn a_login_is_done_in_one_call_or_not_at_all() {
     assert!(made[0].2 && made.iter().all(|(_, tries, _)| *tries > 0), "{made:?}");
 
     assert_eq!(client.get(&visitor.id).await, Ok(None));
-    let session = client.get(&user.id).await.expect("read").expect("it lives");
+    let session = live(&client, &user.id).await;
     let fields = ["cart", "theme", "a"].map(|name| session.text(name));
     assert_eq!((session.version, fields), (user.version, [Some("apples"), Some("dark"), None]));
     assert_eq!(session.owner.expect("an owner").user, "ada");
@@ -44,16 +44,16 @@ async fn a_login_is_done_in_one_call_or_not_at_all() {
 
 #[tokio::test]
 async fn nodes_see_nothing_of_sealed_values() {
-    let plain = client("sealed", Policy::default()).await;
+    let plain = client("sealed").await;
     let seal = Seal::new([7; 32]).expect("a long secret");
     let sealed = shared().await.builder("sealed").seal(seal).connect().await.expect("connected");
     let id = sealed.create(NewSession::new().field("cart", "apples")).await.expect("created").id;
     sealed.patch(&id, Patch::new().set("theme", "dark")).await.expect("patched");
-    let stored = plain.get(&id).await.expect("read").expect("it lives");
+    let stored = live(&plain, &id).await;
     assert!(stored.fields.len() == 2 && stored.text("cart") != Some("apples"));
 
     let user = sealed.log_in(&id, Patch::new().set("user", "ada")).await.expect("logged in");
-    let session = sealed.get(&user.id).await.expect("read").expect("it lives");
+    let session = live(&sealed, &user.id).await;
     assert_eq!(["cart", "theme", "user"].map(|name| session.text(name)), ["apples", "dark", "ada"].map(Some));
     let stale = sealed.patch(&user.id, Patch::new().set("a", "b").if_version(stored.version)).await;
     let Err(Error::Conflict { current }) = stale else { panic!("no conflict: {stale:?}") };

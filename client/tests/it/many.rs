@@ -2,7 +2,6 @@
 
 use crate::region::client;
 use sojourn_client::{Client, Filter, NewSession, SessionId};
-use sojourn_core::policy::Policy;
 use std::{collections::BTreeSet, time::Duration};
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -24,7 +23,7 @@ async fn ids(client: &Client, filter: Filter) -> Vec<SessionId> {
 
 #[tokio::test]
 async fn listings_and_counts_cover_all_shards() {
-    let client = client("many", Policy::default()).await;
+    let client = client("many").await;
     let all = fill(&client).await;
     let listed = ids(&client, Filter::all()).await;
     assert_eq!(listed.len(), 210, "each comes once");
@@ -51,7 +50,7 @@ async fn listings_and_counts_cover_all_shards() {
 
 #[tokio::test]
 async fn a_listing_goes_on_from_its_token() {
-    let client = client("tokens", Policy::default()).await;
+    let client = client("tokens").await;
     let all = fill(&client).await;
     for filter in [Filter::all(), Filter::all().expiring_within(HOUR * 2)] {
         let mut found = BTreeSet::new();
@@ -73,7 +72,7 @@ async fn a_listing_goes_on_from_its_token() {
 
 #[tokio::test]
 async fn clearing_ends_one_namespace() {
-    let (client, other) = (client("cleared", Policy::default()).await, client("kept", Policy::default()).await);
+    let (client, other) = (client("cleared").await, client("kept").await);
     fill(&client).await;
     other.create(NewSession::new()).await.expect("created");
     assert_eq!(client.clear().await, Ok(210));

@@ -1,8 +1,7 @@
 //! The store in memory answers as a region does.
 
-use crate::region::client;
+use crate::region::{client, live};
 use sojourn_client::{Client, Error, Event, Filter, MemoryStore, NewSession, Patch, Put, Seal, SessionId};
-use sojourn_core::policy::Policy;
 use std::{fmt::Debug, time::Duration};
 
 /// What a client is told of calls of every kind, without ids, times and versions.
@@ -51,13 +50,8 @@ async fn told(client: &Client) -> Vec<String> {
         note(&plain(client.rename_to(&"{a}1".into(), &to.into()).await));
     }
     note(&client.list(Filter::all().user("bob")).page_size(1).collect().await.map(|all| all.len()));
-    note(
-        &client
-            .list(Filter::all())
-            .find(&renamed.id.to_string())
-            .await
-            .map(|found| found.map(|found| found.id == renamed.id)),
-    );
+    let found = client.list(Filter::all()).find(&renamed.id.to_string()).await;
+    note(&found.map(|found| found.map(|found| found.id == renamed.id)));
     note(&client.count(Filter::all()).await);
     note(&client.revoke("ada").await.map(|revoked| (revoked.revocation_epoch, revoked.destroyed)));
     note(&[client.destroy(&"{a}3".into()).await, client.destroy(&renamed.id).await]);
@@ -67,7 +61,7 @@ async fn told(client: &Client) -> Vec<String> {
 
 #[tokio::test]
 async fn every_call_is_answered_as_by_a_region() {
-    let of_region = told(&client("as-in-memory", Policy::default()).await).await;
+    let of_region = told(&client("as-in-memory").await).await;
     let of_memory = told(&Client::in_memory()).await;
     of_region.iter().zip(&of_memory).for_each(|(of_region, of_memory)| assert_eq!(of_memory, of_region));
     assert!(of_memory.iter().any(|line| line.contains(r#"move \"large\" ("#)), "{of_memory:#?}");
@@ -79,7 +73,7 @@ async fn a_test_has_time_and_the_store_in_its_hands() {
     let client =
         Client::builder([""; 0]).seal(Seal::new([7; 32]).expect("long")).near_cache(1 << 20, hour).in_memory(&store);
     let id = client.create(NewSession::new().field("cart", "apples").idle_timeout(hour)).await.expect("created").id;
-    assert_eq!(client.get(&id).await.expect("read").expect("it lives").text("cart"), Some("apples"));
+    assert_eq!(live(&client, &id).await.text("cart"), Some("apples"));
     assert_ne!(store.client().get(&id).await.expect("read").expect("it lives").text("cart"), Some("apples"));
     store.set_down(true);
     assert!(matches!(store.client().get(&id).await, Err(Error::Unavailable { .. })));

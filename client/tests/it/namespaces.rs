@@ -7,7 +7,7 @@ use sojourn_core::{
     policy::Policy,
     region::{DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_NAME, RegionCommand, RegionOutcome, RegionRefusal},
 };
-use sojourn_test_kit::eventually;
+use sojourn_test_kit::{eventually, retried};
 use std::{
     sync::LazyLock,
     time::{Duration, Instant},
@@ -25,8 +25,7 @@ async fn a_namespace_of_one_region_is_there_in_all() {
     let shop = created_here_it_is_used_there(&na, [&eu, &apac]).await;
     changed_there_it_is_changed_here(&na, &apac).await;
     eu.stop_all().await;
-    eu.revive_all().await;
-    eu.until_ready().await;
+    eu.start_all().await;
     assert_eq!(eu.state().namespace("shop"), Ok(shop), "it is remembered");
     assert_eq!(eu.redis(1, &[AUTH])[0], "+OK");
     dropped_anywhere_it_is_gone_everywhere([&na, &eu, &apac], shop).await;
@@ -42,16 +41,8 @@ async fn a_namespace_of_one_region_is_there_in_all() {
 
 /// Why a region cannot decide on something alone. That its own nodes look for a leader is no reason.
 async fn refusal(region: &Region, wish: RegionCommand) -> Unavailable {
-    let began = Instant::now();
-    loop {
-        match region.wish(wish.clone()).await {
-            Err(Unavailable::NoLeader { .. } | Unavailable::Loading) => {
-                assert!(began.elapsed() < SOON, "its nodes find a leader in time")
-            }
-            Err(refusal) => return refusal,
-            Ok(outcome) => panic!("decided without the others: {outcome:?}"),
-        }
-    }
+    let is_for_now = |why: &Unavailable| matches!(why, Unavailable::NoLeader { .. } | Unavailable::Loading);
+    retried(SOON, is_for_now, async || region.wish(wish.clone()).await).await.expect_err("decided without the others")
 }
 
 /// Slow on purpose, so once.
@@ -91,7 +82,7 @@ async fn changed_there_it_is_changed_here(na: &Region, apac: &Region) {
     for (name, policy) in [("shop", policy(1_800_000)), (DEFAULT_NAMESPACE_NAME, default)] {
         let wanted_ms = policy.idle_timeout_ms;
         let began = Instant::now();
-        apac.change(RegionCommand::SetNamespace { name: name.to_owned(), policy }).await;
+        apac.change_namespace(name, policy).await;
         // A region that needs longer answers before it has heard.
         if began.elapsed() < HEARD_MAX {
             assert_eq!(idle_timeout_ms(apac, name), wanted_ms, "who asked sees it at once");
@@ -125,22 +116,19 @@ async fn dropped_anywhere_it_is_gone_everywhere(regions: [&Region; 3], shop: Nam
 async fn what_a_region_had_before_it_joined_becomes_the_worlds() {
     let [mut na, mut eu] = Region::prepare_world([("na", 1), ("eu", 1)]);
     let others = [na.part_from_world(), eu.part_from_world()];
-    na.revive_all().await;
-    na.until_ready().await;
+    na.start_all().await;
     na.create_namespace("shop", policy(5)).await;
     na.stop_all().await;
-    eu.revive_all().await;
-    eu.until_ready().await;
+    eu.start_all().await;
     let default = Policy { database: Some(0), idle_timeout_ms: 7, ..Policy::default() };
-    eu.change(RegionCommand::SetNamespace { name: DEFAULT_NAMESPACE_NAME.to_owned(), policy: default.clone() }).await;
+    eu.change_namespace(DEFAULT_NAMESPACE_NAME, default.clone()).await;
     eu.create_namespace("wiki", Policy { idle_timeout_ms: 1, ..Policy::default() }).await;
     eu.change(RegionCommand::DropNamespace { name: "wiki".to_owned() }).await;
     eu.create_namespace("blog", Policy { idle_timeout_ms: 2, ..Policy::default() }).await;
     eu.stop_all().await;
 
     na.join_world(&others[0]);
-    na.revive_all().await;
-    na.until_ready().await;
+    na.start_all().await;
     for command in [
         RegionCommand::CreateNamespace { name: "early".to_owned(), policy: Policy::default() },
         RegionCommand::DropNamespace { name: "shop".to_owned() },

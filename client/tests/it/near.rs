@@ -4,7 +4,7 @@ use crate::region::{Region, SOON, connect_hasty, shared};
 use futures::future::join;
 use sojourn_client::{Call, Client, Error, NewSession, Patch, Session, SessionId};
 use sojourn_core::policy::Policy;
-use sojourn_test_kit::eventually;
+use sojourn_test_kit::{eventually, retried};
 use std::{
     sync::{
         Arc,
@@ -13,17 +13,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+fn is_for_now(error: &Error) -> bool {
+    matches!(error, Error::Unavailable { .. })
+}
+
 /// Reads, as often as that takes on a busy machine.
 async fn get(client: &Client, id: &SessionId) -> Option<Session> {
-    let began = Instant::now();
-    loop {
-        match client.get(id).await {
-            Ok(session) => return session,
-            Err(error) => {
-                assert!(matches!(error, Error::Unavailable { .. }) && began.elapsed() < SOON, "{error}");
-            }
-        }
-    }
+    retried(SOON, is_for_now, async || client.get(id).await).await.expect("read")
 }
 
 /// Reads until the answer comes from the cache: then it has an age, which an answer of the session's home has not.
@@ -48,10 +44,7 @@ async fn a_near_cache_forgets_what_changes_elsewhere() {
         .await;
     }
     until_kept(&near, &id).await;
-    let began = Instant::now();
-    while let Err(error) = near.patch(&id, Patch::new().set("a", "own")).await {
-        assert!(matches!(error, Error::Unavailable { .. }) && began.elapsed() < SOON, "{error}");
-    }
+    retried(SOON, is_for_now, async || near.patch(&id, Patch::new().set("a", "own")).await).await.expect("patched");
     assert_eq!(get(&near, &id).await.expect("it lives").text("a"), Some("own"), "its own writes are seen at once");
 
     // A Redis client may put another session in its place.

@@ -2,7 +2,7 @@
 
 use crate::{
     browser::Browser,
-    region::{Region, connect_hasty},
+    region::{Region, SOON, connect_hasty, live},
     web::app,
 };
 use axum::http::StatusCode;
@@ -22,7 +22,7 @@ async fn until_back(browser: &mut Browser, path: &str) -> String {
         if answer.status == StatusCode::OK && !answer.response.headers().contains_key("x-session-degraded") {
             return answer.text;
         }
-        assert!(began.elapsed() < crate::region::SOON, "the store is back in time for {path}");
+        assert!(began.elapsed() < SOON, "the store is back in time for {path}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -74,8 +74,7 @@ async fn without_a_store_an_application_says_so_or_goes_on() {
         assert_eq!(large.status, StatusCode::SERVICE_UNAVAILABLE, "the browser cannot keep it");
     }
 
-    region.revive_all().await;
-    region.until_ready().await;
+    region.start_all().await;
     let [merges, drops, asks] = &mut going_on;
     assert_eq!(until_back(&mut strict, "/read/cart").await, "apple");
     assert_eq!(until_back(merges, "/articles").await, "book pen");
@@ -102,7 +101,7 @@ async fn without_a_store_an_application_says_so_or_goes_on() {
 #[tokio::test]
 async fn visitors_of_a_lost_region_stay_logged_in_and_keep_their_carts() {
     let [mut na, eu] = Region::start_world([("na", 2), ("eu", 1)]).await;
-    let client = connect_hasty(Client::builder([na.address(0), eu.address(0)]).deadline(crate::region::SOON)).await;
+    let client = connect_hasty(Client::builder([na.address(0), eu.address(0)]).deadline(SOON)).await;
     let in_na = na.builder("default").connect().await.expect("connected");
     let mut visitor = Browser::new(&app(SojournLayer::new(in_na).without_https()));
     for path in ["/add/book", "/add/lamp", "/login/ada/phone"] {
@@ -113,11 +112,11 @@ async fn visitors_of_a_lost_region_stay_logged_in_and_keep_their_carts() {
     let mut browser = site.with("session", &visitor.cookies["session"]);
     let (in_eu, id) =
         (eu.builder("default").connect().await.expect("connected"), visitor.cookies["session"].as_str().into());
-    let (began, stale) = (Instant::now(), in_eu.reads(Read::Stale { max_age: crate::region::SOON }));
+    let (began, stale) = (Instant::now(), in_eu.reads(Read::Stale { max_age: SOON }));
     // Only a leader that has heard the home knows how old its copies are, and a lead may be on its way as the home stops.
     loop {
-        while in_eu.get(&id).await.expect("read").expect("it lives").age_ms == 0 {
-            assert!(began.elapsed() < crate::region::SOON, "the copy answers in time");
+        while live(&in_eu, &id).await.age_ms == 0 {
+            assert!(began.elapsed() < SOON, "the copy answers in time");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         na.stop_all().await;

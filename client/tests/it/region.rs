@@ -1,6 +1,6 @@
 //! The regions of these tests.
 
-use sojourn_client::{Builder, Client};
+use sojourn_client::{Builder, Client, Session, SessionId};
 use sojourn_core::policy::Policy;
 pub use sojourn_test_kit::region::Region;
 use sojourn_test_kit::until_ok;
@@ -22,8 +22,23 @@ pub async fn shared() -> &'static Region {
 }
 
 /// A client in a new namespace of the shared region.
-pub async fn client(namespace: &str, policy: Policy) -> Client {
+pub async fn client(namespace: &str) -> Client {
+    client_with(namespace, Policy::default()).await
+}
+
+/// The same with a policy of its own.
+pub async fn client_with(namespace: &str, policy: Policy) -> Client {
     let region = shared().await;
     region.create_namespace(namespace, policy).await;
     region.builder(namespace).connect().await.expect("connected")
+}
+
+/// A client in the default namespace of a region.
+pub async fn connect(region: &Region) -> Client {
+    region.builder("default").deadline(SOON).connect().await.expect("connected")
+}
+
+/// Reads a session that has to live.
+pub async fn live(client: &Client, id: &SessionId) -> Session {
+    client.get(id).await.expect("read").expect("it lives")
 }

@@ -6,6 +6,7 @@ use crate::{
 };
 use sojourn_client::{Client, NewSession};
 use sojourn_proto::sessions::v1;
+use sojourn_test_kit::within;
 use std::{
     net::TcpListener,
     time::{Duration, Instant},
@@ -23,16 +24,13 @@ async fn until_at(client: &Client, region: &str) {
 
 /// Waits until a region tells clients of another one.
 async fn until_told(region: &Region, other: &str) {
-    let (mut node, began) = (raw::client(region, 0).await, Instant::now());
-    loop {
+    let mut node = raw::client(region, 0).await;
+    within(SOON, "regions hear of each other's nodes", async || {
         let asked = raw::request("default", v1::TopologyRequest {});
         let topology = node.topology(asked).await.expect("answered").into_inner();
-        if topology.regions.iter().any(|told| told.name == other && told.addresses.len() == 3) {
-            return;
-        }
-        assert!(began.elapsed() < SOON, "regions hear of each other's nodes in time");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        topology.regions.iter().any(|told| told.name == other && told.addresses.len() == 3)
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -58,8 +56,7 @@ async fn a_client_goes_on_in_the_next_region_and_comes_back() {
     let id = client.create(NewSession::new().field("a", "1")).await.expect("created in the next region").id;
     assert!(eu.orders(id.expose()).await);
     until_at(&client, "eu").await;
-    na.revive_all().await;
-    na.until_ready().await;
+    na.start_all().await;
     until_at(&client, "na").await;
 
     // One node alone answers, but cannot do what is asked.
@@ -68,8 +65,7 @@ async fn a_client_goes_on_in_the_next_region_and_comes_back() {
     assert!(eu.orders(id.expose()).await);
     until_at(&client, "eu").await;
     na.revive(1).await;
-    na.revive(2).await;
-    na.until_ready().await;
+    na.start_node(2).await;
     until_at(&client, "na").await;
 }
 

@@ -1,7 +1,7 @@
 //! Two regions: slots go from shard to shard in both while their sessions are used from both.
 
 use crate::{
-    region::{Region, SOON},
+    region::{Region, SOON, connect, live},
     travel::Counter,
 };
 use sojourn_client::{NewSession, SessionId};
@@ -26,7 +26,6 @@ async fn shift(region: &Region, slot: Slot, shards: u32) {
 #[tokio::test]
 async fn slots_move_in_both_regions_while_their_sessions_are_used_from_both() {
     let [na, eu] = Region::start_two().await;
-    let connect = async |region: &Region| region.builder("default").deadline(SOON).connect().await.expect("connected");
     let clients = [connect(&na).await, connect(&eu).await];
     let ids = ["{shifts}na", "{shifts}eu", "{shifts}ended", "stays"].map(SessionId::new);
     let slot = Slot::of(ids[0].expose());
@@ -66,10 +65,7 @@ async fn slots_move_in_both_regions_while_their_sessions_are_used_from_both() {
     for client in &clients {
         for (id, total) in ids.iter().zip(&total) {
             let total = total.load(Ordering::Relaxed).to_string();
-            eventually("all counts arrive", async || {
-                client.get(id).await.expect("read").expect("it lives").text("count") == Some(&*total)
-            })
-            .await;
+            eventually("all counts arrive", async || live(client, id).await.text("count") == Some(&*total)).await;
         }
         assert_eq!(client.get(&ids[2]).await, Ok(None));
     }

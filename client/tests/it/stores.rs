@@ -1,6 +1,9 @@
 //! The middlewares of other crates with Sojourn as their store.
 
-use crate::{browser::Browser, region::client};
+use crate::{
+    browser::Browser,
+    region::{client, live},
+};
 use actix_session::{SessionExt, SessionMiddleware};
 use actix_web::{
     App, HttpRequest, HttpResponse,
@@ -10,7 +13,6 @@ use actix_web::{
 };
 use axum::{Router, extract::Path, http::StatusCode, routing::get};
 use sojourn_client::{Client, SessionId, SojournStore};
-use sojourn_core::policy::Policy;
 use std::future::{Ready, ready};
 use tower_sessions::{Session, SessionManagerLayer, session::Error};
 
@@ -62,7 +64,7 @@ fn failed(error: Error) -> StatusCode {
 
 #[tokio::test]
 async fn tower_sessions_merges_what_requests_change_at_the_same_time() {
-    let client = client("tower-sessions", Policy::default()).await;
+    let client = client("tower-sessions").await;
     let app = Router::new()
         .route("/set/{key}/{value}", get(set))
         .route("/read/{key}", get(read))
@@ -87,10 +89,7 @@ async fn tower_sessions_merges_what_requests_change_at_the_same_time() {
     }
     assert_eq!((&*browser.text("/remove/key7").await, &*browser.text("/read/key7").await), ("Some(7)", "None"));
     browser.text("/back/key3").await;
-    let fields = |id: String| {
-        let client = client.clone();
-        async move { client.get(&SessionId::new(id)).await.expect("read").expect("it lives").fields }
-    };
+    let fields = async |id: String| live(&client, &SessionId::new(id)).await.fields;
     let stored = fields(browser.cookies["id"].clone()).await;
     assert_eq!((stored.len(), &stored[b"key3".as_slice()][..]), (40, b"3".as_slice()), "values are fields");
 
@@ -127,7 +126,7 @@ fn purge(request: HttpRequest) -> Ready<HttpResponse> {
 #[test]
 fn actix_session_merges_what_requests_change_at_the_same_time() {
     actix_web::rt::System::new().block_on(async {
-        actix(client("actix-session", Policy::default()).await).await;
+        actix(client("actix-session").await).await;
     });
 }
 

@@ -1,10 +1,10 @@
 //! Three regions: who passes tokens along sees what was seen and written before, in whatever region.
 
-use crate::region::{Region, SOON, connect_hasty};
+use crate::region::{Region, SOON, connect, connect_hasty, live};
 use sojourn_client::{Client, Error, NewSession, Patch, Read, SessionId, Token};
 use sojourn_core::{
     policy::{Policy, Reads},
-    region::{DEFAULT_NAMESPACE_NAME, RegionCommand},
+    region::DEFAULT_NAMESPACE_NAME,
 };
 use std::time::{Duration, Instant};
 
@@ -27,10 +27,6 @@ async fn whoever_passes_a_token_along_never_sees_less() {
     drop(apac);
 }
 
-async fn connect(region: &Region) -> Client {
-    region.builder("default").deadline(SOON).connect().await.expect("connected")
-}
-
 /// A user whose requests come to one region after the other; the token is all that goes along.
 async fn a_count_goes_up_through_all_regions(clients: &[Client; 3], home: usize) {
     let created = clients[home].create(NewSession::new().field("count", "0")).await.expect("created");
@@ -39,14 +35,14 @@ async fn a_count_goes_up_through_all_regions(clients: &[Client; 3], home: usize)
     for count in 1..=30 {
         let region = &clients[(home + count) % 3];
         region.resume(&id, cookie.parse().expect("a token"));
-        let seen = region.get(&id).await.expect("read").expect("it lives");
+        let seen = live(region, &id).await;
         assert_eq!(seen.text("count"), Some(&*(count - 1).to_string()), "what the region before has written");
         assert!(seen.version >= version && seen.age_ms <= 1_000, "{seen:?}");
         version = region.patch(&id, Patch::new().set("count", count.to_string())).await.expect("written").version;
         // Also read by who has not written, with what was read last.
         let other = &clients[(home + count + 1) % 3];
         other.resume(&id, text(region, &id).parse().expect("a token"));
-        assert_eq!(other.get(&id).await.expect("read").expect("it lives").version, version);
+        assert_eq!(live(other, &id).await.version, version);
         cookie = text(other, &id);
     }
 }
@@ -67,18 +63,18 @@ async fn what_is_over_is_over_in_the_next_region(clients: &[Client; 3], home: us
         third.create(again.field("n", "2")).await.expect("created anew");
         for region in [one, next] {
             region.resume(&id, token(third, &id));
-            assert_eq!(region.get(&id).await.expect("read").expect("it lives").text("n"), Some("2"));
+            assert_eq!(live(region, &id).await.text("n"), Some("2"));
         }
     }
 }
 
 async fn a_copy_answers_and_says_how_old_it_is([in_na, in_eu, _]: &[Client; 3]) -> SessionId {
     let id = in_na.create(NewSession::new().field("a", "1")).await.expect("created").id;
-    assert_eq!(in_na.get(&id).await.expect("read").expect("it lives").age_ms, 0, "its home");
+    assert_eq!(live(in_na, &id).await.age_ms, 0, "its home");
     in_eu.resume(&id, token(in_na, &id));
     let began = Instant::now();
     // A copy of this very millisecond is no older than what its home answers.
-    while in_eu.get(&id).await.expect("read").expect("it lives").age_ms == 0 {
+    while live(in_eu, &id).await.age_ms == 0 {
         assert!(began.elapsed() < SOON, "a copy answers in time");
     }
     id
@@ -87,14 +83,14 @@ async fn a_copy_answers_and_says_how_old_it_is([in_na, in_eu, _]: &[Client; 3]) 
 async fn where_reads_go_home_no_copy_answers(eu: &Region, [_, in_eu, _]: &[Client; 3], id: &SessionId) {
     let set = async |reads| {
         let policy = Policy { database: Some(0), reads, ..Policy::default() };
-        eu.change(RegionCommand::SetNamespace { name: DEFAULT_NAMESPACE_NAME.to_owned(), policy }).await;
+        eu.change_namespace(DEFAULT_NAMESPACE_NAME, policy).await;
     };
     set(Reads::Home).await;
     let began = Instant::now();
     let mut from_home = 0;
     // The nodes hear of it one after the other.
     while from_home < 200 {
-        let age_ms = in_eu.get(id).await.expect("read").expect("it lives").age_ms;
+        let age_ms = live(in_eu, id).await.age_ms;
         from_home = if age_ms == 0 { from_home + 1 } else { 0 };
         assert!(began.elapsed() < SOON, "reads go home in time");
     }

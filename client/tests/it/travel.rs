@@ -1,15 +1,10 @@
 //! Three regions: sessions get other homes while they are used.
 
-use crate::region::{Region, SOON};
+use crate::region::{Region, SOON, connect, live};
 use sojourn_client::{Client, Error, NewSession, Patch, SessionId};
 use sojourn_cluster::region::relocation::session_move::{Moved, NotMoved};
-use sojourn_core::{
-    RegionId, Slot,
-    ids::SLOTS,
-    policy::Policy,
-    region::{DEFAULT_NAMESPACE_NAME, RegionCommand},
-};
-use sojourn_test_kit::eventually;
+use sojourn_core::{RegionId, Slot, ids::SLOTS, policy::Policy, region::DEFAULT_NAMESPACE_NAME};
+use sojourn_test_kit::{eventually, retried};
 use std::{
     sync::{
         Arc,
@@ -17,10 +12,6 @@ use std::{
     },
     time::{Duration, Instant},
 };
-
-async fn connect(region: &Region) -> Client {
-    region.builder("default").deadline(SOON).connect().await.expect("connected")
-}
 
 /// An id of a slot that is in the first shard of every region.
 fn id(name: &str) -> SessionId {
@@ -41,13 +32,8 @@ async fn sessions_move_while_they_are_used() {
 
 /// What a region finds of a session that is to go where it goes already: asked again while nobody answers.
 async fn found(region: &Region, id: &SessionId, to: RegionId) -> Result<Moved, NotMoved> {
-    let began = Instant::now();
-    loop {
-        match region.move_session(id.expose(), to).await {
-            Err(NotMoved::Unavailable(error)) => assert!(began.elapsed() < SOON, "{error}"),
-            found => return found,
-        }
-    }
+    let is_for_now = |why: &NotMoved| matches!(why, NotMoved::Unavailable(_));
+    retried(SOON, is_for_now, async || region.move_session(id.expose(), to).await).await
 }
 
 /// Counts with one session, and with others as applications do: what is written next says what of the last answers has arrived.
@@ -63,7 +49,7 @@ impl Counter {
     pub async fn run(self) {
         let mut last = 0;
         while !self.ends.load(Ordering::Relaxed) {
-            let seen = self.client.get(&self.counted).await.expect("read").expect("it lives");
+            let seen = live(&self.client, &self.counted).await;
             let count: u64 = seen.text("count").expect("a count").parse().expect("a number");
             assert!(count >= last, "{count} after {last}");
             last = count;
@@ -123,10 +109,7 @@ async fn no_count_is_lost_and_no_read_goes_back(regions: [&Region; 3], clients: 
     let total = total.load(Ordering::Relaxed).to_string();
     for client in clients {
         // Also who has not seen what the others were told last.
-        eventually("all counts arrive", async || {
-            client.get(&counted).await.expect("read").expect("it lives").text("count") == Some(&*total)
-        })
-        .await;
+        eventually("all counts arrive", async || live(client, &counted).await.text("count") == Some(&*total)).await;
     }
     assert_eq!(found(regions[2], &counted, RegionId(1)).await, Ok(Moved::AtHome));
 }
@@ -169,7 +152,7 @@ async fn a_session_follows_its_user_where_the_namespace_lets_it(regions: [&Regio
     assert_eq!(ordered().await, [true, false], "nobody lets it");
     let policy = || Policy { database: Some(0), travel: true, ..Policy::default() };
     for region in regions {
-        region.change(RegionCommand::SetNamespace { name: DEFAULT_NAMESPACE_NAME.to_owned(), policy: policy() }).await;
+        region.change_namespace(DEFAULT_NAMESPACE_NAME, policy()).await;
     }
     let began = Instant::now();
     while ordered().await != [false, true] {
@@ -211,9 +194,9 @@ async fn a_move_that_is_interrupted_is_finished_by_whoever_asks_again(
         }
         assert_eq!(ordered, [false, true, false]);
         for client in clients {
-            assert_eq!(client.get(id).await.expect("read").expect("it lives").text("n"), Some("1"));
+            assert_eq!(live(client, id).await.text("n"), Some("1"));
         }
         clients[0].patch(id, Patch::new().set("n", "2")).await.expect("patched");
-        assert_eq!(clients[0].get(id).await.expect("read").expect("it lives").text("n"), Some("2"));
+        assert_eq!(live(&clients[0], id).await.text("n"), Some("2"));
     }
 }

@@ -14,7 +14,6 @@ use sojourn_client::{
     Client, Error, Filter, MemoryStore,
     web::{Session, SessionError, SojournLayer},
 };
-use sojourn_core::policy::Policy;
 use std::time::Duration;
 
 type Tested = Result<(), SessionError>;
@@ -23,7 +22,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 
 /// A region's nodes, and memory.
 async fn both(namespace: &str) -> [Client; 2] {
-    [client(namespace, Policy::default()).await, Client::in_memory()]
+    [client(namespace).await, Client::in_memory()]
 }
 
 async fn changes_password(State(client): State<Client>, session: Session) -> Tested {
@@ -176,8 +175,7 @@ async fn a_form_counts_only_with_a_token_of_its_visitor() {
 
 #[tokio::test]
 async fn a_device_is_named_by_its_browser_and_country() {
-    let layer =
-        SojournLayer::new(client("named", Policy::default()).await).client_address(|_, _| "81.2.69.142".parse().ok());
+    let layer = SojournLayer::new(client("named").await).client_address(|_, _| "81.2.69.142".parse().ok());
     let name = async |session: Session| Ok::<_, SessionError>(session.devices().await?[0].name());
     let mut browser = Browser::new(&crate::web::app(layer.clone()).route("/name", get(name).layer(layer)));
     browser.text("/login/ada/laptop").await;
@@ -186,7 +184,7 @@ async fn a_device_is_named_by_its_browser_and_country() {
 
 #[tokio::test]
 async fn an_administrator_acts_as_a_user_and_the_audit_log_knows() -> Tested {
-    let client = client("impersonated", Policy::default()).await;
+    let client = client("impersonated").await;
     let layer = SojournLayer::new(client.clone());
     let (admin, ada) = (layer.first_visit(), layer.first_visit());
     assert!(admin.impersonate("ada").await.is_err(), "nobody is logged in");

@@ -24,7 +24,7 @@ async fn change(changes: &mut Changes) -> (SessionId, ChangeKind) {
 
 #[tokio::test]
 async fn changes_are_told_in_order_and_to_their_namespace_only() {
-    let (client, other) = (client("watched", Policy::default()).await, client("unwatched", Policy::default()).await);
+    let (client, other) = (client("watched").await, client("unwatched").await);
     let mut changes = client.watch();
     assert_eq!(next(&mut changes).await, Event::Started);
     other.create(NewSession::new()).await.expect("created");
@@ -45,7 +45,7 @@ async fn changes_are_told_in_order_and_to_their_namespace_only() {
 
 #[tokio::test]
 async fn a_watch_may_name_its_sessions() {
-    let client = client("named", Policy::default()).await;
+    let client = client("named").await;
     let ours = client.create(NewSession::new()).await.expect("created").id;
     let mut changes = client.watch_only([&ours]);
     assert_eq!(next(&mut changes).await, Event::Started);

@@ -2,7 +2,7 @@
 
 use crate::{
     browser::Browser,
-    region::{SOON, client, shared},
+    region::{SOON, client, client_with, live, shared},
 };
 use axum::{
     Router,
@@ -115,12 +115,12 @@ pub fn app(sessions: SojournLayer) -> Router {
 
 async fn version(client: &Client, browser: &Browser) -> u64 {
     let id = SessionId::from(&*browser.cookies[COOKIE]);
-    client.get(&id).await.expect("read").expect("it lives").version.sequence
+    live(client, &id).await.version.sequence
 }
 
 #[tokio::test]
 async fn a_session_begins_with_its_first_value_and_the_browser_is_told_only_news() {
-    let client = client("web", Policy::default()).await;
+    let client = client("web").await;
     let mut browser = Browser::new(&app(SojournLayer::new(client.clone())));
     for path in ["/read/a", "/remove/a", "/logout", "/plain"] {
         assert_eq!(browser.get(path).await.cookies, [""; 0], "{path}");
@@ -181,7 +181,7 @@ async fn requests_at_the_same_time_lose_nothing() {
 
 #[tokio::test]
 async fn a_login_takes_the_visitors_session_over_under_another_id() {
-    let client = client("login", Policy::default()).await;
+    let client = client("login").await;
     let app = app(SojournLayer::new(client.clone()));
     let mut browser = Browser::new(&app);
     browser.text("/set/cart/apple").await;
@@ -235,7 +235,7 @@ async fn revoked_meanwhile(State(client): State<Client>, session: Session) -> Re
 
 #[tokio::test]
 async fn what_was_not_saved_is_not_passed_off_as_done() {
-    let client = client("unsaved", Policy { size_bytes_max: 2_000, ..Policy::default() }).await;
+    let client = client_with("unsaved", Policy { size_bytes_max: 2_000, ..Policy::default() }).await;
     let slow = Router::new()
         .route("/late/{id}", get(logged_out_meanwhile))
         .route("/slow", get(revoked_meanwhile))
@@ -264,14 +264,14 @@ async fn what_was_not_saved_is_not_passed_off_as_done() {
 
 #[tokio::test]
 async fn a_session_that_is_used_goes_on() {
-    let client = client("touched", Policy::default()).await;
+    let client = client("touched").await;
     let sessions = SojournLayer::new(client.clone()).without_https().lifetime(Duration::from_secs(20));
     let mut browser = Browser::new(&app(sessions));
     let began = Instant::now();
     let begun = browser.get("/set/a/1").await;
     assert!(begun.cookies[0].ends_with("; Max-Age=34560000"), "{:?}", begun.cookies);
     let id = SessionId::from(&*browser.cookies["session"]);
-    let deadline_ms = async || client.get(&id).await.expect("read").expect("it lives").idle_deadline_ms;
+    let deadline_ms = async || live(&client, &id).await.idle_deadline_ms;
     let first_ms = deadline_ms().await;
     while deadline_ms().await == first_ms {
         assert!(began.elapsed() < SOON, "it is touched in time");

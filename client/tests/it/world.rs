@@ -1,16 +1,15 @@
 //! Two regions with different numbers of shards: an application in either works with the sessions of both.
 
-use crate::region::{Region, SOON};
-use sojourn_client::{Error, NewSession, Patch, Put, SessionId};
+use crate::region::{Region, SOON, connect};
+use sojourn_client::{Client, Error, Filter, NewSession, Patch, Put, SessionId};
 use sojourn_cluster::region::admin::bulk::BulkOutcome;
 use sojourn_core::RegionId;
-use sojourn_test_kit::eventually;
-use std::time::{Duration, Instant};
+use sojourn_test_kit::{eventually, within};
+use std::time::Instant;
 
 #[tokio::test]
 async fn sessions_of_one_region_are_used_and_ended_from_the_other() {
     let [na, eu] = Region::start_two().await;
-    let connect = async |region: &Region| region.builder("default").deadline(SOON).connect().await.expect("connected");
     let (in_na, in_eu) = (connect(&na).await, connect(&eu).await);
 
     // A minted id says where its session is at home: at once, before any copy has come.
@@ -65,25 +64,17 @@ async fn sessions_of_one_region_are_used_and_ended_from_the_other() {
     // Copies come, and are listed; clearing goes everywhere.
     in_na.create(NewSession::new()).await.expect("created");
     in_eu.create(NewSession::new()).await.expect("created");
-    let began = Instant::now();
-    while in_na.count(Default::default()).await.expect("counted").sessions != 2
-        || in_eu.count(Default::default()).await.expect("counted").sessions != 2
-    {
-        assert!(began.elapsed() < SOON, "both regions know both sessions in time");
-        // Another region's copies are no event of ours.
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let count = async |client: &Client| client.count(Filter::all()).await.expect("counted").sessions;
+    within(SOON, "both regions know both sessions", async || count(&in_na).await == 2 && count(&in_eu).await == 2)
+        .await;
     in_eu.clear().await.expect("cleared");
-    eventually("both regions let all go in time", async || {
-        in_na.count(Default::default()).await.expect("counted").sessions == 0
-    })
-    .await;
+    eventually("both regions let all go in time", async || count(&in_na).await == 0).await;
 }
 
 #[tokio::test]
 async fn a_copy_that_was_lost_is_noticed_and_taken_anew() {
     let [na, eu] = Region::start_two().await;
-    let in_na = na.builder("default").deadline(SOON).connect().await.expect("connected");
+    let in_na = connect(&na).await;
     let mut sessions = Vec::new();
     for number in 0..30 {
         let new = NewSession::new().id(SessionId::new(format!("s{number}"))).field("n", number.to_string());
