@@ -6,8 +6,8 @@ mod redis;
 mod sql;
 
 use serde_json::{Value, json};
-use sojourn_stores::{Found, SessionStore, StoreSettings, open};
-use std::{path::PathBuf, sync::Arc};
+use sojourn_stores::{Found, SessionStore, StoreError, StoreSettings, open};
+use std::{fmt::Debug, path::PathBuf, sync::Arc, time::SystemTime};
 
 /// Where the libraries' records are.
 fn records(library: &str) -> PathBuf {
@@ -27,6 +27,29 @@ async fn store(settings: &[(&str, &str)]) -> Arc<dyn SessionStore> {
 /// The session that a store has under an id.
 async fn get(store: &Arc<dyn SessionStore>, id: &str) -> Found {
     store.get(&[id.as_bytes().into()]).await.expect("an answer").remove(0)
+}
+
+/// All ids that a scan finds, in pages of `count`.
+async fn scan(store: &Arc<dyn SessionStore>, count: usize) -> Vec<Box<[u8]>> {
+    let (mut ids, mut from) = (Vec::new(), None);
+    loop {
+        let page = store.scan(from.as_deref(), count).await.expect("a page");
+        ids.extend(page.ids);
+        from = page.next;
+        if from.is_none() {
+            return ids;
+        }
+    }
+}
+
+/// A store has to say that something is not as it needs it, in these words among others.
+#[track_caller]
+fn assert_layout<T: Debug>(answer: Result<T, StoreError>, words: &str) {
+    assert!(matches!(&answer, Err(StoreError::Layout(reason)) if reason.contains(words)), "{answer:?}");
+}
+
+fn now_ms() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().expect("a time").as_millis() as u64
 }
 
 /// What every record holds beside the cookie.

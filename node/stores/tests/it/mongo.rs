@@ -1,12 +1,12 @@
 //! connect-mongo, against a server that speaks MongoDB's protocol: `mongo-server.sh` brings it.
 
-use crate::{fields, get, records, store, without_cookie};
+use crate::{assert_layout, fields, get, records, scan, store, without_cookie};
 use mongodb::{
     Client, Collection, Database, IndexModel,
     bson::{DateTime, Document, doc, oid::ObjectId},
     options::IndexOptions,
 };
-use sojourn_stores::{Found, SessionStore, StoreError, StoredSession};
+use sojourn_stores::{Found, SessionStore, StoredSession};
 use sojourn_test_kit::{required, servers};
 use std::{fs, sync::Arc, time::Duration};
 
@@ -99,21 +99,11 @@ async fn odd_documents_are_passed_over(server: &Server, documents: &Collection<D
         .map(|id| doc! {"_id": format!("s{id}"), "session": id, "expires": DateTime::from_millis(4_000_000_000_000)});
     documents.insert_many(sessions).await.expect("inserted");
     assert!(matches!(get(&store, "s1").await, Found::Unreadable(_)));
-    let (mut ids, mut from) = (Vec::new(), None);
-    loop {
-        let page = store.scan(from.as_deref(), 3).await.expect("a page");
-        ids.extend(page.ids.iter().map(|id| String::from_utf8_lossy(id).into_owned()));
-        from = page.next;
-        if from.is_none() {
-            break;
-        }
-    }
-    assert_eq!(ids, ["s0", "s1", "s2", "s3", "s4", "s5", "s6"]);
+    assert_eq!(scan(&store, 3).await, ["s0", "s1", "s2", "s3", "s4", "s5", "s6"].map(|id| Box::from(id.as_bytes())));
 }
 
 async fn missing_things_are_named(server: &Server, database: &Database) {
-    let missing = server.store("missing", &[]).await.check().await;
-    assert!(matches!(&missing, Err(StoreError::Layout(text)) if text.contains("missing")), "{missing:?}");
+    assert_layout(server.store("missing", &[]).await.check().await, "missing");
     let store = server.store("odd", &[]).await;
     let health = store.check().await.expect("healthy");
     assert!(health.version.starts_with("MongoDB ") && health.warnings.len() == 1, "{health:?}");

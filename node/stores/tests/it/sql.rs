@@ -1,16 +1,13 @@
 //! SQL stores: what the libraries wrote is read, written back and found again, on real servers.
 
-use crate::{records, store};
+use crate::{assert_layout, get, now_ms, records, scan, store};
 use serde_json::Value;
 use sojourn_stores::{Found, SessionStore, StoreError, StoredSession};
 use sojourn_test_kit::{
     required,
     servers::{self, Server},
 };
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{sync::Arc, time::Duration};
 
 /// The password of the user `app`.
 const PASSWORD: &str = "p@ss:w/rd";
@@ -18,10 +15,14 @@ const PASSWORD: &str = "p@ss:w/rd";
 /// When the records end: those of a cookie with an age, and those without.
 const ENDS_MS: [u64; 2] = [2_113_138_756_000, 1_797_865_156_000];
 
+fn record(library: &str, name: &str) -> Value {
+    let text = std::fs::read(records(library).join(format!("{name}.json"))).expect("a record");
+    serde_json::from_slice(&text).expect("JSON")
+}
+
 /// The row of a record.
 fn row(library: &str, name: &str) -> Value {
-    let text = std::fs::read(records(library).join(format!("{name}.json"))).expect("a record");
-    let record: Value = serde_json::from_slice(&text).expect("JSON");
+    let record = record(library, name);
     record.get("row").cloned().unwrap_or(record)
 }
 
@@ -29,16 +30,8 @@ fn cell<'a>(row: &'a Value, column: &str) -> &'a str {
     row[column].as_str().expect("a text")
 }
 
-fn now_ms() -> u64 {
-    u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis()).expect("a time")
-}
-
 fn ids(ids: &[&str]) -> Vec<Box<[u8]>> {
     ids.iter().map(|id| id.as_bytes().into()).collect()
-}
-
-async fn get(store: &Arc<dyn SessionStore>, id: &str) -> Found {
-    crate::get(store, id).await
 }
 
 /// Reads a record, and does with a copy of it what sessions go through.
@@ -73,20 +66,7 @@ async fn passes(store: &Arc<dyn SessionStore>, id: &str, text: &str) {
     store.touch(copy.as_bytes(), Some(1_000)).await.expect("ended");
     assert_eq!((get(store, copy).await, store.touch(copy.as_bytes(), None).await), (Found::Nothing, Ok(false)));
     store.destroy(&ids(&[copy, "nobody"])).await.expect("destroyed");
-    assert_eq!(scan(store).await.iter().filter(|id| ***id == *copy.as_bytes()).count(), 0);
-}
-
-/// All ids, in pages of two.
-async fn scan(store: &Arc<dyn SessionStore>) -> Vec<Box<[u8]>> {
-    let (mut found, mut from) = (Vec::new(), None);
-    loop {
-        let page = store.scan(from.as_deref(), 2).await.expect("a page");
-        found.extend(page.ids);
-        from = page.next;
-        if from.is_none() {
-            return found;
-        }
-    }
+    assert_eq!(scan(store, 2).await.iter().filter(|id| ***id == *copy.as_bytes()).count(), 0);
 }
 
 /// Writes text of a size that does not fit.
@@ -122,8 +102,7 @@ async fn postgresql() {
         let settings = [&[("url", url.as_str()), ("password_file", password.as_str())], more].concat();
         async move { store(&settings).await }
     };
-    let missing = open(&[]).await.check().await;
-    assert!(matches!(&missing, Err(StoreError::Layout(reason)) if reason.contains("no table session")), "{missing:?}");
+    assert_layout(open(&[]).await.check().await, "no table session");
 
     let tables = [
         ("default", "public", "session", "json", &[] as &[_]),
@@ -158,8 +137,7 @@ async fn postgresql() {
     assert_eq!(open(&[]).await.find_settings().await, zone("UTC"), "these rows were written in UTC all the same");
 
     execute(&pool, "CREATE TABLE django_session (session_key text, session_data text, expire_date timestamptz)").await;
-    let django = open(&[("table", "django_session")]).await.check().await;
-    assert!(matches!(&django, Err(StoreError::Layout(reason)) if reason.contains("cached_db")), "{django:?}");
+    assert_layout(open(&[("table", "django_session")]).await.check().await, "cached_db");
 
     let row = row("connect-session-sequelize", "postgres");
     let stamps = "\"createdAt\" timestamptz NOT NULL, \"updatedAt\" timestamptz NOT NULL";
@@ -179,15 +157,11 @@ async fn postgresql() {
     let reader = server.directory().join("reader").display().to_string();
     let url_of_reader = url.replace("app@", "reader@");
     let reader = store(&[("url", &url_of_reader), ("password_file", &reader)]).await.check().await;
-    assert!(
-        matches!(&reader, Err(StoreError::Layout(reason)) if reason.contains("may not UPDATE, DELETE")),
-        "{reader:?}"
-    );
+    assert_layout(reader, "may not UPDATE, DELETE");
     let refused = store(&[("url", &url)]).await.check().await;
     assert!(matches!(&refused, Err(StoreError::Credentials(_))), "{refused:?}");
     execute(&pool, "DROP TABLE \"Sessions\"").await;
-    let dropped = sequelize.count().await;
-    assert!(matches!(&dropped, Err(StoreError::Layout(reason)) if reason.contains("Sessions")), "{dropped:?}");
+    assert_layout(sequelize.count().await, "Sessions");
     let hasty = open(&[("library", "sequelize"), ("timeout", "2s")]).await;
     drop(server);
     assert!(hasty.count().await.expect_err("no server").is_passing());
@@ -201,32 +175,23 @@ async fn mariadb() {
     let url = format!("mariadb://app@127.0.0.1:{}/app", server.address.port());
     let options = url.parse::<sqlx::mysql::MySqlConnectOptions>().expect("a URL").password(PASSWORD);
     let pool = sqlx::MySqlPool::connect_with(options).await.expect("MariaDB");
+    let login = [("url", url.as_str()), ("password_file", password.as_str())];
     let renamed = [
         ("table", "user_sessions"),
         ("id_column", "sid"),
         ("data_column", "payload"),
         ("expires_column", "expires_at"),
     ];
+    let (stamped, sequelize) = (["sid", "expires", "data", "createdAt", "updatedAt"], [("library", "sequelize")]);
     let tables = [
         ("express-mysql-session", "default", ["session_id", "expires", "data"].as_slice(), [].as_slice()),
         ("express-mysql-session", "browser-session", &["session_id", "expires", "data"], &[]),
         ("express-mysql-session", "renamed-columns", &["sid", "expires_at", "payload"], &renamed),
-        (
-            "connect-session-sequelize",
-            "mysql",
-            &["sid", "expires", "data", "createdAt", "updatedAt"],
-            &[("library", "sequelize")],
-        ),
-        (
-            "connect-session-sequelize",
-            "mariadb",
-            &["sid", "expires", "data", "createdAt", "updatedAt"],
-            &[("library", "sequelize")],
-        ),
+        ("connect-session-sequelize", "mysql", &stamped, &sequelize),
+        ("connect-session-sequelize", "mariadb", &stamped, &sequelize),
     ];
     for (library, name, columns, more) in tables {
-        let text = std::fs::read(records(library).join(format!("{name}.json"))).expect("a record");
-        let record: Value = serde_json::from_slice(&text).expect("JSON");
+        let record = record(library, name);
         let create = cell(&record, "create").replace("CREATE TABLE", "CREATE TABLE IF NOT EXISTS");
         let table = create.split('`').nth(1).expect("a name").to_owned();
         execute(&pool, create).await;
@@ -240,7 +205,7 @@ async fn mariadb() {
             format!("INSERT INTO `{table}` ({}) VALUES ({})", columns.join(", "), cells.collect::<Vec<_>>().join(", ")),
         )
         .await;
-        let store = store(&[&[("url", url.as_str()), ("password_file", password.as_str())], more].concat()).await;
+        let store = store(&[&login[..], more].concat()).await;
         passes(&store, cell(row, columns[0]), cell(row, columns[2])).await;
         if library == "connect-session-sequelize" {
             refuses(&store, "id", &format!("\"{}\"", "x".repeat(65_534))).await;
@@ -254,12 +219,7 @@ async fn mariadb() {
             execute(&pool, format!("DROP TABLE `{table}`")).await;
         }
     }
-    let zoned = [
-        ("url", url.as_str()),
-        ("password_file", password.as_str()),
-        ("library", "sequelize"),
-        ("time_zone", "+09:00"),
-    ];
+    let zoned = [login, [("library", "sequelize"), ("time_zone", "+09:00")]].concat();
     let row = row("connect-session-sequelize", "mariadb");
     let Found::Session(session) = get(&store(&zoned).await, cell(&row, "sid")).await else { panic!("gone") };
     assert!(
@@ -312,5 +272,5 @@ async fn sqlite() {
         assert_eq!((written, released.is_ok()), (Ok(false), true));
     }
     let missing = store(&[("url", &format!("sqlite:{}/none", directory.path().display()))]).await.check().await;
-    assert!(matches!(&missing, Err(StoreError::Layout(reason)) if reason.contains("no such file")), "{missing:?}");
+    assert_layout(missing, "no such file");
 }

@@ -3,7 +3,7 @@
 mod server;
 mod topologies;
 
-use crate::get;
+use crate::{get, now_ms, scan};
 use redis::RedisResult;
 use serde_json::Value;
 use server::Server;
@@ -12,25 +12,13 @@ use sojourn_core::{
     state::{encode_score, list_of},
 };
 use sojourn_stores::{Found, SessionStore, StoreError, StoredSession};
-use std::{collections::BTreeSet, time::SystemTime};
+use std::{collections::BTreeSet, sync::Arc};
 
 const DAY_MS: u64 = 86_400_000;
 
-fn now_ms() -> u64 {
-    SystemTime::UNIX_EPOCH.elapsed().expect("a time").as_millis() as u64
-}
-
-/// Everything that a scan finds, page by page.
-async fn ids(store: &dyn SessionStore, count: usize) -> BTreeSet<Vec<u8>> {
-    let (mut ids, mut from) = (BTreeSet::new(), None);
-    loop {
-        let page = store.scan(from.as_deref(), count).await.expect("a page");
-        ids.extend(page.ids.into_iter().map(Vec::from));
-        from = page.next;
-        if from.is_none() {
-            return ids;
-        }
-    }
+/// Everything that a scan finds, which may find it twice.
+async fn ids(store: &Arc<dyn SessionStore>, count: usize) -> BTreeSet<Vec<u8>> {
+    scan(store, count).await.into_iter().map(Vec::from).collect()
 }
 
 /// Each record goes in as connect-redis wrote it, is read, removed and written back.
@@ -164,7 +152,7 @@ async fn old_servers_are_understood() {
     store.set(b"a", &StoredSession::value(*b"{}", Some(end))).await.expect("written");
     let Found::Session(session) = get(&store, "a").await else { panic!("it is there") };
     assert!(session.deadline.is_some_and(|read| read.abs_diff(end) <= 50), "{session:?} does not end at {end}");
-    assert_eq!(ids(&*store, 10).await.len(), 1);
+    assert_eq!(ids(&store, 10).await.len(), 1);
 }
 
 /// The order in which a server lists keys changes when it is started again.
@@ -179,7 +167,7 @@ async fn a_scan_misses_nothing_when_the_server_restarts() {
     write.exec_async(&mut client).await.expect("written");
     let store = server.store(&[("prefix", "a*[b]:")]).await;
     let all: BTreeSet<_> = (0..3_000).map(|number| number.to_string().into_bytes()).collect();
-    assert_eq!(ids(&*store, 100).await, all);
+    assert_eq!(ids(&store, 100).await, all);
     let count = store.count().await.expect("a number");
     assert!((2_400..3_600).contains(&count), "{count} are not about 3000");
 
@@ -219,11 +207,8 @@ async fn what_is_wrong_is_said() {
     let Err(StoreError::Layout(missing)) = app.check().await else { panic!("a right is missing") };
     assert!(missing.ends_with("ACL SETUSER app +hset"), "{missing}");
 
-    redis::cmd("CONFIG")
-        .arg(&["SET", "maxmemory-policy", "noeviction", "maxmemory", "1"])
-        .exec_async(&mut client)
-        .await
-        .expect("set");
+    let no_memory = ["SET", "maxmemory-policy", "noeviction", "maxmemory", "1"];
+    redis::cmd("CONFIG").arg(&no_memory).exec_async(&mut client).await.expect("set");
     let full = store.set(b"a", &StoredSession::value(*b"{}", None)).await.expect_err("no memory");
     assert!(full.is_passing() && full.to_string().contains("maxmemory"), "{full}");
     drop(server);

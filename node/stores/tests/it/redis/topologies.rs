@@ -4,10 +4,8 @@ use super::{ids, server::Server};
 use crate::{get, store};
 use redis::{RedisResult, aio::MultiplexedConnection};
 use sojourn_stores::{Found, StoreError, StoredSession};
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use sojourn_test_kit::{PATIENCE, eventually, free_ports, retried};
+use std::collections::BTreeSet;
 
 #[tokio::test]
 async fn tls_trusts_whom_ca_file_names() {
@@ -19,7 +17,7 @@ async fn tls_trusts_whom_ca_file_names() {
             std::fs::write(&path, text).expect("written");
             path.to_str().expect("a path").to_owned()
         });
-    let port = sojourn_test_kit::free_ports(1).to_string();
+    let port = free_ports(1).to_string();
     let tls =
         ["--tls-port", &port, "--tls-cert-file", &certificate, "--tls-key-file", &key, "--tls-auth-clients", "no"];
     let Some(_server) = Server::start(&[&tls[..], &["--tls-ca-cert-file", &certificate]].concat()) else { return };
@@ -38,10 +36,7 @@ async fn sentinel_names_the_primary() {
     let sentinel = Server::start(&[file.to_str().expect("a path"), "--sentinel"]).expect("installed");
     let behind = store(&[("url", &format!("redis+sentinel://127.0.0.1:1,127.0.0.1:{}/main/2", sentinel.port))]).await;
     let session = StoredSession::value(*b"{}", None);
-    let started = Instant::now();
-    while let Err(error) = behind.set(b"a", &session).await {
-        assert!(error.is_passing() && started.elapsed() < Duration::from_secs(120), "{error}");
-    }
+    retried(PATIENCE, StoreError::is_passing, async || behind.set(b"a", &session).await).await.expect("written");
     let direct = store(&[("url", &format!("redis://127.0.0.1:{}/2", primary.port))]).await;
     assert_eq!(get(&direct, "a").await, Found::Session(session));
 }
@@ -65,13 +60,10 @@ async fn a_cluster_is_one_store() {
             ask(&mut client, &format!("CLUSTER MEET 127.0.0.1 {}", first.port)).await;
         }
     }
-    let started = Instant::now();
     for server in &servers {
         let mut client = server.client().await;
-        while !ask(&mut client, "CLUSTER INFO").await.contains("cluster_state:ok") {
-            assert!(started.elapsed() < Duration::from_secs(120), "the cluster does not form");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let is_formed = async || ask(&mut client, "CLUSTER INFO").await.contains("cluster_state:ok");
+        eventually("the cluster forms", is_formed).await;
         // From now on nobody is taken for dead who only has no processor.
         ask(&mut client, "CONFIG SET cluster-node-timeout 600000").await;
     }
@@ -83,7 +75,7 @@ async fn a_cluster_is_one_store() {
     }
     let found = cluster.get(&all).await.expect("found");
     assert_eq!(found, all.iter().map(|id| Found::Session(StoredSession::value(id.clone(), None))).collect::<Vec<_>>());
-    assert_eq!(ids(&*cluster, 20).await, all.iter().map(|id| id.to_vec()).collect::<BTreeSet<_>>());
+    assert_eq!(ids(&cluster, 20).await, all.iter().map(|id| id.to_vec()).collect::<BTreeSet<_>>());
     assert_eq!(cluster.count().await, Ok(300));
     let health = cluster.check().await.expect("it can be used");
     assert_eq!(health.warnings.len(), 1, "{health:?} should warn that nothing is saved");
