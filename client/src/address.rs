@@ -1,6 +1,6 @@
 //! Reads the addresses that an application gives. Pure functions, without IO.
 
-use crate::{Error, Reason};
+use crate::Error;
 
 /// The `host:port` of an address, which may be written as a URL. `has_tls` says whether the client speaks TLS.
 ///
@@ -33,7 +33,7 @@ pub(crate) fn parsed(text: &str, has_tls: bool) -> Result<String, Error> {
 /// A URL may have a password before its `@`, which is left out.
 fn refused(address: &str, why: &str) -> Error {
     let shown = address.rsplit('@').next().unwrap_or_default();
-    Error::Refused { reason: Reason::Malformed, text: format!("{shown:?} is no address of a node: {why}") }
+    Error::malformed(format!("{shown:?} is no address of a node: {why}"))
 }
 
 #[cfg(test)]

@@ -1,21 +1,21 @@
 //! Options for connecting.
 
 use crate::{
-    Call, Client, Error, MemoryStore, Reason, Seal,
+    Call, Client, Error, MemoryStore, Seal,
     address::parsed,
     client::Inner,
     clock::NodeClock,
     memory,
     near::{Cache, Near},
     nodes::Nodes,
-    observe::Observer,
     requests::Requests,
     retry::RetryPolicy,
     token::Tokens,
 };
+use sojourn_proto::sessions::{NAMESPACE_METADATA, PASSWORD_METADATA, USER_METADATA};
 use std::{sync::Arc, time::Duration};
 use tonic::{
-    metadata::AsciiMetadataValue,
+    metadata::{AsciiMetadataValue, MetadataMap},
     transport::{Certificate, ClientTlsConfig, Identity},
 };
 
@@ -41,15 +41,13 @@ const DEADLINE_DEFAULT: Duration = Duration::from_secs(10);
 /// ```
 #[derive(Clone)]
 pub struct Builder {
-    pub(crate) addresses: Vec<String>,
-    pub(crate) namespace: Option<AsciiMetadataValue>,
-    pub(crate) password: Option<AsciiMetadataValue>,
-    pub(crate) user: Option<AsciiMetadataValue>,
-    pub(crate) token: Option<AsciiMetadataValue>,
+    addresses: Vec<String>,
+    /// What says who asks.
+    pub(crate) metadata: MetadataMap,
     pub(crate) deadline: Duration,
     pub(crate) retry: RetryPolicy,
     pub(crate) seal: Option<Seal>,
-    pub(crate) observer: Observer,
+    pub(crate) observer: Option<Arc<dyn Fn(&Call<'_>) + Send + Sync>>,
     pub(crate) memory: Option<MemoryStore>,
     tls: Option<ClientTlsConfig>,
     near: Option<(usize, Duration)>,
@@ -58,17 +56,13 @@ pub struct Builder {
 
 impl Builder {
     pub(crate) fn new(addresses: Vec<String>) -> Self {
-        let (deadline, retry) = (DEADLINE_DEFAULT, RetryPolicy::default());
         Self {
             addresses,
-            namespace: None,
-            password: None,
-            user: None,
-            token: None,
-            deadline,
-            retry,
+            metadata: MetadataMap::new(),
+            deadline: DEADLINE_DEFAULT,
+            retry: RetryPolicy::default(),
             seal: None,
-            observer: Observer::default(),
+            observer: None,
             memory: None,
             tls: None,
             near: None,
@@ -114,7 +108,7 @@ impl Builder {
     /// ```
     #[must_use]
     pub fn on_call(mut self, observe: impl Fn(&Call<'_>) + Send + Sync + 'static) -> Self {
-        self.observer = Observer::new(observe);
+        self.observer = Some(Arc::new(observe));
         self
     }
 
@@ -136,36 +130,32 @@ impl Builder {
     ///
     /// # Errors
     /// [`Error::Refused`] for a name that no namespace can have.
-    pub fn namespace(mut self, name: &str) -> Result<Self, Error> {
-        self.namespace = Some(metadata("the namespace's name", name)?);
-        Ok(self)
+    pub fn namespace(self, name: &str) -> Result<Self, Error> {
+        self.with_metadata(NAMESPACE_METADATA, "the namespace's name", name)
     }
 
     /// Logs a user in, whose password is then that of [`Builder::password`].
     ///
     /// # Errors
     /// [`Error::Refused`] for a name that no user can have.
-    pub fn user(mut self, name: &str) -> Result<Self, Error> {
-        self.user = Some(metadata("the user's name", name)?);
-        Ok(self)
+    pub fn user(self, name: &str) -> Result<Self, Error> {
+        self.with_metadata(USER_METADATA, "the user's name", name)
     }
 
     /// Logs a user in by a token, as `sojourn user token` prints it.
     ///
     /// # Errors
     /// [`Error::Refused`] for what cannot be a token.
-    pub fn token(mut self, token: &str) -> Result<Self, Error> {
-        self.token = Some(metadata("the token", &format!("Bearer {token}"))?);
-        Ok(self)
+    pub fn token(self, token: &str) -> Result<Self, Error> {
+        self.with_metadata("authorization", "the token", &format!("Bearer {token}"))
     }
 
     /// Authenticates to the namespace with its password, or logs the user in: see [`Builder::user`].
     ///
     /// # Errors
     /// [`Error::Refused`] for passwords with other than printable ASCII characters, which gRPC metadata cannot carry.
-    pub fn password(mut self, password: &str) -> Result<Self, Error> {
-        self.password = Some(metadata("the password", password)?);
-        Ok(self)
+    pub fn password(self, password: &str) -> Result<Self, Error> {
+        self.with_metadata(PASSWORD_METADATA, "the password", password)
     }
 
     /// Sets how long a call may take, retries included. The default is 10 s. A write is sent again for at most a
@@ -206,7 +196,7 @@ impl Builder {
         let given = given.collect::<Result<Vec<String>, Error>>()?;
         let client = self.client(given.clone());
         tokio::select! {
-            met = client.meet() => met.map_err(|error| client.inner().options.explained(error))?,
+            met = client.meet() => met.map_err(|error| client.inner.options.explained(error))?,
             Some(wrong) = client.wrong_ports(&given) => return Err(wrong),
         }
         Ok(Self::finished(client))
@@ -222,28 +212,36 @@ impl Builder {
         Self::finished(client)
     }
 
-    fn client(self, given: Vec<String>) -> Client {
-        Client::new(Inner {
+    fn with_metadata(mut self, key: &'static str, what: &str, text: &str) -> Result<Self, Error> {
+        let refused = |_| Error::malformed(format!("{what} must be of printable ASCII characters"));
+        self.metadata.insert(key, text.parse::<AsciiMetadataValue>().map_err(refused)?);
+        Ok(self)
+    }
+
+    /// A client that has not met any node yet.
+    pub(crate) fn client(self, given: Vec<String>) -> Client {
+        let inner = Inner {
             nodes: Nodes::new(given, self.tls.clone(), !self.stays),
             options: self,
             requests: Requests::new(rand::random()),
             clock: NodeClock::new(0),
             tokens: Tokens::default(),
-        })
+        };
+        Client { inner: Arc::new(inner), end_user: None, stale: None, asked_last: Vec::new(), near: None }
     }
 
     /// The client with what needs a node.
     fn finished(client: Client) -> Client {
-        let Some((bytes_max, age_max)) = client.inner().options.near else { return client };
+        let Some((bytes_max, age_max)) = client.inner.options.near else { return client };
         let near = Near::start(Cache::new(bytes_max, age_max), client.watch());
-        client.with_near(Arc::new(near))
+        Client { near: Some(Arc::new(near)), ..client }
     }
 
     /// Nodes do not tell strangers whether a namespace exists, and speak of metadata.
     fn explained(&self, error: Error) -> Error {
         let Error::Locked(_) = error else { return error };
-        let name = self.namespace.as_ref().and_then(|name| name.to_str().ok()).unwrap_or("default");
-        let password = match self.password {
+        let name = self.metadata.get(NAMESPACE_METADATA).and_then(|name| name.to_str().ok()).unwrap_or("default");
+        let password = match self.metadata.get(PASSWORD_METADATA) {
             Some(_) => "has another password",
             None => {
                 "wants a login: `Builder::password`. One without a password is open to the nodes' own machines only"
@@ -253,10 +251,4 @@ impl Builder {
             "the namespace {name} does not exist (`sojourn namespace create {name}` makes it), or {password}"
         ))
     }
-}
-
-fn metadata(what: &str, text: &str) -> Result<AsciiMetadataValue, Error> {
-    let refused =
-        |_| Error::Refused { reason: Reason::Malformed, text: format!("{what} must be of printable ASCII characters") };
-    text.parse().map_err(refused)
 }

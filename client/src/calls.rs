@@ -2,9 +2,9 @@
 //! the call's deadline passes.
 
 use crate::{
-    Builder, Call, Client, Error,
+    Call, Client, Error, SessionId,
     client::Inner,
-    clock::boot_time,
+    clock::{boot_time, millis},
     error::{Meaning, Tried},
     link::Link,
     nodes::Nodes,
@@ -13,12 +13,9 @@ use crate::{
 };
 use futures_util::future::BoxFuture;
 use sojourn_core::Slot;
-use sojourn_proto::sessions::{
-    CLIENT_ADDRESS_METADATA, NAMESPACE_METADATA, PASSWORD_METADATA, USER_METADATA, v1,
-    v1::sessions_client::SessionsClient,
-};
+use sojourn_proto::sessions::{CLIENT_ADDRESS_METADATA, v1, v1::sessions_client::SessionsClient};
 use std::time::Duration;
-use tonic::{Request, Response, Status};
+use tonic::{Extensions, Request, Response, Status};
 use tracing::{Instrument, field};
 
 /// How much longer the client waits for a try than the timeout it sends to the node, so that the node's answer can
@@ -31,6 +28,8 @@ const REGION_PATIENCE: Duration = Duration::from_secs(1);
 
 /// How long a call must have waited for a node's answer for it to be strange that none came.
 const DOUBT_AFTER: Duration = Duration::from_millis(250);
+
+const NO_NODE: &str = "there is no node to ask";
 
 type Answered<R> = BoxFuture<'static, Result<Response<R>, Status>>;
 
@@ -128,7 +127,7 @@ struct Awaited<'a> {
 impl Drop for Awaited<'_> {
     fn drop(&mut self) {
         if !self.is_over && boot_time().saturating_sub(self.since) >= DOUBT_AFTER {
-            self.nodes.is_in_doubt(self.address);
+            self.nodes.on_doubt(self.address);
         }
     }
 }
@@ -158,6 +157,19 @@ impl Client {
         self.within(Some(slot), message, (self.retry().try_time, deadline)).await
     }
 
+    /// Writes a session that exists, with a message that is made for a new request id.
+    pub(crate) async fn write_to<Q: Ask>(
+        &self,
+        id: &SessionId,
+        message: impl FnOnce(v1::RequestId) -> Q,
+    ) -> Result<Q::Answer, Error> {
+        let ticket = self.inner.requests.begin();
+        match self.write(&ticket, id.slot(), message(ticket.id)).await {
+            Ok(answer) => Ok(answer),
+            Err(failed) => Err(self.explained(id, failed).await),
+        }
+    }
+
     /// Makes a call in a span of its own, and tells the application of it.
     async fn within<Q: Ask>(
         &self,
@@ -174,7 +186,7 @@ impl Client {
             span.record("error", field::display(error));
         }
         let time = boot_time().saturating_sub(began);
-        self.inner().options.observer.tell(&Call { name: Q::NAME, time, tries, error });
+        self.observe(&Call { name: Q::NAME, time, tries, error });
         answer
     }
 
@@ -187,13 +199,13 @@ impl Client {
         (try_time, deadline): (Duration, Duration),
         made: &mut u32,
     ) -> Result<Q::Answer, (Error, Meaning)> {
-        let Inner { nodes, options, .. } = self.inner();
+        let Inner { nodes, options, .. } = &*self.inner;
         let (mut last, mut patience) = (String::new(), Patience { left: self.asked_last.clone(), put_off: None });
         for tries in 1_u32.. {
             self.refresh_if_old();
             let left = deadline.saturating_sub(boot_time());
             if left.is_zero() && tries > 1 {
-                return Err((unavailable(options.deadline, tries - 1, last), Meaning::Plain));
+                return Err((unavailable(options.deadline, tries - 1, &last), Meaning::Plain));
             }
             let Some(address) = nodes.first(slot, &patience.left) else { break };
             let address = address.as_str();
@@ -201,14 +213,14 @@ impl Client {
             *made = tries;
             let trouble = match self.try_at(address, &message, time).await {
                 Ok(answer) => {
-                    nodes.answered(address);
+                    nodes.on_answer(address);
                     if !patience.left.is_empty() {
                         nodes.did_better(address, &patience.left);
                     }
                     return Ok(answer);
                 }
                 Err(Tried::Final(error, meaning)) => {
-                    nodes.note_word(address);
+                    nodes.on_word(address);
                     return Err((error, meaning));
                 }
                 Err(Tried::Trouble(trouble, text)) => {
@@ -217,31 +229,58 @@ impl Client {
                 }
             };
             match trouble {
-                Trouble::Unreachable => nodes.failed(address),
+                Trouble::Unreachable => nodes.on_silence(address),
                 Trouble::Later { .. } => {
-                    nodes.note_word(address);
-                    nodes.is_outdated(address);
+                    nodes.on_word(address);
+                    nodes.on_new_leader(address);
                     patience.on_put_off(nodes.region_of(address), boot_time());
                 }
             }
             let left = deadline.saturating_sub(boot_time());
-            match options.retry.step(tries, nodes.count(), trouble, left, rand::random()) {
-                Step::Again { after } => tokio::time::sleep(after).await,
-                Step::GiveUp => return Err((unavailable(options.deadline, tries, last), Meaning::Plain)),
-            }
+            self.pause(tries, trouble, left, &last).await.map_err(|error| (error, Meaning::Plain))?;
         }
-        Err((unavailable(options.deadline, 0, last), Meaning::Plain))
+        Err((unavailable(options.deadline, 0, &last), Meaning::Plain))
+    }
+
+    /// Waits before the next try. Fails if none fits into the time that is `left`; `last` says why the one before has failed.
+    pub(crate) async fn pause(&self, tries: u32, trouble: Trouble, left: Duration, last: &str) -> Result<(), Error> {
+        let Step::Again { after } = self.retry().step(tries, self.nodes().count(), trouble, left, rand::random())
+        else {
+            return Err(unavailable(self.deadline(), tries, last));
+        };
+        tokio::time::sleep(after).await;
+        Ok(())
+    }
+
+    /// The address of the node to ask for a listing or a watch, and the client for it.
+    pub(crate) fn node_for_stream(&self) -> Result<(String, SessionsClient<Link>), Tried> {
+        self.refresh_if_old();
+        let address = self.nodes().first(None, &[]).ok_or_else(|| Tried::unreachable(NO_NODE))?;
+        let client = self.nodes().client(&address).map_err(Tried::unreachable)?;
+        Ok((address, client))
+    }
+
+    /// Waits for as long as a try may take until that node has begun the stream.
+    pub(crate) async fn begun<S>(
+        &self,
+        address: &str,
+        call: impl Future<Output = Result<Response<S>, Status>>,
+    ) -> Result<S, Tried> {
+        let answer = tokio::time::timeout(self.retry().try_time, call).await;
+        let response =
+            answer.map_err(|_| Tried::unreachable("no answer in time"))?.map_err(|status| Tried::of(&status))?;
+        self.nodes().on_answer(address);
+        Ok(response.into_inner())
     }
 
     pub(crate) async fn try_at<Q: Ask>(&self, address: &str, message: &Q, time: Duration) -> Result<Q::Answer, Tried> {
-        let unreachable = |text| Tried::Trouble(Trouble::Unreachable, text);
         let mut awaited = Awaited { nodes: self.nodes(), address, since: boot_time(), is_over: false };
         let answer = tokio::time::timeout(time + ANSWER_MARGIN, self.ask_node(address, message, time)).await;
         awaited.is_over = true;
         match answer {
             Ok(Ok(answer)) => answer.map_err(|status| Tried::of(&status)),
-            Ok(Err(invalid)) => Err(unreachable(invalid)),
-            Err(_) => Err(unreachable(format!("no answer within {} ms", time.as_millis()))),
+            Ok(Err(invalid)) => Err(Tried::unreachable(invalid)),
+            Err(_) => Err(Tried::unreachable(format!("no answer within {} ms", time.as_millis()))),
         }
     }
 
@@ -254,13 +293,13 @@ impl Client {
     ) -> Result<Result<Q::Answer, Status>, String> {
         if let Some(request) = message.clone().pipelined() {
             let pipeline = self.nodes().pipeline(address, || self.request(()))?;
-            if let Some(response) = pipeline.ask(request, time, self.end_user().as_ref()).await {
+            if let Some(response) = pipeline.ask(request, time, self.end_user.as_ref()).await {
                 let stray = || Status::internal("the node answered something else than it was asked");
                 return Ok(response.and_then(|response| Q::answer(response).ok_or_else(stray)));
             }
         }
         let mut request = self.request(message.clone());
-        if let Some(end_user) = self.end_user() {
+        if let Some(end_user) = &self.end_user {
             request.metadata_mut().insert(CLIENT_ADDRESS_METADATA, end_user.clone());
         }
         request.set_timeout(time);
@@ -270,35 +309,29 @@ impl Client {
 
     /// Wraps a message in a request with the metadata that says who asks.
     pub(crate) fn request<Q>(&self, message: Q) -> Request<Q> {
-        let mut request = Request::new(message);
-        let Builder { namespace, password, user, token, .. } = &self.inner().options;
-        let all = [
-            (NAMESPACE_METADATA, namespace),
-            (PASSWORD_METADATA, password),
-            (USER_METADATA, user),
-            ("authorization", token),
-        ];
-        for (key, value) in all {
-            if let Some(value) = value {
-                request.metadata_mut().insert(key, value.clone());
-            }
+        Request::from_parts(self.inner.options.metadata.clone(), Extensions::new(), message)
+    }
+
+    /// Tells the application of a call that has ended.
+    pub(crate) fn observe(&self, call: &Call<'_>) {
+        if let Some(observe) = &self.inner.options.observer {
+            observe(call);
         }
-        request
     }
 
     pub(crate) fn retry(&self) -> &RetryPolicy {
-        &self.inner().options.retry
+        &self.inner.options.retry
     }
 
     pub(crate) fn deadline(&self) -> Duration {
-        self.inner().options.deadline
+        self.inner.options.deadline
     }
 
     /// Asks for the first topology, then for those of the regions of all other configured addresses.
     pub(crate) async fn meet(&self) -> Result<(), Error> {
         let answer = self.call(None, v1::TopologyRequest {}).await?;
         self.learn(&answer, None);
-        self.nodes().has_connected();
+        self.nodes().on_connected();
         self.refresh_if_old();
         Ok(())
     }
@@ -313,11 +346,11 @@ impl Client {
                     match client.try_at(address, &v1::TopologyRequest {}, time).await {
                         Ok(answer) => {
                             client.learn(&answer, Some((address.as_str(), boot_time().saturating_sub(began))));
-                            client.nodes().answered(address);
+                            client.nodes().on_answer(address);
                             break;
                         }
-                        Err(Tried::Trouble(Trouble::Unreachable, _)) => client.nodes().failed(address),
-                        Err(_) => client.nodes().note_word(address),
+                        Err(Tried::Trouble(Trouble::Unreachable, _)) => client.nodes().on_silence(address),
+                        Err(_) => client.nodes().on_word(address),
                     }
                 }
                 client.nodes().asked(&inquiry);
@@ -326,7 +359,7 @@ impl Client {
     }
 
     pub(crate) fn learn(&self, topology: &v1::TopologyResponse, from: Option<(&str, Duration)>) {
-        self.inner().clock.set(topology.now_ms);
+        self.inner.clock.set(topology.now_ms);
         self.nodes().learn(topology, from);
     }
 }
@@ -336,10 +369,9 @@ pub(crate) fn plain((error, _): (Error, Meaning)) -> Error {
     error
 }
 
-pub(crate) fn unavailable(deadline: Duration, tries: u32, last: String) -> Error {
-    let deadline_ms = u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX);
-    let last = if last.is_empty() { "there is no node to ask".to_owned() } else { last };
-    Error::Unavailable { deadline_ms, tries, last }
+pub(crate) fn unavailable(deadline: Duration, tries: u32, last: &str) -> Error {
+    let last = if last.is_empty() { NO_NODE } else { last }.to_owned();
+    Error::Unavailable { deadline_ms: millis(deadline), tries, last }
 }
 
 #[cfg(test)]

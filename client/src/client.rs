@@ -6,7 +6,7 @@ use crate::{
     calls::{Ask, plain},
     clock::NodeClock,
     error::Meaning,
-    near::{Cache, Near},
+    near::{Cache, Near, Writing},
     nodes::Nodes,
     requests::Requests,
     token::{Token, Tokens},
@@ -49,14 +49,14 @@ use tonic::metadata::AsciiMetadataValue;
 /// ```
 #[derive(Clone)]
 pub struct Client {
-    inner: Arc<Inner>,
+    pub(crate) inner: Arc<Inner>,
     /// The address of the end user that this client acts for. It decides the home region of new sessions.
-    on_behalf_of: Option<AsciiMetadataValue>,
+    pub(crate) end_user: Option<AsciiMetadataValue>,
     /// How old a copy may be that answers a read, if the application allows more than the nodes do.
     pub(crate) stale: Option<Duration>,
     /// Regions that are asked after all others.
     pub(crate) asked_last: Vec<String>,
-    near: Option<Arc<Near>>,
+    pub(crate) near: Option<Arc<Near>>,
 }
 
 pub(crate) struct Inner {
@@ -93,7 +93,7 @@ impl Client {
     #[must_use]
     pub fn on_behalf_of(&self, address: IpAddr) -> Self {
         // Parsing cannot fail: an address is printable ASCII.
-        Self { on_behalf_of: address.to_string().parse().ok(), ..self.clone() }
+        Self { end_user: address.to_string().parse().ok(), ..self.clone() }
     }
 
     /// Returns a client whose reads may be answered with older states than usual, so that they go on while a session's home
@@ -127,28 +127,23 @@ impl Client {
     /// # Errors
     /// [`Error::Exists`] if the application chose the id and it is in use, [`Error::TooLarge`], [`Error::Revoked`].
     pub async fn create(&self, mut session: NewSession) -> Result<Created, Error> {
-        self.prepare(session.fields())?;
+        self.prepare(&mut session.fields)?;
         let ticket = self.inner.requests.begin();
-        let slot = match session.foreign_id() {
-            Some(id) => Slot::of(id.expose()),
+        let slot = match &session.id {
+            Some(id) => id.slot(),
             None => Slot::new(rand::random_range(0..SLOTS)).unwrap_or_default(),
         };
         let message = |now_ms| session.clone().into_wire(ticket.id, now_ms, slot.number());
-        match self.write(&ticket, slot, message(self.now_ms())).await {
+        let mut answer = self.write(&ticket, slot, message(self.now_ms())).await;
+        if let Err((_, Meaning::ClockIs(now_ms))) = answer {
             // This client's estimate of the node's clock is off, because the machine slept or a clock was set.
             // Nothing was created, so the call is repeated with the node's time.
-            Err((_, Meaning::ClockIs(now_ms))) => {
-                self.inner.clock.set(now_ms);
-                let created = self.write(&ticket, slot, message(now_ms)).await;
-                Ok(self.created(created.map_err(plain)?))
-            }
-            created => Ok(self.created(created.map_err(plain)?)),
+            self.inner.clock.set(now_ms);
+            answer = self.write(&ticket, slot, message(now_ms)).await;
         }
-    }
-
-    fn created(&self, answer: v1::CreateResponse) -> Created {
+        let answer = answer.map_err(plain)?;
         self.inner.tokens.hear(&SessionId::from_wire(&answer.id), &answer.token);
-        answer.into()
+        Ok(answer.into())
     }
 
     /// The latest state of a session that this client has seen, for the cookie. `None` if it has seen none, or too
@@ -169,7 +164,7 @@ impl Client {
     pub async fn get(&self, id: &SessionId) -> Result<Option<Session>, Error> {
         let Some(cache) = self.near_cache() else { return Ok(self.read(id, Vec::new(), false).await?.0) };
         if let Some(session) = cache.get(id, self.token(id), self.now_ms()) {
-            self.inner.options.observer.tell(&Call { name: "get", time: Duration::ZERO, tries: 0, error: None });
+            self.observe(&Call { name: "get", time: Duration::ZERO, tries: 0, error: None });
             return Ok(Some(session));
         }
         let reading = cache.reading(id);
@@ -199,13 +194,10 @@ impl Client {
     /// # Errors
     /// [`Error::Gone`], [`Error::Conflict`], [`Error::TooLarge`].
     pub async fn put(&self, id: &SessionId, mut fields: Put) -> Result<Written, Error> {
-        self.prepare(fields.fields())?;
-        let _writing = self.near_cache().map(|cache| cache.writing(id));
-        let ticket = self.inner.requests.begin();
-        match self.write(&ticket, slot_of(id), fields.into_wire(ticket.id, id)).await {
-            Ok(written) => Ok(self.written(id, written)),
-            Err(failed) => Err(self.explained(id, failed).await),
-        }
+        self.prepare(&mut fields.fields)?;
+        let _writing = self.writing(id);
+        let answer = self.write_to(id, |request| fields.into_wire(request, id)).await?;
+        Ok(self.written(id, answer))
     }
 
     /// Sets and removes some fields of a session. Never creates a session.
@@ -215,17 +207,12 @@ impl Client {
     pub async fn patch(&self, id: &SessionId, mut fields: Patch) -> Result<Written, Error> {
         // Before the values are sealed.
         let patching = self.near_cache().map(|cache| cache.patching(id, &fields));
-        self.prepare(fields.fields())?;
-        let ticket = self.inner.requests.begin();
-        match self.write(&ticket, slot_of(id), fields.into_wire(ticket.id, id)).await {
-            Ok(answer) => {
-                if let Some(patching) = patching {
-                    patching.end(&answer, self.now_ms());
-                }
-                Ok(self.written(id, answer))
-            }
-            Err(failed) => Err(self.explained(id, failed).await),
+        self.prepare(&mut fields.set)?;
+        let answer = self.write_to(id, |request| fields.into_wire(request, id)).await?;
+        if let Some(patching) = patching {
+            patching.end(&answer, self.now_ms());
         }
+        Ok(self.written(id, answer))
     }
 
     /// Seals the values of a write, if this client does that, and refuses what no message can carry.
@@ -246,10 +233,9 @@ impl Client {
     /// # Errors
     /// [`Error::Gone`].
     pub async fn touch(&self, id: &SessionId) -> Result<Written, Error> {
-        let _writing = self.near_cache().map(|cache| cache.writing(id));
-        let ticket = self.inner.requests.begin();
-        let message = v1::TouchRequest { request: Some(ticket.id), id: id.to_wire() };
-        Ok(self.written(id, self.write(&ticket, slot_of(id), message).await.map_err(plain)?))
+        let _writing = self.writing(id);
+        let answer = self.write_to(id, |request| v1::TouchRequest { request: Some(request), id: id.to_wire() }).await?;
+        Ok(self.written(id, answer))
     }
 
     /// Gives a session a new minted id; the old id stops working at once. Do this at every login: an id that an
@@ -313,10 +299,9 @@ impl Client {
     /// # Errors
     /// Only those that every call can return.
     pub async fn destroy(&self, id: &SessionId) -> Result<bool, Error> {
-        let _writing = self.near_cache().map(|cache| cache.writing(id));
-        let ticket = self.inner.requests.begin();
-        let message = v1::DestroyRequest { request: Some(ticket.id), id: id.to_wire() };
-        let answer = self.write(&ticket, slot_of(id), message).await.map_err(plain)?;
+        let _writing = self.writing(id);
+        let message = |request| v1::DestroyRequest { request: Some(request), id: id.to_wire() };
+        let answer = self.write_to(id, message).await?;
         self.inner.tokens.hear(id, &answer.token);
         self.inner.tokens.end(id);
         Ok(answer.destroyed)
@@ -384,17 +369,13 @@ impl Client {
         Changes::new(self.clone(), ids.into_iter().map(SessionId::to_wire).collect())
     }
 
-    pub(crate) fn new(inner: Inner) -> Self {
-        Self { inner: Arc::new(inner), on_behalf_of: None, stale: None, asked_last: Vec::new(), near: None }
+    fn near_cache(&self) -> Option<&Cache> {
+        self.near.as_deref().map(|near| &*near.cache)
     }
 
-    /// The same client with a near cache.
-    pub(crate) fn with_near(self, near: Arc<Near>) -> Self {
-        Self { near: Some(near), ..self }
-    }
-
-    pub(crate) fn near_cache(&self) -> Option<&Cache> {
-        self.near.as_deref().map(Near::cache)
+    /// Has the near cache forget a session, now and when what is returned is dropped.
+    pub(crate) fn writing<'a>(&'a self, id: &'a SessionId) -> Option<Writing<'a>> {
+        self.near_cache().map(|cache| cache.writing(id))
     }
 
     /// The nodes' time as this client knows it, in ms since the Unix epoch.
@@ -402,21 +383,9 @@ impl Client {
         self.inner.options.memory.as_ref().map_or_else(|| self.inner.clock.now_ms(), MemoryStore::now_ms)
     }
 
-    pub(crate) fn inner(&self) -> &Inner {
-        &self.inner
-    }
-
-    pub(crate) fn end_user(&self) -> &Option<AsciiMetadataValue> {
-        &self.on_behalf_of
-    }
-
     pub(crate) fn nodes(&self) -> &Nodes {
         &self.inner.nodes
     }
-}
-
-pub(crate) fn slot_of(id: &SessionId) -> Slot {
-    Slot::of(id.expose())
 }
 
 #[cfg(test)]
@@ -428,11 +397,8 @@ mod tests {
     #[tokio::test]
     async fn a_machine_that_wakes_up_does_not_send_its_old_writes_again() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let mut options = Client::builder([listener.local_addr().expect("its address").to_string()]);
-        options.deadline = Duration::from_secs(3_600);
-        let (nodes, requests) = (Nodes::new(options.addresses.clone(), None, true), Requests::new(7));
-        let (clock, tokens) = (NodeClock::new(0), Tokens::default());
-        let client = Client::new(Inner { nodes, options, requests, clock, tokens });
+        let address = listener.local_addr().expect("its address").to_string();
+        let client = Client::builder([&address]).deadline(Duration::from_secs(3_600)).client(vec![address]);
         // The node goes away twice; after the second time the machine sleeps, for less than the deadline of calls.
         let node = async {
             for slept in [Duration::ZERO, Duration::from_secs(600)] {

@@ -30,6 +30,11 @@ fn read() -> Duration {
     START.elapsed()
 }
 
+/// A duration in ms.
+pub(crate) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Extrapolates the last time that a node reported. Never reads this machine's wall clock.
 pub(crate) struct NodeClock(Mutex<(Duration, u64)>);
 
@@ -46,7 +51,7 @@ impl NodeClock {
     /// The estimated time in ms since the Unix epoch.
     pub fn now_ms(&self) -> u64 {
         let (at, ms) = *self.0.lock();
-        ms.saturating_add(u64::try_from(boot_time().saturating_sub(at).as_millis()).unwrap_or(u64::MAX))
+        ms.saturating_add(millis(boot_time().saturating_sub(at)))
     }
 }
 

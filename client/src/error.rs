@@ -76,6 +76,13 @@ pub enum Error {
     },
 }
 
+impl Error {
+    /// A refusal that no node has to be asked for.
+    pub(crate) fn malformed(text: impl Into<String>) -> Self {
+        Self::Refused { reason: Reason::Malformed, text: text.into() }
+    }
+}
+
 fn sizes(fields: &[(Bytes, u64)]) -> String {
     let named = fields.iter().map(|(name, bytes)| format!("{:?} ({bytes} bytes)", String::from_utf8_lossy(name)));
     named.reduce(|all, next| format!("{all}, {next}")).unwrap_or_else(|| "its largest fields".to_owned())
@@ -126,6 +133,10 @@ pub(crate) enum Meaning {
 }
 
 impl Tried {
+    pub(crate) fn unreachable(text: impl Into<String>) -> Self {
+        Self::Trouble(Trouble::Unreachable, text.into())
+    }
+
     pub(crate) fn of(status: &Status) -> Self {
         let text = status.message().to_owned();
         let Some(detail) = detail_of(status) else { return Self::without_detail(status, text) };
@@ -180,7 +191,7 @@ impl Tried {
             | Code::Cancelled
             | Code::Internal
             | Code::DeadlineExceeded
-            | Code::Aborted => Self::Trouble(Trouble::Unreachable, first_cause(status).unwrap_or(text)),
+            | Code::Aborted => Self::unreachable(first_cause(status).unwrap_or(text)),
             _other => Self::Final(Error::Refused { reason: Reason::Other, text }, Meaning::Plain),
         }
     }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use ring::digest::{Context, SHA256};
+use sojourn_core::Slot;
 use std::fmt;
 
 /// A session's id. Anyone who has it can act as the user, so it belongs in the cookie and never in a log. `Debug`
@@ -30,6 +31,10 @@ impl SessionId {
 
     pub(crate) fn to_wire(&self) -> Bytes {
         self.0.clone()
+    }
+
+    pub(crate) fn slot(&self) -> Slot {
+        Slot::of(&self.0)
     }
 
     /// A name for the session that opens nothing, so it may stand in a page, a link or a log: 32 hex digits of a hash.

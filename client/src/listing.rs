@@ -1,18 +1,13 @@
 //! Listings: pages come from any node, and continue from another node if one fails.
 
-use crate::{
-    Client, Error, Session,
-    calls::unavailable,
-    error::Tried,
-    retry::{Step, Trouble},
-};
+use crate::{Client, Error, Session, clock::millis, error::Tried, retry::Trouble};
 use bytes::Bytes;
 use sojourn_proto::sessions::v1;
 use std::{
     collections::VecDeque,
     time::{Duration, Instant},
 };
-use tonic::{Status, Streaming};
+use tonic::Streaming;
 
 /// Selects the sessions to list or count. By default, all sessions of the namespace.
 ///
@@ -69,7 +64,7 @@ impl Filter {
 impl From<Filter> for v1::Filter {
     fn from(Filter { user, label, expiring_within, pattern }: Filter) -> Self {
         let label = label.map(|(name, value)| v1::Label { name, value });
-        let expiring_within_ms = expiring_within.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
+        let expiring_within_ms = expiring_within.map(millis);
         Self { user, label, expiring_within_ms, kind: v1::Kind::Unspecified.into(), pattern }
     }
 }
@@ -175,66 +170,44 @@ impl Listing {
                 Err(Tried::Trouble(trouble, text)) => (trouble, text),
             };
             let left = deadline.saturating_duration_since(Instant::now());
-            match self.client.retry().step(tries, self.client.nodes().count(), trouble, left, rand::random()) {
-                Step::Again { after } => tokio::time::sleep(after).await,
-                Step::GiveUp => return Err(unavailable(self.client.deadline(), tries, text)),
-            }
+            self.client.pause(tries, trouble, left, &text).await?;
         }
         Ok(())
     }
 
     async fn try_fetch(&mut self) -> Result<(), Tried> {
-        let time = self.client.deadline();
         let (address, mut stream) = match self.stream.take() {
             Some(open) => open,
             None => self.open().await?,
         };
-        let failed = |status: &Status| {
-            let tried = Tried::of(status);
-            if matches!(tried, Tried::Trouble(Trouble::Unreachable, _)) {
-                self.client.nodes().failed(&address);
-            }
-            tried
-        };
-        match tokio::time::timeout(time, stream.message()).await {
+        let tried = match tokio::time::timeout(self.client.deadline(), stream.message()).await {
             Ok(Ok(Some(v1::ListResponse { sessions, next_page_token }))) => {
                 self.page = sessions.into_iter().map(Session::from).collect();
                 self.ended = next_page_token.is_empty();
                 self.token = next_page_token;
                 self.stream = Some((address, stream));
-                Ok(())
+                return Ok(());
             }
-            Ok(Ok(None)) => Err(failed(&Status::unavailable("the listing ended early"))),
-            Ok(Err(status)) => Err(failed(&status)),
-            Err(_) => Err(failed(&Status::unavailable("no page came in time"))),
-        }
+            Ok(Ok(None)) => Tried::unreachable("the listing ended early"),
+            Ok(Err(status)) => Tried::of(&status),
+            Err(_) => Tried::unreachable("no page came in time"),
+        };
+        Err(self.noted(&address, tried))
     }
 
     async fn open(&self) -> Result<(String, Streaming<v1::ListResponse>), Tried> {
-        let unreachable = |text: &str| Tried::Trouble(Trouble::Unreachable, text.to_owned());
-        let nodes = self.client.nodes();
-        self.client.refresh_if_old();
-        let address = nodes.first(None, &[]).ok_or_else(|| unreachable("there is no node to ask"))?;
-        let mut client = nodes.client(&address).map_err(|text| unreachable(&text))?;
+        let (address, mut node) = self.client.node_for_stream()?;
         let filter = Some(self.filter.clone().into());
         let message = v1::ListRequest { filter, page_size: self.page_size, page_token: self.token.clone() };
-        let opened = client.list(self.client.request(message));
-        match tokio::time::timeout(self.client.retry().try_time, opened).await {
-            Ok(Ok(response)) => {
-                nodes.answered(&address);
-                Ok((address, response.into_inner()))
-            }
-            Ok(Err(status)) => {
-                let tried = Tried::of(&status);
-                if matches!(tried, Tried::Trouble(Trouble::Unreachable, _)) {
-                    nodes.failed(&address);
-                }
-                Err(tried)
-            }
-            Err(_) => {
-                nodes.failed(&address);
-                Err(unreachable("no answer in time"))
-            }
+        let stream = self.client.begun(&address, node.list(self.client.request(message))).await;
+        stream.map_err(|tried| self.noted(&address, tried)).map(|stream| (address, stream))
+    }
+
+    /// Notes if a node has not answered.
+    fn noted(&self, address: &str, tried: Tried) -> Tried {
+        if matches!(tried, Tried::Trouble(Trouble::Unreachable, _)) {
+            self.client.nodes().on_silence(address);
         }
+        tried
     }
 }

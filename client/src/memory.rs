@@ -4,7 +4,7 @@
 mod calls;
 mod served;
 
-use crate::{Builder, Client, link::Link};
+use crate::{Builder, Client, clock::millis, link::Link};
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 use served::Served;
@@ -96,7 +96,7 @@ impl MemoryStore {
 
     pub(crate) fn now_ms(&self) -> u64 {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        u64::try_from(now.as_millis()).unwrap_or(u64::MAX).saturating_add(self.0.skipped_ms.load(Relaxed))
+        millis(now).saturating_add(self.0.skipped_ms.load(Relaxed))
     }
 
     /// This and its callers are inline, so that the service is compiled only into programs that use it.

@@ -9,7 +9,7 @@
 
 use crate::{
     Owner, Patch, Session, SessionId,
-    clock::boot_time,
+    clock::{boot_time, millis},
     error::Tried,
     token::Token,
     watch::{Changes, Event},
@@ -39,7 +39,7 @@ const PAIR_OVERHEAD_BYTES: usize = 160;
 
 /// A cache together with the task that keeps it up to date.
 pub(crate) struct Near {
-    cache: Arc<Cache>,
+    pub cache: Arc<Cache>,
     task: AbortHandle,
 }
 
@@ -117,10 +117,6 @@ impl Near {
         let task = tokio::spawn(follow(Arc::clone(&cache), changes)).abort_handle();
         Self { cache, task }
     }
-
-    pub fn cache(&self) -> &Cache {
-        &self.cache
-    }
 }
 
 impl Drop for Near {
@@ -129,8 +125,8 @@ impl Drop for Near {
     }
 }
 
-async fn follow(cache: Arc<Cache>, changes: Changes) {
-    let mut changes = changes.with_keep_alive(SIGN_OF_LIFE_EVERY);
+async fn follow(cache: Arc<Cache>, mut changes: Changes) {
+    changes.keep_alive = SIGN_OF_LIFE_EVERY;
     loop {
         if let Err(tried) = changes.hear().await {
             let is_refused = matches!(tried, Tried::Final(..));
@@ -291,8 +287,7 @@ impl Kept {
         if age > age_max || !is_live || seen.is_some_and(|seen| !self.shows.covers(seen)) {
             return None;
         }
-        let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-        Some(Session { age_ms, ..self.session.clone() })
+        Some(Session { age_ms: millis(age), ..self.session.clone() })
     }
 }
 

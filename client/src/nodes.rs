@@ -18,7 +18,7 @@ use std::{
 };
 use tonic::{
     Request,
-    transport::{ClientTlsConfig, Endpoint},
+    transport::{self, Channel, ClientTlsConfig, Endpoint},
 };
 
 /// How long a region is put last after another one did what it did not do.
@@ -45,7 +45,7 @@ struct State {
     regions: Vec<Region>,
     /// Configured addresses of which it is not known yet to which region they belong.
     strangers: BTreeMap<String, Contact>,
-    channels: HashMap<String, Link>,
+    links: HashMap<String, Link>,
     pipelines: HashMap<String, Arc<Pipeline>>,
     answering: Answering,
     turn: usize,
@@ -76,25 +76,27 @@ impl Inquiry {
 }
 
 impl State {
-    /// Has all nodes in the region of this one asked whether they answer: the region may be gone as a whole.
-    fn doubt_region_of(&mut self, address: &str) {
-        if let Some(region) = self.regions.iter().find(|region| region.has(address)) {
-            self.answering.doubt(region.addresses(0));
-        }
+    fn region_of(&self, address: &str) -> Option<&Region> {
+        self.regions.iter().find(|region| region.has(address))
     }
 
-    /// The positions of the regions that have ever answered, best first.
-    fn ranked(&self) -> Vec<usize> {
+    /// Has all nodes in the region of this one asked whether they answer: the region may be gone as a whole.
+    fn doubt_region_of(&mut self, address: &str) {
+        let nodes = self.region_of(address).map(|region| region.addresses(0));
+        self.answering.doubt(nodes.unwrap_or_default());
+    }
+
+    /// The regions that have ever answered, best first.
+    fn ranked(&self) -> impl Iterator<Item = &Region> {
         let standing =
             |region: &Region| Standing { is_away: region.is_away(&self.answering), round_trip: region.round_trip };
-        let mut ranked = rank(&self.regions.iter().map(standing).collect::<Vec<_>>());
-        ranked.retain(|at| self.regions[*at].is_met);
-        ranked
+        let ranked = rank(&self.regions.iter().map(standing).collect::<Vec<_>>());
+        ranked.into_iter().map(|at| &self.regions[at]).filter(|region| region.is_met)
     }
 }
 
 impl Nodes {
-    /// Starts from the configured addresses alone. Nobody asks them for the topology until [`Nodes::has_connected`],
+    /// Starts from the configured addresses alone. Nobody asks them for the topology until [`Nodes::on_connected`],
     /// since connecting does. `follows_told` says whether to use other regions than those of these addresses.
     pub fn new(given: Vec<String>, tls: Option<ClientTlsConfig>, follows_told: bool) -> Self {
         let strangers = given.iter().map(|address| (address.clone(), Contact::closed())).collect();
@@ -108,11 +110,11 @@ impl Nodes {
 
     /// Has calls to a given address go this way.
     pub fn link(&self, address: &str, link: Link) {
-        self.state.lock().channels.insert(address.to_owned(), link);
+        self.state.lock().links.insert(address.to_owned(), link);
     }
 
     /// Lets the addresses be asked that have not said yet to which region they belong.
-    pub fn has_connected(&self) {
+    pub fn on_connected(&self) {
         self.state.lock().strangers.values_mut().for_each(|contact| *contact = Contact::default());
     }
 
@@ -123,7 +125,7 @@ impl Nodes {
         let mut state = self.state.lock();
         state.turn = state.turn.wrapping_add(1);
         let state = &*state;
-        let mut regions: Vec<&Region> = state.ranked().into_iter().filter_map(|at| state.regions.get(at)).collect();
+        let mut regions: Vec<&Region> = state.ranked().collect();
         regions.sort_by_key(|region| left.contains(&region.name));
         let mut nodes: Vec<String> = Vec::new();
         for region in regions {
@@ -145,8 +147,7 @@ impl Nodes {
     /// The leader of a slot in the best region, if it answers: nobody comes before it.
     fn ready_leader(&self, slot: Slot) -> Option<String> {
         let mut state = self.state.lock();
-        let best = state.ranked().first().copied()?;
-        let leader = state.regions.get(best)?.map.leader(slot)?.to_owned();
+        let leader = state.ranked().next()?.map.leader(slot)?.to_owned();
         if state.answering.place(&leader) != (false, None) {
             return None;
         }
@@ -157,8 +158,7 @@ impl Nodes {
 
     /// The name of the region that is asked first, if one is known.
     pub fn region(&self) -> Option<String> {
-        let state = self.state.lock();
-        state.ranked().first().and_then(|at| state.regions.get(*at)).map(|region| region.name.clone())
+        self.state.lock().ranked().next().map(|region| region.name.clone())
     }
 
     /// The names of the regions in which any node answers.
@@ -171,8 +171,7 @@ impl Nodes {
 
     /// The name of the region that a node belongs to, if that is known.
     pub fn region_of(&self, address: &str) -> Option<String> {
-        let state = self.state.lock();
-        state.regions.iter().find(|region| region.has(address)).map(|region| region.name.clone())
+        self.state.lock().region_of(address).map(|region| region.name.clone())
     }
 
     /// The gRPC client for a node. It connects on first use; an invalid address fails like a node that is down.
@@ -181,29 +180,25 @@ impl Nodes {
     }
 
     fn client_of(&self, state: &mut State, address: &str) -> Result<SessionsClient<Link>, String> {
-        let channel = match state.channels.get(address) {
-            Some(channel) => channel.clone(),
+        let link = match state.links.get(address) {
+            Some(link) => link.clone(),
             None => {
-                let scheme = if self.tls.is_some() { "https" } else { "http" };
-                let endpoint = Endpoint::from_shared(format!("{scheme}://{address}"));
-                let endpoint = match self.tls.clone() {
-                    Some(tls) => endpoint.and_then(|endpoint| endpoint.tls_config(tls)),
-                    None => endpoint,
-                };
-                let endpoint = endpoint.map_err(|error| error.to_string())?;
-                let channel = endpoint
-                    .connect_timeout(CONNECT_TIMEOUT)
-                    .tcp_nodelay(true)
-                    .http2_keep_alive_interval(PING_EVERY)
-                    .keep_alive_timeout(PING_TIMEOUT)
-                    .connect_lazy();
-                let channel = Link::Node(channel);
-                state.channels.insert(address.to_owned(), channel.clone());
-                channel
+                let link = Link::Node(self.channel(address).map_err(|error| error.to_string())?);
+                state.links.insert(address.to_owned(), link.clone());
+                link
             }
         };
-        let client = SessionsClient::new(channel);
+        let client = SessionsClient::new(link);
         Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
+    }
+
+    fn channel(&self, address: &str) -> Result<Channel, transport::Error> {
+        let endpoint = match self.tls.clone() {
+            Some(tls) => Endpoint::from_shared(format!("https://{address}"))?.tls_config(tls)?,
+            None => Endpoint::from_shared(format!("http://{address}"))?,
+        };
+        let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);
+        Ok(endpoint.http2_keep_alive_interval(PING_EVERY).keep_alive_timeout(PING_TIMEOUT).connect_lazy())
     }
 
     /// The stream of calls to a node. If there is none, or it has ended, one is begun, with the metadata of `request`.
@@ -219,7 +214,7 @@ impl Nodes {
     }
 
     /// Notes that a node did not answer: it is asked last until it does, and its region is looked into.
-    pub fn failed(&self, address: &str) {
+    pub fn on_silence(&self, address: &str) {
         let mut state = self.state.lock();
         if state.answering.on_silence(address) {
             state.doubt_region_of(address);
@@ -227,23 +222,23 @@ impl Nodes {
     }
 
     /// Notes that somebody has waited for a node in vain, but not for as long as it may take.
-    pub fn is_in_doubt(&self, address: &str) {
+    pub fn on_doubt(&self, address: &str) {
         self.state.lock().doubt_region_of(address);
     }
 
     /// Notes that a node did what it was asked for, so that it is no longer asked last.
-    pub fn answered(&self, address: &str) {
+    pub fn on_answer(&self, address: &str) {
         self.state.lock().answering.on_answer(address);
     }
 
     /// Notes that a node said something, even if it was a refusal.
-    pub fn note_word(&self, address: &str) {
+    pub fn on_word(&self, address: &str) {
         self.state.lock().answering.on_word(address);
     }
 
     /// Notes that a leader in the region of this node has changed, so that the topology is refreshed. A region that is
     /// away is asked in its own time.
-    pub fn is_outdated(&self, address: &str) {
+    pub fn on_new_leader(&self, address: &str) {
         let mut state = self.state.lock();
         let State { regions, answering, .. } = &mut *state;
         if let Some(region) = regions.iter_mut().find(|region| region.has(address) && !region.is_away(answering)) {
@@ -264,20 +259,17 @@ impl Nodes {
     /// Whom the caller should ask for a topology now. It must call [`Nodes::asked`] after each inquiry.
     pub fn due(&self) -> Vec<Inquiry> {
         let mut state = self.state.lock();
-        let (turn, nearest) = (state.turn, state.ranked().first().copied());
-        let State { regions, strangers, answering, .. } = &mut *state;
-        if let Some(region) = nearest.and_then(|at| regions.get(at)) {
-            // Calls go to its nodes once they have answered.
-            let unheard = region.map.addresses().filter(|node| !answering.is_heard(node)).map(str::to_owned);
-            let unheard: Vec<String> = unheard.collect();
-            answering.doubt(unheard);
-        }
+        // Calls go to the nodes of the nearest region once they have answered.
+        let nearest = state.ranked().take(1).flat_map(|region| region.map.addresses());
+        let unheard: Vec<String> = nearest.filter(|node| !state.answering.is_heard(node)).map(str::to_owned).collect();
+        let State { regions, strangers, answering, turn, .. } = &mut *state;
+        answering.doubt(unheard);
         let mut due = Vec::new();
         for region in regions {
             let every = region.asked_every(answering);
             if region.contact.begin(every) {
                 due.push(Inquiry {
-                    addresses: region.asked(turn, answering),
+                    addresses: region.asked(*turn, answering),
                     of: Subject::Region(region.name.clone()),
                 });
             }
@@ -312,7 +304,7 @@ impl Nodes {
     /// region lists any more.
     pub fn learn(&self, topology: &v1::TopologyResponse, from: Option<(&str, Duration)>) {
         let mut state = self.state.lock();
-        let State { regions, strangers, channels, pipelines, answering, .. } = &mut *state;
+        let State { regions, strangers, links, pipelines, answering, .. } = &mut *state;
         if let Some((address, _)) = from {
             answering.on_word(address);
         }
@@ -348,7 +340,7 @@ impl Nodes {
         strangers.retain(|address, _| !is_listed(address));
         let is_known = |address: &str| is_listed(address) || self.given.iter().any(|given| given == address);
         answering.retain(is_known);
-        channels.retain(|address, _| is_known(address));
+        links.retain(|address, _| is_known(address));
         pipelines.retain(|address, _| is_known(address));
     }
 
@@ -382,7 +374,7 @@ mod tests {
         let nodes = Nodes::new(["eu1", "na1", "far"].map(str::to_owned).into(), None, true);
         learn(&nodes, "eu", 80);
         learn(&nodes, "na", 1);
-        ["eu2", "na2"].iter().for_each(|node| nodes.answered(node));
+        ["eu2", "na2"].iter().for_each(|node| nodes.on_answer(node));
         nodes
     }
 
@@ -401,11 +393,11 @@ mod tests {
     fn the_nearest_region_is_asked_until_all_its_nodes_fail_and_again_once_one_answers() {
         let nodes = known();
         assert_eq!((first(&nodes), nodes.region(), nodes.count()), ("na".into(), Some("na".into()), 5));
-        nodes.failed("na1");
+        nodes.on_silence("na1");
         assert_eq!((&*nodes.order(None, &[])[0], &*nodes.order(None, &[])[4]), ("na2", "na1"));
-        nodes.failed("na2");
+        nodes.on_silence("na2");
         assert_eq!((first(&nodes), nodes.region()), ("eu".into(), Some("eu".into())));
-        nodes.answered("na1");
+        nodes.on_answer("na1");
         assert_eq!((&*nodes.order(None, &[])[0], &*nodes.order(None, &[])[4]), ("na1", "na2"));
     }
 
@@ -426,7 +418,7 @@ mod tests {
         let first = |left: &[String]| nodes.first(slot, left).expect("somebody");
         assert_eq!([first(&[]), first(&[])], ["na2", "na2"]);
         assert!(first(&["na".to_owned()]).starts_with("eu"));
-        nodes.failed("na2");
+        nodes.on_silence("na2");
         assert_eq!(first(&[]), "na1");
     }
 
@@ -435,7 +427,7 @@ mod tests {
         let nodes = Nodes::new(["a", "b", "c"].map(str::to_owned).into(), None, true);
         for address in ["a", "b", "c", "a"] {
             assert_eq!(nodes.order(None, &[])[0], address);
-            nodes.failed(address);
+            nodes.on_silence(address);
         }
     }
 
@@ -443,12 +435,12 @@ mod tests {
     fn once_a_node_is_silent_all_of_its_region_are_asked_whether_they_answer() {
         let nodes = known();
         assert_eq!(asked(&nodes).len(), 2, "the regions for their topologies");
-        for doubt in [Nodes::failed, Nodes::is_in_doubt] {
+        for doubt in [Nodes::on_silence, Nodes::on_doubt] {
             doubt(&nodes, "na1");
             let due = nodes.due();
             assert_eq!(due.iter().map(|inquiry| &*inquiry.addresses[0]).collect::<Vec<_>>(), ["na1", "na2"]);
             assert_eq!(due[0].time(Duration::from_secs(2)), Duration::from_secs(1));
-            ["na1", "na2"].iter().for_each(|node| nodes.answered(node));
+            ["na1", "na2"].iter().for_each(|node| nodes.on_answer(node));
         }
         assert!(asked(&nodes).is_empty());
     }
@@ -460,9 +452,9 @@ mod tests {
         assert_eq!(asked(&nodes)[1..], ["na1", "na2"]);
         for _ in 0..3 {
             assert_eq!((&*nodes.order(None, &[])[0], nodes.region()), ("balancer", Some("na".into())));
-            nodes.failed("na1");
+            nodes.on_silence("na1");
         }
-        nodes.answered("na2");
+        nodes.on_answer("na2");
         assert_eq!(nodes.order(None, &[])[..2], ["na2", "balancer"]);
     }
 
@@ -482,8 +474,8 @@ mod tests {
         assert_eq!(asked(&nodes), ["na1", "eu1", "far1"]);
         learn(&nodes, "eu", 1);
         assert_eq!((first(&nodes), nodes.region()), ("eu".into(), Some("eu".into())), "it is nearer");
-        nodes.failed("eu1");
-        nodes.failed("eu2");
+        nodes.on_silence("eu1");
+        nodes.on_silence("eu2");
         assert_eq!(first(&nodes), "na");
     }
 
@@ -502,9 +494,9 @@ mod tests {
     fn regions_and_unknown_addresses_are_asked_in_their_time() {
         let nodes = known();
         assert_eq!(asked(&nodes).len(), 2, "connecting asks the unknown one");
-        nodes.has_connected();
+        nodes.on_connected();
         assert_eq!(asked(&nodes), ["far"]);
-        nodes.is_outdated("na2");
+        nodes.on_new_leader("na2");
         assert_eq!((asked(&nodes).len(), asked(&nodes).len()), (1, 0));
         let topology = v1::TopologyResponse { region: "apac".into(), ..Default::default() };
         nodes.learn(&topology, Some(("far", Duration::from_millis(150))));

@@ -1,6 +1,6 @@
 //! How sessions are read, and how old what is read may be.
 
-use crate::{Client, Error, Session, SessionId, client::slot_of, error::Meaning, token::Token};
+use crate::{Client, Error, Session, SessionId, clock::millis, error::Meaning, token::Token};
 use bytes::Bytes;
 use sojourn_proto::sessions::v1;
 use std::time::Duration;
@@ -29,10 +29,9 @@ impl Client {
         summary: bool,
     ) -> Result<(Option<Session>, Option<Token>), Error> {
         let token = self.token(id).map_or_else(String::new, |token| token.to_string());
-        let stale_ms = self.stale.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-        let message = v1::GetRequest { id: id.to_wire(), fields, summary, token, stale_ms };
-        let v1::GetResponse { session, token, age_ms } = self.call(Some(slot_of(id)), message).await?;
-        self.inner().tokens.hear(id, &token);
+        let message = v1::GetRequest { id: id.to_wire(), fields, summary, token, stale_ms: self.stale.map(millis) };
+        let v1::GetResponse { session, token, age_ms } = self.call(Some(id.slot()), message).await?;
+        self.inner.tokens.hear(id, &token);
         let session = session.map(|session| self.opened(Session { age_ms, ..Session::from(session) })).transpose()?;
         Ok((session, token.parse().ok()))
     }
@@ -42,7 +41,7 @@ impl Client {
     pub(crate) async fn get_anywhere(&self, id: &SessionId, max_age: Duration) -> Result<Option<Session>, Error> {
         let regions = self.nodes().answering_regions();
         if regions.is_empty() {
-            return Err(crate::calls::unavailable(Duration::ZERO, 0, "no region answers".to_owned()));
+            return Err(crate::calls::unavailable(Duration::ZERO, 0, "no region answers"));
         }
         let asked = regions.iter().map(|region| {
             let mut client = self.reads(Read::Stale { max_age });
@@ -55,7 +54,7 @@ impl Client {
 
     /// The session with values as the application has written them.
     fn opened(&self, mut session: Session) -> Result<Session, Error> {
-        if let Some(seal) = &self.inner().options.seal {
+        if let Some(seal) = &self.inner.options.seal {
             seal.open(&mut session.fields)?;
         }
         Ok(session)

@@ -95,7 +95,7 @@ impl Seal {
 fn key(secret: &[u8]) -> Result<hmac::Key, Error> {
     if secret.len() < SECRET_BYTES_MIN {
         let text = format!("a secret that seals values needs {SECRET_BYTES_MIN} bytes: openssl rand -hex 32");
-        return Err(Error::Refused { reason: Reason::Malformed, text });
+        return Err(Error::malformed(text));
     }
     Ok(hmac::Key::new(hmac::HMAC_SHA256, secret))
 }

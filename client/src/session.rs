@@ -1,6 +1,6 @@
 //! Sessions as applications see them.
 
-use crate::SessionId;
+use crate::{SessionId, clock::millis};
 use bytes::Bytes;
 use sojourn_proto::sessions::v1;
 use std::{collections::BTreeMap, fmt, time::Duration};
@@ -227,7 +227,7 @@ impl From<Expiry> for v1::Expiry {
     fn from(expiry: Expiry) -> Self {
         use v1::expiry::{NamespaceDefault, Never, When};
         let when = match expiry {
-            Expiry::After(time) => When::AfterMs(u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
+            Expiry::After(time) => When::AfterMs(millis(time)),
             Expiry::AtMs(ms) => When::AtMs(ms),
             Expiry::NamespaceDefault => When::NamespaceDefault(NamespaceDefault {}),
             Expiry::Never => When::Never(Never {}),

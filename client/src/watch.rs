@@ -1,13 +1,7 @@
 //! Watching sessions: the stream of changes continues from another node if one fails, and reports when changes were
 //! missed.
 
-use crate::{
-    Client, Error, Owner, SessionId, Version,
-    calls::unavailable,
-    error::Tried,
-    retry::{Step, Trouble},
-    token::Token,
-};
+use crate::{Client, Error, Owner, SessionId, Version, error::Tried, token::Token};
 use bytes::Bytes;
 use sojourn_proto::sessions::v1;
 use std::{
@@ -90,7 +84,8 @@ pub struct Changes {
     events: VecDeque<(Event, Option<Token>)>,
     stream: Option<(String, Streaming<v1::WatchResponse>)>,
     started: bool,
-    keep_alive: Duration,
+    /// How often nodes are to give a sign of life.
+    pub(crate) keep_alive: Duration,
     /// The region whose node gave out `token`, as far as it is known. It means nothing in another one.
     region: Option<String>,
     has_moved: bool,
@@ -101,11 +96,6 @@ impl Changes {
         let (token, events, stream) = (Bytes::new(), VecDeque::new(), None);
         let (started, keep_alive, region, has_moved) = (false, KEEP_ALIVE, None, false);
         Self { client, ids, token, events, stream, started, keep_alive, region, has_moved }
-    }
-
-    /// Has nodes give a sign of life this often.
-    pub(crate) fn with_keep_alive(self, keep_alive: Duration) -> Self {
-        Self { keep_alive, ..self }
     }
 
     /// Continues an earlier watch of the same sessions from its [`Changes::token`].
@@ -142,10 +132,7 @@ impl Changes {
             };
             tries += 1;
             let left = self.client.deadline().saturating_sub(silent_since.elapsed());
-            match self.client.retry().step(tries, self.client.nodes().count(), trouble, left, rand::random()) {
-                Step::Again { after } => tokio::time::sleep(after).await,
-                Step::GiveUp => return Err(unavailable(self.client.deadline(), tries, text)),
-            }
+            self.client.pause(tries, trouble, left, &text).await?;
         }
     }
 
@@ -167,15 +154,16 @@ impl Changes {
         }
         // The stream stays in `self` while waiting, so that cancelling loses nothing.
         let Some((address, stream)) = &mut self.stream else { return Ok(()) };
-        let (tried, address) = match tokio::time::timeout(SILENCE_MAX, stream.message()).await {
+        let tried = match tokio::time::timeout(SILENCE_MAX, stream.message()).await {
             Ok(Ok(Some(message))) => {
                 self.take(message);
                 return Ok(());
             }
-            Ok(Ok(None)) => (unreachable("the watch ended"), address.clone()),
-            Ok(Err(status)) => (Tried::of(&status), address.clone()),
-            Err(_) => (unreachable("no sign of life came"), address.clone()),
+            Ok(Ok(None)) => Tried::unreachable("the watch ended"),
+            Ok(Err(status)) => Tried::of(&status),
+            Err(_) => Tried::unreachable("no sign of life came"),
         };
+        let address = address.clone();
         self.stream = None;
         Err(self.noted(&address, tried))
     }
@@ -183,8 +171,8 @@ impl Changes {
     /// Notes that a node cannot be watched for now. One that refuses it for good is well, and may be asked for all else.
     fn noted(&self, address: &str, tried: Tried) -> Tried {
         match tried {
-            Tried::Trouble(..) => self.client.nodes().failed(address),
-            Tried::Final(..) => self.client.nodes().note_word(address),
+            Tried::Trouble(..) => self.client.nodes().on_silence(address),
+            Tried::Final(..) => self.client.nodes().on_word(address),
         }
         tried
     }
@@ -205,34 +193,17 @@ impl Changes {
     }
 
     async fn open(&mut self) -> Result<(String, Streaming<v1::WatchResponse>), Tried> {
-        let nodes = self.client.nodes();
-        self.client.refresh_if_old();
-        let address = nodes.first(None, &[]).ok_or_else(|| unreachable("there is no node to ask"))?;
-        let mut client = nodes.client(&address).map_err(|text| unreachable(&text))?;
-        let region = nodes.region_of(&address);
+        let (address, mut node) = self.client.node_for_stream()?;
+        let region = self.client.nodes().region_of(&address);
         if self.region.is_some() && self.region != region {
             (self.token, self.has_moved) = (Bytes::new(), true);
         }
         self.region = region;
         let keep_alive_ms = u32::try_from(self.keep_alive.as_millis()).unwrap_or(u32::MAX);
         let message = v1::WatchRequest { ids: self.ids.clone(), resume_token: self.token.clone(), keep_alive_ms };
-        let opened = client.watch(self.client.request(message));
-        match tokio::time::timeout(self.client.retry().try_time, opened).await {
-            Ok(Ok(response)) => {
-                nodes.answered(&address);
-                Ok((address, response.into_inner()))
-            }
-            Ok(Err(status)) => Err(self.noted(&address, Tried::of(&status))),
-            Err(_) => {
-                nodes.failed(&address);
-                Err(unreachable("no answer in time"))
-            }
-        }
+        let stream = self.client.begun(&address, node.watch(self.client.request(message))).await;
+        stream.map_err(|tried| self.noted(&address, tried)).map(|stream| (address, stream))
     }
-}
-
-fn unreachable(text: &str) -> Tried {
-    Tried::Trouble(Trouble::Unreachable, text.to_owned())
 }
 
 impl From<v1::Change> for Change {

@@ -45,8 +45,8 @@ pub(crate) fn check_size(fields: &BTreeMap<Bytes, Bytes>) -> Result<(), Error> {
 /// ```
 #[derive(Clone, Default)]
 pub struct NewSession {
-    id: Option<SessionId>,
-    fields: BTreeMap<Bytes, Bytes>,
+    pub(crate) id: Option<SessionId>,
+    pub(crate) fields: BTreeMap<Bytes, Bytes>,
     expiry: Option<Expiry>,
     owner: Option<Owner>,
 }
@@ -115,14 +115,6 @@ impl NewSession {
         self
     }
 
-    pub(crate) fn fields(&mut self) -> &mut BTreeMap<Bytes, Bytes> {
-        &mut self.fields
-    }
-
-    pub(crate) fn foreign_id(&self) -> Option<&SessionId> {
-        self.id.as_ref()
-    }
-
     pub(crate) fn into_wire(self, request: v1::RequestId, made_at_ms: u64, slot: u16) -> v1::CreateRequest {
         let Self { id, fields, expiry, owner } = self;
         v1::CreateRequest {
@@ -149,7 +141,7 @@ impl NewSession {
 /// ```
 #[derive(Clone, Default)]
 pub struct Put {
-    fields: BTreeMap<Bytes, Bytes>,
+    pub(crate) fields: BTreeMap<Bytes, Bytes>,
     if_version: Option<Version>,
     expiry: Option<Expiry>,
     owner: Option<Owner>,
@@ -189,10 +181,6 @@ impl Put {
         self
     }
 
-    pub(crate) fn fields(&mut self) -> &mut BTreeMap<Bytes, Bytes> {
-        &mut self.fields
-    }
-
     pub(crate) fn into_wire(self, request: v1::RequestId, id: &SessionId) -> v1::PutRequest {
         let Self { fields, if_version, expiry, owner } = self;
         v1::PutRequest {
@@ -216,11 +204,11 @@ impl Put {
 /// ```
 #[derive(Clone, Default)]
 pub struct Patch {
-    set: BTreeMap<Bytes, Bytes>,
-    remove: Vec<Bytes>,
-    if_version: Option<Version>,
-    expiry: Option<Expiry>,
-    owner: Option<Owner>,
+    pub(crate) set: BTreeMap<Bytes, Bytes>,
+    pub(crate) remove: Vec<Bytes>,
+    pub(crate) if_version: Option<Version>,
+    pub(crate) expiry: Option<Expiry>,
+    pub(crate) owner: Option<Owner>,
 }
 
 impl Patch {
@@ -264,10 +252,6 @@ impl Patch {
         self
     }
 
-    pub(crate) fn fields(&mut self) -> &mut BTreeMap<Bytes, Bytes> {
-        &mut self.set
-    }
-
     /// Whether it changes nothing but fields. Only nodes know what else becomes of the session.
     pub(crate) fn is_of_fields(&self) -> bool {
         self.expiry.is_none() && self.owner.is_none()
@@ -284,6 +268,12 @@ impl Patch {
     /// The same after a step that has given the session another id and with it this version: a condition is about that one then.
     pub(crate) fn after(self, renamed: Version) -> Self {
         Self { if_version: self.if_version.map(|_| renamed), ..self }
+    }
+
+    /// A new session with what this sets. It ends as is `usual`, unless this says otherwise.
+    #[cfg(feature = "axum")]
+    pub(crate) fn into_session(self, usual: Option<Expiry>) -> NewSession {
+        NewSession { id: None, fields: self.set, expiry: self.expiry.or(usual), owner: self.owner }
     }
 
     /// The same together with a new id, which is minted. `made_at_ms` is the nodes' time.

@@ -1,6 +1,6 @@
 //! Finds out why connecting takes long. A node has four ports, and the first that people try is often the one for Redis clients.
 
-use crate::{Client, Error, Reason, error::Tried};
+use crate::{Client, Error, error::Tried};
 use futures_util::future::join_all;
 use sojourn_proto::sessions::{WRONG_PORT, v1};
 use std::time::Duration;
@@ -27,7 +27,7 @@ impl Client {
         sleep(LOOK_AFTER).await;
         let found = join_all(addresses.iter().map(|address| self.wrong_port(address))).await;
         let text = found.into_iter().collect::<Option<Vec<String>>>()?.into_iter().next()?;
-        Some(Error::Refused { reason: Reason::Malformed, text })
+        Some(Error::malformed(text))
     }
 
     async fn wrong_port(&self, address: &str) -> Option<String> {

@@ -21,7 +21,7 @@ type Answer<T> = Result<Response<T>, Status>;
 type Many<T> = BoxStream<'static, Result<T, Status>>;
 
 impl Served {
-    fn is_up(&self) -> Result<(), Status> {
+    fn check_up(&self) -> Result<(), Status> {
         if self.0.0.is_down.load(Relaxed) { Err(Status::unavailable("the store is set down")) } else { Ok(()) }
     }
 
@@ -29,7 +29,7 @@ impl Served {
     where
         C: TryFrom<Q, Error = Malformed>,
     {
-        self.is_up()?;
+        self.check_up()?;
         let call = C::try_from(request.into_inner()).map_err(Failure::from)?;
         Ok(ask(&mut Shard::of(&self.0), call)?)
     }
@@ -111,7 +111,7 @@ impl Sessions for Served {
     }
 
     async fn topology(&self, _: Request<v1::TopologyRequest>) -> Answer<v1::TopologyResponse> {
-        told(self.is_up().map(|()| self.0.topology()))
+        told(self.check_up().map(|()| self.0.topology()))
     }
 
     async fn pipeline(&self, _: Request<Streaming<v1::PipelineRequest>>) -> Answer<Self::PipelineStream> {

@@ -6,7 +6,7 @@ use super::{
     shared::Shared,
     state::{Live, State},
 };
-use crate::{Error, Filter, Owner, Reason, Session as Record, SessionId, clock::boot_time};
+use crate::{Error, Filter, Owner, Session as Record, SessionId, clock::boot_time};
 use bytes::Bytes;
 use sojourn_proto::sessions::{IMPERSONATES_LABEL, LABELS_MAX, v1};
 use std::{sync::Arc, time::Duration};
@@ -96,8 +96,8 @@ impl Session {
     /// The store cannot be reached, or nobody is logged in.
     pub async fn impersonate(&self, user: impl AsRef<[u8]>) -> Result<(), SessionError> {
         let mut state = self.shared.read_at_home().await?;
-        let text = "only a user who is logged in can act as another one".to_owned();
-        let owner = state.owner().cloned().ok_or(Error::Refused { reason: Reason::Malformed, text })?;
+        let nobody = || Error::malformed("only a user who is logged in can act as another one");
+        let owner = state.owner().cloned().ok_or_else(nobody)?;
         if state.is_answered {
             return Err(SessionError::TooLate);
         }
@@ -208,7 +208,7 @@ impl Shared {
         }
         let own = self.revoked.lock().get(&owner.user).copied();
         let (epoch, country) = match owner.revocation_epoch.or(own) {
-            Some(epoch) if self.client.end_user().is_none() => (epoch, String::new()),
+            Some(epoch) if self.client.end_user.is_none() => (epoch, String::new()),
             Some(epoch) => (epoch, self.client.read_user(&owner.user).await?.country),
             None => self.unrevoked(&owner.user).await.map(|user| (user.revocation_epoch, user.country))?,
         };
@@ -247,7 +247,7 @@ impl Shared {
         };
         let mut heir = find().await?;
         // Lists show what a region has copied so far. Of a session that ended long ago, nothing is known any more.
-        if heir.is_none() && self.client.token(before).is_some() && self.client.inner().options.memory.is_none() {
+        if heir.is_none() && self.client.token(before).is_some() && self.client.inner.options.memory.is_none() {
             tokio::time::sleep(COPIED_WITHIN).await;
             heir = find().await?;
         }

@@ -1,6 +1,6 @@
 //! Reads and writes cookies. Pure functions, without IO.
 
-use crate::{Error, Reason};
+use crate::Error;
 use http::{HeaderMap, HeaderValue, header::COOKIE};
 use std::time::Duration;
 
@@ -98,10 +98,7 @@ fn checked(what: &str, text: &str, is_allowed: impl Fn(char) -> bool) -> Result<
     if !text.is_empty() && text.chars().all(is_allowed) {
         return Ok(());
     }
-    Err(Error::Refused {
-        reason: Reason::Malformed,
-        text: format!("{what} cannot be {text:?}: leave out special letters"),
-    })
+    Err(Error::malformed(format!("{what} cannot be {text:?}: leave out special letters")))
 }
 
 #[cfg(test)]

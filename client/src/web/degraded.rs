@@ -5,7 +5,7 @@
 //! an earlier one again for an hour.
 
 use super::kept::{self, Kept};
-use crate::{Client, Error, Reason, Session as Record, SessionId, calls::unavailable};
+use crate::{Client, Error, Session as Record, SessionId, calls::unavailable};
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use futures_util::future::{Either, select};
 use parking_lot::Mutex;
@@ -81,7 +81,7 @@ impl Degraded {
     /// [`Error::Refused`] if the secret is shorter.
     pub fn new(secret: impl AsRef<[u8]>) -> Result<Self, Error> {
         let text = format!("the secret for degraded sessions needs {SECRET_BYTES_MIN} bytes: openssl rand -hex 32");
-        let refused = Error::Refused { reason: Reason::Malformed, text };
+        let refused = Error::malformed(text);
         if secret.as_ref().len() < SECRET_BYTES_MIN {
             return Err(refused);
         }
@@ -124,7 +124,7 @@ impl Degraded {
             let is_old = copy.as_ref().is_some_and(|copy| copy.age_ms > FRESH_MS_MAX);
             Ok((copy, is_old.then(|| self.silence(1, "the session's home does not answer"))))
         };
-        if !self.may_try(home) {
+        if !self.begin_try(home) {
             return timeout(head_start, copy).await.unwrap_or_else(|_| Err(self.silence(1, "no region has a copy")));
         }
         let fresh = pin!(async { Ok((client.get(id).await?, None)) });
@@ -152,7 +152,7 @@ impl Degraded {
         call: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
         let home = home_of(id);
-        if !self.may_try(home) {
+        if !self.begin_try(home) {
             return Err(self.silence(0, "the store did not answer a moment ago"));
         }
         let answer = self.patiently(call).await;
@@ -165,7 +165,7 @@ impl Degraded {
     }
 
     fn silence(&self, tries: u32, text: &str) -> Error {
-        unavailable(self.patience, tries, text.to_owned())
+        unavailable(self.patience, tries, text)
     }
 
     fn note(&self, home: Option<RegionId>, is_silent: bool) {
@@ -177,7 +177,8 @@ impl Degraded {
         };
     }
 
-    fn may_try(&self, home: Option<RegionId>) -> bool {
+    /// Whether this request may ask a home. If that is silent, the next one may not for a second.
+    fn begin_try(&self, home: Option<RegionId>) -> bool {
         match self.silent.lock().get_mut(&home) {
             Some(tried_at) if tried_at.elapsed() < TRY_EVERY => false,
             Some(tried_at) => {

@@ -3,8 +3,7 @@
 use super::{
     SessionError,
     degraded::KEPT_FOR,
-    layer::Options,
-    shared::Shared,
+    shared::{Options, Shared},
     state::{REMEMBERED, State},
 };
 use crate::{Error, SessionId};

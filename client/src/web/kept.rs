@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use ring::digest::{SHA256, digest};
-use serde_json::{Map, Value};
+use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// The changes that a browser keeps, by key.
@@ -65,7 +65,16 @@ impl Change {
 /// lost.
 fn unite(saved: &mut Value, kept: Value, winner: Winner) -> bool {
     match (saved, kept) {
-        (Value::Object(saved), Value::Object(kept)) => unite_maps(saved, kept, winner),
+        (Value::Object(saved), Value::Object(kept)) => {
+            let mut has_lost = false;
+            for (name, member) in kept {
+                match saved.get_mut(&name) {
+                    Some(saved) => has_lost |= unite(saved, member, winner),
+                    None => drop(saved.insert(name, member)),
+                }
+            }
+            has_lost
+        }
         (Value::Array(saved), Value::Array(mut kept)) => {
             for member in saved.iter() {
                 if let Some(same) = kept.iter().position(|other| other == member) {
@@ -81,17 +90,6 @@ fn unite(saved: &mut Value, kept: Value, winner: Winner) -> bool {
         }
         (saved, kept) => *saved != kept,
     }
-}
-
-fn unite_maps(saved: &mut Map<String, Value>, kept: Map<String, Value>, winner: Winner) -> bool {
-    let mut has_lost = false;
-    for (name, member) in kept {
-        match saved.get_mut(&name) {
-            Some(saved) => has_lost |= unite(saved, member, winner),
-            None => drop(saved.insert(name, member)),
-        }
-    }
-    has_lost
 }
 
 /// As JSON for the cookie. Earlier versions wrote `[time, {key: value}]`; what came since is a third member.

@@ -3,10 +3,8 @@
 use super::{
     Degraded, SameSite, Session,
     account::HANDLED,
-    cookie::CookieStyle,
     farewell::{FORMS, KEPT, SEEN, mark},
-    shared::Received,
-    turns::Turns,
+    shared::{Options, Received},
 };
 use crate::{Client, Error, SessionId, clock::boot_time};
 use futures_util::future::BoxFuture;
@@ -40,18 +38,6 @@ use tower_service::Service;
 pub struct SojournLayer {
     client: Client,
     options: Options,
-}
-
-type FindAddress = dyn Fn(&HeaderMap, &Extensions) -> Option<IpAddr> + Send + Sync;
-
-#[derive(Clone, Default)]
-pub(super) struct Options {
-    pub cookie: CookieStyle,
-    pub lifetime: Option<Duration>,
-    address: Option<Arc<FindAddress>>,
-    pub degraded: Option<Arc<Degraded>>,
-    pub tells_saves: bool,
-    pub turns: Arc<Turns>,
 }
 
 /// A service whose requests have a [`Session`]; see [`SojournLayer`].
@@ -141,11 +127,8 @@ impl SojournLayer {
 
     /// The session of a request without cookies, for tests: see [`Session::cookie`].
     pub fn first_visit(&self) -> Session {
-        Session::of(
-            self.client.clone(),
-            Arc::new(self.options.clone()),
-            Received { at: boot_time(), ..Received::default() },
-        )
+        let request = Received { at: boot_time(), ..Received::default() };
+        Session::of(self.client.clone(), Arc::new(self.options.clone()), request)
     }
 }
 
@@ -200,10 +183,7 @@ impl<S> WithSessions<S> {
         let address = address.as_ref().and_then(|find| find(headers, extensions));
         let client = address.map_or_else(|| self.client.clone(), |address| self.client.on_behalf_of(address));
         let user_agent = headers.get(USER_AGENT).cloned();
-        Session::of(
-            client,
-            Arc::clone(&self.options),
-            Received { at: boot_time(), user_agent, id, seen, kept, forms_secret },
-        )
+        let request = Received { at: boot_time(), user_agent, id, seen, kept, forms_secret };
+        Session::of(client, Arc::clone(&self.options), request)
     }
 }

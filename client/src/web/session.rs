@@ -3,11 +3,13 @@
 use super::{
     SessionError,
     kept::Winner,
-    layer::Options,
-    shared::{Received, Shared},
+    shared::{Options, Received, Shared},
     state::{Live, OWN, REMEMBERED, json, parsed},
 };
-use crate::{Client, Error, clock::boot_time};
+use crate::{
+    Client, Error,
+    clock::{boot_time, millis},
+};
 use axum_core::extract::FromRequestParts;
 use http::{StatusCode, request::Parts};
 use serde::{Serialize, de::DeserializeOwned};
@@ -95,8 +97,7 @@ impl Session {
     /// # Errors
     /// The store cannot be reached.
     pub async fn remember(&self, time: impl Into<Option<Duration>>) -> Result<(), SessionError> {
-        let time_ms = time.into().map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
-        let value = time_ms.map(|time_ms| json(REMEMBERED, &time_ms)).transpose()?;
+        let value = time.into().map(|time| json(REMEMBERED, &millis(time))).transpose()?;
         self.shared.read().await?.change(REMEMBERED, value);
         Ok(())
     }

@@ -1,15 +1,17 @@
 //! Reads and writes the session of one request.
 
 use super::{
-    Recovery, SessionError, debug,
+    Degraded, Recovery, SessionError,
+    cookie::CookieStyle,
+    debug,
     kept::{Change, Kept, Winner},
-    layer::Options,
     state::{Live, State},
+    turns::Turns,
 };
-use crate::{Client, Error, Owner, Patch, Reason, Session as Record, SessionId, Token, Version};
+use crate::{Client, Error, Expiry, Owner, Reason, Session as Record, SessionId, Token, Version};
 use bytes::Bytes;
-use http::HeaderValue;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use http::{Extensions, HeaderMap, HeaderValue};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 use tokio::sync::{Mutex, MutexGuard};
 
 /// How often a merge is tried while other requests are faster.
@@ -23,6 +25,19 @@ pub(super) struct Shared {
     pub state: Mutex<State>,
     /// The users whom this request has logged out everywhere, with their revocation epochs from then on.
     pub revoked: parking_lot::Mutex<BTreeMap<Bytes, u64>>,
+}
+
+type FindAddress = dyn Fn(&HeaderMap, &Extensions) -> Option<IpAddr> + Send + Sync;
+
+/// How the layer was set up.
+#[derive(Clone, Default)]
+pub(super) struct Options {
+    pub cookie: CookieStyle,
+    pub lifetime: Option<Duration>,
+    pub address: Option<Arc<FindAddress>>,
+    pub degraded: Option<Arc<Degraded>>,
+    pub tells_saves: bool,
+    pub turns: Arc<Turns>,
 }
 
 /// What the request says.
@@ -161,15 +176,9 @@ impl Shared {
         over: Option<Version>,
         owner: Option<Owner>,
     ) -> Result<(), SessionError> {
-        let mut patch = state.patch(self.options.lifetime);
+        let patch = state.patch(self.options.lifetime, over, owner.clone());
         match &mut state.live {
             Some(live) => {
-                if let Some(version) = over {
-                    patch = patch.if_version(version);
-                }
-                if let Some(owner) = &owner {
-                    patch = patch.owner(owner.clone());
-                }
                 let written = self.in_time(Some(&live.id), self.client.patch(&live.id, patch)).await?;
                 // Without a condition others may have written in between, what is not known here.
                 if over.is_some() {
@@ -179,10 +188,7 @@ impl Shared {
             }
             None if state.is_answered => return Err(SessionError::TooLate),
             None => {
-                let mut new = state.new_session(self.options.lifetime);
-                if let Some(owner) = &owner {
-                    new = new.owner(owner.clone());
-                }
+                let new = patch.into_session(self.options.lifetime.map(Expiry::After));
                 let created = self.in_time(None, self.client.create(new)).await?;
                 let (id, version) = (created.id, created.version);
                 state.live = Some(Live { id, version, owner, fields: Default::default(), needs_touch: false });
@@ -194,7 +200,7 @@ impl Shared {
 
     /// Gives the session another id, and with it what was changed and perhaps another owner, in one step.
     pub async fn rename(&self, state: &mut State, owner: Option<Owner>) -> Result<(), SessionError> {
-        let patch = owner.iter().cloned().fold(state.patch(self.options.lifetime), Patch::owner);
+        let patch = state.patch(self.options.lifetime, None, owner.clone());
         let live = state.live.as_mut().ok_or(Error::Gone)?;
         let (created, changed) = self.client.renamed_with(&live.id, patch).await?;
         live.id = created.id;

@@ -4,7 +4,7 @@ use super::{
     SessionError,
     kept::{Change, Kept, Merged, Winner, mark},
 };
-use crate::{Error, Expiry, NewSession, Owner, Patch, Session as Record, SessionId, Version};
+use crate::{Error, Expiry, Owner, Patch, Session as Record, SessionId, Version};
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
@@ -80,7 +80,7 @@ impl State {
     pub fn value(&self, key: &str) -> Option<&Bytes> {
         match self.changes.get(key) {
             Some(change) => change.as_ref(),
-            None => self.live.as_ref()?.fields.get(key.as_bytes()),
+            None => self.saved_value(key),
         }
     }
 
@@ -188,24 +188,13 @@ impl State {
         Some(remembered.or(usual).map_or(Expiry::NamespaceDefault, Expiry::After))
     }
 
-    /// The changes as a write to the session.
-    pub fn patch(&self, lifetime: Option<Duration>) -> Patch {
-        let patch = self.expiry(lifetime).into_iter().fold(Patch::new(), Patch::expiry);
+    /// The changes as a write to the session, perhaps only `over` a version, or with another owner.
+    pub fn patch(&self, lifetime: Option<Duration>, over: Option<Version>, owner: Option<Owner>) -> Patch {
+        let patch = Patch { if_version: over, expiry: self.expiry(lifetime), owner, ..Patch::new() };
         self.changes.iter().fold(patch, |patch, (key, value)| match value {
             Some(value) => patch.set(key, value),
             None => patch.remove(key),
         })
-    }
-
-    /// The changes as a new session.
-    pub fn new_session(&self, lifetime: Option<Duration>) -> NewSession {
-        let new = self
-            .expiry(lifetime)
-            .or(lifetime.map(Expiry::After))
-            .into_iter()
-            .fold(NewSession::new(), NewSession::expiry);
-        let set = self.changes.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
-        set.fold(new, |new, (key, value)| new.field(key, value))
     }
 
     /// Notes that the changes were saved.
