@@ -4,10 +4,12 @@ use super::{
     session::{session, shared},
     v1,
 };
-use bytes::Bytes;
 use sojourn_core::{
     Event, Incarnation, Key, Owner, Record, Stamp, Token, Version, View, query::Line, routing::Country,
 };
+
+// These messages say all that there is to say, in types that need no conversion.
+pub use v1::{ChangeKind, CountResponse as Total};
 
 /// The answer to creating a session.
 #[derive(Clone, PartialEq, Eq)]
@@ -104,35 +106,9 @@ pub struct Page {
     pub next: Box<[u8]>,
 }
 
-/// The number and size of sessions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Total {
-    /// How many.
-    pub sessions: u64,
-    /// The size of their fields.
-    pub bytes: u64,
-}
-
 /// The number of sessions that were destroyed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cleared(pub u64);
-
-/// What happened to a session, as reported to watchers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ChangeKind {
-    /// Created or written.
-    Written,
-    /// Its deadline was changed.
-    Touched,
-    /// Destroyed.
-    Destroyed,
-    /// Expired.
-    Expired,
-    /// Renamed; this is the old id.
-    RenamedAway,
-    /// Renamed; this is the new id.
-    RenamedTo,
-}
 
 /// One change of a session.
 #[derive(Clone, PartialEq, Eq)]
@@ -248,36 +224,17 @@ impl From<Page> for v1::ListResponse {
     }
 }
 
-impl From<Total> for v1::CountResponse {
-    fn from(Total { sessions, bytes }: Total) -> Self {
-        Self { sessions, bytes }
-    }
-}
-
 impl From<Cleared> for v1::ClearResponse {
     fn from(Cleared(destroyed): Cleared) -> Self {
         Self { destroyed }
     }
 }
 
-impl From<ChangeKind> for v1::ChangeKind {
-    fn from(kind: ChangeKind) -> Self {
-        match kind {
-            ChangeKind::Written => Self::Written,
-            ChangeKind::Touched => Self::Touched,
-            ChangeKind::Destroyed => Self::Destroyed,
-            ChangeKind::Expired => Self::Expired,
-            ChangeKind::RenamedAway => Self::RenamedAway,
-            ChangeKind::RenamedTo => Self::RenamedTo,
-        }
-    }
-}
-
 impl From<Change> for v1::Change {
     fn from(Change { id, kind, incarnation, version, deadline, owner }: Change) -> Self {
         Self {
-            id: Bytes::from(id.into_vec()),
-            kind: v1::ChangeKind::from(kind).into(),
+            id: shared(id),
+            kind: kind.into(),
             version: Some(version.into()),
             deadline_ms: deadline,
             owner: owner.map(|owner| (*owner).into()),

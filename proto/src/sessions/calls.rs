@@ -243,15 +243,10 @@ impl TryFrom<v1::PatchRequest> for Patch {
     type Error = Malformed;
 
     fn try_from(message: v1::PatchRequest) -> Result<Self, Malformed> {
-        let v1::PatchRequest { request: name, id, set, remove, if_version, expiry: ends, owner } = message;
-        let update = Update {
-            request: request(name)?,
-            id: boxed(&id),
-            if_version: if_version.map(Version::from),
-            expiry: expiry(ends, Expiry::Keep)?,
-            owner: owner.map(OwnerGiven::try_from).transpose()?,
-        };
-        Ok(Self { update, set: fields(set), remove: remove.iter().map(boxed).collect() })
+        let v1::PatchRequest { request, id, set, remove, if_version, expiry, owner } = message;
+        let Put { update, fields } =
+            v1::PutRequest { request, id, fields: set, if_version, expiry, owner }.try_into()?;
+        Ok(Self { update, set: fields, remove: remove.iter().map(boxed).collect() })
     }
 }
 

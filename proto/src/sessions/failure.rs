@@ -1,6 +1,10 @@
 //! Errors of calls: a text for people, and a reason with advice for programs.
 
-use super::{Malformed, session::session, v1};
+use super::{
+    Malformed,
+    session::session,
+    v1::{self, Reason},
+};
 use bytes::Bytes;
 use prost::Message;
 use sojourn_core::{KeyError, Refusal, Stamp, View};
@@ -145,49 +149,8 @@ const OVERLOADED_RETRY_MS: u64 = 50;
 const LOADING_RETRY_MS: u64 = 200;
 
 impl Failure {
-    fn code(&self) -> Code {
-        match self {
-            Self::Malformed(_) | Self::BadId(_) | Self::ForgedId | Self::ForeignId => Code::InvalidArgument,
-            Self::BadToken(_) | Self::ClocksApart { .. } | Self::RequestReused => Code::InvalidArgument,
-            Self::Locked => Code::Unauthenticated,
-            Self::Conflict { .. } => Code::Aborted,
-            Self::NamespaceFull { .. } | Self::DiskFull | Self::Overloaded { .. } => Code::ResourceExhausted,
-            Self::NoLeader { .. } | Self::HomeAway { .. } | Self::NotCopied { .. } | Self::NotActing { .. } => {
-                Code::Unavailable
-            }
-            Self::NotEverywhere | Self::Loading | Self::Stopping => Code::Unavailable,
-            Self::Deadline => Code::DeadlineExceeded,
-            Self::Refused(refusal) => match refusal {
-                Refusal::Exists | Refusal::Busy => Code::AlreadyExists,
-                Refusal::Missing | Refusal::Gone => Code::NotFound,
-                Refusal::Conflict { .. } => Code::Aborted,
-                Refusal::NotHere
-                | Refusal::Unprepared
-                | Refusal::UsedBefore { .. }
-                | Refusal::Elsewhere { .. }
-                | Refusal::Fenced { .. }
-                | Refusal::SlotMoved { .. }
-                | Refusal::Slot(_) => Code::Unavailable,
-                Refusal::CrossSlot => Code::InvalidArgument,
-                Refusal::TooLarge { .. } => Code::ResourceExhausted,
-                Refusal::WrongKind
-                | Refusal::NotInteger
-                | Refusal::NotFloat
-                | Refusal::HashNotInteger
-                | Refusal::HashNotFloat
-                | Refusal::Overflow
-                | Refusal::NotFinite
-                | Refusal::Revoked { .. }
-                | Refusal::Destroyed
-                | Refusal::AnswerForgotten
-                | Refusal::AnswersTooLarge => Code::FailedPrecondition,
-            },
-        }
-    }
-
     /// The details for programs.
     pub fn detail(&self) -> v1::ErrorDetail {
-        use v1::Reason;
         let plain = |reason: Reason| v1::ErrorDetail { reason: reason.into(), ..Default::default() };
         let later =
             |reason: Reason, retry_after_ms| v1::ErrorDetail { retryable: true, retry_after_ms, ..plain(reason) };
@@ -244,6 +207,22 @@ impl Failure {
     }
 }
 
+/// The code of gRPC that goes with a reason.
+fn code(reason: Reason) -> Code {
+    match reason {
+        Reason::Malformed | Reason::BadId | Reason::ForgedId | Reason::ForeignId => Code::InvalidArgument,
+        Reason::BadToken | Reason::ClocksApart | Reason::RequestReused | Reason::CrossSlot => Code::InvalidArgument,
+        Reason::Locked => Code::Unauthenticated,
+        Reason::Exists => Code::AlreadyExists,
+        Reason::Gone => Code::NotFound,
+        Reason::Conflict => Code::Aborted,
+        Reason::NamespaceFull | Reason::DiskFull | Reason::Overloaded | Reason::TooLarge => Code::ResourceExhausted,
+        Reason::NoLeader | Reason::NotCopied | Reason::NotServing => Code::Unavailable,
+        Reason::Deadline => Code::DeadlineExceeded,
+        Reason::WrongKind | Reason::Revoked | Reason::Destroyed | Reason::Unspecified => Code::FailedPrecondition,
+    }
+}
+
 fn large(name: &[u8], bytes: u64) -> v1::LargeField {
     v1::LargeField { name: Bytes::copy_from_slice(&name[..name.len().min(NAME_BYTES_MAX)]), bytes }
 }
@@ -269,8 +248,8 @@ fn conflict(id: &[u8], current: &View, detail: v1::ErrorDetail) -> v1::ErrorDeta
 
 impl From<Failure> for Status {
     fn from(failure: Failure) -> Self {
-        let (code, message) = (failure.code(), failure.to_string());
-        let value = Bytes::from(failure.detail().encode_to_vec());
+        let (detail, message) = (failure.detail(), failure.to_string());
+        let (code, value) = (code(detail.reason()), Bytes::from(detail.encode_to_vec()));
         let details = vec![v1::Detail { type_url: DETAIL_TYPE.to_owned(), value }];
         let status = v1::RpcStatus { code: code.into(), message: message.clone(), details };
         Self::with_details(code, message, Bytes::from(status.encode_to_vec()))
