@@ -23,9 +23,7 @@ impl Wire for u128 {
         out.extend_from_slice(&self.to_le_bytes());
     }
     fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
-        let mut bytes = [0; 16];
-        bytes.copy_from_slice(input.bytes(16)?);
-        Ok(Self::from_le_bytes(bytes))
+        input.array().map(Self::from_le_bytes)
     }
 }
 
@@ -42,12 +40,10 @@ impl Wire for i64 {
 
 impl Wire for f64 {
     fn put(&self, out: &mut Writer) {
-        out.extend_from_slice(&self.to_bits().to_le_bytes());
+        out.extend_from_slice(&self.to_le_bytes());
     }
     fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
-        let mut bytes = [0; 8];
-        bytes.copy_from_slice(input.bytes(8)?);
-        Ok(Self::from_bits(u64::from_le_bytes(bytes)))
+        input.array().map(Self::from_le_bytes)
     }
 }
 
@@ -107,32 +103,14 @@ impl<T: Wire> Wire for Option<T> {
     }
 }
 
-/// `Box<[u8]>` has its own encoding, so the other boxed types have to be listed.
-macro_rules! wire_box {
-    ($($name:ty),* $(,)?) => {$(
-        impl Wire for Box<$name> {
-            fn put(&self, out: &mut Writer) {
-                (**self).put(out);
-            }
-            fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
-                <$name>::take(input).map(Self::new)
-            }
-        }
-    )*};
+impl<T: Wire> Wire for Box<T> {
+    fn put(&self, out: &mut Writer) {
+        T::put(self, out);
+    }
+    fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
+        T::take(input).map(Self::new)
+    }
 }
-
-wire_box!(
-    sojourn_core::Command,
-    sojourn_core::access::User,
-    sojourn_core::Query,
-    sojourn_core::Owner,
-    sojourn_core::View,
-    sojourn_core::control::ControlState,
-    sojourn_core::control::WorldPolicy,
-    sojourn_core::policy::Namespace,
-    sojourn_core::state::SlotPage,
-    sojourn_core::change_stream::Absorbed
-);
 
 impl<T: Wire> Wire for Vec<T> {
     fn put(&self, out: &mut Writer) {

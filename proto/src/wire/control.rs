@@ -10,6 +10,7 @@ use sojourn_core::{
         WorldNamespace, WorldPolicy,
     },
     reconciliation::Tally,
+    routing::Coordinates,
 };
 
 impl Wire for Successors {
@@ -20,6 +21,17 @@ impl Wire for Successors {
     fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
         let ranges: Vec<(Slot, RegionId)> = Wire::take(input)?;
         Self::from_ranges(ranges).ok_or(WireError::Invalid("a region for every slot"))
+    }
+}
+
+impl Wire for Coordinates {
+    fn put(&self, out: &mut Writer) {
+        i64::from(self.latitude_mdeg()).put(out);
+        i64::from(self.longitude_mdeg()).put(out);
+    }
+    fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
+        let mut degrees = || i32::try_from(i64::take(input)?).map_err(|_| WireError::Invalid("a place"));
+        Self::new(degrees()?, degrees()?).ok_or(WireError::Invalid("a place"))
     }
 }
 

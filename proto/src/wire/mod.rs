@@ -15,7 +15,6 @@ mod command;
 mod control;
 mod query;
 mod region;
-mod routing;
 mod session;
 mod slots;
 mod state;
@@ -231,6 +230,10 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
+    fn array<const BYTES: usize>(&mut self) -> Result<[u8; BYTES], WireError> {
+        self.bytes(BYTES)?.try_into().map_err(|_| WireError::Cut)
+    }
+
     /// The next varint.
     ///
     /// # Errors
@@ -334,19 +337,17 @@ pub fn encode_container<T: Wire>(version: u8, value: &T) -> Result<Vec<u8>, Wire
 /// # Errors
 /// The version is not read, or the rest is not one value.
 pub fn decode_container<T: Wire>(bytes: &[u8]) -> Result<T, WireError> {
-    let mut input = Reader::of_container(bytes)?;
-    let value = T::take(&mut input)?;
-    input.finish()?;
-    Ok(value)
+    let Reader { version, rest, .. } = Reader::of_container(bytes)?;
+    decode_in(version, rest)
 }
 
 /// Implements [`Wire`] for a struct with public fields: `wire_struct!(Version { epoch, home_epoch, sequence });`
 ///
 /// A field that came with a later version says so. It is left out where an earlier version is written, and gets its default
-/// where one is read: `wire_struct!(Meta { region, rights, @4 departed });`
+/// where one is read: `wire_struct!(Meta { region, rights, @4 departed });`. A function may follow for [`Wire::may_be_left_out`].
 #[macro_export]
 macro_rules! wire_struct {
-    ($name:ty { $($(@$since:literal)? $field:ident),* $(,)? }) => {
+    ($name:ty { $($(@$since:literal)? $field:ident),* $(,)? } $(, may_be_left_out: $may_be_left_out:expr)?) => {
         impl $crate::wire::Wire for $name {
             fn put(&self, out: &mut $crate::wire::Writer) {
                 let Self { $($field),* } = self;
@@ -355,6 +356,10 @@ macro_rules! wire_struct {
             fn take(input: &mut $crate::wire::Reader<'_>) -> Result<Self, $crate::wire::WireError> {
                 Ok(Self { $($field: $crate::take_field!(input $(, $since)?)),* })
             }
+            $(fn may_be_left_out(&self) -> bool {
+                let test: fn(&Self) -> bool = $may_be_left_out;
+                test(self)
+            })?
         }
     };
 }

@@ -6,7 +6,7 @@ use sojourn_core::{
     SlotTable,
     clock::Reading,
     migration::{Migration, Moving, Phase},
-    minted_ids::{MINT_KEY_BYTES, MintKey},
+    minted_ids::MintKey,
     node_count::{Advice, Reason, Situation},
     placement::GroupName,
     policy::{AfterDestroy, ConcurrentSaves, Envelope, FieldsFormat, Namespace, Policy, Reads},
@@ -41,9 +41,7 @@ impl Wire for MintKey {
         out.extend_from_slice(self.bytes());
     }
     fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
-        let mut bytes = [0; MINT_KEY_BYTES];
-        bytes.copy_from_slice(input.bytes(MINT_KEY_BYTES)?);
-        Ok(Self::new(bytes))
+        input.array().map(Self::new)
     }
 }
 
@@ -113,23 +111,8 @@ wire_struct!(Policy {
     @7 concurrent_saves,
 });
 
-impl Wire for Envelope {
-    fn put(&self, out: &mut Writer) {
-        let Self { compress, seal, key, is_used } = self;
-        compress.put(out);
-        seal.put(out);
-        key.put(out);
-        is_used.put(out);
-    }
-    fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
-        let (compress, seal) = (Wire::take(input)?, Wire::take(input)?);
-        Ok(Self { compress, seal, key: Wire::take(input)?, is_used: Wire::take(input)? })
-    }
-    fn may_be_left_out(&self) -> bool {
-        // Nodes that know nothing of it would store and answer values as they are.
-        *self == Self::default()
-    }
-}
+// Nodes that know nothing of it would store and answer values as they are.
+wire_struct!(Envelope { compress, seal, key, is_used }, may_be_left_out: |envelope| *envelope == Envelope::default());
 
 impl Wire for ConcurrentSaves {
     fn put(&self, out: &mut Writer) {
@@ -143,21 +126,8 @@ impl Wire for ConcurrentSaves {
     }
 }
 
-impl Wire for Moving {
-    fn put(&self, out: &mut Writer) {
-        let Self { epoch, migration } = self;
-        epoch.put(out);
-        migration.put(out);
-    }
-    fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
-        Ok(Self { epoch: Wire::take(input)?, migration: Wire::take(input)? })
-    }
-    fn may_be_left_out(&self) -> bool {
-        // Nodes that know nothing of a migration would answer without the other store.
-        self.migration.is_none()
-    }
-}
-
+// Nodes that know nothing of a migration would answer without the other store.
+wire_struct!(Moving { epoch, migration }, may_be_left_out: |moving| moving.migration.is_none());
 wire_struct!(Migration { store, region, phase, target, percent, falls_back, is_copied, paused, since });
 wire_enum!(Phase { 1 => Relayed, 2 => Sampled, 3 => Copied, 4 => Switched, 5 => Alone });
 wire_enum!(Reason { 0 => Busy, 1 => Idle, 2 => Steady, 3 => Settling, 4 => Least });

@@ -8,7 +8,7 @@ use super::{
 use crate::{wire_enum, wire_struct};
 use sojourn_core::{
     Body, Fields, Incarnation, Key, Kind, Life, NamespaceId, NodeId, Owner, Record, RegionId, ShardId, Slot, Used,
-    Version,
+    Version, change_feed::FeedId,
 };
 
 macro_rules! wire_newtype {
@@ -25,7 +25,7 @@ macro_rules! wire_newtype {
     )*};
 }
 
-wire_newtype!(RegionId, NodeId, ShardId, NamespaceId);
+wire_newtype!(RegionId, NodeId, ShardId, NamespaceId, FeedId);
 
 impl Wire for Slot {
     fn put(&self, out: &mut Writer) {

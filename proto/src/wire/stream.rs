@@ -4,19 +4,10 @@ use super::{Reader, Wire, WireError, Writer};
 use crate::{wire_enum, wire_struct};
 use sojourn_core::{
     Slot, SlotSet,
-    change_feed::{FeedCursor, FeedId},
+    change_feed::FeedCursor,
     change_stream::{Absorbed, Copying, Piece, Progress, Source, Span},
     digest::SlotDigest,
 };
-
-impl Wire for FeedId {
-    fn put(&self, out: &mut Writer) {
-        self.0.put(out);
-    }
-    fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
-        u64::take(input).map(Self)
-    }
-}
 
 impl Wire for SlotSet {
     fn put(&self, out: &mut Writer) {
