@@ -1,20 +1,17 @@
 //! Runs what would keep a serving thread from its work: access to files, and keys that take long to derive.
 
-use crate::StoreError;
+use crate::{StoreError, clock::within};
 use futures::{StreamExt, TryStreamExt, stream};
 use std::{num::NonZero, thread, time::Duration};
-use tokio::{task, time};
+use tokio::task;
 
 /// Runs something on a thread that may block, and gives up waiting for it after a while.
 pub(crate) async fn run<R: Send + 'static>(
     limit: Duration,
     work: impl FnOnce() -> R + Send + 'static,
 ) -> Result<R, StoreError> {
-    match time::timeout(limit, task::spawn_blocking(work)).await {
-        Ok(Ok(result)) => Ok(result),
-        Ok(Err(error)) => Err(StoreError::Failed(format!("an internal fault: {error}"))),
-        Err(_) => Err(StoreError::Away(format!("no answer within {limit:?}"))),
-    }
+    let ended = within(limit, task::spawn_blocking(work)).await?;
+    ended.map_err(|error| StoreError::Failed(format!("an internal fault: {error}")))
 }
 
 /// Does the same with each item, in order. Half of the processors stay free for requests.

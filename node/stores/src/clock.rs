@@ -1,5 +1,6 @@
-//! The time of day, by which stores end sessions.
+//! The time of day, by which stores end sessions, and how long they are waited for.
 
+use crate::StoreError;
 use sojourn_core::Stamp;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -11,4 +12,9 @@ pub(crate) fn now_ms() -> Stamp {
 /// A duration in ms.
 pub(crate) fn millis(duration: Duration) -> u64 {
     duration.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+/// Waits for a store, but not for ever.
+pub(crate) async fn within<T>(limit: Duration, call: impl Future<Output = T>) -> Result<T, StoreError> {
+    tokio::time::timeout(limit, call).await.map_err(|_| StoreError::Away(format!("no answer within {limit:?}")))
 }

@@ -39,6 +39,11 @@ impl StoreError {
         Self::setting("secret_file", "sessions are sealed there: name the secret with it, or with secret_env")
     }
 
+    /// A session could not be sealed.
+    pub(crate) fn no_random() -> Self {
+        Self::Failed("this node has no random numbers to seal it".to_owned())
+    }
+
     /// Whether the same call may succeed later without anybody changing anything.
     pub fn is_passing(&self) -> bool {
         matches!(self, Self::Away(_))

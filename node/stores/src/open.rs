@@ -11,9 +11,9 @@ pub async fn open(settings: &StoreSettings) -> Result<Arc<dyn SessionStore>, Sto
     match settings.scheme().as_str() {
         "redis" | "rediss" | "sojourn" | "sojourns" | "redis+sentinel" | "rediss+sentinel" | "redis+cluster"
         | "rediss+cluster" | "valkey" | "valkeys" => redis::open(settings),
-        "postgres" | "postgresql" | "mysql" | "mariadb" | "sqlite" => sql::open(settings).await,
+        "postgres" | "postgresql" | "mysql" | "mariadb" | "sqlite" => sql::open(settings),
         "mongodb" | "mongodb+srv" => mongo::open(settings).await,
-        "file" => files::open(settings).await,
+        "file" => files::open(settings),
         other => Err(StoreError::setting(
             "url",
             format!("{other:?} is no store that is known here: use redis, postgres, mysql, sqlite, mongodb or file"),

@@ -63,6 +63,11 @@ pub const SETTINGS: &[Setting] = &[
     setting("timeout", "DURATION", "How long a call may take [2s]"),
 ];
 
+/// The settings of all stores, of those that are servers, and of those whose libraries may seal sessions.
+const OF_ALL: &[&str] = &["url", "timeout"];
+pub(crate) const OF_SERVERS: &[&str] = &["password_file", "password_env", "ca_file", "connections"];
+pub(crate) const OF_SECRETS: &[&str] = &["secret_file", "secret_env"];
+
 /// The settings of one store.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct StoreSettings(BTreeMap<String, String>);
@@ -112,8 +117,9 @@ impl StoreSettings {
     /// Refuses the settings that mean nothing to a store, so that nobody believes that they had an effect.
     ///
     /// # Errors
-    /// One was given that is not among `names`.
-    pub(crate) fn accept_only(&self, names: &[&str]) -> Result<(), StoreError> {
+    /// One was given that is neither in `groups` nor one that all stores have.
+    pub(crate) fn accept_only(&self, groups: &[&[&str]]) -> Result<(), StoreError> {
+        let names = [OF_ALL, groups.concat().as_slice()].concat();
         match self.0.keys().find(|name| !names.contains(&name.as_str())) {
             Some(name) => {
                 Err(StoreError::setting(name, format!("it means nothing to {} stores: leave it out", self.scheme())))
@@ -155,6 +161,11 @@ impl StoreSettings {
         let value = std::env::var(name)
             .map_err(|_| StoreError::setting(env, format!("the variable {name} is not set on this node")))?;
         Ok(Some(value))
+    }
+
+    /// How long a call may take.
+    pub(crate) fn timeout(&self) -> Result<Duration, StoreError> {
+        self.duration("timeout", Duration::from_secs(2))
     }
 
     /// A whole number.
@@ -208,10 +219,10 @@ fn url_password(url: &str) -> Option<&str> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    fn settings(pairs: &[(&str, &str)]) -> Result<StoreSettings, StoreError> {
+    pub fn settings(pairs: &[(&str, &str)]) -> Result<StoreSettings, StoreError> {
         StoreSettings::new(pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect())
     }
 

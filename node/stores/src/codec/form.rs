@@ -48,6 +48,7 @@ impl Form {
     /// There is no such coding, or it needs a secret and there is none.
     pub fn of(settings: &StoreSettings) -> Result<Option<Self>, StoreError> {
         let Some(name) = settings.get("codec") else { return Ok(None) };
+        let wrong = |reason: &str| Err(StoreError::setting("codec", reason));
         let (marker, coding) = name.split_at(name.rfind(':').map_or(0, |colon| colon + 1));
         let coding = match coding.to_ascii_lowercase().as_str() {
             "json" => Coding::Json,
@@ -55,24 +56,13 @@ impl Form {
             "deflate" => Coding::Deflate,
             "gzip" => Coding::Gzip,
             "aes" => Coding::Aes,
-            _ => {
-                return Err(StoreError::setting(
-                    "codec",
-                    format!("{name:?} is none of json, base64, deflate, gzip and aes"),
-                ));
-            }
+            _ => return wrong(&format!("{name:?} is none of json, base64, deflate, gzip and aes")),
         };
         if marker_bytes(marker.as_bytes()) != marker.len() {
-            return Err(StoreError::setting(
-                "codec",
-                format!("{marker:?} is no marker: use one short word and a colon, as in b64:base64"),
-            ));
+            return wrong(&format!("{marker:?} is no marker: use one short word and a colon, as in b64:base64"));
         }
         if coding == Coding::Aes && settings.secret()?.is_none() {
-            return Err(StoreError::setting(
-                "codec",
-                "aes needs the secret that encrypts the sessions: name it with secret_file or secret_env",
-            ));
+            return wrong("aes needs the secret that encrypts the sessions: name it with secret_file or secret_env");
         }
         Ok(Some(Self { marker: marker.to_owned(), coding }))
     }
@@ -81,10 +71,10 @@ impl Form {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::settings::tests::settings;
 
     fn form(codec: &str) -> Result<Option<Form>, StoreError> {
-        let values = [("url", "redis://c"), ("codec", codec)].map(|(name, value)| (name.to_owned(), value.to_owned()));
-        Form::of(&StoreSettings::new(values.into()).expect("settings"))
+        Form::of(&settings(&[("url", "redis://c"), ("codec", codec)]).expect("settings"))
     }
 
     #[test]

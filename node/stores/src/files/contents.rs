@@ -93,7 +93,7 @@ impl Contents {
             return Ok(json);
         }
         let sealer = rules.sealer.as_ref().ok_or_else(StoreError::no_secret)?;
-        sealer.seal(&json).ok_or_else(|| StoreError::Failed("this node has no random numbers to seal it".to_owned()))
+        sealer.seal(&json).ok_or_else(StoreError::no_random)
     }
 
     /// When the session ends, as the library computes it; `None` if never.

@@ -14,16 +14,12 @@ const UNFINISHED: &str = ".part";
 
 /// A directory of sessions.
 pub struct Directory {
-    path: PathBuf,
-    extension: String,
+    pub path: PathBuf,
+    /// What the names of session files end with.
+    pub extension: String,
 }
 
 impl Directory {
-    /// A directory whose session files end with `extension`.
-    pub fn new(path: impl Into<PathBuf>, extension: &str) -> Self {
-        Self { path: path.into(), extension: extension.to_owned() }
-    }
-
     /// The file of a session; `None` if it would be elsewhere, where no session can be.
     fn file(&self, id: &[u8]) -> Option<PathBuf> {
         let id = str::from_utf8(id).ok().filter(|id| !id.is_empty() && !id.contains(['/', '\0']))?;

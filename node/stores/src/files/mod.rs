@@ -8,20 +8,19 @@ mod store;
 use crate::{
     SessionStore, StoreError, StoreSettings,
     codec::{Derivation, Layout, Sealer},
+    settings::OF_SECRETS,
 };
 use contents::Rules;
 use directory::Directory;
 use std::{sync::Arc, time::Duration};
 use store::FileStore;
 
-const SETTINGS: &[&str] = &["url", "codec", "secret_file", "secret_env", "extension", "idle_timeout", "timeout"];
 /// What the library calls `ttl`.
 const LIFETIME: Duration = Duration::from_secs(3_600);
 
 /// Opens the store. The directory is first looked at when it is used.
-#[allow(clippy::unused_async, reason = "as all stores are opened")]
-pub async fn open(settings: &StoreSettings) -> Result<Arc<dyn SessionStore>, StoreError> {
-    settings.accept_only(SETTINGS)?;
+pub fn open(settings: &StoreSettings) -> Result<Arc<dyn SessionStore>, StoreError> {
+    settings.accept_only(&[OF_SECRETS, &["codec", "extension", "idle_timeout"]])?;
     let (_, path) = settings.url().split_once(':').unwrap_or_default();
     // file:///var/sessions is the same as file:/var/sessions.
     let path = path.strip_prefix("//").unwrap_or(path);
@@ -40,7 +39,6 @@ pub async fn open(settings: &StoreSettings) -> Result<Arc<dyn SessionStore>, Sto
     if lifetime.is_zero() {
         return Err(StoreError::setting("idle_timeout", "sessions that live no time at all would be lost"));
     }
-    let directory = Directory::new(path, settings.get("extension").unwrap_or(".json"));
-    let timeout = settings.duration("timeout", Duration::from_secs(2))?;
-    Ok(Arc::new(FileStore::new(directory, Rules { sealer, lifetime }, timeout)))
+    let directory = Directory { path: path.into(), extension: settings.get("extension").unwrap_or(".json").to_owned() };
+    Ok(Arc::new(FileStore::new(directory, Rules { sealer, lifetime }, settings.timeout()?)))
 }

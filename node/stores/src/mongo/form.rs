@@ -81,10 +81,8 @@ impl Forms {
             Some("connect-mongo") | None if settings.flag("stringify", true)? => Form::Text,
             Some("connect-mongo") | None => Form::Object,
             Some(other) => {
-                return Err(StoreError::setting(
-                    "library",
-                    format!("{other:?} is neither connect-mongo nor webcrypto"),
-                ));
+                let reason = format!("{other:?} is neither connect-mongo nor webcrypto");
+                return Err(StoreError::setting("library", reason));
             }
         };
         Ok(Self { usual, keys: secret.map(Keys::new) })
@@ -141,9 +139,7 @@ impl Forms {
             Form::WebCrypto => keys()?.web().and_then(|key| key.seal(json)),
             Form::Early => keys()?.early().and_then(|key| key.seal(json)),
         };
-        sealed
-            .map(Bson::String)
-            .ok_or_else(|| StoreError::Failed("this node has no random numbers to seal it".to_owned()))
+        sealed.map(Bson::String).ok_or_else(StoreError::no_random)
     }
 }
 

@@ -6,7 +6,10 @@ mod form;
 pub mod object;
 mod store;
 
-use crate::{SessionStore, StoreError, StoreSettings};
+use crate::{
+    SessionStore, StoreError, StoreSettings,
+    settings::{OF_SECRETS, OF_SERVERS},
+};
 use form::Forms;
 use mongodb::{
     Client,
@@ -15,33 +18,20 @@ use mongodb::{
 use std::{sync::Arc, time::Duration};
 use store::MongoStore;
 
-const SETTINGS: &[&str] = &[
-    "url",
-    "library",
-    "password_file",
-    "password_env",
-    "secret_file",
-    "secret_env",
-    "ca_file",
-    "table",
-    "stringify",
-    "connections",
-    "timeout",
-];
 /// Those of the library and the driver.
 const COLLECTION: &str = "sessions";
 const DATABASE: &str = "test";
 
 /// Opens the store. Only a `mongodb+srv` URL needs the network here, to look up the servers' names.
 pub async fn open(settings: &StoreSettings) -> Result<Arc<dyn SessionStore>, StoreError> {
-    settings.accept_only(SETTINGS)?;
-    let timeout = settings.duration("timeout", Duration::from_secs(2))?;
-    let forms = Forms::new(settings)?;
+    settings.accept_only(&[OF_SERVERS, OF_SECRETS, &["library", "table", "stringify"]])?;
+    let timeout = settings.timeout()?;
+    let forms = Arc::new(Forms::new(settings)?);
     let options = client_options(settings, timeout).await?;
     let database = options.default_database.clone().unwrap_or_else(|| DATABASE.to_owned());
     let client = Client::with_options(options).map_err(|error| StoreError::setting("url", error.to_string()))?;
     let sessions = client.database(&database).collection(settings.get("table").unwrap_or(COLLECTION));
-    Ok(Arc::new(MongoStore::new(sessions, forms, timeout)))
+    Ok(Arc::new(MongoStore { sessions, forms, timeout }))
 }
 
 async fn client_options(settings: &StoreSettings, timeout: Duration) -> Result<ClientOptions, StoreError> {

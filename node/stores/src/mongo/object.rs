@@ -58,10 +58,8 @@ fn typed(value: Bson, old: Option<&Bson>) -> Bson {
 }
 
 fn same_json(left: &Bson, right: &Bson) -> bool {
-    serde_json::to_value(Json(left))
-        .ok()
-        .zip(serde_json::to_value(Json(right)).ok())
-        .is_some_and(|(left, right)| left == right)
+    let json = |value| serde_json::to_value(Json(value)).ok();
+    json(left).is_some_and(|left| Some(left) == json(right))
 }
 
 /// Serialises as `JSON.stringify` does with what the driver for Node.js makes of BSON.

@@ -1,7 +1,7 @@
 //! Reads and writes the documents of connect-mongo.
 
 use super::{error, form::Forms};
-use crate::{Found, Health, ScanPage, SessionStore, StoreError, StoredSession, blocking};
+use crate::{Found, Health, ScanPage, SessionStore, StoreError, StoredSession, blocking, clock::within};
 use async_trait::async_trait;
 use futures::TryStreamExt;
 use mongodb::{
@@ -11,28 +11,20 @@ use mongodb::{
 use sojourn_core::Stamp;
 use std::{collections::HashMap, str, sync::Arc, time::Duration};
 
-/// A collection of sessions.
+/// A collection of sessions. It connects when it is first used.
 pub struct MongoStore {
-    pub(super) sessions: Collection<Document>,
-    forms: Arc<Forms>,
-    timeout: Duration,
+    pub sessions: Collection<Document>,
+    pub forms: Arc<Forms>,
+    pub timeout: Duration,
 }
 
 impl MongoStore {
-    /// A store that connects when it is first used.
-    pub fn new(sessions: Collection<Document>, forms: Forms, timeout: Duration) -> Self {
-        Self { sessions, forms: Arc::new(forms), timeout }
-    }
-
     /// Waits for the server, but not for ever.
     pub(super) async fn watched<T>(
         &self,
         call: impl IntoFuture<Output = mongodb::error::Result<T>, IntoFuture: Send>,
     ) -> Result<T, StoreError> {
-        match tokio::time::timeout(self.timeout, call.into_future()).await {
-            Ok(result) => result.map_err(error::of),
-            Err(_) => Err(StoreError::Away(format!("no answer within {:?}", self.timeout))),
-        }
+        within(self.timeout, call.into_future()).await?.map_err(error::of)
     }
 }
 

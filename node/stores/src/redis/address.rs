@@ -51,7 +51,7 @@ impl Address {
             )));
         }
         let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let (user, hosts) = authority.rsplit_once('@').map_or(("", authority), |(user, hosts)| (user, hosts));
+        let (user, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
         let user = decode_percent(user.trim_end_matches(':'))?;
         let port = match (kind, sojourn) {
             ("sentinel", _) => 26_379,
@@ -108,10 +108,10 @@ fn decode_percent(text: &str) -> Result<String, StoreError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::settings::tests::settings;
 
     fn address(url: &str) -> Result<Address, StoreError> {
-        let settings = StoreSettings::new([("url".to_owned(), url.to_owned())].into());
-        Address::of(&settings.expect("settings"))
+        Address::of(&settings(&[("url", url)]).expect("settings"))
     }
 
     #[test]

@@ -39,7 +39,7 @@ impl Link {
     /// The settings are not understood, or the password is not where they say.
     pub fn new(settings: &StoreSettings) -> Result<Self, StoreError> {
         let address = Arc::new(Address::of(settings)?);
-        let timeout = settings.duration("timeout", Duration::from_secs(2))?;
+        let timeout = settings.timeout()?;
         Access::of(settings, &address, timeout)?;
         Ok(Self { address, settings: settings.clone(), timeout, current: Mutex::default() })
     }

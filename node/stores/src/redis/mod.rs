@@ -14,6 +14,7 @@ mod scan;
 use crate::{
     Found, Health, ScanPage, SessionStore, StoreError, StoreSettings, StoredSession,
     codec::{self, Form},
+    settings::{OF_SECRETS, OF_SERVERS},
 };
 use async_trait::async_trait;
 use connect::Server;
@@ -29,25 +30,12 @@ use std::{
     },
 };
 
-const SETTINGS: &[&str] = &[
-    "url",
-    "password_file",
-    "password_env",
-    "secret_file",
-    "secret_env",
-    "ca_file",
-    "prefix",
-    "codec",
-    "connections",
-    "timeout",
-];
-
 /// Opens a store in Redis.
 ///
 /// # Errors
 /// The settings are not understood.
 pub fn open(settings: &StoreSettings) -> Result<Arc<dyn SessionStore>, StoreError> {
-    settings.accept_only(SETTINGS)?;
+    settings.accept_only(&[OF_SERVERS, OF_SECRETS, &["prefix", "codec"]])?;
     let link = Link::new(settings)?;
     // An empty prefix is one, too. Ids of another Sojourn are those of its applications, with whatever prefix they have.
     let prefix =

@@ -65,7 +65,7 @@ async fn warnings(store: &SqlStore, table: &Table) -> Result<Vec<String>, StoreE
     let mut warnings = Vec::new();
     let Table { name, end, .. } = table;
     if !end.indexed {
-        let index = store.dialect.quote(&format!("{}_{}", table.plain_name, end.name));
+        let index = store.dialect.quote(&format!("{}_{}", table.names.table, end.name));
         warnings.push(format!(
             "There is no index on {}, so whoever deletes ended sessions reads the whole table each time: CREATE INDEX {index} ON {name} ({})",
             end.name, end.quoted

@@ -26,11 +26,17 @@ pub trait Connections: Send + Sync + 'static {
     /// Makes a connection of its own, so that an error says why there is none.
     async fn reach(&self) -> Result<(), StoreError>;
 
-    /// Answers the rows that a statement yields.
-    async fn rows(&self, statement: Statement) -> Result<Vec<Row>, StoreError>;
+    /// Runs a statement.
+    async fn run(&self, statement: Statement) -> Result<Answer, StoreError>;
+}
 
-    /// Answers how many rows a statement met.
-    async fn run(&self, statement: Statement) -> Result<u64, StoreError>;
+/// What a statement has led to.
+#[derive(Default)]
+pub struct Answer {
+    /// The rows that it yields.
+    pub rows: Vec<Row>,
+    /// How many rows it met.
+    pub met: u64,
 }
 
 /// What the driver of a kind of server does in its own way.
@@ -62,12 +68,11 @@ impl<DB: Driver> Pooled<DB> {
     /// The settings are not understood.
     pub fn new(
         settings: &StoreSettings,
-        timeout: Duration,
         options: fn(&StoreSettings) -> Result<Options<DB>, StoreError>,
     ) -> Result<Self, StoreError> {
         let pool = PoolOptions::new()
             .max_connections(settings.number("connections", 10)?.max(1))
-            .acquire_timeout(timeout)
+            .acquire_timeout(settings.timeout()?)
             .test_before_acquire(false)
             .before_acquire(|connection: &mut DB::Connection, state| {
                 Box::pin(async move {
@@ -93,29 +98,6 @@ impl<DB: Driver> Pooled<DB> {
     }
 }
 
-impl<DB: Driver> Pooled<DB>
-where
-    DB::Arguments: IntoArguments<DB>,
-    for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
-    for<'q> Option<String>: Encode<'q, DB>,
-    for<'q> String: Encode<'q, DB> + Type<DB>,
-    for<'q> i64: Encode<'q, DB> + Type<DB>,
-{
-    /// Runs a statement.
-    async fn answers(&self, statement: Statement) -> Result<Vec<Either<DB::QueryResult, DB::Row>>, StoreError> {
-        let (mut connection, query) = (self.connection().await?, bound::<DB>(statement));
-        let run = async {
-            if !DB::MAY_BE_POOLED {
-                return connection.fetch_many(query).try_collect().await;
-            }
-            let mut transaction = connection.begin().await?;
-            let answers = transaction.fetch_many(query.persistent(false)).try_collect().await?;
-            transaction.commit().await.map(|()| answers)
-        };
-        run.await.map_err(explain::<DB>)
-    }
-}
-
 #[async_trait]
 impl<DB: Driver> Connections for Pooled<DB>
 where
@@ -132,31 +114,33 @@ where
         connection.close().await.map_err(explain::<DB>)
     }
 
-    async fn rows(&self, statement: Statement) -> Result<Vec<Row>, StoreError> {
-        let answers = self.answers(statement).await?;
-        let rows: Vec<DB::Row> = answers.into_iter().filter_map(Either::right).collect();
+    async fn run(&self, Statement { text, values }: Statement) -> Result<Answer, StoreError> {
+        let mut connection = self.connection().await?;
+        // Its names are quoted, and its values are bound.
+        let query = values.into_iter().fold(sqlx::query::<DB>(AssertSqlSafe(text)), |query, value| match value {
+            Value::Text(text) => query.bind(text),
+            Value::Number(number) => query.bind(number),
+            Value::Nothing => query.bind(None::<String>),
+        });
+        let run = async {
+            if !DB::MAY_BE_POOLED {
+                return connection.fetch_many(query).try_collect().await;
+            }
+            let mut transaction = connection.begin().await?;
+            let parts = transaction.fetch_many(query.persistent(false)).try_collect().await?;
+            transaction.commit().await.map(|()| parts)
+        };
+        let parts: Vec<Either<DB::QueryResult, DB::Row>> = run.await.map_err(explain::<DB>)?;
         let cells = |row: &DB::Row| (0..row.len()).map(|cell| row.try_get_unchecked(cell)).collect::<Result<Row, _>>();
-        rows.iter().map(cells).collect::<Result<_, _>>().map_err(explain::<DB>)
+        let mut answer = Answer::default();
+        for part in parts {
+            match part {
+                Either::Left(result) => answer.met += DB::met(&result),
+                Either::Right(row) => answer.rows.push(cells(&row).map_err(explain::<DB>)?),
+            }
+        }
+        Ok(answer)
     }
-
-    async fn run(&self, statement: Statement) -> Result<u64, StoreError> {
-        Ok(self.answers(statement).await?.into_iter().filter_map(Either::left).map(|result| DB::met(&result)).sum())
-    }
-}
-
-/// The query of a statement, whose names are quoted and whose values are bound.
-fn bound<DB: Database>(statement: Statement) -> sqlx::query::Query<'static, DB, DB::Arguments>
-where
-    for<'q> Option<String>: Encode<'q, DB>,
-    for<'q> String: Encode<'q, DB> + Type<DB>,
-    for<'q> i64: Encode<'q, DB> + Type<DB>,
-{
-    let query = sqlx::query(AssertSqlSafe(statement.text));
-    statement.values.into_iter().fold(query, |query, value| match value {
-        Value::Text(text) => query.bind(text),
-        Value::Number(number) => query.bind(number),
-        Value::Nothing => query.bind(None::<String>),
-    })
 }
 
 /// What an error means that did not come from the server itself.

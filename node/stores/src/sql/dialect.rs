@@ -1,15 +1,23 @@
 //! What differs between SQL servers, as far as sessions are concerned.
 
 use super::{statement::Values, table::Column};
-use std::borrow::Cow;
 
 /// The SQL of one kind of server. Names and marks that it is given are quoted already.
 pub trait Dialect: Send + Sync + 'static {
     /// A name as an identifier, whatever characters it has.
-    fn quote(&self, name: &str) -> String;
+    fn quote(&self, name: &str) -> String {
+        quoted(name, '"')
+    }
+
+    /// A table's name with its schema, each as an identifier.
+    fn qualify(&self, schema: Option<&str>, table: &str) -> String {
+        schema.into_iter().chain([table]).map(|name| self.quote(name)).collect::<Vec<_>>().join(".")
+    }
 
     /// What stands for the value at a position, counted from 1.
-    fn mark(&self, position: usize) -> String;
+    fn mark(&self, _position: usize) -> String {
+        "?".to_owned()
+    }
 
     /// The type that anything can be cast to so that it arrives as text.
     fn text_type(&self) -> &'static str;
@@ -92,7 +100,5 @@ impl Time {
 
 /// A name between quotation marks, those within it doubled: how all of SQL quotes.
 pub fn quoted(name: &str, mark: char) -> String {
-    let inner: Cow<'_, str> =
-        if name.contains(mark) { name.replace(mark, &format!("{mark}{mark}")).into() } else { name.into() };
-    format!("{mark}{inner}{mark}")
+    format!("{mark}{}{mark}", name.replace(mark, &format!("{mark}{mark}")))
 }

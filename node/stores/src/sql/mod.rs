@@ -20,32 +20,27 @@ use crate::{SessionStore, StoreError, StoreSettings};
 use connections::{Connections, Pooled};
 use dialect::Dialect;
 use library::{LIFETIME, Names};
-use std::sync::Arc;
+use mysql::MySqlDialect;
+use postgres::PostgresDialect;
+use sqlite::SqliteDialect;
+use sqlx::{MySql, Postgres, Sqlite};
+use std::sync::{Arc, Mutex};
 use store::SqlStore;
 
 /// Opens a store in a SQL database.
 ///
 /// # Errors
 /// The settings are not understood.
-#[expect(clippy::unused_async, reason = "every store is opened in the same way")]
-pub async fn open(from: &StoreSettings) -> Result<Arc<dyn SessionStore>, StoreError> {
-    let is_server = from.scheme() != "sqlite";
-    settings::check(from, is_server)?;
-    let (timeout, zone) = (settings::timeout(from)?, settings::time_zone(from)?);
+pub fn open(from: &StoreSettings) -> Result<Arc<dyn SessionStore>, StoreError> {
+    settings::check(from)?;
+    let (timeout, is_postgres) = (from.timeout()?, from.scheme().starts_with("postgres"));
+    let zone = settings::time_zone(from.get("time_zone").unwrap_or(settings::UTC), is_postgres)?;
     let (dialect, connections): (Box<dyn Dialect>, Box<dyn Connections>) = match from.scheme().as_str() {
-        "mysql" | "mariadb" => (
-            Box::new(mysql::MySqlDialect { zone }),
-            Box::new(Pooled::<sqlx::MySql>::new(from, timeout, mysql::options)?),
-        ),
-        "sqlite" => {
-            (Box::new(sqlite::SqliteDialect), Box::new(Pooled::<sqlx::Sqlite>::new(from, timeout, sqlite::options)?))
-        }
-        _ => (
-            Box::new(postgres::PostgresDialect { zone }),
-            Box::new(Pooled::<sqlx::Postgres>::new(from, timeout, postgres::options)?),
-        ),
+        "mysql" | "mariadb" => (Box::new(MySqlDialect { zone }), Box::new(Pooled::<MySql>::new(from, mysql::options)?)),
+        "sqlite" => (Box::new(SqliteDialect), Box::new(Pooled::<Sqlite>::new(from, sqlite::options)?)),
+        _ => (Box::new(PostgresDialect { zone }), Box::new(Pooled::<Postgres>::new(from, postgres::options)?)),
     };
-    let mut store = SqlStore::new(dialect, connections, Names::new(from)?, settings::lifetime(from)?, timeout);
-    store.finds_zone = from.scheme().starts_with("postgres") && from.get("time_zone").is_none();
-    Ok(Arc::new(store))
+    let (names, lifetime) = (Names::new(from)?, from.duration("idle_timeout", LIFETIME)?);
+    let finds_zone = is_postgres && from.get("time_zone").is_none();
+    Ok(Arc::new(SqlStore { dialect, connections, finds_zone, names, lifetime, timeout, table: Mutex::default() }))
 }

@@ -27,10 +27,6 @@ impl Dialect for MySqlDialect {
         quoted(name, '`')
     }
 
-    fn mark(&self, _position: usize) -> String {
-        "?".to_owned()
-    }
-
     fn text_type(&self) -> &'static str {
         "CHAR"
     }

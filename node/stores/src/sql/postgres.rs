@@ -20,10 +20,6 @@ pub struct PostgresDialect {
 }
 
 impl Dialect for PostgresDialect {
-    fn quote(&self, name: &str) -> String {
-        quoted(name, '"')
-    }
-
     fn mark(&self, position: usize) -> String {
         format!("${position}")
     }
@@ -72,7 +68,7 @@ impl Dialect for PostgresDialect {
     }
 
     fn columns(&self, values: &mut Values<'_>, schema: Option<&str>, table: &str) -> String {
-        let table = values.text(&self.name(schema, table));
+        let table = values.text(&self.qualify(schema, table));
         let index = "SELECT 1 FROM pg_index i WHERE i.indrelid = a.attrelid AND i.indkey[0] = a.attnum AND i.indisvalid AND i.indpred IS NULL";
         format!(
             "SELECT CAST(a.attname AS text), CAST(t.typname AS text), \
@@ -85,7 +81,7 @@ impl Dialect for PostgresDialect {
     }
 
     fn estimate(&self, values: &mut Values<'_>, schema: Option<&str>, table: &str) -> String {
-        let table = values.text(&self.name(schema, table));
+        let table = values.text(&self.qualify(schema, table));
         format!("SELECT CAST(reltuples AS bigint) AS n FROM pg_class WHERE oid = to_regclass({table})")
     }
 
@@ -105,12 +101,6 @@ impl Dialect for PostgresDialect {
 
     fn version_name(&self, answer: &str) -> String {
         format!("PostgreSQL {}", answer.split(' ').next().unwrap_or_default())
-    }
-}
-
-impl PostgresDialect {
-    fn name(&self, schema: Option<&str>, table: &str) -> String {
-        schema.into_iter().chain([table]).map(|name| self.quote(name)).collect::<Vec<_>>().join(".")
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{
     connections::Driver,
-    dialect::{Dialect, Time, quoted},
+    dialect::{Dialect, Time},
     settings,
     statement::Values,
     table::Column,
@@ -17,14 +17,6 @@ use sqlx::{
 pub struct SqliteDialect;
 
 impl Dialect for SqliteDialect {
-    fn quote(&self, name: &str) -> String {
-        quoted(name, '"')
-    }
-
-    fn mark(&self, _position: usize) -> String {
-        "?".to_owned()
-    }
-
     fn text_type(&self) -> &'static str {
         "TEXT"
     }
@@ -100,7 +92,7 @@ impl Dialect for SqliteDialect {
 pub fn options(from: &StoreSettings) -> Result<SqliteConnectOptions, StoreError> {
     let options: SqliteConnectOptions = settings::parse_url(from)?;
     // Somewhat less than a call may take, so that the reason is known when it is given up.
-    Ok(options.busy_timeout(settings::timeout(from)? * 9 / 10))
+    Ok(options.busy_timeout(from.timeout()? * 9 / 10))
 }
 
 impl Driver for Sqlite {

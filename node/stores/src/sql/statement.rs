@@ -150,10 +150,10 @@ impl Statements<'_> {
 
     /// Counts the sessions of a small table, and believes the server about a large one, which it would read whole.
     pub fn count(&self, now: Stamp) -> Statement {
-        let Table { name, schema, plain_name, .. } = self.table;
+        let Table { name, names, .. } = self.table;
         let mut values = Values::new(self.dialect);
         let live = self.live(&mut values, now);
-        let estimate = self.dialect.estimate(&mut values, schema.as_deref(), plain_name);
+        let estimate = self.dialect.estimate(&mut values, names.schema.as_deref(), &names.table);
         let counted = format!("(SELECT count(*) FROM {name} WHERE {live})");
         let cell = self.as_text(&format!("CASE WHEN e.n < 100000 THEN {counted} ELSE e.n END"));
         values.statement(format!("SELECT {cell} FROM ({estimate}) e"))

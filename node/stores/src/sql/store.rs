@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     Found, Health, ScanPage, SessionStore, StoreError, StoredSession,
-    clock::{millis, now_ms},
+    clock::{millis, now_ms, within},
 };
 use async_trait::async_trait;
 use sojourn_core::Stamp;
@@ -22,31 +22,20 @@ use std::{
     time::Duration,
 };
 
-/// A store in a SQL database.
+/// A store in a SQL database. It asks the server about its table when it is first used.
 pub struct SqlStore {
-    pub(super) dialect: Box<dyn Dialect>,
-    pub(super) connections: Box<dyn Connections>,
+    pub dialect: Box<dyn Dialect>,
+    pub connections: Box<dyn Connections>,
     /// Whether the time zone is the server's own, which has to be found out.
-    pub(super) finds_zone: bool,
-    names: Names,
-    lifetime: Duration,
-    timeout: Duration,
+    pub finds_zone: bool,
+    pub names: Names,
+    pub lifetime: Duration,
+    pub timeout: Duration,
     /// What the server said of the table when it was last asked.
-    table: Mutex<Option<Arc<Table>>>,
+    pub table: Mutex<Option<Arc<Table>>>,
 }
 
 impl SqlStore {
-    /// A store that asks the server about its table when it is first used.
-    pub fn new(
-        dialect: Box<dyn Dialect>,
-        connections: Box<dyn Connections>,
-        names: Names,
-        lifetime: Duration,
-        timeout: Duration,
-    ) -> Self {
-        Self { dialect, connections, finds_zone: false, names, lifetime, timeout, table: Mutex::default() }
-    }
-
     /// What the table is.
     pub(super) async fn table(&self) -> Result<Arc<Table>, StoreError> {
         let known = self.table.lock().unwrap_or_else(PoisonError::into_inner).clone();
@@ -84,7 +73,7 @@ impl SqlStore {
 
     /// The rows that a statement yields in time.
     pub(super) async fn rows(&self, statement: Statement) -> Result<Vec<Row>, StoreError> {
-        self.watched(self.connections.rows(statement)).await
+        Ok(self.watched(self.connections.run(statement)).await?.rows)
     }
 
     /// The first cell that a statement without values yields.
@@ -96,13 +85,12 @@ impl SqlStore {
 
     /// How many rows a statement met.
     pub(super) async fn run(&self, statement: Statement) -> Result<u64, StoreError> {
-        self.watched(self.connections.run(statement)).await
+        Ok(self.watched(self.connections.run(statement)).await?.met)
     }
 
     /// A call that ends in time.
     pub(super) async fn watched<T>(&self, call: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
-        let result = tokio::time::timeout(self.timeout, call).await;
-        let result = result.unwrap_or_else(|_| Err(StoreError::Away(format!("no answer within {:?}", self.timeout))));
+        let result = within(self.timeout, call).await?;
         if matches!(result, Err(StoreError::Layout(_))) {
             // The table has changed, so the next call looks at it again.
             *self.table.lock().unwrap_or_else(PoisonError::into_inner) = None;

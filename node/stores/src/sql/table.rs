@@ -73,10 +73,8 @@ impl Column {
 /// A table that sessions can be kept in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
-    /// Its schema, if one was named.
-    pub schema: Option<String>,
-    /// Its name without the schema, not quoted.
-    pub plain_name: String,
+    /// What the library and the settings call it.
+    pub names: Names,
     /// Schema and name, quoted.
     pub name: String,
     /// The column with the id.
@@ -148,20 +146,8 @@ impl Table {
         if !problems.is_empty() {
             return Err(StoreError::Layout(format!("the table {shown} does not fit: {}", problems.join("; "))));
         }
-        let name =
-            names.schema.iter().chain([&names.table]).map(|name| dialect.quote(name)).collect::<Vec<_>>().join(".");
-        let time = end.time.unwrap_or(Time::Zoned);
-        Ok(Self {
-            schema: names.schema.clone(),
-            plain_name: names.table.clone(),
-            name,
-            id,
-            data,
-            end,
-            time,
-            created,
-            updated,
-        })
+        let (name, time) = (dialect.qualify(names.schema.as_deref(), &names.table), end.time.unwrap_or(Time::Zoned));
+        Ok(Self { names: names.clone(), name, id, data, end, time, created, updated })
     }
 
     /// Whether a session fits into a row. Servers cut off what is too long if nobody forbids it.

@@ -14,8 +14,11 @@ use sqlx::{mysql::MySqlSslMode, postgres::PgSslMode};
 use std::time::Duration;
 
 fn settings(pairs: &[(&str, &str)]) -> StoreSettings {
-    StoreSettings::new(pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect())
-        .expect("valid settings")
+    crate::settings::tests::settings(pairs).expect("valid settings")
+}
+
+fn names_by(pairs: &[(&str, &str)]) -> Names {
+    Names::new(&settings(pairs)).expect("names")
 }
 
 /// A column as a server describes it: name, type, characters, and whether it is the key.
@@ -38,8 +41,7 @@ fn postgres(names: &Names, data: &str) -> Result<Table, StoreError> {
 
 #[test]
 fn names_are_quoted_and_values_bound() {
-    let names = Names::new(&settings(&[("url", "postgres://db/app"), ("table", "a\"; DROP"), ("id_column", "s\"id")]))
-        .expect("names");
+    let names = names_by(&[("url", "postgres://db/app"), ("table", "a\"; DROP"), ("id_column", "s\"id")]);
     let table = postgres(&names, "json").expect("a table");
     let dialect = PostgresDialect { zone: "Asia/Tokyo".to_owned() };
     let statement = Statements { dialect: &dialect, table: &table }.set("id'", "{}", 1_500, 0);
@@ -55,10 +57,10 @@ fn names_are_quoted_and_values_bound() {
 
 #[test]
 fn a_table_that_does_not_fit_is_told_whole() {
-    let names = Names::new(&settings(&[("url", "postgres://db/app"), ("data_column", "payload")])).expect("names");
+    let names = names_by(&[("url", "postgres://db/app"), ("data_column", "payload")]);
     let error = postgres(&names, "bytea").expect_err("no payload").to_string();
     assert!(error.contains("no column payload") && error.contains("data_column"), "{error}");
-    let names = Names::new(&settings(&[("url", "postgres://db/app")])).expect("names");
+    let names = names_by(&[("url", "postgres://db/app")]);
     assert!(postgres(&names, "bytea").expect_err("no text").to_string().contains("has the type bytea"));
     let none = Table::new(&names, Vec::new(), &SqliteDialect).expect_err("no table").to_string();
     assert!(none.contains("there is no table session"), "{none}");
@@ -70,7 +72,7 @@ fn columns_that_are_to_be_named_are_shown() {
     let required =
         |name: &str, type_name: &str| Column { required: true, ..column(&mysql, name, type_name, None, true) };
     let columns = vec![required("sid", "varchar(128)"), required("until", "int(11)"), required("data", "text")];
-    let names = Names::new(&settings(&[("url", "mysql://db/app")])).expect("names");
+    let names = names_by(&[("url", "mysql://db/app")]);
     let error = Table::new(&names, columns, &mysql).expect_err("other names").to_string();
     assert!(error.contains("its columns are sid, until, data"), "{error}");
     assert!(!error.contains("must have a value"), "what is to be named needs no default: {error}");
@@ -78,7 +80,7 @@ fn columns_that_are_to_be_named_are_shown() {
 
 #[test]
 fn a_schema_in_the_name_of_a_table_has_its_own_setting() {
-    let names = Names::new(&settings(&[("url", "postgres://db/app"), ("table", "app.sessions")])).expect("names");
+    let names = names_by(&[("url", "postgres://db/app"), ("table", "app.sessions")]);
     let error = Table::new(&names, Vec::new(), &SqliteDialect).expect_err("no table").to_string();
     assert!(error.ends_with("name the right one with table, and its schema with schema"), "{error}");
 }
@@ -99,7 +101,7 @@ async fn a_server_that_says_nothing_is_given_up() {
     let port = silent.local_addr().expect("an address").port();
     for scheme in ["postgres", "mysql"] {
         let url = format!("{scheme}://app@127.0.0.1:{port}/app");
-        let store = super::open(&settings(&[("url", &url), ("timeout", "100ms")])).await.expect("valid settings");
+        let store = super::open(&settings(&[("url", &url), ("timeout", "100ms")])).expect("valid settings");
         let checked = tokio::time::timeout(Duration::from_secs(10), store.check()).await.expect("an answer");
         assert!(matches!(checked, Err(StoreError::Away(_))), "{checked:?}");
     }
@@ -107,7 +109,7 @@ async fn a_server_that_says_nothing_is_given_up() {
 
 #[test]
 fn what_does_not_fit_is_said_with_both_sizes() {
-    let names = Names::new(&settings(&[("url", "postgres://db/app")])).expect("names");
+    let names = names_by(&[("url", "postgres://db/app")]);
     let table = postgres(&names, "json").expect("a table");
     let error = table.check_session(&"ä".repeat(37), "{}").expect_err("too long").to_string();
     assert!(error.contains("37 characters") && error.contains("takes 36"), "{error}");
@@ -133,8 +135,7 @@ fn times_are_cut_to_what_a_column_holds() {
 fn only_libraries_that_write_there_are_taken() {
     let refused = Names::new(&settings(&[("url", "mysql://db/app"), ("library", "connect-pg-simple")]));
     assert!(matches!(refused, Err(StoreError::Setting { setting, .. }) if setting == "library"));
-    let names =
-        Names::new(&settings(&[("url", "mysql://db/app"), ("library", "sequelize"), ("table", "s")])).expect("names");
+    let names = names_by(&[("url", "mysql://db/app"), ("library", "sequelize"), ("table", "s")]);
     assert_eq!((names.table.as_str(), names.data.as_str(), names.stamps), ("s", "data", true));
 }
 
@@ -145,9 +146,6 @@ async fn passwords_and_idle_settings_are_refused() {
         (("time_zone", "UTC"), "sqlite:file"),
         (("table", "t"), "postgres://db/app?password=x"),
     ] {
-        assert!(
-            matches!(super::open(&settings(&[("url", url), pair])).await, Err(StoreError::Setting { .. })),
-            "{url}"
-        );
+        assert!(matches!(super::open(&settings(&[("url", url), pair])), Err(StoreError::Setting { .. })), "{url}");
     }
 }

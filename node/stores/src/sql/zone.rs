@@ -4,7 +4,7 @@
 use super::{
     dialect::{Dialect, Time},
     postgres::PostgresDialect,
-    settings::{UTC, checked_zone},
+    settings::{UTC, time_zone},
     statement::Statements,
     store::{SqlStore, number},
     table::Table,
@@ -46,7 +46,7 @@ pub async fn find(store: &SqlStore) -> Result<Option<String>, StoreError> {
             told => stated = stated.or(told.ok().flatten()),
         }
     }
-    let zone = stated.and_then(|zone| checked_zone(&zone, true).ok()).unwrap_or_else(|| UTC.to_owned());
+    let zone = stated.and_then(|zone| time_zone(&zone, true).ok()).unwrap_or_else(|| UTC.to_owned());
     let is_wrong = error(store, &PostgresDialect { zone: zone.clone() }, &table).await?.is_some_and(|by| by != 0);
     let is_utc = is_wrong && error(store, &*store.dialect, &table).await? == Some(0);
     Ok(Some(if is_utc { UTC.to_owned() } else { zone }))
