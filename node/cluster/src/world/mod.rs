@@ -38,8 +38,8 @@ use routing::home_choice::Region;
 use rpc_server::RpcServer;
 use sojourn_consensus::{
     peers::{
-        ConnectOptions, Enquiry, Inbound, Network, Receiver, RemoteIdentity, RemoteNetwork, RemoteRoster, Rpc,
-        RpcOptions, Traffic, detours::Detours,
+        ConnectOptions, Enquiry, Inbound, Network, Receiver, RemoteIdentity, RemoteRoster, Rpc, RpcOptions, TcpNetwork,
+        Traffic, detours::Detours,
     },
     trace::Tracer,
 };
@@ -72,7 +72,7 @@ pub const SWEEP_EVERY: Duration = Duration::from_secs(60);
 impl WorldConnector {
     /// A connector to these regions; `calling` says how connections to them are opened.
     pub fn new(env: &Env, neighbours: BTreeMap<RegionId, Neighbour>, calling: ConnectOptions) -> Self {
-        let network = |roster| Arc::new(RemoteNetwork::new(roster, calling)) as Arc<dyn Network>;
+        let network = |roster| Arc::new(TcpNetwork::abroad(roster, calling)) as Arc<dyn Network>;
         Self::over(env, neighbours, StreamBounds::default(), network)
     }
 

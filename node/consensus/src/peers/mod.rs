@@ -34,7 +34,7 @@ pub use reply::Reply;
 pub use roster::{Roster, UnknownPeer};
 pub use rpc::{CallError, Rpc, RpcOptions, Service};
 pub use server::{PeersServer, take_frame};
-pub use tcp::{RemoteNetwork, TcpEnquiry, TcpNetwork};
+pub use tcp::{TcpEnquiry, TcpNetwork};
 pub use throttle::Throttle;
 pub use tls::ConnectOptions;
 

@@ -28,66 +28,45 @@ pub(super) const RETRY_MIN: Duration = Duration::from_millis(20);
 /// The longest such pause.
 pub(super) const RETRY_MAX: Duration = Duration::from_millis(500);
 
-/// The network between the nodes of one region.
+/// The network between the nodes of one region, or that to the nodes of other regions.
 pub struct TcpNetwork {
-    identity: Identity,
-    roster: Arc<Roster>,
+    directory: Directory,
     calling: ConnectOptions,
 }
 
 impl TcpNetwork {
-    /// A network that finds peers in `roster` and opens connections according to `calling`.
+    /// A network that finds peers of this region in `roster` and opens connections according to `calling`.
     pub fn new(identity: Identity, roster: Arc<Roster>, calling: ConnectOptions) -> Self {
-        Self { identity, roster, calling }
+        Self { directory: Directory::Region(identity, roster), calling }
+    }
+
+    /// The same for nodes of other regions. Their numbers are those of [`RemoteRoster::number`].
+    pub fn abroad(roster: Arc<RemoteRoster>, calling: ConnectOptions) -> Self {
+        Self { directory: Directory::World(roster), calling }
     }
 }
 
 impl Network for TcpNetwork {
     fn open(&self, peer: NodeId, lane: Lane, receiver: Arc<dyn Receiver>) -> mpsc::Sender<Bytes> {
         let (sender, frames) = mpsc::channel(FRAMES_IN_FLIGHT_MAX);
-        let directory = Directory::Region(self.identity.clone(), self.roster.clone());
-        let calling = self.calling.clone();
+        let (directory, calling) = (self.directory.clone(), self.calling.clone());
         tokio::spawn(PeerConnection { directory, calling, peer, lane, receiver }.run(frames));
         sender
     }
 
     fn ask(&self, peer: NodeId, question: Bytes) -> BoxFuture<'static, Result<Bytes, NoAnswer>> {
-        TcpEnquiry(self.calling.clone()).ask(self.roster.address(peer).unwrap_or_default(), question)
+        TcpEnquiry(self.calling.clone()).ask(self.directory.address(peer).unwrap_or_default(), question)
     }
 
     fn learn(&self, region: &RegionState) {
-        self.roster.learn(region);
-    }
-}
-
-/// The network to nodes of other regions. Node numbers are those of [`RemoteRoster::number`].
-pub struct RemoteNetwork {
-    roster: Arc<RemoteRoster>,
-    calling: ConnectOptions,
-}
-
-impl RemoteNetwork {
-    /// A network that finds nodes in `roster` and opens connections according to `calling`.
-    pub fn new(roster: Arc<RemoteRoster>, calling: ConnectOptions) -> Self {
-        Self { roster, calling }
-    }
-}
-
-impl Network for RemoteNetwork {
-    fn open(&self, peer: NodeId, lane: Lane, receiver: Arc<dyn Receiver>) -> mpsc::Sender<Bytes> {
-        let (sender, frames) = mpsc::channel(FRAMES_IN_FLIGHT_MAX);
-        let directory = Directory::World(self.roster.clone());
-        let calling = self.calling.clone();
-        tokio::spawn(PeerConnection { directory, calling, peer, lane, receiver }.run(frames));
-        sender
-    }
-
-    fn ask(&self, peer: NodeId, question: Bytes) -> BoxFuture<'static, Result<Bytes, NoAnswer>> {
-        TcpEnquiry(self.calling.clone()).ask(self.roster.address(peer).unwrap_or_default(), question)
+        if let Directory::Region(_, roster) = &self.directory {
+            roster.learn(region);
+        }
     }
 }
 
 /// Where to find peers, and how this node identifies itself to them.
+#[derive(Clone)]
 enum Directory {
     /// Nodes of the same region.
     Region(Identity, Arc<Roster>),
