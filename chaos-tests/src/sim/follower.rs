@@ -179,6 +179,6 @@ impl Copy {
 
 /// Merges one record in.
 fn put(records: &mut BTreeMap<Key, Record>, key: Key, record: &Record) {
-    let merged = records.get(&key).map_or_else(|| record.clone(), |ours| merge(ours, record).record);
+    let merged = records.get(&key).map_or_else(|| record.clone(), |ours| merge(ours, record));
     records.insert(key, merged);
 }

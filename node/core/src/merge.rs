@@ -10,26 +10,13 @@
 use crate::session::{Body, Fields, Life, Record};
 use std::cmp::Ordering;
 
-/// The result of merging two copies.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Merged {
-    /// The merged record, which replaces both copies.
-    pub record: Record,
-    /// A live session of an earlier incarnation that was replaced by another session under its id. The caller knows
-    /// where the copies come from: if one region ordered both, the later session simply replaced the earlier one;
-    /// otherwise the earlier one belongs in the journal.
-    pub superseded: Option<Record>,
-}
-
-/// Merges two copies of the record under one id, both as written by `State::apply`.
-pub fn merge(left: &Record, right: &Record) -> Merged {
-    let (winner, loser) = match left.incarnation.cmp(&right.incarnation) {
-        Ordering::Equal => return Merged { record: join(left, right), superseded: None },
-        Ordering::Greater => (left, right),
-        Ordering::Less => (right, left),
-    };
-    let superseded = (loser.life == Life::Live).then(|| loser.clone());
-    Merged { record: winner.clone(), superseded }
+/// Merges two copies of the record under one id, both as written by `State::apply`. The result replaces both.
+pub fn merge(left: &Record, right: &Record) -> Record {
+    match left.incarnation.cmp(&right.incarnation) {
+        Ordering::Equal => join(left, right),
+        Ordering::Greater => left.clone(),
+        Ordering::Less => right.clone(),
+    }
 }
 
 /// Joins two copies of one incarnation.

@@ -121,7 +121,7 @@ pub fn settle(orphan: Orphan<'_>, epoch: u32, now: Stamp) -> Settled {
         let record = mine.clone();
         return if lives { Settled::FastForwarded { record } } else { Settled::Merged { record } };
     };
-    let record = merge(mine, current).record;
+    let record = merge(mine, current);
     match lineage(mine, base, current, epoch) {
         Lineage::Next if lives => Settled::FastForwarded { record },
         Lineage::Harmless if record == *current => Settled::AlreadyApplied,

@@ -106,8 +106,8 @@ proptest! {
             }
         }
         for earlier in &all {
-            prop_assert_eq!(merge(earlier, &current).record.home, current.home, "the last home is known by its version");
-            prop_assert_eq!(merge(earlier, &current).record, current.clone());
+            prop_assert_eq!(merge(earlier, &current).home, current.home, "the last home is known by its version");
+            prop_assert_eq!(merge(earlier, &current), current.clone());
         }
     }
 }

@@ -48,38 +48,33 @@ fn small_records() -> Vec<Record> {
     records
 }
 
-fn joined(left: &Record, right: &Record) -> Record {
-    merge(left, right).record
-}
-
 #[test]
 fn merging_is_commutative_associative_and_idempotent_over_all_small_cases() {
     let records = small_records();
     for one in &records {
-        assert_eq!(joined(one, one), *one);
+        assert_eq!(merge(one, one), *one);
         for two in &records {
-            let both = joined(one, two);
+            let both = merge(one, two);
             assert_eq!(merge(one, two), merge(two, one));
-            assert_eq!(joined(&both, one), both, "what is in it already changes nothing");
+            assert_eq!(merge(&both, one), both, "what is in it already changes nothing");
             for three in &records {
-                assert_eq!(joined(&both, three), joined(one, &joined(two, three)), "{one:?} {two:?} {three:?}");
+                assert_eq!(merge(&both, three), merge(one, &merge(two, three)), "{one:?} {two:?} {three:?}");
             }
         }
     }
 }
 
 #[test]
-fn the_higher_incarnation_wins_and_the_loser_is_told_if_it_lived() {
-    let (old, new) = (record(1, 9, Life::Live), record(2, 1, Life::Live));
-    let merged = merge(&old, &new);
-    assert_eq!((merged.record, merged.superseded), (new.clone(), Some(old)));
-    assert_eq!(merge(&record(1, 9, dead(5, 90, false)), &new).superseded, None);
+fn the_higher_incarnation_wins() {
+    let new = record(2, 1, Life::Live);
+    assert_eq!(merge(&record(1, 9, Life::Live), &new), new);
+    assert_eq!(merge(&record(1, 9, dead(5, 90, false)), &new), new);
 }
 
 #[test]
 fn a_destroyed_session_stays_destroyed_whatever_was_written_elsewhere() {
     let (tombstone, written) = (record(1, 1, dead(5, 90, false)), record(1, 7, Life::Live));
-    let merged = joined(&tombstone, &written);
+    let merged = merge(&tombstone, &written);
     assert_eq!(merged.life, dead(5, 90, false));
     assert_eq!(merged.version, written.version, "versions never go back");
     assert_eq!(merged.body, Body::Hot(Fields::new()));
@@ -88,9 +83,9 @@ fn a_destroyed_session_stays_destroyed_whatever_was_written_elsewhere() {
 #[test]
 fn a_write_may_shorten_the_idle_deadline_and_a_touch_may_not() {
     let touched = Record { idle_deadline: 80, ..record(1, 1, Life::Live) };
-    assert_eq!(joined(&touched, &record(1, 1, Life::Live)).idle_deadline, 80);
+    assert_eq!(merge(&touched, &record(1, 1, Life::Live)).idle_deadline, 80);
     let shortened = Record { idle_deadline: 20, ..record(1, 2, Life::Live) };
-    assert_eq!(joined(&touched, &shortened).idle_deadline, 20);
+    assert_eq!(merge(&touched, &shortened).idle_deadline, 20);
 }
 
 fn any_record() -> impl Strategy<Value = Record> {
@@ -126,8 +121,8 @@ proptest! {
     fn merging_is_commutative_associative_and_idempotent(
         one in any_record(), two in any_record(), three in any_record()
     ) {
-        prop_assert_eq!(joined(&one, &one), one.clone());
+        prop_assert_eq!(merge(&one, &one), one.clone());
         prop_assert_eq!(merge(&one, &two), merge(&two, &one));
-        prop_assert_eq!(joined(&joined(&one, &two), &three), joined(&one, &joined(&two, &three)));
+        prop_assert_eq!(merge(&merge(&one, &two), &three), merge(&one, &merge(&two, &three)));
     }
 }

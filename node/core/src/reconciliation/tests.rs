@@ -65,10 +65,10 @@ fn check(orphan: Orphan<'_>) -> Settled {
         return settled;
     };
     if mine.life != Life::Live || mine.absolute_deadline > NOW {
-        assert_eq!(merge(after, mine).record, *after, "the copies meet again and nothing changes");
+        assert_eq!(merge(after, mine), *after, "the copies meet again and nothing changes");
     }
     if let Some(current) = current {
-        assert_eq!(merge(after, current).record, *after, "so do those elsewhere");
+        assert_eq!(merge(after, current), *after, "so do those elsewhere");
         let ended = current.life != Life::Live && current.incarnation == after.incarnation;
         assert!(!ended || after.life != Life::Live, "what was destroyed lives again");
     }
@@ -215,13 +215,13 @@ fn each_class_has_its_case() {
     assert_eq!(of(&touched, Some(&base), Some(&base)), Settled::Merged { record: touched.clone() });
     assert_eq!(of(&touched, Some(&base), Some(&theirs)), Settled::AlreadyApplied, "their write says when it ends");
     let destroyed = record(1, (OLD, 2), dead(false));
-    let ended = merge(&destroyed, &theirs).record;
+    let ended = merge(&destroyed, &theirs);
     assert_eq!(of(&destroyed, Some(&base), Some(&theirs)), Settled::Merged { record: ended.clone() });
     let destroyed_later = record(9, (OLD, 2), dead(false));
     let settled = of(&destroyed_later, None, Some(&theirs));
     assert_eq!(settled, Settled::Merged { record: destroyed_later }, "it means whatever was created before it");
     let expired = record(1, (OLD, 2), dead(true));
-    let ended = merge(&expired, &theirs).record;
+    let ended = merge(&expired, &theirs);
     assert_eq!(of(&expired, Some(&base), Some(&theirs)), Settled::Journaled { record: Some(ended), loser: theirs });
     let overdue = Record { absolute_deadline: NOW, ..mine };
     assert_eq!(of(&overdue, None, None), Settled::AlreadyApplied);

@@ -112,7 +112,7 @@ impl State {
             let later = (written, idle_deadline) != (known.written, known.idle_deadline);
             return later.then(|| (Record { written, idle_deadline, ..(**known).clone() }, Event::Touched));
         }
-        let merged = merge(known, record).record;
+        let merged = merge(known, record);
         let event = told_as(&merged);
         (merged != **known).then_some((merged, event))
     }

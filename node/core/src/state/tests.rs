@@ -266,7 +266,7 @@ fn a_tombstone_that_only_others_still_have_does_not_end_what_was_renamed_since()
     run(&mut state, later, "{x}a", Op::Rename { to: key("{x}b"), replace: false });
     let renamed = record(&state, "{x}b").expect("it lives");
     for living in [copied, renamed] {
-        assert_eq!(merge(&tombstone, &living).record, living);
+        assert_eq!(merge(&tombstone, &living), living);
     }
 }
 

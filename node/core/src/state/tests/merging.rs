@@ -18,7 +18,7 @@ fn copy_of(effects: &[Effect], seed: u64) -> BTreeMap<Key, Record> {
     let mut copy: BTreeMap<Key, Record> = BTreeMap::new();
     while !left.is_empty() {
         let Effect { key, record, .. } = left.swap_remove(next(&mut random) % left.len());
-        let merged = copy.get(key).map_or_else(|| (**record).clone(), |known| merge(known, record).record);
+        let merged = copy.get(key).map_or_else(|| (**record).clone(), |known| merge(known, record));
         copy.insert(key.clone(), merged);
     }
     copy

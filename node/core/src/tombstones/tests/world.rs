@@ -226,7 +226,7 @@ impl World {
         let now = self.clock(by);
         let records = &mut self.node(by).records;
         if is_admissible(&record, records.get(&key), now) {
-            let merged = records.get(&key).map_or_else(|| record.clone(), |known| merge(known, &record).record);
+            let merged = records.get(&key).map_or_else(|| record.clone(), |known| merge(known, &record));
             records.insert(key, merged);
         }
     }
