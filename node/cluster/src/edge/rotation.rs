@@ -7,6 +7,7 @@ use super::key_ring::KeyMark;
 use crate::region::{
     RegionNode,
     backend::{Backend, Unavailable},
+    coordinator::keep_trying,
     node::Inner,
 };
 use sojourn_core::{
@@ -14,10 +15,7 @@ use sojourn_core::{
     policy::{Namespace, Policy},
     region::{RegionCommand, RegionOutcome, RegionState},
 };
-use std::{sync::Weak, time::Duration};
-
-/// How often the leader of the system group looks whether there is a newer key.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+use std::sync::Weak;
 
 /// The format that has encrypted values.
 const SEALED_SINCE: u8 = 7;
@@ -139,18 +137,8 @@ fn newer<'a>(keys: &'a [KeyMark], name: &str) -> &'a [KeyMark] {
 
 /// Looks for newer keys while this node leads the system group.
 pub(crate) async fn run_rotation(node: Weak<Inner>) {
-    let mut said = String::new();
-    loop {
-        tokio::time::sleep(LOOK_EVERY).await;
-        let Some(inner) = node.upgrade() else { return };
-        let node = RegionNode { inner };
-        let failed = if node.is_coordinator() { node.rotate().await.err() } else { None };
-        let reason = failed.map(|error| error.to_string()).unwrap_or_default();
-        if !reason.is_empty() && reason != said {
-            tracing::warn!(reason, "the first key of the ring does not encrypt yet");
-        }
-        said = reason;
-    }
+    let complain = |reason: &str| tracing::warn!(reason, "the first key of the ring does not encrypt yet");
+    keep_trying(node, |node| Box::pin(node.rotate()), complain).await;
 }
 
 #[cfg(test)]

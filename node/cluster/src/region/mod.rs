@@ -5,6 +5,7 @@
 pub mod admin;
 pub mod asking;
 pub mod backend;
+pub(crate) mod coordinator;
 pub(crate) mod disk_space;
 pub(crate) mod expiry;
 pub mod failover;

@@ -6,20 +6,14 @@
 use crate::region::{
     RegionNode,
     backend::{Backend, Unavailable},
-    node::Inner,
+    coordinator::keep_trying,
 };
 use sojourn_core::{
     minted_ids::MintKey,
     region::{KeyStep, OtherKey, RegionCommand, SaidKeys},
 };
 use sojourn_storage::env::spawn;
-use std::{
-    sync::{Arc, Weak},
-    time::Duration,
-};
-
-/// How often the leader of the system group compares the region's keys with its configuration.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+use std::sync::Arc;
 
 /// How long after the decision a region signs with another key. Until then all nodes have heard of it that can answer clients.
 const SIGNS_AFTER_MS: u64 = 5_000;
@@ -29,7 +23,8 @@ impl RegionNode {
     pub fn follow_secret(&self, said: SaidKeys) {
         let former = self.inner.said_keys.lock().replace(said);
         if former.is_none() {
-            drop(spawn(run_mint_keys(Arc::downgrade(&self.inner))));
+            let complain = |reason: &str| tracing::warn!(reason, "`world.secret` is not as the configuration says yet");
+            drop(spawn(keep_trying(Arc::downgrade(&self.inner), |node| Box::pin(node.change_mint_keys()), complain)));
         }
     }
 
@@ -44,10 +39,11 @@ impl RegionNode {
         self.region().mint_keys().map(MintKey::mark).collect()
     }
 
-    async fn change_mint_keys(&self, said: &SaidKeys) -> Result<(), Unavailable> {
+    async fn change_mint_keys(&self) -> Result<(), Unavailable> {
+        let Some(said) = self.inner.said_keys.lock().clone() else { return Ok(()) };
         let region = self.region();
         let over = region.mint_key.clone();
-        let (key, other) = match region.next_key_step(said) {
+        let (key, other) = match region.next_key_step(&said) {
             KeyStep::Rest => return Ok(()),
             KeyStep::Know(other) => (over.clone(), other),
             KeyStep::Forget => {
@@ -98,24 +94,5 @@ impl RegionNode {
             }
         }
         Ok(())
-    }
-}
-
-async fn run_mint_keys(node: Weak<Inner>) {
-    let mut told = String::new();
-    loop {
-        tokio::time::sleep(LOOK_EVERY).await;
-        let Some(inner) = node.upgrade() else { return };
-        let node = RegionNode { inner };
-        let said = node.inner.said_keys.lock().clone();
-        let failed = match said {
-            Some(said) if node.is_coordinator() => node.change_mint_keys(&said).await.err(),
-            Some(_) | None => None,
-        };
-        let reason = failed.map(|error| error.to_string()).unwrap_or_default();
-        if !reason.is_empty() && reason != told {
-            tracing::warn!(reason, "`world.secret` is not as the configuration says yet");
-        }
-        told = reason;
     }
 }
