@@ -1,10 +1,13 @@
 //! The applications of `deploy/examples`: their packages, their processes, and what they want Sojourn to know.
 
 pub use crate::process::run;
-use crate::process::{Child, Launch, Region, Request, free_addresses, tool, wait_until, workspace};
+use crate::{
+    admin::{AGREED_MAX, DEFAULT_NAMESPACE, request, wait_settings},
+    process::{Child, Launch, Region, free_addresses, tool, wait_until, workspace},
+};
 use anyhow::Context;
 use parking_lot::Mutex;
-use sojourn_gateway::http::api::{Change, Namespace};
+use sojourn_gateway::http::api::Change;
 use std::{
     ffi::OsStr,
     fs,
@@ -14,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-/// How long an application may take to listen, and nodes to agree.
+/// How long an application may take to listen.
 const START_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Held by whoever copies files or installs packages: several may want the same example at the same time.
@@ -127,21 +130,10 @@ impl Shop {
 /// # Errors
 /// It refuses, or does not agree in time.
 pub fn name_users(region: &Region) -> anyhow::Result<()> {
-    const PATH: &str = "/v1/namespaces/default";
-    let settings = [("fields", "json"), ("user_path", "user"), ("after_destroy", "refuse")]
-        .map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let change = Change { settings: settings.clone().into(), password_hash: None };
-    let json = serde_json::to_string(&change)?;
+    let settings = [("fields", "json"), ("user_path", "user"), ("after_destroy", "refuse")];
+    let owned = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let json = serde_json::to_string(&Change { settings: owned.into(), password_hash: None })?;
     let asked = region.nodes().first().context("a region has nodes")?.http;
-    let request = Request { method: "PATCH", json: &json, timeout: START_TIMEOUT, ..Request::get(PATH) };
-    request.until_done(asked, START_TIMEOUT)?;
-    let knows = |http: SocketAddr| {
-        let said = Request::get(PATH).send(http).ok()?;
-        let known: Namespace = serde_json::from_str(&said.body).ok()?;
-        settings.iter().all(|(name, value)| known.settings.get(name) == Some(value)).then_some(())
-    };
-    for node in region.nodes() {
-        wait_until("all nodes to know whose sessions these are", START_TIMEOUT, || knows(node.http).is_some())?;
-    }
-    Ok(())
+    request("PATCH", DEFAULT_NAMESPACE, &json).until_done(asked, AGREED_MAX)?;
+    wait_settings(region.nodes(), &settings)
 }
