@@ -16,6 +16,7 @@ mod handover;
 mod namespaces;
 mod region;
 mod regions;
+mod sample_world;
 #[cfg(test)]
 pub(crate) mod samples;
 mod successors;
@@ -28,6 +29,7 @@ pub use forget::WayBack;
 pub use founding::Founding;
 pub use namespaces::{Residency, WorldNamespace, WorldPolicy};
 pub use region::{Cause, FeedPosition, Gap, Handover, Phase, Region, Report};
+pub use sample_world::sample_world;
 pub use successors::Successors;
 
 use crate::{
@@ -231,17 +233,6 @@ impl ControlState {
     pub fn acting(&self, home: RegionId, slot: Slot) -> Option<Acting> {
         let home = self.regions.get(&home)?;
         home.acting(slot).map(|region| Acting { region, epoch: home.epoch })
-    }
-
-    /// The same for one namespace. Nobody acts for it if the region that would act may not store its data. Nor does
-    /// anybody if its writes waited for other regions, as long as such a write may be known only to regions that have
-    /// not answered yet.
-    pub fn acting_for(&self, home: RegionId, slot: Slot, namespace: NamespaceId) -> Option<Acting> {
-        let policy = &self.namespaces.get(&namespace)?.policy;
-        let acting = self.acting(home, slot)?;
-        let unheard = &self.regions.get(&home)?.unheard;
-        let open = policy.residency.allows(acting.region) && policy.is_covered(unheard);
-        open.then_some(acting)
     }
 
     /// What `holder` needs to write to sessions of `home` under `epoch`; `seen` is the version of this state that it

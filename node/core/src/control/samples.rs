@@ -1,9 +1,9 @@
 //! Worlds for tests, and the steps that lead through their handovers.
 
 use super::{
-    ControlCommand, ControlOutcome, ControlRefusal, ControlState, FailoverMode, Phase, Report, Step, Successors,
+    Acting, ControlCommand, ControlOutcome, ControlRefusal, ControlState, FailoverMode, Phase, Report, Step, Successors,
 };
-use crate::{RegionId, Slot, Stamp, reconciliation::Tally, routing::Coordinates};
+use crate::{NamespaceId, RegionId, Slot, Stamp, reconciliation::Tally, routing::Coordinates};
 use std::collections::BTreeSet;
 
 pub const NA: RegionId = RegionId(0);
@@ -105,4 +105,17 @@ pub fn onward(state: &ControlState, home: RegionId, by: RegionId) -> Option<Cont
         Phase::Returning(_) => return Some(ControlCommand::Failback { region: home, at: AT }),
     };
     Some(step(state, home, taken))
+}
+
+impl ControlState {
+    /// [`Self::acting`] for one namespace. Nobody acts for it if the region that would act may not store its data. Nor does
+    /// anybody if its writes waited for other regions, as long as such a write may be known only to regions that have
+    /// not answered yet.
+    pub fn acting_for(&self, home: RegionId, slot: Slot, namespace: NamespaceId) -> Option<Acting> {
+        let policy = &self.namespaces.get(&namespace)?.policy;
+        let acting = self.acting(home, slot)?;
+        let unheard = &self.regions.get(&home)?.unheard;
+        let open = policy.residency.allows(acting.region) && policy.is_covered(unheard);
+        open.then_some(acting)
+    }
 }

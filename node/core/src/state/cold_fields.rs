@@ -63,6 +63,7 @@ impl State {
     }
 
     /// The number of sessions whose fields are on disk only.
+    #[cfg(test)]
     pub fn cold_count(&self) -> u64 {
         self.warmth.cold
     }

@@ -145,18 +145,12 @@ mod tests {
     use sojourn_cluster::world::control::{Figures, View};
     use sojourn_core::{
         NodeId, RegionId,
-        control::{Cause, ControlCommand, ControlState},
+        control::{Cause, ControlCommand, ControlState, sample_world},
     };
     use std::sync::Arc;
 
     fn view() -> View {
-        let mut state = ControlState::default();
-        state.apply(ControlCommand::Found { world: 7 });
-        for (number, name) in [(0, "na"), (1, "eu")] {
-            let (region, name, entrances) = (RegionId(number), name.to_owned(), [].into());
-            let mark = u128::from(number);
-            state.apply(ControlCommand::Join { region, mark, name, entrances, place: None, voter: None });
-        }
+        let state = sample_world(ControlState::default(), &["na", "eu"], None);
         View { here: RegionId(1), state: Some(Arc::new(state)), figures: None, complaint: None }
     }
 
@@ -166,14 +160,7 @@ mod tests {
         let warning_of = |view: &View| warning(&Regions::new("eu", here, Some(view)));
         let text = warning_of(&view).expect("na may be writing");
         assert!(text.contains("the regions that eu can reach go on without the others"), "{text}");
-        let figures = Figures {
-            leader: NodeId(1),
-            term: 3,
-            voters: [].into(),
-            learners: [].into(),
-            silent_ms: [].into(),
-            silent_voters: [].into(),
-        };
+        let figures = Figures { leader: NodeId(1), term: 3, ..Figures::default() };
         assert_eq!(warning_of(&View { figures: Some(figures), ..view }), None);
         assert_eq!(warning(&Regions::new("eu", here, None)), None, "there is no other region");
     }

@@ -194,7 +194,7 @@ mod tests {
     use sojourn_consensus::peers::RemoteRoster;
     use sojourn_core::{
         NamespaceId, NodeId, RegionId, ShardId,
-        control::{Cause, ControlCommand, ControlState, FailoverMode, Gap},
+        control::{Cause, ControlCommand, ControlState, FailoverMode, Gap, sample_world},
     };
     use std::sync::Arc;
 
@@ -203,17 +203,7 @@ mod tests {
     fn view(fenced: bool) -> View {
         let mut state = ControlState::default();
         state.apply(ControlCommand::SetFailover { mode: FailoverMode::Automatic, lease_ms: 10_000 });
-        state.apply(ControlCommand::Found { world: 7 });
-        for (number, name) in [(0, "na"), (1, "eu"), (2, "apac")] {
-            state.apply(ControlCommand::Join {
-                region: RegionId(number),
-                mark: u128::from(number),
-                name: name.to_owned(),
-                entrances: [].into(),
-                place: None,
-                voter: Some(NodeId(1)),
-            });
-        }
+        let mut state = sample_world(state, &["na", "eu", "apac"], Some(NodeId(1)));
         if fenced {
             let cause = Cause::Operator { force: true };
             state.apply(ControlCommand::Fence { region: RegionId(0), cause, at: 5 });
@@ -228,9 +218,8 @@ mod tests {
             leader: number(2),
             term: 4,
             voters: [0, 1, 2].map(number).into(),
-            learners: [].into(),
-            silent_voters: [].into(),
             silent_ms: BTreeMap::from([(RegionId(0), 60_000), (RegionId(2), 0)]),
+            ..Figures::default()
         };
         let text = regions(&Regions::new("eu", RegionId(1), Some(&View { figures: Some(figures), ..view(false) })));
         let expected = "\

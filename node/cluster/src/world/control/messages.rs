@@ -111,7 +111,7 @@ pub struct Logged {
 }
 
 /// The status of the control group, as its leader sees it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
     /// The leader.
     pub leader: NodeId,

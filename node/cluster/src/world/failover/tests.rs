@@ -7,7 +7,7 @@ use sojourn_core::{
     NodeId, RegionId, ShardId, Slot,
     control::{
         Cause, ControlCommand, ControlOutcome, ControlState, FailoverMode, FeedPosition, Phase, Report, Step,
-        Successors,
+        Successors, sample_world,
     },
     reconciliation::Tally,
     state::Right,
@@ -20,14 +20,7 @@ const APAC: RegionId = RegionId(2);
 
 /// A world that regions of these names have joined, numbered from 0.
 pub(crate) fn world_of(names: &[&str]) -> ControlState {
-    let mut world = ControlState::default();
-    does(&mut world, ControlCommand::Found { world: 7 });
-    for (number, name) in (0..).zip(names) {
-        let (region, mark, name, entrances) = (RegionId(number), number.into(), (*name).to_owned(), BTreeSet::new());
-        let join = ControlCommand::Join { region, mark, name, entrances, place: None, voter: None };
-        assert!(matches!(world.apply(join), ControlOutcome::Region(_)));
-    }
-    world
+    sample_world(ControlState::default(), names, None)
 }
 
 pub(crate) fn does(world: &mut ControlState, command: ControlCommand) {

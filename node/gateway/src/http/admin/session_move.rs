@@ -80,25 +80,9 @@ mod tests {
     use super::*;
     use sojourn_core::{
         NodeId, RegionId,
-        control::{Cause, ControlCommand, Residency, WorldPolicy},
+        control::{Cause, ControlCommand, Residency, WorldPolicy, sample_world},
         region::{DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_NAME},
     };
-
-    fn state() -> ControlState {
-        let mut state = ControlState::default();
-        state.apply(ControlCommand::Found { world: 7 });
-        for (number, name) in [(0, "na"), (1, "eu"), (2, "apac")] {
-            state.apply(ControlCommand::Join {
-                region: RegionId(number),
-                mark: u128::from(number),
-                name: name.to_owned(),
-                entrances: [].into(),
-                place: None,
-                voter: Some(NodeId(1)),
-            });
-        }
-        state
-    }
 
     fn says(state: &ControlState, to: &str) -> Result<(), String> {
         let policy = sojourn_core::policy::Policy::default();
@@ -109,7 +93,7 @@ mod tests {
 
     #[test]
     fn a_region_that_takes_no_sessions_is_told_with_the_reason() {
-        let mut state = state();
+        let mut state = sample_world(ControlState::default(), &["na", "eu", "apac"], Some(NodeId(1)));
         assert_eq!(says(&state, "eu"), Ok(()));
         let has = |said: Result<(), String>, text: &str| said.is_err_and(|said| said.contains(text));
         assert!(has(says(&state, "sa"), "it has na, eu, apac"));

@@ -105,25 +105,17 @@ impl FailOverPlan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_core::{NamespaceId, NodeId, control::ControlCommand};
+    use sojourn_core::{NamespaceId, NodeId, control::sample_world};
     use std::collections::BTreeMap;
 
     #[test]
     fn the_nearest_region_that_answers_is_foreseen() {
-        let mut state = ControlState::default();
-        state.apply(ControlCommand::Found { world: 7 });
-        for (number, name) in [(0, "na"), (1, "eu"), (2, "apac")] {
-            let (region, name, entrances) = (RegionId(number), name.to_owned(), [].into());
-            let mark = u128::from(number);
-            state.apply(ControlCommand::Join { region, mark, name, entrances, place: None, voter: None });
-        }
+        let state = sample_world(ControlState::default(), &["na", "eu", "apac"], None);
         let figures = |silent_ms: &[(u16, u64)]| Figures {
             leader: NodeId(1),
             term: 3,
-            voters: [].into(),
-            learners: [].into(),
-            silent_voters: [].into(),
             silent_ms: silent_ms.iter().map(|(region, ms)| (RegionId(*region), *ms)).collect(),
+            ..Figures::default()
         };
         let sessions = BTreeMap::from([(RegionId(0), BTreeMap::from([(NamespaceId(0), 40)]))]);
         let plan = |figures: Option<&Figures>| FailOverPlan::of(&state, RegionId(0), figures, Some(&sessions));
