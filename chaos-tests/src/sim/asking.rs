@@ -1,10 +1,7 @@
 //! What clients and scenes ask for, in a region that is alone and in a world.
 
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
-use sojourn_core::{
-    Command, Condition, Expiry, Fields, Key, Kind, NamespaceId, Op, Owner, Projection, Query, Request, Rules,
-    policy::Policy,
-};
+use sojourn_core::{Command, Condition, Expiry, Fields, Key, Kind, NamespaceId, Op, Owner, Projection, Query, Rules};
 
 /// The session with this id in the default namespace.
 pub fn key(id: &str) -> Option<Key> {
@@ -18,12 +15,12 @@ pub fn get(key: &Key) -> Query {
 
 /// A write without a name: the node that is asked gives it one, as it does for clients of Redis.
 pub fn command(key: &Key, rules: Rules, op: Op) -> Command {
-    Command { request: Request::default(), key: key.clone(), rules, touched: None, op }
+    Command::new(key.clone(), rules, op)
 }
 
 /// The same under the default policy.
 pub fn nameless(key: &Key, op: Op) -> Command {
-    command(key, Policy::default().rules(false), op)
+    Command::internal(key.clone(), op)
 }
 
 /// Creates or replaces a plain session.

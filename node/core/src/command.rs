@@ -6,6 +6,7 @@
 use crate::{
     change_stream::Absorbed,
     ids::{Key, NamespaceId, RegionId, Slot, Stamp},
+    policy::Policy,
     query::{Projection, View},
     reconciliation::Orphaned,
     session::{Fields, Kind, Owner, Version},
@@ -51,6 +52,18 @@ pub struct Command {
     pub touched: Option<Stamp>,
     /// The operation.
     pub op: Op,
+}
+
+impl Command {
+    /// A write without a request id. The node that is asked gives it one.
+    pub fn new(key: Key, rules: Rules, op: Op) -> Self {
+        Self { request: Request::default(), key, rules, touched: None, op }
+    }
+
+    /// The same for a write that no client has asked for. It goes by the default policy.
+    pub fn internal(key: Key, op: Op) -> Self {
+        Self::new(key, Policy::default().rules(false), op)
+    }
 }
 
 /// A deadline as a client states it.

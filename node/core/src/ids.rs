@@ -251,6 +251,12 @@ impl SlotTable {
         own.map(|(first, last, _)| u32::from(last - first) + 1).sum()
     }
 
+    /// The shard that holds `slot`, and the last slot of the contiguous range that it holds there.
+    pub fn run_of(&self, slot: u16) -> (ShardId, u16) {
+        let run = self.ranges.iter().find(|(_, last, _)| slot <= *last);
+        run.map_or((ShardId(0), SLOTS - 1), |(_, last, shard)| (*shard, *last))
+    }
+
     /// The shard of each slot, in order.
     pub fn shards(&self) -> &[ShardId] {
         &self.shards
@@ -287,6 +293,24 @@ mod tests {
         assert_eq!(table.ranges(), ranges.map(|(first, last, shard)| (first, last, ShardId(shard))));
         assert_eq!(SlotTable::spread(4, 9), SlotTable::even(4), "no more shards than there are");
         assert_eq!(SlotTable::spread(1, 0), SlotTable::even(1));
+    }
+
+    #[test]
+    fn a_run_ends_where_another_shard_begins() {
+        let with_slot_100_at = |shard_count, shard| {
+            let mut shards = SlotTable::even(shard_count).shards().to_vec();
+            shards[100] = ShardId(shard);
+            SlotTable::from_shards(shards).expect("a table")
+        };
+        for (table, runs) in [
+            (SlotTable::even(4), vec![(0, 0, 4_095), (4_095, 0, 4_095), (16_383, 3, 16_383)]),
+            (with_slot_100_at(4, 9), vec![(5, 0, 99), (100, 9, 100)]),
+            (with_slot_100_at(2, 1), vec![(0, 0, 99), (100, 1, 100), (101, 0, 8_191), (16_383, 1, 16_383)]),
+        ] {
+            for (slot, shard, last) in runs {
+                assert_eq!(table.run_of(slot), (ShardId(shard), last), "{slot}");
+            }
+        }
     }
 
     #[test]

@@ -37,7 +37,7 @@ impl Projection {
 }
 
 /// A session as a reader sees it.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct View {
     /// Its data type.
     pub kind: Kind,
@@ -64,6 +64,13 @@ pub struct View {
     pub bytes: u64,
     /// The fields that the projection asked for.
     pub fields: Fields,
+}
+
+impl View {
+    /// When it ends unless it is used: the earlier of its deadlines.
+    pub fn deadline(&self) -> Stamp {
+        self.idle_deadline.min(self.absolute_deadline)
+    }
 }
 
 /// Restricts a listing; the default restricts nothing.

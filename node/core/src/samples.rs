@@ -2,10 +2,9 @@
 
 use crate::{
     Body, Command, Condition, Expiry, Fields, Incarnation, Key, Kind, Life, NamespaceId, NodeId, Op, Record, RegionId,
-    Request, ShardId, Slot, State, Used, Version,
+    ShardId, Slot, State, Used, Version,
     ids::NEVER,
     placement,
-    policy::Policy,
     region::{Addresses, Member, RegionState},
     state::Conflict,
 };
@@ -22,7 +21,7 @@ pub fn key(id: &str) -> Key {
 
 /// A command by the default rules that is never repeated.
 pub fn command(id: &str, op: Op) -> Command {
-    Command { request: Request::default(), key: key(id), rules: Policy::default().rules(false), touched: None, op }
+    Command::internal(key(id), op)
 }
 
 pub fn set(value: &str, expiry: Expiry) -> Op {

@@ -215,7 +215,7 @@ impl SessionMover {
     async fn write_steps(&self, served: &Served, steps: Vec<(Key, Op)>) -> Result<(), Unavailable> {
         let Some((key, _)) = steps.first() else { return Ok(()) };
         let (key, op) = (key.clone(), Op::Exec { watched: Vec::new(), steps });
-        let command = Command { request: Request::default(), key, rules: copy_rules(served), touched: None, op };
+        let command = Command::new(key, copy_rules(served), op);
         let refused = |outcome: &Outcome| match outcome {
             Outcome::Refused(refusal) => Some(Unavailable::Refused(refusal.to_string())),
             _written => None,

@@ -66,7 +66,7 @@ pub fn stored(record: &Record) -> Option<StoredSession> {
 
 /// The same for a session as readers see it.
 pub fn stored_view(view: &View) -> StoredSession {
-    let deadline = view.idle_deadline.min(view.absolute_deadline);
+    let deadline = view.deadline();
     let has_end = view.idle_timeout_ms > 0 && deadline != NEVER;
     StoredSession { kind: view.kind, fields: view.fields.clone(), deadline: has_end.then_some(deadline) }
 }

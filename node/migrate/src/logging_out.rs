@@ -11,9 +11,7 @@ use sojourn_cluster::{
     api::Pages,
     region::backend::{Backend, Unavailable},
 };
-use sojourn_core::{
-    Command, Key, NamespaceId, Op, Outcome, Request, migration::Phase, policy::FieldsFormat, query::Filter,
-};
+use sojourn_core::{Command, Key, NamespaceId, Op, Outcome, migration::Phase, policy::FieldsFormat, query::Filter};
 use sojourn_stores::Found;
 use std::sync::Arc;
 
@@ -63,7 +61,7 @@ impl SessionMover {
         let region = self.node.region();
         let Some(policy) = region.namespaces.get(&namespace).map(|namespace| &namespace.policy) else { return Ok(0) };
         let rules = policy.rules(false);
-        let destroy = |key| Command { request: Request::default(), key, rules, touched: None, op: Op::Destroy };
+        let destroy = |key| Command::new(key, rules, Op::Destroy);
         let mut ended = 0;
         for outcome in self.node.write(keys.into_iter().map(destroy).collect()).await {
             ended += u64::from(matches!(outcome?, Outcome::Count(1..)));

@@ -5,7 +5,6 @@
 //! however often that is written, which bounds them. Each write gives its note another value, so that a note is removed only
 //! if nobody has written the session since.
 
-use sojourn_cluster::region::backend::command;
 use sojourn_core::{Command, Condition, Expiry, Key, NamespaceId, Op, migration::note_key};
 
 /// A note that was read.
@@ -45,7 +44,7 @@ impl Note {
 
     /// The command that removes it, unless the session was written again.
     pub fn removal(&self) -> Command {
-        command(self.at.clone(), Op::CompareDelete { value: self.value.clone() })
+        Command::internal(self.at.clone(), Op::CompareDelete { value: self.value.clone() })
     }
 }
 

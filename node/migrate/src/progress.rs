@@ -2,8 +2,8 @@
 
 use crate::{mover::SessionMover, questions::Tally};
 use serde::{Deserialize, Serialize};
-use sojourn_cluster::region::backend::{Backend, Unavailable, command};
-use sojourn_core::{Condition, Expiry, Fields, Key, NamespaceId, Op, Projection, Stamp, migration::PROGRESS};
+use sojourn_cluster::region::backend::{Backend, Unavailable};
+use sojourn_core::{Command, Condition, Expiry, Fields, Key, NamespaceId, Op, Projection, Stamp, migration::PROGRESS};
 
 /// The last stage: everything was looked at.
 pub(crate) const DONE: u8 = 2;
@@ -128,6 +128,6 @@ impl SessionMover {
 
     pub(crate) async fn write_progress(&self, kind: &str, namespace: NamespaceId, op: Op) -> Result<(), Unavailable> {
         let Some(key) = place(kind, namespace) else { return Ok(()) };
-        self.write_here(command(key, op)).await.map(drop)
+        self.write_here(Command::internal(key, op)).await.map(drop)
     }
 }

@@ -10,7 +10,7 @@ use crate::{
 use futures::stream::{StreamExt, TryStreamExt, iter};
 use sojourn_cluster::region::{
     asking,
-    backend::{Backend, Read, Unavailable, command, holding, only},
+    backend::{Backend, Read, Unavailable, holding, only},
     remote::ForwardScope,
 };
 use sojourn_core::{
@@ -156,7 +156,7 @@ impl SessionMover {
     /// Writes each step by itself, since they are in different slots.
     async fn write_all(&self, served: &Served, steps: Vec<(Key, Op)>) -> Result<(), Unavailable> {
         let rules = copy_rules(served);
-        let command = |(key, op)| Command { rules, ..command(key, op) };
+        let command = |(key, op)| Command::new(key, rules, op);
         let written = self.node.write_within(ForwardScope::World, steps.into_iter().map(command).collect()).await;
         written.into_iter().try_for_each(|outcome| match outcome? {
             Outcome::Refused(refusal) => Err(Unavailable::Refused(refusal.to_string())),

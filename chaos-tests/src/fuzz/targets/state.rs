@@ -8,7 +8,7 @@ use crate::fuzz::mutation::Corpus;
 use bytes::Bytes;
 use sojourn_consensus::{raft::Proposal, shard::decode_entry};
 use sojourn_core::{
-    Command, Expiry, Fields, Key, Kind, Op, Query, Record, RegionId, Request, Rules, Stamp, State,
+    Command, Expiry, Fields, Key, Kind, Op, Query, Record, RegionId, Rules, Stamp, State,
     policy::Policy,
     state::{Meta, encode_score},
 };
@@ -29,7 +29,7 @@ const KINDS: [Kind; 5] = [Kind::String, Kind::Hash, Kind::Set, Kind::SortedSet, 
 
 fn command(key: &Key, op: Op) -> Command {
     let rules = Rules { size_bytes_max: SIZE_BYTES_MAX, ..Policy::default().rules(false) };
-    Command { request: Request::default(), key: key.clone(), rules, touched: None, op }
+    Command::new(key.clone(), rules, op)
 }
 
 fn create(kind: Kind) -> Op {

@@ -39,7 +39,7 @@ fn judge_view(number: usize, view: &View, earliest_ms: u64, findings: &mut Findi
     if view.idle_deadline != NEVER && view.idle_deadline > view.absolute_deadline {
         findings.report(format!("call {number}: an idle deadline is beyond the absolute one: {view:?}"));
     }
-    let deadline = view.idle_deadline.min(view.absolute_deadline);
+    let deadline = view.deadline();
     if deadline.saturating_add(SLACK_MS) < earliest_ms {
         let late_ms = earliest_ms - deadline;
         findings.report(format!("call {number}: read alive {late_ms} ms after its deadline by every clock: {view:?}"));

@@ -2,24 +2,19 @@
 //! move, except in listings by deadline.
 
 use super::{Api, NamespaceScope};
-use crate::region::backend::Backend;
+use crate::region::{asking, backend::Backend};
 use sojourn_core::{
-    Answer, NamespaceId, Query, ShardId, Slot, SlotTable,
-    ids::SLOTS,
+    NamespaceId, Query, ShardId,
     query::{Cursor, Filter, Line},
 };
 use sojourn_proto::{
     sessions::{Failure, answers::Page, calls::List},
     wire::{decode_all, encode},
 };
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 /// The version of page tokens.
 const TOKEN_FORMAT: u8 = 1;
-
-/// The pause before the slot table is read again after a shard no longer served some slots. The caller limits how
-/// long that may go on.
-const SLOTS_PAUSE: Duration = Duration::from_millis(5);
 
 /// A listing in progress.
 pub struct Pages {
@@ -79,55 +74,29 @@ impl Pages {
 
     /// Reads the next sessions from a position, and advances the listing.
     async fn look(&mut self, (shard, from): ListingPosition) -> Result<Vec<Line>, Failure> {
-        let region = self.backend.region();
-        if is_by_deadline(&self.filter) {
+        let (backend, region) = (&*self.backend, self.backend.region());
+        let (namespace, filter, count) = (self.namespace, self.filter.clone(), self.page_size);
+        if is_by_deadline(&filter) {
             // Each shard sorts its own sessions by deadline, so the shards are listed one after the other.
-            let (lines, next) = self.scan(shard, from, None).await?.unwrap_or_default();
+            let query = Query::Scan { namespace, filter, from: Some(from), count, until: None };
+            let (lines, next) = asking::scan(backend, shard, query).await?.unwrap_or_default();
             let shard_after = region.slots.shards().iter().filter(|other| **other > shard).min();
             self.next = next.map(|next| (shard, next)).or(shard_after.map(|after| (*after, Cursor::default())));
             return Ok(lines);
         }
-        let (shard, last) = run_of(&region.slots, from.slot);
-        let Some((mut lines, next)) = self.scan(shard, from, Slot::new(last)).await? else {
+        let run = region.slots.run_of(from.slot);
+        let Some((lines, next)) = asking::scan_run(backend, run, (namespace, filter), from, count).await? else {
             // The slots have moved: the next call reads the slot table again.
             return Ok(Vec::new());
         };
-        // The shard may also hold later slots. Their sessions are listed when the listing gets there.
-        lines.retain(|line| Slot::of(&line.id).number() <= last);
-        let run_after = (last + 1 < SLOTS).then_some(Cursor { slot: last + 1, ..Cursor::default() });
-        self.next = next.filter(|next| next.slot <= last).or(run_after).map(|next| (ShardId(0), next));
+        self.next = next.map(|next| (ShardId(0), next));
         Ok(lines)
-    }
-
-    /// Reads a page from a shard. Returns `None`, after a pause, if the shard does not serve all slots up to `until`.
-    async fn scan(
-        &self,
-        shard: ShardId,
-        from: Cursor,
-        until: Option<Slot>,
-    ) -> Result<Option<(Vec<Line>, Option<Cursor>)>, Failure> {
-        let (namespace, filter, count) = (self.namespace, self.filter.clone(), self.page_size);
-        let query = Query::Scan { namespace, filter, from: Some(from), count, until };
-        match self.backend.read_one(Some(shard), query).await? {
-            Answer::Page { lines, next } => Ok(Some((lines, next))),
-            Answer::SlotMoved { .. } => {
-                tokio::time::sleep(SLOTS_PAUSE).await;
-                Ok(None)
-            }
-            _other => Err(Failure::Loading),
-        }
     }
 }
 
 /// Whether shards list sessions by deadline for this filter.
 fn is_by_deadline(filter: &Filter) -> bool {
     filter.expiring_before.is_some() && filter.user.is_none() && filter.label.is_none()
-}
-
-/// The shard that holds `slot`, and the last slot of the contiguous range that it holds there.
-fn run_of(slots: &SlotTable, slot: u16) -> (ShardId, u16) {
-    let run = slots.ranges().into_iter().find(|(_, last, _)| slot <= *last);
-    run.map_or((ShardId(0), SLOTS - 1), |(_, last, shard)| (shard, last))
 }
 
 fn encode_token(place: ListingPosition) -> Box<[u8]> {
@@ -157,16 +126,5 @@ mod tests {
         for bad in [&whole[..whole.len() - 1], b"\x02\0\0\0\0", b"\x01\0\0\0\0\0", &[255; 9]] {
             assert_eq!(decode_token(bad), Err(Failure::BadToken("page")), "{bad:?}");
         }
-    }
-
-    #[test]
-    fn runs_follow_the_slot_table() {
-        let mut shards = SlotTable::even(2).shards().to_vec();
-        shards[100] = ShardId(1);
-        let table = SlotTable::from_shards(shards).expect("a table");
-        assert_eq!(run_of(&table, 0), (ShardId(0), 99));
-        assert_eq!(run_of(&table, 100), (ShardId(1), 100));
-        assert_eq!(run_of(&table, 101), (ShardId(0), 8_191));
-        assert_eq!(run_of(&table, 16_383), (ShardId(1), 16_383));
     }
 }

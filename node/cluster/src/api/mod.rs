@@ -31,9 +31,9 @@ use crate::{
 };
 use passwords::Passwords;
 use size_limits::Sizes;
-use sojourn_core::{Answer, Query, ShardId, Token, region::RegionState};
+use sojourn_core::{Answer, Query, Token, region::RegionState};
 use sojourn_proto::sessions::{Failure, Malformed, answers::Got, calls};
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 use watch::Watches;
 
 /// The calls that a node offers to applications.
@@ -110,13 +110,6 @@ impl Api {
     /// what speaks of single sessions only.
     fn may_use(&self, scope: &NamespaceScope<'_>, since: u8) -> bool {
         self.backend.written_format() >= since && scope.policy().moving.migration.is_none()
-    }
-
-    /// All shards that hold slots, each with its first slot.
-    fn shards(&self) -> BTreeMap<ShardId, u16> {
-        // In reverse order, so that the first range of each shard is inserted last and stays.
-        let ranges = self.backend.region().slots.ranges();
-        ranges.into_iter().rev().map(|(first, _, shard)| (shard, first)).collect()
     }
 }
 

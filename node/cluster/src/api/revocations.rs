@@ -7,7 +7,7 @@
 use super::{Api, NamespaceScope};
 use crate::region::{
     admin::bulk::{BulkOperation, BulkOutcome, revocation_of},
-    backend::{Backend, COUNTS_SINCE, Unavailable},
+    backend::{Backend, COUNTS_SINCE, Unavailable, holding},
 };
 use futures::future::join_all;
 use sojourn_core::{
@@ -118,7 +118,7 @@ impl Api {
         let calls::Revoke { user, wait } = call;
         let revoked = revoke(&*self.backend, (scope.id(), scope.rules(true)), &user, wait).await?;
         let Revoked { epoch, destroyed, acknowledged, pending, bound_ms } = revoked;
-        let shards = u32::try_from(self.shards().len()).unwrap_or(u32::MAX);
+        let shards = u32::try_from(holding(&self.backend.region().slots).len()).unwrap_or(u32::MAX);
         let names = |regions: Vec<RegionId>| regions.into_iter().map(|region| self.region_name(region)).collect();
         let (acknowledged, pending) = (names(acknowledged), names(pending));
         Ok(answers::Revoked { epoch, destroyed, shards, acknowledged, pending, bound_ms })

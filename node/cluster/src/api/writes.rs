@@ -34,7 +34,7 @@ impl Api {
                 (key, Some(minted))
             }
         };
-        if self.quota.is_full(&self.backend, scope.id(), scope.policy()) {
+        if self.quota.check_full(&self.backend, scope.id(), scope.policy()) {
             return Err(Failure::NamespaceFull { namespace: scope.name().to_owned() });
         }
         let fields = self.sizes.kept(scope, fields);
@@ -263,8 +263,7 @@ fn renamed(outcome: Outcome) -> Result<Written, Failure> {
     let Outcome::Many(outcomes) = outcome else { return Err(Failure::RequestReused) };
     match <[Outcome; 2]>::try_from(outcomes) {
         Ok([Outcome::Count(1), Outcome::Record(Some(view))]) => {
-            let deadline = view.idle_deadline.min(view.absolute_deadline);
-            Ok(Written { token: Token::of(&view), deadline })
+            Ok(Written { token: Token::of(&view), deadline: view.deadline() })
         }
         Ok([Outcome::Count(_), _]) => Err(Refusal::Exists.into()),
         Ok([Outcome::Refused(refusal), _]) => Err(refusal.into()),

@@ -3,8 +3,8 @@
 //! They lie in a state like that of a shard, so that whoever works on them is told exactly what the region will do.
 
 use sojourn_core::{
-    Answer, Body, Command, Condition, Expiry, Key, Life, Op, Outcome, Query, Record, RegionId, Request, Rules, Stamp,
-    State, Used, Version, View, command::MintedIds,
+    Answer, Body, Command, Condition, Expiry, Key, Life, Op, Outcome, Query, Record, RegionId, Rules, Stamp, State,
+    Used, Version, View, command::MintedIds,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -54,8 +54,7 @@ impl Draft {
         let rules = Rules { refuse_after_destroy: false, minted_ids: MintedIds::AsOthers, ..rules };
         let (value, expiry, condition) = (Box::default(), Expiry::Never, Condition::Always);
         for op in [Op::Set { value, expiry, condition, get: false, owner: None }, Op::Destroy] {
-            let request = Request::default();
-            self.apply(Command { request, key: key.clone(), rules, touched: None, op });
+            self.apply(Command::new(key.clone(), rules, op));
         }
     }
 
@@ -142,7 +141,7 @@ fn record(view: View, region: RegionId, now: Stamp) -> Record {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_core::{Projection, policy::Policy};
+    use sojourn_core::Projection;
 
     const NOW: Stamp = 1_000_000;
 
@@ -151,8 +150,7 @@ mod tests {
     }
 
     fn command(id: &str, op: Op) -> Command {
-        let rules = Policy::default().rules(false);
-        Command { request: Request::default(), key: key(id), rules, touched: None, op }
+        Command::internal(key(id), op)
     }
 
     fn set(value: &str, condition: Condition) -> Op {

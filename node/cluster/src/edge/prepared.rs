@@ -109,8 +109,7 @@ impl Plan {
         op: Op,
     ) -> Result<(), EnvelopeError> {
         let before = draft.session(&key).cloned();
-        let (request, copy) = (Request::default(), op.clone());
-        let (drafted, has_changed) = draft.apply(Command { request, key: key.clone(), rules, touched: None, op: copy });
+        let (drafted, has_changed) = draft.apply(Command::new(key.clone(), rules, op.clone()));
         // Whoever meets a session whose time is over ends it, though what was asked is refused. The region does that by itself,
         // and would carry out nothing after a refusal. Only a login is refused after its own changes, if they end the session.
         let has_changed = has_changed && (!matches!(drafted, Outcome::Refused(_)) || matches!(op, Op::Login { .. }));

@@ -12,8 +12,8 @@ use super::{
 use crate::region::{RegionNode, node::Inner, remote::ForwardScope, shards::Shard};
 use parking_lot::Mutex;
 use sojourn_core::{
-    Body, Command, Fields, Key, Life, NamespaceId, Op, Outcome, Record, Request, ShardId, SlotTable, State,
-    policy::Envelope, region::RegionState, state::JOURNAL,
+    Body, Command, Fields, Key, Life, NamespaceId, Op, Outcome, Record, ShardId, SlotTable, State, policy::Envelope,
+    region::RegionState, state::JOURNAL,
 };
 use sojourn_proto::wire_struct;
 use std::{
@@ -288,7 +288,7 @@ fn command(region: &RegionState, key: &Key, record: &Record, fields: Fields) -> 
     let policy = region.namespaces.get(&key.namespace()).map(|namespace| namespace.policy.clone()).unwrap_or_default();
     let steps = vec![(key.clone(), Op::Recast { fields })];
     let op = Op::Prepared { seen: vec![(key.clone(), Some(record.version))], steps };
-    Command { request: Request::default(), key: key.clone(), rules: policy.rules(false), touched: None, op }
+    Command::new(key.clone(), policy.rules(false), op)
 }
 
 /// The key that the session's namespace uses now.
@@ -305,7 +305,7 @@ fn keys_of(fields: &Fields) -> BTreeSet<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_core::{Condition, Expiry, RegionId, policy::Policy};
+    use sojourn_core::{Condition, Expiry, RegionId};
 
     /// How many of so many sessions with so many bytes are looked at in one go after the other.
     fn steps(sessions: u64, bytes: usize) -> Vec<usize> {
@@ -315,8 +315,7 @@ mod tests {
             let (expiry, condition) = (Expiry::Default, Condition::Always);
             let op = Op::Set { value, expiry, condition, get: false, owner: None };
             let key = Key::new(NamespaceId(0), &number.to_be_bytes()).expect("an id");
-            let rules = Policy::default().rules(false);
-            state.apply(1, Command { request: Request::default(), key, rules, touched: None, op }, &mut Vec::new());
+            state.apply(1, Command::internal(key, op), &mut Vec::new());
         }
         let (mut steps, mut after) = (Vec::new(), None);
         loop {

@@ -11,7 +11,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use proptest::prelude::*;
 use sojourn_core::{
     Answer, Body, Command, Condition, Expiry, Fields, Key, Kind, NamespaceId, Op, Outcome, Projection, Query, Refusal,
-    RegionId, Request, Rules, Stamp, State, Version, View,
+    RegionId, Rules, Stamp, State, Version, View,
     command::{ListEnd, ScoreRules},
     policy::{Envelope, Namespace, Policy},
     region::RegionState,
@@ -111,7 +111,7 @@ impl Hidden {
 
 fn command(id: &str, op: Op) -> Command {
     let rules = policy(false, false).rules(false);
-    Command { request: Request::default(), key: key(id), rules, touched: None, op }
+    Command::new(key(id), rules, op)
 }
 
 /// A view without what depends on how a session is stored: the numbers of versions, and sizes.

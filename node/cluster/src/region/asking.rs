@@ -3,8 +3,53 @@
 use super::backend::{Backend, Read, Unavailable};
 use sojourn_core::{
     Answer, NamespaceId, Query, ShardId, Slot,
-    query::{RevocationPage, RevocationsOf},
+    ids::SLOTS,
+    query::{Cursor, Filter, Line, RevocationPage, RevocationsOf},
 };
+use std::time::Duration;
+
+/// The pause before the slot table is read again after a shard no longer served some slots. The caller limits how
+/// long that may go on.
+const SLOTS_PAUSE: Duration = Duration::from_millis(5);
+
+/// Some sessions without their contents, and where the next ones begin.
+pub type Scanned = (Vec<Line>, Option<Cursor>);
+
+/// Asks a shard a [`Query::Scan`]. Returns `None`, after a pause, if it does not serve all slots that the query names.
+pub(crate) async fn scan(backend: &dyn Backend, shard: ShardId, query: Query) -> Result<Option<Scanned>, Unavailable> {
+    match backend.read_one(Some(shard), query).await? {
+        Answer::Page { lines, next } => Ok(Some((lines, next))),
+        Answer::SlotMoved { .. } => {
+            tokio::time::sleep(SLOTS_PAUSE).await;
+            Ok(None)
+        }
+        _other => Err(Unavailable::Loading),
+    }
+}
+
+/// Sessions in the order of slots, from a position up to the end of its [run](sojourn_core::SlotTable::run_of) at most.
+/// Returns `None` if the slots have moved: then the caller looks the run up again.
+///
+/// # Errors
+/// The shard does not answer.
+pub async fn scan_run(
+    backend: &dyn Backend,
+    (shard, last): (ShardId, u16),
+    (namespace, filter): (NamespaceId, Filter),
+    from: Cursor,
+    count: u64,
+) -> Result<Option<Scanned>, Unavailable> {
+    let query = Query::Scan { namespace, filter, from: Some(from), count, until: Slot::new(last) };
+    let Some((mut lines, next)) = scan(backend, shard, query).await? else { return Ok(None) };
+    // The shard may also hold later slots. Their sessions are returned when the scan gets there.
+    lines.retain(|line| Slot::of(&line.id).number() <= last);
+    Ok(Some((lines, next.filter(|next| next.slot <= last).or(after_run(last)))))
+}
+
+/// Where a scan goes on after the run that ends with this slot; `None` after the last one.
+pub fn after_run(last: u16) -> Option<Cursor> {
+    (last + 1 < SLOTS).then_some(Cursor { slot: last + 1, ..Cursor::default() })
+}
 
 /// The shard that is asked about a user, always the same one. Once a revocation is acknowledged, every shard has it, so one is enough.
 pub fn shard_of_user(backend: &dyn Backend, user: &[u8]) -> ShardId {

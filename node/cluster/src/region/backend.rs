@@ -7,9 +7,8 @@ use super::{
 use futures::future::{BoxFuture, FutureExt};
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{
-    Answer, Command, Fields, Key, Kind, NamespaceId, NodeId, Op, Outcome, Projection, Query, RegionId, Request,
-    ShardId, Slot, SlotTable, Stamp, View,
-    policy::Policy,
+    Answer, Command, Fields, Key, Kind, NamespaceId, NodeId, Outcome, Projection, Query, RegionId, ShardId, Slot,
+    SlotTable, Stamp, View,
     query::Filter,
     region::{Member, RegionCommand, RegionOutcome, RegionState},
     state::Usage,
@@ -144,11 +143,6 @@ impl Topology {
 /// The shards that hold slots by this table.
 pub fn holding(slots: &SlotTable) -> BTreeSet<ShardId> {
     slots.ranges().into_iter().map(|(_, _, shard)| shard).collect()
-}
-
-/// A write that no client has asked for: it has no request id yet, and goes by the default policy.
-pub fn command(key: Key, op: Op) -> Command {
-    Command { request: Request::default(), key, rules: Policy::default().rules(false), touched: None, op }
 }
 
 /// Where one shard's replicas are.

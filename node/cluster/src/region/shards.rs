@@ -64,8 +64,9 @@ impl Shard {
         }
     }
 
-    /// How fresh the local copies are; `None` unless this replica leads, and knows it for its current term.
-    pub fn current_staleness(&self) -> Option<Arc<Staleness>> {
+    /// How fresh the local copies are; `None` unless this replica leads, and knows it for its current term. Notes
+    /// first whether slots have moved, which makes what was known of the copies doubtful.
+    pub fn updated_staleness(&self) -> Option<Arc<Staleness>> {
         let term = self.group.leading_term()?;
         let copies = self.staleness.lock().clone().filter(|copies| copies.term() == term)?;
         copies.note_slot_change(self.group.machine().turned());

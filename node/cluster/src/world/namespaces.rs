@@ -11,12 +11,11 @@
 use super::{control::Control, directory::RegionDirectory, undone::Undone};
 use crate::region::{RegionNode, admin::bulk::BulkOperation, backend::Backend};
 use sojourn_core::{
-    NamespaceId, Op,
+    NamespaceId,
     control::ControlState,
     ids::NEVER,
     policy::Policy,
     region::{Contradiction, RegionCommand, RegionState},
-    state::ENDED_PER_APPLY_MAX,
 };
 use std::{
     sync::{Arc, Weak},
@@ -98,8 +97,7 @@ async fn round(
 
 /// Destroys the sessions of a dropped namespace whose writes this region orders, then forgets the namespace.
 async fn destroy(node: &RegionNode, namespace: NamespaceId) -> Result<(), Undone> {
-    let op = Op::Clear { namespace, before: NEVER, count_max: ENDED_PER_APPLY_MAX };
-    let swept = node.run_bulk(BulkOperation { namespace, rules: Policy::default().rules(false), op }).await?;
+    let swept = node.run_bulk(BulkOperation::clearing(namespace, Policy::default().rules(false), NEVER)).await?;
     tracing::info!(namespace = namespace.0, ?swept, "destroyed the sessions of a namespace that the world has dropped");
     node.change_region(RegionCommand::ForgetNamespace { id: namespace }).await?;
     Ok(())

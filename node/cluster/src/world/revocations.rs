@@ -10,8 +10,10 @@
 //! [`sojourn_core::state::revocations`].
 
 use crate::region::{
-    RegionNode, asking,
-    backend::{Backend, COUNTS_SINCE, Unavailable, command},
+    RegionNode,
+    admin::bulk::BulkOperation,
+    asking,
+    backend::{Backend, COUNTS_SINCE, Unavailable},
     remote::ForwardScope,
 };
 use futures::{
@@ -19,7 +21,7 @@ use futures::{
     stream::{FuturesUnordered, StreamExt},
 };
 use sojourn_core::{
-    NamespaceId, Op, RegionId, ShardId,
+    Command, NamespaceId, Op, RegionId, ShardId,
     query::{RevocationPage, RevocationsOf},
     state::{ENDED_PER_APPLY_MAX, UserRevocation, revocations::lacking},
 };
@@ -88,7 +90,7 @@ async fn look(node: &RegionNode) -> Result<(), Unavailable> {
     let Some(digests) = settled.filter(|_| is_due) else { return Ok(()) };
     let keys = node.shard_keys(NamespaceId(0)).into_iter();
     let forget = |digest| Op::ForgetRevocations { digest, count_max: ENDED_PER_APPLY_MAX };
-    let commands = keys.filter_map(|(shard, key)| Some(command(key, forget(*digests.get(&shard)?))));
+    let commands = keys.filter_map(|(shard, key)| Some(Command::internal(key, forget(*digests.get(&shard)?))));
     for forgotten in node.write_within(ForwardScope::Region, commands.collect()).await {
         forgotten?;
     }
@@ -160,7 +162,7 @@ async fn learn(node: &RegionNode, news: Vec<UserRevocation>) -> Result<(), Unava
     for known in news.chunks(LEARNED_AT_ONCE) {
         let op = Op::LearnRevocations { known: known.to_vec(), count_max: ENDED_PER_APPLY_MAX };
         let rules = sojourn_core::policy::Policy::default().rules(true);
-        node.write_to_all_shards(NamespaceId(0), rules, &op, ENDED_PER_APPLY_MAX).await?;
+        node.write_to_all_shards(&BulkOperation { namespace: NamespaceId(0), rules, op }).await?;
     }
     Ok(())
 }

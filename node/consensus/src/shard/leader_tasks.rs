@@ -4,7 +4,7 @@
 //! deadlines that have been only in memory for long enough, and destroys the remaining sessions of revoked users.
 
 use super::{Sessions, WriteBatch};
-use sojourn_core::{Command, Key, Op, Record, Request, Stamp, policy::Policy, state::ENDED_PER_APPLY_MAX};
+use sojourn_core::{Command, Key, Op, Record, Stamp, state::ENDED_PER_APPLY_MAX};
 
 /// How many overdue sessions one entry handles.
 const DUE_MAX: usize = 512;
@@ -26,7 +26,7 @@ impl Sessions {
         let leftovers = state.leftovers().next().map(|(namespace, user, epoch)| {
             let op = Op::Revoke { user: user.into(), epoch, count_max: ENDED_PER_APPLY_MAX };
             // The command needs a key for its namespace; the id does not matter.
-            Key::new(namespace, b"revoke").map(|key| own(key, op))
+            Key::new(namespace, b"revoke").map(|key| Command::internal(key, op))
         });
         let more = more || leftovers.is_some();
         commands.extend(leftovers.and_then(Result::ok));
@@ -37,11 +37,5 @@ impl Sessions {
 
 /// Ends a session that is overdue at `now` according to everything the leader knows.
 pub fn expire(key: Key, record: &Record, now: Stamp) -> Command {
-    own(key, Op::Expire { version: record.version, deadline: now })
-}
-
-/// A command that the leader proposes on its own.
-pub(super) fn own(key: Key, op: Op) -> Command {
-    let rules = Policy::default().rules(false);
-    Command { request: Request::default(), key, rules, touched: None, op }
+    Command::internal(key, Op::Expire { version: record.version, deadline: now })
 }

@@ -13,7 +13,6 @@
 //! a touched session, in the same entry. So no command has to be encoded twice, and it works for every session of a
 //! transaction. How often touches are logged follows from the region's state.
 
-use super::leader_tasks::own;
 use parking_lot::{RwLock, RwLockReadGuard};
 use sojourn_core::{
     Command, Key, NamespaceId, Op, Outcome, Record, RegionId, Slot, Stamp, State,
@@ -250,7 +249,7 @@ impl TouchState {
 }
 
 fn extend(key: Key, Touch { version, deadline }: Touch) -> Command {
-    own(key, Op::Extend { version, deadline })
+    Command::internal(key, Op::Extend { version, deadline })
 }
 
 #[cfg(test)]

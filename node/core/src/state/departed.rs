@@ -26,7 +26,7 @@ impl ApplyContext<'_> {
             return None;
         }
         let view = departure.view.as_deref()?;
-        let lives = self.stamp < view.idle_deadline.min(view.absolute_deadline);
+        let lives = self.stamp < view.deadline();
         let outcome = if lives { end(op, view, self.stamp)? } else { return None };
         self.note_departed(key, Meanwhile::Destroyed);
         Some(outcome)

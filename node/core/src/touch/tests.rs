@@ -1,7 +1,7 @@
 //! Which touches are logged and which are not.
 
 use super::*;
-use crate::{Fields, Incarnation, Key, Life, NamespaceId, RegionId, Request, ids::NEVER, policy::Policy};
+use crate::{Fields, Incarnation, Key, Life, NamespaceId, RegionId, ids::NEVER, policy::Policy};
 
 const T: Stamp = 1_000_000_000;
 const MINUTE_MS: u64 = 60_000;
@@ -26,7 +26,7 @@ fn record(idle_timeout_ms: u64) -> Record {
 
 fn command(op: Op) -> Command {
     let key = Key::new(NamespaceId(0), b"s").expect("an id");
-    Command { request: Request::default(), key, rules: Policy::default().rules(true), touched: None, op }
+    Command::new(key, Policy::default().rules(true), op)
 }
 
 fn expire(ms: u64) -> Op {

@@ -1,10 +1,7 @@
 //! The log on a disk that becomes full, loses power, or is written to by others.
 
 use super::{chain::BYTES_MAX, *};
-use sojourn_storage::env::{
-    PlantedBugs,
-    simulated::{ManualClock, SimulatedDisk, VirtualEnv},
-};
+use sojourn_storage::env::simulated::{ManualClock, SimulatedDisk, VirtualEnv};
 use std::{collections::BTreeSet, net::IpAddr};
 
 const DIRECTORY: &str = "/data/audit";
@@ -23,14 +20,7 @@ impl Node {
     }
 
     fn on(disk: SimulatedDisk, clock: Arc<ManualClock>, bytes_max: u64) -> Self {
-        let tasks = Arc::new(VirtualEnv::start());
-        let env = Env {
-            clock: clock.clone(),
-            disk: Arc::new(disk.clone()),
-            spawn: tasks.clone(),
-            random: tasks,
-            planted_bugs: PlantedBugs::default(),
-        };
+        let env = Env { clock: clock.clone(), ..VirtualEnv::on(&disk) };
         let options = AuditOptions { bytes_max, ..AuditOptions::new(DIRECTORY.into(), "na-0".to_owned()) };
         Self { disk, clock, log: Audit::open(&env, options) }
     }

@@ -12,7 +12,7 @@ use super::{
     session::{QUEUED_BYTES_MAX, QUEUED_COMMANDS_MAX, SelectedNamespace, Session},
     slow_log,
 };
-use sojourn_core::{Command, Key, Op, Outcome, Request, Slot};
+use sojourn_core::{Command, Key, Op, Outcome, Slot};
 use std::{sync::Arc, time::Instant};
 
 /// A command with everything that its handler needs.
@@ -76,7 +76,7 @@ impl Call<'_> {
     pub fn command(&self, key: Key, op: Op) -> Result<Command, Error> {
         let namespace = self.namespace()?;
         let rules = namespace_policy::rules(namespace, &key, &op)?;
-        Ok(Command { request: Request::default(), key, rules, touched: None, op })
+        Ok(Command::new(key, rules, op))
     }
 
     /// Plans a write to the session whose id is the first argument.

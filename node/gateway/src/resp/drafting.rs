@@ -16,7 +16,7 @@ use super::{
     writer::{Writer, renew_epochs},
 };
 use sojourn_cluster::drafting::{self, Attempt, Changes, Draft};
-use sojourn_core::{Command, Fields, Key, Kind, Op, Outcome, Projection, Query, Refusal, Request, Version, View};
+use sojourn_core::{Command, Fields, Key, Kind, Op, Outcome, Projection, Query, Refusal, Version, View};
 
 /// The most bytes of sessions that are read at once to work on them.
 pub const READ_BYTES_MAX: u64 = 64 << 20;
@@ -101,7 +101,7 @@ impl Decision {
                 bytes += fields.bytes();
             }
             let rules = namespace_policy::rules(&self.writer.namespace, &key, &op)?;
-            let command = Command { request: Request::default(), key, rules, touched: None, op };
+            let command = Command::new(key, rules, op);
             if let Outcome::Refused(refusal) = draft.write(command) {
                 return Err(refusal.into());
             }

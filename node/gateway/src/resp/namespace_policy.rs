@@ -182,7 +182,7 @@ fn report(
 /// writes to existing sessions only.
 pub fn excess(server: &Server, namespace: &SelectedNamespace, writes: &[Command]) -> BTreeSet<Key> {
     let mut created = BTreeSet::new();
-    if writes.is_empty() || !server.quota.is_full(&server.backend, namespace.id, &namespace.policy) {
+    if writes.is_empty() || !server.quota.check_full(&server.backend, namespace.id, &namespace.policy) {
         return created;
     }
     for command in writes {

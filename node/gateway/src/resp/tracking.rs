@@ -292,7 +292,7 @@ fn invalid(key: Option<&Key>) -> Arc<Push> {
 mod tests {
     use super::*;
     use sojourn_cluster::region::backend::ShardPlace;
-    use sojourn_core::{NodeId, Request, policy::Policy, region::RegionState};
+    use sojourn_core::{NodeId, region::RegionState};
 
     #[test]
     fn replicas_hear_of_changes_although_nobody_leads_at_the_moment() {
@@ -310,8 +310,7 @@ mod tests {
     #[test]
     fn own_changes_that_nobody_tells_of_do_not_pile_up() {
         let (tracking, key) = (Tracking::default(), Key::new(NamespaceId(0), b"counter").unwrap());
-        let (request, rules) = (Request::default(), Policy::default().rules(false));
-        let change = Command { request, key: key.clone(), rules, touched: None, op: Op::Destroy };
+        let change = Command::internal(key.clone(), Op::Destroy);
         (0..100).for_each(|_| tracking.note_own(7, std::slice::from_ref(&change)));
         assert_eq!(tracking.table.lock().own[&key].len(), 1);
     }

@@ -28,7 +28,7 @@ use super::{
     writer::renew_epochs,
 };
 use sojourn_cluster::region::backend::{Backend, Read, Unavailable};
-use sojourn_core::{Answer, Command, Key, Op, Outcome, Query, Refusal, Request, Version, answer_room::AnswerRoom};
+use sojourn_core::{Answer, Command, Key, Op, Outcome, Query, Refusal, Version, answer_room::AnswerRoom};
 use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
 /// A queued command with its plan.
@@ -234,7 +234,7 @@ async fn atomically(
         return Ok(true);
     };
     let (rules, backend) = (namespace.rules, &run.server.backend);
-    let command = |(key, op)| Command { request: Request::default(), key, rules, touched: None, op };
+    let command = |(key, op)| Command::new(key, rules, op);
     // Another region may order the sessions, and have them in several shards.
     let may_be_apart = watched.is_empty() && !backend.other_regions().is_empty();
     let apart = may_be_apart.then(|| steps.clone());

@@ -4,7 +4,7 @@ use super::{
     call::Call, command_plan::unexpected, error::Error, namespace_policy, server::Server, session::SelectedNamespace,
 };
 use sojourn_cluster::region::backend::Read;
-use sojourn_core::{Answer, Command, Key, Op, Outcome, Projection, Query, Request, Version, View};
+use sojourn_core::{Answer, Command, Key, Op, Outcome, Projection, Query, Version, View};
 use std::sync::Arc;
 
 /// What the steps of a command need.
@@ -39,7 +39,7 @@ impl Writer {
     pub async fn write(&self, key: &Key, op: Op) -> Result<Outcome, Error> {
         let Self { server, namespace } = self;
         let rules = namespace_policy::rules(namespace, key, &op)?;
-        let command = Command { request: Request::default(), key: key.clone(), rules, touched: None, op };
+        let command = Command::new(key.clone(), rules, op);
         let excess = namespace_policy::excess(server, namespace, std::slice::from_ref(&command));
         namespace_policy::check_all_exist(server, namespace, excess).await?;
         match server.backend.write_one(command).await? {

@@ -1,19 +1,24 @@
-//! Operations on all sessions of a namespace in this region. Other regions request them, and this region itself after
-//! the world has dropped a namespace.
+//! Operations on all sessions of a namespace in this region. Clients and other regions request them, and this region
+//! itself after the world has dropped a namespace.
 
 use crate::region::{
     RegionNode, asking,
     backend::{Backend, Unavailable, holding},
     remote::ForwardScope,
 };
+use futures::future::BoxFuture;
 use sojourn_core::{
-    Command, Key, NamespaceId, Op, Outcome, Request, Rules, ShardId, Slot,
+    Command, Key, NamespaceId, Op, Outcome, Refusal, Rules, ShardId, Slot, SlotTable, Stamp,
     minted_ids::id_in,
     query::RevocationsOf,
     state::{ENDED_PER_APPLY_MAX, Revocation},
 };
 use sojourn_proto::{wire_enum, wire_struct};
 use std::collections::BTreeMap;
+
+/// How far the clocks of shard leaders may be ahead of this node's. A clear adds this to the time of the call, so
+/// that it covers every session created before.
+pub const CLOCKS_APART_MS: u64 = 1_000;
 
 /// An operation on all of a namespace's sessions.
 #[derive(Clone, Debug, PartialEq)]
@@ -42,32 +47,36 @@ pub enum BulkOutcome {
 wire_struct!(BulkOperation { namespace, rules, op });
 wire_enum!(BulkOutcome { 0 => Ended[count], 1 => EpochTooLow { highest } });
 
-impl RegionNode {
-    /// Runs the operation on every shard of this region, and repeats it until there is nothing left to end.
+/// What the shards of one region made of a bulk operation.
+#[derive(Debug, Default)]
+pub struct BulkWritten {
+    /// How many sessions they ended.
+    pub ended: u64,
+    /// Why a shard did not go on, if one refused.
+    pub refusal: Option<Refusal>,
+}
+
+impl BulkOperation {
+    /// Ends the sessions of a namespace that were created before a time.
+    pub fn clearing(namespace: NamespaceId, rules: Rules, before: Stamp) -> Self {
+        Self { namespace, rules, op: Op::Clear { namespace, before, count_max: ENDED_PER_APPLY_MAX } }
+    }
+
+    /// Has every shard of a region log it, as a client's write, until there is nothing left to end.
     ///
     /// # Errors
     /// A shard does not answer; some sessions may have been ended.
-    pub async fn run_bulk(&self, operation: BulkOperation) -> Result<BulkOutcome, Unavailable> {
-        let BulkOperation { namespace, rules, op } = operation;
-        if let Op::Revoke { user, epoch, .. } = &op {
-            let everywhere = holding(&self.region().slots).into_iter().map(|shard| (shard, user.clone())).collect();
-            let highest = asking::epochs(self, namespace, everywhere).await?.into_iter().max().unwrap_or(0);
-            // An equal epoch was drawn by another revocation, or by an earlier attempt at this one whose answer was
-            // lost.
-            if highest >= *epoch {
-                return Ok(BulkOutcome::EpochTooLow { highest });
-            }
-        }
-        if let Op::LearnRevocations { known, .. } = &op {
-            for news in known {
-                let here = revocation_of(self, news.namespace, &news.user).await?;
-                if here.epoch() >= news.revocation.epoch() && !here.includes(&news.revocation) {
-                    return Ok(BulkOutcome::EpochTooLow { highest: here.epoch() });
-                }
-            }
-        }
+    pub async fn write(&self, backend: &dyn Backend) -> Result<BulkWritten, Unavailable> {
+        self.write_by(backend, |commands| backend.write(commands)).await
+    }
+
+    async fn write_by(
+        &self,
+        backend: &dyn Backend,
+        write: impl Fn(Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>>,
+    ) -> Result<BulkWritten, Unavailable> {
         // A shard that ended as many sessions as this may have more.
-        let count_max = match &op {
+        let count_max = match &self.op {
             Op::Revoke { count_max, .. } | Op::LearnRevocations { count_max, .. } | Op::Clear { count_max, .. } => {
                 (*count_max).min(ENDED_PER_APPLY_MAX)
             }
@@ -75,58 +84,78 @@ impl RegionNode {
                 return Err(Unavailable::Refused("only a revocation and a clearing go to every shard".to_owned()));
             }
         };
-        self.write_to_all_shards(namespace, rules, &op, count_max).await.map(BulkOutcome::Ended)
+        let command = |key: &Key| Command::new(key.clone(), self.rules, self.op.clone());
+        let mut written = BulkWritten::default();
+        loop {
+            let region = backend.region();
+            let mut left: Vec<Key> = shard_keys(&region.slots, self.namespace).into_values().collect();
+            while !left.is_empty() {
+                let outcomes = write(left.iter().map(command).collect()).await;
+                for (key, outcome) in std::mem::take(&mut left).into_iter().zip(outcomes) {
+                    match outcome? {
+                        Outcome::Count(count) => {
+                            written.ended += count.unsigned_abs();
+                            left.extend((count.unsigned_abs() >= count_max).then_some(key));
+                        }
+                        Outcome::Refused(refusal) => written.refusal = written.refusal.or(Some(refusal)),
+                        _other => {}
+                    }
+                }
+            }
+            // If slots have moved meanwhile, a key may have selected another shard, and sessions may have been missed in
+            // both: begin again with new keys.
+            if backend.region().slot_moves.changes == region.slot_moves.changes {
+                return Ok(written);
+            }
+        }
+    }
+}
+
+impl RegionNode {
+    /// Runs the operation on every shard of this region, and repeats it until there is nothing left to end.
+    ///
+    /// # Errors
+    /// A shard does not answer; some sessions may have been ended.
+    pub async fn run_bulk(&self, operation: BulkOperation) -> Result<BulkOutcome, Unavailable> {
+        let BulkOperation { namespace, op, .. } = &operation;
+        if let Op::Revoke { user, epoch, .. } = op {
+            let everywhere = holding(&self.region().slots).into_iter().map(|shard| (shard, user.clone())).collect();
+            let highest = asking::epochs(self, *namespace, everywhere).await?.into_iter().max().unwrap_or(0);
+            // An equal epoch was drawn by another revocation, or by an earlier attempt at this one whose answer was
+            // lost.
+            if highest >= *epoch {
+                return Ok(BulkOutcome::EpochTooLow { highest });
+            }
+        }
+        if let Op::LearnRevocations { known, .. } = op {
+            for news in known {
+                let here = revocation_of(self, news.namespace, &news.user).await?;
+                if here.epoch() >= news.revocation.epoch() && !here.includes(&news.revocation) {
+                    return Ok(BulkOutcome::EpochTooLow { highest: here.epoch() });
+                }
+            }
+        }
+        self.write_to_all_shards(&operation).await.map(BulkOutcome::Ended)
     }
 
-    /// Has every shard log an operation, again and again as long as it ends `count_max` sessions or more there. Returns
-    /// how many sessions it ended.
+    /// Has every shard log an operation for the sessions whose writes this region orders. Returns how many it ended.
     ///
     /// # Errors
     /// A shard does not answer; the others may have logged it.
-    pub(crate) async fn write_to_all_shards(
-        &self,
-        namespace: NamespaceId,
-        rules: Rules,
-        op: &Op,
-        count_max: u64,
-    ) -> Result<u64, Unavailable> {
-        let (mut ended, mut left): (u64, Vec<Key>) = (0, self.shard_keys(namespace).into_values().collect());
-        let mut changes = self.region().slot_moves.changes;
-        loop {
-            if left.is_empty() {
-                let now = self.region().slot_moves.changes;
-                if now == changes {
-                    break;
-                }
-                // A key selects the shard that runs the operation. Slots have moved meanwhile, so a key may have
-                // selected another shard: begin again with new keys.
-                changes = now;
-                left = self.shard_keys(namespace).into_values().collect();
-            }
-            let request = Request::default();
-            let command = |key: &Key| Command { request, key: key.clone(), rules, touched: None, op: op.clone() };
-            let outcomes = self.write_within(ForwardScope::Region, left.iter().map(command).collect()).await;
-            let mut more = Vec::new();
-            for (key, outcome) in left.into_iter().zip(outcomes) {
-                let Outcome::Count(count) = outcome? else { continue };
-                ended += count.unsigned_abs();
-                if count.unsigned_abs() >= count_max {
-                    more.push(key);
-                }
-            }
-            left = more;
-        }
-        Ok(ended)
+    pub(crate) async fn write_to_all_shards(&self, operation: &BulkOperation) -> Result<u64, Unavailable> {
+        let write = |commands| self.write_within(ForwardScope::Region, commands);
+        Ok(operation.write_by(self, write).await?.ended)
     }
 
     /// One key in each shard. Which key it is does not matter, as it only selects the shard.
     pub fn shard_keys(&self, namespace: NamespaceId) -> BTreeMap<ShardId, Key> {
-        let ranges = self.region().slots.ranges().into_iter();
-        let in_range = |(first, _, shard): (u16, u16, ShardId)| {
-            Some((shard, Key::new(namespace, &id_in(Slot::new(first)?)).ok()?))
-        };
-        ranges.filter_map(in_range).collect()
+        shard_keys(&self.region().slots, namespace)
     }
+}
+
+fn shard_keys(slots: &SlotTable, namespace: NamespaceId) -> BTreeMap<ShardId, Key> {
+    let in_range = |(first, _, shard)| Some((shard, Key::new(namespace, &id_in(Slot::new(first)?)).ok()?));
+    slots.ranges().into_iter().filter_map(in_range).collect()
 }
 
 /// What the shards of this region know of a user's revocations, with the epoch that a login has to have now.
@@ -142,4 +171,18 @@ pub async fn revocation_of(
     let pages = asking::revocations(backend, &shards, &RevocationsOf::User { namespace, user: user.into() }).await?;
     let known = pages.iter().flat_map(|page| &page.known);
     Ok(known.fold(Revocation::default(), |known, one| known.joined(&one.revocation)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_shard_has_a_key() {
+        // All but four have one slot each.
+        let table = SlotTable::spread(256, 4);
+        let keys = shard_keys(&table, NamespaceId(0));
+        assert_eq!(keys.len(), 256);
+        assert!(keys.iter().all(|(shard, key)| table.shard(key.slot()) == *shard));
+    }
 }

@@ -116,7 +116,7 @@ impl Inner {
             Ok(_) | Err(_) => None,
         };
         let record = sessions.record(key);
-        let age = record.as_ref().and_then(|record| held.current_staleness()?.age_of_home(record.home, key.slot()));
+        let age = record.as_ref().and_then(|record| held.updated_staleness()?.age_of_home(record.home, key.slot()));
         let note = note_key(key).and_then(|note| sessions.record(&note));
         Some(ReplicaTrace {
             leads: lead.is_some(),

@@ -105,7 +105,7 @@ pub struct LogFigures {
 }
 
 /// One group, as its leader sees it, or, without a leader, as the most advanced replica does.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupStatus {
     /// Who leads, and is followed by most voters.
     pub leader: Option<NodeId>,

@@ -2,7 +2,6 @@
 //! to apply other regions' changes to them.
 
 use crate::region::{
-    backend::command,
     node::{Inner, NodeOptions, RegionNode},
     remote::{
         RemoteRegions, SessionRouter,
@@ -14,7 +13,7 @@ use crate::region::{
 };
 use sojourn_consensus::shard::{Leases, Sessions, WriteBatch, WriteError};
 use sojourn_core::{
-    Key, NamespaceId, NodeId, Op, Outcome, RegionId, ShardId, State,
+    Command, Key, NamespaceId, NodeId, Op, Outcome, RegionId, ShardId, State,
     change_stream::Absorbed,
     control::{ControlState, EPOCH_ALONE},
     state::Tombs,
@@ -72,7 +71,7 @@ impl LeaderShard {
     ) -> impl Future<Output = Result<Outcome, WriteError>> + Send + use<> {
         // A command must have a key, but this operation does not use it.
         let written = Key::new(NamespaceId(0), b"absorb").map(|key| {
-            let batch = WriteBatch::new(&[command(key, Op::Absorb { absorbed: Box::new(absorbed) })]);
+            let batch = WriteBatch::new(&[Command::internal(key, Op::Absorb { absorbed: Box::new(absorbed) })]);
             self.held.proposer.enqueue(if is_awaited { batch } else { batch.patient() })
         });
         async move { written.map_err(|_| WriteError::Stopped)?.await?.pop().ok_or(WriteError::Stopped) }
@@ -135,7 +134,7 @@ impl RegionNode {
     /// How far the local copies in the shards that this node leads lag behind the other regions.
     pub fn stream_lags(&self) -> Vec<(ShardId, Lag)> {
         let led =
-            self.inner.shards.all().into_iter().filter_map(|(shard, held)| Some((shard, held.current_staleness()?)));
+            self.inner.shards.all().into_iter().filter_map(|(shard, held)| Some((shard, held.updated_staleness()?)));
         led.flat_map(|(shard, copies)| copies.lags().into_iter().map(move |lag| (shard, lag))).collect()
     }
 

@@ -84,7 +84,7 @@ impl Shard {
         // Read before the end of the feed. So whatever this shard had changed before it took those entries in lies
         // before that end.
         let (taken, ages_ms) =
-            self.current_staleness().map(|copies| (copies.taken(), copies.ages_ms())).unwrap_or_default();
+            self.updated_staleness().map(|copies| (copies.taken(), copies.ages_ms())).unwrap_or_default();
         // Read before the state, which then includes at least what the feed has up to here: changes are applied
         // before they are in the feed.
         let FeedCursor { feed, index } = self.group.machine().feed_end();

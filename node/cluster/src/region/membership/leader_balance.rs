@@ -88,7 +88,7 @@ impl Balance {
     async fn wish(&mut self, inner: &Inner, region: &RegionState) -> Option<(ShardId, NodeId)> {
         let mut led = self.note_copies(inner);
         led.retain(|shard| {
-            let copies = inner.shards.get(*shard).and_then(|shard| shard.current_staleness());
+            let copies = inner.shards.get(*shard).and_then(|shard| shard.updated_staleness());
             copies.is_none_or(|copies| !copies.lags().iter().any(|lag| STANDING_IN.contains(&lag.age)))
         });
         let is_right = |member: &Member| inner.clocks.apart_ms(member.id).is_none();

@@ -6,7 +6,7 @@
 //! session goes. Only the position in the list of sessions is remembered, and only by the leader: a new one begins
 //! anew, and finds the sessions that are left.
 
-use crate::region::{backend::command, node::Inner, remote::SessionRouter, shards::Shard};
+use crate::region::{node::Inner, remote::SessionRouter, shards::Shard};
 use parking_lot::Mutex;
 use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{
@@ -107,7 +107,8 @@ impl Inner {
     }
 
     async fn write_release(&self, held: &Shard, leaving: &[LeavingSession]) -> Result<Vec<Outcome>, WriteError> {
-        let release = |LeavingSession { key, to, .. }: &LeavingSession| command(key.clone(), Op::Release { to: *to });
+        let release =
+            |LeavingSession { key, to, .. }: &LeavingSession| Command::internal(key.clone(), Op::Release { to: *to });
         let commands: Vec<Command> = leaving.iter().map(release).collect();
         held.write(&self.region(), WriteBatch::new(&commands)).await
     }

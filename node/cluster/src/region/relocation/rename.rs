@@ -9,7 +9,7 @@ use crate::region::{
     node::{Inner, RegionNode},
 };
 use sojourn_core::{
-    Command, Key, Op, Outcome, Projection, Refusal, Request, Rules, Stamp, Version, View,
+    Command, Key, Op, Outcome, Projection, Refusal, Rules, Stamp, Version, View,
     command::MoveStep,
     state::{Departure, Meanwhile, REPEATED_MS_MAX},
 };
@@ -142,7 +142,7 @@ impl Rename {
     }
 
     async fn write(&self, key: &Key, op: Op) -> Result<Outcome, Unavailable> {
-        let command = Command { request: Request::default(), key: key.clone(), rules: self.rules, touched: None, op };
+        let command = Command::new(key.clone(), self.rules, op);
         self.backend.write_one(command).await
     }
 }

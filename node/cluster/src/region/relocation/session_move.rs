@@ -6,10 +6,10 @@
 
 use crate::region::{
     RegionNode,
-    backend::{Backend, Unavailable, command, only},
+    backend::{Backend, Unavailable, only},
     remote::ForwardScope,
 };
-use sojourn_core::{Answer, Key, Op, Outcome, Projection, Query, Refusal, RegionId};
+use sojourn_core::{Answer, Command, Key, Op, Outcome, Projection, Query, Refusal, RegionId};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -85,7 +85,7 @@ impl RegionNode {
 
     /// Has the region that orders a session give it to another one.
     pub(super) async fn release(&self, scope: ForwardScope, key: &Key, to: RegionId) -> Result<Outcome, Unavailable> {
-        only(self.write_within(scope, vec![command(key.clone(), Op::Release { to })]).await)
+        only(self.write_within(scope, vec![Command::internal(key.clone(), Op::Release { to })]).await)
     }
 
     async fn is_ordered_by(&self, region: RegionId, key: &Key) -> bool {

@@ -6,7 +6,7 @@
 //! not asked: they tell with their next write, or their answers are dropped after
 //! [`ANSWER_MS_MAX`](sojourn_core::state::ANSWER_MS_MAX).
 
-use crate::region::{backend::command, node::Inner, rpc_messages, shards::Shard};
+use crate::region::{node::Inner, rpc_messages, shards::Shard};
 use futures::future::join_all;
 use sojourn_consensus::{
     peers::Lane,
@@ -67,5 +67,5 @@ impl Inner {
 fn settling_command(key: &Key, (origin, settled): (u64, u64)) -> Command {
     let request = Request { origin, sequence: 0, settled };
     let op = Op::Extend { version: Version::default(), deadline: 0 };
-    Command { request, ..command(key.clone(), op) }
+    Command { request, ..Command::internal(key.clone(), op) }
 }

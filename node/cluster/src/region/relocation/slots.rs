@@ -6,12 +6,7 @@
 //! by the new shard as soon as it has what changed meanwhile. Then the slot table is changed, and only after that
 //! does the old shard forget the slots, so that in between it can tell callers where they are.
 
-use crate::region::{
-    backend::{self, Unavailable},
-    node::Inner,
-    remote::ForwardScope,
-    requests::request_age::RequestAge,
-};
+use crate::region::{backend::Unavailable, node::Inner, remote::ForwardScope, requests::request_age::RequestAge};
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
     Answer, Command, Key, NamespaceId, Op, Outcome, Query, Refusal, ShardId, Slot, Stamp,
@@ -326,5 +321,5 @@ type Holds = BTreeMap<Slot, Option<SlotState>>;
 /// A command that concerns the shard. It must have a key, but the key has no meaning.
 fn command(op: Op) -> Result<Command, Postponed> {
     let key = Key::new(NamespaceId(0), b"slots").map_err(|_| Postponed::Strange)?;
-    Ok(backend::command(key, op))
+    Ok(Command::internal(key, op))
 }

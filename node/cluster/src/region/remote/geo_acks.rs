@@ -191,10 +191,9 @@ pub(crate) fn may_have_written(outcomes: &[Outcome]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::region::backend::command;
     use futures::future::{FutureExt, join_all};
     use sojourn_core::{
-        Key, NamespaceId, Op,
+        Command, Key, NamespaceId, Op,
         policy::{Namespace, Policy},
         tombstones::Return,
     };
@@ -242,7 +241,7 @@ mod tests {
         let region = RegionState { namespaces: [(namespace.id, namespace)].into(), ..RegionState::default() };
         let waits = |op: Op| {
             let key = Key::new(NamespaceId(0), b"s").expect("an id");
-            RequiredAcks::by(&region, &WriteBatch::new(&[command(key, op)])).is_some()
+            RequiredAcks::by(&region, &WriteBatch::new(&[Command::internal(key, op)])).is_some()
         };
         assert!(waits(Op::Destroy));
         assert!(!waits(Op::Settle { by: EU, home: EU, epoch: 2, how: Return::Merge, orphans: Vec::new() }));

@@ -175,7 +175,7 @@ impl SessionRouter {
         match self.agreed.machine().now().provenance(key.namespace(), key.id()) {
             Provenance::Minted(minted) => self.place_of(held, minted.region, key),
             Provenance::Foreign | Provenance::Forged => held
-                .current_staleness()
+                .updated_staleness()
                 .and_then(|copies| copies.found(key))
                 .map_or(OrderedBy::Unknown, OrderedBy::Away),
         }

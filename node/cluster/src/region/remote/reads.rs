@@ -54,7 +54,7 @@ impl SessionRouter {
     ) -> Result<Option<(RegionId, Answer)>, WriteError> {
         let regions = self.acting_regions();
         let asked = regions.iter().map(|region| self.regions.read(*region, key.clone(), projection.clone()));
-        let (mut latest, mut silent, mut sent_to, copies) = (None, None, None, held.current_staleness());
+        let (mut latest, mut silent, mut sent_to, copies) = (None, None, None, held.updated_staleness());
         for (region, answer) in regions.iter().zip(join_all(asked).await) {
             match answer {
                 Ok(Answer::Elsewhere(home)) => sent_to = Some(home),
@@ -142,7 +142,7 @@ impl SessionRouter {
                 // session that is read all the time would never be answered from its copy.
                 let known = held.group.machine().record(key);
                 let is_shown = answer.as_ref().is_ok_and(|answer| shows(known.as_deref(), answer));
-                if let Some(copies) = held.current_staleness().filter(|_| !is_shown) {
+                if let Some(copies) = held.updated_staleness().filter(|_| !is_shown) {
                     copies.note_remote_session(key, asked);
                 }
                 let answer = answer.map_err(|error| not_proposed(asked, &error))?;
@@ -175,7 +175,7 @@ impl SessionRouter {
     ) -> (RegionId, Result<Answer, Unavailable>) {
         let read = |region| self.regions.read(region, key.clone(), projection.clone());
         if let Some(found) =
-            held.current_staleness().and_then(|copies| copies.found(key)).filter(|found| *found != region)
+            held.updated_staleness().and_then(|copies| copies.found(key)).filter(|found| *found != region)
         {
             let answer = read(found).await;
             // Otherwise that region has given the session away since, or does not answer.
@@ -196,7 +196,7 @@ impl SessionRouter {
             return Ok(HERE);
         }
         let answer = self.regions.read(region, key.clone(), projection.clone()).await;
-        held.current_staleness().iter().for_each(|copies| copies.note_remote_session(key, region));
+        held.updated_staleness().iter().for_each(|copies| copies.note_remote_session(key, region));
         as_asked(query, answer.map_err(|error| not_proposed(region, &error))?).map(AnswerSource::Elsewhere)
     }
 
@@ -242,7 +242,7 @@ impl SessionRouter {
         if may_live_on || is_behind || !sessions.vouches(&self.leases) {
             return None;
         }
-        held.current_staleness()?.age_of_home(record.home, key.slot())
+        held.updated_staleness()?.age_of_home(record.home, key.slot())
     }
 
     fn freshness(
@@ -252,7 +252,7 @@ impl SessionRouter {
         home: RegionId,
         (key, token): (&Key, Option<Token>),
     ) -> CopyFreshness {
-        let Some(copies) = held.current_staleness() else { return CopyFreshness::Stale };
+        let Some(copies) = held.updated_staleness() else { return CopyFreshness::Stale };
         let Some(age) = copies.age(home, key.slot()) else { return CopyFreshness::Stale };
         match (held.group.machine().record(key), token) {
             (None, None) => CopyFreshness::Stale,

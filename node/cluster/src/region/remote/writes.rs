@@ -137,7 +137,7 @@ impl SessionRouter {
             return Err(WriteError::NotLeader);
         }
         let written = self.regions.write(home, commands.to_vec()).await;
-        if let Some(copies) = held.current_staleness().filter(|_| !self.plants.forwarded_writes_forgotten) {
+        if let Some(copies) = held.updated_staleness().filter(|_| !self.plants.forwarded_writes_forgotten) {
             // Whatever the answers are: the writes may have been applied, so the local copies must not answer before
             // they include them.
             let mut keys = Vec::new();
@@ -150,7 +150,7 @@ impl SessionRouter {
     /// The region that orders the session which an operation would replace, if there is one. Asks the other regions
     /// only if the local copies may not answer for all of them.
     async fn find_soon(&self, held: &Shard, key: &Key) -> Option<RegionId> {
-        let copies = held.current_staleness();
+        let copies = held.updated_staleness();
         let is_heard = |region| {
             let slot = key.slot();
             copies.as_ref().is_some_and(|copies| copies.answers_for(region, key) || self.is_lost(copies, region, slot))

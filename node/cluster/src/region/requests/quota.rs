@@ -27,8 +27,9 @@ struct Total {
 }
 
 impl Quota {
-    /// Whether the namespace has reached one of its limits, so that no session may be created in it.
-    pub fn is_full(self: &Arc<Self>, backend: &Arc<dyn Backend>, namespace: NamespaceId, policy: &Policy) -> bool {
+    /// Whether the namespace has reached one of its limits, so that no session may be created in it. Starts a new
+    /// count if the last one is old.
+    pub fn check_full(self: &Arc<Self>, backend: &Arc<dyn Backend>, namespace: NamespaceId, policy: &Policy) -> bool {
         if policy.sessions_max == 0 && policy.bytes_max == 0 {
             return false;
         }

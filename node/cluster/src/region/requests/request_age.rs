@@ -37,13 +37,12 @@ impl RequestAge {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::region::tests::env_of;
     use sojourn_storage::env::simulated::{ManualClock, SimulatedDisk, VirtualEnv};
 
     #[tokio::test(start_paused = true)]
     async fn a_write_is_not_sent_after_the_machine_slept() {
         let clock = Arc::new(ManualClock::default());
-        let env = Env { clock: clock.clone(), ..env_of(&Arc::new(VirtualEnv::start()), SimulatedDisk::new(1)) };
+        let env = Env { clock: clock.clone(), ..VirtualEnv::on(&SimulatedDisk::new(1)) };
         let age = RequestAge::new(&env);
         assert!(age.may_be_sent());
         // Only the boot clock goes on in suspend.

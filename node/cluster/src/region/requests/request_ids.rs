@@ -87,7 +87,7 @@ mod tests {
     use sojourn_core::{Key, NamespaceId, RegionId};
 
     fn command(op: Op) -> Command {
-        crate::region::backend::command(Key::new(NamespaceId(0), b"s").expect("a key"), op)
+        Command::internal(Key::new(NamespaceId(0), b"s").expect("a key"), op)
     }
 
     #[test]

@@ -10,7 +10,7 @@ const LEASE_MS: u64 = 2_000;
 /// Has every shard log a version of the failover mode.
 async fn adopt(world: &World, mode_version: u64) {
     let keys = world.node(1).shard_keys(NamespaceId(0)).into_values();
-    let commands = keys.map(|key| command(key, Op::Adopt { mode_version })).collect();
+    let commands = keys.map(|key| Command::internal(key, Op::Adopt { mode_version })).collect();
     for outcome in world.node(1).write_within(ForwardScope::Region, commands).await {
         assert_eq!(outcome, Ok(Outcome::Done));
     }

@@ -3,7 +3,7 @@
 use super::{member, options_of};
 use crate::region::{
     NodeOptions, RegionNode,
-    backend::{self, Backend, Read},
+    backend::{Backend, Read},
     membership::identity::NodeIdentity,
 };
 use sojourn_consensus::{
@@ -110,7 +110,7 @@ fn noise(number: u64) -> Box<[u8]> {
 }
 
 fn command(number: u64, op: Op) -> Command {
-    backend::command(key(number), op)
+    Command::internal(key(number), op)
 }
 
 fn create(number: u64) -> Command {

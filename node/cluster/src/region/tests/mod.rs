@@ -20,7 +20,7 @@ pub(crate) mod turns;
 use super::{
     NodeOptions, RegionNode,
     admin::AdminError,
-    backend::{Backend, Read, command},
+    backend::{Backend, Read},
     membership::{
         identity::{DataDirectory, Expected, IdentityError, NodeIdentity},
         join::{self, JoinError, JoinQuestion, NotJoinedYet},
@@ -33,8 +33,7 @@ use sojourn_consensus::{
     shard::ProposerOptions,
 };
 use sojourn_core::{
-    Answer, Command, Condition, Expiry, Key, NamespaceId, NodeId, Op, Outcome, Projection, Query, RegionId, Request,
-    ShardId,
+    Answer, Command, Condition, Expiry, Key, NamespaceId, NodeId, Op, Outcome, Projection, Query, RegionId, ShardId,
     placement::GroupName,
     policy::Policy,
     region::{Addresses, Member},
@@ -154,7 +153,7 @@ impl World {
     fn start(&mut self, number: u64, by: By) -> impl Future<Output = Result<Running, NotStarted>> + use<> {
         let seed = self.seed * 100 + number;
         let disk = self.disks.entry(number).or_insert_with(|| SimulatedDisk::new(seed)).reopen();
-        let env = Env { clock: self.clock(number), ..env_of(&self.seams, disk) };
+        let env = Env { clock: self.clock(number), ..VirtualEnv::on(&disk) };
         enter(self.network.clone(), env, (self.founders, self.has_neighbours), number, by)
     }
 
@@ -280,12 +279,6 @@ async fn enter(
     Ok(Running { node: node.await.expect("a node"), id: identity.node, _directory: directory })
 }
 
-/// A machine in virtual time.
-pub(crate) fn env_of(seams: &Arc<VirtualEnv>, disk: SimulatedDisk) -> Env {
-    let (clock, spawn, random) = (seams.clone(), seams.clone(), seams.clone());
-    Env { clock, disk: Arc::new(disk), spawn, random, planted_bugs: PlantedBugs::default() }
-}
-
 pub(crate) async fn open_log(env: &Env) -> Log {
     let options = LogOptions { segment_bytes: 256 << 10, log_bytes_max: 16 << 20, ..LogOptions::new("/data/log") };
     // A log that fails belongs to a node whose power was cut.
@@ -341,7 +334,7 @@ pub(crate) fn key(number: u64) -> Key {
 pub(crate) fn set(number: u64, value: u64) -> Command {
     let (value, expiry, condition) = (value.to_be_bytes().into(), Expiry::Never, Condition::Always);
     let op = Op::Set { value, expiry, condition, get: false, owner: None };
-    command(key(number), op)
+    Command::internal(key(number), op)
 }
 
 /// Clients that write until the load is stopped. Each writes ever higher values to a key of its own, through one node

@@ -40,7 +40,7 @@ impl RemoteRegions for Neighbour {
     fn run_bulk(&self, _: RegionId, told: BulkOperation) -> BoxFuture<'static, Result<BulkOutcome, Unavailable>> {
         self.answer(|state| {
             let BulkOperation { namespace: _, rules, op } = told;
-            let command = Command { request: Request::default(), key: key(0), rules, touched: None, op };
+            let command = Command::new(key(0), rules, op);
             state.apply(1, command, &mut Vec::new());
             BulkOutcome::Ended(0)
         })
@@ -68,7 +68,7 @@ async fn login(world: &World, number: u64, user: &[u8]) {
     let owner = Some(Box::new(Owner { user: user.into(), revocation_epoch: 0, labels: BTreeMap::new() }));
     let fields = Fields::new();
     let op = Op::Create { kind: Kind::Hash, fields, expiry: Expiry::Default, absolute_deadline: None, owner };
-    let command = command(key(number), op);
+    let command = Command::internal(key(number), op);
     let created = world.node(1).write(vec![command]).await.pop();
     assert!(matches!(created, Some(Ok(Outcome::Written { .. }))), "{created:?}");
 }
@@ -102,7 +102,7 @@ async fn a_revocation_waits_for_nobody_for_long_and_reaches_whoever_missed_it() 
     let revocation = Revocation::default().revoked_by(OTHER, u64::MAX);
     let known = vec![UserRevocation { namespace: NamespaceId(0), user: Box::from(&b"bob"[..]), revocation }];
     let op = Op::LearnRevocations { known, count_max: 9 };
-    let command = command(key(0), op);
+    let command = Command::internal(key(0), op);
     other.state.lock().apply(1, command, &mut Vec::new());
     let compared = compare(node).await.expect("its own shards answer");
     assert!((compared.heard, compared.settled) == (0, None) && lives(&world, 1).await, "it is away");
@@ -128,7 +128,7 @@ async fn a_revocation_that_a_crash_kept_from_some_shards_reaches_them() {
     let known = vec![UserRevocation { namespace: NamespaceId(0), user: Box::from(&b"ann"[..]), revocation }];
     let op = Op::LearnRevocations { known, count_max: 9 };
     let (_, last) = node.shard_keys(NamespaceId(0)).pop_last().expect("a shard");
-    let command = command(last, op);
+    let command = Command::internal(last, op);
     assert!(matches!(node.write(vec![command]).await.pop(), Some(Ok(Outcome::Count(_)))));
     let mut left = 0;
     for number in 0..9 {

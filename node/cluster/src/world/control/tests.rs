@@ -9,14 +9,14 @@ use crate::{
     region::{
         NodeOptions,
         membership::identity::NodeIdentity,
-        tests::{env_of, member, open_log},
+        tests::{member, open_log},
     },
     world::{Neighbour, contacts::Contacts, routing::home_choice},
 };
 use sojourn_consensus::peers::{RemoteIdentity, RpcOptions, Service, simulated::SimulatedNetwork};
 use sojourn_core::control::{ControlRefusal, FailoverMode, GroupTiming, Phase};
 use sojourn_storage::env::{
-    simulate,
+    Env, simulate,
     simulated::{SimulatedDisk, VirtualEnv},
 };
 use std::collections::BTreeMap;
@@ -96,7 +96,7 @@ impl World {
 
     async fn start(&mut self, number: u64) {
         let disk = self.disks.entry(number).or_insert_with(|| SimulatedDisk::new(number)).reopen();
-        let env = env_of(&self.seams, disk);
+        let env = Env { clock: self.seams.clone(), ..VirtualEnv::on(&disk) };
         let rpc = |network: &SimulatedNetwork, number: NodeId| {
             let rpc = Rpc::new(env.clone(), Arc::new(network.node(number)), RpcOptions::default());
             network.attach(number, Some(rpc.receiver()));

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     region::{
         RegionNode,
-        backend::{Backend, command},
+        backend::Backend,
         failover::{catch_up_pages::CatchUpPage, shard_report::ShardReport},
     },
     world::{
@@ -26,7 +26,7 @@ use futures::{
 };
 use sojourn_consensus::peers::{Lane, Rpc};
 use sojourn_core::{
-    NamespaceId, Op, RegionId, ShardId, SlotSet, Stamp,
+    Command, NamespaceId, Op, RegionId, ShardId, SlotSet, Stamp,
     change_stream::{Absorbed, Piece, Source, Span},
     control::{ControlCommand, ControlRefusal, ControlState, FailoverMode, Handover, Region, Step, WayBack},
     state::HomeEpochs,
@@ -314,14 +314,14 @@ impl Driver {
     /// Makes all shards of this region log an operation.
     async fn log(&self, op: Op) -> Result<(), Undone> {
         let keys = self.node.shard_keys(NamespaceId(0)).into_values();
-        let commands = keys.map(|key| command(key, op.clone())).collect();
+        let commands = keys.map(|key| Command::internal(key, op.clone())).collect();
         log_all(&self.node, commands).await.map(drop)
     }
 
     /// Makes one shard of this region log an operation, as often as `times` says. Returns how many sessions that concerned.
     pub(crate) async fn write(&self, shard: ShardId, op: Op, times: usize) -> Result<i64, Undone> {
         let key = self.node.shard_keys(NamespaceId(0)).remove(&shard).ok_or(Undone::Overtaken)?;
-        log_all(&self.node, vec![command(key, op); times]).await
+        log_all(&self.node, vec![Command::internal(key, op); times]).await
     }
 
     pub(crate) async fn step(&self, home: RegionId, epoch: u32, step: Step) -> Result<(), Undone> {

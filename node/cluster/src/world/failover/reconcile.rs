@@ -9,7 +9,7 @@
 use super::driver::Driver;
 use crate::{
     region::{
-        backend::{Backend, command},
+        backend::Backend,
         failover::{catch_up_pages::CopiedUpTo, shard_report::ShardReport},
     },
     world::undone::Undone,
@@ -151,7 +151,7 @@ fn settle_one(by: RegionId, (home, epoch): (RegionId, u32), how: Return, key: &K
     };
     let op = Op::Settle { by, home, epoch: since, how, orphans: vec![orphan] };
     let request = Request { origin: origin(by, home, epoch), sequence: name(key, mine), settled: 0 };
-    Command { request, ..command(key.clone(), op) }
+    Command { request, ..Command::internal(key.clone(), op) }
 }
 
 /// The request origin of this return, distinct from all others that write to a shard.

@@ -26,15 +26,12 @@ use super::{
     streams::compression,
     undone::{Undone, log_all},
 };
-use crate::region::{
-    RegionNode,
-    backend::{Backend, command},
-};
+use crate::region::{RegionNode, backend::Backend};
 use futures::future::try_join_all;
 use plan::{Surveys, Unfit, begin, feeds, progress};
 use sojourn_consensus::peers::{Lane, Rpc};
 use sojourn_core::{
-    NamespaceId, Op, RegionId, ShardId, Slot, Stamp,
+    Command, NamespaceId, Op, RegionId, ShardId, Slot, Stamp,
     control::{ControlCommand, ControlRefusal, ControlState, Region, TOMBSTONES_MAX_DEFAULT},
     state::{COLLECTED_PER_APPLY_MAX, DUE_COUNTED_MAX},
     tombstones::{Collectable, Feed, TombstoneCollection},
@@ -274,7 +271,7 @@ async fn write(
     let keys = node.shard_keys(NamespaceId(0));
     let of_shard = |(shard, count): (ShardId, u64)| {
         let key = keys.get(&shard).cloned().into_iter();
-        key.flat_map(move |key| (0..count).map(move |_| command(key.clone(), Op::Swept { known })))
+        key.flat_map(move |key| (0..count).map(move |_| Command::internal(key.clone(), Op::Swept { known })))
     };
     let commands = shards.into_iter().flat_map(of_shard).collect();
     log_all(node, commands).await.map(drop)

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{raft::Loading, shard::End};
-use sojourn_core::{Condition, Expiry, Outcome, Request, policy::Policy};
+use sojourn_core::{Condition, Expiry, Outcome};
 use sojourn_proto::wire::{FORMAT_VERSION_MIN, encode_container};
 use sojourn_storage::{
     engine::{Storage, StorageOptions},
@@ -48,7 +48,7 @@ fn key() -> Key {
 fn set() -> Command {
     let expiry = Expiry::After { ms: 3_600_000 };
     let op = Op::Set { value: b"v"[..].into(), expiry, condition: Condition::Always, get: false, owner: None };
-    Command { request: Request::default(), key: key(), rules: Policy::default().rules(false), touched: None, op }
+    Command::internal(key(), op)
 }
 
 /// An empty shard in which touches are logged once a minute, and its engine.

@@ -2,9 +2,8 @@
 
 use super::*;
 use sojourn_core::{
-    Answer, Condition, Expiry, Outcome, Projection, Query, RegionId, Request, Version,
-    command::ExpireCondition,
-    policy::{Policy, touch_interval_ms},
+    Answer, Condition, Expiry, Outcome, Projection, Query, RegionId, Version, command::ExpireCondition,
+    policy::touch_interval_ms,
 };
 
 const T: Stamp = 1_700_000_000_000;
@@ -22,7 +21,7 @@ fn key() -> Key {
 }
 
 fn command(op: Op) -> Command {
-    Command { request: Request::default(), key: key(), rules: Policy::default().rules(false), touched: None, op }
+    Command::internal(key(), op)
 }
 
 fn set() -> Op {

@@ -105,7 +105,7 @@ impl Wanted {
 
 /// The position of an entry in the scan's order.
 fn position(shard: ShardId, key: &Key, line: &Line) -> Place {
-    let deadline = line.view.idle_deadline.min(line.view.absolute_deadline);
+    let deadline = line.view.deadline();
     Place { shard: shard.0, deadline, slot: key.slot().number(), hash: key.hash() }
 }
 

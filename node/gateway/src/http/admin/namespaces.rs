@@ -14,10 +14,9 @@ use axum::{
     extract::{Path, State},
     http::StatusCode,
 };
+use sojourn_cluster::region::{admin::bulk::BulkOperation, backend::Unavailable};
 use sojourn_core::{
-    Command, Key, Op, Outcome, Request, Slot,
     ids::NEVER,
-    minted_ids::id_in,
     policy::{self, Policy},
     query::Filter,
     region::{RegionCommand, RegionOutcome, RegionRefusal},
@@ -42,7 +41,7 @@ pub async fn create(State(node): State<Node>, body: Body<Create>) -> Answer<Crea
     match agree(&node, RegionCommand::CreateNamespace { name, policy }).await? {
         RegionOutcome::Namespace(id) => Ok(Json(Created { id: id.0 })),
         RegionOutcome::Done | RegionOutcome::Node(_) | RegionOutcome::SlotMove(_) | RegionOutcome::Refused(_) => {
-            Err(sojourn_cluster::region::backend::Unavailable::Loading.into())
+            Err(Unavailable::Loading.into())
         }
     }
 }
@@ -76,9 +75,10 @@ pub async fn forget(State(node): State<Node>, Path(name): Path<String>) -> Answe
     let namespace = find(&node, &name)?;
     agree(&node, RegionCommand::DropNamespace { name }).await?;
     // Nobody can use its sessions any more. To destroy many of them takes long, and must not end with the client's patience.
-    let clearing = tokio::spawn(async move { clear(&node, &namespace).await });
+    let clearing = BulkOperation::clearing(namespace.id, namespace.policy.rules(false), NEVER);
+    let clearing = tokio::spawn(async move { clearing.write(&*node.backend).await });
     match timeout(CLEAR_PATIENCE, clearing).await {
-        Ok(Ok(cleared)) => cleared?,
+        Ok(Ok(cleared)) => drop(cleared?),
         Ok(Err(error)) => return Err(HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string(), "")),
         Err(_goes_on) => {}
     }
@@ -87,36 +87,6 @@ pub async fn forget(State(node): State<Node>, Path(name): Path<String>) -> Answe
 
 /// How long a client waits until the sessions of a namespace that was dropped are destroyed.
 const CLEAR_PATIENCE: Duration = Duration::from_secs(10);
-
-/// How many sessions one log entry destroys at most.
-const CLEAR_COUNT: u64 = 1_000;
-
-/// Destroys the sessions of a namespace that was dropped.
-async fn clear(node: &Node, namespace: &policy::Namespace) -> Result<(), HttpError> {
-    loop {
-        let changes = node.backend.region().slot_moves.changes;
-        clear_shards(node, namespace).await?;
-        // Sessions whose slot moved between shards in the meantime may have been missed in both, so start again.
-        if node.backend.region().slot_moves.changes == changes {
-            return Ok(());
-        }
-    }
-}
-
-async fn clear_shards(node: &Node, namespace: &policy::Namespace) -> Result<(), HttpError> {
-    for (first, _, _) in node.backend.topology().slots().ranges() {
-        let Some(key) = Slot::new(first).and_then(|slot| Key::new(namespace.id, &id_in(slot)).ok()) else { continue };
-        let op = Op::Clear { namespace: namespace.id, before: NEVER, count_max: CLEAR_COUNT };
-        let rules = namespace.policy.rules(false);
-        let command = Command { request: Request::default(), key, rules, touched: None, op };
-        while let Outcome::Count(count) = node.backend.write_one(command.clone()).await? {
-            if count.unsigned_abs() < CLEAR_COUNT {
-                break;
-            }
-        }
-    }
-    Ok(())
-}
 
 /// The namespace called `name`.
 pub fn find(node: &Node, name: &str) -> Result<policy::Namespace, RegionRefusal> {

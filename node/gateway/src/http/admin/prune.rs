@@ -7,7 +7,7 @@ use crate::http::{
 };
 use axum::{Json, extract::State};
 use sojourn_core::{
-    Command, Key, Op, Outcome, Request,
+    Command, Key, Op, Outcome,
     query::{Filter, Line, View},
 };
 
@@ -30,7 +30,7 @@ pub async fn prune(State(node): State<Node>, body: Body<Prune>) -> Answer<Pruned
             let op =
                 Op::Exec { watched: vec![(key.clone(), Some(view.version))], steps: vec![(key.clone(), Op::Destroy)] };
             let rules = namespace.policy.rules(false);
-            commands.push(Command { request: Request::default(), key, rules, touched: None, op });
+            commands.push(Command::new(key, rules, op));
         }
     }
     let with_user = lines.iter().filter(|line| has_user(&line.view)).count() as u64;

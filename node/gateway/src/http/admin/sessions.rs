@@ -13,7 +13,7 @@ use axum::{Extension, Json, extract::State, http::StatusCode};
 use sojourn_cluster::api::revocations::{self, Revoked};
 use sojourn_consensus::trace;
 use sojourn_core::{
-    Command, Key, Op, Outcome, Projection, RegionId, Request,
+    Command, Key, Op, Outcome, Projection, RegionId,
     access::Role,
     command::{ExpireCondition, Expiry},
     minted_ids::Provenance,
@@ -147,7 +147,7 @@ fn filter(node: &Node, which: Which) -> Filter {
 pub(super) fn command(node: &Node, namespace: &Namespace, key: Key, what: &str, op: Op) -> Command {
     audit(node, namespace, key.id(), what);
     let is_minted = matches!(node.backend.region().provenance(namespace.id, key.id()), Provenance::Minted(_));
-    Command { request: Request::default(), key, rules: namespace.policy.rules(is_minted), touched: None, op }
+    Command::new(key, namespace.policy.rules(is_minted), op)
 }
 
 async fn write(node: &Node, namespace: &Namespace, id: &[u8], what: &str, op: Op) -> Result<Outcome, HttpError> {

@@ -96,7 +96,7 @@ fn replica_of(node: &str, known: Option<&KnownSession>, name: &impl Fn(RegionId)
         written_at: known.map(|known| known.view.written),
         used_at: known.map(|known| known.used),
         ends_at: known.map(|known| match known.life {
-            Life::Live => known.view.idle_deadline.min(known.view.absolute_deadline),
+            Life::Live => known.view.deadline(),
             Life::Dead { at, .. } => at,
         }),
         behind_entries: None,

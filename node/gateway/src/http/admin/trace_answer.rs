@@ -76,7 +76,7 @@ impl<'a> Story<'a> {
         }
         let Some(known) = self.known else { return unknown(origin).to_owned() };
         let (view, owner) = (&known.view, user.map_or_else(|| "its user".to_owned(), |user| format!("user {user}")));
-        let end = view.idle_deadline.min(view.absolute_deadline);
+        let end = view.deadline();
         match known.life {
             Life::Dead { at, expired: true, .. } => format!("Expired at {}.", moment(at, now)),
             Life::Dead { at, expired: false, .. } => {

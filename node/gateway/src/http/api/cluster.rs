@@ -238,15 +238,8 @@ impl From<RegionStatus> for Status {
 
 /// A group of which no replica answers.
 fn unheard(voters: &BTreeSet<NodeId>) -> GroupStatus {
-    GroupStatus {
-        leader: None,
-        term: 0,
-        voters: voters.clone(),
-        learners: BTreeSet::new(),
-        changing: false,
-        last: None,
-        replicas: voters.iter().map(|node| (*node, ReplicaStatus::default())).collect(),
-    }
+    let replicas = voters.iter().map(|node| (*node, ReplicaStatus::default())).collect();
+    GroupStatus { voters: voters.clone(), replicas, ..GroupStatus::default() }
 }
 
 impl From<MemberStatus> for Member {

@@ -258,7 +258,7 @@ impl Session {
         let View { kind, incarnation, version, written, idle_timeout_ms, .. } = view;
         let owner = view.owner.as_deref();
         let labels = owner.iter().flat_map(|owner| &owner.labels);
-        let ends_at = view.idle_deadline.min(view.absolute_deadline);
+        let ends_at = view.deadline();
         Self {
             id,
             kind: kind_name(*kind).to_owned(),

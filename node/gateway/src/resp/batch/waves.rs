@@ -134,15 +134,14 @@ fn touches(command: &Command, read: &Read) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_core::{NamespaceId, Projection, Query, Request, policy::Policy};
+    use sojourn_core::{NamespaceId, Projection, Query};
 
     fn key(id: &str) -> Key {
         Key::new(NamespaceId(1), id.as_bytes()).expect("an id")
     }
 
     fn write(id: &str, op: Op) -> Vec<Command> {
-        let rules = Policy::default().rules(false);
-        vec![Command { request: Request::default(), key: key(id), rules, touched: None, op }]
+        vec![Command::internal(key(id), op)]
     }
 
     fn read(id: &str) -> Vec<Read> {

@@ -156,7 +156,7 @@ fn persist(call: &mut Call<'_>) -> Planned {
 
 /// When a session expires, if its client or its namespace set an idle timeout.
 pub fn deadline(view: &View) -> Option<Stamp> {
-    (view.idle_timeout_ms > 0).then(|| view.idle_deadline.min(view.absolute_deadline))
+    (view.idle_timeout_ms > 0).then(|| view.deadline())
 }
 
 /// Replies −2 if there is no session, −1 if it has no deadline, else the result of `show`.

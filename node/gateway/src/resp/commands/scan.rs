@@ -7,22 +7,23 @@ use super::reading::read_fields;
 use crate::resp::{
     REPLY_BYTES_MAX,
     call::Call,
-    command_plan::{Finish, Plan, Planned, replying, unexpected},
+    command_plan::{Finish, Plan, Planned, replying},
     command_table::{GENERIC, HASHES, NO_KEYS, SETS, SORTED_SETS, Spec, flag::*},
     error::{self, Error, SYNTAX},
     reply::{Reply, double_text},
     server::Server,
     session::SelectedNamespace,
 };
-use sojourn_cluster::region::admin::bulk::BulkOperation;
+use sojourn_cluster::region::{
+    admin::bulk::{BulkOperation, CLOCKS_APART_MS},
+    asking,
+};
 use sojourn_core::{
-    Answer, Command, Key, Kind, NamespaceId, Op, Outcome, Projection, Query, Request, ShardId, Slot, SlotTable, glob,
-    ids::SLOTS,
-    minted_ids::id_in,
+    Kind, NamespaceId, Projection, glob,
     query::{Cursor, Filter, Line},
     state::decode_score,
 };
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::sync::Arc;
 
 pub const COMMANDS: &[Spec] = &[
     GENERIC.command("scan", -2, scan).flags(READONLY).keys(NO_KEYS).docs(
@@ -58,12 +59,6 @@ const PAGE_COUNT_MAX: u64 = 1_000;
 /// The most reads for one `SCAN`. After that it replies with what it has, instead of visiting many empty shards or
 /// looking at all of a large namespace for what is not there.
 const READS_MAX: usize = 64;
-
-/// The pause before retrying a range of slots that its shard no longer serves.
-const SLOTS_PAUSE: Duration = Duration::from_millis(5);
-
-/// The most sessions that one log entry destroys.
-const CLEAR_COUNT: u64 = 1_000;
 
 /// The options of the scan commands.
 struct Options {
@@ -152,45 +147,24 @@ async fn page(
             break;
         }
         let topology = server.topology();
-        let (shard, last) = run_of(topology.slots(), from.slot);
-        let after = (last + 1 < SLOTS).then_some(Cursor { slot: last + 1, ..Cursor::default() });
+        let (shard, last) = topology.slots().run_of(from.slot);
+        let after = asking::after_run(last);
         // A scan that has begun here goes on to the end of the range, although another node may lead the shard by now.
         if !server.speaks_for(&topology, shard) && from == (Cursor { slot: from.slot, ..Cursor::default() }) {
             next = after;
             continue;
         }
-        let until = Slot::new(last);
-        let query = Query::Scan { namespace, filter: filter.clone(), from: Some(from), count: left, until };
-        let (found, shard_next) = match server.backend.read_one(Some(shard), query).await? {
-            Answer::Page { lines, next } => (lines, next),
-            Answer::SlotMoved { .. } => {
-                // A slot has moved to another shard. Continue with the updated slot table.
-                tokio::time::sleep(SLOTS_PAUSE).await;
-                continue;
-            }
-            _other => return unexpected(),
-        };
+        let scanned = asking::scan_run(&*server.backend, (shard, last), (namespace, filter.clone()), from, left);
+        let Some((found, onward)) = scanned.await? else { continue };
         let is_short = (found.len() as u64) < left;
-        // The shard may also return sessions of later slots, beyond this range. They are returned when the scan gets
-        // there.
-        lines.extend(found.into_iter().filter(|line| Slot::of(&line.id).number() <= last));
-        let within = shard_next.filter(|cursor| cursor.slot <= last);
-        next = within.or(after);
+        lines.extend(found);
+        next = onward;
         // The shard has looked at many sessions that do not match. Those that do are a page, if there are any.
-        if within.is_some() && is_short && !lines.is_empty() {
+        if next != after && is_short && !lines.is_empty() {
             break;
         }
     }
     Ok((lines, next))
-}
-
-/// The shard of `slot`, and the last slot of the contiguous range from `slot` on that it has.
-fn run_of(table: &SlotTable, slot: u16) -> (ShardId, u16) {
-    let shards = table.shards();
-    let start = usize::from(slot).min(shards.len().saturating_sub(1));
-    let shard = shards[start];
-    let length = shards[start..].iter().take_while(|other| **other == shard).count();
-    (shard, u16::try_from(start + length - 1).unwrap_or(SLOTS - 1))
 }
 
 fn keys(call: &mut Call<'_>) -> Planned {
@@ -218,52 +192,16 @@ fn keys(call: &mut Call<'_>) -> Planned {
 
 /// Destroys all sessions of a namespace, shard by shard, then in the other regions.
 pub async fn clear(server: Arc<Server>, namespace: Arc<SelectedNamespace>) -> Result<Finish, Error> {
-    // Sessions that are created after this stay. The margin allows for differences between the leaders' clocks.
-    const CLOCKS_APART_MS: u64 = 1_000;
     let before = server.backend.now_ms() + CLOCKS_APART_MS;
-    loop {
-        let changes = server.backend.region().slot_moves.changes;
-        clear_shards(&server, &namespace, before).await?;
-        // Sessions whose slot moved between shards in the meantime may have been missed in both, so start again.
-        if server.backend.region().slot_moves.changes == changes {
-            break;
-        }
+    let clearing = BulkOperation::clearing(namespace.id, namespace.rules, before);
+    if let Some(refusal) = clearing.write(&*server.backend).await?.refusal {
+        return Err(refusal.into());
     }
     for region in server.backend.other_regions() {
-        let op = Op::Clear { namespace: namespace.id, before, count_max: CLEAR_COUNT };
-        let clearing = BulkOperation { namespace: namespace.id, rules: namespace.rules, op };
-        server.backend.run_bulk_at(region, clearing).await?;
+        server.backend.run_bulk_at(region, clearing.clone()).await?;
     }
     server.hub.tracking.drop_everything();
     replying(Reply::ok)
-}
-
-async fn clear_shards(server: &Server, namespace: &SelectedNamespace, before: u64) -> Result<(), Error> {
-    let topology = server.topology();
-    let mut keys: Vec<Key> = shard_keys(topology.slots(), namespace.id).into_values().collect();
-    while !keys.is_empty() {
-        let op = Op::Clear { namespace: namespace.id, before, count_max: CLEAR_COUNT };
-        let (request, rules) = (Request::default(), namespace.rules);
-        let command = |key: &Key| Command { request, key: key.clone(), rules, touched: None, op: op.clone() };
-        let outcomes = server.backend.write(keys.iter().map(command).collect()).await;
-        let mut left = Vec::new();
-        for (key, outcome) in keys.into_iter().zip(outcomes) {
-            match outcome? {
-                Outcome::Count(count) if count.unsigned_abs() < CLEAR_COUNT => {}
-                Outcome::Count(_) => left.push(key),
-                Outcome::Refused(refusal) => return Err(refusal.into()),
-                _ => return unexpected(),
-            }
-        }
-        keys = left;
-    }
-    Ok(())
-}
-
-/// A key in each shard, to address a command to it.
-fn shard_keys(table: &SlotTable, namespace: NamespaceId) -> BTreeMap<ShardId, Key> {
-    let in_range = |(first, _, shard)| Some((shard, Key::new(namespace, &id_in(Slot::new(first)?)).ok()?));
-    table.ranges().into_iter().filter_map(in_range).collect()
 }
 
 /// Writes a field, from its name and value.
@@ -296,31 +234,4 @@ fn zscan(call: &mut Call<'_>) -> Planned {
     scan_fields(call, Kind::SortedSet, 2, |reply, name, value| {
         reply.named(name).bulk(double_text(decode_score(value)).as_bytes());
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_run_ends_where_another_shard_begins() {
-        let table = SlotTable::even(4);
-        assert_eq!(run_of(&table, 0), (ShardId(0), 4_095));
-        assert_eq!(run_of(&table, 4_095), (ShardId(0), 4_095));
-        assert_eq!(run_of(&table, 16_383), (ShardId(3), 16_383));
-        let mut shards = table.shards().to_vec();
-        shards[100] = ShardId(9);
-        let table = SlotTable::from_shards(shards).unwrap();
-        assert_eq!(run_of(&table, 5), (ShardId(0), 99));
-        assert_eq!(run_of(&table, 100), (ShardId(9), 100));
-    }
-
-    #[test]
-    fn every_shard_has_a_key() {
-        // All but four have one slot each.
-        let table = SlotTable::spread(256, 4);
-        let keys = shard_keys(&table, NamespaceId(0));
-        assert_eq!(keys.len(), 256);
-        assert!(keys.iter().all(|(shard, key)| table.shard(key.slot()) == *shard));
-    }
 }

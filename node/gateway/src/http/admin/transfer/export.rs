@@ -8,13 +8,14 @@ use crate::http::{
     api::{ExportSessions, ExportedSessions, PortableSession},
 };
 use axum::{Json, extract::State, http::StatusCode};
-use sojourn_cluster::region::backend::{Backend, Read};
+use sojourn_cluster::region::{
+    asking,
+    backend::{Backend, Read},
+};
 use sojourn_core::{
-    Answer, Key, NamespaceId, Projection, Query, Slot, SlotTable,
-    ids::SLOTS,
+    Answer, Key, NamespaceId, Projection, Query,
     query::{Cursor, Filter, Line},
 };
-use std::time::Duration;
 
 /// The most sessions per page, and the default.
 const LIMIT_MAX: u64 = 1_000;
@@ -24,9 +25,6 @@ const PAGE_BYTES: u64 = 1 << 20;
 
 /// How many records one page examines. After that it may have no session.
 const LOOKED_MAX: u64 = 50_000;
-
-/// The pause before the slot table is read again after a shard no longer served some slots.
-const SLOTS_PAUSE: Duration = Duration::from_millis(5);
 
 pub async fn export(State(node): State<Node>, body: Body<ExportSessions>) -> Result<Json<ExportedSessions>, HttpError> {
     let Json(ExportSessions { namespace, limit, from, sealed }) = body?;
@@ -48,7 +46,9 @@ pub async fn export(State(node): State<Node>, body: Body<ExportSessions>) -> Res
     let backend = if sealed { &node.stored } else { &node.backend };
     let (mut sessions, mut looked) = (Vec::new(), 0);
     while let Some(from) = next.filter(|_| sessions.is_empty() && looked < LOOKED_MAX) {
-        let (mut lines, after) = scan(&node, namespace.id, from, limit).await?;
+        let run = node.backend.region().slots.run_of(from.slot);
+        let scanned = asking::scan_run(&*node.backend, run, (namespace.id, Filter::default()), from, limit);
+        let Some((mut lines, after)) = scanned.await? else { continue };
         let count = page_length(namespace.id, &lines);
         next = lines.get(count).and_then(|line| position(namespace.id, line)).or(after);
         lines.truncate(count);
@@ -56,36 +56,6 @@ pub async fn export(State(node): State<Node>, body: Body<ExportSessions>) -> Res
         looked += limit;
     }
     Ok(Json(ExportedSessions { sessions, next: next.map(Cursor::to_number) }))
-}
-
-/// Some sessions from a position on, without their contents, and the position after them.
-async fn scan(
-    node: &Node,
-    namespace: NamespaceId,
-    from: Cursor,
-    count: u64,
-) -> Result<(Vec<Line>, Option<Cursor>), HttpError> {
-    loop {
-        let (shard, last) = run_of(&node.backend.region().slots, from.slot);
-        let filter = Filter::default();
-        let query = Query::Scan { namespace, filter, from: Some(from), count, until: Slot::new(last) };
-        match node.backend.read_one(Some(shard), query).await? {
-            Answer::Page { mut lines, next } => {
-                // The shard may also hold later slots, whose turn has not come.
-                lines.retain(|line| Slot::of(&line.id).number() <= last);
-                let after = (last + 1 < SLOTS).then_some(Cursor { slot: last + 1, ..Cursor::default() });
-                return Ok((lines, next.filter(|next| next.slot <= last).or(after)));
-            }
-            Answer::SlotMoved { .. } => tokio::time::sleep(SLOTS_PAUSE).await,
-            _other => return Err(other_version()),
-        }
-    }
-}
-
-/// The shard that holds `slot`, and the last slot of the range around it that the shard holds.
-fn run_of(slots: &SlotTable, slot: u16) -> (sojourn_core::ShardId, u16) {
-    let run = slots.ranges().into_iter().find(|(_, last, _)| slot <= *last);
-    run.map_or((sojourn_core::ShardId(0), SLOTS - 1), |(_, last, shard)| (shard, last))
 }
 
 /// How many of these sessions fit on a page: at least one. Those at one position stay together, so that the next page starts
@@ -133,23 +103,10 @@ async fn read(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_core::{Fields, Incarnation, Kind, RegionId, Version, View};
+    use sojourn_core::{Kind, View};
 
     fn line(id: &str, bytes: u64) -> Line {
-        let view = View {
-            kind: Kind::String,
-            incarnation: Incarnation::default(),
-            version: Version::default(),
-            home: RegionId(0),
-            written: 0,
-            idle_timeout_ms: 0,
-            idle_deadline: 0,
-            absolute_deadline: 0,
-            owner: None,
-            field_count: 1,
-            bytes,
-            fields: Fields::new(),
-        };
+        let view = View { kind: Kind::String, field_count: 1, bytes, ..View::default() };
         Line { id: id.as_bytes().into(), view }
     }
 

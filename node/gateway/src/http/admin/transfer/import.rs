@@ -16,7 +16,7 @@ use axum::{Json, extract::State, http::StatusCode};
 use sojourn_cluster::region::backend::{COPY_IN_SINCE, LISTS_SINCE, Read};
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
-    Answer, Command, Key, Kind, NamespaceId, Op, Outcome, Projection, Query, Refusal, Request, Rules, Slot,
+    Answer, Command, Key, Kind, NamespaceId, Op, Outcome, Projection, Query, Refusal, Rules, Slot,
     command::MintedIds,
     policy::{Namespace, Policy},
     query::RevocationsOf,
@@ -112,7 +112,7 @@ async fn with_room(
     arrivals: Vec<Arrival>,
     imported: &mut Imported,
 ) -> Result<Vec<Arrival>, HttpError> {
-    let is_full = node.quota.is_full(&node.backend, namespace.id, &namespace.policy);
+    let is_full = node.quota.check_full(&node.backend, namespace.id, &namespace.policy);
     if replace && !is_full {
         return Ok(arrivals);
     }
@@ -145,13 +145,8 @@ async fn write(
 ) -> Result<(), HttpError> {
     let rules = rules(policy);
     let placed: Vec<(usize, Key)> = arrivals.iter().map(|arrival| (arrival.at, arrival.key.clone())).collect();
-    let commands = arrivals.into_iter().map(|Arrival { key, view, .. }| Command {
-        request: Request::default(),
-        key,
-        rules,
-        touched: None,
-        op: Op::CopyIn { view, replace },
-    });
+    let commands =
+        arrivals.into_iter().map(|Arrival { key, view, .. }| Command::new(key, rules, Op::CopyIn { view, replace }));
     let outcomes = in_pieces(node, commands.collect(), |piece| node.backend.write(piece)).await;
     let mut unclear = Vec::new();
     for ((at, key), outcome) in placed.into_iter().zip(outcomes) {
@@ -202,7 +197,7 @@ mod tests {
             let mut state = State::new(RegionId(0), 1);
             let mut apply = |stamp, op| {
                 let (key, rules) = (Key::new(namespace, id).expect("an id"), rules(&Policy::default()));
-                let command = Command { request: Request::default(), key, rules, touched: None, op };
+                let command = Command::new(key, rules, op);
                 state.apply(stamp, command, &mut Vec::new())
             };
             let region = sojourn_core::region::RegionState::default();

@@ -167,7 +167,7 @@ fn stored(kind: Kind, value: &[u8]) -> Result<Box<[u8]>, Unreadable> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_core::{Incarnation, Owner, RegionId, Version};
+    use sojourn_core::Owner;
 
     const NOW: Stamp = 1_800_000_000_000;
 
@@ -175,17 +175,14 @@ mod tests {
         let fields = Fields::from_slices(pairs.to_vec());
         View {
             kind,
-            incarnation: Incarnation::default(),
-            version: Version::default(),
-            home: RegionId(0),
             written: NOW,
             idle_timeout_ms: 1_800_000,
             idle_deadline: NOW + 60_000,
             absolute_deadline: NOW + 86_400_000,
-            owner: None,
             field_count: fields.len() as u64,
             bytes: fields.bytes(),
             fields,
+            ..View::default()
         }
     }
 
