@@ -64,7 +64,7 @@ impl SessionMover {
                 let now = self.node.now_ms();
                 let region = served.migration.region;
                 let record = found.map(|found| (key, conversion::record(&found, now, &served.policy, region)));
-                Ok(State::of_elsewhere(region, record).query(now, &|_, _| None, &query).0)
+                Ok(State::transient(region, record).query(now, &|_, _| None, &query).0)
             }
             Course::New { falls_back: true } => {
                 let _locked = self.locks.lock([&key]).await;
@@ -87,7 +87,7 @@ impl SessionMover {
         let sessions = keys.iter().zip(&found).filter_map(|(key, found)| {
             Some((key.clone(), conversion::record(found.as_ref()?, now, &served.policy, region)))
         });
-        let (mut state, mut effects) = (State::of_elsewhere(region, sessions), Vec::new());
+        let (mut state, mut effects) = (State::transient(region, sessions), Vec::new());
         // The old store does not remember answers, so a repeated request is a new one.
         let once = Command { request: Request::default(), touched: None, ..command };
         let outcome = state.apply(now, once, &mut effects);

@@ -34,7 +34,7 @@ pub struct Changes {
 impl Draft {
     /// A draft without sessions, in which it stays `now`.
     pub fn new(region: RegionId, now: Stamp) -> Self {
-        let state = State::of_elsewhere(region, []);
+        let state = State::transient(region, []);
         Self { state, region, now, versions: BTreeMap::new(), used: BTreeSet::new(), steps: Vec::new() }
     }
 
@@ -45,7 +45,7 @@ impl Draft {
         }
         self.versions.insert(key.clone(), view.as_ref().map(|view| view.version));
         if let Some(view) = view {
-            self.state.add_elsewhere(key, record(*view, self.region, self.now));
+            self.state.add_transient(key, record(*view, self.region, self.now));
         }
     }
 

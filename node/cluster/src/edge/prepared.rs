@@ -123,17 +123,6 @@ impl Plan {
         }
         let (mut is_computed, begin) = (true, self.steps.len());
         match op {
-            Op::Append { .. }
-            | Op::SetRange { .. }
-            | Op::Increment { .. }
-            | Op::IncrementFloat { .. }
-            | Op::HashIncrement { .. }
-            | Op::HashIncrementFloat { .. }
-            | Op::ListRemove { .. }
-            | Op::ListInsert { .. } => {
-                let op = edit(forms, &key, before.as_deref(), draft.session(&key).map(|after| &**after))?;
-                self.steps.push((key, op));
-            }
             Op::CompareDelete { .. } => self.steps.push((key, Op::Destroy)),
             Op::CompareExpire { expiry, .. } => self.steps.push((key, Op::GetExpire { expiry })),
             Op::ListMove { to, end, to_end } => {
@@ -160,6 +149,10 @@ impl Plan {
                 if let Some(view) = copied(before) {
                     self.push(forms, to, Op::CopyIn { view, replace })?;
                 }
+            }
+            op if op.computes() => {
+                let op = edit(forms, &key, before.as_deref(), draft.session(&key).map(|after| &**after))?;
+                self.steps.push((key, op));
             }
             op => {
                 is_computed = false;

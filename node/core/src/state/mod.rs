@@ -16,7 +16,6 @@ mod deduplication;
 mod departed;
 mod digests;
 mod dirty_records;
-mod elsewhere;
 mod ended;
 mod hashes;
 mod home_listing;
@@ -44,6 +43,7 @@ mod strings;
 mod tests;
 mod tombstone_collection;
 mod transaction;
+mod transient;
 mod write_rights;
 
 pub use bulk::ENDED_PER_APPLY_MAX;
@@ -243,8 +243,8 @@ pub struct State {
     ended: Vec<Ended>,
     unsaved: DirtyRecords,
     warmth: FieldCache,
-    /// Whether this is a state of [`State::of_elsewhere`], which has values as clients know them.
-    is_elsewhere: bool,
+    /// Whether this is a state of [`State::transient`], which has values as clients know them.
+    is_transient: bool,
     /// The rules for the entry that is applied.
     pub edition: Edition,
     /// Bugs planted by the simulation.

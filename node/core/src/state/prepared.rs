@@ -8,6 +8,7 @@ use super::{Edition, Event, apply_context::ApplyContext, sessions::patched, stre
 use crate::{
     command::{Op, Outcome, Refusal},
     ids::Key,
+    operations::Family,
     session::{Body, Fields, Kind, Life, Record, Version},
     stored_form::is_stored,
 };
@@ -15,7 +16,7 @@ use crate::{
 impl ApplyContext<'_> {
     /// Whether values may be stored in another form. In earlier formats and outside of shards none is, whatever it looks like.
     pub(super) fn may_be_stored(&self) -> bool {
-        self.state.edition >= Edition::SecondRelease && !self.state.is_elsewhere
+        self.state.edition >= Edition::SecondRelease && !self.state.is_transient
     }
 
     /// Refuses a value that was made here and looks like a stored one. The edge stores it so that it is not taken for one.
@@ -49,21 +50,11 @@ impl ApplyContext<'_> {
             {
                 true
             }
-            Op::Append { .. }
-            | Op::SetRange { .. }
-            | Op::Increment { .. }
-            | Op::IncrementFloat { .. }
-            | Op::CompareDelete { .. }
-            | Op::CompareExpire { .. } => is_field_hidden(b""),
             Op::HashIncrement { name, .. } | Op::HashIncrementFloat { name, .. } => is_field_hidden(name),
-            // These compare elements, or take values to another id, under which encrypted ones do not open.
-            Op::ListRemove { .. }
-            | Op::ListInsert { .. }
-            | Op::ListMove { .. }
-            | Op::Rename { .. }
-            | Op::Login { .. }
-            | Op::Copy { .. } => fields().is_some_and(|fields| fields.iter().any(|(_, value)| is_stored(value))),
-            _other => false,
+            op if !op.computes() => false,
+            op if op.family() == Family::String => is_field_hidden(b""),
+            // The others compare elements, or take values to another id, under which encrypted ones do not open.
+            _other => fields().is_some_and(|fields| fields.iter().any(|(_, value)| is_stored(value))),
         }
     }
 
