@@ -164,14 +164,14 @@ pub struct ShardPlace {
 /// How long a request waits for a leader that answers nothing at all before it fails.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The format since which [`Op::CopyIn`] is logged.
+/// The format since which [`sojourn_core::Op::CopyIn`] is logged.
 pub const COPY_IN_SINCE: u8 = 4;
 
 /// The format since which there are lists.
 pub const LISTS_SINCE: u8 = 7;
 /// The format since which [`sojourn_core::Projection::LastUse`] is understood.
 pub const LAST_USE_SINCE: u8 = 7;
-/// The format since which there are [`Op::Login`] and [`sojourn_core::Query::GetCopy`].
+/// The format since which there are [`sojourn_core::Op::Login`] and [`sojourn_core::Query::GetCopy`].
 pub const LOGIN_SINCE: u8 = 7;
 /// The format since which revocations are counted by region.
 pub(crate) const COUNTS_SINCE: u8 = 4;
