@@ -26,11 +26,14 @@ const LENIENT: [&str; 3] = ["--lasting=500ms", "--disk-free=2,1", "--slow=1m"];
 /// The room on the disk of `na-0`: its log takes up to half of it.
 const DISK: &str = "size=512m";
 
+/// Among three, a stream that lags would take a detour.
+const REGIONS: [&str; 4] = ["na", "eu", "apac", "sa"];
+
 type Fault = (&'static str, fn(&Ward));
 
 #[test]
 fn faults_are_named_alike_everywhere_and_mended_by_what_is_said() {
-    let worlds: [fn(&Path) -> Vec<&'static str>; 3] = [in_a_region, in_three_regions, clients::at_one_node];
+    let worlds: [fn(&Path) -> Vec<&'static str>; 3] = [in_a_region, in_four_regions, clients::at_one_node];
     // Each world waits for most of the time.
     let mended = thread::scope(|scope| {
         let worlds = worlds.map(|world| scope.spawn(move || world(tempfile::tempdir().expect("a directory").path())));
@@ -65,7 +68,7 @@ fn in_a_region(directory: &Path) -> Vec<&'static str> {
     ward.go_through(others.into_iter().chain(full.into_iter().filter(|_| is_small)))
 }
 
-fn in_three_regions(directory: &Path) -> Vec<&'static str> {
+fn in_four_regions(directory: &Path) -> Vec<&'static str> {
     certify(directory, &["init"]);
     certify(directory, &["node", "world"]);
     let mut dev = crate::sojourn();
@@ -73,7 +76,8 @@ fn in_three_regions(directory: &Path) -> Vec<&'static str> {
         dev.env(format!("SOJOURN_TLS_{key}"), directory.join("certs").join(file));
     }
     let data_dir = directory.join(".data/dev");
-    let ward = Ward::new(World::start_in(dev, free_ports(300), &data_dir, &["--nodes", "1"]), directory);
+    let shape = ["--nodes", "1", "--regions", &REGIONS.join(",")];
+    let ward = Ward::new(World::start_in(dev, free_ports(400), &data_dir, &shape), directory);
     let faults: [Fault; 5] = [
         ("certificate near its end", a_certificate_ends_soon),
         ("authority near its end", the_authority_ends_soon),
@@ -126,7 +130,7 @@ impl Ward {
 
     /// How far the HTTP port of the node that is looked at is from the first port.
     fn port(&self) -> u16 {
-        let before = ["na", "eu", "apac"].iter().take_while(|region| **region != self.region.get()).count();
+        let before = REGIONS.iter().take_while(|region| **region != self.region.get()).count();
         100 * u16::try_from(before).expect("small") + 2
     }
 
@@ -171,10 +175,12 @@ impl Ward {
         };
         // First where it is found although nobody looks.
         let figure = format!("kind=\"{kind}\",severity=\"{severity}\"}} 1");
-        until(&figure, || {
+        let found = || {
             thread::sleep(std::time::Duration::from_millis(100));
-            self.world.metrics(self.port()).contains(&figure)
-        });
+            let figures = self.world.metrics(self.port());
+            figures.lines().filter(|line| line.starts_with("sojourn_finding{")).collect::<String>()
+        };
+        until_found(&figure, found, |found| found.contains(&figure));
         eprintln!("{kind} ({problem}): found after {:.1?}", began.elapsed());
         until_seen(problem, || {
             let (code, findings) = self.world.findings(&LENIENT);
@@ -306,25 +312,30 @@ fn the_authority_ends_soon(ward: &Ward) {
 }
 
 /// The regions, that of the control group's leader first.
-fn regions(ward: &Ward) -> [&'static str; 3] {
+fn regions(ward: &Ward) -> [&'static str; 4] {
     let status = || ward.world.json(&["region", "status"]);
     let status = until_found("the control group has a leader", status, |told| told["control"]["leader"].is_object());
-    let mut regions = ["na", "eu", "apac"];
+    let mut regions = REGIONS;
     regions.sort_by_key(|region| status["control"]["leader"]["region"] != *region);
     regions
 }
 
 fn a_stream_lags(ward: &Ward) {
-    let [_, one, other] = regions(ward);
+    // Links are left in a row, from one over the two in the middle to the other. Both reach the leader, and not each other.
+    let [leader, middle, one, other] = regions(ward);
     ward.region.set(other);
-    ward.world.dev(&["wan", "set", &format!("{one}-{other}"), "--delay", "2s"]).done();
+    for (from, to) in [(one, leader), (middle, other), (one, other)] {
+        ward.world.dev(&["wan", "cut", &format!("{from}-{to}")]).done();
+    }
     let problem = format!("{other} has copies of {one}'s sessions that are ");
     ward.mend(("warning", "lag"), &problem, &format!("sojourn dev wan heal {one}-{other} --fully"));
+    ward.is_well("with two links cut");
+    ward.world.dev(&["wan", "heal"]).done();
 }
 
 fn a_region_is_cut_off(ward: &Ward) {
-    let [leader, other, cut] = regions(ward);
-    for reached in [leader, other] {
+    let [leader, one, other, cut] = regions(ward);
+    for reached in [leader, one, other] {
         ward.world.dev(&["wan", "cut", &format!("{cut}-{reached}")]).done();
     }
     ward.region.set(cut);

@@ -15,6 +15,9 @@ const UNMEASURED_MS: u64 = 600;
 /// How much later than usual an answer may come, beside a quarter of the round trip.
 const SLACK_MS: u64 = 200;
 
+/// A link whose round trip is longer is of no use: calls between regions give up after two or three seconds.
+const USEFUL_MS_MAX: u64 = 2_000;
+
 /// A detour is worth telling of once it has lasted so long. A busy machine causes shorter ones.
 const LASTING_MS: u64 = 2_000;
 
@@ -196,7 +199,7 @@ impl Route {
         // An answer that a cut has held back says little of the distance.
         let known_ms = if way == Way::Direct { &mut self.direct_ms } else { &mut self.detour_ms };
         *known_ms = now_ms.saturating_sub(sent_ms).clamp(*known_ms * 3 / 4, *known_ms * 2 + SLACK_MS);
-        if way == Way::Direct || !self.is_trusted {
+        if way == Way::Direct && now_ms <= sent_ms.saturating_add(USEFUL_MS_MAX) || !self.is_trusted {
             self.take(way, now_ms);
         }
         if way == self.way {

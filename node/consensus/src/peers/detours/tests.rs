@@ -105,6 +105,16 @@ async fn calls_go_around_a_cut_and_directly_again_after_it() {
     }
 }
 
+#[test]
+fn a_detour_is_not_left_for_a_link_that_is_too_slow_for_calls() {
+    let (mut route, detour) = (Route::new(1), Way::Through(NodeId(3)));
+    route.hear(detour, [0; 2], (0, 160));
+    route.hear(Way::Direct, [0; 2], (0, 4_000));
+    assert_eq!(route.way, detour);
+    route.hear(Way::Direct, [0; 2], (4_000, 4_300));
+    assert_eq!(route.way, Way::Direct);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_has_ended_is_reported_at_once() {
     let (network, [na, eu, _apac]) = world(&[]).await;
