@@ -1,6 +1,19 @@
-//! One table of all operations, with what others have to know of each.
+//! All operations, each with what others have to know of it.
 
-use crate::command::{MoveStep, Op};
+#[cfg(doc)]
+use crate::outcome::{Outcome, Refusal};
+use crate::{
+    change_stream::Absorbed,
+    command::{Condition, ExpireCondition, Expiry, ListEnd, MoveStep, ScoreRules},
+    ids::{Key, NamespaceId, RegionId, Slot, Stamp},
+    query::{Projection, View},
+    reconciliation::Orphaned,
+    session::{Fields, Kind, Owner, Version},
+    slot_move::SlotStep,
+    state::{SlotPage, UserRevocation},
+    tombstones::{Collectable, Return},
+};
+use std::collections::BTreeSet;
 
 /// Operations that are applied in the same file of [`crate::state`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,21 +31,30 @@ pub(crate) enum Family {
 
 /// See [`Op::needs_fields`].
 const FIELDS: u8 = 1;
-/// See [`Op::computes`].
+/// See [`Contents::Computed`].
 const COMPUTES: u8 = 2;
 /// See [`Op::may_create`].
 const CREATES: u8 = 4;
 /// See [`Op::answers_contents`].
 const ANSWERS: u8 = 8;
-/// See [`Op::stores_contents`].
+/// It stores contents as a client has sent them: [`Op::contents`] has to say where they are.
 const STORES: u8 = 16;
 /// See [`Op::is_of_shard`].
 const OF_SHARD: u8 = 32;
 /// See [`Op::concerns_no_session`].
 const NO_SESSION: u8 = 64;
 
+/// Makes [`Op`] of its variants. Behind each stand its [`Family`], its [kind](Op::kind) and its properties.
 macro_rules! operations {
-    ($($op:ident: $family:ident, $kind:literal, [$($flag:ident)*];)*) => {
+    ($($(#[$doc:meta])* $op:ident $({ $($fields:tt)* })? = $family:ident, $kind:literal, [$($flag:ident)*];)*) => {
+        /// An operation on a session.
+        ///
+        /// "Answers" names the [`Outcome`] of success; every operation may also answer [`Outcome::Refused`].
+        #[derive(Clone, Debug, PartialEq)]
+        pub enum Op {
+            $($(#[$doc])* $op $({ $($fields)* })?,)*
+        }
+
         fn row(op: &Op) -> (Family, &'static str, u8) {
             match op {
                 $(Op::$op { .. } => (Family::$family, $kind, 0 $(| $flag)*),)*
@@ -42,69 +64,506 @@ macro_rules! operations {
 }
 
 operations! {
-    Create:              Session, "create",   [CREATES STORES];
-    Put:                 Session, "put",      [FIELDS STORES];
-    Patch:               Session, "patch",    [FIELDS STORES];
-    Touch:               Session, "touch",    [];
-    Rename:              Session, "rename",   [FIELDS COMPUTES];
-    Login:               Session, "rename",   [FIELDS COMPUTES];
-    Copy:                Session, "create",   [FIELDS COMPUTES];
-    CopyIn:              Session, "create",   [CREATES STORES];
-    Prepared:            Own,     "exec",     [];
-    Edit:                Own,     "patch",    [FIELDS];
-    Recast:              Own,     "patch",    [FIELDS];
-    Destroy:             Life,    "destroy",  [];
-    Expire:              Life,    "destroy",  [];
-    Set:                 String,  "set",      [FIELDS CREATES ANSWERS STORES];
-    Append:              String,  "string",   [FIELDS COMPUTES CREATES];
-    SetRange:            String,  "string",   [FIELDS COMPUTES CREATES];
-    Increment:           String,  "string",   [FIELDS COMPUTES CREATES];
-    IncrementFloat:      String,  "string",   [FIELDS COMPUTES CREATES];
-    GetDelete:           String,  "destroy",  [FIELDS ANSWERS];
-    GetExpire:           String,  "deadline", [FIELDS ANSWERS];
-    CompareDelete:       String,  "destroy",  [FIELDS COMPUTES];
-    CompareExpire:       String,  "deadline", [FIELDS COMPUTES];
-    HashSet:             Hash,    "hash",     [FIELDS CREATES STORES];
-    HashRemove:          Hash,    "hash",     [FIELDS];
-    HashIncrement:       Hash,    "hash",     [FIELDS COMPUTES CREATES];
-    HashIncrementFloat:  Hash,    "hash",     [FIELDS COMPUTES CREATES];
-    SetAdd:              Set,     "members",  [FIELDS CREATES];
-    SetRemove:           Set,     "members",  [FIELDS];
-    SetPop:              Set,     "members",  [FIELDS ANSWERS];
-    SortedAdd:           Sorted,  "members",  [FIELDS CREATES];
-    SortedIncrement:     Sorted,  "members",  [FIELDS CREATES];
-    SortedRemove:        Sorted,  "members",  [FIELDS];
-    SortedRemoveByScore: Sorted,  "members",  [FIELDS];
-    SortedRemoveByRank:  Sorted,  "members",  [FIELDS];
-    SortedPop:           Sorted,  "members",  [FIELDS ANSWERS];
-    ListPush:            List,    "members",  [FIELDS CREATES STORES];
-    ListPop:             List,    "members",  [FIELDS ANSWERS];
-    ListSet:             List,    "members",  [FIELDS STORES];
-    ListTrim:            List,    "members",  [FIELDS];
-    ListRemove:          List,    "members",  [FIELDS COMPUTES];
-    ListInsert:          List,    "members",  [FIELDS COMPUTES];
-    ListMove:            List,    "members",  [FIELDS COMPUTES ANSWERS];
-    SetExpiry:           Life,    "deadline", [];
-    Restore:             Life,    "create",   [CREATES STORES];
-    Read:                Own,     "get",      [FIELDS ANSWERS];
-    Exec:                Own,     "exec",     [];
-    Extend:              Life,    "touch",    [];
-    Revoke:              Own,     "revoke",   [NO_SESSION];
-    LearnRevocations:    Own,     "revoke",   [OF_SHARD NO_SESSION];
-    ForgetRevocations:   Own,     "rights",   [OF_SHARD NO_SESSION];
-    Move:                Own,     "rename",   [FIELDS];
-    Clear:               Own,     "clear",    [NO_SESSION];
-    Absorb:              Own,     "absorb",   [OF_SHARD NO_SESSION];
-    Promise:             Own,     "rights",   [OF_SHARD NO_SESSION];
-    Assume:              Own,     "rights",   [OF_SHARD NO_SESSION];
-    CaughtUp:            Own,     "rights",   [OF_SHARD NO_SESSION];
-    Settle:              Own,     "rights",   [NO_SESSION];
-    Release:             Own,     "rights",   [];
-    Swept:               Own,     "rights",   [NO_SESSION];
-    StartOver:           Own,     "rights",   [OF_SHARD NO_SESSION];
-    Adopt:               Own,     "rights",   [OF_SHARD NO_SESSION];
-    Slot:                Own,     "rights",   [OF_SHARD NO_SESSION];
-    TakeSlots:           Own,     "rights",   [OF_SHARD NO_SESSION];
+    /// Creates a session; [`Refusal::Exists`] if a live one exists. Answers `Written`.
+    Create {
+        /// Its data type.
+        kind: Kind,
+        /// Its fields.
+        fields: Fields,
+        /// When it expires; [`Expiry::Default`] for the namespace's timeout.
+        expiry: Expiry,
+        /// Its absolute deadline, if the id states one.
+        absolute_deadline: Option<Stamp>,
+        /// The user it belongs to, and its labels.
+        owner: Option<Box<Owner>>,
+    } = Session, "create", [CREATES STORES];
+    /// Replaces all fields of a live session; never creates one. Answers `Written`.
+    Put {
+        /// The new fields.
+        fields: Fields,
+        /// Only if this is the current version, else [`Refusal::Conflict`].
+        if_version: Option<Version>,
+        /// The new idle deadline; [`Expiry::Keep`] extends it by the idle timeout.
+        expiry: Expiry,
+        /// The new owner; `None` keeps the current one.
+        owner: Option<Box<Owner>>,
+    } = Session, "put", [FIELDS STORES];
+    /// Sets and removes fields of a live session; never creates one. Answers `Written`.
+    Patch {
+        /// Fields to set.
+        set: Fields,
+        /// Fields to remove, after setting.
+        remove: Vec<Box<[u8]>>,
+        /// Only if this is the current version, else [`Refusal::Conflict`].
+        if_version: Option<Version>,
+        /// The new idle deadline; [`Expiry::Keep`] extends it by the idle timeout.
+        expiry: Expiry,
+        /// The new owner; `None` keeps the current one.
+        owner: Option<Box<Owner>>,
+    } = Session, "patch", [FIELDS STORES];
+    /// Extends the idle deadline of a live session by its idle timeout, without a new version. Answers `Written`.
+    Touch = Session, "touch", [];
+    /// Gives a live session a new id in the same shard, in one step. Answers `Count(1)`, or `Count(0)` if `replace`
+    /// is false and a live session has the new id; [`Refusal::Missing`] if the old id has none.
+    Rename {
+        /// The new id.
+        to: Key,
+        /// Whether a live session under the new id is overwritten.
+        replace: bool,
+    } = Session, "rename", [FIELDS COMPUTES];
+    /// Changes a live session as `Patch` does and gives it a new id in the same shard, all in one step: what a login needs.
+    /// If anything of it is refused, nothing changes; [`Refusal::Exists`] if a live session has the new id. Answers
+    /// `Written`.
+    Login {
+        /// The new id.
+        to: Key,
+        /// Fields to set.
+        set: Fields,
+        /// Fields to remove, after setting.
+        remove: Vec<Box<[u8]>>,
+        /// Only if this is the current version, else [`Refusal::Conflict`].
+        if_version: Option<Version>,
+        /// The new idle deadline; [`Expiry::Keep`] extends it by the idle timeout.
+        expiry: Expiry,
+        /// The new owner; `None` keeps the current one.
+        owner: Option<Box<Owner>>,
+    } = Session, "rename", [FIELDS COMPUTES];
+    /// Copies a live session within the same shard. Answers `Count(1)` or `Count(0)`.
+    Copy {
+        /// The copy's id.
+        to: Key,
+        /// Whether a live session under that id is overwritten.
+        replace: bool,
+    } = Session, "create", [FIELDS COMPUTES];
+    /// Creates a copy of a session of another shard. Answers `Count(1)`, or `Count(0)` if `replace` is false and a live
+    /// session exists, or if the copied one has ended.
+    CopyIn {
+        /// The session.
+        view: Box<View>,
+        /// Whether a live session is overwritten.
+        replace: bool,
+    } = Session, "create", [CREATES STORES];
+    /// What the edge has made of operations that need fields which only it can read: steps as in [`Op::Exec`], of which the
+    /// first refusal is the last one. Answers `Many`, without outcomes of [`Op::Recast`]; [`Refusal::Unprepared`] if a session has
+    /// changed since the edge read it, or [`Refusal::UsedBefore`]. These two are not remembered for retries.
+    Prepared {
+        /// The sessions that the edge has read, with their versions; `None` where there was none and the id may be used.
+        seen: Vec<(Key, Option<Version>)>,
+        /// The steps, all in this shard.
+        steps: Vec<(Key, Op)>,
+    } = Own, "exec", [];
+    /// Sets and removes fields as the edge has computed them. Keeps deadline and owner, creates the session if none is live,
+    /// and destroys one that has no field left. Answers `Done`.
+    Edit {
+        /// The data type of the session.
+        kind: Kind,
+        /// Fields to set.
+        set: Fields,
+        /// Fields to remove.
+        remove: Vec<Box<[u8]>>,
+    } = Own, "patch", [FIELDS];
+    /// Stores the same fields in another form: see [`crate::stored_form`]. This makes a new version, but moves no deadline.
+    /// Directly after a rename it belongs to that: nobody is told of the session as it was in between. Answers `Done`.
+    Recast {
+        /// The fields whose form changes.
+        fields: Fields,
+    } = Own, "patch", [FIELDS];
+    /// Destroys a session. Answers `Count(1)`, or `Count(0)` if no live session exists.
+    Destroy = Life, "destroy", [];
+    /// Ends a session whose deadline has passed; proposed by leaders only. Answers `Count`.
+    Expire {
+        /// The version that the leader saw.
+        version: Version,
+        /// The leader's time when it found the session overdue. Nothing happens to a session with a later deadline,
+        /// nor if the entry's stamp is earlier than this.
+        deadline: Stamp,
+    } = Life, "destroy", [];
+    /// `SET` and related commands: creates or replaces a session. Answers `Done`, or `Nothing` if the condition
+    /// failed; with `get`, the old value as `Bytes`, or `Nothing`, in either case.
+    Set {
+        /// The value.
+        value: Box<[u8]>,
+        /// When it expires.
+        expiry: Expiry,
+        /// `NX` or `XX`.
+        condition: Condition,
+        /// Whether to return the old value.
+        get: bool,
+        /// The owner, if the namespace is configured to read it from values.
+        owner: Option<Box<Owner>>,
+    } = String, "set", [FIELDS CREATES ANSWERS STORES];
+    /// `APPEND`. Answers `Count` with the new length.
+    Append {
+        /// What to append.
+        value: Box<[u8]>,
+    } = String, "string", [FIELDS COMPUTES CREATES];
+    /// `SETRANGE`. Answers `Count` with the new length.
+    SetRange {
+        /// The position, in bytes.
+        offset: u64,
+        /// The bytes to write there.
+        value: Box<[u8]>,
+    } = String, "string", [FIELDS COMPUTES CREATES];
+    /// `INCRBY` and related commands. Answers `Count` with the new value.
+    Increment {
+        /// The amount to add.
+        by: i64,
+    } = String, "string", [FIELDS COMPUTES CREATES];
+    /// `INCRBYFLOAT`. Answers `Bytes` with the new value.
+    IncrementFloat {
+        /// The amount to add.
+        by: f64,
+    } = String, "string", [FIELDS COMPUTES CREATES];
+    /// `GETDEL`. Answers `Bytes` or `Nothing`.
+    GetDelete = String, "destroy", [FIELDS ANSWERS];
+    /// `GETEX`. Answers `Bytes` or `Nothing`.
+    GetExpire {
+        /// The new deadline.
+        expiry: Expiry,
+    } = String, "deadline", [FIELDS ANSWERS];
+    /// Destroys a string if it has exactly this value: releases a lock. Answers `Count`.
+    CompareDelete {
+        /// The expected value.
+        value: Box<[u8]>,
+    } = String, "destroy", [FIELDS COMPUTES];
+    /// Sets the deadline of a string if it has exactly this value: extends a lock. Answers `Count`.
+    CompareExpire {
+        /// The expected value.
+        value: Box<[u8]>,
+        /// The new deadline.
+        expiry: Expiry,
+    } = String, "deadline", [FIELDS COMPUTES];
+    /// `HSET` and related commands: creates the session if none is live. Answers `Count` with the number of new
+    /// fields.
+    HashSet {
+        /// Fields to set.
+        fields: Fields,
+        /// Set only fields that do not exist yet (`HSETNX`).
+        only_new: bool,
+    } = Hash, "hash", [FIELDS CREATES STORES];
+    /// `HDEL`; a hash without fields is destroyed. Answers `Count` with the number of removed fields.
+    HashRemove {
+        /// The names of the fields.
+        names: Vec<Box<[u8]>>,
+    } = Hash, "hash", [FIELDS];
+    /// `HINCRBY`. Answers `Count`.
+    HashIncrement {
+        /// The field.
+        name: Box<[u8]>,
+        /// The amount to add.
+        by: i64,
+    } = Hash, "hash", [FIELDS COMPUTES CREATES];
+    /// `HINCRBYFLOAT`. Answers `Bytes`.
+    HashIncrementFloat {
+        /// The field.
+        name: Box<[u8]>,
+        /// The amount to add.
+        by: f64,
+    } = Hash, "hash", [FIELDS COMPUTES CREATES];
+    /// `SADD`. Answers `Count` with the number of new members.
+    SetAdd {
+        /// The members.
+        members: Vec<Box<[u8]>>,
+    } = Set, "members", [FIELDS CREATES];
+    /// `SREM`; an empty set is destroyed. Answers `Count` with the number of removed members.
+    SetRemove {
+        /// The members.
+        members: Vec<Box<[u8]>>,
+    } = Set, "members", [FIELDS];
+    /// `SPOP`. Answers `Members`.
+    SetPop {
+        /// The maximum number of members.
+        count: u64,
+        /// The random seed for the choice.
+        seed: u64,
+    } = Set, "members", [FIELDS ANSWERS];
+    /// `ZADD`. Answers `Count`.
+    SortedAdd {
+        /// Members and scores; no score is NaN.
+        members: Vec<(Box<[u8]>, f64)>,
+        /// The conditions of `ZADD`.
+        rules: ScoreRules,
+    } = Sorted, "members", [FIELDS CREATES];
+    /// `ZINCRBY` and `ZADD INCR`. Answers `Score`, or `Nothing` if a condition failed.
+    SortedIncrement {
+        /// The member.
+        member: Box<[u8]>,
+        /// The amount to add.
+        by: f64,
+        /// The conditions of `ZADD`.
+        rules: ScoreRules,
+    } = Sorted, "members", [FIELDS CREATES];
+    /// `ZREM`; an empty sorted set is destroyed. Answers `Count`.
+    SortedRemove {
+        /// The members.
+        members: Vec<Box<[u8]>>,
+    } = Sorted, "members", [FIELDS];
+    /// `ZREMRANGEBYSCORE`. Answers `Count`.
+    SortedRemoveByScore {
+        /// The lowest score and whether it is excluded.
+        low: (f64, bool),
+        /// The highest score and whether it is excluded.
+        high: (f64, bool),
+    } = Sorted, "members", [FIELDS];
+    /// `ZREMRANGEBYRANK`. Answers `Count`.
+    SortedRemoveByRank {
+        /// The first rank; negative ranks count from the end.
+        start: i64,
+        /// The last rank, inclusive.
+        stop: i64,
+    } = Sorted, "members", [FIELDS];
+    /// `ZPOPMIN`, `ZPOPMAX`. Answers `Scored`.
+    SortedPop {
+        /// The maximum number of members.
+        count: u64,
+        /// Whether to take the highest scores instead of the lowest.
+        highest: bool,
+    } = Sorted, "members", [FIELDS ANSWERS];
+    /// `LPUSH`, `RPUSH`, `LPUSHX`, `RPUSHX`. Answers `Count` with the new length.
+    ListPush {
+        /// The elements, in the order in which they are pushed.
+        elements: Vec<Box<[u8]>>,
+        /// Where.
+        end: ListEnd,
+        /// Whether only a list that exists gets them. Without one the answer is `Count(0)`.
+        only_existing: bool,
+    } = List, "members", [FIELDS CREATES STORES];
+    /// `LPOP`, `RPOP`; an empty list is destroyed. Answers `Members`, or `Nothing` if there is no list.
+    ListPop {
+        /// The maximum number of elements.
+        count: u64,
+        /// Where.
+        end: ListEnd,
+    } = List, "members", [FIELDS ANSWERS];
+    /// `LSET`. Answers `Done`, or `Nothing` if the list has no such place; [`Refusal::Missing`] if there is no list.
+    ListSet {
+        /// The place; a negative one counts from the end.
+        index: i64,
+        /// The new element.
+        element: Box<[u8]>,
+    } = List, "members", [FIELDS STORES];
+    /// `LTRIM`: removes all elements outside of a range. Answers `Done`.
+    ListTrim {
+        /// The first place that stays; a negative one counts from the end.
+        start: i64,
+        /// The last one, inclusive.
+        stop: i64,
+    } = List, "members", [FIELDS];
+    /// `LREM`. Answers `Count` of the removed elements.
+    ListRemove {
+        /// What to remove.
+        element: Box<[u8]>,
+        /// The maximum number, counted from the end if negative; 0 for all.
+        count: i64,
+    } = List, "members", [FIELDS COMPUTES];
+    /// `LINSERT`. Answers `Count` with the new length, -1 if the list has no `pivot`, 0 if there is no list.
+    ListInsert {
+        /// The element beside which the other one is inserted; the first of several.
+        pivot: Box<[u8]>,
+        /// The new element.
+        element: Box<[u8]>,
+        /// Whether it comes before `pivot`.
+        before: bool,
+    } = List, "members", [FIELDS COMPUTES];
+    /// `LMOVE`, `RPOPLPUSH`, between lists of one shard. Answers `Bytes` with the element, or `Nothing` if there is none.
+    ListMove {
+        /// The list that gets it, perhaps the same one.
+        to: Key,
+        /// The end from which it is taken.
+        end: ListEnd,
+        /// The end of the other list to which it comes.
+        to_end: ListEnd,
+    } = List, "members", [FIELDS COMPUTES ANSWERS];
+    /// `EXPIRE` and related commands, if they have to be logged. Answers `Count`.
+    SetExpiry {
+        /// The new deadline; one in the past destroys the session.
+        expiry: Expiry,
+        /// The condition.
+        condition: ExpireCondition,
+    } = Life, "deadline", [];
+    /// `RESTORE`. Answers `Done`; [`Refusal::Busy`] if a live session exists and `replace` is false.
+    Restore {
+        /// Its data type.
+        kind: Kind,
+        /// Its fields.
+        fields: Fields,
+        /// When it expires.
+        expiry: Expiry,
+        /// Whether a live session is overwritten.
+        replace: bool,
+    } = Life, "create", [CREATES STORES];
+    /// A read inside `MULTI`. Answers `Record`.
+    Read {
+        /// The part of the session to return.
+        projection: Projection,
+    } = Own, "get", [FIELDS ANSWERS];
+    /// `EXEC`: all steps, or none if a watched version has changed. Answers `Many`, or `Nothing` if no step was run.
+    Exec {
+        /// Watched keys and the versions that the client saw; `None` if it saw no live session.
+        watched: Vec<(Key, Option<Version>)>,
+        /// The steps, all in this shard.
+        steps: Vec<(Key, Op)>,
+    } = Own, "exec", [];
+    /// Logs an idle deadline that the leader has already confirmed to clients; proposed by leaders only. It creates
+    /// no new version, and does nothing if the session was written or ended since. Answers `Count`.
+    Extend {
+        /// The version that was touched.
+        version: Version,
+        /// The idle deadline; limited by the absolute one.
+        deadline: Stamp,
+    } = Life, "touch", [];
+    /// Raises a user's revocation epoch to a given one and destroys up to `count_max` of the user's sessions with a lower epoch.
+    /// From this entry on, sessions of a lower epoch count as ended in this shard. Answers `Count` of the destroyed
+    /// sessions. If that equals `count_max`, more may be left, and the shard's leader destroys them later.
+    Revoke {
+        /// The user.
+        user: Box<[u8]>,
+        /// The new epoch. If it is not higher than the current one, the epoch stays and only the destroying
+        /// continues.
+        epoch: u64,
+        /// The maximum number of sessions that this entry destroys; never more than
+        /// [`crate::state::ENDED_PER_APPLY_MAX`].
+        count_max: u64,
+    } = Own, "revoke", [NO_SESSION];
+    /// Adds what another shard knows of revocations, and destroys up to `count_max` sessions that this revokes. From this
+    /// entry on, all of them count as ended in this shard. Answers `Count` of the destroyed sessions; if that equals
+    /// `count_max`, the shard's leader destroys the others later.
+    LearnRevocations {
+        /// The users, and how often they were revoked.
+        known: Vec<UserRevocation>,
+        /// The maximum number of sessions that this entry destroys; never more than
+        /// [`crate::state::ENDED_PER_APPLY_MAX`].
+        count_max: u64,
+    } = Own, "revoke", [OF_SHARD NO_SESSION];
+    /// Takes a step towards forgetting revocations that need not be remembered any longer: see
+    /// [`crate::state::revocations`]. Answers `Count` of the users concerned.
+    ForgetRevocations {
+        /// What all shards of all regions were found to know: [`crate::query::RevocationPage::digest`]. Nothing happens if
+        /// this shard knows something else by now.
+        digest: u64,
+        /// The maximum number of users.
+        count_max: u64,
+    } = Own, "rights", [OF_SHARD NO_SESSION];
+    /// A step of a rename between shards: see [`crate::state::cross_shard_rename`].
+    Move {
+        /// The step.
+        step: MoveStep,
+    } = Own, "rename", [FIELDS];
+    /// Destroys up to `count_max` sessions of a namespace in this shard that were created before `before`. Answers
+    /// `Count`; fewer than `count_max` means that none is left.
+    Clear {
+        /// The namespace.
+        namespace: NamespaceId,
+        /// Only sessions whose incarnation is older than this stamp.
+        before: Stamp,
+        /// The maximum number of sessions that this entry destroys; never more than
+        /// [`crate::state::ENDED_PER_APPLY_MAX`].
+        count_max: u64,
+    } = Own, "clear", [NO_SESSION];
+    /// Applies changes from a shard of another region; proposed by leaders only. Answers `Count` of the sessions that
+    /// changed; `Nothing` if the piece does not continue where the last one ended; [`Refusal::Fenced`] if any part of
+    /// it must not be applied, and then none of it is.
+    Absorb {
+        /// The changes and their source.
+        absorbed: Box<Absorbed>,
+    } = Own, "absorb", [OF_SHARD NO_SESSION];
+    /// Promises not to act for a home region under an earlier epoch, and to accept nothing that was written for it
+    /// under one, except from the regions that act next: see [`crate::state::Right`]. Every shard of every region
+    /// logs this while the right to act changes hands. Answers `Done`: from now on, this promise or a later one
+    /// holds.
+    Promise {
+        /// The home region.
+        home: RegionId,
+        /// The epoch drawn for the takeover.
+        epoch: u32,
+        /// The regions that acted until now, if they are known: how far this shard has followed them determines from
+        /// which stamp on writes may be missing here.
+        holders: BTreeSet<RegionId>,
+    } = Own, "rights", [OF_SHARD NO_SESSION];
+    /// Starts acting for a home region. Answers `Done`; [`Refusal::Fenced`] if a later epoch was promised.
+    Assume {
+        /// The home region.
+        home: RegionId,
+        /// The epoch to act under.
+        epoch: u32,
+    } = Own, "rights", [OF_SHARD NO_SESSION];
+    /// Records that this shard has everything that was written for a home region under epochs before the promised
+    /// one. Answers `Done`; does not affect a promise made in the meantime.
+    CaughtUp {
+        /// The home region.
+        home: RegionId,
+        /// The epoch that was promised.
+        epoch: u32,
+    } = Own, "rights", [OF_SHARD NO_SESSION];
+    /// Settles the writes that a returned region made while others acted for it, or that it made for another home
+    /// region for which it acted when it was lost: see [`crate::reconciliation`]. Logged by the shard that acts for
+    /// the home region. Answers `Settled` for the orphans that it processed: the first ones, at least one; the caller
+    /// sends the others again. [`Refusal::Fenced`], which is not remembered for retries, if the shard does not act
+    /// for the home region.
+    Settle {
+        /// The region that wrote them.
+        by: RegionId,
+        /// The home region of their sessions.
+        home: RegionId,
+        /// The first epoch drawn for the home region after that region last acted.
+        epoch: u32,
+        /// How the region returns.
+        how: Return,
+        /// The sessions that it changed after the cut.
+        orphans: Vec<Orphaned>,
+    } = Own, "rights", [NO_SESSION];
+    /// Moves a live session to another home region, which orders its writes as soon as it has received the change.
+    /// Answers `Written`, or `Nothing` if that is its home region already; [`Refusal::Busy`] while requests in its
+    /// slot may still be retried, because the remembered answers do not move with the session.
+    Release {
+        /// The new home region.
+        to: RegionId,
+    } = Own, "rights", [];
+    /// Records that every region has these tombstones and that no older copy of their sessions can arrive any more:
+    /// see [`crate::tombstones::TombstoneCollection`]. Ignored if the shard has recorded more already. Answers
+    /// `Done`.
+    Swept {
+        /// The tombstones.
+        known: Collectable,
+    } = Own, "rights", [NO_SESSION];
+    /// Drops some sessions of a shard, whichever region orders them, and forgets how far it has followed other regions.
+    /// A region that returns by copy does this until the answer is 0, after it has settled its writes. Answers `Count`;
+    /// [`Refusal::Fenced`] if the shard acts for a home region.
+    StartOver = Own, "rights", [OF_SHARD NO_SESSION];
+    /// Records that the shard now writes as this version of the failover mode requires. Answers `Done`.
+    Adopt {
+        /// The version.
+        mode_version: u64,
+    } = Own, "rights", [OF_SHARD NO_SESSION];
+    /// A step of moving a slot to another shard of the region. Answers `Done`, or [`Refusal::Slot`].
+    Slot {
+        /// The slot.
+        slot: Slot,
+        /// The step.
+        step: SlotStep,
+    } = Own, "rights", [OF_SHARD NO_SESSION];
+    /// Stores a page of slots that are arriving from another shard of the region. Answers `Done`, or
+    /// [`Refusal::Slot`] if one of the slots is not arriving by this move.
+    TakeSlots {
+        /// The number of the move.
+        number: u64,
+        /// The contents of the slots.
+        page: Box<SlotPage>,
+    } = Own, "rights", [OF_SHARD NO_SESSION];
+}
+
+/// What an operation has to do with the contents of sessions: the values of strings and hashes, and the elements of lists.
+pub enum Contents<'a> {
+    /// Nothing: it neither brings contents nor looks at any. It may answer some, as `GETDEL` does.
+    None,
+    /// It stores these: the value of a string, or elements of a list.
+    Values(&'a mut [Box<[u8]>]),
+    /// It stores these fields of a session of this kind.
+    Fields(Kind, &'a mut Fields),
+    /// It makes new contents of those that are there, compares them, or takes them to another id.
+    Computed,
+    /// It has steps.
+    Steps(&'a mut [(Key, Op)]),
 }
 
 impl Op {
@@ -138,9 +597,27 @@ impl Op {
         self.has(ANSWERS) && !self.is_blind()
     }
 
-    /// Whether it stores contents as a client has sent them.
-    pub fn stores_contents(&self) -> bool {
-        self.has(STORES) || matches!(self, Self::Move { step: MoveStep::Arrive { .. } })
+    /// What it has to do with contents, for whoever stores them in another form.
+    pub fn contents(&mut self) -> Contents<'_> {
+        match self {
+            Self::Set { value, .. } | Self::ListSet { element: value, .. } => {
+                Contents::Values(std::slice::from_mut(value))
+            }
+            Self::ListPush { elements, .. } => Contents::Values(elements),
+            Self::Create { kind, fields, .. } | Self::Restore { kind, fields, .. } => Contents::Fields(*kind, fields),
+            Self::Put { fields, .. } | Self::Patch { set: fields, .. } | Self::HashSet { fields, .. } => {
+                Contents::Fields(Kind::Hash, fields)
+            }
+            Self::CopyIn { view, .. } | Self::Move { step: MoveStep::Arrive { view, .. } } => {
+                Contents::Fields(view.kind, &mut view.fields)
+            }
+            Self::Exec { steps, .. } => Contents::Steps(steps),
+            op if op.has(COMPUTES) => Contents::Computed,
+            op => {
+                assert!(!op.has(STORES), "nobody says where the contents of {} are", op.kind());
+                Contents::None
+            }
+        }
     }
 
     /// Whether it makes new contents of those that are there, compares them, or takes them to another id.
@@ -162,5 +639,23 @@ impl Op {
     /// concern the shard itself.
     pub(crate) fn concerns_no_session(&self) -> bool {
         self.has(NO_SESSION)
+    }
+
+    /// Adds the keys that the operation names besides its own.
+    pub(crate) fn push_keys<'a>(&'a self, keys: &mut Vec<&'a Key>) {
+        match self {
+            // A rename between shards names ids of two shards; its effect on the other shard is a step of its own.
+            Self::Rename { to, .. } | Self::Login { to, .. } | Self::Copy { to, .. } | Self::ListMove { to, .. } => {
+                keys.push(to)
+            }
+            Self::Exec { watched, steps } | Self::Prepared { seen: watched, steps } => {
+                keys.extend(watched.iter().map(|(key, _)| key));
+                for (key, op) in steps {
+                    keys.push(key);
+                    op.push_keys(keys);
+                }
+            }
+            _one => {}
+        }
     }
 }

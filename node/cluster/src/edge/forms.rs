@@ -1,13 +1,14 @@
 //! The forms in which a namespace's values are stored, for operations on their way in and answers on their way out.
 
 use super::{
-    contents::{Contents, contents_of, has_contents},
+    contents::has_contents,
     envelope::{self, EnvelopeError, Place},
     key_ring::Keys,
 };
 use ring::aead::NONCE_LEN;
 use sojourn_core::{
     Answer, Fields, Key, Kind, NamespaceId, Op, Outcome, Refusal, View,
+    command::Contents,
     policy::{Envelope, Namespace},
     region::RegionState,
     stored_form::is_stored,
@@ -88,7 +89,7 @@ impl<'a> Forms<'a> {
         if matches!(op, Op::GetDelete | Op::ListPop { .. }) {
             self.check_key()?;
         }
-        match contents_of(op) {
+        match op.contents() {
             Contents::None | Contents::Computed => {}
             Contents::Values(values) => {
                 for value in values {
