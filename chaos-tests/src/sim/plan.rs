@@ -4,7 +4,7 @@ use super::{
     bugs,
     scene::{self, Scene, Stage},
 };
-use sojourn_storage::env::PlantedBugs;
+use sojourn_core::{Bug, PlantedBugs};
 use std::{fmt, time::Duration};
 
 /// Who has others act for a region that is lost.
@@ -42,8 +42,8 @@ pub struct Plan {
 impl Plan {
     /// The bugs that are planted.
     pub fn plants(&self) -> PlantedBugs {
-        let planted = bugs::planted(self.plant);
-        PlantedBugs { no_detours: planted.no_detours || !self.has_detours(), ..planted }
+        let planted = bugs::BUGS.into_iter().filter(|(name, ..)| self.plant == Some(name)).map(|(.., bug)| bug);
+        PlantedBugs::of(planted.chain((!self.has_detours()).then_some(Bug::NoDetours)))
     }
 
     /// Whether regions pass frames on for each other. Earlier builds do not, and two cuts leave no detour, so regions have to be safe

@@ -26,6 +26,7 @@ pub mod node_count;
 mod operations;
 mod outcome;
 pub mod placement;
+mod planted_bugs;
 pub mod policy;
 pub mod query;
 pub mod rebalancing;
@@ -47,8 +48,9 @@ pub mod version_token;
 
 pub use command::{Command, Condition, Expiry, Op, Outcome, Refusal, Request, Rules};
 pub use ids::{Key, KeyError, NamespaceId, NodeId, RegionId, ShardId, Slot, SlotTable, Stamp};
+pub use planted_bugs::{Bug, PlantedBugs};
 pub use query::{Answer, Projection, Query, View};
 pub use session::{Body, Fields, Incarnation, Kind, Life, Owner, Record, RecordLife, Used, Version};
 pub use slot_set::SlotSet;
-pub use state::{Effect, Event, PlantedBugs, State};
+pub use state::{Effect, Event, State};
 pub use version_token::Token;

@@ -14,10 +14,10 @@ use crate::sim::{
 };
 use sojourn_consensus::shard::Entry;
 use sojourn_core::{
-    Body, Command, Fields, Incarnation, Key, Life, Op, Outcome, Record, RegionId, ShardId, SlotSet, SlotTable, Stamp,
-    State, Version,
+    Body, Bug, Command, Fields, Incarnation, Key, Life, Op, Outcome, Record, RegionId, ShardId, SlotSet, SlotTable,
+    Stamp, State, Version,
     reconciliation::Tally,
-    state::{self, Conflict, Effect, JOURNAL},
+    state::{Conflict, Effect, JOURNAL},
     tombstones::Collectable,
 };
 use sojourn_storage::env::PlantedBugs;
@@ -334,9 +334,9 @@ impl Reference {
 
 /// A state that does with pages what the replicas did, where that is not what is right: they soon have again what they had dropped.
 fn as_done(world: &World) -> Option<State> {
-    let PlantedBugs { late_pages_drop, page_drops_beyond_its_span, .. } = world.plan.plants();
-    let plants = state::PlantedBugs { late_pages_drop, page_drops_beyond_its_span, ..state::PlantedBugs::default() };
-    (plants != state::PlantedBugs::default()).then(|| {
+    let of_pages = [Bug::LatePagesDrop, Bug::PageDropsBeyondItsSpan];
+    let plants = PlantedBugs::of(of_pages.into_iter().filter(|bug| world.plan.plants().has(*bug)));
+    (plants != PlantedBugs::default()).then(|| {
         let mut done = State::new(world.seat.region, 1);
         done.plants = plants;
         done

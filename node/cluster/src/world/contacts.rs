@@ -9,7 +9,7 @@ use futures::{
 };
 use parking_lot::Mutex;
 use sojourn_consensus::peers::{Enquiry, Lane, Rpc};
-use sojourn_core::{RegionId, Slot};
+use sojourn_core::{Bug, RegionId, Slot};
 use sojourn_proto::wire::{decode_all, encode};
 use std::{
     sync::{Arc, Weak},
@@ -57,7 +57,9 @@ impl Contacts {
         };
         let through_others = async {
             let mut turn = 0;
-            while let Some(directory) = self.directory.upgrade().filter(|_| !self.node.env().planted_bugs.no_detours) {
+            while let Some(directory) =
+                self.directory.upgrade().filter(|_| !self.node.env().planted_bugs.has(Bug::NoDetours))
+            {
                 let is_overdue = due.lock().elapsed() >= OVERDUE;
                 if is_overdue && !self.ask_others(&directory, region, turn).await {
                     turn += 1;

@@ -43,7 +43,7 @@ use sojourn_consensus::{
     },
     trace::Tracer,
 };
-use sojourn_core::RegionId;
+use sojourn_core::{Bug, RegionId};
 use sojourn_storage::env::Env;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use streams::{
@@ -86,7 +86,7 @@ impl WorldConnector {
         let names = neighbours.iter().map(|(id, neighbour)| (*id, neighbour.name.clone())).collect();
         let roster = Arc::new(RemoteRoster::new(names));
         let direct = network(roster.clone());
-        let detours = (neighbours.len() > 1 && !env.planted_bugs.no_detours)
+        let detours = (neighbours.len() > 1 && !env.planted_bugs.has(Bug::NoDetours))
             .then(|| Detours::new(env.clone(), direct.clone(), roster.clone()));
         let network = detours.clone().map_or(direct, |detours| Arc::new(detours));
         let rpc = Rpc::new(env.clone(), network, RpcOptions::default());

@@ -21,7 +21,7 @@ use futures::{
     stream::{FuturesUnordered, StreamExt},
 };
 use sojourn_core::{
-    Command, NamespaceId, Op, RegionId, ShardId,
+    Bug, Command, NamespaceId, Op, RegionId, ShardId,
     query::{RevocationPage, RevocationsOf},
     state::{ENDED_PER_APPLY_MAX, UserRevocation, revocations::lacking},
 };
@@ -131,7 +131,7 @@ async fn compare_with(
     region: RegionId,
     (first, own): (ShardId, &RevocationPage),
 ) -> Result<bool, Unavailable> {
-    if node.env().planted_bugs.revocations_reach_present_regions {
+    if node.env().planted_bugs.has(Bug::RevocationsReachPresentRegions) {
         return Err(Unavailable::Loading);
     }
     let theirs = node.inner.remote()?.revocations(region, RevocationsOf::Digests).await?;

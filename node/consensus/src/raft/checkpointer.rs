@@ -25,7 +25,7 @@ use openraft::{
     alias::{SnapshotMetaOf, SnapshotOf},
 };
 use parking_lot::Mutex;
-use sojourn_core::NodeId;
+use sojourn_core::{Bug, NodeId};
 use sojourn_storage::{
     engine::{Engine, blocking},
     env::{Env, tasks::halt},
@@ -276,7 +276,7 @@ impl<M: Machine> Checkpointer<M> {
             (position.clone(), self.machine.take_unsaved())
         };
         let (engine, group, meta) = (self.engine.clone(), self.group, position.meta());
-        let apart = self.env.planted_bugs.applied_apart_from_data;
+        let apart = self.env.planted_bugs.has(Bug::AppliedApartFromData);
         let saved = blocking(&self.env, "engine-write", async move {
             let position = (POSITION_KEY.to_vec(), Some(encode_position(&meta)?));
             if apart {
@@ -307,7 +307,7 @@ impl<M: Machine> Checkpointer<M> {
 
     /// A planted bug: the log is purged before the engine has its content.
     pub fn purges_ahead(&self) -> bool {
-        self.env.planted_bugs.purge_ahead_of_engine
+        self.env.planted_bugs.has(Bug::PurgeAheadOfEngine)
     }
 
     fn promise(&self, meta: SnapshotMetaOf<Types>) -> SnapshotOf<Types, Snapshot> {

@@ -31,7 +31,7 @@ use openraft::{
     },
     storage::{RaftLogReader, RaftLogStorage},
 };
-use sojourn_core::NodeId;
+use sojourn_core::{Bug, NodeId};
 use sojourn_storage::{
     engine::Engine,
     env::{Env, tasks::halt},
@@ -83,7 +83,7 @@ pub struct RunningGroup<M: Machine> {
     pub(super) log_times: Arc<LogTimes>,
     pub(super) group: GroupId,
     pub(super) options: GroupOptions,
-    /// A planted bug: see [`PlantedBugs::reads_confirmed_by_position`](sojourn_storage::env::PlantedBugs).
+    /// A planted bug: see [`Bug::ReadsConfirmedByPosition`].
     pub(super) confirms_by_position: bool,
     /// Whether the replica has everything that it had before it was removed and came back.
     has_all: AtomicBool,
@@ -99,7 +99,7 @@ impl<M: Machine> RunningGroup<M> {
         let GroupParts { node, group, log, rpc, env, engine, snapshots, options } = parts;
         let incoming = Mutex::new(SnapshotReceiver::new(env.clone(), snapshots.clone()));
         let vote_history = VoteHistory::new(env.clock.clone());
-        let confirms_by_position = env.planted_bugs.reads_confirmed_by_position;
+        let confirms_by_position = env.planted_bugs.has(Bug::ReadsConfirmedByPosition);
         let keeper =
             CheckpointerParts { node, env, engine, group, log: log.clone(), snapshots, options: options.clone() };
         let keeper = Arc::new(Checkpointer::open(keeper, machine).await?);

@@ -8,7 +8,7 @@
 
 use super::{Sessions, cold_fields::lost};
 use sojourn_core::{
-    Body, Effect, Key, Record, RegionId, Slot, SlotSet, SlotTable, Stamp,
+    Body, Bug, Effect, Key, Record, RegionId, Slot, SlotSet, SlotTable, Stamp,
     change_feed::{Feed, FeedAnswer, FeedBounds, FeedCursor, FeedId},
     change_stream::{CopyPage, HeldPage, Span},
     digest::SlotDigest,
@@ -64,7 +64,7 @@ impl Sessions {
     fn followed(&self, cursor: FeedCursor, bounds: FeedBounds) -> FeedAnswer {
         let feed = self.feed.lock();
         let followed = feed.follow(cursor, bounds);
-        if matches!(followed, FeedAnswer::CursorTooOld) && self.denies_gaps() {
+        if matches!(followed, FeedAnswer::CursorTooOld) && self.plants.has(Bug::FeedDeniesGaps) {
             return FeedAnswer::Changes { entries: Vec::new(), next: feed.end() };
         }
         followed

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::raft::{Applied, Proposal, RunningGroup};
 use futures::stream::{FuturesUnordered, StreamExt};
-use sojourn_core::{Outcome, Stamp};
+use sojourn_core::{Bug, Outcome, Stamp};
 use sojourn_storage::log::Log;
 use std::sync::{
     Arc,
@@ -163,7 +163,7 @@ impl Proposals {
         let machine = self.group.machine().clone();
         let term = self.group.leading_term();
         let now = self.clock.now_ms(&self.group, term);
-        let runs_ahead = self.clock.env.planted_bugs.stamps_run_ahead;
+        let runs_ahead = self.clock.env.planted_bugs.has(Bug::StampsRunAhead);
         self.last_stamp = if runs_ahead { now.max(self.last_stamp + 1) } else { now };
         if let Some(term) = term {
             machine.touches.lead(term, self.last_stamp);

@@ -7,7 +7,7 @@ use super::{
     engine_rows::{LoadingSessions, UnsavedSessions},
     entry::{self, Entry},
     leases::is_leased,
-    planted_bugs::Planted,
+    planted_bugs::LocalClock,
     touches::{Inherited, Intervals, Touches},
     turnover::{Turnover, TurnoverCounts},
 };
@@ -15,7 +15,7 @@ use crate::raft::{Applied, Machine, Proposal, Unsaved};
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use sojourn_core::{
-    Command, Effect, Key, NamespaceId, Op, Record, RegionId, ShardId, Slot, Stamp, State,
+    Bug, Command, Effect, Key, NamespaceId, Op, PlantedBugs, Record, RegionId, ShardId, Slot, Stamp, State,
     change_feed::{Feed, FeedId},
     change_stream::{Progress, Source},
     slot_move::SlotStep,
@@ -64,7 +64,8 @@ pub struct Sessions {
     notices: broadcast::Sender<Arc<Notice>>,
     /// Drops values that are no longer needed; dropping many sessions at once would block the node.
     spawn: Arc<dyn Spawn>,
-    pub(super) planted: Option<Planted>,
+    pub(super) plants: PlantedBugs,
+    pub(super) planted_clock: Option<LocalClock>,
 }
 
 impl Drop for Sessions {
@@ -99,7 +100,8 @@ impl Sessions {
             fed: Notify::new(),
             notices,
             spawn,
-            planted: None,
+            plants: PlantedBugs::default(),
+            planted_clock: None,
         }
     }
 
@@ -229,7 +231,7 @@ impl Machine for Sessions {
 
     fn apply(&self, index: u64, entry: Entry) -> Result<Applied, Entry> {
         let (edition, Entry { version, stamp, commands }) = (entry.edition(), entry);
-        let stamp = self.local_stamp().unwrap_or(stamp);
+        let stamp = self.planted_clock.as_ref().map_or(stamp, |now| now());
         let mut effects = Vec::with_capacity(commands.len());
         let inherited: Vec<Inherited> = commands.iter().filter_map(inherited).collect();
         let turned: Vec<Slot> = commands.iter().filter_map(turns).collect();
@@ -241,7 +243,7 @@ impl Machine for Sessions {
             }
             state.follow(edition);
             self.written.store(version, Ordering::Relaxed);
-            state.plants.sequence = self.version_of(index);
+            state.planted_sequence = self.plants.has(Bug::RaftIndexAsVersion).then_some(index);
             let apply = |command: Command| {
                 let (clears, before) = (matches!(command.op, Op::Clear { .. }), effects.len());
                 let outcome = state.apply(stamp, command, &mut effects);
@@ -260,7 +262,8 @@ impl Machine for Sessions {
             self.cold_fields.make_room(&mut state);
             outcomes
         };
-        for from in inherited.into_iter().filter(|from| !self.heirs_give_no_grace(*from)) {
+        let gives_no_grace = self.plants.has(Bug::HeirsGiveNoGrace);
+        for from in inherited.into_iter().filter(|from| !(gives_no_grace && matches!(from, Inherited::Home(_)))) {
             self.touches.inherit(self.last_stamp(), from);
         }
         self.publish_changes(index, stamp, effects);
@@ -285,7 +288,7 @@ impl Machine for Sessions {
         // The first release keeps all revocations in the row of the shard.
         let keeps_all = version < REVOCATIONS_APART;
         let mut meta = if keeps_all { state.meta() } else { state.meta_to_save() };
-        if self.forgets_requests() {
+        if self.plants.has(Bug::ForgetRequestsAtSnapshot) {
             meta.answers = Answers::default();
         }
         let revocations = if keeps_all { Arc::default() } else { state.take_unsaved_revocations() };
@@ -317,7 +320,7 @@ impl Machine for Sessions {
         let _alone = self.cold_fields.replaced.write().await;
         commit.await?;
         let mut state = self.state.write();
-        loaded.plants = state.plants.clone();
+        (loaded.plants, loaded.planted_revocations) = (state.plants, mem::take(&mut state.planted_revocations));
         self.written.store(version, Ordering::Relaxed);
         let before = mem::replace(&mut *state, loaded);
         self.leased.store(is_leased(&state), Ordering::SeqCst);

@@ -15,7 +15,7 @@
 
 use parking_lot::{RwLock, RwLockReadGuard};
 use sojourn_core::{
-    Command, Key, NamespaceId, Op, Outcome, Record, RegionId, Slot, Stamp, State,
+    Bug, Command, Key, NamespaceId, Op, Outcome, Record, RegionId, Slot, Stamp, State,
     touch::{self, Touch},
 };
 use std::{collections::BTreeMap, sync::Arc};
@@ -43,8 +43,6 @@ pub(super) enum Inherited {
 pub(super) struct Touches {
     held: RwLock<TouchState>,
     intervals: Intervals,
-    /// A planted bug: see `PlantedBugs::writes_end_grace`.
-    pub writes_end_grace: bool,
 }
 
 #[derive(Default)]
@@ -73,7 +71,7 @@ pub(super) struct Ticket {
 
 impl Touches {
     pub fn new(intervals: Intervals) -> Self {
-        Self { held: RwLock::default(), intervals, writes_end_grace: false }
+        Self { held: RwLock::default(), intervals }
     }
 
     /// Called when this node leads in `term`. `now` must not be earlier than the last timestamp of earlier terms.
@@ -149,7 +147,7 @@ impl Touches {
         let state = state.read();
         for key in &*keys {
             let Some(record) = state.record(key).filter(|_| !ahead.contains_key(key)) else { continue };
-            if self.writes_end_grace && record.idle_deadline > now {
+            if state.plants.has(Bug::WritesEndGrace) && record.idle_deadline > now {
                 continue;
             }
             // After the write, this leader counts as knowing the session's deadline. So that has to be logged now.

@@ -5,6 +5,7 @@
 
 use super::{Edition, Effect, Ended, Event, SESSION_BYTES_MAX, State, dirty_records::Part, list_place};
 use crate::{
+    Bug,
     command::{Expiry, Op, Outcome, Refusal, Rules},
     expiry::Times,
     ids::{Key, RegionId, Stamp},
@@ -146,7 +147,7 @@ impl ApplyContext<'_> {
         let rules = self.rules_of(key);
         // The tombstone also outlives an incarnation that is ahead of the clock, so that the next incarnation is
         // still higher.
-        let stands_ms = if self.state.plants.tombstones_by_window {
+        let stands_ms = if self.state.plants.has(Bug::TombstonesByWindow) {
             super::PLANTED_WINDOW_MS
         } else if expired && self.command_rules.minted(key.id()).is_some() {
             // Most sessions end like this, and a minted id shows by itself that it was used.

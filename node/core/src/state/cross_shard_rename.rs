@@ -14,6 +14,7 @@ use super::{
     apply_context::{ApplyContext, Contents},
 };
 use crate::{
+    Bug,
     command::{Outcome, Refusal, Rules},
     expiry::Times,
     ids::{Key, Slot, Stamp},
@@ -188,7 +189,7 @@ impl ApplyContext<'_> {
             return Err(Refusal::Busy);
         }
         let view = Box::new(View::of(&record, &Projection::Whole, record.idle_deadline)?);
-        if !self.state.plants.rename_keeps_both {
+        if !self.state.plants.has(Bug::RenameKeepsBoth) {
             self.end_as(key, Event::RenameFrom);
         }
         let (rules, version, since) = (self.command_rules, record.version, self.stamp);

@@ -12,6 +12,7 @@ use super::{
     cross_shard_rename::{Departure, Meanwhile},
 };
 use crate::{
+    Bug,
     command::{ExpireCondition, Expiry, Op, Outcome},
     ids::{Key, NamespaceId, Stamp},
     query::View,
@@ -51,7 +52,7 @@ impl ApplyContext<'_> {
 
     /// Whether the session is still on its way, and this entry may end it there: those of the first release do not.
     fn may_end(&self, departure: &Departure) -> bool {
-        let is_heeded = self.state.edition != Edition::Release && !self.state.plants.destroy_misses_departures;
+        let is_heeded = self.state.edition != Edition::Release && !self.state.plants.has(Bug::DestroyMissesDepartures);
         is_heeded && departure.view.is_some() && departure.meanwhile == Meanwhile::Nothing
     }
 

@@ -5,6 +5,7 @@ use super::{
     apply_context::{ApplyContext, Contents},
 };
 use crate::{
+    Bug,
     command::{ExpireCondition, Expiry, Op, Outcome, Refusal},
     expiry::Times,
     ids::{Key, NEVER, Stamp},
@@ -64,7 +65,7 @@ impl ApplyContext<'_> {
     /// nobody was told yet that the session has ended, otherwise its end would be in the log.
     pub(super) fn extend(&mut self, key: &Key, version: Option<Version>, deadline: Stamp) -> Outcome {
         let Some(old) = self.state.records.get(key).cloned() else { return Outcome::Count(0) };
-        let bound = if self.state.plants.touch_past_absolute { Stamp::MAX } else { old.absolute_deadline };
+        let bound = if self.state.plants.has(Bug::TouchPastAbsolute) { Stamp::MAX } else { old.absolute_deadline };
         let idle_deadline = deadline.min(bound);
         let same =
             self.state.orders(&old) && old.life == Life::Live && version.is_none_or(|version| version == old.version);

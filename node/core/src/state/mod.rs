@@ -68,6 +68,7 @@ pub use tombstone_collection::{COLLECTED_PER_APPLY_MAX, DUE_COUNTED_MAX, Tombs};
 pub use write_rights::{HomeEpochs, Right};
 
 use crate::{
+    Bug, PlantedBugs,
     change_stream::{Progress, Source},
     command::{Command, MintedIds, Op, Outcome, Refusal, Rules},
     ids::{Key, NamespaceId, RegionId, Slot, Stamp},
@@ -154,49 +155,7 @@ pub enum Edition {
     Current,
 }
 
-/// Bugs that the simulation plants to prove that its checks detect them. All are off outside the simulation.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PlantedBugs {
-    /// `put` and `patch` create sessions that do not exist.
-    pub update_creates: bool,
-    /// A touch extends the absolute deadline, too.
-    pub touch_past_absolute: bool,
-    /// A session that is renamed to another shard stays live under its old id.
-    pub rename_keeps_both: bool,
-    /// Pieces of streams are applied in any order and repeatedly.
-    pub pieces_in_any_order: bool,
-    /// A page of a copy also drops unknown sessions outside of its span.
-    pub page_drops_beyond_its_span: bool,
-    /// A cursor keeps covering slots that its source has given away or taken in again.
-    pub turned_slots_stand: bool,
-    /// Tombstones are dropped after half a second.
-    pub tombstones_by_window: bool,
-    /// Tombstones are dropped after their absolute deadline, whether all regions have them or not.
-    pub tombstones_by_deadline: bool,
-    /// Records of other regions are neither refused for an old epoch, nor do they lose a conflict because of it.
-    pub fences_by_term_alone: bool,
-    /// A session that moves to another home region gets that region's epoch, even if it is lower.
-    pub epoch_lowered_by_travel: bool,
-    /// Transactions, renames, copies and the like create sessions under ids that must not be used again.
-    pub other_ways_revive: bool,
-    /// A session that is on its way to an id in another shard cannot be destroyed.
-    pub destroy_misses_departures: bool,
-    /// What a session was written before its region gave it away, beyond the cut, is not settled when the region
-    /// returns.
-    pub releases_hide_orphans: bool,
-    /// Large answers to one sender push out those that others may still ask for again.
-    pub answers_share_room: bool,
-    /// A page of a copy that a moved slot has overtaken drops sessions that the slot's new shard has told of.
-    pub late_pages_drop: bool,
-    /// Revocation compares clocks instead of epochs: it ends the sessions that were created before the user was last
-    /// revoked, by the clocks of this shard and of the region that created them. Holds the time at which each user
-    /// was last revoked.
-    pub revoked_at: Option<BTreeMap<(NamespaceId, Box<[u8]>), Stamp>>,
-    /// Every version gets this sequence.
-    pub sequence: Option<u64>,
-}
-
-/// How long tombstones are kept if [`PlantedBugs::tombstones_by_window`] is planted, in ms.
+/// How long tombstones are kept if [`Bug::TombstonesByWindow`] is planted, in ms.
 const PLANTED_WINDOW_MS: u64 = 500;
 
 /// The maximum size of a session's fields in bytes, whatever the namespace allows: the length limit of Redis strings.
@@ -249,6 +208,10 @@ pub struct State {
     pub edition: Edition,
     /// Bugs planted by the simulation.
     pub plants: PlantedBugs,
+    /// For [`Bug::RaftIndexAsVersion`]: the sequence that every version gets.
+    pub planted_sequence: Option<u64>,
+    /// For [`Bug::RevokesByWallClock`]: when each user was last revoked.
+    pub planted_revocations: BTreeMap<(NamespaceId, Box<[u8]>), Stamp>,
 }
 
 impl State {
@@ -269,7 +232,7 @@ impl State {
         self.answers.pass(self.last_stamp, stamp);
         self.last_stamp = stamp;
         self.collect_tombstones(stamp);
-        self.answers.sweep(self.edition == Edition::Release || self.plants.answers_share_room);
+        self.answers.sweep(self.edition == Edition::Release || self.plants.has(Bug::AnswersShareRoom));
         let Command { request, key, rules, touched, op } = command;
         match self.answers.recall(request) {
             Recall::Known(outcome) if needs_record(&outcome) => return Outcome::Refused(self.conflict(&key)),
@@ -284,7 +247,7 @@ impl State {
         if let Some(refusal) = refusal {
             return Outcome::Refused(refusal);
         }
-        let rules = if self.plants.other_ways_revive { rules_that_revive(rules, &op) } else { rules };
+        let rules = if self.plants.has(Bug::OtherWaysRevive) { rules_that_revive(rules, &op) } else { rules };
         let mut context = ApplyContext { state: self, stamp, command_rules: rules, rules, effects };
         if let Some(deadline) = touched {
             context.extend(&key, None, deadline);
@@ -399,7 +362,7 @@ impl State {
 
     /// The next version sequence of a slot, higher than `above`.
     fn next_sequence(&mut self, slot: Slot, above: u64) -> u64 {
-        if let Some(sequence) = self.plants.sequence {
+        if let Some(sequence) = self.planted_sequence {
             return sequence;
         }
         let last = self.sequences.get_mut(slot);
@@ -408,7 +371,7 @@ impl State {
     }
 }
 
-/// The rules of a command if [`PlantedBugs::other_ways_revive`] is planted.
+/// The rules of a command if [`Bug::OtherWaysRevive`] is planted.
 fn rules_that_revive(rules: Rules, op: &Op) -> Rules {
     match op {
         Op::Exec { .. }

@@ -20,6 +20,7 @@ use super::{
     bulk::{bounded, count},
 };
 use crate::{
+    Bug,
     clock::CLOCKS_APART_MS_MAX,
     command::{Outcome, Refusal, Rules},
     digest,
@@ -343,9 +344,9 @@ impl State {
     /// Whether the session's login read an epoch lower than the user's current one.
     pub(super) fn is_revoked(&self, key: &Key, record: &Record) -> bool {
         let Some(owner) = record.owner.as_deref().filter(|owner| !owner.user.is_empty()) else { return false };
-        if let Some(revoked_at) = &self.plants.revoked_at {
+        if self.plants.has(Bug::RevokesByWallClock) {
             let user = (key.namespace(), owner.user.clone());
-            return revoked_at.get(&user).is_some_and(|at| record.incarnation.stamp < *at);
+            return self.planted_revocations.get(&user).is_some_and(|at| record.incarnation.stamp < *at);
         }
         owner.revocation_epoch < self.revocation_epoch(key.namespace(), &owner.user)
     }
@@ -403,8 +404,8 @@ impl ApplyContext<'_> {
     }
 
     fn plant_revocation(&mut self, namespace: NamespaceId, user: &[u8]) {
-        if let Some(revoked_at) = &mut self.state.plants.revoked_at {
-            revoked_at.insert((namespace, user.into()), self.stamp);
+        if self.state.plants.has(Bug::RevokesByWallClock) {
+            self.state.planted_revocations.insert((namespace, user.into()), self.stamp);
         }
     }
 
@@ -463,7 +464,7 @@ impl ApplyContext<'_> {
 
     fn check_epoch(&self, owner: Option<&Owner>, needed: impl FnOnce(&[u8]) -> u64) -> Result<(), Refusal> {
         let Some(owner) = owner.filter(|owner| !owner.user.is_empty()) else { return Ok(()) };
-        if self.state.plants.revoked_at.is_some() {
+        if self.state.plants.has(Bug::RevokesByWallClock) {
             // This planted bug compares clocks and ignores epochs.
             return Ok(());
         }

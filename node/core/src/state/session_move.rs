@@ -13,6 +13,7 @@
 
 use super::{Conflict, Edition, Effect, Event, State, apply_context::ApplyContext, journal::Side};
 use crate::{
+    Bug,
     command::{Outcome, Refusal},
     follow_user::{TravelRefusal, left_too_late, release},
     ids::{Key, RegionId},
@@ -25,7 +26,7 @@ impl State {
     /// The home region for which this shard last wrote to a session: the one that the session has left since, if the
     /// others may not know that.
     pub(super) fn written_for(&self, key: &Key, record: &Record) -> RegionId {
-        self.given.get(key).copied().filter(|_| !self.plants.releases_hide_orphans).unwrap_or(record.home)
+        self.given.get(key).copied().filter(|_| !self.plants.has(Bug::ReleasesHideOrphans)).unwrap_or(record.home)
     }
 
     /// Whether a session that was released to another home region has stayed: this shard acts for the old home region
@@ -63,7 +64,7 @@ impl ApplyContext<'_> {
         let epoch = self.state.promised(to).max(self.state.acts_for(record.home).unwrap_or(0));
         let sequence = self.state.next_sequence(key.slot(), record.version.sequence);
         let released = match release(&record, to, epoch, sequence, self.stamp) {
-            Ok(mut released) if self.state.plants.epoch_lowered_by_travel => {
+            Ok(mut released) if self.state.plants.has(Bug::EpochLoweredByTravel) => {
                 released.version.epoch = self.state.promised(to);
                 released
             }

@@ -5,6 +5,7 @@ use super::{
     apply_context::{ApplyContext, Contents},
 };
 use crate::{
+    Bug,
     command::{Expiry, Op, Outcome, Refusal},
     expiry::Times,
     ids::Key,
@@ -45,7 +46,7 @@ impl ApplyContext<'_> {
             }
             Op::Touch => {
                 let record = self.live(key).ok_or(Refusal::Gone)?;
-                let times = match self.state.plants.touch_past_absolute {
+                let times = match self.state.plants.has(Bug::TouchPastAbsolute) {
                     false => Times::touched(self.stamp, &self.rules, &record),
                     true => Times::rolled(self.stamp, &self.rules, Expiry::Keep, &record),
                 };
@@ -78,7 +79,7 @@ impl ApplyContext<'_> {
         change: impl FnOnce(&Fields) -> Fields,
     ) -> Result<Outcome, Refusal> {
         let Some(record) = self.live(key) else {
-            if self.state.plants.update_creates {
+            if self.state.plants.has(Bug::UpdateCreates) {
                 let (fields, times) = (change(&Fields::new()), self.times(expiry, None));
                 let contents = Contents { kind: Kind::Hash, fields, owner };
                 return Ok(written(&*self.create(key, contents, times, Event::Changed(event))?));

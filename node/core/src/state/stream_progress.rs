@@ -9,6 +9,7 @@
 
 use super::State;
 use crate::{
+    Bug,
     change_feed::FeedCursor,
     change_stream::{Copying, Progress, Source, Span},
     ids::{Key, RegionId, ShardId, Slot, SlotTable, Stamp},
@@ -130,7 +131,7 @@ impl State {
             Some(copying) if copying.begin == begin && copying.after == span.after => {
                 Some(Copying { begin, after, held: copying.held, slots: copying.slots.common(&span.slots) })
             }
-            _other if span.after.is_none() && !goes_back || self.plants.pieces_in_any_order => {
+            _other if span.after.is_none() && !goes_back || self.plants.has(Bug::PiecesInAnyOrder) => {
                 Some(Copying { begin, after, held: as_of, slots: span.slots.clone() })
             }
             _other => None,

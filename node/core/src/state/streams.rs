@@ -4,6 +4,7 @@ use super::{
     Conflict, Edition, Event, HomeEpochs, State, apply_context::ApplyContext, journal::Side, write_rights::RecordSender,
 };
 use crate::{
+    Bug,
     change_feed::FeedBounds,
     change_stream::{Absorbed, CopyPage, Piece, Progress, Span},
     command::{Op, Outcome, Refusal},
@@ -192,14 +193,14 @@ impl ApplyContext<'_> {
         let (progress, changed) = match piece {
             Piece::Changes { after, next, records, turned } => {
                 let is_next = known.cursor == Some(after) && known.copying.is_none();
-                let in_order = is_next || self.state.plants.pieces_in_any_order;
+                let in_order = is_next || self.state.plants.has(Bug::PiecesInAnyOrder);
                 // Changes in slots that are not served here any more are sent to the shard that serves them.
                 if !in_order || !self.state.follows(source, records.iter().map(|(key, _)| key)) {
                     return Ok(Outcome::Nothing);
                 }
                 let (as_of, held) = (known.as_of.max(as_of), known.complete_until.max(as_of));
                 let changed = self.take_in(records, teller)?;
-                let turned = if self.state.plants.turned_slots_stand { SlotSet::default() } else { turned };
+                let turned = if self.state.plants.has(Bug::TurnedSlotsStand) { SlotSet::default() } else { turned };
                 self.state.stop_covering(source, &turned);
                 let slots = known.slots.without(&turned);
                 (Progress { cursor: Some(next), slots, as_of, complete_until: held, copying: None }, changed)
@@ -215,7 +216,7 @@ impl ApplyContext<'_> {
                     return Ok(Outcome::Nothing);
                 };
                 self.state.check(self.stamp, &records, teller)?;
-                let is_told = self.state.edition != Edition::Release && !self.state.plants.late_pages_drop;
+                let is_told = self.state.edition != Edition::Release && !self.state.plants.has(Bug::LatePagesDrop);
                 let read_at = held.get(&source.region).copied().filter(|_| is_told);
                 let theirs = Theirs {
                     region: source.region,
@@ -249,7 +250,7 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn take_in_one(&mut self, key: &Key, mut record: Record) -> bool {
-        if self.state.plants.fences_by_term_alone {
+        if self.state.plants.has(Bug::FencesByTermAlone) {
             record.version.epoch = record.version.epoch.max(self.state.promised(record.home));
         }
         self.note_loser(key, &record);
@@ -303,7 +304,7 @@ impl ApplyContext<'_> {
     /// tombstones were dropped.
     fn drop_unknown(&mut self, theirs: &Theirs, span: &Span, there: &BTreeSet<Key>) -> i64 {
         let planted = Span { slots: span.slots.clone(), ..Span::all_after(None) };
-        let span = if self.state.plants.page_drops_beyond_its_span { &planted } else { span };
+        let span = if self.state.plants.has(Bug::PageDropsBeyondItsSpan) { &planted } else { span };
         let unknown = |key: &Key, record: &Record| {
             theirs.homes.contains(&record.home)
                 && !there.contains(key)

@@ -11,6 +11,7 @@
 
 use super::{Edition, State, apply_context::ApplyContext, index::List};
 use crate::{
+    Bug,
     command::Outcome,
     ids::{Key, Stamp},
     session::{Life, Record},
@@ -63,8 +64,8 @@ impl State {
     }
 
     fn may_go(&self, record: &Record, stamp: Stamp) -> bool {
-        let swept = self.plants.tombstones_by_window || self.is_alone() || self.swept.covers(record);
-        let goes_by_deadline = self.edition < Edition::ThirdRelease || self.plants.tombstones_by_deadline;
+        let swept = self.plants.has(Bug::TombstonesByWindow) || self.is_alone() || self.swept.covers(record);
+        let goes_by_deadline = self.edition < Edition::ThirdRelease || self.plants.has(Bug::TombstonesByDeadline);
         let overdue = goes_by_deadline && self.acts_for(self.region).is_some() && is_overdue(record, stamp);
         may_collect(record, swept || overdue, stamp)
     }

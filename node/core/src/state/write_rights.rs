@@ -15,6 +15,7 @@
 
 use super::{State, apply_context::ApplyContext};
 use crate::{
+    Bug,
     command::{Op, Outcome, Refusal},
     digest,
     follow_user::left_too_late,
@@ -150,7 +151,7 @@ impl State {
         known: Option<&Record>,
         record: &Record,
     ) -> Option<Refusal> {
-        if self.plants.fences_by_term_alone {
+        if self.plants.has(Bug::FencesByTermAlone) {
             return None;
         }
         let RecordSender { region, believed } = teller;

@@ -7,7 +7,6 @@
 mod clock;
 mod disk;
 mod machine;
-mod planted_bugs;
 mod real;
 pub mod simulated;
 pub mod tasks;
@@ -17,8 +16,8 @@ mod watched_files;
 pub use clock::{Clock, SlewedClock, millis};
 pub use disk::{Disk, DiskFile, DiskLock, FileMark, SyncFuture};
 pub use machine::{copies_on_write, machine_memory_bytes, memory_bytes, raise_open_files};
-pub use planted_bugs::PlantedBugs;
 pub use real::{RealClock, RealDisk, RealEnv};
+pub use sojourn_core::PlantedBugs;
 pub use tasks::{EntryId, Life, Observer, halt, simulate, simulated_u64, spawn};
 pub use watch::{SenderGone, WatchReceiver, WatchSender};
 pub use watched_files::{WatchedFiles, read_watched_files};

@@ -6,6 +6,7 @@ use super::{
     segment_pool::PIECE_BYTES,
     state::{Batch, Plan},
 };
+use sojourn_core::Bug;
 use std::{
     io,
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -64,13 +65,13 @@ async fn commit(shared: &Shared, builder: &mut FrameBuilder, mut batch: Batch) {
         return fail(shared, LogFailure::new("write", &batch.path, &error), batch);
     }
     let bytes = frame.len() as u64;
-    if shared.env.planted_bugs.acknowledge_before_sync {
+    if shared.env.planted_bugs.has(Bug::AcknowledgeBeforeSync) {
         tell(batch.items.iter_mut().filter_map(|item| item.done.take()));
     }
     let started = shared.env.clock.boot();
     let synced = batch.file.sync().await;
     if let Err(error) = synced
-        && !shared.env.planted_bugs.go_on_after_failed_sync
+        && !shared.env.planted_bugs.has(Bug::GoOnAfterFailedSync)
     {
         return fail(shared, LogFailure::new("sync", &batch.path, &error), batch);
     }

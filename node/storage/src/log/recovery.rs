@@ -18,6 +18,7 @@ use super::{
     state::{Segment, State},
 };
 use crate::env::{DiskFile, DiskLock, Env};
+use sojourn_core::Bug;
 use std::{
     collections::VecDeque,
     io,
@@ -39,7 +40,7 @@ pub(super) async fn open(env: &Env, options: &LogOptions) -> Result<Opened, Open
     if created {
         segments.push(segment_pool::begin(env, options).await?);
     }
-    let mut scan = Scan::new(env.planted_bugs.keep_torn_tail);
+    let mut scan = Scan::new(env.planted_bugs.has(Bug::KeepTornTail));
     for segment in &mut segments {
         scan.read(segment)?;
     }

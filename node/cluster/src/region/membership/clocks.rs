@@ -23,7 +23,7 @@ use sojourn_consensus::{
     raft::{Machine, RunningGroup},
 };
 use sojourn_core::{
-    NodeId, Stamp,
+    Bug, NodeId, Stamp,
     clock::{CLOCKS_APART_MS_MAX, Reading, is_off, region_clocks},
 };
 use sojourn_proto::wire::{WrittenFormat, decode_all};
@@ -115,7 +115,7 @@ impl Clocks {
         self.known.lock().wrong.get(&node).copied()
     }
 
-    /// A planted bug: see [`PlantedBugs::time_jumps_ahead`](sojourn_storage::env::PlantedBugs).
+    /// A planted bug: see [`Bug::TimeJumpsAhead`].
     fn jump_to_most(&self, others: &BTreeMap<NodeId, Reading>) {
         let anew = |reading: &Reading| Reading { is_steady: false, ..*reading };
         self.time.set_ms(&*self.machine, region_clocks(anew(&self.read()), others.values().map(anew), 0).wall_ms);
@@ -190,7 +190,7 @@ impl Inner {
         if known.is_empty() {
             known = self.options.founders.iter().map(|member| member.id).collect();
         }
-        if self.env.planted_bugs.wrong_clock_leads {
+        if self.env.planted_bugs.has(Bug::WrongClockLeads) {
             known = BTreeSet::from([this]);
         }
         let is_alone = known.remove(&this) && known.is_empty();
@@ -210,7 +210,7 @@ impl Inner {
         if is_alone || is_first || !others.is_empty() {
             let logged = self.shards.all().iter().map(|(_, shard)| shard.group.machine().last_stamp()).max();
             self.clocks.compare(this, &others, logged.unwrap_or(0));
-            if self.env.planted_bugs.time_jumps_ahead {
+            if self.env.planted_bugs.has(Bug::TimeJumpsAhead) {
                 self.clocks.jump_to_most(&others);
             }
         }

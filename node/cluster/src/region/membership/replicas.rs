@@ -11,7 +11,7 @@ use sojourn_consensus::{
     raft::RunningGroup,
     shard::{Proposer, Reads, Sessions, WriteError},
 };
-use sojourn_core::{NodeId, ShardId, change_feed::FeedId, placement::GroupName, region::RegionState};
+use sojourn_core::{Bug, NodeId, ShardId, change_feed::FeedId, placement::GroupName, region::RegionState};
 use sojourn_proto::wire::{FORMAT_VERSION, encode};
 use std::{
     io,
@@ -78,7 +78,7 @@ impl Inner {
         let sessions = Arc::new(sessions.plant(env, self.clock.clone()));
         let group = RunningGroup::start(self.parts(group), sessions, &self.rpc_server.inbox).await?;
         self.let_lead(&group);
-        let reads = Reads::start(group.clone(), env.planted_bugs.read_without_read_index);
+        let reads = Reads::start(group.clone(), env.planted_bugs.has(Bug::ReadWithoutReadIndex));
         let (clock, bounds) = (self.clock.clone(), options.proposer.clone());
         let leases = self.leases.clone();
         let proposer = Proposer::start(env.clone(), clock, log.clone(), group.clone(), reads.clone(), leases, bounds);

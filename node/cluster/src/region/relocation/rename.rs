@@ -9,7 +9,7 @@ use crate::region::{
     node::{Inner, RegionNode},
 };
 use sojourn_core::{
-    Command, Key, Op, Outcome, Projection, Refusal, Rules, Stamp, Version, View,
+    Bug, Command, Key, Op, Outcome, Projection, Refusal, Rules, Stamp, Version, View,
     command::MoveStep,
     state::{Departure, Meanwhile, REPEATED_MS_MAX},
 };
@@ -177,7 +177,7 @@ pub(crate) async fn run_moves(node: Weak<Inner>) {
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
         let Some(inner) = node.upgrade() else { return };
-        if inner.env.planted_bugs.rename_is_not_resumed {
+        if inner.env.planted_bugs.has(Bug::RenameIsNotResumed) {
             return;
         }
         let shards = inner.shards.led().into_iter().map(|(_, shard)| shard);

@@ -9,7 +9,7 @@
 use crate::region::{backend::Unavailable, node::Inner, remote::ForwardScope, requests::request_age::RequestAge};
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
-    Answer, Command, Key, NamespaceId, Op, Outcome, Query, Refusal, ShardId, Slot, Stamp,
+    Answer, Bug, Command, Key, NamespaceId, Op, Outcome, Query, Refusal, ShardId, Slot, Stamp,
     query::SlotsFrom,
     region::{RegionCommand, WantedMove},
     slot_move::{MoveGoal, Next, SLOTS_TOGETHER_MIN, SlotMove, SlotRefusal, SlotState, SlotStep, plan, together},
@@ -185,7 +185,7 @@ impl SlotMover<'_> {
             let wish = if wanted.given_up { MoveGoal::GiveUp } else { MoveGoal::Move { lag_max: LAG_MAX } };
             match plan(self.moved, source, target, lag, wish) {
                 Next::AtSource(SlotStep::Drop { number })
-                    if self.inner.env.planted_bugs.both_owners_after_adopt && began_frozen.contains(&slot) =>
+                    if self.inner.env.planted_bugs.has(Bug::BothOwnersAfterAdopt) && began_frozen.contains(&slot) =>
                 {
                     todo.at_source.push((slot, SlotStep::Thaw { number }));
                 }

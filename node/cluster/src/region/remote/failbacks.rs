@@ -7,7 +7,7 @@
 use super::SessionRouter;
 use crate::region::{node::RegionNode, shards::Shard};
 use sojourn_consensus::shard::{WriteBatch, WriteError};
-use sojourn_core::{RegionId, control::Phase};
+use sojourn_core::{Bug, RegionId, control::Phase};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -25,7 +25,7 @@ impl SessionRouter {
     pub(crate) fn is_failing_back(&self) -> bool {
         let is_recent = self.failback_heard.lock().is_some_and(|heard| heard.elapsed() < TAIL);
         let is_near = is_recent || self.world.borrow().as_ref().is_some_and(|world| world.is_failing_back());
-        is_near && !self.plants.failbacks_refuse
+        is_near && !self.plants.has(Bug::FailbacksRefuse)
     }
 
     /// Pauses if a request that `began` then and finds that nobody acts for `home` should be tried again, and returns whether it
@@ -34,7 +34,7 @@ impl SessionRouter {
         let is_returning = || {
             let world = self.world.borrow();
             let home = world.as_ref().and_then(|world| world.regions.get(&home));
-            home.is_some_and(|home| matches!(home.phase, Phase::Returning(_))) && !self.plants.failbacks_refuse
+            home.is_some_and(|home| matches!(home.phase, Phase::Returning(_))) && !self.plants.has(Bug::FailbacksRefuse)
         };
         let waits = began.elapsed() < WAIT_MAX && (self.is_failing_back() || is_returning());
         if waits {

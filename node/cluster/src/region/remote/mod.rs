@@ -35,7 +35,7 @@ use sojourn_consensus::{
     shard::{Leases, WriteError},
 };
 use sojourn_core::{
-    Answer, Command, Key, Outcome, Projection, RegionId, ShardId, Slot,
+    Answer, Bug, Command, Key, Outcome, Projection, RegionId, ShardId, Slot,
     control::ControlState,
     minted_ids::Provenance,
     policy::Reads,
@@ -201,8 +201,8 @@ impl SessionRouter {
             return Some(home);
         };
         let policy = world.namespaces.get(&key.namespace()).map(|namespace| &namespace.policy);
-        let is_open =
-            self.plants.geo_opens_without_quorum || policy.is_none_or(|policy| policy.is_covered(&known.unheard));
+        let is_open = self.plants.has(Bug::GeoOpensWithoutQuorum)
+            || policy.is_none_or(|policy| policy.is_covered(&known.unheard));
         world.acting(home, key.slot()).filter(|_| is_open).map(|acting| acting.region)
     }
 
@@ -282,7 +282,7 @@ impl SessionRouter {
     /// old leader may be later than such a copy. So the caller has to ask the new leader, which gets the same answer
     /// again and remembers it. The same goes for a shard to which the slots have moved.
     async fn still_answers(&self, held: &Shard, keys: &[Key]) -> Result<(), WriteError> {
-        let leads = self.plants.answers_when_deposed || held.reads.confirm().await;
+        let leads = self.plants.has(Bug::AnswersWhenDeposed) || held.reads.confirm().await;
         let serves = |key: &Key| held.group.machine().serves(key.slot());
         if leads && keys.iter().all(serves) { Ok(()) } else { Err(WriteError::NotLeader) }
     }

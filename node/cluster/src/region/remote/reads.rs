@@ -6,7 +6,7 @@ use crate::region::{backend::Unavailable, node::Inner, shards::Shard};
 use futures::future::join_all;
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
-    Answer, Key, Life, Projection, Query, Record, RegionId, Stamp, Token,
+    Answer, Bug, Key, Life, Projection, Query, Record, RegionId, Stamp, Token,
     policy::{Policy, Reads},
 };
 use sojourn_storage::env::millis;
@@ -151,7 +151,7 @@ impl SessionRouter {
                     None => answer,
                 }
             }
-            OrderedBy::Unknown if self.plants.miss_without_asking => return Ok(HERE),
+            OrderedBy::Unknown if self.plants.has(Bug::MissWithoutAsking) => return Ok(HERE),
             OrderedBy::Unknown => {
                 let found = self.find(held, key, projection, token.is_some_and(|token| !token.ended)).await?;
                 match found {

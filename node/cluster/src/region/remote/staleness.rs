@@ -5,7 +5,7 @@
 //! Without the latter, a client might not see what it has written itself.
 
 use parking_lot::Mutex;
-use sojourn_core::{Key, RegionId, Slot, change_feed::FeedCursor, change_stream::Source};
+use sojourn_core::{Bug, Key, RegionId, Slot, change_feed::FeedCursor, change_stream::Source};
 use sojourn_storage::env::{Clock, PlantedBugs, millis};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -216,7 +216,7 @@ impl Staleness {
 
     /// Whether copies from this time may still answer.
     fn is_fresh(&self, heard: Duration) -> bool {
-        heard + STALE_MAX >= self.clock.boot() || self.plants.stale_copies_answer
+        heard + STALE_MAX >= self.clock.boot() || self.plants.has(Bug::StaleCopiesAnswer)
     }
 
     /// Whether a region was silent for so long that nobody can wait for it.

@@ -4,7 +4,7 @@ use super::{ARRIVE_TIMEOUT, ForwardScope, OrderedBy, SessionRouter, not_proposed
 use crate::region::{node::Inner, requests::request_age::RequestAge, shards::Shard};
 use futures::future::{Either, ready};
 use sojourn_consensus::shard::{WriteBatch, WriteError};
-use sojourn_core::{Command, Condition, Key, Op, Outcome, Projection, Refusal, RegionId};
+use sojourn_core::{Bug, Command, Condition, Key, Op, Outcome, Projection, Refusal, RegionId};
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
 
@@ -137,7 +137,7 @@ impl SessionRouter {
             return Err(WriteError::NotLeader);
         }
         let written = self.regions.write(home, commands.to_vec()).await;
-        if let Some(copies) = held.updated_staleness().filter(|_| !self.plants.forwarded_writes_forgotten) {
+        if let Some(copies) = held.updated_staleness().filter(|_| !self.plants.has(Bug::ForwardedWritesForgotten)) {
             // Whatever the answers are: the writes may have been applied, so the local copies must not answer before
             // they include them.
             let mut keys = Vec::new();

@@ -3,7 +3,7 @@
 //! Timeouts stand still in suspend. A node that wakes up after an hour would go on with the writes it was about to send
 //! again, and nobody remembers any more that they were applied.
 
-use sojourn_core::state::REPEATED_MS_MAX;
+use sojourn_core::{Bug, state::REPEATED_MS_MAX};
 use sojourn_storage::env::{Clock, Env};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -20,7 +20,7 @@ pub(crate) struct RequestAge {
 impl RequestAge {
     /// A write that begins now.
     pub fn new(env: &Env) -> Self {
-        let counts_awake = env.planted_bugs.tries_outlive_suspends.then(Instant::now);
+        let counts_awake = env.planted_bugs.has(Bug::TriesOutliveSuspends).then(Instant::now);
         Self { clock: env.clock.clone(), began: env.clock.boot(), counts_awake }
     }
 

@@ -11,7 +11,7 @@ use sojourn_consensus::{
     raft::{Applied, GroupFigures, encode_change},
 };
 use sojourn_core::{
-    NodeId, RegionId,
+    Bug, NodeId, RegionId,
     control::{ControlCommand, ControlOutcome, ControlState, Founding, Region},
     failover::{Availability, FailoverTimeouts, Observed, plan},
     lease::{Grants, assumed_ms, shortest_ms},
@@ -236,7 +236,7 @@ impl Inner {
     /// From when on a leader that starts at `now_ms` knows of all granted leases. With the planted bug it believes
     /// that it always did.
     pub(crate) fn leads_since_ms(&self, now_ms: u64) -> u64 {
-        if self.node.env().planted_bugs.skips_old_lease { 0 } else { now_ms }
+        if self.node.env().planted_bugs.has(Bug::SkipsOldLease) { 0 } else { now_ms }
     }
 
     /// When each region last gave a sign of life: its voter in the control group, or any of its nodes by a question

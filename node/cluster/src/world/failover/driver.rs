@@ -26,7 +26,7 @@ use futures::{
 };
 use sojourn_consensus::peers::{Lane, Rpc};
 use sojourn_core::{
-    Command, NamespaceId, Op, RegionId, ShardId, SlotSet, Stamp,
+    Bug, Command, NamespaceId, Op, RegionId, ShardId, SlotSet, Stamp,
     change_stream::{Absorbed, Piece, Source, Span},
     control::{ControlCommand, ControlRefusal, ControlState, FailoverMode, Handover, Region, Step, WayBack},
     state::HomeEpochs,
@@ -128,7 +128,7 @@ impl Driver {
         let here = self.node.here();
         let shards = self.node.shard_reports().await?;
         let mut duties = plan(world, here, &shards);
-        if self.node.env().planted_bugs.missed_failbacks_unnoticed {
+        if self.node.env().planted_bugs.has(Bug::MissedFailbacksUnnoticed) {
             let is_missed = |home: &RegionId| world.regions.get(home).is_some_and(Region::is_at_rest);
             duties.retain(|duty| !matches!(duty, Duty::Promise { home, .. } if is_missed(home)));
         }

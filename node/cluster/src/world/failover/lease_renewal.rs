@@ -12,7 +12,10 @@ use crate::{
     },
 };
 use futures::future::join_all;
-use sojourn_core::control::{ControlState, FailoverMode, Grant};
+use sojourn_core::{
+    Bug,
+    control::{ControlState, FailoverMode, Grant},
+};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
@@ -86,7 +89,7 @@ async fn renew(control: &Control, node: &RegionNode, world: &ControlState) -> Du
         };
         match timeout(every * TURNS_WAITED_MAX, answer).await {
             Ok(Ok(Grant::Lease { ms })) => {
-                let since_ms = if plants.lease_from_receipt { leases.now_ms() } else { sent_ms };
+                let since_ms = if plants.has(Bug::LeaseFromReceipt) { leases.now_ms() } else { sent_ms };
                 leases.renewed(home.id, home.epoch, since_ms, ms);
                 if home.id == here {
                     leases.trust();

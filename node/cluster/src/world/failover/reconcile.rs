@@ -16,7 +16,7 @@ use crate::{
 };
 use sha2::{Digest, Sha256};
 use sojourn_core::{
-    Command, Key, Op, Outcome, Record, RegionId, Request, ShardId,
+    Bug, Command, Key, Op, Outcome, Record, RegionId, Request, ShardId,
     change_stream::Span,
     control::{ControlCommand, Founding, Region, Step},
     reconciliation::{Orphaned, Tally},
@@ -54,7 +54,7 @@ impl Driver {
         let how = if is_outlasted { Return::Copy } else { how };
         let mut orphans = Tally::default();
         // The planted bug: the writes are dropped without being settled.
-        let drops = self.node.env().planted_bugs.drops_orphans;
+        let drops = self.node.env().planted_bugs.has(Bug::DropsOrphans);
         for (shard, standing) in shards.iter().filter(|_| !drops) {
             let told = received_up_to(home, here, (*shard, standing));
             self.settle_shard((home.id, home.epoch), (acting, how), (*shard, told), &mut orphans).await?;

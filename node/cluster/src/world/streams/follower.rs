@@ -22,7 +22,7 @@ use sojourn_consensus::{
     shard::WriteError,
 };
 use sojourn_core::{
-    Key, NodeId, Outcome, Refusal, RegionId, Slot, SlotSet,
+    Bug, Key, NodeId, Outcome, Refusal, RegionId, Slot, SlotSet,
     change_feed::FeedCursor,
     change_stream::{Absorbed, Copying, Piece, Progress, Source, Span},
     state::HomeEpochs,
@@ -262,7 +262,7 @@ impl Follower {
             Err(refusal) => return Box::pin(std::future::ready(Err(Ended::Barred(refusal)))),
         };
         let (piece, rest) =
-            if self.node.env().planted_bugs.cursor_apart_from_data { apart(piece) } else { (piece, None) };
+            if self.node.env().planted_bugs.has(Bug::CursorApartFromData) { apart(piece) } else { (piece, None) };
         let (led, source) = (self.led.clone(), self.source);
         let absorbing = led.absorb(Absorbed { source, as_of, believed: believed.clone(), piece }, is_awaited);
         Box::pin(async move {
@@ -315,7 +315,7 @@ impl Follower {
         let is_vouched = |home: RegionId, epoch: u32| {
             directory.has_always_acted(home, epoch)
                 || self.led.sessions().audit(|state| state.promised(home) >= epoch)
-                || self.node.env().planted_bugs.missed_failbacks_unnoticed
+                || self.node.env().planted_bugs.has(Bug::MissedFailbacksUnnoticed)
         };
         acts.iter().filter(|(home, epoch)| is_vouched(**home, **epoch)).map(|(home, _)| *home).collect()
     }

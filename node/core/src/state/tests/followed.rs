@@ -5,7 +5,7 @@ use super::{
     *,
 };
 use crate::{
-    Slot, SlotSet, SlotTable,
+    Bug, PlantedBugs, Slot, SlotSet, SlotTable,
     change_feed::FeedBounds,
     change_stream::{Progress, Span},
     ids::ShardId,
@@ -202,7 +202,7 @@ fn a_page_that_a_slot_has_overtaken_takes_nothing_away() {
 
 fn outlives_a_late_page(planted: bool) -> bool {
     let (source, mut follower, effects) = followed();
-    follower.plants.late_pages_drop = planted;
+    follower.plants = PlantedBugs::of(planted.then_some(Bug::LatePagesDrop));
     let slot = only("goes");
     // The source took the slot in (again) behind entry 2, so it is copied from there before anything later is told.
     absorb(&mut follower, T + 1, turning(&effects));

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    View,
+    Bug, PlantedBugs, View,
     command::MoveStep,
     state::{ANSWER_MS_MAX, Edition},
 };
@@ -238,7 +238,7 @@ fn entries_of_the_first_release_miss_departures_as_they_did_then() {
     for is_planted in [false, true] {
         let mut two = Two::new();
         match is_planted {
-            true => two.old.plants.destroy_misses_departures = true,
+            true => two.old.plants = PlantedBugs::of([Bug::DestroyMissesDepartures]),
             false => two.old.edition = Edition::Release,
         }
         let view = two.depart(false);

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    Slot, View,
+    Bug, PlantedBugs, Slot, View,
     command::MoveStep,
     minted_ids::{MintKey, Minted},
     state::Edition,
@@ -137,7 +137,7 @@ fn the_planted_bug_revives() {
     let (mut state, id) = (State::new(RegionId(0), 1), mint(T));
     run(&mut state, T, &id, set("v", Expiry::Default));
     run(&mut state, T, &id, Op::Destroy);
-    state.plants.other_ways_revive = true;
+    state.plants = PlantedBugs::of([Bug::OtherWaysRevive]);
     assert!(is_refused(&run(&mut state, T, &id, set("again", Expiry::Default))));
     run(&mut state, T, &id, Op::Exec { watched: Vec::new(), steps: vec![(key(&id), set("again", Expiry::Default))] });
     assert!(get(&state, T, &id).is_some());

@@ -1,6 +1,7 @@
 //! Crashes with many seeds, and checks that planted bugs are found.
 
 use super::{model::Run, *};
+use sojourn_core::Bug;
 
 async fn play(seeds: std::ops::Range<u64>, plants: PlantedBugs) -> Result<Run, String> {
     let mut last = None;
@@ -28,15 +29,15 @@ async fn what_was_acknowledged_is_recovered_in_order() {
 
 #[tokio::test]
 async fn an_early_acknowledgement_is_noticed() {
-    play(0..50, PlantedBugs { acknowledge_before_sync: true, ..PlantedBugs::default() }).await.err().unwrap();
+    play(0..50, PlantedBugs::of([Bug::AcknowledgeBeforeSync])).await.err().unwrap();
 }
 
 #[tokio::test]
 async fn going_on_after_a_failed_sync_is_noticed() {
-    play(0..50, PlantedBugs { go_on_after_failed_sync: true, ..PlantedBugs::default() }).await.err().unwrap();
+    play(0..50, PlantedBugs::of([Bug::GoOnAfterFailedSync])).await.err().unwrap();
 }
 
 #[tokio::test]
 async fn a_kept_torn_tail_is_noticed() {
-    play(0..50, PlantedBugs { keep_torn_tail: true, ..PlantedBugs::default() }).await.err().unwrap();
+    play(0..50, PlantedBugs::of([Bug::KeepTornTail])).await.err().unwrap();
 }
