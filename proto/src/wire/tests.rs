@@ -11,7 +11,7 @@ use sojourn_core::{
     Refusal, RegionId, Request, Rules, SlotTable, Version, View,
     command::{Condition, Expiry, ListEnd, MintedIds, MoveStep},
     control::{ControlCommand, ControlState},
-    migration::{Migration, Moving, Phase},
+    migration::{Migration, Moving},
     minted_ids::MintKey,
     policy::Policy,
     query::{Expiring, Filter},
@@ -236,17 +236,7 @@ fn what_came_later_is_left_out_of_an_earlier_version_or_refused() {
     assert_eq!(released.len() + 1, encode(&command).len());
     let without = Command { rules: Rules { minted_ids: MintedIds::default(), ..rules }, ..command.clone() };
     assert_eq!(decode_in(FORMAT_VERSION_MIN, &released), Ok(without));
-    let migration = Migration {
-        store: BTreeMap::new(),
-        region: RegionId(0),
-        phase: Phase::Relayed,
-        target: Phase::Relayed,
-        percent: 50,
-        falls_back: false,
-        is_copied: false,
-        paused: false,
-        since: 1,
-    };
+    let migration = Migration::new(BTreeMap::new(), RegionId(0), 50, 1);
     let moving = Policy { moving: Moving { epoch: 1, migration: Some(migration) }, ..Policy::default() };
     assert_eq!(encode_in(4, &moving), Err(WireError::NotYet { needed: 5, written: 4 }), "it would be forgotten");
     assert!(encode_in(4, &Policy::default()).is_ok());
