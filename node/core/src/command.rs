@@ -4,7 +4,7 @@
 //! decides the same.
 
 use crate::{
-    ids::{Key, Stamp},
+    ids::{Key, NEVER, Stamp},
     policy::Policy,
 };
 
@@ -124,6 +124,20 @@ pub enum ExpireCondition {
     IfEarlier,
     /// Only if it has one, and the new one is earlier.
     IfSomeEarlier,
+}
+
+impl ExpireCondition {
+    /// Whether a session whose idle deadline is `current` may get the `new` one.
+    pub(crate) fn is_met(self, current: Option<Stamp>, new: Stamp) -> bool {
+        match self {
+            Self::Always => true,
+            Self::IfNone => current.is_none(),
+            Self::IfSome => current.is_some(),
+            Self::IfLater => current.is_some_and(|current| new > current),
+            Self::IfEarlier => new < current.unwrap_or(NEVER),
+            Self::IfSomeEarlier => current.is_some_and(|current| new < current),
+        }
+    }
 }
 
 /// The conditions of `ZADD`.

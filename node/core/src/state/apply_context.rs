@@ -58,7 +58,7 @@ impl ApplyContext<'_> {
 
     fn own_op(&mut self, key: &Key, op: Op) -> Result<Outcome, Refusal> {
         match op {
-            Op::Read { projection } => Ok(self.read(key, &projection)),
+            Op::Read { projection } => self.read(key, &projection),
             Op::Exec { watched, steps } => Ok(self.exec(&watched, steps)),
             Op::Prepared { seen, steps } => self.prepared(&seen, steps),
             Op::Edit { kind, set, remove } => self.edit_fields(key, kind, &set, &remove),
@@ -278,28 +278,22 @@ impl ApplyContext<'_> {
         record
     }
 
-    /// Replaces the contents of a live session.
-    pub fn rewrite(
+    /// Replaces the contents of the live session, or creates one if there is none.
+    pub fn write(
         &mut self,
         key: &Key,
-        old: &Record,
+        current: Option<&Record>,
         contents: Contents,
         times: Times,
         event: Event,
     ) -> Result<Arc<Record>, Refusal> {
+        let Some(old) = current else { return self.create(key, contents, times, event) };
         self.check_size(contents.kind, &contents.fields)?;
-        Ok(self.rewrite_checked(key, old, contents, times, event))
+        Ok(self.rewrite(key, old, contents, times, event))
     }
 
-    /// The same for contents whose size may be what it is.
-    pub fn rewrite_checked(
-        &mut self,
-        key: &Key,
-        old: &Record,
-        contents: Contents,
-        times: Times,
-        event: Event,
-    ) -> Arc<Record> {
+    /// Replaces the contents of a live session with others, whose size has been checked.
+    pub fn rewrite(&mut self, key: &Key, old: &Record, contents: Contents, times: Times, event: Event) -> Arc<Record> {
         let version = self.next_version(key, old.home, old.version);
         self.place(key, self.live_record(old.incarnation, version, old.home, contents, times), event)
     }

@@ -112,7 +112,7 @@ impl ApplyContext<'_> {
                 continue;
             }
             if replaces || self.state.refusal_for_record(teller, &key, known, &record).is_none() {
-                changed += i64::from(self.take_in_one(&key, record));
+                changed += i64::from(self.take_in(&key, record));
             }
         }
         Ok(Outcome::Count(changed))

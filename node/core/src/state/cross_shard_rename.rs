@@ -19,7 +19,7 @@ use crate::{
     expiry::Times,
     ids::{Key, Slot, Stamp},
     query::{Projection, View},
-    session::{Incarnation, Record, Version},
+    session::{Incarnation, Version},
 };
 use std::collections::BTreeMap;
 
@@ -212,14 +212,9 @@ impl ApplyContext<'_> {
         let is_noted = arrived && self.state.edition != Edition::Release;
         let incarnation = if is_noted { self.next_incarnation(key) } else { Incarnation::default() };
         self.state.moves.arrivals.insert(from, Arrival { version, arrived, slot: key.slot(), incarnation });
-        if arrived {
-            let record = self.revived(key, view);
-            // The session may have expired or been revoked on the way.
-            if record.is_live(self.stamp) && !self.state.is_revoked(key, &record) {
-                self.place(key, record, Event::RenameTo);
-            } else if lives {
-                self.end(key, false);
-            }
+        let is_placed = arrived && self.revive(key, view, Event::RenameTo);
+        if arrived && lives && !is_placed {
+            self.end(key, false);
         }
         if refused { Err(Refusal::Destroyed) } else { Ok(Outcome::Count(i64::from(arrived))) }
     }
@@ -236,10 +231,7 @@ impl ApplyContext<'_> {
         if !arrived && meanwhile == Meanwhile::Nothing && self.live(key).is_none() {
             // The session is renamed back. If its old id is in use again, the session there counts as having
             // overwritten it.
-            let record = self.revived(key, *view);
-            if record.is_live(self.stamp) && !self.state.is_revoked(key, &record) {
-                self.place(key, record, Event::RenameTo);
-            }
+            self.revive(key, *view, Event::RenameTo);
         }
         Ok(Outcome::Count(1))
     }
@@ -258,8 +250,8 @@ impl ApplyContext<'_> {
         Ok(Outcome::Count(i64::from(lives)))
     }
 
-    /// The session of a view, as it is written under `key`.
-    pub(super) fn revived(&mut self, key: &Key, view: View) -> Record {
+    /// Writes the session of a view under `key`, unless it has expired or was revoked on the way. Returns whether it did.
+    pub(super) fn revive(&mut self, key: &Key, view: View, event: Event) -> bool {
         let View { kind, version, idle_timeout_ms, idle_deadline, absolute_deadline, owner, fields, .. } = view;
         let old = self.state.records.get(key).map(|old| old.version);
         let home = self.state.region;
@@ -267,7 +259,12 @@ impl ApplyContext<'_> {
         let version = Version { epoch: self.epoch_after(home, version), sequence, ..version };
         let times = Times { idle_timeout_ms, idle_deadline, absolute_deadline };
         let contents = Contents { kind, fields, owner };
-        self.limited(key, self.live_record(self.next_incarnation(key), version, home, contents, times))
+        let record = self.limited(key, self.live_record(self.next_incarnation(key), version, home, contents, times));
+        let lives = record.is_live(self.stamp) && !self.state.is_revoked(key, &record);
+        if lives {
+            self.place(key, record, event);
+        }
+        lives
     }
 
     fn forget_closed(&mut self) {

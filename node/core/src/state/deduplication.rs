@@ -169,9 +169,7 @@ impl AnswerStore {
             return taken;
         }
         for (&number, origin) in &mut self.known.origins {
-            let theirs = origin.answers.iter().filter(|(_, answer)| answer.slot == slot);
-            for sequence in theirs.map(|(sequence, _)| *sequence).collect::<Vec<_>>() {
-                let Some(answer) = origin.answers.remove(&sequence) else { continue };
+            for (sequence, answer) in origin.answers.extract_if(.., |_, answer| answer.slot == slot) {
                 leave(&mut self.bytes, &mut self.slots, &answer);
                 taken.push(SlotAnswer { origin: number, settled: origin.settled, sequence, outcome: answer.outcome });
             }

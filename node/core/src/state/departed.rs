@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Bug,
-    command::{ExpireCondition, Expiry, Op, Outcome},
+    command::{Expiry, Op, Outcome},
     ids::{Key, NamespaceId, Stamp},
     query::View,
     session::{Kind, Life},
@@ -26,9 +26,8 @@ impl ApplyContext<'_> {
         if self.state.records.get(key).is_some_and(|record| record.life == Life::Live) {
             return None;
         }
-        let view = departure.view.as_deref()?;
-        let lives = self.stamp < view.deadline();
-        let outcome = if lives { end(op, view, self.stamp)? } else { return None };
+        let view = departure.view.as_deref().filter(|view| self.stamp < view.deadline())?;
+        let outcome = end(op, view, self.stamp)?;
         self.note_departed(key, Meanwhile::Destroyed);
         Some(outcome)
     }
@@ -67,17 +66,11 @@ impl ApplyContext<'_> {
 fn end(op: &Op, view: &View, now: Stamp) -> Option<Outcome> {
     let value = (view.kind == Kind::String).then(|| view.fields.get(b"").unwrap_or_default());
     let is_past = |expiry: &Expiry| matches!(expiry, Expiry::At { ms } if *ms <= now);
-    let is_timed = view.idle_timeout_ms > 0;
-    let is_met = |condition: &ExpireCondition| match condition {
-        ExpireCondition::Always | ExpireCondition::IfEarlier => true,
-        ExpireCondition::IfNone => !is_timed,
-        ExpireCondition::IfSome | ExpireCondition::IfSomeEarlier => is_timed,
-        ExpireCondition::IfLater => false,
-    };
+    let deadline = (view.idle_timeout_ms > 0).then_some(view.idle_deadline);
     let ended = Some(Outcome::Count(1));
     match op {
         Op::Destroy => ended,
-        Op::SetExpiry { expiry, condition } if is_past(expiry) && is_met(condition) => ended,
+        Op::SetExpiry { expiry, condition } if is_past(expiry) && condition.is_met(deadline, now) => ended,
         Op::CompareDelete { value: expected } if value == Some(expected) => ended,
         Op::CompareExpire { value: expected, expiry } if value == Some(expected) && is_past(expiry) => ended,
         Op::GetDelete => value.map(|value| Outcome::Bytes(value.into())),

@@ -94,7 +94,7 @@ impl ApplyContext<'_> {
             (Some(record), false) => {
                 self.check_change(kind, held.fields()?, &fields)?;
                 let contents = Contents { kind, fields, owner: record.owner.clone() };
-                self.rewrite_checked(key, record, contents, times, Event::Changed(event));
+                self.rewrite(key, record, contents, times, Event::Changed(event));
             }
             (None, true) => {}
             (None, false) => {

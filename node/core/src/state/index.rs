@@ -44,33 +44,31 @@ pub(super) struct Index {
 struct Living {
     homes: BTreeMap<RegionId, Deadlines>,
     usage: Usage,
-    timed: Timed,
-}
-
-/// How many live records have an idle timeout, and the sum of their deadlines.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Timed {
-    records: u64,
-    deadlines: u128,
-}
-
-impl Timed {
-    fn add(&mut self, record: &Record) {
-        if record.idle_timeout_ms > 0 {
-            self.records += 1;
-            self.deadlines += u128::from(record.deadline());
-        }
-    }
-
-    fn subtract(&mut self, record: &Record) {
-        if record.idle_timeout_ms > 0 {
-            self.records = self.records.saturating_sub(1);
-            self.deadlines = self.deadlines.saturating_sub(record.deadline().into());
-        }
-    }
+    /// How many of them have an idle timeout.
+    timed: u64,
+    /// The sum of the deadlines of these.
+    timed_deadlines: u128,
 }
 
 impl Living {
+    fn count_in(&mut self, record: &Record) {
+        self.usage.sessions += 1;
+        self.usage.bytes = self.usage.bytes.saturating_add(record.body_bytes());
+        if record.idle_timeout_ms > 0 {
+            self.timed += 1;
+            self.timed_deadlines += u128::from(record.deadline());
+        }
+    }
+
+    fn count_out(&mut self, record: &Record) {
+        self.usage.sessions = self.usage.sessions.saturating_sub(1);
+        self.usage.bytes = self.usage.bytes.saturating_sub(record.body_bytes());
+        if record.idle_timeout_ms > 0 {
+            self.timed = self.timed.saturating_sub(1);
+            self.timed_deadlines = self.timed_deadlines.saturating_sub(record.deadline().into());
+        }
+    }
+
     fn remove(&mut self, home: RegionId, entry: Entry) {
         let Some(deadlines) = self.homes.get_mut(&home) else { return };
         deadlines.remove(entry);
@@ -111,12 +109,10 @@ impl RecordLocation {
 
 /// Whether a record is in a list under this stamp.
 pub(super) fn is_at(record: &Record, list: List, stamp: Stamp) -> bool {
-    match (RecordLocation::of(record), list) {
-        (RecordLocation::Living(home, deadline), List::Living(listed)) => (home, deadline) == (listed, stamp),
-        (RecordLocation::Dead { collect_at, .. }, List::Dead) => collect_at == stamp,
-        (RecordLocation::Dead { refused_at, .. }, List::Refused) => refused_at == stamp,
-        (RecordLocation::Living(..), List::Dead | List::Refused) | (RecordLocation::Dead { .. }, List::Living(_)) => {
-            false
+    match RecordLocation::of(record) {
+        RecordLocation::Living(home, deadline) => (list, stamp) == (List::Living(home), deadline),
+        RecordLocation::Dead { collect_at, refused_at } => {
+            (list, stamp) == (List::Dead, collect_at) || (list, stamp) == (List::Refused, refused_at)
         }
     }
 }
@@ -134,19 +130,16 @@ impl Index {
         let (mut dead, mut refused) = (Vec::new(), Vec::new());
         for (key, record) in records {
             index.insert_owner(key, owner(record));
-            let (home, deadline) = match RecordLocation::of(record) {
-                RecordLocation::Living(home, deadline) => (home, deadline),
+            match RecordLocation::of(record) {
+                RecordLocation::Living(home, deadline) => {
+                    living.entry((key.namespace(), home)).or_default().push((deadline, key.position()));
+                    index.living.entry(key.namespace()).or_default().count_in(record);
+                }
                 RecordLocation::Dead { collect_at, refused_at } => {
                     dead.push((collect_at, key.position()));
                     refused.push((refused_at, key.position()));
-                    continue;
                 }
-            };
-            living.entry((key.namespace(), home)).or_default().push((deadline, key.position()));
-            let Living { usage, timed, .. } = index.living.entry(key.namespace()).or_default();
-            usage.sessions += 1;
-            usage.bytes = usage.bytes.saturating_add(record.body_bytes());
-            timed.add(record);
+            }
         }
         for ((namespace, home), entries) in living {
             index.living.entry(namespace).or_default().homes.insert(home, Deadlines::of(entries));
@@ -171,10 +164,8 @@ impl Index {
             self.remove_due(key, before);
             self.insert_due(key, after);
         } else if let (Life::Live, Some(living)) = (after.life.get(), self.living.get_mut(&key.namespace())) {
-            let more = living.usage.bytes.saturating_add(after.body_bytes());
-            living.usage.bytes = more.saturating_sub(before.body_bytes());
-            living.timed.subtract(before);
-            living.timed.add(after);
+            living.count_in(after);
+            living.count_out(before);
         }
         if owner(before) != owner(after) {
             self.remove_owner(key, owner(before));
@@ -192,9 +183,7 @@ impl Index {
         };
         let living = self.living.entry(key.namespace()).or_default();
         living.homes.entry(home).or_default().insert((deadline, key.position()));
-        living.usage.sessions += 1;
-        living.usage.bytes = living.usage.bytes.saturating_add(record.body_bytes());
-        living.timed.add(record);
+        living.count_in(record);
     }
 
     fn remove_due(&mut self, key: &Key, record: &Record) {
@@ -207,9 +196,7 @@ impl Index {
         };
         let Some(living) = self.living.get_mut(&key.namespace()) else { return };
         living.remove(home, (deadline, key.position()));
-        living.usage.sessions = living.usage.sessions.saturating_sub(1);
-        living.usage.bytes = living.usage.bytes.saturating_sub(record.body_bytes());
-        living.timed.subtract(record);
+        living.count_out(record);
         if living.usage.sessions == 0 {
             self.living.remove(&key.namespace());
         }
@@ -316,11 +303,9 @@ impl Index {
 
     /// The live sessions of a namespace that have an idle timeout.
     pub(super) fn expiring(&self, namespace: NamespaceId) -> Expiring {
-        let Some(Living { timed: Timed { records, deadlines }, .. }) = self.living.get(&namespace) else {
-            return Expiring::default();
-        };
-        let mean = deadlines.checked_div((*records).into()).unwrap_or_default();
-        Expiring { sessions: *records, mean_deadline: Stamp::try_from(mean).unwrap_or(NEVER) }
+        let Some(living) = self.living.get(&namespace) else { return Expiring::default() };
+        let mean = living.timed_deadlines.checked_div(living.timed.into()).unwrap_or_default();
+        Expiring { sessions: living.timed, mean_deadline: Stamp::try_from(mean).unwrap_or(NEVER) }
     }
 
     pub(super) fn usages(&self) -> impl Iterator<Item = (NamespaceId, Usage)> {

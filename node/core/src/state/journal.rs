@@ -14,7 +14,7 @@ use crate::{
     ids::{Key, NEVER, NamespaceId, RegionId, Stamp},
     minted_ids::id_after,
     reconciliation::prevails,
-    session::{Body, Fields, Incarnation, Kind, Life, Owner, Record, Version},
+    session::{Fields, Incarnation, Kind, Life, Owner, Record, Version},
 };
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -67,10 +67,7 @@ pub struct Side {
 impl Side {
     pub(super) fn of(record: &Record) -> Self {
         let Record { incarnation, version, home, kind, written, .. } = *record;
-        let fields = match &record.body {
-            Body::Hot(fields) => Some(fields.clone()),
-            Body::Cold { .. } => None,
-        };
+        let fields = ApplyContext::fields(record).ok().cloned();
         Self { incarnation, version, home, kind, life: record.life.get(), written, owner: record.owner.clone(), fields }
     }
 }
@@ -193,7 +190,7 @@ impl Side {
             incarnation: Incarnation { stamp, region: region_id(region)? },
             version: Version { epoch, home_epoch, sequence },
             home: region_id(home)?,
-            kind: kind_of(kind)?,
+            kind: *KINDS.get(usize::from(kind))?,
             life: if dead == 0 { Life::Live } else { Life::Dead { at, collect_at, expired: dead == 2 } },
             written,
             owner: if owned == 1 { Some(owner()?) } else { None },
@@ -206,10 +203,6 @@ const KINDS: [Kind; 5] = [Kind::String, Kind::Hash, Kind::Set, Kind::SortedSet, 
 
 fn kind_number(kind: Kind) -> u8 {
     KINDS.iter().position(|other| *other == kind).map_or(0, |at| at as u8)
-}
-
-fn kind_of(number: u8) -> Option<Kind> {
-    KINDS.get(usize::from(number)).copied()
 }
 
 impl State {

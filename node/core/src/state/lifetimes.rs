@@ -25,17 +25,13 @@ impl ApplyContext<'_> {
                 }
                 let (contents, times) = (Contents { kind, fields, owner: None }, self.times(expiry, None));
                 let is_over = contents.fields.is_empty() && kind != Kind::String || times.idle_deadline <= self.stamp;
-                match current {
-                    // The id stays in use, so it does not matter whether it might be used again.
-                    Some(record) if !is_over && self.state.edition != Edition::Release => {
-                        self.rewrite(key, &record, contents, times, Event::Changed("restore"))?;
-                        return Ok(Outcome::Done);
-                    }
-                    Some(_) => self.end(key, false),
-                    None => {}
+                // The id stays in use, so it does not matter whether it might be used again.
+                let kept = current.as_deref().filter(|_| !is_over && self.state.edition != Edition::Release);
+                if current.is_some() && kept.is_none() {
+                    self.end(key, false);
                 }
                 if !is_over {
-                    self.create(key, contents, times, Event::Changed("restore"))?;
+                    self.write(key, kept, contents, times, Event::Changed("restore"))?;
                 }
                 Ok(Outcome::Done)
             }
@@ -79,32 +75,26 @@ impl ApplyContext<'_> {
 
     fn set_expiry(&mut self, key: &Key, expiry: Expiry, condition: ExpireCondition) -> Outcome {
         let Some(record) = self.live(key) else { return Outcome::Count(0) };
-        if expiry == Expiry::Never {
-            if record.idle_timeout_ms == 0 {
-                return Outcome::Count(0);
-            }
-            let times = self.times(Expiry::Never, Some(&record));
-            self.retime(key, &record, times, Event::Persist);
-            return Outcome::Count(1);
-        }
-        let times = self.times(expiry, Some(&record));
-        let now = if record.idle_timeout_ms == 0 { NEVER } else { record.idle_deadline };
-        let met = match condition {
-            ExpireCondition::Always => true,
-            ExpireCondition::IfNone => now == NEVER,
-            ExpireCondition::IfSome => now != NEVER,
-            ExpireCondition::IfLater => now != NEVER && times.idle_deadline > now,
-            ExpireCondition::IfEarlier => times.idle_deadline < now,
-            ExpireCondition::IfSomeEarlier => now != NEVER && times.idle_deadline < now,
+        let is_timed = record.idle_timeout_ms > 0;
+        let deadline = Some(record.idle_deadline).filter(|deadline| is_timed && *deadline != NEVER);
+        let is_met = if expiry == Expiry::Never {
+            is_timed
+        } else {
+            condition.is_met(deadline, self.times(expiry, Some(&record)).idle_deadline)
         };
-        if !met {
-            return Outcome::Count(0);
+        if is_met {
+            self.expire_at(key, &record, expiry);
         }
+        Outcome::Count(i64::from(is_met))
+    }
+
+    /// Gives a live session the deadline that a client states. One that has passed destroys it.
+    pub(super) fn expire_at(&mut self, key: &Key, record: &Record, expiry: Expiry) {
+        let times = self.times(expiry, Some(record));
         if times.idle_deadline <= self.stamp {
             self.end(key, false);
         } else {
-            self.retime(key, &record, times, Event::Expire);
+            self.retime(key, record, times, if expiry == Expiry::Never { Event::Persist } else { Event::Expire });
         }
-        Outcome::Count(1)
     }
 }

@@ -16,7 +16,6 @@ mod deduplication;
 mod departed;
 mod digests;
 mod dirty_records;
-mod ended;
 mod hashes;
 mod home_listing;
 mod index;
@@ -53,7 +52,6 @@ pub use deduplication::{
     ANSWER_LEAP_MS_MAX, ANSWER_MS_MAX, Answers, ON_THE_WAY_MS_MAX, REPEATED_MS_MAX, Remembered, SenderAnswers,
 };
 pub use dirty_records::{Change, Changes};
-pub use ended::Ended;
 pub use home_listing::HomePlace;
 pub use index::Usage;
 pub use journal::{CONFLICT_MS, Conflict, JOURNAL, Side};
@@ -131,6 +129,18 @@ pub struct Effect {
     pub told: bool,
     /// Whether the session is new under this key.
     pub created: bool,
+}
+
+/// A session that has ended. A tombstone says neither whose the session was nor when it was created, so whoever may be asked for
+/// that later has to note it at once.
+#[derive(Clone, Debug)]
+pub struct Ended {
+    /// Its key.
+    pub key: Key,
+    /// The session until then.
+    pub before: Arc<Record>,
+    /// Whether it ended because its user was revoked.
+    pub is_revoked: bool,
 }
 
 /// The rules by which the commands of a log entry are applied.
@@ -299,6 +309,11 @@ impl State {
         &self.collected
     }
 
+    /// Takes the sessions that the last [`State::apply`] has ended.
+    pub fn take_ended(&mut self) -> Vec<Ended> {
+        std::mem::take(&mut self.ended)
+    }
+
     /// Sessions that left for other shards before `left_before` and whose rename is not finished, at most `max`.
     pub fn departures(&self, left_before: Stamp, max: usize) -> Vec<(Key, Departure)> {
         let left = self.moves.departures.iter().filter(|(_, departure)| departure.since < left_before);
@@ -329,13 +344,10 @@ impl State {
     /// Live records whose logged deadline is at or before `now`, in home regions that this shard acts for; at most
     /// `max`. The leader knows which of them were used since: it proposes to extend those and to expire the others.
     pub fn due(&self, now: Stamp, max: usize) -> Vec<(Key, Arc<Record>)> {
-        let due = self.due_at(now).flat_map(|(home, entry)| self.at(entry, List::Living(home)));
-        due.take(max).map(|(key, record)| (key.clone(), record.clone())).collect()
-    }
-
-    fn due_at(&self, now: Stamp) -> impl Iterator<Item = (RegionId, Entry)> {
         let homes = self.rights.iter().filter(|(_, right)| right.acts).map(|(home, _)| *home);
-        homes.flat_map(move |home| self.index.due(home, now).map(move |entry| (home, entry)))
+        let entries = homes.flat_map(|home| self.index.due(home, now).map(move |entry| (home, entry)));
+        let due = entries.flat_map(|(home, entry)| self.at(entry, List::Living(home)));
+        due.take(max).map(|(key, record)| (key.clone(), record.clone())).collect()
     }
 
     /// Removes a record completely.

@@ -15,11 +15,7 @@ pub(super) fn integer(text: &[u8]) -> Option<i64> {
 
 /// Parses a float in any notation; not NaN.
 pub(super) fn float(text: &[u8]) -> Option<f64> {
-    let text = std::str::from_utf8(text).ok()?;
-    if text.is_empty() || text.starts_with(char::is_whitespace) || text.ends_with(char::is_whitespace) {
-        return None;
-    }
-    text.parse().ok().filter(|number: &f64| !number.is_nan())
+    std::str::from_utf8(text).ok()?.parse().ok().filter(|number: &f64| !number.is_nan())
 }
 
 /// The sum of two numbers as text, without exponent and trailing zeros.

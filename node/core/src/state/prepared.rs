@@ -4,7 +4,12 @@
 //! same. An operation that comes here without that, because a node does not know yet how the namespace's values are stored, is
 //! refused: it would compute with an encrypted value.
 
-use super::{Edition, Event, apply_context::ApplyContext, sessions::patched, streams::told_as};
+use super::{
+    Edition, Event,
+    apply_context::ApplyContext,
+    sessions::patched,
+    streams::{any_write, told_as},
+};
 use crate::{
     command::{Op, Outcome, Refusal},
     ids::Key,
@@ -38,10 +43,7 @@ impl ApplyContext<'_> {
 
     /// Whether an operation computes with a value that only the edge can read. Its session's fields are in memory.
     fn is_hidden_from(&self, key: &Key, op: &Op) -> bool {
-        let fields = || {
-            let record = self.state.records.get(key).filter(|record| record.life == Life::Live)?;
-            if let Body::Hot(fields) = &record.body { Some(fields) } else { None }
-        };
+        let fields = || Self::fields(self.state.records.get(key).filter(|record| record.life == Life::Live)?).ok();
         let is_field_hidden = |name: &[u8]| fields().and_then(|fields| fields.get(name)).is_some_and(is_stored);
         match op {
             // These would store a value as it was sent that looks like a stored one.
@@ -100,15 +102,7 @@ impl ApplyContext<'_> {
     ) -> Result<Outcome, Refusal> {
         let held = self.held(key, kind)?;
         let fields = patched(held.fields()?, set, remove);
-        // As watchers in other regions are told, who do not know either which command it was.
-        let event = match kind {
-            Kind::String => "set",
-            Kind::Hash => "hset",
-            Kind::Set => "sadd",
-            Kind::SortedSet => "zadd",
-            Kind::List => "rpush",
-        };
-        self.write_held(key, kind, &held, fields, event)?;
+        self.write_held(key, kind, &held, fields, any_write(kind))?;
         Ok(Outcome::Done)
     }
 
@@ -134,8 +128,9 @@ mod tests {
     use super::*;
     use crate::{
         command::{Command, Condition, Expiry, Request},
-        ids::{NamespaceId, RegionId},
+        ids::RegionId,
         policy::Policy,
+        samples::key,
         state::{Effect, State},
         stored_form::head,
     };
@@ -158,10 +153,6 @@ mod tests {
         fn version(&self, id: &str) -> Option<Version> {
             self.0.record(&key(id)).map(|record| record.version)
         }
-    }
-
-    fn key(id: &str) -> Key {
-        Key::new(NamespaceId(1), id.as_bytes()).expect("an id")
     }
 
     fn hidden(plain_bytes: u32) -> Box<[u8]> {

@@ -100,7 +100,7 @@ impl ApplyContext<'_> {
         let kind = if plain { record.kind } else { Kind::Hash };
         self.check_change(kind, Self::fields(&record)?, &fields)?;
         let contents = Contents { kind, fields, owner: owner.or_else(|| record.owner.clone()) };
-        let record = self.rewrite_checked(key, &record, contents, times, Event::Changed(event));
+        let record = self.rewrite(key, &record, contents, times, Event::Changed(event));
         Ok(written(&record))
     }
 
@@ -132,14 +132,7 @@ impl ApplyContext<'_> {
     /// Copies a session of another shard.
     fn copy_in(&mut self, key: &Key, view: View, replace: bool) -> Result<Outcome, Refusal> {
         self.home()?;
-        if !self.make_way(key, replace)? {
-            return Ok(Outcome::Count(0));
-        }
-        let record = self.revived(key, view);
-        let lives = record.is_live(self.stamp) && !self.state.is_revoked(key, &record);
-        if lives {
-            self.place(key, record, Event::Changed("copy_to"));
-        }
+        let lives = self.make_way(key, replace)? && self.revive(key, view, Event::Changed("copy_to"));
         Ok(Outcome::Count(i64::from(lives)))
     }
 

@@ -93,12 +93,9 @@ fn span(slot: Slot) -> (Bound<Key>, Bound<Key>) {
     (lowest(slot.number()).map_or(Bound::Unbounded, Bound::Included), end)
 }
 
-fn of_slot<T>(map: &BTreeMap<Key, T>, slot: Slot) -> impl Iterator<Item = (&Key, &T)> {
-    map.range(span(slot))
-}
-
-fn keys_of<T>(map: &BTreeMap<Key, T>, slot: Slot) -> Vec<Key> {
-    of_slot(map, slot).map(|(key, _)| key.clone()).collect()
+/// Takes everything of a slot out of a map.
+fn take_out<T>(map: &mut BTreeMap<Key, T>, slot: Slot) -> Vec<(Key, T)> {
+    map.extract_if(span(slot), |_, _| true).collect()
 }
 
 impl State {
@@ -173,7 +170,7 @@ impl State {
         for slot in slots {
             let frozen = matches!(self.slots.holds.get(slot), Some(SlotState::Frozen { .. }));
             let from = if frozen { &self.slots.aside } else { &self.records };
-            for (key, record) in of_slot(from, *slot).filter(|(key, _)| after.is_none_or(|after| *key > after)) {
+            for (key, record) in from.range(span(*slot)).filter(|(key, _)| after.is_none_or(|after| *key > after)) {
                 if bytes >= bounds.bytes_max || page.records.len() + page.others.len() == bounds.entries_max {
                     page.until = last;
                     return page;
@@ -197,7 +194,7 @@ impl State {
     fn contents(&self, slot: Slot) -> Contents {
         let nothing = SlotMetadata::default();
         let belongings = self.slots.belongings.get(&slot).unwrap_or(&nothing);
-        let records = of_slot(&self.slots.aside, slot).map(|(key, record)| digest::whole(key, record));
+        let records = self.slots.aside.range(span(slot)).map(|(key, record)| digest::whole(key, record));
         let records = records.fold(0_u64, u64::wrapping_add);
         let digest = u128::from(records) << 64 | u128::from(belongings.digest());
         Contents { digest, sequence: belongings.sequence, stamp: belongings.stamp, rights: self.rights_digest() }
@@ -206,8 +203,7 @@ impl State {
     /// Stops serving a slot and keeps its contents aside.
     fn set_aside(&mut self, slot: Slot, stamp: Stamp) {
         let mut revocations = BTreeMap::new();
-        for key in keys_of(&self.records, slot) {
-            let Some(record) = self.records.remove(&key) else { continue };
+        for (key, record) in take_out(&mut self.records, slot) {
             self.index.remove(&key, &record);
             if let Some(owner) = record.owner.as_deref().filter(|_| record.life == Life::Live)
                 && let Some(revocation) = self.revocations.get(key.namespace(), &owner.user)
@@ -216,31 +212,24 @@ impl State {
             }
             self.slots.aside.insert(key, record);
         }
-        let moves = &mut self.moves;
-        let departures = keys_of(&moves.departures, slot);
-        let departures = departures.into_iter().filter_map(|key| moves.departures.remove_entry(&key)).collect();
-        let arrivals: Vec<Key> =
-            moves.arrivals.iter().filter(|(_, arrival)| arrival.slot == slot).map(|(key, _)| key.clone()).collect();
-        let mut taken = Vec::with_capacity(arrivals.len());
-        for from in arrivals {
-            let Some(arrival) = moves.arrivals.remove(&from) else { continue };
-            let closed = moves.closed_at(&from, arrival.version);
+        let mut arrivals = Vec::new();
+        let arrived: Vec<_> = self.moves.arrivals.extract_if(.., |_, arrival| arrival.slot == slot).collect();
+        for (from, arrival) in arrived {
+            let closed = self.moves.closed_at(&from, arrival.version);
             if let Some(closed) = closed {
-                moves.closed.remove(&(closed, from.clone()));
+                self.moves.closed.remove(&(closed, from.clone()));
             }
-            taken.push((from, arrival, closed));
+            arrivals.push((from, arrival, closed));
         }
-        let given = keys_of(&self.given, slot);
-        let given = given.into_iter().filter_map(|key| self.given.remove_entry(&key)).collect();
         let belongings = SlotMetadata {
             sequence: std::mem::take(self.sequences.get_mut(slot)),
             stamp,
             answers: self.answers.take_slot(slot),
-            departures,
-            arrivals: taken,
+            departures: take_out(&mut self.moves.departures, slot),
+            arrivals,
             revocations: revocations.into_iter().map(|((namespace, user), known)| (namespace, user, known)).collect(),
             held: self.held_of_all(),
-            given,
+            given: take_out(&mut self.given, slot),
         };
         self.slots.belongings.insert(slot, belongings);
     }
@@ -252,8 +241,7 @@ impl State {
         for (namespace, user, revocation) in revocations {
             self.revocations.learn(namespace, &user, &revocation);
         }
-        for key in keys_of(&self.slots.aside, slot) {
-            let Some(record) = self.slots.aside.remove(&key) else { continue };
+        for (key, record) in take_out(&mut self.slots.aside, slot) {
             self.index.insert(&key, &record);
             let revoked = record.life == Life::Live && self.is_revoked(&key, &record);
             if let Some(owner) = record.owner.as_deref().filter(|_| revoked) {
@@ -290,16 +278,15 @@ impl State {
 
     /// Drops what is kept aside of a slot.
     fn forget_aside(&mut self, slot: Slot) {
-        for key in keys_of(&self.slots.aside, slot) {
-            self.forget_one_aside(&key);
-        }
+        self.forget_aside_if(slot, |_| true);
         self.slots.belongings.remove(&slot);
     }
 
-    fn forget_one_aside(&mut self, key: &Key) {
-        if let Some(record) = self.slots.aside.remove(key) {
+    /// Drops some of the records that are kept aside of a slot.
+    fn forget_aside_if(&mut self, slot: Slot, is_gone: impl Fn(&Key) -> bool) {
+        for (key, record) in self.slots.aside.extract_if(span(slot), |key, _| is_gone(key)) {
             self.warmth.leave(&record);
-            self.unsaved.note(key, None, Part::Body);
+            self.unsaved.note(&key, None, Part::Body);
         }
     }
 }
@@ -371,16 +358,13 @@ impl ApplyContext<'_> {
         if !slots.keys().all(arrives) || !records.iter().all(|(key, _)| slots.contains_key(&key.slot())) {
             return Err(Refusal::Slot(SlotRefusal::OutOfPlace));
         }
-        let frozen = |slot: &Slot| matches!(slots.get(slot), Some(Some(SlotState::Frozen { .. })));
         let there: BTreeSet<&Key> = records.iter().map(|(key, _)| key).chain(&others).collect();
         let is_within = |key: &Key| {
             after.as_ref().is_none_or(|after| key > after) && until.as_ref().is_none_or(|until| key <= until)
         };
-        let aside = &self.state.slots.aside;
-        let gone = slots.keys().filter(|slot| frozen(slot)).flat_map(|slot| of_slot(aside, *slot));
-        let gone = gone.map(|(key, _)| key).filter(|key| is_within(key) && !there.contains(*key));
-        let gone: Vec<Key> = gone.cloned().collect();
-        gone.iter().for_each(|key| self.state.forget_one_aside(key));
+        for (slot, _) in slots.iter().filter(|(_, hold)| matches!(hold, Some(SlotState::Frozen { .. }))) {
+            self.state.forget_aside_if(*slot, |key| is_within(key) && !there.contains(key));
+        }
         for (key, record) in records {
             let record = Arc::new(record);
             let State { slots, unsaved, warmth, .. } = &mut *self.state;
@@ -391,9 +375,7 @@ impl ApplyContext<'_> {
             unsaved.note(&key, Some(&record), Part::Body);
             slots.aside.insert(key, record);
         }
-        for (slot, belongings) in belongings.into_iter().filter(|(slot, _)| slots.contains_key(slot)) {
-            self.state.slots.belongings.insert(slot, belongings);
-        }
+        self.state.slots.belongings.extend(belongings.into_iter().filter(|(slot, _)| slots.contains_key(slot)));
         Ok(Outcome::Done)
     }
 }
@@ -405,12 +387,8 @@ impl Slots {
         belongings: BTreeMap<Slot, SlotMetadata>,
         records: &mut BTreeMap<Key, Arc<Record>>,
     ) -> Self {
-        let mut aside = BTreeMap::new();
-        for (slot, _) in holds.iter().filter(|(_, hold)| !hold.serves()) {
-            for key in keys_of(records, *slot) {
-                aside.extend(records.remove_entry(&key));
-            }
-        }
+        let not_served = holds.iter().filter(|(_, hold)| !hold.serves());
+        let aside = not_served.flat_map(|(slot, _)| take_out(records, *slot)).collect();
         Self { holds, aside, belongings }
     }
 }

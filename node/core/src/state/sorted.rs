@@ -79,11 +79,8 @@ impl ApplyContext<'_> {
                 let above = |score: f64| if low.1 { score > low.0 } else { score >= low.0 };
                 let below = |score: f64| if high.1 { score < high.0 } else { score <= high.0 };
                 self.remove_ranked(key, "zremrangebyscore", |members| {
-                    members
-                        .iter()
-                        .filter(|(_, score)| above(*score) && below(*score))
-                        .map(|(name, _)| (*name).into())
-                        .collect()
+                    let within = members.iter().filter(|(_, score)| above(*score) && below(*score));
+                    within.map(|(name, _)| (*name).into()).collect()
                 })
             }
             Op::SortedRemoveByRank { start, stop } => self.remove_ranked(key, "zremrangebyrank", |members| {

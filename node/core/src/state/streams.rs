@@ -199,7 +199,8 @@ impl ApplyContext<'_> {
                     return Ok(Outcome::Nothing);
                 }
                 let (as_of, held) = (known.as_of.max(as_of), known.complete_until.max(as_of));
-                let changed = self.take_in(records, teller)?;
+                self.state.check(self.stamp, &records, teller)?;
+                let changed: i64 = records.into_iter().map(|(key, record)| i64::from(self.take_in(&key, record))).sum();
                 let turned = if self.state.plants.has(Bug::TurnedSlotsStand) { SlotSet::default() } else { turned };
                 self.state.stop_covering(source, &turned);
                 let slots = known.slots.without(&turned);
@@ -236,30 +237,22 @@ impl ApplyContext<'_> {
                 return Ok(Outcome::Nothing);
             }
             Piece::Held { asked: _, home, epoch, records } => {
-                return self.take_in_held(source.region, (home, epoch), believed.clone(), records);
+                return self.take_in_held(source.region, (home, epoch), believed, records);
             }
         };
         self.state.followed.insert(source, progress);
         Ok(Outcome::Count(changed))
     }
 
-    /// Merges another region's records into this shard's; returns the number of records that changed.
-    fn take_in(&mut self, records: Vec<(Key, Record)>, teller: RecordSender<'_>) -> Result<i64, Refusal> {
-        self.state.check(self.stamp, &records, teller)?;
-        Ok(records.into_iter().map(|(key, record)| i64::from(self.take_in_one(&key, record))).sum())
-    }
-
-    pub(super) fn take_in_one(&mut self, key: &Key, mut record: Record) -> bool {
+    /// Merges another region's record into this shard's; returns whether that changed anything.
+    pub(super) fn take_in(&mut self, key: &Key, mut record: Record) -> bool {
         if self.state.plants.has(Bug::FencesByTermAlone) {
             record.version.epoch = record.version.epoch.max(self.state.promised(record.home));
         }
         self.note_loser(key, &record);
-        let taken = self.state.result_of_applying(self.stamp, key, &record);
-        let changes = taken.is_some();
-        if let Some((record, event)) = taken {
-            self.place_received(key, record, event);
-        }
-        changes
+        let Some((record, event)) = self.state.result_of_applying(self.stamp, key, &record) else { return false };
+        self.place_received(key, record, event);
+        true
     }
 
     /// If two regions created the same id at once, the region that orders the later session's writes records the
@@ -294,7 +287,7 @@ impl ApplyContext<'_> {
                     self.place(&key, record, event);
                     true
                 }
-                None => self.take_in_one(&key, record),
+                None => self.take_in(&key, record),
             });
         }
         changed
@@ -374,10 +367,18 @@ pub(super) fn told_as(record: &Record) -> Event {
         (Life::Dead { expired: true, .. }, _) => Event::Expired,
         (Life::Dead { expired: false, .. }, _) => Event::Del,
         (Life::Live, Kind::String) => Event::Set,
-        (Life::Live, Kind::Hash) => Event::Changed("hset"),
-        (Life::Live, Kind::Set) => Event::Changed("sadd"),
-        (Life::Live, Kind::SortedSet) => Event::Changed("zadd"),
-        (Life::Live, Kind::List) => Event::Changed("rpush"),
+        (Life::Live, kind) => Event::Changed(any_write(kind)),
+    }
+}
+
+/// The name of Redis's event for a write to a session of this kind, where it is not known which command it was.
+pub(super) fn any_write(kind: Kind) -> &'static str {
+    match kind {
+        Kind::String => "set",
+        Kind::Hash => "hset",
+        Kind::Set => "sadd",
+        Kind::SortedSet => "zadd",
+        Kind::List => "rpush",
     }
 }
 

@@ -19,7 +19,7 @@ impl ApplyContext<'_> {
             Op::Append { value } => self.edit(key, "append", |text| text.extend_from_slice(&value)),
             Op::SetRange { value, .. } if value.is_empty() => {
                 let record = self.live_kind(key, Kind::String)?;
-                Ok(Outcome::Count(record.map_or(0, |record| value_of(&record).len() as i64)))
+                Ok(Outcome::Count(record.map_or(0, |record| text_of(&record).len() as i64)))
             }
             Op::SetRange { offset, value } => {
                 let bytes = offset.saturating_add(value.len() as u64);
@@ -52,16 +52,18 @@ impl ApplyContext<'_> {
             Op::GetDelete => {
                 let Some(record) = self.live_kind(key, Kind::String)? else { return Ok(Outcome::Nothing) };
                 self.end(key, false);
-                Ok(Outcome::Bytes(value_of(&record)))
+                Ok(Outcome::Bytes(text_of(&record).into()))
             }
             Op::GetExpire { expiry } => {
                 let Some(record) = self.live_kind(key, Kind::String)? else { return Ok(Outcome::Nothing) };
-                self.expire_at(key, &record, expiry);
-                Ok(Outcome::Bytes(value_of(&record)))
+                if expiry != Expiry::Keep {
+                    self.expire_at(key, &record, expiry);
+                }
+                Ok(Outcome::Bytes(text_of(&record).into()))
             }
             Op::CompareDelete { value } => {
                 let Some(record) = self.live_kind(key, Kind::String)? else { return Ok(Outcome::Count(0)) };
-                let same = value_of(&record) == value;
+                let same = *text_of(&record) == *value;
                 if same {
                     self.end(key, false);
                 }
@@ -69,8 +71,8 @@ impl ApplyContext<'_> {
             }
             Op::CompareExpire { value, expiry } => {
                 let Some(record) = self.live_kind(key, Kind::String)? else { return Ok(Outcome::Count(0)) };
-                let same = value_of(&record) == value;
-                if same {
+                let same = *text_of(&record) == *value;
+                if same && expiry != Expiry::Keep {
                     self.expire_at(key, &record, expiry);
                 }
                 Ok(Outcome::Count(i64::from(same)))
@@ -93,7 +95,7 @@ impl ApplyContext<'_> {
             return Err(Refusal::WrongKind);
         }
         let old = match (&current, get) {
-            (Some(record), true) => Outcome::Bytes(value_of(record)),
+            (Some(record), true) => Outcome::Bytes(text_of(record).into()),
             (None, true) => Outcome::Nothing,
             (_, false) => Outcome::Done,
         };
@@ -112,13 +114,10 @@ impl ApplyContext<'_> {
             Expiry::After { .. } | Expiry::At { .. } => Event::SetExpiring,
             Expiry::Keep | Expiry::Default | Expiry::Never => Event::Set,
         };
-        match &current {
-            Some(record) => {
-                self.check_owner(key, contents.owner.as_deref())?;
-                self.rewrite(key, record, contents, times, event)?
-            }
-            None => self.create(key, contents, times, event)?,
-        };
+        if current.is_some() {
+            self.check_owner(key, contents.owner.as_deref())?;
+        }
+        self.write(key, current.as_deref(), contents, times, event)?;
         Ok(old)
     }
 
@@ -143,30 +142,8 @@ impl ApplyContext<'_> {
     ) -> Result<Arc<Record>, Refusal> {
         let (fields, times) = (Fields::value(value), self.times(Expiry::Keep, current));
         let owner = current.and_then(|record| record.owner.clone());
-        let contents = Contents { kind: Kind::String, fields, owner };
-        match current {
-            Some(record) => self.rewrite(key, record, contents, times, Event::Changed(event)),
-            None => self.create(key, contents, times, Event::Changed(event)),
-        }
+        self.write(key, current, Contents { kind: Kind::String, fields, owner }, times, Event::Changed(event))
     }
-
-    fn expire_at(&mut self, key: &Key, record: &Record, expiry: Expiry) {
-        if expiry == Expiry::Keep {
-            return;
-        }
-        let times = self.times(expiry, Some(record));
-        if times.idle_deadline <= self.stamp {
-            self.end(key, false);
-        } else {
-            let event = if expiry == Expiry::Never { Event::Persist } else { Event::Expire };
-            self.retime(key, record, times, event);
-        }
-    }
-}
-
-/// A copy of the value of a string.
-pub(super) fn value_of(record: &Record) -> Box<[u8]> {
-    text_of(record).into()
 }
 
 /// The value of a string; empty if it is not in memory, which does not happen because fields are loaded before a

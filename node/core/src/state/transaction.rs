@@ -33,11 +33,8 @@ impl ApplyContext<'_> {
         seen.iter().all(|(key, version)| self.live(key).map(|record| record.version) == *version)
     }
 
-    pub(super) fn read(&mut self, key: &Key, projection: &Projection) -> Outcome {
+    pub(super) fn read(&mut self, key: &Key, projection: &Projection) -> Result<Outcome, Refusal> {
         let view = self.live(key).map(|record| View::of(&record, projection, record.idle_deadline));
-        match view.transpose() {
-            Ok(view) => Outcome::Record(view.map(Box::new)),
-            Err(refusal) => Outcome::Refused(refusal),
-        }
+        Ok(Outcome::Record(view.transpose()?.map(Box::new)))
     }
 }

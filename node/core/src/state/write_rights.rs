@@ -83,8 +83,7 @@ impl State {
     /// Whether this shard may have written a record itself, while it acted for its home region under an earlier
     /// epoch.
     pub(super) fn may_have_written(&self, record: &Record) -> bool {
-        let right = self.rights.get(&record.home).filter(|right| !right.acts);
-        right.is_some_and(|right| record.version.epoch < right.epoch && right.may_have_been(self.region))
+        self.may_have_acted(record.home) && record.version.epoch < self.promised(record.home)
     }
 
     /// Whether the shard may lack writes for a home region from before the right to act changed hands.
@@ -229,9 +228,7 @@ impl State {
     fn held_until(&self, holders: &BTreeSet<RegionId>) -> Stamp {
         let told = |region: &RegionId| holders.is_empty() || holders.contains(region);
         let followed: BTreeSet<RegionId> = self.followed.keys().map(|source| source.region).filter(told).collect();
-        let unknown = holders
-            .iter()
-            .any(|holder| *holder != self.region && !self.followed.keys().any(|source| source.region == *holder));
+        let unknown = holders.iter().any(|holder| *holder != self.region && !followed.contains(holder));
         if unknown { 0 } else { followed.into_iter().map(|region| self.held_of(region)).min().unwrap_or(0) }
     }
 }
