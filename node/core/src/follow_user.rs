@@ -88,13 +88,11 @@ impl Uses {
 }
 
 /// Why a session does not move.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TravelRefusal {
     /// It was destroyed or has expired.
-    #[error("the session has ended; what has ended stays where it is")]
     Ended,
     /// That region is its home region already.
-    #[error("the session is at home there already")]
     AtHome,
 }
 

@@ -77,11 +77,6 @@ impl Lease {
         epoch == self.epoch && now_ms < self.until_ms
     }
 
-    /// The epoch that the lease is for.
-    pub fn epoch(&self) -> u32 {
-        self.epoch
-    }
-
     /// From this time on, nothing may be acknowledged.
     pub fn until_ms(&self) -> u64 {
         self.until_ms

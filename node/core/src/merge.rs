@@ -21,7 +21,7 @@ pub fn merge(left: &Record, right: &Record) -> Record {
 
 /// Joins two copies of one incarnation.
 fn join(left: &Record, right: &Record) -> Record {
-    let mut record = if compare(left, right) == Ordering::Less { right.clone() } else { left.clone() };
+    let mut record = if rank(left) < rank(right) { right.clone() } else { left.clone() };
     if left.version == right.version {
         record.idle_deadline = left.idle_deadline.max(right.idle_deadline);
         record.written = left.written.max(right.written);
@@ -51,27 +51,9 @@ fn join_lives(left: Life, right: Life) -> Life {
 
 /// Orders the bodies of one incarnation. The parts that are dropped when a session ends are compared last, so that
 /// they decide nothing else.
-fn compare(left: &Record, right: &Record) -> Ordering {
-    let key = |record: &Record| {
-        let Record { version, absolute_deadline, home, kind, idle_timeout_ms, .. } = *record;
-        (version, absolute_deadline, home, kind, idle_timeout_ms)
-    };
-    let dropped = |left: &Record, right: &Record| {
-        left.owner.cmp(&right.owner).then_with(|| compare_bodies(&left.body, &right.body))
-    };
-    key(left).cmp(&key(right)).then_with(|| dropped(left, right))
-}
-
-/// A body in memory wins over a note that it is on disk.
-fn compare_bodies(left: &Body, right: &Body) -> Ordering {
-    match (left, right) {
-        (Body::Hot(left), Body::Hot(right)) => left.cmp(right),
-        (Body::Hot(_), Body::Cold { .. }) => Ordering::Greater,
-        (Body::Cold { .. }, Body::Hot(_)) => Ordering::Less,
-        (Body::Cold { bytes, field_count }, Body::Cold { bytes: other_bytes, field_count: other_field_count }) => {
-            (bytes, field_count).cmp(&(other_bytes, other_field_count))
-        }
-    }
+fn rank(record: &Record) -> impl Ord {
+    let Record { version, absolute_deadline, home, kind, idle_timeout_ms, owner, body, .. } = record;
+    (version, absolute_deadline, home, kind, idle_timeout_ms, owner, body)
 }
 
 #[cfg(test)]

@@ -99,58 +99,40 @@ impl MintKey {
     /// The random bits of the id that `request`, first made at `made_at`, creates. They are derived from the request,
     /// so a retry through any node gets the same id, and cannot be guessed without the key.
     pub fn randomness(&self, namespace: NamespaceId, request: Request, made_at: Stamp) -> u128 {
-        let mut mac = self.mac(b"randomness");
-        mac.update(&namespace.0.to_be_bytes());
-        for number in [request.origin, request.sequence, made_at] {
-            mac.update(&number.to_be_bytes());
-        }
-        let [high, low] = halves(mac);
+        let numbers = [request.origin, request.sequence, made_at].map(u64::to_be_bytes);
+        let [high, low] = halves(self.mac(b"randomness", &[&namespace.0.to_be_bytes(), numbers.as_flattened()]));
         u128::from(high) << 64 | u128::from(low)
     }
 
     /// The origin under which the region remembers the requests of a client that calls itself `origin`. Clients of
     /// different namespaces never share remembered answers, whatever origin they choose. Never 0.
     pub fn scoped_origin(&self, namespace: NamespaceId, origin: u64) -> u64 {
-        let mut mac = self.mac(b"origin");
-        mac.update(&namespace.0.to_be_bytes());
-        mac.update(&origin.to_be_bytes());
-        halves(mac)[0].max(1)
+        halves(self.mac(b"origin", &[&namespace.0.to_be_bytes(), &origin.to_be_bytes()]))[0].max(1)
     }
 
     /// A pseudonym for an id, for logs and lists. It is the same on every node of the region and cannot be reversed.
-    pub fn stand_in(&self, namespace: NamespaceId, id: &[u8]) -> u64 {
-        let mut mac = self.mac(b"stand-in");
-        mac.update(&namespace.0.to_be_bytes());
-        mac.update(id);
-        halves(mac)[0]
-    }
-
-    /// The same as people are shown it.
     pub fn pseudonym(&self, namespace: NamespaceId, id: &[u8]) -> String {
-        format!("#{:016x}", self.stand_in(namespace, id))
+        format!("#{:016x}", halves(self.mac(b"stand-in", &[&namespace.0.to_be_bytes(), id]))[0])
     }
 
     /// A number by which regions find out whether they have the same key. It does not give the key away.
     pub fn mark(&self) -> u64 {
-        halves(self.mac(b"mark"))[0]
+        halves(self.mac(b"mark", &[]))[0]
     }
 
     fn id_mac(&self, namespace: NamespaceId, claims: &[u8], slot: Slot) -> Hmac<Sha256> {
-        let mut mac = self.mac(b"id");
-        mac.update(&namespace.0.to_be_bytes());
-        mac.update(&slot.number().to_be_bytes());
-        mac.update(claims);
-        mac
+        self.mac(b"id", &[&namespace.0.to_be_bytes(), &slot.number().to_be_bytes(), claims])
     }
 
-    /// A MAC for one purpose. The data that follows must have a fixed length for each purpose.
-    fn mac(&self, purpose: &[u8]) -> Hmac<Sha256> {
+    /// A MAC for one purpose. All parts but the last must have a fixed length for each purpose.
+    fn mac(&self, purpose: &[u8], parts: &[&[u8]]) -> Hmac<Sha256> {
         // HMAC pads keys with zeros up to the block size.
         let mut block = MacKey::<Hmac<Sha256>>::default();
         block[..MINT_KEY_BYTES].copy_from_slice(&self.0);
         let mut mac = Hmac::new(&block);
         mac.update(&[purpose.len() as u8]);
         mac.update(purpose);
+        parts.iter().for_each(|part| mac.update(part));
         mac
     }
 }

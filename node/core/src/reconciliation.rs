@@ -207,15 +207,10 @@ fn loser<'a>(mine: &'a Record, current: &'a Record) -> &'a Record {
 /// Whether the first of two conflicting records wins.
 pub(crate) fn prevails(mine: (Incarnation, Life, Version), current: (Incarnation, Life, Version)) -> bool {
     let ((mine, mine_life, mine_version), (current, current_life, current_version)) = (mine, current);
-    match mine.cmp(&current) {
-        Ordering::Less => false,
-        Ordering::Greater => true,
-        Ordering::Equal => match (mine_life, current_life) {
-            (Life::Dead { .. }, _) => true,
-            (Life::Live, Life::Dead { .. }) => false,
-            (Life::Live, Life::Live) => mine_version >= current_version,
-        },
+    if mine != current {
+        return mine > current;
     }
+    mine_life != Life::Live || (current_life == Life::Live && mine_version >= current_version)
 }
 
 #[cfg(test)]

@@ -127,11 +127,9 @@ impl fmt::Debug for RecordLife {
     }
 }
 
-/// A session's fields, or the note that they are on disk only.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A session's fields, or the note that they are on disk only. Fields in memory are the greater, so they win a merge.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Body {
-    /// In memory.
-    Hot(Fields),
     /// On disk only. The caller of the state machine loads the fields before a command or a query needs them.
     Cold {
         /// The size of the fields, as counted by [`Fields::bytes`].
@@ -139,6 +137,8 @@ pub enum Body {
         /// The number of fields.
         field_count: u64,
     },
+    /// In memory.
+    Hot(Fields),
 }
 
 /// Whether a session was used since the clock hand of the cache eviction last passed it, and when its value was last read.
@@ -233,23 +233,7 @@ impl Record {
 
     /// The same record with another body, without copying the current one.
     pub fn with_body(&self, body: Body) -> Self {
-        let Self { incarnation, version, home, kind, written, idle_timeout_ms, .. } = *self;
-        let Self { idle_deadline, absolute_deadline, .. } = *self;
-        let (life, owner, used) = (self.life.clone(), self.owner.clone(), Used::default());
-        Self {
-            incarnation,
-            version,
-            home,
-            kind,
-            life,
-            written,
-            idle_timeout_ms,
-            idle_deadline,
-            absolute_deadline,
-            owner,
-            body,
-            used,
-        }
+        Self { life: self.life.clone(), owner: self.owner.clone(), body, used: Used::default(), ..*self }
     }
 
     /// The size of its fields in bytes, whether they are in memory or not.

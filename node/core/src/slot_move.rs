@@ -219,16 +219,7 @@ impl SlotState {
             }
             // The slot has not started to arrive, and now never will by this move.
             (SlotStep::Abandon { number }, Self::Away { .. }) => fresh(number).map(|_| Self::Away { settled: number }),
-            (
-                SlotStep::Leave(_)
-                | SlotStep::Freeze { .. }
-                | SlotStep::Thaw { .. }
-                | SlotStep::Drop { .. }
-                | SlotStep::Arrive(_)
-                | SlotStep::Adopt { .. }
-                | SlotStep::Abandon { .. },
-                _elsewhere,
-            ) => Err(SlotRefusal::OutOfPlace),
+            _misfit => Err(SlotRefusal::OutOfPlace),
         }
     }
 }
@@ -283,6 +274,7 @@ pub fn plan(moved: SlotMove, source: SlotState, target: SlotState, lag: Option<u
     let SlotMove { number, from, to } = moved;
     let abandoned = matches!(target, SlotState::Away { settled } if settled >= number);
     let begun = matches!(target, SlotState::Arriving { from, .. } if from.number == number);
+    let is_near = matches!((lag, wish), (Some(lag), MoveGoal::Move { lag_max }) if lag <= lag_max);
     match source {
         SlotState::Serving { settled } if settled >= number => Next::Over(from),
         SlotState::Away { settled } if settled >= number => Next::Over(to),
@@ -303,21 +295,10 @@ pub fn plan(moved: SlotMove, source: SlotState, target: SlotState, lag: Option<u
         }
         SlotState::Serving { .. } => Next::AtSource(SlotStep::Leave(moved)),
         SlotState::Leaving { .. } | SlotState::Frozen { .. } if !begun => Next::AtTarget(SlotStep::Arrive(moved)),
-        SlotState::Leaving { .. } if lag.zip(wish.lag_max()).is_some_and(|(lag, lag_max)| lag <= lag_max) => {
-            Next::AtSource(SlotStep::Freeze { number })
-        }
+        SlotState::Leaving { .. } if is_near => Next::AtSource(SlotStep::Freeze { number }),
         SlotState::Leaving { .. } | SlotState::Frozen { .. } => Next::Copy,
         // The source does not serve the slot, so there is nothing to move.
         SlotState::Away { .. } | SlotState::Arriving { .. } => Next::AtTarget(SlotStep::Abandon { number }),
-    }
-}
-
-impl MoveGoal {
-    fn lag_max(self) -> Option<u64> {
-        match self {
-            Self::Move { lag_max } => Some(lag_max),
-            Self::GiveUp => None,
-        }
     }
 }
 

@@ -31,7 +31,8 @@ impl SlotSet {
 
     /// Whether the set contains a slot.
     pub fn contains(&self, slot: Slot) -> bool {
-        contains(&self.0, slot)
+        let begun = self.0.partition_point(|(first, _)| *first <= slot);
+        self.0[..begun].last().is_some_and(|(_, last)| *last >= slot)
     }
 
     /// The intersection.
@@ -53,8 +54,8 @@ impl SlotSet {
     }
 
     /// Between two neighbouring boundaries of either set, membership does not change.
-    fn combined(&self, other: &[(Slot, Slot)], keeps: impl Fn(bool, bool) -> bool) -> Self {
-        let ranges = self.0.iter().chain(other);
+    fn combined(&self, other: &Self, keeps: impl Fn(bool, bool) -> bool) -> Self {
+        let ranges = self.0.iter().chain(&other.0);
         let mut edges: Vec<u16> = ranges.flat_map(|(first, last)| [first.number(), last.number() + 1]).collect();
         edges.sort_unstable();
         edges.dedup();
@@ -62,7 +63,7 @@ impl SlotSet {
         for between in edges.windows(2) {
             let [first, end] = between else { continue };
             let Some((first, last)) = Slot::new(*first).zip(Slot::new(*end - 1)) else { continue };
-            if keeps(contains(&self.0, first), contains(other, first)) {
+            if keeps(self.contains(first), other.contains(first)) {
                 set.push((first, last));
             }
         }
@@ -76,12 +77,6 @@ impl SlotSet {
             Some(_) | None => self.0.push((first, last)),
         }
     }
-}
-
-/// Whether sorted, disjoint ranges contain a slot.
-fn contains(ranges: &[(Slot, Slot)], slot: Slot) -> bool {
-    let after = ranges.partition_point(|(first, _)| *first <= slot);
-    after.checked_sub(1).and_then(|at| ranges.get(at)).is_some_and(|(_, last)| *last >= slot)
 }
 
 impl Deref for SlotSet {

@@ -23,11 +23,6 @@ impl Country {
         Some(Self([first.to_ascii_uppercase(), second.to_ascii_uppercase()]))
     }
 
-    /// The letters.
-    pub const fn letters(self) -> [u8; 2] {
-        self.0
-    }
-
     /// The centre of its largest piece of land, if the code is in ISO 3166.
     pub fn centroid(self) -> Option<Coordinates> {
         centroids::of(self.0)

@@ -62,11 +62,6 @@ impl Countries {
         self.0.get(&country).map(String::as_str)
     }
 
-    /// The names of regions in the table.
-    pub fn regions(&self) -> impl Iterator<Item = &str> {
-        self.0.values().map(String::as_str)
-    }
-
     /// The table with region numbers instead of names. Countries of regions that do not exist are left out; their
     /// clients get the nearest region.
     pub fn resolve(&self, number_of: impl Fn(&str) -> Option<RegionId>) -> BTreeMap<Country, RegionId> {
@@ -97,8 +92,7 @@ impl FromStr for Countries {
 impl fmt::Display for Countries {
     /// The format that `from_str` parses.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let rows = self.0.iter().enumerate();
-        rows.map(|(at, (country, region))| (if at == 0 { "" } else { "," }, country, region))
-            .try_for_each(|(comma, country, region)| write!(f, "{comma}{country}={region}"))
+        let rows: Vec<String> = self.0.iter().map(|(country, region)| format!("{country}={region}")).collect();
+        f.write_str(&rows.join(","))
     }
 }
