@@ -59,8 +59,12 @@ pub fn found(members: &BTreeMap<NodeId, Member>, shards: impl Iterator<Item = Sh
     placement
 }
 
-/// The number of shard replicas planned for each node; none for nodes without any.
+/// The number of shard replicas, or of leads, planned for each node; none for nodes without any.
 type Loads = BTreeMap<NodeId, usize>;
+
+fn load(loads: &Loads, node: &NodeId) -> usize {
+    loads.get(node).copied().unwrap_or(0)
+}
 
 fn loads<'a>(placement: impl IntoIterator<Item = (&'a GroupName, &'a BTreeSet<NodeId>)>) -> Loads {
     let mut loads = Loads::new();
@@ -92,7 +96,7 @@ impl LoadsByKind {
 }
 
 fn least_loaded(nodes: impl Iterator<Item = NodeId>, loads: &Loads, except: &BTreeSet<NodeId>) -> Option<NodeId> {
-    nodes.filter(|node| !except.contains(node)).min_by_key(|node| (loads.get(node).copied().unwrap_or(0), *node))
+    nodes.filter(|node| !except.contains(node)).min_by_key(|node| (load(loads, node), *node))
 }
 
 /// The next change to the planned voters of a group; `None` if no change is needed.
@@ -102,8 +106,7 @@ fn least_loaded(nodes: impl Iterator<Item = NodeId>, loads: &Loads, except: &BTr
 /// settled: balancing is not urgent, and several snapshots at once would be noticeable. Each node gets its part of the
 /// sessions, and its part of all replicas. While an operator has paused rebalancing, only missing replicas are replaced.
 pub fn plan_place(region: &RegionState, settled: &BTreeSet<GroupName>) -> Option<(GroupName, BTreeSet<NodeId>)> {
-    let takers: BTreeSet<NodeId> =
-        region.members.values().filter(|member| member.disk.is_some() && !member.draining).map(|m| m.id).collect();
+    let takers = region.able_nodes();
     let placement = &region.placement;
     // Counted once: this is asked several times a second, and a large region has hundreds of groups.
     let loads = LoadsByKind::of(region);
@@ -122,53 +125,45 @@ pub fn plan_place(region: &RegionState, settled: &BTreeSet<GroupName>) -> Option
     urgent.or_else(|| {
         let mut ready = placement.iter().filter(|(group, _)| settled.contains(group));
         let all_settled = ready.clone().count() == placement.len();
-        let size = |(group, voters): (&GroupName, &BTreeSet<NodeId>)| {
-            plan_size(*group, voters, region, (loads.for_group(group), &takers))
-        };
-        ready.find_map(size).or_else(|| {
-            let mut groups = placement.iter().filter(|_| all_settled && !region.rebalancing.paused);
-            groups.find_map(|(group, voters)| plan_even(*group, voters, loads.for_group(group), &takers))
+        let resized = ready.find_map(|(group, voters)| {
+            Some((*group, plan_size(*group, voters, region.replicas as usize, loads.for_group(group), &takers)?))
+        });
+        resized.or_else(|| {
+            let may_move = all_settled && !region.rebalancing.paused;
+            let mut shards = placement.iter().filter(|(group, _)| may_move && **group != GroupName::System);
+            shards.find_map(|(group, voters)| Some((*group, plan_even(voters, loads.for_group(group), &takers)?)))
         })
     })
 }
 
+/// The voters with one more or one less, if they are not as many as `wanted`.
 fn plan_size(
     group: GroupName,
     voters: &BTreeSet<NodeId>,
-    region: &RegionState,
-    (loads, takers): (&Loads, &BTreeSet<NodeId>),
-) -> Option<(GroupName, BTreeSet<NodeId>)> {
-    let wanted = region.replicas as usize;
+    wanted: usize,
+    loads: &Loads,
+    takers: &BTreeSet<NodeId>,
+) -> Option<BTreeSet<NodeId>> {
     let mut voters = voters.clone();
     if voters.len() < wanted {
         voters.insert(least_loaded(takers.iter().copied(), loads, &voters)?);
-        return Some((group, voters));
+        return Some(voters);
     }
     // The system group may have been founded with more voters.
-    if voters.len() > wanted && group != GroupName::System {
-        let most = voters.iter().copied().max_by_key(|voter| loads.get(voter).copied().unwrap_or(0))?;
-        voters.remove(&most);
-        return Some((group, voters));
+    if voters.len() == wanted || group == GroupName::System {
+        return None;
     }
-    None
+    let busiest = voters.iter().copied().max_by_key(|voter| load(loads, voter))?;
+    voters.remove(&busiest);
+    Some(voters)
 }
 
-fn plan_even(
-    group: GroupName,
-    voters: &BTreeSet<NodeId>,
-    loads: &Loads,
-    takers: &BTreeSet<NodeId>,
-) -> Option<(GroupName, BTreeSet<NodeId>)> {
-    if group == GroupName::System {
-        return None;
-    }
-    let load = |node: &NodeId| loads.get(node).copied().unwrap_or(0);
-    let busiest = voters.iter().copied().max_by_key(load)?;
+/// The voters with the busiest one replaced, if that evens the loads out.
+fn plan_even(voters: &BTreeSet<NodeId>, loads: &Loads, takers: &BTreeSet<NodeId>) -> Option<BTreeSet<NodeId>> {
+    let busiest = voters.iter().copied().max_by_key(|voter| load(loads, voter))?;
     let taker = least_loaded(takers.iter().copied(), loads, voters)?;
-    if load(&busiest) < load(&taker) + 2 {
-        return None;
-    }
-    Some((group, voters.iter().copied().filter(|voter| *voter != busiest).chain([taker]).collect()))
+    let is_uneven = load(loads, &busiest) >= load(loads, &taker) + 2;
+    is_uneven.then(|| voters.iter().copied().filter(|voter| *voter != busiest).chain([taker]).collect())
 }
 
 /// The membership of a group as its leader sees it.
@@ -266,13 +261,11 @@ pub fn plan_leaders(placement: &Placement, able: &BTreeSet<NodeId>) -> BTreeMap<
     let mut candidates: Vec<(ShardId, Vec<NodeId>)> = candidates.collect();
     // Shards with the fewest candidates come first.
     candidates.sort_by_key(|(shard, nodes)| (nodes.len(), *shard));
-    let mut leads: BTreeMap<NodeId, usize> = BTreeMap::new();
-    let mut leaders = BTreeMap::new();
+    let (mut leads, mut leaders) = (Loads::new(), BTreeMap::new());
     for (shard, nodes) in candidates {
-        let leader = nodes.iter().min_by_key(|node| (leads.get(node).copied().unwrap_or(0), **node));
-        if let Some(leader) = leader {
-            *leads.entry(*leader).or_default() += 1;
-            leaders.insert(shard, *leader);
+        if let Some(leader) = least_loaded(nodes.into_iter(), &leads, &BTreeSet::new()) {
+            *leads.entry(leader).or_default() += 1;
+            leaders.insert(shard, leader);
         }
     }
     while let Some(path) = shift(placement, able, &leaders) {
@@ -290,9 +283,9 @@ fn shift(
     leaders: &BTreeMap<ShardId, NodeId>,
 ) -> Option<Vec<(ShardId, NodeId)>> {
     // Counted once: every node of a large region plans this every second.
-    let mut counts: BTreeMap<NodeId, usize> = able.iter().map(|node| (*node, 0)).collect();
+    let mut counts: Loads = able.iter().map(|node| (*node, 0)).collect();
     leaders.values().for_each(|leader| *counts.entry(*leader).or_default() += 1);
-    let leads = |node: &NodeId| counts.get(node).copied().unwrap_or(0);
+    let leads = |node: &NodeId| load(&counts, node);
     let least = counts.values().min().copied()?;
     let mut nodes: Vec<NodeId> = able.iter().copied().filter(|node| leads(node) >= least + 2).collect();
     nodes.sort_by_key(|node| (std::cmp::Reverse(leads(node)), *node));

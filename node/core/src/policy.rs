@@ -91,6 +91,18 @@ pub struct Namespace {
     pub policy: Policy,
 }
 
+/// The number of the default namespace, which exists from the start.
+pub const DEFAULT_NAMESPACE: NamespaceId = NamespaceId(0);
+
+/// The name of the default namespace.
+pub const DEFAULT_NAMESPACE_NAME: &str = "default";
+
+/// The default namespace with its initial settings.
+pub(crate) fn default_namespace() -> Namespace {
+    let policy = Policy { database: Some(0), ..Policy::default() };
+    Namespace { id: DEFAULT_NAMESPACE, name: DEFAULT_NAMESPACE_NAME.to_owned(), policy }
+}
+
 /// Whether this is a valid namespace name: 1 to 64 of `a-z A-Z 0-9 _ -`.
 pub(crate) fn is_namespace_name(name: &str) -> bool {
     let letters = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'-');

@@ -59,9 +59,7 @@ pub fn foresee(region: &RegionState, silent: &BTreeSet<NodeId>) -> Forecast {
         let from = region.placement.insert(group, to.clone()).unwrap_or_default();
         moves.push(PlannedMove { group, from, to });
     }
-    let able = region.members.values().filter(|member| member.disk.is_some() && !member.draining);
-    let able = able.filter(|member| !silent.contains(&member.id));
-    let leaders = plan_leaders(&region.placement, &able.map(|member| member.id).collect());
+    let leaders = plan_leaders(&region.placement, &(&region.able_nodes() - silent));
     let held_by = |node| {
         let held = region.placement.iter().filter(move |(_, voters)| voters.contains(&node));
         held.map(|(group, _)| *group).collect::<BTreeSet<_>>()

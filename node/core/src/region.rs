@@ -6,6 +6,7 @@ mod namespaces;
 mod slots;
 mod users;
 
+pub use crate::policy::{DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_NAME};
 pub use mint_keys::{KeyStep, OtherKey, SaidKeys};
 pub use namespaces::{Adopted, Contradiction};
 pub use slots::{SLOT_MOVES_MAX, SlotMoves, WantedMove};
@@ -16,7 +17,7 @@ use crate::{
     ids::{NamespaceId, NodeId, RegionId, ShardId, Slot, SlotTable},
     minted_ids::MintKey,
     placement::{self, GroupName},
-    policy::{Namespace, Policy},
+    policy::{Namespace, Policy, default_namespace},
     rebalancing::Rebalancing,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -101,12 +102,6 @@ pub struct Delegate {
     pub mark: u128,
 }
 
-/// The number of the default namespace, which exists from the start.
-pub const DEFAULT_NAMESPACE: NamespaceId = NamespaceId(0);
-
-/// The name of the default namespace.
-pub const DEFAULT_NAMESPACE_NAME: &str = "default";
-
 impl Default for RegionState {
     /// A region that has not been founded.
     fn default() -> Self {
@@ -121,7 +116,7 @@ impl Default for RegionState {
             placement: BTreeMap::new(),
             as_founded: BTreeSet::new(),
             rebalancing: Rebalancing::default(),
-            namespaces: BTreeMap::from([(DEFAULT_NAMESPACE, namespaces::default_namespace())]),
+            namespaces: BTreeMap::from([(DEFAULT_NAMESPACE, default_namespace())]),
             next_node: 1,
             next_namespace: 1,
             delegate: None,
@@ -500,15 +495,18 @@ impl RegionState {
         Ok(RegionOutcome::Done)
     }
 
+    /// The nodes that may be given replicas, leads and votes: they have joined, and are not being drained.
+    pub fn able_nodes(&self) -> BTreeSet<NodeId> {
+        let able = self.members.values().filter(|member| member.disk.is_some() && !member.draining);
+        able.map(|member| member.id).collect()
+    }
+
     /// The node that should replace the current delegate to the world's control group, if any. The delegate stays
     /// until its node is removed or drained; then the node with the lowest number takes over.
     pub fn next_delegate(&self) -> Option<NodeId> {
-        let able = |member: &Member| member.disk.is_some() && !member.draining;
-        let now = self.delegate.map(|delegate| delegate.voter);
-        if now.and_then(|voter| self.members.get(&voter)).is_some_and(able) {
-            return None;
-        }
-        self.members.values().find(|member| able(member)).map(|member| member.id)
+        let able = self.able_nodes();
+        let stays = self.delegate.is_some_and(|delegate| able.contains(&delegate.voter));
+        if stays { None } else { able.first().copied() }
     }
 
     fn add_member(

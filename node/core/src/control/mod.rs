@@ -36,6 +36,7 @@ use crate::{
     access::{self, Users},
     ids::{NamespaceId, RegionId, Slot},
     lease::LEASE_MS_DEFAULT,
+    policy::{Namespace, default_namespace},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -166,7 +167,8 @@ pub enum Grant {
 impl Default for ControlState {
     /// A world that has not been founded.
     fn default() -> Self {
-        let default = namespaces::default_namespace();
+        let Namespace { id, name, policy } = default_namespace();
+        let default = WorldNamespace { id, name, policy: WorldPolicy::anywhere(policy), version: 0 };
         Self {
             world: 0,
             version: 0,
@@ -174,8 +176,8 @@ impl Default for ControlState {
             last_epoch: EPOCH_ALONE,
             last_change_of_hands: 0,
             failover: FailoverPolicy::default(),
-            next_namespace: default.id.0 + 1,
-            namespaces: BTreeMap::from([(default.id, default)]),
+            next_namespace: id.0 + 1,
+            namespaces: BTreeMap::from([(id, default)]),
             dropped_namespaces: BTreeSet::new(),
             routing: Routing::default(),
             users: Users::new(),
@@ -212,7 +214,9 @@ impl ControlState {
             ControlCommand::SetFailover { mode, lease_ms } => self.set_failover(mode, lease_ms)?,
             ControlCommand::Adopt { region, mode_version } => self.adopt(region, mode_version)?,
             ControlCommand::SetRouting { over, countries, fallback } => self.set_routing(over, countries, fallback)?,
-            ControlCommand::CreateNamespace { name, policy } => return self.create_namespace(name, *policy),
+            ControlCommand::CreateNamespace { name, policy } => {
+                return self.add_namespace(NamespaceId(self.next_namespace), name, *policy);
+            }
             ControlCommand::SetNamespace { name, over, policy } => return self.set_namespace(name, over, *policy),
             ControlCommand::BringNamespace { namespace } => return self.bring_namespace(*namespace),
             ControlCommand::DropNamespace { name } => return self.drop_namespace(&name),

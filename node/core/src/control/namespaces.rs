@@ -3,8 +3,7 @@
 use super::{ControlOutcome, ControlRefusal, ControlState};
 use crate::{
     ids::{NamespaceId, RegionId},
-    policy::{self, Namespace, Policy},
-    region::{DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_NAME},
+    policy::{self, DEFAULT_NAMESPACE, Namespace, Policy},
 };
 use std::collections::BTreeSet;
 
@@ -38,6 +37,11 @@ pub struct WorldPolicy {
 }
 
 impl WorldPolicy {
+    /// These settings, for sessions that every region may store.
+    pub fn anywhere(policy: Policy) -> Self {
+        Self { policy, residency: Residency::Anywhere }
+    }
+
     /// Whether every acknowledged write must be known to at least one region that answered; `unheard` are the regions
     /// that did not.
     pub fn is_covered(&self, unheard: &BTreeSet<RegionId>) -> bool {
@@ -67,23 +71,9 @@ impl WorldNamespace {
     }
 }
 
-/// The default namespace, which exists from the start.
-pub(super) fn default_namespace() -> WorldNamespace {
-    let policy = WorldPolicy { policy: Policy { database: Some(0), ..Policy::default() }, ..WorldPolicy::default() };
-    WorldNamespace { id: DEFAULT_NAMESPACE, name: DEFAULT_NAMESPACE_NAME.to_owned(), policy, version: 0 }
-}
-
 impl ControlState {
-    pub(super) fn create_namespace(
-        &mut self,
-        name: String,
-        policy: WorldPolicy,
-    ) -> Result<ControlOutcome, ControlRefusal> {
-        self.add_namespace(NamespaceId(self.next_namespace), name, policy)
-    }
-
     /// Adds a namespace under a number that is free.
-    fn add_namespace(
+    pub(super) fn add_namespace(
         &mut self,
         id: NamespaceId,
         name: String,
@@ -126,7 +116,7 @@ impl ControlState {
         if self.namespaces.contains_key(&id) || self.dropped_namespaces.contains(&id) {
             return Err(ControlRefusal::NamespaceNumberUsed(id));
         }
-        self.add_namespace(id, name, WorldPolicy { policy, residency: Residency::default() })
+        self.add_namespace(id, name, WorldPolicy::anywhere(policy))
     }
 
     pub(super) fn drop_namespace(&mut self, name: &str) -> Result<ControlOutcome, ControlRefusal> {
@@ -158,9 +148,7 @@ impl ControlState {
         }
         let Some(database) = policy.policy.database else { return Ok(()) };
         let mut others = self.namespaces.values().filter(|other| other.id != id);
-        match others.find(|other| other.policy.policy.database == Some(database)) {
-            Some(owner) => Err(ControlRefusal::DatabaseTaken { database, owner: owner.name.clone() }),
-            None => Ok(()),
-        }
+        let taken = others.find(|other| other.policy.policy.database == Some(database));
+        taken.map_or(Ok(()), |owner| Err(ControlRefusal::DatabaseTaken { database, owner: owner.name.clone() }))
     }
 }

@@ -13,7 +13,7 @@ use crate::{
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A region of the world.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Region {
     /// Its number, which is never reused.
     pub id: RegionId,
@@ -61,9 +61,10 @@ pub struct Region {
 }
 
 /// Which regions act for a home region, and how a handover proceeds.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
     /// The home region itself acts.
+    #[default]
     Serving,
     /// Nobody may act. The regions that did may not know it yet, and their leases may still be valid.
     Fenced(Handover),
@@ -267,17 +268,14 @@ impl Handover {
     /// For each shard of the regions that acted: what may be missing of its changes, and which region has the rest.
     pub fn gaps(&self) -> BTreeMap<(RegionId, ShardId), Gap> {
         let acted = self.furthest().into_iter().filter(|((region, _), _)| self.holders.contains(region));
-        let gap = |(shard, (at, FeedPosition { stamp, index, head, age_ms })): (
-            (RegionId, ShardId),
-            (RegionId, FeedPosition),
-        )| {
+        let gaps = acted.map(|(shard, (at, FeedPosition { stamp, index, head, age_ms }))| {
             let whole = self.reports.contains_key(&shard.0);
             let known = if index == 0 && stamp > 0 { 0 } else { head.saturating_sub(index) };
             // An idle shard logs nothing: its last entry may be old although nothing is missing.
             let ms = age_ms.into_iter().fold(self.since.saturating_sub(stamp), u64::min);
             let (entries, ms) = if whole { (0, 0) } else { (known, ms) };
             (shard, Gap { at, index, stamp, entries, ms, fenced: self.since })
-        };
-        acted.map(gap).collect()
+        });
+        gaps.collect()
     }
 }

@@ -1,8 +1,6 @@
 //! Founding, joining, and settings of regions: addresses, leases, routes.
 
-use super::{
-    ControlOutcome, ControlRefusal, ControlState, FailoverMode, FailoverPolicy, Phase, Region, Routing, WayBack,
-};
+use super::{ControlOutcome, ControlRefusal, ControlState, FailoverMode, FailoverPolicy, Region, Routing};
 use crate::{
     ids::{NodeId, RegionId},
     lease::{LEASE_MS_MAX, LEASE_MS_MIN},
@@ -48,28 +46,8 @@ impl ControlState {
         if self.regions.values().any(|region| region.name == name) {
             return Err(ControlRefusal::RegionNameTaken(name));
         }
-        let region = Region {
-            id,
-            name,
-            mark,
-            entrances,
-            place,
-            heirs: Vec::new(),
-            voter,
-            draining: false,
-            adopted: None,
-            epoch: self.draw()?,
-            lease_ms_max: self.failover.granted_ms(),
-            phase: Phase::Serving,
-            away: false,
-            diverged: false,
-            unheard: BTreeSet::new(),
-            cut: BTreeMap::new(),
-            orphans: None,
-            lost_successors: BTreeMap::new(),
-            way_back: WayBack::default(),
-            clients: BTreeSet::new(),
-        };
+        let (epoch, lease_ms_max) = (self.draw()?, self.failover.granted_ms());
+        let region = Region { id, name, mark, entrances, place, voter, epoch, lease_ms_max, ..Region::default() };
         self.regions.insert(id, region);
         Ok(ControlOutcome::Region(id))
     }

@@ -7,11 +7,11 @@
 #[cfg(test)]
 mod tests;
 
-use super::{DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_NAME, RegionCommand, RegionOutcome, RegionRefusal, RegionState};
+use super::{RegionCommand, RegionOutcome, RegionRefusal, RegionState};
 use crate::{
-    control::{ControlCommand, ControlOutcome, ControlState, Residency, WorldNamespace, WorldPolicy},
+    control::{ControlCommand, ControlOutcome, ControlState, WorldNamespace, WorldPolicy},
     ids::NamespaceId,
-    policy::{self, Namespace, Policy},
+    policy::{self, DEFAULT_NAMESPACE, Namespace, Policy, default_namespace},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,12 +65,6 @@ pub enum Contradiction {
     },
 }
 
-/// The default namespace with its initial settings.
-pub(super) fn default_namespace() -> Namespace {
-    let policy = Policy { database: Some(0), ..Policy::default() };
-    Namespace { id: DEFAULT_NAMESPACE, name: DEFAULT_NAMESPACE_NAME.to_owned(), policy }
-}
-
 impl RegionState {
     pub(super) fn create_namespace(&mut self, name: String, policy: Policy) -> Result<RegionOutcome, RegionRefusal> {
         if !policy::is_namespace_name(&name) {
@@ -112,9 +106,7 @@ impl RegionState {
             return;
         }
         self.adopted.version = version;
-        let is_gone = |id: &NamespaceId| !theirs.contains_key(id);
-        for id in self.adopted.versions.keys().copied().filter(is_gone).collect::<Vec<_>>() {
-            self.adopted.versions.remove(&id);
+        for (id, _) in self.adopted.versions.extract_if(.., |id, _| !theirs.contains_key(id)) {
             self.namespaces.remove(&id);
             self.adopted.dropped.insert(id);
         }
@@ -171,7 +163,7 @@ impl RegionState {
             None => Some(ControlCommand::BringNamespace { namespace: Box::new(own.clone()) }),
             // The default namespace, if nobody in the world has changed it yet.
             Some(theirs) if theirs.version == 0 && theirs.policy.policy != own.policy => {
-                let policy = WorldPolicy { policy: own.policy.clone(), residency: Residency::default() };
+                let policy = WorldPolicy::anywhere(own.policy.clone());
                 let (name, over) = (own.name.clone(), Some(theirs.version));
                 Some(ControlCommand::SetNamespace { name, over, policy: Box::new(policy) })
             }
@@ -214,10 +206,7 @@ impl RegionState {
     fn check_database(&self, id: NamespaceId, policy: &Policy) -> Result<(), RegionRefusal> {
         let Some(database) = policy.database else { return Ok(()) };
         let taken = self.namespaces.values().find(|other| other.id != id && other.policy.database == Some(database));
-        match taken {
-            Some(owner) => Err(RegionRefusal::DatabaseTaken { database, owner: owner.name.clone() }),
-            None => Ok(()),
-        }
+        taken.map_or(Ok(()), |owner| Err(RegionRefusal::DatabaseTaken { database, owner: owner.name.clone() }))
     }
 
     /// The number of the namespace called `name`.
