@@ -171,16 +171,6 @@ pub struct CopyPage {
     pub until: Option<Key>,
 }
 
-#[cfg(test)]
-impl CopyPage {
-    /// The page as a follower receives it that requested all of `span`.
-    pub(crate) fn into_piece(self, begin: FeedCursor, span: Span, replaces: bool) -> Piece {
-        let Self { homes, records, elsewhere, held, until } = self;
-        let records = records.into_iter().map(|(key, record)| (key, (*record).clone())).collect();
-        Piece::Page { asked: u64::MAX, begin, span: Span { until, ..span }, homes, replaces, records, elsewhere, held }
-    }
-}
-
 /// A page of a home region's records as the source has them.
 #[derive(Clone, Debug)]
 pub struct HeldPage {

@@ -1,7 +1,8 @@
 //! Worlds for tests, and the steps that lead through their handovers.
 
 use super::{
-    Acting, ControlCommand, ControlOutcome, ControlRefusal, ControlState, FailoverMode, Phase, Report, Step, Successors,
+    Acting, Cause, ControlCommand, ControlOutcome, ControlRefusal, ControlState, FailoverMode, Phase, Report, Step,
+    Successors, WorldPolicy,
 };
 use crate::{NamespaceId, RegionId, Slot, Stamp, reconciliation::Tally, routing::Coordinates};
 use std::collections::BTreeSet;
@@ -56,6 +57,38 @@ pub fn refused(state: &mut ControlState, command: ControlCommand) -> ControlRefu
     refusal
 }
 
+/// Applies a command that creates, changes or drops a namespace; returns the number of that.
+pub fn namespace_done(state: &mut ControlState, command: ControlCommand) -> NamespaceId {
+    let outcome = state.apply(command);
+    let ControlOutcome::Namespace(id) = outcome else { panic!("{outcome:?}") };
+    id
+}
+
+pub fn create_namespace(state: &mut ControlState, name: &str, policy: WorldPolicy) -> NamespaceId {
+    namespace_done(state, ControlCommand::CreateNamespace { name: name.into(), policy: Box::new(policy) })
+}
+
+pub fn drop_namespace(state: &mut ControlState, name: &str) -> NamespaceId {
+    namespace_done(state, ControlCommand::DropNamespace { name: name.into() })
+}
+
+/// An operator gives a region up.
+pub fn give_up(region: RegionId) -> ControlCommand {
+    ControlCommand::Fence { region, cause: Cause::Operator { force: true }, at: AT }
+}
+
+/// The home regions that are changing hands.
+pub fn changing_hands(state: &ControlState) -> Vec<RegionId> {
+    state.regions.values().filter(|home| home.handover().is_some()).map(|home| home.id).collect()
+}
+
+/// The region that a node sends the writes of a namespace to. There is none while a write that waited for other regions may be
+/// known only to regions that have not answered.
+pub fn serving(state: &ControlState, home: RegionId, namespace: NamespaceId) -> Option<Acting> {
+    let is_covered = state.namespaces[&namespace].policy.is_covered(&state.regions[&home].unheard);
+    state.acting(home, Slot::of(b"s")).filter(|_| is_covered)
+}
+
 /// A step under the current epoch of `home`.
 pub fn step(state: &ControlState, home: RegionId, step: Step) -> ControlCommand {
     let epoch = state.regions.get(&home).map_or(0, |home| home.epoch);
@@ -105,17 +138,4 @@ pub fn onward(state: &ControlState, home: RegionId, by: RegionId) -> Option<Cont
         Phase::Returning(_) => return Some(ControlCommand::Failback { region: home, at: AT }),
     };
     Some(step(state, home, taken))
-}
-
-impl ControlState {
-    /// [`Self::acting`] for one namespace. Nobody acts for it if the region that would act may not store its data. Nor does
-    /// anybody if its writes waited for other regions, as long as such a write may be known only to regions that have
-    /// not answered yet.
-    pub fn acting_for(&self, home: RegionId, slot: Slot, namespace: NamespaceId) -> Option<Acting> {
-        let policy = &self.namespaces.get(&namespace)?.policy;
-        let acting = self.acting(home, slot)?;
-        let unheard = &self.regions.get(&home)?.unheard;
-        let open = policy.residency.allows(acting.region) && policy.is_covered(unheard);
-        open.then_some(acting)
-    }
 }

@@ -9,6 +9,7 @@ use crate::{
     lease::assumed_ms,
     policy::{Namespace, Policy},
     reconciliation::Tally,
+    samples::drawn,
 };
 use proptest::prelude::*;
 use std::collections::BTreeSet;
@@ -172,11 +173,9 @@ proptest! {
 /// The test above would also pass if every command were refused.
 #[test]
 fn random_commands_get_far() {
-    let (mut runner, mut phases) = (proptest::test_runner::TestRunner::deterministic(), BTreeSet::new());
-    let asks = proptest::collection::vec(any_ask(), 200);
-    for _ in 0..200 {
-        let tree = asks.new_tree(&mut runner).expect("some commands");
-        let state = drive(automatic(3), proptest::strategy::ValueTree::current(&tree));
+    let mut phases = BTreeSet::new();
+    for asks in drawn(proptest::collection::vec(any_ask(), 200), 200) {
+        let state = drive(automatic(3), asks);
         phases.extend(state.regions.values().map(|region| match &region.phase {
             Phase::Serving => "serving",
             Phase::Fenced(_) => "fenced",
@@ -193,26 +192,17 @@ fn random_commands_get_far() {
 fn regions_are_told_apart_by_their_mark_and_no_number_or_name_is_used_twice() {
     let mut state = world(2);
     assert_eq!(state.apply(join(1, "r1", None)), ControlOutcome::Region(RegionId(1)), "it asks again");
-    let taken = ControlOutcome::Refused(ControlRefusal::RegionNameTaken("r1".into()));
-    assert_eq!(state.apply(join(9, "r1", None)), taken);
+    assert_eq!(refused(&mut state, join(9, "r1", None)), ControlRefusal::RegionNameTaken("r1".into()));
     let ControlCommand::Join { name, entrances, place, voter, .. } = join(1, "r7", None) else { panic!("a join") };
     let anew = ControlCommand::Join { region: RegionId(1), mark: 7, name, entrances, place, voter };
     let taken = ControlRefusal::RegionNumberTaken { region: RegionId(1), name: "r1".into() };
     assert_eq!(state.apply(anew), ControlOutcome::Refused(taken), "founded anew, or a second one under one number");
     assert_eq!(state.apply(join(40, "r40", None)), ControlOutcome::Region(RegionId(40)), "numbers need not be close");
     assert!(matches!(state.apply(join(9, "R 9", None)), ControlOutcome::Refused(ControlRefusal::BadRegionName(_))));
-    assert!(matches!(
-        state.apply(ControlCommand::Found { world: 8 }),
-        ControlOutcome::Refused(ControlRefusal::World(7))
-    ));
-    let policy = || Box::new(WorldPolicy::default());
-    let create = |name: &str| ControlCommand::CreateNamespace { name: name.into(), policy: policy() };
-    assert_eq!(state.apply(create("shop")), ControlOutcome::Namespace(NamespaceId(1)));
-    assert_eq!(
-        state.apply(ControlCommand::DropNamespace { name: "shop".into() }),
-        ControlOutcome::Namespace(NamespaceId(1))
-    );
-    assert_eq!(state.apply(create("shop")), ControlOutcome::Namespace(NamespaceId(2)));
+    assert_eq!(refused(&mut state, ControlCommand::Found { world: 8 }), ControlRefusal::World(7));
+    assert_eq!(create_namespace(&mut state, "shop", WorldPolicy::default()), NamespaceId(1));
+    assert_eq!(drop_namespace(&mut state, "shop"), NamespaceId(1));
+    assert_eq!(create_namespace(&mut state, "shop", WorldPolicy::default()), NamespaceId(2));
 }
 
 #[test]
@@ -233,15 +223,12 @@ fn a_namespace_is_brought_under_its_number_unless_that_was_given_out() {
         (bring(5, "a b", &policy), ControlRefusal::BadNamespaceName("a b".into())),
         (bring(5, "wiki", &other), ControlRefusal::DatabaseTaken { database: 0, owner: "default".into() }),
     ] {
-        let before = state.clone();
-        assert_eq!(state.apply(command), ControlOutcome::Refused(refusal));
-        assert_eq!(state, before);
+        assert_eq!(refused(&mut state, command), refusal);
     }
-    let create = ControlCommand::CreateNamespace { name: "wiki".into(), policy: Box::default() };
-    assert_eq!(state.apply(create), ControlOutcome::Namespace(NamespaceId(4)));
-    state.apply(ControlCommand::DropNamespace { name: "shop".into() });
-    let refused = ControlOutcome::Refused(ControlRefusal::NamespaceNumberUsed(NamespaceId(3)));
-    assert_eq!(state.apply(bring(3, "shop", &policy)), refused, "it was dropped");
+    assert_eq!(create_namespace(&mut state, "wiki", WorldPolicy::default()), NamespaceId(4));
+    drop_namespace(&mut state, "shop");
+    let used = ControlRefusal::NamespaceNumberUsed(NamespaceId(3));
+    assert_eq!(refused(&mut state, bring(3, "shop", &policy)), used, "it was dropped");
 }
 
 #[test]
@@ -255,19 +242,9 @@ fn what_somebody_else_changed_meanwhile_is_not_overwritten() {
     assert_eq!(state.apply(routing(0, 1)), ControlOutcome::Done);
     assert_eq!(state.apply(routing(0, 0)), ControlOutcome::Refused(ControlRefusal::Changed { now: 1 }));
     assert_eq!(state.apply(routing(1, 9)), ControlOutcome::Refused(ControlRefusal::UnknownRegion(RegionId(9))));
-    let policy = WorldPolicy { policy: Policy { ack_regions: 1, ..Policy::default() }, ..WorldPolicy::default() };
+    let policy = WorldPolicy::anywhere(Policy { ack_regions: 1, ..Policy::default() });
     let set = |over| ControlCommand::SetNamespace { name: "default".into(), over, policy: Box::new(policy.clone()) };
     assert_eq!(state.apply(set(Some(0))), ControlOutcome::Namespace(NamespaceId(0)));
     assert_eq!(state.apply(set(Some(0))), ControlOutcome::Refused(ControlRefusal::Changed { now: 1 }));
     assert_eq!(state.apply(set(None)), ControlOutcome::Namespace(NamespaceId(0)));
-}
-
-fn report(entries: &[(u16, u64, u64)]) -> Report {
-    let reach = |(region, index, head): &(u16, u64, u64)| {
-        (
-            (RegionId(*region), ShardId(0)),
-            FeedPosition { stamp: 1_000 + index, index: *index, head: *head, age_ms: None },
-        )
-    };
-    entries.iter().map(reach).collect()
 }

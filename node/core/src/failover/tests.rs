@@ -135,11 +135,8 @@ fn gathering(state: &mut ControlState, answered: &[RegionId]) {
     let epoch = state.regions[&NA].epoch;
     let handover = |step| ControlCommand::Handover { home: NA, epoch, step };
     let waited = next(state, &observed(state, &[NA], over_ms()));
-    assert_eq!(
-        waited,
-        Some(handover(Step::Waited { quiet_ms: assumed_ms(LEASE_MS) })),
-        "at once: its lease was over before"
-    );
+    let step = Step::Waited { quiet_ms: assumed_ms(LEASE_MS) };
+    assert_eq!(waited, Some(handover(step)), "at once: its lease was over before");
     waited.map(|waited| state.apply(waited));
     for region in answered {
         state.apply(handover(Step::Report { region: *region, report: Report::new() }));

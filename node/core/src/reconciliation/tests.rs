@@ -41,13 +41,8 @@ fn small_records() -> Vec<Record> {
         for life in [Life::Live, dead(false), dead(true)] {
             for version in [(OLD, 1), (OLD, 2), (NEW, 1), (NEW, 2)] {
                 for (home, absolute_deadline, idle_deadline) in [(0, 1_000, 600), (0, 1_000, 700), (1, 100, 600)] {
-                    let home = RegionId(home);
-                    records.push(Record {
-                        home,
-                        absolute_deadline,
-                        idle_deadline,
-                        ..record(incarnation, version, life)
-                    });
+                    let (home, record) = (RegionId(home), record(incarnation, version, life));
+                    records.push(Record { home, absolute_deadline, idle_deadline, ..record });
                 }
             }
         }
@@ -251,19 +246,15 @@ fn a_region_that_comes_too_late_brings_nothing_to_life_and_still_ends_what_it_en
 #[test]
 fn two_regions_that_create_one_id_leave_one_session_and_a_journal_entry() {
     let mine = Record { version: Version { epoch: OLD, ..Version::default() }, ..record(7, (OLD, 1), Life::Live) };
-    let theirs = Record {
-        incarnation: Incarnation { stamp: 6, region: RegionId(1) },
-        home: RegionId(1),
-        ..record(6, (NEW, 1), Life::Live)
+    let of_other_region = |stamp, epoch| {
+        let incarnation = Incarnation { stamp, region: RegionId(1) };
+        Record { incarnation, home: RegionId(1), ..record(stamp, (epoch, 1), Life::Live) }
     };
+    let theirs = of_other_region(6, NEW);
     let settled = settle(Orphan { mine: &mine, base: None, current: Some(&theirs) }, NEW, NOW);
     assert_eq!(settled, Settled::Journaled { record: Some(mine.clone()), loser: theirs });
     // A session of another home region from before the cut does not precede ours either.
-    let earlier = Record {
-        incarnation: Incarnation { stamp: 8, region: RegionId(1) },
-        home: RegionId(1),
-        ..record(8, (OLD, 1), Life::Live)
-    };
+    let earlier = of_other_region(8, OLD);
     let settled = settle(Orphan { mine: &mine, base: None, current: Some(&earlier) }, NEW, NOW);
     assert_eq!(settled, Settled::Journaled { record: Some(earlier), loser: mine });
 }

@@ -3,8 +3,8 @@
 use super::*;
 use crate::{
     control::{
-        Cause, ControlCommand, ControlOutcome, WorldPolicy,
-        samples::{APAC, EU, NA, done, world_at},
+        ControlCommand, WorldPolicy,
+        samples::{APAC, EU, NA, create_namespace, done, give_up, world_at},
     },
     region::DEFAULT_NAMESPACE,
     routing::Coordinates,
@@ -22,12 +22,8 @@ fn drain(world: &mut ControlState, region: RegionId) {
 
 fn pin(world: &mut ControlState, regions: &[RegionId]) -> NamespaceId {
     let residency = Residency::Only(regions.iter().copied().collect());
-    let policy = Box::new(WorldPolicy { residency, ..WorldPolicy::default() });
     let name = format!("n{}", world.namespaces.len());
-    match world.apply(ControlCommand::CreateNamespace { name, policy }) {
-        ControlOutcome::Namespace(id) => id,
-        other => panic!("{other:?}"),
-    }
+    create_namespace(world, &name, WorldPolicy { residency, ..WorldPolicy::default() })
 }
 
 #[test]
@@ -57,10 +53,9 @@ fn what_is_pinned_stays_where_it_may_be_held() {
     let forecast = Forecast::of(&world, NA, &sessions);
     assert_eq!(forecast.goes, BTreeMap::from([(EU, 7), (APAC, 2)]));
     assert_eq!(forecast.stays, BTreeMap::from([((Stays::Pinned, here), 3)]));
-    let cause = Cause::Operator { force: true };
-    world.apply(ControlCommand::Fence { region: APAC, cause, at: 5 });
+    world.apply(give_up(APAC));
     assert_eq!(destination(&world, NA, there, None), Err(Stays::NoRegion), "it comes back");
-    world.apply(ControlCommand::Fence { region: NA, cause, at: 5 });
+    world.apply(give_up(NA));
     assert_eq!(destination(&world, NA, there, None), Err(Stays::NotActing));
 }
 
@@ -113,17 +108,13 @@ proptest! {
     #[test]
     fn sessions_leave_for_regions_that_take_them_in_and_stay_for_a_reason(
         mut world in any_world(),
-        sessions in proptest::collection::vec((any_region(), 0_u32..6, proptest::option::of(any_region())), 0..40),
+        mut sessions in proptest::collection::vec((any_region(), 0_u32..6, proptest::option::of(any_region())), 0..40),
         changes in proptest::collection::vec(any_change(), 0..40),
     ) {
-        let mut sessions = sessions;
         for change in changes {
             match change {
                 Change::Drain(region, draining) => drop(world.apply(ControlCommand::Drain { region, draining })),
-                Change::Lose(region) => {
-                    let cause = Cause::Operator { force: true };
-                    drop(world.apply(ControlCommand::Fence { region, cause, at: 9 }));
-                }
+                Change::Lose(region) => drop(world.apply(give_up(region))),
                 Change::Leave(which) => {
                     let Some((home, namespace, used_from)) = sessions.get_mut(which) else { continue };
                     let namespace = NamespaceId(*namespace);

@@ -2,6 +2,7 @@
 //! repeated or lost, and the driver of the move may stop anywhere and change its decision.
 
 use super::*;
+use crate::samples::reachable;
 use std::collections::{BTreeMap, BTreeSet};
 
 const MOVES: u64 = 2;
@@ -76,15 +77,7 @@ impl World {
             (Plant::AbandonForgotten, SlotStep::Arrive(_)) if matches!(hold, SlotState::Away { .. }) => {
                 SlotState::Away { settled: 0 }.after(step, own)
             }
-            (
-                Plant::None
-                | Plant::AdoptUnseen
-                | Plant::AbandonForgotten
-                | Plant::ThawByTime
-                | Plant::DropUnseen
-                | Plant::FrozenServes,
-                step,
-            ) => hold.after(step, own),
+            _by_the_rules => hold.after(step, own),
         };
         let mut world = self.clone();
         world.holds[shard(at)] = after.ok()?;
@@ -169,17 +162,7 @@ impl World {
 
 /// All reachable worlds, or one that violates an invariant.
 fn explore(plant: Plant) -> Result<BTreeSet<World>, Box<World>> {
-    let (mut reached, mut frontier) = (BTreeSet::new(), vec![World::new()]);
-    while let Some(world) = frontier.pop() {
-        if world.is_wrong(plant) {
-            return Err(Box::new(world));
-        }
-        if !reached.contains(&world) {
-            frontier.extend(world.all_next(plant));
-            reached.insert(world);
-        }
-    }
-    Ok(reached)
+    reachable(World::new(), |world| world.all_next(plant), |world| world.is_wrong(plant))
 }
 
 #[test]

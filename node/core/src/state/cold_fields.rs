@@ -20,7 +20,8 @@ use std::{
 #[derive(Debug, Default)]
 pub(super) struct FieldCache {
     hot_bytes: u64,
-    cold: u64,
+    /// The number of sessions whose fields are on disk only.
+    pub cold: u64,
     /// The position of the clock hand: the last record that it looked at.
     hand: Option<Key>,
     /// Sessions whose fields must stay in memory, because they are about to be used.
@@ -60,12 +61,6 @@ impl State {
     /// The memory used by fields, in bytes.
     pub fn hot_bytes(&self) -> u64 {
         self.warmth.hot_bytes
-    }
-
-    /// The number of sessions whose fields are on disk only.
-    #[cfg(test)]
-    pub fn cold_count(&self) -> u64 {
-        self.warmth.cold
     }
 
     /// Evicts fields that the engine has stored, until `bytes` bytes are free or `looks_max` records were looked at.
@@ -130,8 +125,13 @@ impl State {
             return Vec::new();
         }
         let mut found = BTreeMap::new();
+        let mut need = |key: &Key| {
+            if let Some(cold) = self.cold(key) {
+                found.insert(key.clone(), cold);
+            }
+        };
         for command in commands {
-            self.collect_cold(&command.key, &command.op, &mut found);
+            self.each_needed(&command.key, &command.op, &mut need);
         }
         found.into_values().collect()
     }
@@ -148,27 +148,26 @@ impl State {
         cold.into_values().collect()
     }
 
-    fn collect_cold(&self, key: &Key, op: &Op, found: &mut BTreeMap<Key, ColdSession>) {
-        if let Op::Exec { steps, .. } | Op::Prepared { steps, .. } = op {
-            steps.iter().for_each(|(key, op)| self.collect_cold(key, op, found));
+    /// Calls `need` for each session whose fields an operation reads.
+    fn each_needed(&self, key: &Key, op: &Op, need: &mut impl FnMut(&Key)) {
+        match op {
+            Op::Exec { steps, .. } | Op::Prepared { steps, .. } => {
+                steps.iter().for_each(|(key, op)| self.each_needed(key, op, need));
+            }
+            Op::Settle { orphans, .. } => orphans.iter().for_each(|orphan| need(&orphan.key)),
+            Op::Absorb { absorbed } => {
+                for (key, record) in absorbed.piece.records() {
+                    // What another region takes away from this one may go to the journal.
+                    if self.slots.aside.contains_key(key) || self.taken_away(key, record).is_some() {
+                        need(key);
+                    }
+                }
+            }
+            Op::ListMove { to, .. } => need(to),
+            _own_session => {}
         }
-        if let Op::Settle { orphans, .. } = op {
-            let cold = orphans.iter().filter_map(|orphan| self.cold(&orphan.key));
-            found.extend(cold.map(|cold| (cold.key.clone(), cold)));
-        }
-        if let Op::Absorb { absorbed } = op {
-            // What another region takes away from this one may go to the journal.
-            let taken =
-                absorbed.piece.records().iter().filter(|(key, record)| {
-                    self.slots.aside.contains_key(key) || self.taken_away(key, record).is_some()
-                });
-            found.extend(taken.filter_map(|(key, _)| self.cold(key)).map(|cold| (cold.key.clone(), cold)));
-        }
-        if let Op::ListMove { to, .. } = op {
-            found.extend(self.cold(to).map(|cold| (cold.key.clone(), cold)));
-        }
-        if let Some(cold) = op.needs_fields().then(|| self.cold(key)).flatten() {
-            found.insert(cold.key.clone(), cold);
+        if op.needs_fields() {
+            need(key);
         }
     }
 

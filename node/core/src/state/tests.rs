@@ -22,14 +22,14 @@ mod walks;
 use super::{Effect, HomeEpochs, State};
 use crate::{
     Answer, Command, Condition, Expiry, Fields, Key, Kind, NamespaceId, Op, Outcome, Owner, Projection, Query, Refusal,
-    RegionId, Request, Rules,
+    RegionId, Request, Rules, SlotSet,
     change_feed::{FeedCursor, FeedId},
-    change_stream::{Absorbed, Piece, Source},
+    change_stream::{Absorbed, Piece, Source, Span},
     command::{ExpireCondition, ListEnd, ScoreRules},
     ids::NEVER,
     merge::merge,
     policy::Policy,
-    samples::{command, key, records, set},
+    samples::{ALL, command, key, received, records, set, whole_copy},
     session::{Life, Record},
 };
 use proptest::prelude::*;
@@ -60,6 +60,11 @@ fn run_with_effects(state: &mut State, stamp: u64, id: &str, op: Op) -> (Outcome
     (state.apply(stamp, command(id, op), &mut effects), effects)
 }
 
+/// The answer to a query if the leader has no deadline in memory.
+fn ask(state: &State, now: u64, query: &Query) -> Answer {
+    state.query(now, &|_, _| None, query).0
+}
+
 /// The state after a restart from a snapshot.
 fn restored(state: &State) -> State {
     let all = state.records.iter().chain(&state.slots.aside);
@@ -72,7 +77,19 @@ fn cursor(index: usize) -> FeedCursor {
 
 fn changes(after: usize, next: usize, effects: &[Effect]) -> Piece {
     let records = effects.iter().map(|effect| (effect.key.clone(), (*effect.record).clone())).collect();
-    Piece::Changes { after: cursor(after), next: cursor(next), records, turned: crate::SlotSet::default() }
+    Piece::Changes { after: cursor(after), next: cursor(next), records, turned: SlotSet::default() }
+}
+
+/// The only page of a copy, which has nothing but these records.
+fn bare_page(asked: u64, begin: usize, homes: HomeEpochs, records: Vec<(Key, Record)>) -> Piece {
+    let (span, elsewhere, held) = (Span::all_after(None), Vec::new(), BTreeMap::new());
+    Piece::Page { asked, begin: cursor(begin), span, homes, replaces: false, records, elsewhere, held }
+}
+
+/// A copy of some slots in one page.
+fn copy_of_slots(source: &State, begin: FeedCursor, slots: SlotSet) -> Piece {
+    let span = Span { after: None, until: None, slots };
+    received(source.copy_page(&span, ALL), begin, span, false)
 }
 
 fn absorbing(source: Source, as_of: u64, believed: HomeEpochs, piece: Piece) -> Op {
@@ -82,13 +99,16 @@ fn absorbing(source: Source, as_of: u64, believed: HomeEpochs, piece: Piece) -> 
 /// Creates a session whose login has read this revocation epoch of its user.
 fn create_for(user: &str, revocation_epoch: u64, expiry: Expiry) -> Op {
     let owner = Some(Box::new(Owner { user: bytes(user), revocation_epoch, labels: BTreeMap::new() }));
-    let fields = Fields::from_pairs([(bytes("a"), bytes("1"))]);
-    Op::Create { kind: Kind::Hash, fields, expiry, absolute_deadline: None, owner }
+    create_owned(expiry, owner)
 }
 
 fn create(expiry: Expiry) -> Op {
+    create_owned(expiry, None)
+}
+
+fn create_owned(expiry: Expiry, owner: Option<Box<Owner>>) -> Op {
     let fields = Fields::from_pairs([(bytes("a"), bytes("1"))]);
-    Op::Create { kind: Kind::Hash, fields, expiry, absolute_deadline: None, owner: None }
+    Op::Create { kind: Kind::Hash, fields, expiry, absolute_deadline: None, owner }
 }
 
 fn patch(name: &str, value: &str) -> Op {
@@ -97,15 +117,13 @@ fn patch(name: &str, value: &str) -> Op {
 }
 
 fn record(state: &State, id: &str) -> Option<Record> {
-    state.records(None).find(|(known, _)| **known == key(id)).map(|(_, record)| (**record).clone())
+    state.record(&key(id)).map(|record| (**record).clone())
 }
 
 fn get(state: &State, now: u64, id: &str) -> Option<crate::View> {
     let query = Query::Get { key: key(id), projection: Projection::Whole };
-    match state.query(now, &|_, _| None, &query).0 {
-        Answer::Record(view) => view.map(|view| *view),
-        other => panic!("{other:?}"),
-    }
+    let Answer::Record(view) = ask(state, now, &query) else { panic!("a record") };
+    view.map(|view| *view)
 }
 
 fn value(state: &State, now: u64, id: &str) -> Option<String> {
@@ -152,20 +170,18 @@ fn what_the_leader_knows_of_a_touch_counts_before_the_operation() {
     let late = |touched| Command { touched, ..command("s", patch("b", "2")) };
     let mut other = State::new(RegionId(0), 1);
     run(&mut other, T, "s", create(Expiry::After { ms: 1000 }));
-    assert_eq!(other.apply(T + 1200, late(None), &mut Vec::new()), Outcome::Refused(Refusal::Gone));
-    assert!(matches!(state.apply(T + 1200, late(Some(T + 1900)), &mut Vec::new()), Outcome::Written { .. }));
+    assert_eq!(apply(&mut other, T + 1200, late(None)), Outcome::Refused(Refusal::Gone));
+    assert!(matches!(apply(&mut state, T + 1200, late(Some(T + 1900))), Outcome::Written { .. }));
 }
 
 #[test]
 fn to_read_a_value_is_a_use_and_to_look_at_a_session_is_none() {
     let mut state = State::new(RegionId(0), 1);
     let last_use = |state: &State, now| {
-        let read = |projection| state.query(now, &|_, _| None, &Query::Get { key: key("s"), projection }).0;
+        let read = |projection| ask(state, now, &Query::Get { key: key("s"), projection });
         read(Projection::Summary);
-        match read(Projection::LastUse) {
-            Answer::Record(view) => view.expect("it lives").written,
-            other => panic!("{other:?}"),
-        }
+        let Answer::Record(Some(view)) = read(Projection::LastUse) else { panic!("it lives") };
+        view.written
     };
     run(&mut state, T, "s", set("v", Expiry::Never));
     assert_eq!(last_use(&state, T + 5_000), T);
@@ -196,10 +212,9 @@ fn a_conflict_carries_the_current_record() {
     let Outcome::Written { version, .. } = run(&mut state, T, "s", create(Expiry::Default)) else { panic!("created") };
     run(&mut state, T, "s", patch("b", "2"));
     let put = Op::Put { fields: Fields::new(), if_version: Some(version), expiry: Expiry::Keep, owner: None };
-    match run(&mut state, T, "s", put) {
-        Outcome::Refused(Refusal::Conflict { current }) => assert_eq!(current.fields.get(b"b"), Some(&b"2"[..])),
-        other => panic!("{other:?}"),
-    }
+    let outcome = run(&mut state, T, "s", put);
+    let Outcome::Refused(Refusal::Conflict { current }) = outcome else { panic!("{outcome:?}") };
+    assert_eq!(current.fields.get(b"b"), Some(&b"2"[..]));
 }
 
 #[test]
@@ -209,13 +224,13 @@ fn a_repeated_request_answers_the_same_and_changes_nothing() {
         let request = Request { origin: 9, sequence, settled };
         Command { request, ..command("n", Op::Increment { by: 1 }) }
     };
-    assert_eq!(state.apply(T, increment(1, 1), &mut Vec::new()), Outcome::Count(1));
-    assert_eq!(state.apply(T, increment(2, 1), &mut Vec::new()), Outcome::Count(2));
-    assert_eq!(state.apply(T, increment(1, 1), &mut Vec::new()), Outcome::Count(1));
+    assert_eq!(apply(&mut state, T, increment(1, 1)), Outcome::Count(1));
+    assert_eq!(apply(&mut state, T, increment(2, 1)), Outcome::Count(2));
+    assert_eq!(apply(&mut state, T, increment(1, 1)), Outcome::Count(1));
     let mut state = restored(&state);
-    assert_eq!(state.apply(T, increment(2, 1), &mut Vec::new()), Outcome::Count(2), "after a snapshot too");
-    assert_eq!(state.apply(T, increment(3, 3), &mut Vec::new()), Outcome::Count(3));
-    assert_eq!(state.apply(T, increment(2, 3), &mut Vec::new()), Outcome::Refused(Refusal::Gone), "settled");
+    assert_eq!(apply(&mut state, T, increment(2, 1)), Outcome::Count(2), "after a snapshot too");
+    assert_eq!(apply(&mut state, T, increment(3, 3)), Outcome::Count(3));
+    assert_eq!(apply(&mut state, T, increment(2, 3)), Outcome::Refused(Refusal::Gone), "settled");
     assert_eq!(value(&state, T, "n").as_deref(), Some("3"));
 }
 
@@ -244,10 +259,8 @@ fn renaming_keeps_the_session_and_leaves_the_old_id_dead() {
     assert_eq!((after.idle_deadline, after.fields), (before.idle_deadline, before.fields));
     assert!(get(&state, T + 1, "{x}a").is_none());
     assert_eq!(run(&mut state, T + 2, "{x}a", patch("a", "9")), Outcome::Refused(Refusal::Gone));
-    assert_eq!(
-        run(&mut state, T + 2, "{x}c", Op::Rename { to: key("{x}d"), replace: true }),
-        Outcome::Refused(Refusal::Missing)
-    );
+    let rename = Op::Rename { to: key("{x}d"), replace: true };
+    assert_eq!(run(&mut state, T + 2, "{x}c", rename), Outcome::Refused(Refusal::Missing));
 }
 
 #[test]
@@ -275,12 +288,9 @@ fn a_session_that_is_too_large_is_refused_with_its_largest_fields() {
     let mut state = State::new(RegionId(0), 1);
     run(&mut state, T, "s", create(Expiry::Default));
     let rules = Rules { size_bytes_max: 100, ..rules() };
-    match apply(&mut state, T, Command { rules, ..command("s", patch("big", &"x".repeat(200))) }) {
-        Outcome::Refused(Refusal::TooLarge { bytes_max, largest, .. }) => {
-            assert_eq!((bytes_max, &*largest[0].0), (100, &b"big"[..]));
-        }
-        other => panic!("{other:?}"),
-    }
+    let outcome = apply(&mut state, T, Command { rules, ..command("s", patch("big", &"x".repeat(200))) });
+    let Outcome::Refused(Refusal::TooLarge { bytes_max, largest, .. }) = outcome else { panic!("{outcome:?}") };
+    assert_eq!((bytes_max, &*largest[0].0), (100, &b"big"[..]));
     assert_eq!(get(&state, T, "s").expect("as before").field_count, 1);
 }
 
@@ -292,7 +302,8 @@ fn strings_hashes_and_sets_answer_as_redis_does() {
         |pairs: &[(&str, &str)]| Fields::from_pairs(pairs.iter().map(|(name, value)| (bytes(name), bytes(value))));
     let wrong = Outcome::Refused(Refusal::WrongKind);
     let score = |members: &[(&str, f64)]| members.iter().map(|(name, score)| (bytes(name), *score)).collect::<Vec<_>>();
-    let greater = ScoreRules { only_greater: true, count_changed: true, ..ScoreRules::default() };
+    let plain = ScoreRules::default();
+    let greater = ScoreRules { only_greater: true, count_changed: true, ..plain };
     let steps = [
         ("s", set("10", Expiry::Default), Outcome::Done),
         ("s", Op::Increment { by: 5 }, Outcome::Count(15)),
@@ -314,13 +325,9 @@ fn strings_hashes_and_sets_answer_as_redis_does() {
         ("m", Op::SetRemove { members: members(&["x"]) }, Outcome::Count(1)),
         ("m", Op::SetPop { count: 5, seed: 1 }, Outcome::Members(members(&["y"]))),
         ("m", Op::Destroy, Outcome::Count(0)),
-        (
-            "z",
-            Op::SortedAdd { members: score(&[("a", 1.0), ("b", 2.0)]), rules: ScoreRules::default() },
-            Outcome::Count(2),
-        ),
+        ("z", Op::SortedAdd { members: score(&[("a", 1.0), ("b", 2.0)]), rules: plain }, Outcome::Count(2)),
         ("z", Op::SortedAdd { members: score(&[("a", 0.0), ("b", 3.0)]), rules: greater }, Outcome::Count(1)),
-        ("z", Op::SortedIncrement { member: bytes("a"), by: 1.5, rules: ScoreRules::default() }, Outcome::Score(2.5)),
+        ("z", Op::SortedIncrement { member: bytes("a"), by: 1.5, rules: plain }, Outcome::Score(2.5)),
         ("z", Op::SortedRemoveByScore { low: (2.5, true), high: (f64::INFINITY, false) }, Outcome::Count(1)),
         ("z", Op::SortedRemoveByRank { start: 0, stop: -1 }, Outcome::Count(1)),
         ("z", Op::Destroy, Outcome::Count(0)),
@@ -355,10 +362,8 @@ fn many_small_members_cost_one_copy_and_not_one_each() {
     ] {
         assert_eq!(run(&mut state, T, id, op), count);
     }
-    match run(&mut state, T, "s", Op::SetPop { count: u64::MAX, seed: 5 }) {
-        Outcome::Members(members) => assert_eq!(members.len() as u32, COUNT),
-        other => panic!("{other:?}"),
-    }
+    let popped = run(&mut state, T, "s", Op::SetPop { count: u64::MAX, seed: 5 });
+    assert!(matches!(popped, Outcome::Members(members) if members.len() as u32 == COUNT));
 }
 
 #[test]
@@ -392,16 +397,7 @@ fn a_scan_sees_everything_once_page_by_page() {
     for number in 0..300 {
         run(&mut state, T, &format!("id{number}"), set("v", Expiry::Default));
     }
-    let (mut from, mut seen) = (None, Vec::new());
-    loop {
-        let query = Query::Scan { namespace: NAMESPACE, filter: Default::default(), from, count: 7, until: None };
-        let (Answer::Page { lines, next }, _) = state.query(T, &|_, _| None, &query) else { panic!("a page") };
-        seen.extend(lines.into_iter().map(|line| line.id));
-        from = next;
-        if from.is_none() {
-            break;
-        }
-    }
+    let mut seen = walks::list(&state, &Default::default(), 7);
     seen.sort();
     seen.dedup();
     assert_eq!(seen.len(), 300);
@@ -438,10 +434,7 @@ fn any_op() -> impl Strategy<Value = Op> {
         })
     ];
     prop_oneof![
-        (expiry.clone(), owner).prop_map(|(expiry, owner)| {
-            let fields = Fields::from_pairs([(bytes("a"), bytes("1"))]);
-            Op::Create { kind: Kind::Hash, fields, expiry, absolute_deadline: None, owner }
-        }),
+        (expiry.clone(), owner).prop_map(|(expiry, owner)| create_owned(expiry, owner)),
         (name.clone(), ".{0,3}").prop_map(|(name, value)| patch(name, &value)),
         expiry.clone().prop_map(|expiry| set("1", expiry)),
         Just(Op::Touch),

@@ -1,7 +1,12 @@
 //! Which touches are logged and which are not.
 
 use super::*;
-use crate::{Fields, Incarnation, Key, Life, NamespaceId, RegionId, ids::NEVER, policy::Policy};
+use crate::{
+    Fields, Incarnation, RegionId,
+    ids::NEVER,
+    policy::Policy,
+    samples::{key, live_record},
+};
 
 const T: Stamp = 1_000_000_000;
 const MINUTE_MS: u64 = 60_000;
@@ -11,22 +16,18 @@ fn record(idle_timeout_ms: u64) -> Record {
     Record {
         incarnation: Incarnation { stamp: T, region: RegionId(0) },
         version: Version { epoch: 1, home_epoch: 0, sequence: 3 },
-        home: RegionId(0),
         kind: Kind::String,
-        life: Life::Live.into(),
         written: T,
         idle_timeout_ms,
         idle_deadline: T + idle_timeout_ms,
         absolute_deadline: T + 24 * HOUR_MS,
-        owner: None,
         body: Body::Hot(Fields::value(b"v"[..].into())),
-        used: Default::default(),
+        ..live_record()
     }
 }
 
 fn command(op: Op) -> Command {
-    let key = Key::new(NamespaceId(0), b"s").expect("an id");
-    Command::new(key, Policy::default().rules(true), op)
+    Command::new(key("s"), Policy::default().rules(true), op)
 }
 
 fn expire(ms: u64) -> Op {

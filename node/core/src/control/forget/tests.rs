@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::{
-    control::{Cause, ControlCommand, ControlOutcome, Report, Step, WorldPolicy, samples::*},
-    ids::Slot,
+    control::{ControlCommand, Report, Step, WorldPolicy, samples::*},
+    ids::{NamespaceId, NodeId, Slot},
     policy::Policy,
     reconciliation::Tally,
 };
@@ -11,10 +11,8 @@ use std::collections::BTreeSet;
 
 /// Takes a region's right to act away and gives it to another one. The regions in `silent` do not answer.
 fn replace(state: &mut ControlState, lost: RegionId, heir: RegionId, silent: &[RegionId]) {
-    done(state, ControlCommand::Fence { region: lost, cause: Cause::Operator { force: true }, at: 5 });
-    let homes: Vec<RegionId> =
-        state.regions.values().filter(|home| home.handover().is_some()).map(|home| home.id).collect();
-    for home in homes {
+    done(state, give_up(lost));
+    for home in changing_hands(state) {
         gather(state, home, [NA, EU, APAC].into_iter().filter(|region| *region != lost && !silent.contains(region)));
         hand_to(state, home, heir);
     }
@@ -49,7 +47,7 @@ fn what_a_region_has_that_returns_by_copy_does_not_count() {
     let mut state = world(3);
     replace(&mut state, APAC, EU, &[]);
     done(&mut state, OUTRUN);
-    done(&mut state, ControlCommand::Fence { region: EU, cause: Cause::Operator { force: true }, at: 9 });
+    done(&mut state, give_up(EU));
     take(&mut state, EU, Step::Waited { quiet_ms: u64::MAX });
     let report = Report::from([((EU, crate::ShardId(0)), crate::control::FeedPosition::default())]);
     take(&mut state, EU, Step::Report { region: APAC, report: report.clone() });
@@ -61,20 +59,13 @@ fn what_a_region_has_that_returns_by_copy_does_not_count() {
 #[test]
 fn a_region_is_waited_for_while_only_it_may_have_a_write() {
     let mut state = world(3);
-    let policy = Policy { ack_regions: 1, ..Policy::default() };
-    let policy = Box::new(WorldPolicy { policy, ..WorldPolicy::default() });
-    assert_eq!(
-        state.apply(ControlCommand::CreateNamespace { name: "bank".into(), policy }),
-        ControlOutcome::Namespace(crate::NamespaceId(1))
-    );
+    let policy = WorldPolicy::anywhere(Policy { ack_regions: 1, ..Policy::default() });
+    assert_eq!(create_namespace(&mut state, "bank", policy), NamespaceId(1));
     replace(&mut state, APAC, NA, &[]);
     replace(&mut state, EU, NA, &[APAC]);
     assert_eq!(state.regions[&EU].unheard, [APAC].into());
     assert_eq!(refused(&mut state, OUTRUN), ControlRefusal::HasAwaitedWrites(APAC));
-    assert_eq!(
-        state.apply(ControlCommand::DropNamespace { name: "bank".into() }),
-        ControlOutcome::Namespace(crate::NamespaceId(1))
-    );
+    assert_eq!(drop_namespace(&mut state, "bank"), NamespaceId(1));
     done(&mut state, OUTRUN);
     assert!(state.regions[&EU].unheard.is_empty(), "nothing is asked of it");
 }
@@ -87,30 +78,18 @@ fn a_forgotten_region_never_returns_and_its_sessions_are_written_by_others() {
     done(&mut state, FORGET);
     done(&mut state, FORGET);
     let forgotten = ControlRefusal::Forgotten(APAC);
-    let amend = ControlCommand::Amend {
-        region: APAC,
-        entrances: BTreeSet::new(),
-        place: None,
-        heirs: Vec::new(),
-        voter: Some(crate::NodeId(1)),
-    };
+    let (entrances, place, voter) = (BTreeSet::new(), None, Some(NodeId(1)));
+    let amend = ControlCommand::Amend { region: APAC, entrances: entrances.clone(), place, heirs: Vec::new(), voter };
     let returns = step(&state, APAC, Step::Return);
     for command in [join(APAC.0, "r2", None), amend, returns, OUTRUN] {
         assert_eq!(refused(&mut state, command), forgotten);
     }
-    let another = ControlCommand::Join {
-        region: APAC,
-        mark: 99,
-        name: "new".into(),
-        entrances: BTreeSet::new(),
-        place: None,
-        voter: None,
-    };
+    let another = ControlCommand::Join { region: APAC, mark: 99, name: "new".into(), entrances, place, voter: None };
     assert!(matches!(refused(&mut state, another), ControlRefusal::RegionNumberTaken { .. }));
     assert!(state.is_settled() && state.members().count() == 2 && !state.regions[&APAC].away);
     let acting = |state: &ControlState| state.acting(APAC, Slot::default()).map(|acting| acting.region);
     assert_eq!(acting(&state), Some(EU));
-    done(&mut state, ControlCommand::Fence { region: EU, cause: Cause::Operator { force: true }, at: 9 });
+    done(&mut state, give_up(EU));
     for home in [EU, APAC] {
         gather(&mut state, home, [NA]);
         assert_eq!(refuse(&mut state, home, Step::Report { region: APAC, report: Report::new() }), forgotten);

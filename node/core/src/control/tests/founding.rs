@@ -15,7 +15,7 @@ fn anew(state: &ControlState, by: RegionId, answering: &[RegionId]) -> ControlSt
 
 /// `by` acts for `home` after a person has given it up.
 fn taken_over(mut state: ControlState, home: RegionId, by: RegionId) -> ControlState {
-    done(&mut state, ControlCommand::Fence { region: home, cause: Cause::Operator { force: true }, at: 9 });
+    done(&mut state, give_up(home));
     gather(&mut state, home, [by]);
     hand_to(&mut state, home, by);
     assert_eq!(state.regions[&home].holders(), [by].into());
@@ -48,9 +48,7 @@ fn of_two_sides_that_go_on_alone_one_wins_in_everything_that_is_drawn() {
     assert!(other.regions[&NA].epoch > one.last_epoch);
     assert!(other.founding().is_beside(one.founding()) && !other.founding().is_beside(before.founding()));
     assert_eq!(Founding::of_epoch(other.regions[&NA].epoch), other.founding());
-    let shop = |mut state: ControlState| {
-        state.apply(ControlCommand::CreateNamespace { name: "shop".to_owned(), policy: Box::default() })
-    };
+    let shop = |mut state: ControlState| create_namespace(&mut state, "shop", WorldPolicy::default());
     assert_ne!(shop(one.clone()), shop(other.clone()), "no number means two namespaces");
     // Nobody counts as leased who may hold leases of the old group.
     assert_eq!(FailoverMode::of_version(other.failover.mode_version), FailoverMode::Automatic);
@@ -79,15 +77,13 @@ fn what_a_region_did_by_another_founding_is_settled_and_outdone() {
     let mut state = taken_over(anew(&before, EU, &[EU]), NA, EU);
     let (under, was) = (one.regions[&EU].epoch, state.regions[&EU].epoch);
     assert!(under > was, "eu has not changed hands on its side");
-    let stray = |state: &ControlState, by, acted| step(state, EU, Step::Stray { by, under, acted });
-    let command = stray(&state, NA, true);
-    assert_eq!(state.apply(command), ControlOutcome::Done);
+    let stray = |by, acted| Step::Stray { by, under, acted };
+    take(&mut state, EU, stray(NA, true));
     let eu = &state.regions[&EU];
     assert!(eu.epoch > under && eu.phase == Phase::Serving, "eu goes on, and the others accept what it writes");
     assert!(eu.is_unsettled(NA));
     for (by, acted) in [(NA, true), (APAC, false), (EU, true)] {
-        let command = stray(&state, by, acted);
-        assert_eq!(state.apply(command), ControlOutcome::Refused(ControlRefusal::Phase(EU)), "{by:?} changes nothing");
+        assert_eq!(refuse(&mut state, EU, stray(by, acted)), ControlRefusal::Phase(EU), "{by:?} changes nothing");
     }
 }
 

@@ -10,8 +10,18 @@ fn acting(state: &ControlState, home: RegionId) -> Option<RegionId> {
     state.acting(home, Slot::of(b"s")).map(|acting| acting.region)
 }
 
+/// What a region has of the only shards of other regions: each with the index that it has, and the highest that it knows of.
 fn answers(region: RegionId, entries: &[(u16, u64, u64)]) -> Step {
-    Step::Report { region, report: report(entries) }
+    let report = entries.iter().map(|&(of, index, head)| {
+        ((RegionId(of), ShardId(0)), FeedPosition { stamp: 1_000 + index, index, head, age_ms: None })
+    });
+    Step::Report { region, report: report.collect() }
+}
+
+/// The leases of `home` are over, and these regions answer that they have all nine entries of region `of`.
+fn all_answer(state: &mut ControlState, home: RegionId, of: RegionId, answering: impl IntoIterator<Item = RegionId>) {
+    take(state, home, Step::Waited { quiet_ms: assumed_ms(10_000) });
+    answering.into_iter().for_each(|region| take(state, home, answers(region, &[(of.0, 9, 9)])));
 }
 
 /// `na` is lost and `eu` acts for it.
@@ -110,13 +120,11 @@ fn who_was_lost_while_it_acted_for_another_home_has_to_settle_what_it_wrote() {
     // APAC is preferred to EU: EU has unsettled writes for this home region, and would have no other region to settle
     // them with.
     let mut again = state.clone();
-    done(&mut again, fence(NA, Cause::Operator { force: true }));
-    take(&mut again, NA, Step::Waited { quiet_ms: assumed_ms(10_000) });
-    for region in [EU, APAC] {
-        take(&mut again, NA, answers(region, &[(0, 9, 9)]));
-    }
+    done(&mut again, give_up(NA));
+    all_answer(&mut again, NA, NA, [EU, APAC]);
     let handover = again.regions[&NA].handover().expect("it is decided");
-    assert_eq!(crate::failover::heir(&again, &again.regions[&NA], handover), Some(APAC));
+    let answered = |region| handover.reports.contains_key(&region);
+    assert_eq!(crate::failover::heir_among(&again, &again.regions[&NA], answered), Some(APAC));
     let orphans = Tally { merged: 1, ..Tally::default() };
     assert_eq!(refuse(&mut state, NA, Step::Settled { by: APAC, orphans }), ControlRefusal::Phase(NA));
     take(&mut state, NA, Step::Settled { by: EU, orphans });
@@ -131,7 +139,7 @@ fn who_was_lost_while_it_acted_for_another_home_has_to_settle_what_it_wrote() {
 fn a_region_with_orphans_never_gets_its_home_back_by_a_detour() {
     let mut state = lost();
     take(&mut state, NA, Step::Return);
-    done(&mut state, fence(EU, Cause::Operator { force: true }));
+    done(&mut state, give_up(EU));
     for home in [NA, EU] {
         take(&mut state, home, Step::Waited { quiet_ms: 0 });
         take(&mut state, home, answers(NA, &[(1, 9, 9)]));
@@ -147,15 +155,9 @@ fn who_acts_for_others_and_is_lost_leaves_both_homes_to_new_hands() {
     let mut state = automatic(5);
     for lost in [NA, EU] {
         done(&mut state, fence(lost, Cause::Lost));
-        let homes: Vec<RegionId> =
-            state.regions.values().filter(|home| home.handover().is_some()).map(|home| home.id).collect();
-        for home in homes {
-            take(&mut state, home, Step::Waited { quiet_ms: assumed_ms(10_000) });
-            for answering in (lost.0 + 1..5).map(RegionId) {
-                take(&mut state, home, answers(answering, &[(lost.0, 9, 9)]));
-            }
-            let heir = RegionId(lost.0 + 1);
-            hand_to(&mut state, home, heir);
+        for home in changing_hands(&state) {
+            all_answer(&mut state, home, lost, (lost.0 + 1..5).map(RegionId));
+            hand_to(&mut state, home, RegionId(lost.0 + 1));
         }
     }
     assert_eq!((acting(&state, NA), acting(&state, EU)), (Some(APAC), Some(APAC)));
@@ -168,10 +170,7 @@ fn an_heir_that_is_lost_before_it_acts_is_replaced_under_the_same_epoch() {
     let mut state = automatic(5);
     done(&mut state, fence(NA, Cause::Lost));
     let epoch = state.regions[&NA].epoch;
-    take(&mut state, NA, Step::Waited { quiet_ms: assumed_ms(10_000) });
-    for answering in [EU, APAC, RegionId(3), RegionId(4)] {
-        take(&mut state, NA, answers(answering, &[(0, 9, 9)]));
-    }
+    all_answer(&mut state, NA, NA, [EU, APAC, RegionId(3), RegionId(4)]);
     take(&mut state, NA, Step::Name { successors: Successors::one(EU) });
     done(&mut state, fence(EU, Cause::Lost));
     assert_eq!(refuse(&mut state, NA, Step::Name { successors: Successors::one(EU) }), ControlRefusal::NotAble(EU));
@@ -186,7 +185,7 @@ fn two_regions_are_never_failed_over_without_a_person() {
     assert_eq!(refused(&mut state, fence(NA, Cause::Lost)), ControlRefusal::NotAutomatic(NA));
     done(&mut state, fence(NA, Cause::Operator { force: false }));
     assert_eq!(refuse(&mut state, NA, Step::Waited { quiet_ms: 0 }), ControlRefusal::MayStillWrite(NA));
-    done(&mut state, fence(NA, Cause::Operator { force: true }));
+    done(&mut state, give_up(NA));
     take(&mut state, NA, Step::Waited { quiet_ms: 0 });
     take(&mut state, NA, answers(EU, &[(0, 9, 9)]));
     hand_to(&mut state, NA, EU);
@@ -222,33 +221,19 @@ fn a_lease_that_was_made_shorter_is_still_waited_for_as_it_was_granted() {
 #[test]
 fn writes_that_waited_for_another_region_are_opened_only_when_one_that_answered_must_have_them() {
     let mut state = automatic(5);
-    let geo = |ack_regions, residency| {
+    let (anywhere, pinned) = (Residency::Anywhere, Residency::Only([NA, EU, APAC].into()));
+    for (name, ack_regions, residency) in [("one", 1, anywhere.clone()), ("two", 2, anywhere), ("pinned", 1, pinned)] {
         let policy = Policy { ack_regions, ..Policy::default() };
-        Box::new(WorldPolicy { policy, residency })
-    };
-    let pinned = Residency::Only([0, 1, 2].map(RegionId).into());
-    for (name, policy) in
-        [("one", geo(1, Residency::Anywhere)), ("two", geo(2, Residency::Anywhere)), ("pinned", geo(1, pinned))]
-    {
-        state.apply(ControlCommand::CreateNamespace { name: name.into(), policy });
+        create_namespace(&mut state, name, WorldPolicy { policy, residency });
     }
     done(&mut state, fence(NA, Cause::Lost));
-    take(&mut state, NA, Step::Waited { quiet_ms: assumed_ms(10_000) });
-    for answering in [EU, APAC, RegionId(3)] {
-        take(&mut state, NA, answers(answering, &[(0, 9, 9)]));
-    }
+    all_answer(&mut state, NA, NA, [EU, APAC, RegionId(3)]);
     take(&mut state, NA, Step::Name { successors: Successors::one(EU) });
     assert_eq!(refuse(&mut state, NA, Step::GoOn), ControlRefusal::Phase(NA), "nobody acts yet");
     take(&mut state, NA, Step::Ready { region: EU });
-    let opened = |state: &ControlState| {
-        [0, 1, 2, 3].map(|namespace| state.acting_for(NA, Slot::of(b"s"), NamespaceId(namespace)).is_some())
-    };
+    let opened = |state: &ControlState| [0, 1, 2, 3].map(|id| serving(state, NA, NamespaceId(id)).is_some());
     assert_eq!(state.regions[&NA].unheard, BTreeSet::from([RegionId(4)]));
-    assert_eq!(
-        opened(&state),
-        [true, false, true, true],
-        "region 4 alone may have a write of `one`, not of the others"
-    );
+    assert_eq!(opened(&state), [true, false, true, true], "region 4 alone may have a write, of `one` only");
     let mut by_person = state.clone();
     take(&mut by_person, NA, Step::GoOn);
     assert_eq!(opened(&by_person), [true; 4]);
@@ -257,12 +242,13 @@ fn writes_that_waited_for_another_region_are_opened_only_when_one_that_answered_
 }
 
 #[test]
-fn a_pinned_namespace_is_written_where_it_may_be_held() {
+fn the_residency_tells_whether_who_acts_may_hold_a_pinned_namespace() {
     let mut state = lost();
-    let policy = WorldPolicy { residency: Residency::Only([NA, APAC].into()), ..WorldPolicy::default() };
-    state.apply(ControlCommand::CreateNamespace { name: "pinned".into(), policy: Box::new(policy) });
-    assert_eq!(state.acting_for(NA, Slot::of(b"s"), NamespaceId(1)), None);
-    assert!(state.acting_for(APAC, Slot::of(b"s"), NamespaceId(1)).is_some());
+    let residency = Residency::Only([NA, APAC].into());
+    let pinned = create_namespace(&mut state, "pinned", WorldPolicy { residency, ..WorldPolicy::default() });
+    let residency = &state.namespaces[&pinned].policy.residency;
+    let may_hold = |home| serving(&state, home, pinned).map(|acting| residency.allows(acting.region));
+    assert_eq!([NA, APAC].map(may_hold), [Some(false), Some(true)]);
 }
 
 #[test]

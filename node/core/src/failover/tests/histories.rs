@@ -1,7 +1,8 @@
 //! Generated histories of whole regions: all guarantees hold, and leaving out any rule is detected.
 
 use super::world::{Act, History, Plants, World};
-use proptest::{prelude::*, strategy::ValueTree, test_runner::TestRunner};
+use crate::samples::drawn;
+use proptest::prelude::*;
 
 fn any_act(regions: u16) -> impl Strategy<Value = Act> {
     let region = move || 0..regions;
@@ -53,8 +54,7 @@ proptest! {
 
 /// The results of this number of histories; always the same ones.
 fn histories(plants: Plants, count: usize) -> impl Iterator<Item = Result<usize, String>> {
-    let mut runner = TestRunner::deterministic();
-    (0..count).map(move |_| run(&any_history().new_tree(&mut runner).expect("a history").current(), plants))
+    drawn(any_history(), count).map(move |history| run(&history, plants))
 }
 
 #[test]

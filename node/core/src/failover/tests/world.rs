@@ -7,7 +7,10 @@
 
 use super::*;
 use crate::{
-    control::{Acting, FeedPosition, WorldPolicy},
+    control::{
+        Acting, FeedPosition, WorldPolicy,
+        samples::{give_up, serving},
+    },
     ids::{NamespaceId, ShardId, Slot},
     lease::Lease,
     policy::Policy,
@@ -138,29 +141,26 @@ impl World {
         if !leased {
             state.apply(ControlCommand::SetFailover { mode: FailoverMode::Operator, lease_ms: SHORT_MS });
         }
-        let policy =
-            Box::new(WorldPolicy { policy: Policy { ack_regions: 1, ..Policy::default() }, ..WorldPolicy::default() });
+        let policy = Box::new(WorldPolicy::anywhere(Policy { ack_regions: 1, ..Policy::default() }));
         state.apply(ControlCommand::SetNamespace { name: "default".into(), over: None, policy });
-        let leader = RegionId(0);
         let grants = Grants::new(0);
         let (heard_ms, changed_ms) = (BTreeMap::new(), BTreeMap::new());
         let observed = Observed { now_ms: 0, wall: 0, grants, available_since_ms: 0, heard_ms, changed_ms };
         let actors = (0..regions).map(|region| (RegionId(region), Actor::default())).collect();
-        let (in_flight, geo) = (Vec::new(), Vec::new());
         let mut world = Self {
             plants,
             leased,
             slow,
             now_ms: 1_000,
-            leader,
+            leader: NA,
             state,
             observed,
             actors,
-            in_flight,
+            in_flight: Vec::new(),
             feeds: (0..regions).map(|region| (RegionId(region), Vec::new())).collect(),
             next_write: 0,
             acknowledged: BTreeMap::new(),
-            geo,
+            geo: Vec::new(),
             opened: 0,
         };
         (0..regions).for_each(|region| world.learn(RegionId(region)));
@@ -186,15 +186,15 @@ impl World {
         self.observed.heard_ms.insert(region, now_ms);
     }
 
-    fn apply(&mut self, command: ControlCommand) -> Result<bool, String> {
+    fn apply(&mut self, command: ControlCommand) -> Result<(), String> {
         let before = self.state.clone();
-        let done = !matches!(self.state.apply(command), ControlOutcome::Refused(_));
+        self.state.apply(command);
         let now_ms = self.clock_ms(self.leader);
         for (id, region) in &self.state.regions {
             if region.phase != before.regions[id].phase {
                 self.observed.changed_ms.insert(*id, now_ms);
             }
-            let was = before.acting_for(*id, Slot::of(b"s"), NamespaceId(0));
+            let was = serving(&before, *id, NamespaceId(0));
             if let Some(acting) = self.acting(*id).filter(|acting| was != Some(*acting)) {
                 self.opened += 1;
                 let known = self.known(acting.region, *id);
@@ -203,12 +203,12 @@ impl World {
                 }
             }
         }
-        Ok(done)
+        Ok(())
     }
 
     /// The region that acts for a home region, and may answer for writes that waited for other regions.
     fn acting(&self, home: RegionId) -> Option<Acting> {
-        self.state.acting_for(home, Slot::of(b"s"), NamespaceId(0))
+        serving(&self.state, home, NamespaceId(0))
     }
 
     fn learn(&mut self, region: RegionId) {
@@ -263,10 +263,7 @@ impl World {
                 self.heard(RegionId(region));
                 return self.help(RegionId(region), RegionId(home));
             }
-            Act::Force { region } if self.leads() && !self.leased => {
-                let cause = Cause::Operator { force: true };
-                self.apply(ControlCommand::Fence { region: RegionId(region), cause, at: 0 })?;
-            }
+            Act::Force { region } if self.leads() && !self.leased => self.apply(give_up(RegionId(region)))?,
             Act::Run { ms, deaf, with } => {
                 for _ in 0..ms / 500 {
                     self.live(deaf.map(RegionId), with)?;
@@ -380,7 +377,7 @@ impl World {
             return self.plan_rashly();
         }
         let Some(command) = plan(&self.state, &self.observed, &patience) else { return Ok(()) };
-        self.apply(command).map(|_| ())
+        self.apply(command)
     }
 
     /// Plans like a leader that mistakes silence for the end of a lease.
@@ -395,7 +392,7 @@ impl World {
             }
         }
         match plan(&self.state, &self.observed, &FailoverTimeouts::default()) {
-            Some(command @ ControlCommand::Handover { .. }) => self.apply(command).map(|_| ()),
+            Some(command @ ControlCommand::Handover { .. }) => self.apply(command),
             _fence_or_none => Ok(()),
         }
     }
@@ -432,16 +429,12 @@ impl World {
                     self.apply(tell(Step::GoOn))?;
                 }
             }
-            Phase::Open(_) if region == home => {
-                self.apply(tell(Step::Return))?;
-            }
+            Phase::Open(_) if region == home => self.apply(tell(Step::Return))?,
             Phase::Returning(_) if region == home && diverged => {
                 self.apply(tell(Step::Settled { by: home, orphans: Default::default() }))?;
                 self.apply(tell(Step::Reconciled))?;
             }
-            Phase::Returning(_) if region == home => {
-                self.apply(ControlCommand::Failback { region: home, at: 0 })?;
-            }
+            Phase::Returning(_) if region == home => self.apply(ControlCommand::Failback { region: home, at: 0 })?,
             Phase::Serving | Phase::Open(_) | Phase::Returning(_) if unheard.contains(&region) => {
                 let holder = self.state.regions[&home].holders().first().copied().unwrap_or_default();
                 if self.is_up(holder) {

@@ -2,7 +2,7 @@
 //! events in any order. Two regions never acknowledge the session's writes at the same time, and in the end one may.
 //! Rules are left out in turn.
 
-use std::collections::BTreeSet;
+use crate::samples::reachable;
 
 /// Rules that can be left out.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -132,17 +132,9 @@ impl World {
 }
 
 /// Explores all reachable states: returns their number, or one that violates an invariant.
-fn explore(plant: Plant) -> Result<usize, World> {
-    let (mut reached, mut frontier) = (BTreeSet::new(), vec![World::default()]);
-    while let Some(world) = frontier.pop() {
-        if world.owners() > 1 || world.owners_to_be().is_some_and(|owners| owners != 1) {
-            return Err(world);
-        }
-        if reached.insert(world) {
-            frontier.extend(world.next(plant));
-        }
-    }
-    Ok(reached.len())
+fn explore(plant: Plant) -> Result<usize, Box<World>> {
+    let is_wrong = |world: &World| world.owners() > 1 || world.owners_to_be().is_some_and(|owners| owners != 1);
+    reachable(World::default(), |world| world.next(plant), is_wrong).map(|reached| reached.len())
 }
 
 #[test]

@@ -6,7 +6,7 @@ use crate::{
     Outcome, Refusal, ShardId,
     change_feed::{FeedBounds, FeedCursor, FeedId},
     change_stream::{Absorbed, Source, Span},
-    samples::{command, conflicts},
+    samples::{ALL, command, conflicts, orphaned, whole_copy},
     state::{Conflict, HomeEpochs, JOURNAL, ORPHANS_PER_APPLY_MAX},
     tombstones::Return,
 };
@@ -14,7 +14,6 @@ use std::collections::BTreeSet;
 
 const HOME: RegionId = RegionId(0);
 const HEIR: RegionId = RegionId(1);
-const ALL: FeedBounds = FeedBounds { entries_max: usize::MAX, bytes_max: u64::MAX };
 
 fn run(state: &mut State, request: u64, op: Op) -> Outcome {
     let request = Request { origin: request, sequence: 1, settled: 0 };
@@ -22,8 +21,7 @@ fn run(state: &mut State, request: u64, op: Op) -> Outcome {
 }
 
 fn copy(from: &State, to: &mut State, replaces: bool) {
-    let span = Span::all_after(None);
-    let piece = from.copy_page(&span, ALL).into_piece(FeedCursor { feed: FeedId(1), index: 1 }, span, replaces);
+    let piece = whole_copy(from, FeedCursor { feed: FeedId(1), index: 1 }, replaces);
     let source = Source { region: from.region(), shard: ShardId(0) };
     let absorbed = Absorbed { source, as_of: 1, believed: from.acts(), piece };
     assert!(matches!(run(to, 0, Op::Absorb { absorbed: Box::new(absorbed) }), Outcome::Count(_)));
@@ -50,8 +48,7 @@ fn orphans(home: &State, cut: Stamp, count: usize) -> Vec<Vec<Orphaned>> {
     let (mut pages, mut span) = (Vec::new(), Span::all_after(None));
     loop {
         let page = home.held_page(HOME, cut, &span, FeedBounds { entries_max: count, ..ALL });
-        let mine = page.records.into_iter().map(|(key, record)| (key, (*record).clone()));
-        pages.push(mine.map(|(key, mine)| Orphaned { key, mine, base: None }).collect());
+        pages.push(orphaned(page.records));
         let Some(after) = page.until else { return pages };
         span = Span::all_after(Some(after));
     }
@@ -122,7 +119,7 @@ proptest! {
 #[test]
 fn the_journal_tells_both_values_and_ends_by_itself() {
     let (mine, theirs) = ([(1, Deed::Patch(1))], [(1, Deed::Patch(2)), (1, Deed::Patch(3))]);
-    let (home, mut heir, cut) = parted(&[(1, Deed::Create)], &mine, &theirs);
+    let (mut home, mut heir, cut) = parted(&[(1, Deed::Create)], &mine, &theirs);
     let pages = orphans(&home, cut, 9);
     let settle = |epoch| Op::Settle { by: HOME, home: HOME, epoch, how: Return::Merge, orphans: pages[0].clone() };
     assert_eq!(run(&mut heir, 0, settle(NEW + 1)), Outcome::Refused(Refusal::Fenced { home: HOME, epoch: NEW }));
@@ -143,7 +140,6 @@ fn the_journal_tells_both_values_and_ends_by_itself() {
     let deadline = heir.record(&entry).expect("listed").deadline();
     assert!(heir.due(deadline, 9).iter().any(|(due, _)| *due == entry));
     // The journal entry moves with the home region.
-    let mut home = home;
     copy(&heir, &mut home, true);
     assert_eq!(conflicts(&home), found);
 }
@@ -152,7 +148,7 @@ fn the_journal_tells_both_values_and_ends_by_itself() {
 fn a_page_that_is_too_large_is_settled_in_part() {
     let (_, mut heir, _) = parted(&[], &[], &[]);
     let orphan = |number: usize| {
-        let key = Key::new(NamespaceId(0), format!("id{number}").as_bytes()).expect("an id");
+        let key = samples::key(&format!("id{number}"));
         Orphaned { key, mine: record(1, (OLD, 1), Life::Live), base: None }
     };
     let orphans: Vec<Orphaned> = (0..ORPHANS_PER_APPLY_MAX + 5).map(orphan).collect();

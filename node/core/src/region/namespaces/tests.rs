@@ -1,5 +1,5 @@
 use super::*;
-use crate::control::samples::world;
+use crate::control::samples::{create_namespace, drop_namespace, namespace_done, world};
 use proptest::prelude::*;
 
 fn policy(idle_timeout_ms: u64) -> Policy {
@@ -7,22 +7,15 @@ fn policy(idle_timeout_ms: u64) -> Policy {
 }
 
 fn in_world(policy: Policy) -> Box<WorldPolicy> {
-    Box::new(WorldPolicy { policy, residency: Residency::default() })
+    Box::new(WorldPolicy::anywhere(policy))
 }
 
 fn create(world: &mut ControlState, name: &str, policy: Policy) {
-    let outcome = world.apply(ControlCommand::CreateNamespace { name: name.into(), policy: in_world(policy) });
-    assert!(matches!(outcome, ControlOutcome::Namespace(_)), "{outcome:?}");
+    create_namespace(world, name, WorldPolicy::anywhere(policy));
 }
 
 fn set(world: &mut ControlState, name: &str, policy: Policy) {
-    let outcome = world.apply(ControlCommand::SetNamespace { name: name.into(), over: None, policy: in_world(policy) });
-    assert!(matches!(outcome, ControlOutcome::Namespace(_)), "{outcome:?}");
-}
-
-fn drop_from(world: &mut ControlState, name: &str) {
-    let outcome = world.apply(ControlCommand::DropNamespace { name: name.into() });
-    assert!(matches!(outcome, ControlOutcome::Namespace(_)), "{outcome:?}");
+    namespace_done(world, ControlCommand::SetNamespace { name: name.into(), over: None, policy: in_world(policy) });
 }
 
 /// A region with these namespaces of its own, numbered from 1.
@@ -63,7 +56,7 @@ fn a_region_has_what_the_world_has_and_destroys_what_it_drops() {
     assert_eq!((named(&region, "shop"), named(&region, "blog")), (Some((1, 1)), Some((2, 2))));
     set(&mut world, "default", Policy { database: Some(0), ..policy(9) });
     set(&mut world, "shop", policy(3));
-    drop_from(&mut world, "blog");
+    drop_namespace(&mut world, "blog");
     settle(&mut region, &mut world);
     assert_eq!((named(&region, "shop"), named(&region, "default")), (Some((1, 3)), Some((0, 9))));
     assert_eq!((named(&region, "blog"), region.adopted.dropped.clone()), (None, [NamespaceId(2)].into()));
@@ -131,7 +124,7 @@ fn two_regions_that_had_the_same_have_one_and_what_differs_stays_until_somebody_
     set(&mut world, "blog", policy(9));
     settle(&mut eu, &mut world);
     assert_eq!((named(&eu, "blog"), eu.contradictions(&world)), (Some((2, 9)), vec![differs("default")]));
-    drop_from(&mut world, "blog");
+    drop_namespace(&mut world, "blog");
     settle(&mut eu, &mut world);
     assert_eq!(named(&eu, "blog"), None);
 }
@@ -139,19 +132,16 @@ fn two_regions_that_had_the_same_have_one_and_what_differs_stays_until_somebody_
 #[test]
 fn what_is_in_the_way_stays_until_it_is_dropped() {
     let database = |database| Policy { database: Some(database), ..policy(5) };
+    let [with_name, mut with_database] = ["shop", "blog"].map(|name| {
+        let mut region = region(&["first", name]);
+        region.apply(RegionCommand::DropNamespace { name: "first".into() });
+        region
+    });
+    with_database.apply(RegionCommand::SetNamespace { name: "blog".into(), policy: database(3) });
     let cases = [
         ("its number", "shop", policy(1), region(&["blog"])),
-        ("its name", "shop", policy(1), {
-            let mut region = region(&["first", "shop"]);
-            region.apply(RegionCommand::DropNamespace { name: "first".into() });
-            region
-        }),
-        ("its database", "shop", database(3), {
-            let mut region = region(&["first", "blog"]);
-            region.apply(RegionCommand::DropNamespace { name: "first".into() });
-            region.apply(RegionCommand::SetNamespace { name: "blog".into(), policy: database(3) });
-            region
-        }),
+        ("its name", "shop", policy(1), with_name),
+        ("its database", "shop", database(3), with_database),
     ];
     for (what, theirs, policy, mut region) in cases {
         let mut world = world(0);
@@ -174,7 +164,7 @@ fn what_is_in_the_way_stays_until_it_is_dropped() {
 fn what_the_world_has_dropped_is_not_brought_back() {
     let (mut region, mut world) = (region(&["shop"]), world(0));
     create(&mut world, "wiki", policy(1));
-    drop_from(&mut world, "wiki");
+    drop_namespace(&mut world, "wiki");
     settle(&mut region, &mut world);
     assert_eq!((named(&region, "shop"), world.namespaces.len()), (Some((1, 5)), 1));
     assert_eq!(region.contradictions(&world), [Contradiction::NumberUsed { own: "shop".into() }]);

@@ -98,10 +98,9 @@ fn a_conflict_whose_record_was_not_kept_reads_it_again() {
     }
     run(&mut state, T + 1, "c", patch("a", "2"));
     let current = get(&state, T + 1, "c").expect("it lives");
-    match apply(&mut state, T + 2, outdated(1)) {
-        Outcome::Refused(Refusal::Conflict { current: now }) => assert_eq!(now.fields, current.fields),
-        other => panic!("{other:?}"),
-    }
+    let outcome = apply(&mut state, T + 2, outdated(1));
+    let Outcome::Refused(Refusal::Conflict { current: now }) = outcome else { panic!("{outcome:?}") };
+    assert_eq!(now.fields, current.fields);
     run(&mut state, T + 3, "c", Op::Destroy);
     assert_eq!(apply(&mut state, T + 4, outdated(1)), Outcome::Refused(Refusal::Gone));
 }

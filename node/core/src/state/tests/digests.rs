@@ -1,17 +1,16 @@
 //! Digests detect copies that differ from their source; these are repaired, and all others are left alone.
 
 use super::{streams::*, *};
-use crate::{Body, Record, Slot, change_feed::FeedBounds, change_stream::Span, ids::SLOTS};
+use crate::{Body, Record, Slot, digest::SlotDigest, ids::SLOTS, samples::slot};
 use std::collections::BTreeSet;
 
-fn slots() -> (Slot, Slot) {
-    (Slot::new(0).expect("a slot"), Slot::new(SLOTS - 1).expect("a slot"))
+fn digests(source: &State) -> Vec<SlotDigest> {
+    source.digests(slot(0), slot(SLOTS - 1))
 }
 
 /// The slots in which the follower differs from the source.
 fn differing(source: &State, follower: &State) -> Vec<Slot> {
-    let (first, last) = slots();
-    follower.differing(&source.acts(), &source.digests(first, last))
+    follower.differing(&source.acts(), &digests(source))
 }
 
 /// The follower with one record changed, or removed if `change` returns `None`.
@@ -25,9 +24,7 @@ fn with(follower: &State, key: &Key, change: impl FnOnce(Record) -> Option<Recor
 /// Copies a slot again, without moving the cursor.
 fn mend(source: &State, follower: &mut State, slot: Slot) -> Outcome {
     let begin = follower.progress(SOURCE).cursor.expect("copied before");
-    let span = Span { after: None, until: None, slots: crate::SlotSet::of_slots([slot]) };
-    let page = source.copy_page(&span, FeedBounds { entries_max: usize::MAX, bytes_max: u64::MAX });
-    let mended = absorb(follower, T, page.into_piece(begin, span, false));
+    let mended = absorb(follower, T, copy_of_slots(source, begin, SlotSet::of_slots([slot])));
     assert_eq!(follower.progress(SOURCE).cursor, Some(begin));
     mended
 }
@@ -41,8 +38,7 @@ proptest! {
         for (stamp, command) in &history[..begun] {
             source.apply(*stamp, command.clone(), &mut effects);
         }
-        let (first, last) = slots();
-        let before = source.digests(first, last);
+        let before = digests(&source);
         let begin = effects.len();
         copy(&source, &mut follower, T, begin, 3);
         prop_assert_eq!(differing(&source, &follower), []);

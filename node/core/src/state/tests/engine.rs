@@ -41,6 +41,10 @@ impl Shelf {
     }
 }
 
+fn save(state: &mut State) {
+    Shelf::default().save(state);
+}
+
 fn chill(state: &mut State) {
     // Two rounds, because the first one skips records that were used.
     state.evict_fields(u64::MAX, 2 * state.record_count() + 2);
@@ -80,7 +84,7 @@ fn what_could_not_be_saved_is_unsaved_again_and_later_changes_win() {
     let taken = state.take_unsaved();
     assert_eq!((taken.len(), state.unsaved_bytes()), (2, 0));
     chill(&mut state);
-    assert_eq!(state.cold_count(), 0, "nothing that is not durable goes cold");
+    assert_eq!(state.warmth.cold, 0, "nothing that is not durable goes cold");
     run(&mut state, T, "b", set("2", Expiry::Default));
     state.not_saved();
     let taken = state.take_unsaved();
@@ -98,12 +102,10 @@ fn the_hand_passes_what_was_used_lately() {
     for number in 0..100 {
         run(&mut state, T, &format!("id{number}"), set(&"x".repeat(100), Expiry::Default));
     }
-    state.take_unsaved();
-    state.saved();
+    save(&mut state);
     assert_eq!(state.evict_fields(u64::MAX, 100), 0, "all were just written");
     run(&mut state, T, "id7", crate::Op::Touch);
-    state.take_unsaved();
-    state.saved();
+    save(&mut state);
     let all = state.hot_bytes();
     assert!(state.evict_fields(all / 2, 1000) >= all / 2);
     assert!(!state.record(&key("id7")).expect("a record").is_cold());
@@ -113,19 +115,14 @@ fn the_hand_passes_what_was_used_lately() {
 fn fields_that_were_fetched_for_an_earlier_body_are_not_believed() {
     let mut state = State::new(RegionId(0), 1);
     run(&mut state, T, "s", set("old", Expiry::Default));
-    state.take_unsaved();
-    state.saved();
+    save(&mut state);
     chill(&mut state);
     let needs = state.cold_for_commands([&command("s", patch("a", "1"))]);
     assert_eq!(needs.len(), 1);
-    assert_eq!(
-        state.cold_for_commands([&command("s", set("new", Expiry::Default))]),
-        [],
-        "an overwrite needs no fields"
-    );
-    run(&mut state, T, "s", set("new", Expiry::Default));
-    state.take_unsaved();
-    state.saved();
+    let overwrite = set("new", Expiry::Default);
+    assert_eq!(state.cold_for_commands([&command("s", overwrite.clone())]), [], "an overwrite needs no fields");
+    run(&mut state, T, "s", overwrite);
+    save(&mut state);
     chill(&mut state);
     state.restore_fields(&needs[0], Fields::value(bytes("old")));
     assert!(state.record(&key("s")).expect("a record").is_cold());
@@ -139,14 +136,13 @@ fn what_is_held_stays_however_little_memory_there_is() {
     for id in ["a", "b"] {
         run(&mut state, T, id, set("1", Expiry::Default));
     }
-    state.take_unsaved();
-    state.saved();
+    save(&mut state);
     state.pin_fields([key("a")]);
     chill(&mut state);
     assert_eq!([key("a"), key("b")].map(|key| state.record(&key).expect("a record").is_cold()), [false, true]);
     state.unpin_fields();
     chill(&mut state);
-    assert_eq!(state.cold_count(), 2);
+    assert_eq!(state.warmth.cold, 2);
 }
 
 #[test]

@@ -5,9 +5,8 @@ use super::{
     *,
 };
 use crate::{
-    Bug, PlantedBugs, Slot, SlotSet, SlotTable,
-    change_feed::FeedBounds,
-    change_stream::{Progress, Span},
+    Bug, PlantedBugs, Slot, SlotTable,
+    change_stream::Progress,
     ids::ShardId,
     slot_move::{SlotMove, SlotRefusal, SlotState, SlotStep},
 };
@@ -49,9 +48,7 @@ fn incomplete(follower: &State) -> Vec<RegionId> {
 
 /// A page of some slots, requested at the follower's current cursor.
 fn page(source: &State, at: usize, slots: &SlotSet) -> Piece {
-    let span = Span { after: None, until: None, slots: slots.clone() };
-    let page = source.copy_page(&span, FeedBounds { entries_max: 9, bytes_max: u64::MAX });
-    page.into_piece(cursor(at), span, false)
+    copy_of_slots(source, cursor(at), slots.clone())
 }
 
 #[test]
@@ -76,8 +73,7 @@ fn a_slot_that_its_source_has_let_go_is_not_told_by_it_any_more() {
 #[test]
 fn a_slot_that_its_source_let_go_and_took_in_again_is_copied_anew() {
     let (source, mut follower, effects) = followed();
-    let piece = turning(&effects);
-    assert_eq!(absorb(&mut follower, T, piece), Outcome::Count(2), "what came before that is taken in");
+    assert_eq!(absorb(&mut follower, T, turning(&effects)), Outcome::Count(2), "what came before that is taken in");
     assert!(!follower.progress(SOURCE).slots.contains(key("goes").slot()));
     assert_eq!(incomplete(&follower), [SOURCE.region]);
     assert!(matches!(absorb(&mut follower, T, page(&source, 2, &only("goes"))), Outcome::Count(0)));
@@ -93,8 +89,7 @@ fn a_slot_that_was_copied_from_who_took_it_in_lacks_nothing_when_who_let_it_go_s
     let other = Source { shard: ShardId(9), ..SOURCE };
     let copied = absorbing(other, T, source.acts(), page(&source, 0, &only("goes")));
     assert!(matches!(run(&mut follower, T, "absorb", copied), Outcome::Count(_)));
-    let piece = turning(&effects);
-    assert!(matches!(absorb(&mut follower, T, piece), Outcome::Count(_)));
+    assert!(matches!(absorb(&mut follower, T, turning(&effects)), Outcome::Count(_)));
     assert_eq!(follower.incomplete_regions().next(), None);
     assert_eq!(follower.progress(other).slots, only("goes"));
 }
@@ -120,8 +115,7 @@ fn what_another_region_told_before_a_slot_came_is_not_counted_on_until_it_was_co
     assert_eq!(follower.served(&SlotTable::even(1), ShardId(0)), all.without(&only("goes")));
     assert_eq!(absorb(&mut follower, T, changes(0, 1, &effects[..1])), Outcome::Nothing, "it is told where it goes");
     assert_eq!(absorb(&mut follower, T, page(&source, 0, &only("goes"))), Outcome::Nothing);
-    let piece = turning(&effects[1..]);
-    assert_eq!(absorb(&mut follower, T + 5, piece), Outcome::Count(1));
+    assert_eq!(absorb(&mut follower, T + 5, turning(&effects[1..])), Outcome::Count(1));
     assert_eq!(follower.incomplete_regions().next(), None, "it is no business of this shard's any more");
     assert_eq!(step(&mut follower, slot, SlotStep::Thaw { number: 1 }), Outcome::Done);
 

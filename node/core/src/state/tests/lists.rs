@@ -124,7 +124,7 @@ proptest! {
             prop_assert_eq!(fields.unwrap_or_default(), list_of(model.iter().map(|element| &**element)));
         }
         let query = Query::Get { key: key("l"), projection: Projection::Range { start, stop } };
-        let Answer::Record(view) = state.query(T, &|_, _| None, &query).0 else { panic!("a record") };
+        let Answer::Record(view) = ask(&state, T, &query) else { panic!("a record") };
         let shown = view.iter().flat_map(|view| view.fields.iter()).map(|(_, element)| element.into());
         let shown: Vec<Box<[u8]>> = shown.collect();
         expected(&mut model, &Op::ListTrim { start, stop });
@@ -132,13 +132,16 @@ proptest! {
     }
 }
 
+fn append(elements: &[&str]) -> Op {
+    let elements = elements.iter().map(|element| bytes(element)).collect();
+    Op::ListPush { elements, end: ListEnd::Tail, only_existing: false }
+}
+
 #[test]
 fn an_element_that_the_other_list_refuses_stays() {
     let mut state = State::new(RegionId(0), 1);
-    let push =
-        |element: &str| Op::ListPush { elements: vec![bytes(element)], end: ListEnd::Tail, only_existing: false };
     let shift = |to: &str| Op::ListMove { to: key(to), end: ListEnd::Head, to_end: ListEnd::Tail };
-    run(&mut state, T, "{x}jobs", push("1"));
+    run(&mut state, T, "{x}jobs", append(&["1"]));
     run(&mut state, T, "{x}text", set("v", Expiry::Default));
     assert_eq!(run(&mut state, T, "{x}jobs", shift("{x}text")), Outcome::Refused(Refusal::WrongKind));
     assert_eq!(run(&mut state, T, "{x}jobs", shift("{x}taken")), Outcome::Bytes(bytes("1")));
@@ -149,17 +152,13 @@ fn an_element_that_the_other_list_refuses_stays() {
 #[test]
 fn a_list_that_has_become_too_large_can_be_emptied() {
     let mut state = State::new(RegionId(0), 1);
-    let push = |elements: &[&str]| {
-        let elements = elements.iter().map(|element| bytes(element)).collect();
-        Op::ListPush { elements, end: ListEnd::Tail, only_existing: false }
-    };
-    run(&mut state, T, "{x}jobs", push(&["1", "2", &"x".repeat(200)]));
+    run(&mut state, T, "{x}jobs", append(&["1", "2", &"x".repeat(200)]));
     let rules = Rules { size_bytes_max: 100, ..rules() };
     let mut ask = |op| apply(&mut state, T, Command { rules, ..command("{x}jobs", op) });
     let shift = Op::ListMove { to: key("{x}taken"), end: ListEnd::Head, to_end: ListEnd::Tail };
     assert_eq!(ask(shift), Outcome::Bytes(bytes("1")));
     assert_eq!(ask(Op::ListPop { count: 1, end: ListEnd::Head }), Outcome::Members(vec![bytes("2")]));
-    assert!(matches!(ask(push(&["3"])), Outcome::Refused(Refusal::TooLarge { .. })));
+    assert!(matches!(ask(append(&["3"])), Outcome::Refused(Refusal::TooLarge { .. })));
     let lengths = ["{x}jobs", "{x}taken"].map(|id| get(&state, T, id).expect("a list").field_count);
     assert_eq!(lengths, [1, 1]);
 }
@@ -181,12 +180,9 @@ fn a_long_list_has_its_elements_in_place_however_it_came_about() {
 #[test]
 fn a_list_that_is_too_large_names_the_places_of_its_largest_elements() {
     let mut state = State::new(RegionId(0), 1);
-    let elements = vec![bytes("small"), bytes(&"x".repeat(200))];
-    let op = Op::ListPush { elements, end: ListEnd::Tail, only_existing: false };
     let rules = Rules { size_bytes_max: 100, ..rules() };
-    match apply(&mut state, T, Command { rules, ..command("l", op) }) {
-        Outcome::Refused(Refusal::TooLarge { largest, .. }) => assert_eq!(&*largest[0].0, b"1"),
-        other => panic!("{other:?}"),
-    }
+    let outcome = apply(&mut state, T, Command { rules, ..command("l", append(&["small", &"x".repeat(200)])) });
+    let Outcome::Refused(Refusal::TooLarge { largest, .. }) = outcome else { panic!("{outcome:?}") };
+    assert_eq!(&*largest[0].0, b"1");
     assert_eq!(list_place(b"odd"), 0);
 }

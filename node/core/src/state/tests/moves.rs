@@ -160,14 +160,11 @@ fn an_id_that_was_destroyed_while_its_session_was_away_is_not_given_it_back() {
 fn whatever_ends_a_session_ends_it_on_its_way_too() {
     let past = Expiry::At { ms: 1 };
     let clear = Op::Clear { namespace: NAMESPACE, before: T + 1, count_max: 10 };
+    let expire = |expiry, condition| Op::SetExpiry { expiry, condition };
     let ends = [
-        (Op::SetExpiry { expiry: past, condition: ExpireCondition::Always }, Outcome::Count(1), true),
-        (Op::SetExpiry { expiry: past, condition: ExpireCondition::IfLater }, Outcome::Count(0), false),
-        (
-            Op::SetExpiry { expiry: Expiry::After { ms: 9 }, condition: ExpireCondition::Always },
-            Outcome::Count(0),
-            false,
-        ),
+        (expire(past, ExpireCondition::Always), Outcome::Count(1), true),
+        (expire(past, ExpireCondition::IfLater), Outcome::Count(0), false),
+        (expire(Expiry::After { ms: 9 }, ExpireCondition::Always), Outcome::Count(0), false),
         (Op::GetDelete, Outcome::Bytes(bytes("v")), true),
         (Op::CompareDelete { value: bytes("v") }, Outcome::Count(1), true),
         (Op::CompareDelete { value: bytes("w") }, Outcome::Count(0), false),

@@ -64,11 +64,17 @@ fn none_revives(state: &mut State, now: u64, id: &str) {
     assert_eq!(value(state, now, "{x}other").as_deref(), Some("other"), "a refused rename changes nothing");
 }
 
-#[test]
-fn nothing_creates_a_session_under_a_minted_id_that_was_destroyed() {
+/// A shard, and a minted id whose session it has destroyed.
+fn destroyed() -> (State, String) {
     let (mut state, id) = (State::new(RegionId(0), 1), mint(T));
     assert_eq!(run(&mut state, T, &id, set("v", Expiry::Default)), Outcome::Done);
     assert_eq!(run(&mut state, T, &id, Op::Destroy), Outcome::Count(1));
+    (state, id)
+}
+
+#[test]
+fn nothing_creates_a_session_under_a_minted_id_that_was_destroyed() {
+    let (mut state, id) = destroyed();
     for later in [T, T + MINUTE_MS, T + MINTED_MS - 1, T + 2 * MINTED_MS] {
         none_revives(&mut state, later, &id);
     }
@@ -123,9 +129,7 @@ fn a_session_ends_when_its_minted_id_states_whatever_writes_it() {
 
 #[test]
 fn commands_of_the_first_release_keep_their_meaning() {
-    let (mut state, id) = (State::new(RegionId(0), 1), mint(T));
-    run(&mut state, T, &id, set("v", Expiry::Default));
-    run(&mut state, T, &id, Op::Destroy);
+    let (mut state, id) = destroyed();
     state.edition = Edition::Release;
     let rules = Rules { minted_ids: Default::default(), ..rules() };
     let op = Op::Exec { watched: Vec::new(), steps: vec![(key(&id), set("again", Expiry::Default))] };
@@ -134,9 +138,7 @@ fn commands_of_the_first_release_keep_their_meaning() {
 
 #[test]
 fn the_planted_bug_revives() {
-    let (mut state, id) = (State::new(RegionId(0), 1), mint(T));
-    run(&mut state, T, &id, set("v", Expiry::Default));
-    run(&mut state, T, &id, Op::Destroy);
+    let (mut state, id) = destroyed();
     state.plants = PlantedBugs::of([Bug::OtherWaysRevive]);
     assert!(is_refused(&run(&mut state, T, &id, set("again", Expiry::Default))));
     run(&mut state, T, &id, Op::Exec { watched: Vec::new(), steps: vec![(key(&id), set("again", Expiry::Default))] });

@@ -13,10 +13,8 @@ use std::collections::BTreeSet;
 const REGIONS: usize = 3;
 
 fn page(state: &State, now: u64, of: RevocationsOf) -> RevocationPage {
-    match state.query(now, &|_, _| None, &Query::Revocations { of }).0 {
-        Answer::Revocations(page) => page,
-        other => panic!("{other:?}"),
-    }
+    let Answer::Revocations(page) = ask(state, now, &Query::Revocations { of }) else { panic!("revocations") };
+    page
 }
 
 fn all(state: &State) -> Vec<UserRevocation> {
@@ -43,10 +41,9 @@ fn login(state: &mut State, stamp: u64, id: &str, revocation_epoch: u64) -> Outc
 }
 
 fn login_epoch(state: &State) -> u64 {
-    match state.query(0, &|_, _| None, &Query::RevocationEpoch { namespace: NAMESPACE, user: bytes("u") }).0 {
-        Answer::Epoch(epoch) => epoch,
-        other => panic!("{other:?}"),
-    }
+    let query = Query::RevocationEpoch { namespace: NAMESPACE, user: bytes("u") };
+    let Answer::Epoch(epoch) = ask(state, 0, &query) else { panic!("an epoch") };
+    epoch
 }
 
 /// Makes one state learn what it lacks of another.
@@ -211,12 +208,8 @@ fn replicas_go_on_alike_after_the_first_release_whether_they_were_started_meanwh
     for epoch in [3, 5] {
         run(&mut stayed, 10, "any", Op::Revoke { user: bytes("u"), epoch, count_max: 100 });
     }
-    let known = UserRevocation {
-        namespace: NAMESPACE,
-        user: bytes("v"),
-        revocation: Revocation::default().revoked_by(RegionId(1), 7),
-    };
-    learn(&mut stayed, 11, vec![known]);
+    let revocation = Revocation::default().revoked_by(RegionId(1), 7);
+    learn(&mut stayed, 11, vec![UserRevocation { namespace: NAMESPACE, user: bytes("v"), revocation }]);
     // What the release stores of them.
     let epochs =
         |state: &State| all(state).into_iter().map(|one| (one.user, one.revocation.epoch())).collect::<Vec<_>>();
@@ -236,8 +229,7 @@ fn replicas_go_on_alike_after_the_first_release_whether_they_were_started_meanwh
 
 #[test]
 fn a_revocation_tells_its_age_as_long_as_sessions_live_as_long_as_they_did() {
-    let rules =
-        |days: u64| crate::Rules { absolute_ms: days * 86_400_000, ..crate::policy::Policy::default().rules(true) };
+    let rules = |days: u64| Rules { absolute_ms: days * 86_400_000, ..Policy::default().rules(true) };
     let (began, never) = (1_800_000_000_000, Revocation::default());
     let revoked = never.clone().revoked_by(RegionId(0), began + Revocation::remembered_ms(&rules(30)));
     assert_eq!(revoked.age_ms(&rules(30), began + 80), Some(80));

@@ -4,12 +4,8 @@
 use super::*;
 use crate::{
     ShardId,
-    change_feed::FeedBounds,
-    change_stream::Span,
-    control::{
-        Cause, ControlCommand,
-        samples::{onward, world},
-    },
+    control::samples::{give_up, onward, world},
+    samples::sent,
     session::Version,
     state::Right,
 };
@@ -18,7 +14,6 @@ use std::collections::BTreeSet;
 pub(super) const NA: RegionId = RegionId(0);
 pub(super) const EU: RegionId = RegionId(1);
 pub(super) const AP: RegionId = RegionId(2);
-pub(super) const ALL: FeedBounds = FeedBounds { entries_max: usize::MAX, bytes_max: u64::MAX };
 
 pub(super) fn promise(home: RegionId, epoch: u32) -> Op {
     Op::Promise { home, epoch, holders: BTreeSet::from([home]) }
@@ -43,11 +38,9 @@ fn tell_as_of(state: &mut State, as_of: u64, (from, believed): (RegionId, HomeEp
 
 /// Copies everything whose writes `from` orders, in one page.
 pub(super) fn copy(from: &State, to: &mut State, replaces: bool) -> Outcome {
-    let span = Span::all_after(None);
     let source = Source { region: from.region(), shard: ShardId(0) };
     let begin = to.progress(source).cursor.unwrap_or(cursor(0));
-    let piece = from.copy_page(&span, ALL).into_piece(begin, span, replaces);
-    tell(to, from.region(), from.acts(), piece)
+    tell(to, from.region(), from.acts(), whole_copy(from, begin, replaces))
 }
 
 /// The next changes of `from`, each with its own index.
@@ -69,16 +62,21 @@ pub(super) fn fenced(home: RegionId, epoch: u32) -> Outcome {
 pub(super) fn held(from: &State, home: RegionId, epoch: u32, since: u64) -> Piece {
     let page = from.held_page(home, since, &Span::all_after(None), ALL);
     assert_eq!(page.until, None);
-    let records = page.records.into_iter().map(|(key, record)| (key, (*record).clone())).collect();
-    Piece::Held { asked: u64::MAX, home, epoch, records }
+    Piece::Held { asked: u64::MAX, home, epoch, records: sent(page.records) }
 }
 
-/// Three regions and a session of the first one. The other two have received a different number of its writes.
-pub(super) fn parted() -> (State, State, State, Vec<Effect>) {
+/// Three regions, all of which have a session of the first one.
+pub(super) fn together() -> [State; 3] {
     let [mut na, mut eu, mut ap] = [NA, EU, AP].map(|region| State::new(region, 1 + u32::from(region.0)));
     run(&mut na, T, "s", set("old", Expiry::Default));
     copy(&na, &mut eu, false);
     copy(&na, &mut ap, false);
+    [na, eu, ap]
+}
+
+/// The same after the other two have received a different number of the first one's writes.
+pub(super) fn parted() -> (State, State, State, Vec<Effect>) {
+    let [mut na, mut eu, mut ap] = together();
     let told = [("s", "one"), ("t", "two"), ("s", "three")];
     let told =
         (1..).zip(told).flat_map(|(after, (id, value))| does(&mut na, T + after, id, set(value, Expiry::Default)));
@@ -140,16 +138,7 @@ fn who_has_promised_takes_in_what_the_next_one_holds_and_nothing_else() {
     assert_eq!(run(&mut ap, T + 3, "any", Op::CaughtUp { home: NA, epoch: 5 }), Outcome::Done);
     assert_eq!(ap.rights()[&NA].missing_since, None);
     // The old region's list of sessions is no longer authoritative.
-    let elsewhere = Piece::Page {
-        asked: u64::MAX,
-        begin: cursor(9),
-        span: Span::all_after(None),
-        homes: na.acts(),
-        replaces: false,
-        records: Vec::new(),
-        elsewhere: Vec::new(),
-        held: BTreeMap::new(),
-    };
+    let elsewhere = bare_page(u64::MAX, 9, na.acts(), Vec::new());
     assert_eq!(tell(&mut ap, NA, na.acts(), elsewhere), Outcome::Count(0));
     assert_eq!(ap.record_count(), 2);
 }
@@ -190,16 +179,13 @@ fn a_session_that_left_after_the_heir_had_answered_stays_if_the_heir_has_written
 
 fn leaves_late(heir_writes: bool) {
     let (mut na, mut eu, mut ap, _) = parted();
-    let left = |state: &State| {
-        let record = (**state.record(&key("s")).expect("it lives")).clone();
-        crate::follow_user::release(&record, AP, 1, 99, T + 5).expect("it goes")
-    };
-    let released = left(&na);
+    let released =
+        crate::follow_user::release(&record(&na, "s").expect("it lives"), AP, 1, 99, T + 5).expect("it goes");
     let piece = |after| Piece::Changes {
         after: cursor(after),
         next: cursor(after + 1),
         records: vec![(key("s"), released.clone())],
-        turned: crate::SlotSet::default(),
+        turned: SlotSet::default(),
     };
     assert_eq!(tell(&mut ap, NA, na.acts(), piece(1)), fenced(NA, 5), "the new home has promised, too");
     copy(&State::new(AP, 3), &mut eu, false);
@@ -331,10 +317,7 @@ proptest! {
             stamp += 1;
             let before: Vec<_> = states.iter().map(|state| state.rights().clone()).collect();
             match act {
-                Act::Force(region) => {
-                    let cause = Cause::Operator { force: true };
-                    world.apply(ControlCommand::Fence { region: RegionId(region), cause, at: stamp });
-                }
+                Act::Force(region) => drop(world.apply(give_up(RegionId(region)))),
                 Act::Onward(home, by) => {
                     if let Some(command) = onward(&world, RegionId(home), RegionId(by)) {
                         world.apply(command);

@@ -84,10 +84,8 @@ impl Shards {
 
     fn page(&self, at: usize, copy: Option<SlotsFrom>) -> SlotPage {
         let query = Query::Slots { slots: BTreeSet::from([slot()]), copy };
-        match self.both[at].query(self.stamp, &|_, _| None, &query).0 {
-            Answer::Slots(page) => *page,
-            other => panic!("{other:?}"),
-        }
+        let Answer::Slots(page) = ask(&self.both[at], self.stamp, &query) else { panic!("slots") };
+        *page
     }
 
     fn tell(&mut self, at: usize, op: Op) -> Outcome {
@@ -280,7 +278,7 @@ fn a_shard_says_what_it_does_not_serve() {
         let from = Some(crate::query::Cursor::default());
         Query::Scan { namespace: NAMESPACE, filter: Default::default(), from, count: 9, until }
     };
-    let ask = |shards: &Shards, query: &Query| shards.both[0].query(T, &|_, _| None, query).0;
+    let ask = |shards: &Shards, query: &Query| ask(&shards.both[0], T, query);
     let all = Slot::new(crate::ids::SLOTS - 1);
     assert!(matches!(ask(&shards, &scan(all)), Answer::Page { .. }));
     while !matches!(shards.hold(0), SlotState::Frozen { .. }) {

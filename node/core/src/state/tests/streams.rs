@@ -1,7 +1,7 @@
 //! A region that follows another has all sessions whose writes that one orders, and does not change them itself.
 
 use super::*;
-use crate::{Record, ShardId, change_feed::FeedBounds, change_stream::Span, samples::conflicts};
+use crate::{Record, ShardId, change_feed::FeedBounds, samples::conflicts};
 
 pub(super) const SOURCE: Source = Source { region: RegionId(0), shard: ShardId(3) };
 
@@ -17,7 +17,7 @@ pub(super) fn copy(from: &State, to: &mut State, stamp: u64, begin: usize, count
         let span = Span { until, ..Span::all_after(after.clone()) };
         let page = from.copy_page(&span, FeedBounds { entries_max: count, bytes_max: u64::MAX });
         after = page.until.clone();
-        assert!(matches!(absorb(to, stamp, page.into_piece(cursor(begin), span, false)), Outcome::Count(_)));
+        assert!(matches!(absorb(to, stamp, received(page, cursor(begin), span, false)), Outcome::Count(_)));
         if after.is_none() {
             return;
         }
@@ -25,8 +25,7 @@ pub(super) fn copy(from: &State, to: &mut State, stamp: u64, begin: usize, count
 }
 
 pub(super) fn records_of(state: &State, home: RegionId) -> BTreeMap<Key, Record> {
-    let theirs = state.records(None).filter(|(_, record)| record.home == home);
-    theirs.map(|(key, record)| (key.clone(), (**record).clone())).collect()
+    records(state).into_iter().filter(|(_, record)| record.home == home).collect()
 }
 
 proptest! {
@@ -94,16 +93,7 @@ fn of_two_regions_that_create_one_id_both_keep_the_same_one() {
     let (mut na, mut eu) = (State::new(RegionId(0), 1), State::new(RegionId(1), 1));
     run(&mut na, T, "s", set("na", Expiry::Default));
     run(&mut eu, T + 5, "s", set("eu", Expiry::Default));
-    let page = |of: &State| Piece::Page {
-        asked: u64::MAX,
-        begin: cursor(1),
-        span: Span::all_after(None),
-        homes: of.acts(),
-        replaces: false,
-        records: records_of(of, of.region()).into_iter().collect(),
-        elsewhere: Vec::new(),
-        held: BTreeMap::new(),
-    };
+    let page = |of: &State| bare_page(u64::MAX, 1, of.acts(), records_of(of, of.region()).into_iter().collect());
     let lost_again = page(&na);
     absorb(&mut eu, T + 9, page(&na));
     assert_eq!(value(&eu, T + 9, "s").as_deref(), Some("eu"), "the later one");

@@ -3,7 +3,6 @@
 use super::*;
 use crate::{
     ShardId,
-    change_stream::Span,
     reconciliation::Orphaned,
     state::Edition,
     tombstones::{CLOCK_SLACK_MS, Collectable, Return},
@@ -121,9 +120,7 @@ fn take_in(state: &mut State, stamp: u64, piece: Piece) -> Outcome {
 
 /// The only page of an empty copy that was started at `begin`.
 fn page(asked: u64, begin: usize) -> Piece {
-    let (span, homes) = (Span::all_after(None), BTreeMap::from([(THERE, 5)]));
-    let (records, elsewhere, held) = Default::default();
-    Piece::Page { asked, begin: cursor(begin), span, homes, replaces: false, records, elsewhere, held }
+    bare_page(asked, begin, [(THERE, 5)].into(), Vec::new())
 }
 
 #[test]

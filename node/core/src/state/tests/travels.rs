@@ -1,7 +1,7 @@
 //! Sessions move between home regions, and have exactly one at any time.
 
 use super::*;
-use crate::{ShardId, change_feed::FeedBounds, change_stream::Span};
+use crate::ShardId;
 
 /// Three regions that replicate all changes to each other with any delay.
 struct World {
@@ -18,18 +18,13 @@ impl World {
     fn new(epochs: [u32; 3]) -> Self {
         let states = (0..).zip(epochs).map(|(region, epoch)| State::new(RegionId(region), epoch)).collect();
         let mut world = Self { states, told: vec![Vec::new(); 3], taken: BTreeMap::new(), stamp: T };
-        for (by, from) in world.pairs() {
-            let copy = world.read_copy(from);
-            world.take_copy(by, from, copy);
-        }
+        world.pairs().into_iter().for_each(|(by, from)| world.copy(by, from));
         world
     }
 
     /// A copy of everything that a region has now, and the time.
     fn read_copy(&self, from: usize) -> (u64, Piece) {
-        let (begin, span) = (cursor(self.told[from].len()), Span::all_after(None));
-        let page = self.states[from].copy_page(&span, FeedBounds { entries_max: 99, bytes_max: 1 << 20 });
-        (self.states[from].last_stamp(), page.into_piece(begin, span, false))
+        (self.states[from].last_stamp(), whole_copy(&self.states[from], cursor(self.told[from].len()), false))
     }
 
     fn pairs(&self) -> Vec<(usize, usize)> {
@@ -48,6 +43,15 @@ impl World {
         let (begin, begun) = (begin.index as usize, self.taken.get(&(by, from)).copied().unwrap_or(0));
         self.take(by, from, copy);
         self.taken.insert((by, from), begin.max(begun));
+    }
+
+    /// Continues from a copy that is read now.
+    fn copy(&mut self, by: usize, from: usize) {
+        self.take_copy(by, from, self.read_copy(from));
+    }
+
+    fn pull_all(&mut self) {
+        self.pairs().into_iter().for_each(|(by, from)| self.pull(by, from, usize::MAX));
     }
 
     fn pull(&mut self, by: usize, from: usize, count: usize) {
@@ -110,13 +114,10 @@ proptest! {
             prop_assert!(world.orderers().len() <= 1);
         }
         for _round in 0..4 {
-            world.pairs().into_iter().for_each(|(by, from)| world.pull(by, from, usize::MAX));
+            world.pull_all();
         }
         // This also holds if a region takes a copy of everything afterwards.
-        for (by, from) in world.pairs() {
-            let copy = world.read_copy(from);
-            world.take_copy(by, from, copy);
-        }
+        world.pairs().into_iter().for_each(|(by, from)| world.copy(by, from));
         prop_assert_eq!(world.orderers().len(), 1);
         for state in &world.states {
             prop_assert_eq!(value(state, T, "s"), Some(last.to_string()));
@@ -129,9 +130,7 @@ fn a_session_that_went_before_anybody_followed_comes_with_the_copy() {
     let (mut from, mut to) = (State::new(RegionId(0), 1), State::new(RegionId(1), 2));
     run(&mut from, T, "s", set("v", Expiry::Default));
     run(&mut from, T + 1, "s", Op::Release { to: RegionId(1) });
-    let span = Span::all_after(None);
-    let page = from.copy_page(&span, FeedBounds { entries_max: 9, bytes_max: 1 << 20 });
-    let piece = page.into_piece(cursor(1), span, false);
+    let piece = whole_copy(&from, cursor(1), false);
     let source = Source { region: RegionId(0), shard: ShardId(0) };
     assert_eq!(run(&mut to, T, "any", absorbing(source, T, from.acts(), piece)), Outcome::Count(1));
     assert_eq!(run(&mut to, T + 2, "s", set("w", Expiry::Default)), Outcome::Done);
@@ -146,24 +145,25 @@ fn a_copy_from_before_a_session_came_to_its_new_home_does_not_end_it() {
     world.does(0, "s", Op::Release { to: RegionId(1) });
     world.take_copy(0, 1, before);
     assert_eq!(world.states[0].home_elsewhere(&key("s")), Some(RegionId(1)));
-    let after = world.read_copy(1);
-    world.take_copy(0, 1, after);
+    world.copy(0, 1);
     assert_eq!(world.states[0].home_elsewhere(&key("s")), Some(RegionId(1)), "nor one from after that");
     // A region that has all changes since then knows whether the session is live.
     world.does(2, "other", set("v", Expiry::Default));
-    world.pairs().into_iter().for_each(|(by, from)| world.pull(by, from, usize::MAX));
+    world.pull_all();
     world.states[1].forget(&key("s"));
-    let lost = world.read_copy(1);
-    world.take_copy(0, 1, lost);
+    world.copy(0, 1);
     assert!(
         world.states[0].record(&key("s")).is_some(),
         "it may have left in the last entry of several with one stamp"
     );
     world.does(0, "another", set("v", Expiry::Default));
     world.pull(1, 0, usize::MAX);
-    let lost = world.read_copy(1);
-    world.take_copy(0, 1, lost);
+    world.copy(0, 1);
     assert_eq!(world.states[0].record(&key("s")), None);
+}
+
+fn asks(state: &mut State, sequence: u64, settled: u64, op: Op) -> Outcome {
+    apply(state, T, Command { request: Request { origin: 9, sequence, settled }, ..command("s", op) })
 }
 
 #[test]
@@ -171,10 +171,7 @@ fn a_request_that_came_before_its_session_is_done_when_it_is_asked_again() {
     let mut world = World::new([1, 2, 3]);
     world.does(0, "s", set("0", Expiry::Default));
     world.pull(1, 0, 1);
-    let ask = |state: &mut State| {
-        let request = Request { origin: 9, sequence: 1, settled: 1 };
-        apply(state, T, Command { request, ..command("s", Op::Increment { by: 1 }) })
-    };
+    let ask = |state: &mut State| asks(state, 1, 1, Op::Increment { by: 1 });
     assert_eq!(ask(&mut world.states[1]), Outcome::Refused(Refusal::Elsewhere { home: RegionId(0) }));
     world.does(0, "s", Op::Release { to: RegionId(1) });
     world.pull(1, 0, 1);
@@ -190,13 +187,12 @@ fn a_session_whose_time_is_up_on_the_way_ends_at_its_new_home() {
         world.pull(1, 0, heard_of_it);
         world.does(0, "s", Op::Release { to: RegionId(1) });
         world.stamp = world.states[0].record(&key("s")).expect("it lives").absolute_deadline;
-        let pairs = world.pairs();
-        pairs.iter().for_each(|(by, from)| world.pull(*by, *from, usize::MAX));
+        world.pull_all();
         let due: Vec<_> = (0..3).flat_map(|region| world.states[region].due(world.stamp, 9)).collect();
         let [(_, record)] = &due[..] else { panic!("one region ends it: {due:?}") };
         let expire = Op::Expire { version: record.version, deadline: record.deadline() };
         assert_eq!(world.does(1, "s", expire), Outcome::Count(1));
-        pairs.iter().for_each(|(by, from)| world.pull(*by, *from, usize::MAX));
+        world.pull_all();
         let lives = |state: &State| state.record(&key("s")).is_some_and(|record| record.life == Life::Live);
         assert_eq!(world.states.iter().map(lives).collect::<Vec<_>>(), [false; 3]);
     }
@@ -205,11 +201,7 @@ fn a_session_whose_time_is_up_on_the_way_ends_at_its_new_home() {
 #[test]
 fn a_session_does_not_go_while_an_answer_may_be_asked_for_again() {
     let mut state = State::new(RegionId(0), 1);
-    let asks = |state: &mut State, sequence, settled| {
-        let request = Request { origin: 9, sequence, settled };
-        apply(state, T, Command { request, ..command("s", Op::Increment { by: 1 }) })
-    };
-    assert_eq!(asks(&mut state, 1, 1), Outcome::Count(1));
+    assert_eq!(asks(&mut state, 1, 1, Op::Increment { by: 1 }), Outcome::Count(1));
     let release = || Op::Release { to: RegionId(1) };
     assert_eq!(run(&mut state, T, "s", release()), Outcome::Refused(Refusal::Busy));
     let mut again = restored(&state);
@@ -217,9 +209,7 @@ fn a_session_does_not_go_while_an_answer_may_be_asked_for_again() {
     assert_eq!((state.askers(key("s").slot()), state.askers(key("other").slot())), (vec![9], vec![]));
     // The sender's next request says what it has received; so does a delayed copy of an old request, which has no
     // other effect.
-    let request = Request { origin: 9, sequence: 0, settled: 2 };
-    let late = Command { request, ..command("s", Op::Destroy) };
-    assert_eq!(state.apply(T, late, &mut Vec::new()), Outcome::Refused(Refusal::Gone));
+    assert_eq!(asks(&mut state, 0, 2, Op::Destroy), Outcome::Refused(Refusal::Gone));
     assert_eq!(value(&state, T, "s").as_deref(), Some("1"));
     assert!(state.askers(key("s").slot()).is_empty());
     assert_eq!(run(&mut state, T, "s", Op::Release { to: RegionId(0) }), Outcome::Nothing, "it is there");

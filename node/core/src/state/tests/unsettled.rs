@@ -2,14 +2,12 @@
 //! once.
 
 use super::{
-    rights::{ALL, AP, EU, NA, changes, copy, does, fenced, held, parted, parted_acting, promise, tell},
+    rights::{AP, EU, NA, changes, copy, does, fenced, held, parted, parted_acting, promise, tell, together},
     *,
 };
 use crate::{
-    Record,
-    change_stream::Span,
     reconciliation::{Orphaned, Tally},
-    samples::conflicts,
+    samples::{conflicts, orphaned},
     state::{Edition, JOURNAL},
     tombstones::Return,
 };
@@ -127,10 +125,7 @@ fn what_a_region_wrote_is_settled_once_somebody_acts_however_often_it_asked_befo
 
 /// The first region gives its session to the third one, which writes to it. The second one hears of neither.
 fn taken_in_beyond_the_cut() -> (State, State, Vec<Effect>) {
-    let [mut na, mut eu, mut ap] = [NA, EU, AP].map(|region| State::new(region, 1 + u32::from(region.0)));
-    run(&mut na, T, "s", set("old", Expiry::Default));
-    copy(&na, &mut eu, false);
-    copy(&na, &mut ap, false);
+    let [mut na, eu, mut ap] = together();
     let told = does(&mut na, T + 5, "s", Op::Release { to: AP });
     assert_eq!(tell(&mut ap, NA, na.acts(), changes(0, &told)), Outcome::Count(1));
     let written = does(&mut ap, T + 6, "s", set("ap", Expiry::Default));
@@ -149,10 +144,7 @@ fn a_session_that_was_taken_in_beyond_the_cut_is_settled_by_the_heir() {
             does(&mut eu, T + 10, "s", set("eu", Expiry::Default));
         }
         run(&mut ap, T + 9, "any", promise(NA, 5));
-        let held = ap.held_page(NA, T + 5, &Span::all_after(None), ALL).records;
-        let orphan =
-            |(key, record): (Key, std::sync::Arc<Record>)| Orphaned { key, mine: (*record).clone(), base: None };
-        let orphans: Vec<Orphaned> = held.into_iter().map(orphan).collect();
+        let orphans = orphaned(ap.held_page(NA, T + 5, &Span::all_after(None), ALL).records);
         assert_eq!(orphans.len(), 1);
         let (tally, effects) = settles(&mut eu, T + 11, NA, orphans);
         assert_eq!((tally.fast_forwarded, tally.journaled), if heir_writes { (0, 1) } else { (1, 0) });
@@ -172,9 +164,7 @@ fn a_session_that_was_taken_in_beyond_the_cut_is_settled_by_the_heir() {
 
 /// What `state` wrote for `home` before others came to act for it under `epoch`, as it is sent to them.
 fn orphans(state: &State, home: RegionId, epoch: u32, since: u64) -> Vec<Orphaned> {
-    let page = state.unsettled_page((home, epoch), since, &Span::all_after(None), ALL);
-    let orphan = |(key, record): (Key, std::sync::Arc<Record>)| Orphaned { key, mine: (*record).clone(), base: None };
-    page.records.into_iter().map(orphan).collect()
+    orphaned(state.unsettled_page((home, epoch), since, &Span::all_after(None), ALL).records)
 }
 
 fn settles(heir: &mut State, stamp: u64, home: RegionId, orphans: Vec<Orphaned>) -> (Tally, Vec<Effect>) {
@@ -208,10 +198,8 @@ fn what_was_written_before_a_session_was_given_away_beyond_the_cut_is_settled_to
         let left = orphans(&na, NA, 5, T + 5);
         assert_eq!(left.iter().map(|orphan| &orphan.key).collect::<Vec<_>>(), [&key("s")]);
         let (tally, told) = settles(&mut eu, T + 10, NA, left);
-        assert_eq!(
-            (tally.fast_forwarded, tally.journaled, tally.total()),
-            if heir_writes { (0, 1, 1) } else { (1, 0, 1) }
-        );
+        let expected = if heir_writes { (0, 1, 1) } else { (1, 0, 1) };
+        assert_eq!((tally.fast_forwarded, tally.journaled, tally.total()), expected);
         assert_eq!(lost(&eu), if heir_writes { vec!["alone"] } else { Vec::new() });
 
         // The others hear of it from who acts, and the region that returned copies it.

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    query::{Cursor, Expiring, Filter, PAGE_COUNT_MAX},
+    query::{Cursor, Filter, PAGE_COUNT_MAX},
     state::Edition,
 };
 use std::collections::BTreeSet;
@@ -27,13 +27,11 @@ fn three_hundred() -> State {
 
 fn page(state: &State, filter: &Filter, from: Option<Cursor>, count: u64) -> (Vec<Box<[u8]>>, Option<Cursor>) {
     let query = Query::Scan { namespace: NAMESPACE, filter: filter.clone(), from, count, until: None };
-    match state.query(T, &|_, _| None, &query).0 {
-        Answer::Page { lines, next } => (lines.into_iter().map(|line| line.id).collect(), next),
-        other => panic!("{other:?}"),
-    }
+    let Answer::Page { lines, next } = ask(state, T, &query) else { panic!("a page") };
+    (lines.into_iter().map(|line| line.id).collect(), next)
 }
 
-fn list(state: &State, filter: &Filter, count: u64) -> Vec<Box<[u8]>> {
+pub(super) fn list(state: &State, filter: &Filter, count: u64) -> Vec<Box<[u8]>> {
     let (mut all, mut from) = (Vec::new(), None);
     loop {
         let (ids, next) = page(state, filter, from, count);
@@ -47,10 +45,9 @@ fn list(state: &State, filter: &Filter, count: u64) -> Vec<Box<[u8]>> {
 }
 
 fn count(state: &State, filter: &Filter) -> u64 {
-    match state.query(T, &|_, _| None, &Query::Count { namespace: NAMESPACE, filter: filter.clone() }).0 {
-        Answer::Total { sessions, .. } => sessions,
-        other => panic!("{other:?}"),
-    }
+    let query = Query::Count { namespace: NAMESPACE, filter: filter.clone() };
+    let Answer::Total { sessions, .. } = ask(state, T, &query) else { panic!("a total") };
+    sessions
 }
 
 #[test]
@@ -75,12 +72,8 @@ fn sessions_that_expire_are_counted_with_the_mean_of_their_deadlines() {
     let mut state = three_hundred();
     let expiring = |state: &State| {
         let query = Query::Count { namespace: NAMESPACE, filter: Filter::default() };
-        match state.query(T, &|_, _| None, &query).0 {
-            Answer::Total { sessions, expiring: Some(Expiring { sessions: timed, mean_deadline }), .. } => {
-                (sessions, timed, mean_deadline - T)
-            }
-            other => panic!("{other:?}"),
-        }
+        let Answer::Total { sessions, expiring: Some(timed), .. } = ask(state, T, &query) else { panic!("a total") };
+        (sessions, timed.sessions, timed.mean_deadline - T)
     };
     assert_eq!(expiring(&state), (300, 300, 150_500));
     run(&mut state, T, "id299", Op::SetExpiry { expiry: Expiry::Never, condition: ExpireCondition::Always });
@@ -97,12 +90,8 @@ fn what_ends_soon_is_listed_by_deadline_and_survives_touches_on_the_way() {
     let (first, next) = page(&state, &soon, None, 10);
     let expected: Vec<Box<[u8]>> = (0..10).map(|number| bytes(&format!("id{number}"))).collect();
     assert_eq!(first, expected);
-    run(
-        &mut state,
-        T + 1,
-        "id12",
-        Op::SetExpiry { expiry: Expiry::After { ms: 150_000 }, condition: Default::default() },
-    );
+    let later = Op::SetExpiry { expiry: Expiry::After { ms: 150_000 }, condition: ExpireCondition::Always };
+    run(&mut state, T + 1, "id12", later);
     let (mut rest, mut from) = (BTreeSet::new(), next);
     while from.is_some() {
         let (ids, next) = page(&state, &soon, from, 10);
@@ -155,14 +144,9 @@ fn a_revoked_user_is_gone_at_once_although_sessions_are_destroyed_step_by_step()
     assert_eq!(left.len(), 70);
     assert!(get(&state, T + 1, left[0]).is_none());
     assert_eq!(run(&mut state, T + 2, left[0], patch("a", "2")), Outcome::Refused(Refusal::Gone));
-    assert_eq!(
-        run(&mut state, T + 2, left[1], login("u", "guest", 4, Expiry::Default)),
-        Outcome::Refused(Refusal::Revoked { epoch: 5 })
-    );
-    assert!(matches!(
-        run(&mut state, T + 2, left[2], login("u", "guest", 5, Expiry::Default)),
-        Outcome::Written { .. }
-    ));
+    let guest = |epoch| login("u", "guest", epoch, Expiry::Default);
+    assert_eq!(run(&mut state, T + 2, left[1], guest(4)), Outcome::Refused(Refusal::Revoked { epoch: 5 }));
+    assert!(matches!(run(&mut state, T + 2, left[2], guest(5)), Outcome::Written { .. }));
     assert_eq!(restored(&state).leftovers().collect::<Vec<_>>(), [(NAMESPACE, &b"u"[..], 5)]);
     for expected in [30, 30, 7, 0] {
         assert_eq!(run(&mut state, T + 3, "x", revoke.clone()), Outcome::Count(expected));
@@ -200,12 +184,11 @@ fn clearing_ends_what_was_used_again_and_again_within_a_millisecond() {
 #[test]
 fn a_random_session_is_any_of_them() {
     let state = three_hundred();
-    let drawn =
-        (0..2_000).map(|seed| match state.query(T, &|_, _| None, &Query::Random { namespace: NAMESPACE, seed }).0 {
-            Answer::Page { mut lines, .. } => lines.pop().expect("one of them").id,
-            other => panic!("{other:?}"),
-        });
+    let drawn = (0..2_000).map(|seed| match ask(&state, T, &Query::Random { namespace: NAMESPACE, seed }) {
+        Answer::Page { mut lines, .. } => lines.pop().expect("one of them").id,
+        other => panic!("{other:?}"),
+    });
     assert_eq!(drawn.collect::<BTreeSet<_>>().len(), 300);
     let nobody = Query::Random { namespace: NamespaceId(9), seed: 1 };
-    assert_eq!(state.query(T, &|_, _| None, &nobody).0, Answer::Page { lines: Vec::new(), next: None });
+    assert_eq!(ask(&state, T, &nobody), Answer::Page { lines: Vec::new(), next: None });
 }

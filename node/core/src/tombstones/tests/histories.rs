@@ -5,7 +5,8 @@ use super::{
     super::CLOCK_SLACK_MS,
     world::{Act, KEYS, LIFETIME_MS, Plant, RETRY_MS, World},
 };
-use proptest::{prelude::*, strategy::ValueTree, test_runner::TestRunner};
+use crate::samples::drawn;
+use proptest::prelude::*;
 
 fn any_act() -> impl Strategy<Value = Act> {
     let (region, key) = (|| 0..3_u16, || 0..KEYS);
@@ -60,9 +61,8 @@ proptest! {
 
 #[test]
 fn the_histories_are_eventful() {
-    let (mut runner, mut swept, mut overdue) = (TestRunner::deterministic(), 0, 0);
-    for _ in 0..300 {
-        let acts = any_acts().new_tree(&mut runner).expect("acts").current();
+    let (mut swept, mut overdue) = (0, 0);
+    for acts in drawn(any_acts(), 300) {
         let (more, late) = run(Plant::EarlierFormats, &acts).expect("nothing revived");
         (swept, overdue) = (swept + more, overdue + late);
     }
