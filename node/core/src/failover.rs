@@ -120,15 +120,11 @@ pub fn plan(state: &ControlState, observed: &Observed, patience: &FailoverTimeou
 }
 
 fn is_lost(state: &ControlState, region: &Region, observed: &Observed, patience: &FailoverTimeouts) -> bool {
-    // Its shards renew a lease for each home region that it acts for, so a single renewed lease proves that it is
-    // running.
-    let acts_for = state.regions.values().filter(|home| home.holders().contains(&region.id));
-    let lapsed =
-        |home: &Region| observed.grants.quiet_ms(home.id, region.id, observed.now_ms) >= assumed_ms(home.lease_ms_max);
+    let acts = state.regions.values().any(|home| home.holders().contains(&region.id));
     let there = state.members().filter(|other| other.id != region.id && observed.is_there(other.id, patience));
-    acts_for.clone().next().is_some()
-        && acts_for.clone().all(lapsed)
-        && state.is_automatic(region.id)
+    acts && state.is_automatic(region.id)
+        // Its shards renew a lease for each home region that it acts for, so a single renewed lease proves that it is running.
+        && !observed.may_write(state, region, patience)
         && 2 * there.count() > state.members().count()
         && observed.now_ms.saturating_sub(observed.available_since_ms) >= patience.asking_ms
         // A region that has just joined, adopted leases or taken over again has not requested a lease yet.
@@ -165,18 +161,14 @@ fn plan_step(state: &ControlState, home: &Region, observed: &Observed, patience:
             // If all regions that acted are declared lost at once, one of them has to start. The home region has
             // answered, so it is back.
             let itself = (home.may_act_again() && answered(&home.id)).then_some(home.id);
-            heir(state, home, handover).or(itself).map(|heir| Step::Name { successors: Successors::one(heir) })
+            let heir = heir_among(state, home, |other| answered(&other)).or(itself)?;
+            Some(Step::Name { successors: Successors::one(heir) })
         }
     }
 }
 
-/// The region that should act for `home`, out of the other regions that answered: a preferred one, else the nearest.
-/// Regions that are being drained or have writes to settle come last.
-pub fn heir(state: &ControlState, home: &Region, handover: &Handover) -> Option<RegionId> {
-    heir_among(state, home, |other| handover.reports.contains_key(&other))
-}
-
-/// The same, out of the other regions for which `answers` holds.
+/// The region that should act for `home`, out of the other regions for which `answers` holds: a preferred one, else the
+/// nearest. Regions that are being drained or have writes to settle come last.
 pub fn heir_among(state: &ControlState, home: &Region, answers: impl Fn(RegionId) -> bool) -> Option<RegionId> {
     let able = state
         .regions
