@@ -48,8 +48,8 @@ pub struct Builder {
     pub(crate) retry: RetryPolicy,
     pub(crate) seal: Option<Seal>,
     pub(crate) observer: Option<Arc<dyn Fn(&Call<'_>) + Send + Sync>>,
-    pub(crate) memory: Option<MemoryStore>,
-    tls: Option<ClientTlsConfig>,
+    pub(crate) memory: Option<Arc<memory::Store>>,
+    pub(crate) tls: Option<ClientTlsConfig>,
     near: Option<(usize, Duration)>,
     stays: bool,
 }
@@ -206,9 +206,9 @@ impl Builder {
     /// options of its own, such as a [`Seal`].
     #[inline]
     pub fn in_memory(self, store: &MemoryStore) -> Client {
-        let client = Self { memory: Some(store.clone()), ..self }.client(vec![memory::ADDRESS.to_owned()]);
+        let client = Self { memory: Some(store.0.clone()), ..self }.client(vec![memory::ADDRESS.to_owned()]);
         client.nodes().link(memory::ADDRESS, store.link());
-        client.learn(&store.topology(), Some((memory::ADDRESS, Duration::ZERO)));
+        client.learn(&store.0.topology(), Some((memory::ADDRESS, Duration::ZERO)));
         Self::finished(client)
     }
 
@@ -233,8 +233,9 @@ impl Builder {
     /// The client with what needs a node.
     fn finished(client: Client) -> Client {
         let Some((bytes_max, age_max)) = client.inner.options.near else { return client };
-        let near = Near::start(Cache::new(bytes_max, age_max), client.watch());
-        Client { near: Some(Arc::new(near)), ..client }
+        let cache = Arc::new(Cache::new(bytes_max, age_max));
+        let task = tokio::spawn(client.watch().tell(Arc::clone(&cache))).abort_handle();
+        Client { near: Some(Arc::new(Near { cache, task })), ..client }
     }
 
     /// Nodes do not tell strangers whether a namespace exists, and speak of metadata.

@@ -197,21 +197,20 @@ impl Client {
         slot: Option<Slot>,
         message: Q,
         (try_time, deadline): (Duration, Duration),
-        made: &mut u32,
+        tries: &mut u32,
     ) -> Result<Q::Answer, (Error, Meaning)> {
         let Inner { nodes, options, .. } = &*self.inner;
         let (mut last, mut patience) = (String::new(), Patience { left: self.asked_last.clone(), put_off: None });
-        for tries in 1_u32.. {
+        loop {
             self.refresh_if_old();
             let left = deadline.saturating_sub(boot_time());
-            if left.is_zero() && tries > 1 {
-                return Err((unavailable(options.deadline, tries - 1, &last), Meaning::Plain));
+            if left.is_zero() && *tries > 0 {
+                return Err((unavailable(options.deadline, *tries, &last), Meaning::Plain));
             }
-            let Some(address) = nodes.first(slot, &patience.left) else { break };
-            let address = address.as_str();
-            let time = try_time.min(left);
-            *made = tries;
-            let trouble = match self.try_at(address, &message, time).await {
+            let none = || (unavailable(options.deadline, 0, &last), Meaning::Plain);
+            let address = &nodes.first(slot, &patience.left).ok_or_else(none)?;
+            *tries += 1;
+            let trouble = match self.try_at(address, &message, try_time.min(left)).await {
                 Ok(answer) => {
                     nodes.on_answer(address);
                     if !patience.left.is_empty() {
@@ -237,17 +236,19 @@ impl Client {
                 }
             }
             let left = deadline.saturating_sub(boot_time());
-            self.pause(tries, trouble, left, &last).await.map_err(|error| (error, Meaning::Plain))?;
+            let tried = Tried::Trouble(trouble, last.clone());
+            self.pause(*tries, tried, left).await.map_err(|error| (error, Meaning::Plain))?;
         }
-        Err((unavailable(options.deadline, 0, &last), Meaning::Plain))
     }
 
-    /// Waits before the next try. Fails if none fits into the time that is `left`; `last` says why the one before has failed.
-    pub(crate) async fn pause(&self, tries: u32, trouble: Trouble, left: Duration, last: &str) -> Result<(), Error> {
-        let Step::Again { after } = self.retry().step(tries, self.nodes().count(), trouble, left, rand::random())
-        else {
-            return Err(unavailable(self.deadline(), tries, last));
+    /// Waits before the next try. Fails if that would not help, or does not fit into the time that is `left`.
+    pub(crate) async fn pause(&self, tries: u32, tried: Tried, left: Duration) -> Result<(), Error> {
+        let (trouble, text) = match tried {
+            Tried::Trouble(trouble, text) => (trouble, text),
+            Tried::Final(error, _) => return Err(error),
         };
+        let step = self.retry().step(tries, self.nodes().count(), trouble, left, rand::random());
+        let Step::Again { after } = step else { return Err(unavailable(self.deadline(), tries, &text)) };
         tokio::time::sleep(after).await;
         Ok(())
     }
@@ -256,7 +257,7 @@ impl Client {
     pub(crate) fn node_for_stream(&self) -> Result<(String, SessionsClient<Link>), Tried> {
         self.refresh_if_old();
         let address = self.nodes().first(None, &[]).ok_or_else(|| Tried::unreachable(NO_NODE))?;
-        let client = self.nodes().client(&address).map_err(Tried::unreachable)?;
+        let client = self.nodes().client(&address)?;
         Ok((address, client))
     }
 
@@ -267,8 +268,7 @@ impl Client {
         call: impl Future<Output = Result<Response<S>, Status>>,
     ) -> Result<S, Tried> {
         let answer = tokio::time::timeout(self.retry().try_time, call).await;
-        let response =
-            answer.map_err(|_| Tried::unreachable("no answer in time"))?.map_err(|status| Tried::of(&status))?;
+        let response = answer.map_err(|_| Tried::unreachable("no answer in time"))??;
         self.nodes().on_answer(address);
         Ok(response.into_inner())
     }
@@ -277,25 +277,16 @@ impl Client {
         let mut awaited = Awaited { nodes: self.nodes(), address, since: boot_time(), is_over: false };
         let answer = tokio::time::timeout(time + ANSWER_MARGIN, self.ask_node(address, message, time)).await;
         awaited.is_over = true;
-        match answer {
-            Ok(Ok(answer)) => answer.map_err(|status| Tried::of(&status)),
-            Ok(Err(invalid)) => Err(Tried::unreachable(invalid)),
-            Err(_) => Err(Tried::unreachable(format!("no answer within {} ms", time.as_millis()))),
-        }
+        answer.map_err(|_| Tried::unreachable(format!("no answer within {} ms", time.as_millis())))?
     }
 
-    /// Asks a node, on the stream of calls to it if it takes one. Fails if its address is none.
-    async fn ask_node<Q: Ask>(
-        &self,
-        address: &str,
-        message: &Q,
-        time: Duration,
-    ) -> Result<Result<Q::Answer, Status>, String> {
+    /// Asks a node, on the stream of calls to it if it takes one.
+    async fn ask_node<Q: Ask>(&self, address: &str, message: &Q, time: Duration) -> Result<Q::Answer, Tried> {
         if let Some(request) = message.clone().pipelined() {
             let pipeline = self.nodes().pipeline(address, || self.request(()))?;
             if let Some(response) = pipeline.ask(request, time, self.end_user.as_ref()).await {
                 let stray = || Status::internal("the node answered something else than it was asked");
-                return Ok(response.and_then(|response| Q::answer(response).ok_or_else(stray)));
+                return Ok(Q::answer(response?).ok_or_else(stray)?);
             }
         }
         let mut request = self.request(message.clone());
@@ -303,8 +294,7 @@ impl Client {
             request.metadata_mut().insert(CLIENT_ADDRESS_METADATA, end_user.clone());
         }
         request.set_timeout(time);
-        let answer = Q::ask(self.nodes().client(address)?, request).await;
-        Ok(answer.map(Response::into_inner))
+        Ok(Q::ask(self.nodes().client(address)?, request).await?.into_inner())
     }
 
     /// Wraps a message in a request with the metadata that says who asks.

@@ -162,13 +162,13 @@ impl Client {
     /// # Errors
     /// [`Error::ForgedId`] for ids that look minted but were not minted for this namespace.
     pub async fn get(&self, id: &SessionId) -> Result<Option<Session>, Error> {
-        let Some(cache) = self.near_cache() else { return Ok(self.read(id, Vec::new(), false).await?.0) };
+        let Some(cache) = self.near_cache() else { return Ok(self.read(id, None).await?.0) };
         if let Some(session) = cache.get(id, self.token(id), self.now_ms()) {
             self.observe(&Call { name: "get", time: Duration::ZERO, tries: 0, error: None });
             return Ok(Some(session));
         }
         let reading = cache.reading(id);
-        let (session, shows) = self.read(id, Vec::new(), false).await?;
+        let (session, shows) = self.read(id, None).await?;
         if let (Some(session), Some(shows)) = (&session, shows) {
             reading.keep(session, shows);
         }
@@ -184,9 +184,8 @@ impl Client {
         id: &SessionId,
         names: impl IntoIterator<Item = N>,
     ) -> Result<Option<Session>, Error> {
-        let names: Vec<Bytes> = names.into_iter().map(|name| Bytes::copy_from_slice(name.as_ref())).collect();
-        let summary = names.is_empty();
-        Ok(self.read(id, names, summary).await?.0)
+        let names = names.into_iter().map(|name| Bytes::copy_from_slice(name.as_ref())).collect();
+        Ok(self.read(id, Some(names)).await?.0)
     }
 
     /// Replaces all fields of a session. Never creates a session.
@@ -194,7 +193,7 @@ impl Client {
     /// # Errors
     /// [`Error::Gone`], [`Error::Conflict`], [`Error::TooLarge`].
     pub async fn put(&self, id: &SessionId, mut fields: Put) -> Result<Written, Error> {
-        self.prepare(&mut fields.fields)?;
+        self.prepare(&mut fields.0.set)?;
         let _writing = self.writing(id);
         let answer = self.write_to(id, |request| fields.into_wire(request, id)).await?;
         Ok(self.written(id, answer))
@@ -325,7 +324,7 @@ impl Client {
         let user = Bytes::copy_from_slice(user.as_ref());
         let answer = self.end_many(v1::RevokeRequest { user: user.clone(), wait_ms }).await?;
         #[cfg(feature = "axum")]
-        crate::web::note_revocation(user, answer.revocation_epoch);
+        crate::revocations::note(user, answer.revocation_epoch);
         Ok(answer.into())
     }
 
@@ -380,7 +379,7 @@ impl Client {
 
     /// The nodes' time as this client knows it, in ms since the Unix epoch.
     pub(crate) fn now_ms(&self) -> u64 {
-        self.inner.options.memory.as_ref().map_or_else(|| self.inner.clock.now_ms(), MemoryStore::now_ms)
+        self.inner.options.memory.as_ref().map_or_else(|| self.inner.clock.now_ms(), |store| store.now_ms())
     }
 
     pub(crate) fn nodes(&self) -> &Nodes {

@@ -3,7 +3,7 @@
 use crate::{Session, retry::Trouble};
 use bytes::Bytes;
 use sojourn_proto::sessions::{detail_of, v1};
-use std::time::Duration;
+use std::{error::Error as _, iter::successors, time::Duration};
 use tonic::{Code, Status};
 
 /// Why a call failed. No message contains a session id.
@@ -136,10 +136,12 @@ impl Tried {
     pub(crate) fn unreachable(text: impl Into<String>) -> Self {
         Self::Trouble(Trouble::Unreachable, text.into())
     }
+}
 
-    pub(crate) fn of(status: &Status) -> Self {
+impl From<Status> for Tried {
+    fn from(status: Status) -> Self {
         let text = status.message().to_owned();
-        let Some(detail) = detail_of(status) else { return Self::without_detail(status, text) };
+        let Some(detail) = detail_of(&status) else { return without_detail(&status, text) };
         if detail.retryable {
             let advised = Duration::from_millis(detail.retry_after_ms);
             return Self::Trouble(Trouble::Later { advised }, text);
@@ -182,27 +184,21 @@ impl Tried {
         };
         Self::Final(error, meaning)
     }
-
-    /// Classifies a status without Sojourn's error details: it comes from the transport or from a proxy in between.
-    fn without_detail(status: &Status, text: String) -> Self {
-        match status.code() {
-            Code::Unavailable
-            | Code::Unknown
-            | Code::Cancelled
-            | Code::Internal
-            | Code::DeadlineExceeded
-            | Code::Aborted => Self::unreachable(first_cause(status).unwrap_or(text)),
-            _other => Self::Final(Error::Refused { reason: Reason::Other, text }, Meaning::Plain),
-        }
-    }
 }
 
-/// The innermost cause, such as the operating system's error, since the transport itself only says that it cannot
-/// connect.
-fn first_cause(status: &Status) -> Option<String> {
-    let mut cause = std::error::Error::source(status)?;
-    while let Some(next) = cause.source() {
-        cause = next;
+/// Classifies a status without Sojourn's error details: it comes from the transport or from a proxy in between.
+fn without_detail(status: &Status, text: String) -> Tried {
+    match status.code() {
+        Code::Unavailable
+        | Code::Unknown
+        | Code::Cancelled
+        | Code::Internal
+        | Code::DeadlineExceeded
+        | Code::Aborted => {
+            // The transport itself only says that it cannot connect. Its innermost cause is the operating system's error.
+            let causes = successors(status.source(), |&cause| cause.source());
+            Tried::unreachable(causes.last().map_or(text, ToString::to_string))
+        }
+        _other => Tried::Final(Error::Refused { reason: Reason::Other, text }, Meaning::Plain),
     }
-    Some(cause.to_string())
 }

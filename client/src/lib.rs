@@ -43,6 +43,8 @@ mod region;
 mod regions;
 mod requests;
 pub mod retry;
+#[cfg(feature = "axum")]
+mod revocations;
 mod seal;
 mod session;
 #[cfg(any(feature = "actix-session", feature = "tower-sessions"))]

@@ -123,17 +123,12 @@ impl Listing {
     /// Those that every call can return, and [`Error::Refused`] for a bad token. The next call continues after the
     /// last page that arrived.
     pub async fn next(&mut self) -> Option<Result<Session, Error>> {
-        loop {
-            if let Some(session) = self.page.pop_front() {
-                return Some(Ok(session));
-            }
-            if self.ended {
-                return None;
-            }
+        while self.page.is_empty() && !self.ended {
             if let Err(error) = self.fetch().await {
                 return Some(Err(error));
             }
         }
+        self.page.pop_front().map(Ok)
     }
 
     /// Returns all remaining sessions.
@@ -162,15 +157,10 @@ impl Listing {
     }
 
     async fn fetch(&mut self) -> Result<(), Error> {
-        let deadline = Instant::now() + self.client.deadline();
-        for tries in 1.. {
-            let (trouble, text) = match self.try_fetch().await {
-                Ok(()) => return Ok(()),
-                Err(Tried::Final(error, _)) => return Err(error),
-                Err(Tried::Trouble(trouble, text)) => (trouble, text),
-            };
-            let left = deadline.saturating_duration_since(Instant::now());
-            self.client.pause(tries, trouble, left, &text).await?;
+        let (began, mut tries) = (Instant::now(), 0);
+        while let Err(tried) = self.try_fetch().await {
+            tries += 1;
+            self.client.pause(tries, tried, self.client.deadline().saturating_sub(began.elapsed())).await?;
         }
         Ok(())
     }
@@ -189,7 +179,7 @@ impl Listing {
                 return Ok(());
             }
             Ok(Ok(None)) => Tried::unreachable("the listing ended early"),
-            Ok(Err(status)) => Tried::of(&status),
+            Ok(Err(status)) => status.into(),
             Err(_) => Tried::unreachable("no page came in time"),
         };
         Err(self.noted(&address, tried))

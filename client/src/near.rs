@@ -10,9 +10,7 @@
 use crate::{
     Owner, Patch, Session, SessionId,
     clock::{boot_time, millis},
-    error::Tried,
     token::Token,
-    watch::{Changes, Event},
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -27,11 +25,7 @@ use tokio::task::AbortHandle;
 
 /// How long the cache answers after the last sign of life, and how often nodes give one.
 const LEASE: Duration = Duration::from_secs(2);
-const SIGN_OF_LIFE_EVERY: Duration = Duration::from_millis(500);
-
-/// The pause before watching again after the watch has failed, and after a node has refused it: checking a password takes nodes time.
-const WATCH_AGAIN_AFTER: Duration = Duration::from_millis(100);
-const REFUSED_PAUSE: Duration = Duration::from_secs(5);
+pub(crate) const SIGN_OF_LIFE_EVERY: Duration = Duration::from_millis(500);
 
 /// What a kept session needs beside its fields and labels, and each of those beside its name and value, in bytes.
 const OVERHEAD_BYTES: usize = 512;
@@ -40,7 +34,7 @@ const PAIR_OVERHEAD_BYTES: usize = 160;
 /// A cache together with the task that keeps it up to date.
 pub(crate) struct Near {
     pub cache: Arc<Cache>,
-    task: AbortHandle,
+    pub task: AbortHandle,
 }
 
 /// The kept sessions.
@@ -110,38 +104,9 @@ pub(crate) struct Patching<'a> {
     patched: Option<Kept>,
 }
 
-impl Near {
-    /// Starts to keep `cache` up to date with what `changes` tells.
-    pub fn start(cache: Cache, changes: Changes) -> Self {
-        let cache = Arc::new(cache);
-        let task = tokio::spawn(follow(Arc::clone(&cache), changes)).abort_handle();
-        Self { cache, task }
-    }
-}
-
 impl Drop for Near {
     fn drop(&mut self) {
         self.task.abort();
-    }
-}
-
-async fn follow(cache: Arc<Cache>, mut changes: Changes) {
-    changes.keep_alive = SIGN_OF_LIFE_EVERY;
-    loop {
-        if let Err(tried) = changes.hear().await {
-            let is_refused = matches!(tried, Tried::Final(..));
-            tokio::time::sleep(if is_refused { REFUSED_PAUSE } else { WATCH_AGAIN_AFTER }).await;
-            continue;
-        }
-        for (event, shown_by) in changes.heard() {
-            match event {
-                Event::Changed(change) => cache.on_change(&change.id, shown_by),
-                Event::Started | Event::Lagged => cache.forget_all(),
-            }
-        }
-        cache.state.lock().heard_at = Some(boot_time());
-        // Reads go to the nearest region that answers. Another one hears of changes later.
-        changes.leave_if_elsewhere();
     }
 }
 
@@ -218,6 +183,11 @@ impl Cache {
         }
     }
 
+    /// Notes that the nodes have told all that has changed so far.
+    pub fn on_sign_of_life(&self) {
+        self.state.lock().heard_at = Some(boot_time());
+    }
+
     /// Forgets everything: changes may have been missed.
     pub fn forget_all(&self) {
         let mut state = self.state.lock();
@@ -255,13 +225,17 @@ impl Kept {
 
     /// The session with the changes that a patch makes; `None` if it makes others than the nodes' answer will tell.
     fn patched(&self, patch: &Patch) -> Option<Self> {
-        if !patch.is_of_fields() {
+        // Only nodes know what becomes of anything but fields.
+        if patch.expiry.is_some() || patch.owner.is_some() {
             return None;
         }
         let mut session = self.session.clone();
         // Nodes count some bytes more for each field, and still more where its value was sealed for them.
         let beside = session.bytes.saturating_sub(length(&session.fields)) / session.field_count.max(1);
-        patch.apply_to(&mut session.fields);
+        session.fields.extend(patch.set.clone());
+        for name in &patch.remove {
+            session.fields.remove(name);
+        }
         session.field_count = session.fields.len() as u64;
         session.bytes = length(&session.fields) + session.field_count * beside;
         Some(Self { bytes: memory_bytes(&session), session, ..*self })

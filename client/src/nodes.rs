@@ -2,6 +2,7 @@
 
 use crate::{
     answering::Answering,
+    error::Tried,
     link::Link,
     map::order,
     pipeline::Pipeline,
@@ -103,11 +104,6 @@ impl Nodes {
         Self { given, tls, follows_told, state: Mutex::new(State { strangers, ..State::default() }) }
     }
 
-    /// Whether connections are encrypted.
-    pub fn has_tls(&self) -> bool {
-        self.tls.is_some()
-    }
-
     /// Has calls to a given address go this way.
     pub fn link(&self, address: &str, link: Link) {
         self.state.lock().links.insert(address.to_owned(), link);
@@ -175,15 +171,15 @@ impl Nodes {
     }
 
     /// The gRPC client for a node. It connects on first use; an invalid address fails like a node that is down.
-    pub fn client(&self, address: &str) -> Result<SessionsClient<Link>, String> {
+    pub fn client(&self, address: &str) -> Result<SessionsClient<Link>, Tried> {
         self.client_of(&mut self.state.lock(), address)
     }
 
-    fn client_of(&self, state: &mut State, address: &str) -> Result<SessionsClient<Link>, String> {
+    fn client_of(&self, state: &mut State, address: &str) -> Result<SessionsClient<Link>, Tried> {
         let link = match state.links.get(address) {
             Some(link) => link.clone(),
             None => {
-                let link = Link::Node(self.channel(address).map_err(|error| error.to_string())?);
+                let link = Link::Node(self.channel(address).map_err(|error| Tried::unreachable(error.to_string()))?);
                 state.links.insert(address.to_owned(), link.clone());
                 link
             }
@@ -202,7 +198,7 @@ impl Nodes {
     }
 
     /// The stream of calls to a node. If there is none, or it has ended, one is begun, with the metadata of `request`.
-    pub fn pipeline(&self, address: &str, request: impl FnOnce() -> Request<()>) -> Result<Arc<Pipeline>, String> {
+    pub fn pipeline(&self, address: &str, request: impl FnOnce() -> Request<()>) -> Result<Arc<Pipeline>, Tried> {
         let mut state = self.state.lock();
         if let Some(pipeline) = state.pipelines.get(address).filter(|pipeline| !pipeline.is_over()) {
             return Ok(pipeline.clone());

@@ -21,13 +21,13 @@ pub enum Read {
 }
 
 impl Client {
-    /// Reads a session from the nodes. Also returns what it shows.
+    /// Reads a session from the nodes, whole or `only` some of its fields. Also returns what it shows.
     pub(crate) async fn read(
         &self,
         id: &SessionId,
-        fields: Vec<Bytes>,
-        summary: bool,
+        only: Option<Vec<Bytes>>,
     ) -> Result<(Option<Session>, Option<Token>), Error> {
+        let (summary, fields) = (only.as_ref().is_some_and(Vec::is_empty), only.unwrap_or_default());
         let token = self.token(id).map_or_else(String::new, |token| token.to_string());
         let message = v1::GetRequest { id: id.to_wire(), fields, summary, token, stale_ms: self.stale.map(millis) };
         let v1::GetResponse { session, token, age_ms } = self.call(Some(id.slot()), message).await?;
@@ -46,7 +46,7 @@ impl Client {
         let asked = regions.iter().map(|region| {
             let mut client = self.reads(Read::Stale { max_age });
             client.asked_last = regions.iter().filter(|other| *other != region).cloned().collect();
-            Box::pin(async move { client.read(id, Vec::new(), false).await })
+            Box::pin(async move { client.read(id, None).await })
         });
         let ((session, _), _slower) = futures_util::future::select_ok(asked).await?;
         Ok(session)
@@ -64,9 +64,7 @@ impl Client {
     /// read in full.
     pub(crate) async fn explained(&self, id: &SessionId, failed: (Error, Meaning)) -> Error {
         let current = match failed {
-            (Error::Conflict { .. }, Meaning::CurrentIsCut) => {
-                self.read(id, Vec::new(), false).await.map(|read| read.0)
-            }
+            (Error::Conflict { .. }, Meaning::CurrentIsCut) => self.read(id, None).await.map(|read| read.0),
             (Error::Conflict { current }, _) => self.opened(*current).map(Some),
             (error, _) => return error,
         };

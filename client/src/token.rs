@@ -88,9 +88,7 @@ const TOKENS_KEPT_MIN: usize = 32_768;
 
 /// The tokens of a client, by session, in two generations.
 #[derive(Default)]
-pub(crate) struct Tokens {
-    known: Mutex<Known>,
-}
+pub(crate) struct Tokens(Mutex<Known>);
 
 #[derive(Default)]
 struct Known {
@@ -102,13 +100,13 @@ struct Known {
 impl Tokens {
     /// What was seen of a session, if the token is still remembered.
     pub fn get(&self, id: &SessionId) -> Option<Token> {
-        let known = self.known.lock();
+        let known = self.0.lock();
         known.young.get(id).or_else(|| known.old.get(id)).copied()
     }
 
     /// Adds to what was seen of a session.
     pub fn see(&self, id: &SessionId, Token(seen): Token) {
-        let mut known = self.known.lock();
+        let mut known = self.0.lock();
         let before = known.young.get(id).or_else(|| known.old.get(id)).map(|Token(before)| *before);
         if before.is_none() && known.young.len() >= TOKENS_KEPT_MIN {
             known.old = mem::take(&mut known.young);

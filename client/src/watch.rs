@@ -1,11 +1,17 @@
 //! Watching sessions: the stream of changes continues from another node if one fails, and reports when changes were
 //! missed.
 
-use crate::{Client, Error, Owner, SessionId, Version, error::Tried, token::Token};
+use crate::{
+    Client, Error, Owner, SessionId, Version,
+    error::Tried,
+    near::{Cache, SIGN_OF_LIFE_EVERY},
+    token::Token,
+};
 use bytes::Bytes;
 use sojourn_proto::sessions::v1;
 use std::{
     collections::VecDeque,
+    sync::Arc,
     time::{Duration, Instant},
 };
 use tonic::Streaming;
@@ -13,6 +19,10 @@ use tonic::Streaming;
 /// How often nodes send a keep-alive unless something else is asked for, and how long a silent node is waited for.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 const SILENCE_MAX: Duration = Duration::from_secs(6);
+
+/// The pause before watching again after the watch has failed, and after a node has refused it: checking a password takes nodes time.
+const WATCH_AGAIN_AFTER: Duration = Duration::from_millis(100);
+const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 
 /// What a watcher receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,7 +95,7 @@ pub struct Changes {
     stream: Option<(String, Streaming<v1::WatchResponse>)>,
     started: bool,
     /// How often nodes are to give a sign of life.
-    pub(crate) keep_alive: Duration,
+    keep_alive: Duration,
     /// The region whose node gave out `token`, as far as it is known. It means nothing in another one.
     region: Option<String>,
     has_moved: bool,
@@ -116,39 +126,42 @@ impl Changes {
     /// No node accepted the watch within a call's deadline; calling again keeps trying. Also the errors that every
     /// call can return.
     pub async fn next(&mut self) -> Result<Event, Error> {
-        let mut silent_since = Instant::now();
-        let mut tries = 0;
         loop {
             if let Some((event, _)) = self.events.pop_front() {
                 return Ok(event);
             }
-            let (trouble, text) = match self.hear().await {
-                Ok(()) => {
-                    (silent_since, tries) = (Instant::now(), 0);
-                    continue;
-                }
-                Err(Tried::Final(error, _)) => return Err(error),
-                Err(Tried::Trouble(trouble, text)) => (trouble, text),
-            };
-            tries += 1;
-            let left = self.client.deadline().saturating_sub(silent_since.elapsed());
-            self.client.pause(tries, trouble, left, &text).await?;
+            let (silent_since, mut tries) = (Instant::now(), 0);
+            while let Err(tried) = self.hear().await {
+                tries += 1;
+                self.client.pause(tries, tried, self.client.deadline().saturating_sub(silent_since.elapsed())).await?;
+            }
         }
     }
 
-    /// What the last messages told, and for each change the least that shows it, if the node tells that.
-    pub(crate) fn heard(&mut self) -> impl Iterator<Item = (Event, Option<Token>)> {
-        self.events.drain(..)
-    }
-
-    /// Leaves a node that is not in the region to which calls go; the next message comes from there.
-    pub(crate) fn leave_if_elsewhere(&mut self) {
-        let region = self.client.region();
-        drop(self.stream.take_if(|(address, _)| self.client.nodes().region_of(address) != region));
+    /// Tells a near cache of all that happens, and never ends.
+    pub(crate) async fn tell(mut self, cache: Arc<Cache>) {
+        self.keep_alive = SIGN_OF_LIFE_EVERY;
+        loop {
+            if let Err(tried) = self.hear().await {
+                let is_refused = matches!(tried, Tried::Final(..));
+                tokio::time::sleep(if is_refused { REFUSED_PAUSE } else { WATCH_AGAIN_AFTER }).await;
+                continue;
+            }
+            for (event, shown_by) in self.events.drain(..) {
+                match event {
+                    Event::Changed(change) => cache.on_change(&change.id, shown_by),
+                    Event::Started | Event::Lagged => cache.forget_all(),
+                }
+            }
+            cache.on_sign_of_life();
+            // Reads go to the nearest region that answers. Another one hears of changes later, so its node is left.
+            let region = self.client.region();
+            drop(self.stream.take_if(|(address, _)| self.client.nodes().region_of(address) != region));
+        }
     }
 
     /// Receives the next message, after connecting if necessary.
-    pub(crate) async fn hear(&mut self) -> Result<(), Tried> {
+    async fn hear(&mut self) -> Result<(), Tried> {
         if self.stream.is_none() {
             self.stream = Some(self.open().await?);
         }
@@ -160,7 +173,7 @@ impl Changes {
                 return Ok(());
             }
             Ok(Ok(None)) => Tried::unreachable("the watch ended"),
-            Ok(Err(status)) => Tried::of(&status),
+            Ok(Err(status)) => status.into(),
             Err(_) => Tried::unreachable("no sign of life came"),
         };
         let address = address.clone();

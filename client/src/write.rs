@@ -140,12 +140,7 @@ impl NewSession {
 /// # }
 /// ```
 #[derive(Clone, Default)]
-pub struct Put {
-    pub(crate) fields: BTreeMap<Bytes, Bytes>,
-    if_version: Option<Version>,
-    expiry: Option<Expiry>,
-    owner: Option<Owner>,
-}
+pub struct Put(pub(crate) Patch);
 
 impl Put {
     /// Starts without fields, which would empty the session.
@@ -155,42 +150,31 @@ impl Put {
 
     /// Adds a field.
     #[must_use]
-    pub fn field(mut self, name: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
-        self.fields.insert(copied(name), copied(value));
-        self
+    pub fn field(self, name: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
+        Self(self.0.set(name, value))
     }
 
     /// Writes only if the session still has this version. Otherwise the write fails with [`crate::Error::Conflict`].
     #[must_use]
-    pub fn if_version(mut self, version: Version) -> Self {
-        self.if_version = Some(version);
-        self
+    pub fn if_version(self, version: Version) -> Self {
+        Self(self.0.if_version(version))
     }
 
     /// Sets when the session expires unless it is used. Without this, the write restarts the idle timeout.
     #[must_use]
-    pub fn expiry(mut self, expiry: Expiry) -> Self {
-        self.expiry = Some(expiry);
-        self
+    pub fn expiry(self, expiry: Expiry) -> Self {
+        Self(self.0.expiry(expiry))
     }
 
     /// Replaces the session's user and labels.
     #[must_use]
-    pub fn owner(mut self, owner: Owner) -> Self {
-        self.owner = Some(owner);
-        self
+    pub fn owner(self, owner: Owner) -> Self {
+        Self(self.0.owner(owner))
     }
 
     pub(crate) fn into_wire(self, request: v1::RequestId, id: &SessionId) -> v1::PutRequest {
-        let Self { fields, if_version, expiry, owner } = self;
-        v1::PutRequest {
-            request: Some(request),
-            id: id.to_wire(),
-            fields: pairs(fields),
-            if_version: if_version.map(v1::Version::from),
-            expiry: expiry.map(v1::Expiry::from),
-            owner: owner.map(v1::Owner::from),
-        }
+        let v1::PatchRequest { request, id, set, remove: _, if_version, expiry, owner } = self.0.into_wire(request, id);
+        v1::PutRequest { request, id, fields: set, if_version, expiry, owner }
     }
 }
 
@@ -250,19 +234,6 @@ impl Patch {
     pub fn owner(mut self, owner: Owner) -> Self {
         self.owner = Some(owner);
         self
-    }
-
-    /// Whether it changes nothing but fields. Only nodes know what else becomes of the session.
-    pub(crate) fn is_of_fields(&self) -> bool {
-        self.expiry.is_none() && self.owner.is_none()
-    }
-
-    /// Makes the changes to a copy of the session's fields, as nodes do.
-    pub(crate) fn apply_to(&self, fields: &mut BTreeMap<Bytes, Bytes>) {
-        fields.extend(self.set.clone());
-        for name in &self.remove {
-            fields.remove(name);
-        }
     }
 
     /// The same after a step that has given the session another id and with it this version: a condition is about that one then.

@@ -34,12 +34,11 @@ impl Client {
         let Err(Tried::Trouble(_, cause)) = self.try_at(address, &v1::TopologyRequest {}, LOOK_FOR).await else {
             return None;
         };
-        let wrong = match cause.starts_with(WRONG_PORT) {
-            true => Some(cause.clone()),
-            false => {
-                timeout(LOOK_FOR, first_answer(address)).await.ok().flatten().and_then(|answer| self.meaning(&answer))
-            }
-        };
+        if cause.starts_with(WRONG_PORT) {
+            return Some(format!("{address}: {cause}"));
+        }
+        let answer = timeout(LOOK_FOR, first_answer(address)).await.ok().flatten();
+        let wrong = answer.and_then(|answer| self.meaning(&answer));
         if wrong.is_none() {
             tracing::warn!(address, cause, "no node of Sojourn answers there; trying again");
         }
@@ -53,7 +52,7 @@ impl Client {
             Some(told) if told.starts_with(WRONG_PORT) => Some(told.to_owned()),
             Some(_) => Some(format!("{WRONG_PORT}, but for Redis clients: {USUAL}")),
             // Servers of TLS may say so to whoever speaks none, as this look does.
-            None if line.starts_with("HTTP/1") && !self.nodes().has_tls() => {
+            None if line.starts_with("HTTP/1") && self.inner.options.tls.is_none() => {
                 Some(format!("{WRONG_PORT}, but for HTTP: {USUAL}"))
             }
             None => None,

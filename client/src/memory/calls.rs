@@ -1,12 +1,12 @@
 //! Calls as commands and queries of one shard that has all slots. No call is ever repeated here, so none needs its request id.
 
-use super::{ADDRESS, Inner, MemoryStore};
-use parking_lot::MutexGuard;
+use crate::clock::millis;
+use parking_lot::{Mutex, MutexGuard};
 use sojourn_core::{
     Answer, Command, Key, Kind, Op, Outcome, Owner, Projection, Query, Refusal, RegionId, Request, Rules, Slot, Stamp,
     State, Token,
     command::MintedIds,
-    minted_ids::{Minted, Provenance, stated},
+    minted_ids::{MintKey, Minted, Provenance, stated},
     policy::Policy,
     query::{Cursor, RevocationsOf},
     region::DEFAULT_NAMESPACE as NAMESPACE,
@@ -17,21 +17,65 @@ use sojourn_proto::{
         Failure,
         answers::{Change, Cleared, Destroyed, Got, Named, Page, Patched, Renamed, Revoked, Total, UserEpoch, Written},
         calls::{Changes, Create, Get, List, Nothing, One, OwnerGiven, Patch, Put, Rename, Revoke, Update, User},
+        v1,
     },
     wire::{decode_all, encode},
 };
+use std::{
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    time::UNIX_EPOCH,
+};
+use tokio::sync::broadcast;
+
+/// What the one node is called in errors.
+pub(crate) const ADDRESS: &str = "memory";
+
+/// How many changes a watcher may be behind.
+const CHANGES_KEPT: usize = 1_024;
+
+/// What all clients of a store share.
+pub(crate) struct Store {
+    state: Mutex<State>,
+    mint_key: MintKey,
+    pub changes: broadcast::Sender<Change>,
+    pub skipped_ms: AtomicU64,
+    pub is_down: AtomicBool,
+}
+
+impl Default for Store {
+    fn default() -> Self {
+        Self {
+            state: Mutex::new(State::new(RegionId::default(), 1)),
+            mint_key: MintKey::new(rand::random()),
+            changes: broadcast::Sender::new(CHANGES_KEPT),
+            skipped_ms: AtomicU64::new(0),
+            is_down: AtomicBool::new(false),
+        }
+    }
+}
+
+impl Store {
+    pub fn now_ms(&self) -> u64 {
+        millis(UNIX_EPOCH.elapsed().unwrap_or_default()).saturating_add(self.skipped_ms.load(Relaxed))
+    }
+
+    pub fn topology(&self) -> v1::TopologyResponse {
+        let nodes = vec![v1::Node { id: 1, address: ADDRESS.to_owned(), ..Default::default() }];
+        v1::TopologyResponse { region: ADDRESS.to_owned(), node: 1, now_ms: self.now_ms(), nodes, ..Default::default() }
+    }
+}
 
 /// The sessions, for one call.
 pub(super) struct Shard<'a> {
-    store: &'a Inner,
+    store: &'a Store,
     state: MutexGuard<'a, State>,
     now: Stamp,
 }
 
 impl<'a> Shard<'a> {
     /// Ends the sessions that are due, as a leader would have by now.
-    pub fn of(store: &'a MemoryStore) -> Self {
-        let mut shard = Self { state: store.0.state.lock(), now: store.now_ms(), store: &store.0 };
+    pub fn of(store: &'a Store) -> Self {
+        let mut shard = Self { state: store.state.lock(), now: store.now_ms(), store };
         for (key, record) in shard.state.due(shard.now, usize::MAX) {
             let _ended = shard.apply(&key, Op::Expire { version: record.version, deadline: shard.now });
         }
@@ -99,24 +143,23 @@ impl<'a> Shard<'a> {
 
     pub fn read_user(&self, User { user }: &User) -> UserEpoch {
         let known = self.revocation(user);
-        UserEpoch {
-            epoch: known.epoch(),
-            revoked_ms_ago: known.age_ms(&Policy::default().rules(true), self.now),
-            country: None,
-        }
+        let revoked_ms_ago = known.age_ms(&Policy::default().rules(true), self.now);
+        UserEpoch { revocation_epoch: known.epoch(), revoked_ms_ago, country: String::new() }
     }
 
     pub fn revoke(&mut self, Revoke { user, .. }: Revoke) -> Result<Revoked, Failure> {
         let until = self.now + Revocation::remembered_ms(&Policy::default().rules(true));
         let revocation = self.revocation(&user).revoked_by(RegionId::default(), until);
-        let (epoch, known) = (revocation.epoch(), vec![UserRevocation { namespace: NAMESPACE, user, revocation }]);
+        let revocation_epoch = revocation.epoch();
+        let known = vec![UserRevocation { namespace: NAMESPACE, user, revocation }];
         let destroyed = self.end_all(&Op::LearnRevocations { known, count_max: u64::MAX })?;
         let acknowledged = vec![ADDRESS.to_owned()];
-        Ok(Revoked { epoch, destroyed, shards: 1, acknowledged, pending: Vec::new(), bound_ms: Some(0) })
+        Ok(Revoked { revocation_epoch, destroyed, shards: 1, acknowledged, pending: Vec::new(), bound_ms: Some(0) })
     }
 
     pub fn clear(&mut self, _: Nothing) -> Result<Cleared, Failure> {
-        self.end_all(&Op::Clear { namespace: NAMESPACE, before: Stamp::MAX, count_max: u64::MAX }).map(Cleared)
+        let destroyed = self.end_all(&Op::Clear { namespace: NAMESPACE, before: Stamp::MAX, count_max: u64::MAX })?;
+        Ok(Cleared { destroyed })
     }
 
     pub fn count(&self, call: List) -> Total {

@@ -1,6 +1,6 @@
 //! The service of the nodes over a store in memory. Calls reach it as messages, so the client has one way for both.
 
-use super::{MemoryStore, calls::Shard};
+use super::calls::{Shard, Store};
 use futures_util::{
     StreamExt,
     stream::{self, BoxStream},
@@ -11,18 +11,18 @@ use sojourn_proto::sessions::{
     calls::{List, Watch},
     v1::{self, sessions_server::Sessions},
 };
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
-pub(super) struct Served(pub MemoryStore);
+pub(super) struct Served(pub Arc<Store>);
 
 type Answer<T> = Result<Response<T>, Status>;
 type Many<T> = BoxStream<'static, Result<T, Status>>;
 
 impl Served {
     fn check_up(&self) -> Result<(), Status> {
-        if self.0.0.is_down.load(Relaxed) { Err(Status::unavailable("the store is set down")) } else { Ok(()) }
+        if self.0.is_down.load(Relaxed) { Err(Status::unavailable("the store is set down")) } else { Ok(()) }
     }
 
     fn ask<Q, C, A>(&self, request: Request<Q>, ask: fn(&mut Shard<'_>, C) -> Result<A, Failure>) -> Result<A, Status>
@@ -99,7 +99,7 @@ impl Sessions for Served {
         let news = |changes, lagged| Ok(News { changes, lagged, resume: Box::from(*b"now") }.into());
         // Earlier changes are not kept.
         let first = news(Vec::new(), !resume_token.is_empty());
-        let later = stream::unfold((self.0.0.changes.subscribe(), ids), move |(mut changes, ids)| async move {
+        let later = stream::unfold((self.0.changes.subscribe(), ids), move |(mut changes, ids)| async move {
             let next = match timeout(keep_alive, changes.recv()).await {
                 Ok(Ok(change)) if ids.is_empty() || ids.contains(&change.id) => news(vec![change], false),
                 Ok(Err(tokio::sync::broadcast::error::RecvError::Closed)) => return None,

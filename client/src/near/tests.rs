@@ -24,7 +24,7 @@ fn token(text: &str) -> Token {
 
 fn cache() -> Cache {
     let cache = Cache::new(100_000, Duration::from_secs(30));
-    cache.state.lock().heard_at = Some(boot_time());
+    cache.on_sign_of_life();
     cache
 }
 
@@ -119,10 +119,10 @@ fn nothing_is_answered_in_silence_or_after_too_long() {
     read(&cache, "a");
     SLEPT.set(LEASE + Duration::from_secs(1));
     assert!(!has(&cache, "a"), "the nodes are silent");
-    cache.state.lock().heard_at = Some(boot_time());
+    cache.on_sign_of_life();
     assert!(has(&cache, "a"));
     SLEPT.set(Duration::from_secs(31));
-    cache.state.lock().heard_at = Some(boot_time());
+    cache.on_sign_of_life();
     assert!(!has(&cache, "a"), "it was read too long ago");
 }
 

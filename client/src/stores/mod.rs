@@ -68,7 +68,7 @@ impl SojournStore {
 
     /// Writes what differs from the `note`, or was saved with it before; without one, all values.
     async fn write(&self, id: &SessionId, note: Option<&str>, values: Values, expiry: Expiry) -> Result<(), Error> {
-        let written = match note.and_then(read_note) {
+        let written = match note.and_then(|note| serde_json::from_str::<(u64, Values)>(note).ok()) {
             Some((request, before)) => {
                 let names = self.saves.add(request, differing(&before, &values));
                 self.client.patch(id, patch(&names, &values).expiry(expiry)).await
@@ -93,15 +93,10 @@ fn new_session(values: &Values, expiry: Expiry) -> NewSession {
     values.iter().fold(NewSession::new(), |new, (key, value)| new.field(key, value)).expiry(expiry)
 }
 
-/// A note for a request that has read these values, or begun a session with them.
+/// A note for a request that has read these values, or begun a session with them: a number for the request, and the values.
 fn note(values: &Values) -> String {
     // Numbers and texts can always be written as JSON.
     serde_json::to_string(&(rand::random::<u64>(), values)).unwrap_or_default()
-}
-
-/// The request's number, and what it has read.
-fn read_note(note: &str) -> Option<(u64, Values)> {
-    serde_json::from_str(note).ok()
 }
 
 /// The names of the values that were added, changed or removed.

@@ -27,7 +27,7 @@ impl SessionStore for SojournStore {
             match self.client.create(new).await {
                 Ok(_) => break,
                 Err(Error::Exists) => record.id = Id::default(),
-                Err(error) => return Err(failed(&error)),
+                Err(error) => return Err(failed(error)),
             }
         }
         record.data.insert(NOTE.to_owned(), note(&values).into());
@@ -36,19 +36,16 @@ impl SessionStore for SojournStore {
 
     async fn save(&self, record: &Record) -> Result<()> {
         let (note, values) = taken_apart(&record.data);
-        self.write(&key(&record.id), note, values, expiry(record)).await.map_err(|error| failed(&error))
+        self.write(&key(&record.id), note, values, expiry(record)).await.map_err(failed)
     }
 
     async fn load(&self, id: &Id) -> Result<Option<Record>> {
-        let Some((stored, deadline_ms)) = self.read(&key(id)).await.map_err(|error| failed(&error))? else {
+        let Some((stored, deadline_ms)) = self.read(&key(id)).await.map_err(failed)? else {
             return Ok(None);
         };
-        let mut data = HashMap::new();
-        for (key, json) in stored {
-            let value: Value =
-                serde_json::from_str(&json).map_err(|error| session_store::Error::Decode(error.to_string()))?;
-            data.insert(key, value);
-        }
+        let parsed = stored.into_iter().map(|(key, json)| Ok((key, serde_json::from_str(&json)?)));
+        let data: serde_json::Result<HashMap<String, Value>> = parsed.collect();
+        let mut data = data.map_err(|error| session_store::Error::Decode(error.to_string()))?;
         // Of what JSON makes of the values, so that one that is written differently is no change.
         let (_, values) = taken_apart(&data);
         data.insert(NOTE.to_owned(), note(&values).into());
@@ -58,7 +55,7 @@ impl SessionStore for SojournStore {
     }
 
     async fn delete(&self, id: &Id) -> Result<()> {
-        self.client.destroy(&key(id)).await.map(drop).map_err(|error| failed(&error))
+        self.client.destroy(&key(id)).await.map(drop).map_err(failed)
     }
 }
 
@@ -77,6 +74,6 @@ fn expiry(record: &Record) -> Expiry {
     Expiry::AtMs(u64::try_from(record.expiry_date.unix_timestamp_nanos() / NANOS_PER_MS).unwrap_or(0))
 }
 
-fn failed(error: &Error) -> session_store::Error {
+fn failed(error: Error) -> session_store::Error {
     session_store::Error::Backend(error.to_string())
 }

@@ -9,7 +9,7 @@ use super::{
 use crate::{Error, Filter, Owner, Session as Record, SessionId, clock::boot_time};
 use bytes::Bytes;
 use sojourn_proto::sessions::{IMPERSONATES_LABEL, LABELS_MAX, v1};
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 /// The label with the handle that a session had before its login.
 pub(super) const FROM: &str = "sojourn.from";
@@ -22,17 +22,6 @@ const COPIED_WITHIN: Duration = Duration::from_millis(300);
 
 /// How often it is asked how long ago a user was revoked. An answer that was slow makes it seem to be less.
 const ASKED_MAX: usize = 3;
-
-tokio::task_local! {
-    /// The session of the request that this task handles.
-    pub(super) static HANDLED: Arc<Shared>;
-}
-
-/// Notes that the request of this task, if there is one, has logged a user out everywhere. It may log the user in again, as after a
-/// change of the password.
-pub(crate) fn note_revocation(user: Bytes, epoch: u64) {
-    let _no_request = HANDLED.try_with(|shared| shared.revoked.lock().insert(user, epoch));
-}
 
 impl Session {
     /// The user who is logged in, if any; or the one who is [impersonated](Session::impersonate).

@@ -60,12 +60,8 @@ impl CookieStyle {
     /// The header that sets a cookie, for so long or until the browser is closed. `value` must have letters only that
     /// cookies allow.
     pub fn set(&self, addition: &str, value: &str, max_age: Option<Duration>) -> Option<HeaderValue> {
-        let mut text = format!("{}={value}; Path=/; HttpOnly", self.name(addition));
-        text += match self.same_site {
-            SameSite::Lax => "; SameSite=Lax",
-            SameSite::Strict => "; SameSite=Strict",
-            SameSite::None => "; SameSite=None",
-        };
+        // The variants are named as the attribute's values are.
+        let mut text = format!("{}={value}; Path=/; HttpOnly; SameSite={:?}", self.name(addition), self.same_site);
         if self.is_secure {
             text += "; Secure";
         }

@@ -1,7 +1,6 @@
 //! The end of a request: saves what it has changed, and tells the browser what it must know of the session.
 
 use super::{
-    SessionError,
     degraded::KEPT_FOR,
     shared::{Options, Shared},
     state::{REMEMBERED, State},
@@ -33,23 +32,16 @@ pub(super) fn mark(id: &SessionId) -> String {
     format!("{:.8}.", id.handle())
 }
 
-/// What a response must say of the session.
-#[derive(Default)]
-pub(super) struct Farewell {
-    cookies: Vec<HeaderValue>,
-    error: Option<SessionError>,
-    is_degraded: bool,
-}
-
 impl Shared {
-    /// Saves what the request has changed, and decides what the browser is told.
-    pub async fn finish(&self) -> Farewell {
+    /// Saves what the request has changed, and tells the browser. A response that claims success although something was not saved is
+    /// replaced.
+    pub async fn finish<B: Default + 'static>(&self, mut response: Response<B>) -> Response<B> {
         let mut state = self.state.lock().await;
         let is_due = state.outage.is_none() && !state.changes.is_empty();
         let mut error = if is_due { self.save(&mut state, None).await.err() } else { None };
         state.is_answered = true;
         if !state.is_read {
-            return Farewell::default();
+            return response;
         }
         if let Some(live) = state.live.as_ref().filter(|live| live.needs_touch && state.outage.is_none()) {
             let (client, id) = (self.client.clone(), live.id.clone());
@@ -62,10 +54,21 @@ impl Shared {
             Err(outage) => error = Some(outage.into()),
         }
         cookies.extend(state.forms_secret.as_ref().and_then(|secret| self.options.cookie.set(FORMS, secret, None)));
-        if let Some(error) = &error {
+        if let Some(error) = error {
             tracing::warn!(%error, "a request's changes to its session are not saved");
+            if response.status().as_u16() < 400 {
+                response = error.response();
+            } else {
+                response.extensions_mut().insert(error);
+            }
         }
-        Farewell { cookies, error, is_degraded: state.is_degraded() }
+        for cookie in cookies {
+            response.headers_mut().append(SET_COOKIE, cookie);
+        }
+        if state.is_degraded() {
+            response.headers_mut().insert(DEGRADED, HeaderValue::from_static("true"));
+        }
+        response
     }
 
     /// The cookies of the session: only where something is new to the browser.
@@ -107,24 +110,5 @@ impl Shared {
             Some(sealed) => Ok(cookie.set(KEPT, &sealed, Some(KEPT_FOR))),
             None => state.outage.clone().map_or(Ok(None), Err),
         }
-    }
-}
-
-impl Farewell {
-    /// Tells the browser. A response that claims success although something was not saved is replaced.
-    pub fn tell<B: Default + 'static>(self, mut response: Response<B>) -> Response<B> {
-        let Self { cookies, error, is_degraded } = self;
-        match error {
-            Some(error) if response.status().as_u16() < 400 => response = error.response(),
-            Some(error) => drop(response.extensions_mut().insert(error)),
-            None => {}
-        }
-        for cookie in cookies {
-            response.headers_mut().append(SET_COOKIE, cookie);
-        }
-        if is_degraded {
-            response.headers_mut().insert(DEGRADED, HeaderValue::from_static("true"));
-        }
-        response
     }
 }

@@ -2,11 +2,10 @@
 
 use super::{
     Degraded, SameSite, Session,
-    account::HANDLED,
     farewell::{FORMS, KEPT, SEEN, mark},
     shared::{Options, Received},
 };
-use crate::{Client, Error, SessionId, clock::boot_time};
+use crate::{Client, Error, SessionId, clock::boot_time, revocations::HANDLED};
 use futures_util::future::BoxFuture;
 use http::{Extensions, HeaderMap, Request, Response, header::USER_AGENT};
 use sojourn_core::minted_ids::stated;
@@ -163,7 +162,7 @@ where
         let mut inner = mem::replace(&mut self.inner, clone);
         Box::pin(async move {
             let response = HANDLED.scope(session.shared.clone(), inner.call(request)).await?;
-            Ok(session.shared.finish().await.tell(response))
+            Ok(session.shared.finish(response).await)
         })
     }
 }

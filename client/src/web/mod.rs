@@ -50,7 +50,6 @@ mod state;
 mod testing;
 mod turns;
 
-pub(crate) use account::note_revocation;
 pub use cookie::SameSite;
 pub use degraded::{Degraded, Recovery};
 pub use devices::Device;

@@ -162,12 +162,8 @@ impl Session {
     /// # Errors
     /// It is not saved, or nobody knows.
     pub async fn save(&self) -> Result<(), SessionError> {
-        let mut state = self.shared.read().await?;
-        match state.outage.clone() {
-            Some(outage) => Err(outage.into()),
-            None if state.changes.is_empty() => Ok(()),
-            None => self.shared.write(&mut state, None, None).await,
-        }
+        let mut state = self.shared.read_at_home().await?;
+        if state.changes.is_empty() { Ok(()) } else { self.shared.write(&mut state, None, None).await }
     }
 
     /// Whether the session is a temporary one, or has changes that only the browser keeps; see

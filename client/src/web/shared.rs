@@ -8,10 +8,11 @@ use super::{
     state::{Live, State},
     turns::Turns,
 };
-use crate::{Client, Error, Expiry, Owner, Reason, Session as Record, SessionId, Token, Version};
-use bytes::Bytes;
+use crate::{
+    Client, Error, Expiry, Owner, Reason, Session as Record, SessionId, Token, Version, revocations::Revocations,
+};
 use http::{Extensions, HeaderMap, HeaderValue};
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::sync::{Mutex, MutexGuard};
 
 /// How often a merge is tried while other requests are faster.
@@ -23,8 +24,13 @@ pub(super) struct Shared {
     pub options: Arc<Options>,
     pub request: Received,
     pub state: Mutex<State>,
-    /// The users whom this request has logged out everywhere, with their revocation epochs from then on.
-    pub revoked: parking_lot::Mutex<BTreeMap<Bytes, u64>>,
+    pub revoked: Revocations,
+}
+
+impl AsRef<Revocations> for Shared {
+    fn as_ref(&self) -> &Revocations {
+        &self.revoked
+    }
 }
 
 type FindAddress = dyn Fn(&HeaderMap, &Extensions) -> Option<IpAddr> + Send + Sync;

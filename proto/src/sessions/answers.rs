@@ -4,12 +4,13 @@ use super::{
     session::{session, shared},
     v1,
 };
-use sojourn_core::{
-    Event, Incarnation, Key, Owner, Record, Stamp, Token, Version, View, query::Line, routing::Country,
-};
+use sojourn_core::{Event, Incarnation, Key, Owner, Record, Stamp, Token, Version, View, query::Line};
 
 // These messages say all that there is to say, in types that need no conversion.
-pub use v1::{ChangeKind, CountResponse as Total};
+pub use v1::{
+    ChangeKind, ClearResponse as Cleared, CountResponse as Total, ReadUserResponse as UserEpoch,
+    RevokeResponse as Revoked,
+};
 
 /// The answer to creating a session.
 #[derive(Clone, PartialEq, Eq)]
@@ -69,34 +70,6 @@ pub struct Destroyed {
     pub token: Option<Token>,
 }
 
-/// What a login needs to know.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct UserEpoch {
-    /// The user's revocation epoch.
-    pub epoch: u64,
-    /// How long ago the latest revocation of the user began, if that is known.
-    pub revoked_ms_ago: Option<u64>,
-    /// Where the user is.
-    pub country: Option<Country>,
-}
-
-/// The answer to revoking a user.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Revoked {
-    /// The user's new revocation epoch.
-    pub epoch: u64,
-    /// The number of sessions that were destroyed.
-    pub destroyed: u64,
-    /// The number of shards that acknowledged in the region that was asked: all.
-    pub shards: u32,
-    /// The names of the regions that acknowledged.
-    pub acknowledged: Vec<String>,
-    /// The names of all other regions.
-    pub pending: Vec<String>,
-    /// For how long those may still answer for the user's sessions, in ms; `None` if there is no bound.
-    pub bound_ms: Option<u64>,
-}
-
 /// A page of a listing.
 #[derive(Clone, PartialEq)]
 pub struct Page {
@@ -105,10 +78,6 @@ pub struct Page {
     /// Where to continue; empty at the end.
     pub next: Box<[u8]>,
 }
-
-/// The number of sessions that were destroyed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cleared(pub u64);
 
 /// One change of a session.
 #[derive(Clone, PartialEq, Eq)]
@@ -204,29 +173,10 @@ fn text(token: Option<Token>) -> String {
     token.map_or_else(String::new, |token| token.to_string())
 }
 
-impl From<UserEpoch> for v1::ReadUserResponse {
-    fn from(UserEpoch { epoch, revoked_ms_ago, country }: UserEpoch) -> Self {
-        let country = country.map(|country| country.to_string()).unwrap_or_default();
-        Self { revocation_epoch: epoch, revoked_ms_ago, country }
-    }
-}
-
-impl From<Revoked> for v1::RevokeResponse {
-    fn from(Revoked { epoch, destroyed, shards, acknowledged, pending, bound_ms }: Revoked) -> Self {
-        Self { revocation_epoch: epoch, destroyed, shards, acknowledged, pending, bound_ms }
-    }
-}
-
 impl From<Page> for v1::ListResponse {
     fn from(Page { lines, next }: Page) -> Self {
         let sessions = lines.into_iter().map(|Line { id, view }| session(shared(id), view)).collect();
         Self { sessions, next_page_token: shared(next) }
-    }
-}
-
-impl From<Cleared> for v1::ClearResponse {
-    fn from(Cleared(destroyed): Cleared) -> Self {
-        Self { destroyed }
     }
 }
 

@@ -32,6 +32,6 @@ impl Api {
                 destroyed += ended;
             }
         }
-        Ok(Cleared(destroyed))
+        Ok(Cleared { destroyed })
     }
 }

@@ -26,7 +26,8 @@ impl Api {
             let (rules, now) = (scope.rules(true), self.backend.now_ms());
             revoked_ms_ago = page.known.first().and_then(|known| known.revocation.age_ms(&rules, now));
         }
-        Ok(UserEpoch { epoch, revoked_ms_ago, country })
+        let country = country.map(|country| country.to_string()).unwrap_or_default();
+        Ok(UserEpoch { revocation_epoch: epoch, revoked_ms_ago, country })
     }
 
     /// The owner of a new session.

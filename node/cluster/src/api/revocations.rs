@@ -121,7 +121,7 @@ impl Api {
         let shards = u32::try_from(holding(&self.backend.region().slots).len()).unwrap_or(u32::MAX);
         let names = |regions: Vec<RegionId>| regions.into_iter().map(|region| self.region_name(region)).collect();
         let (acknowledged, pending) = (names(acknowledged), names(pending));
-        Ok(answers::Revoked { epoch, destroyed, shards, acknowledged, pending, bound_ms })
+        Ok(answers::Revoked { revocation_epoch: epoch, destroyed, shards, acknowledged, pending, bound_ms })
     }
 
     /// A region's name; its number if this node does not know the name.
