@@ -14,6 +14,7 @@ use crate::{
     region::{
         RegionNode,
         admin::bulk::{BulkOperation, BulkOutcome},
+        asking::as_session,
         backend::{Backend, Read, Topology, Unavailable},
         relocation::rename::rename,
         requests::turns::Turn,
@@ -187,7 +188,7 @@ impl Edge {
                 used.lock().extend(keys);
                 Attempt::InVain
             }
-            Outcome::Refused(Refusal::CrossSlot) => Attempt::Done(self.move_apart(command.clone()).await?),
+            Outcome::Refused(Refusal::CrossSlot) => Attempt::Done(self.write_apart(command).await?),
             Outcome::Many(logged) => {
                 let logged = self.known().open_outcome(&of_steps, Outcome::Many(logged))?;
                 Attempt::Done(plan.outcome(if let Outcome::Many(logged) = &logged { logged } else { &[] }))
@@ -213,19 +214,16 @@ impl Edge {
         let read =
             |key: &Key| Read { shard: None, query: Query::Get { key: key.clone(), projection: Projection::Whole } };
         let answers = self.read(keys.iter().map(read).collect()).await;
-        let view = |(key, answer): (&Key, Result<Answer, Unavailable>)| match answer? {
-            Answer::Record(view) => Ok((key.clone(), view)),
-            _other => Err(Unavailable::Loading),
-        };
-        keys.iter().zip(answers).map(view).collect()
+        keys.iter().zip(answers).map(|(key, answer)| Ok((key.clone(), as_session(answer)?))).collect()
     }
 
-    /// A rename whose ids are in two shards by now takes several steps.
-    async fn move_apart(&self, command: Command) -> Result<Outcome, Unavailable> {
+    /// Carries out a command whose sessions were in one shard when it was sent, but are in several now. A rename takes several steps
+    /// then, and others are refused.
+    pub(crate) async fn write_apart(&self, command: &Command) -> Result<Outcome, Unavailable> {
         let Command { key, rules, op, .. } = command;
         let Op::Rename { to, replace } = op else { return Ok(Outcome::Refused(Refusal::CrossSlot)) };
         let backend: Arc<dyn Backend> = Arc::new(self.clone());
-        Box::pin(rename(&backend, rules, key, to, replace)).await
+        Box::pin(rename(&backend, *rules, key.clone(), to.clone(), *replace)).await
     }
 }
 
@@ -348,9 +346,9 @@ impl Backend for Edge {
     fn run_bulk_at(
         &self,
         region: RegionId,
-        sweep: BulkOperation,
+        operation: BulkOperation,
     ) -> BoxFuture<'static, Result<BulkOutcome, Unavailable>> {
-        self.node.run_bulk_at(region, sweep)
+        self.node.run_bulk_at(region, operation)
     }
 
     fn log_out_elsewhere(&self, namespace: NamespaceId, user: &[u8]) -> BoxFuture<'static, Result<u64, Unavailable>> {

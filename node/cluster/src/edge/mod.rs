@@ -7,7 +7,7 @@
 //! - `key_ring`: the keys of a node.
 //! - `envelope`: one value in its stored form, and back.
 //! - `forms`: the same for the fields of sessions, operations and answers, by the settings of a namespace.
-//! - `contents`: where operations have their values. **A new one that stores contents needs a line there.**
+//! - `contents`: which sessions have values, and which operations compute with them.
 //! - `prepared`: operations that compute with values. The edge works out what comes of them, in a
 //!   [draft](crate::drafting), and the region writes that if nothing has changed since.
 //! - `rotation`: chooses the key that encrypts: one that every node has.

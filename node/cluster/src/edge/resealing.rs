@@ -137,7 +137,7 @@ pub(crate) async fn run_resealing(node: Weak<Inner>) {
     loop {
         tokio::time::sleep(PAUSE).await;
         let Some(inner) = node.upgrade() else { return };
-        let region = inner.system.machine().now();
+        let region = inner.region();
         let now = wanted(&region);
         if now != settings {
             settings = now;
@@ -148,10 +148,7 @@ pub(crate) async fn run_resealing(node: Weak<Inner>) {
             rounds.iter_mut().filter(|(shard, _)| takers.contains(*shard)).for_each(|(_, round)| round.doubt());
             slots.clone_from(&region.slots);
         }
-        let shards: Vec<(ShardId, Arc<Shard>)> = match settings.is_empty() {
-            true => Vec::new(),
-            false => inner.shards.all().into_iter().filter(|(_, shard)| shard.leads()).collect(),
-        };
+        let shards = if settings.is_empty() { Vec::new() } else { inner.shards.led() };
         rounds.retain(|id, _| shards.iter().any(|(led, _)| led == id));
         for (id, shard) in &shards {
             let round = rounds.entry(*id).or_default();

@@ -2,9 +2,10 @@
 
 use super::backend::{Backend, Read, Unavailable};
 use sojourn_core::{
-    Answer, NamespaceId, Query, ShardId, Slot,
+    Answer, NamespaceId, Query, ShardId, Slot, View,
     ids::SLOTS,
     query::{Cursor, Filter, Line, RevocationPage, RevocationsOf},
+    state::Usage,
 };
 use std::time::Duration;
 
@@ -84,11 +85,22 @@ pub(crate) async fn revocations(
 ) -> Result<Vec<RevocationPage>, Unavailable> {
     let read = |shard: &ShardId| Read { shard: Some(*shard), query: Query::Revocations { of: of.clone() } };
     let reads = shards.iter().map(read).collect();
-    let page = |answer: Result<Answer, Unavailable>| match answer? {
-        Answer::Revocations(page) => Ok(page),
-        _other => Err(Unavailable::Loading),
-    };
-    backend.read(reads).await.into_iter().map(page).collect()
+    backend.read(reads).await.into_iter().map(as_revocations).collect()
+}
+
+/// The answer to a [`Query::Get`].
+pub(crate) fn as_session(answer: Result<Answer, Unavailable>) -> Result<Option<Box<View>>, Unavailable> {
+    if let Answer::Record(view) = answer? { Ok(view) } else { Err(Unavailable::Loading) }
+}
+
+/// The answer to a [`Query::Count`].
+pub(crate) fn as_usage(answer: Result<Answer, Unavailable>) -> Result<Usage, Unavailable> {
+    let Answer::Total { sessions, bytes, .. } = answer? else { return Err(Unavailable::Loading) };
+    Ok(Usage { sessions, bytes })
+}
+
+fn as_revocations(answer: Result<Answer, Unavailable>) -> Result<RevocationPage, Unavailable> {
+    if let Answer::Revocations(page) = answer? { Ok(page) } else { Err(Unavailable::Loading) }
 }
 
 fn as_epoch(answer: Result<Answer, Unavailable>) -> Result<u64, Unavailable> {

@@ -2,6 +2,7 @@
 
 use super::{
     admin::bulk::{BulkOperation, BulkOutcome},
+    asking::{as_session, as_usage},
     requests::turns::Turn,
 };
 use futures::future::{BoxFuture, FutureExt};
@@ -207,21 +208,16 @@ pub trait Backend: Send + Sync + 'static {
         key: Key,
         projection: Projection,
     ) -> BoxFuture<'static, Result<Option<Box<View>>, Unavailable>> {
-        Box::pin(self.read_one(None, Query::Get { key, projection }).map(|answer| match answer? {
-            Answer::Record(view) => Ok(view),
-            _other => Err(Unavailable::Loading),
-        }))
+        Box::pin(self.read_one(None, Query::Get { key, projection }).map(as_session))
     }
 
     /// How many sessions of a namespace pass a filter, in all shards.
     fn count_sessions(&self, namespace: NamespaceId, filter: Filter) -> BoxFuture<'static, Result<Usage, Unavailable>> {
         let reads = self.topology().of_all_shards(&Query::Count { namespace, filter });
         Box::pin(self.read(reads).map(|answers| {
-            answers.into_iter().try_fold(Usage::default(), |sum, answer| match answer? {
-                Answer::Total { sessions, bytes, .. } => {
-                    Ok(Usage { sessions: sum.sessions + sessions, bytes: sum.bytes + bytes })
-                }
-                _other => Err(Unavailable::Loading),
+            answers.into_iter().try_fold(Usage::default(), |sum, answer| {
+                let Usage { sessions, bytes } = as_usage(answer)?;
+                Ok(Usage { sessions: sum.sessions + sessions, bytes: sum.bytes + bytes })
             })
         }))
     }
@@ -254,7 +250,7 @@ pub trait Backend: Send + Sync + 'static {
     fn run_bulk_at(
         &self,
         region: RegionId,
-        sweep: BulkOperation,
+        operation: BulkOperation,
     ) -> BoxFuture<'static, Result<BulkOutcome, Unavailable>>;
 
     /// Ends a user's sessions in the store that the namespace moves from, and returns how many; 0 if it does not move.

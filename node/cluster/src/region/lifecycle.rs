@@ -2,7 +2,6 @@
 //! node's background tasks.
 
 use super::{
-    disk_space::run_space,
     expiry::run_expiry,
     membership::{
         bootstrap::run_bootstrap,
@@ -11,8 +10,8 @@ use super::{
         members::run_members,
         replicas::run_replicas,
     },
-    node::{Ended, Inner, NodeOptions, RegionNode, SYSTEM_GROUP, founding_of, group_parts},
-    relocation::{follow_user::Departures, rename::run_moves, slots::run_slots},
+    node::{Ended, Inner, NodeOptions, RegionNode, SYSTEM_GROUP, group_parts, is_shard},
+    relocation::{follow_user::LEAVING_MAX, rename::run_moves, slots::run_slots},
     requests::{backpressure::Backpressure, leader_cache::LeaderCache, request_ids::RequestIds, turns::Turns},
     rpc_server::RpcServer,
     shards::Shards,
@@ -28,19 +27,23 @@ use sojourn_core::{ShardId, placement::GroupName};
 use sojourn_storage::{
     engine::Storage,
     env::{Env, SlewedClock, spawn},
-    log::{GroupId, Log},
+    log::Log,
 };
 use std::{
     io,
     sync::{
-        Arc, OnceLock,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
-use tokio::sync::{broadcast, watch};
+use tokio::sync::{Semaphore, broadcast, watch};
 
 /// How many notices a slow subscriber may lag behind before it misses some.
 const NOTICES_BEHIND_MAX: usize = 16_384;
+
+/// How often a node checks whether the log lacks disk space.
+const RETRY_SPACE_EVERY: Duration = Duration::from_millis(500);
 
 impl RegionNode {
     /// Starts the replicas that are on this node's disk, and from then on those that the region places on this node.
@@ -85,8 +88,8 @@ impl RegionNode {
             resealing: Default::default(),
             said_keys: Mutex::default(),
             leases: Arc::new(Leases::new(env.clock.clone())),
-            departures: Departures::default(),
-            mended: Arc::default(),
+            departures: Arc::new(Semaphore::new(LEAVING_MAX)),
+            repaired: Arc::default(),
             collections: Arc::default(),
             stopping: AtomicBool::new(false),
             ended: watch::Sender::new(None),
@@ -103,8 +106,7 @@ impl RegionNode {
         drop(spawn(run_clocks(Arc::downgrade(&inner))));
         // Every shard on the disk was placed on this node once; `run_replicas` finds out later whether it still is.
         // They start in parallel: each loads its state from the engine and applies the rest of its log.
-        let is_shard = |group: &GroupId| *group != SYSTEM_GROUP && founding_of(*group).is_none();
-        let starting = inner.log.groups().into_iter().filter(is_shard).map(|group| {
+        let starting = inner.log.groups().into_iter().filter(|group| is_shard(*group)).map(|group| {
             let inner = inner.clone();
             spawn(async move { inner.start_shard(ShardId(group - 1)).await })
         });
@@ -191,6 +193,20 @@ async fn hand_over<M: Machine>(name: GroupName, group: &RunningGroup<M>, clocks:
         match group.transfer_to(heir).await {
             Ok(()) => return tracing::info!(group = %name, to = heir.0, "handed the lead over"),
             Err(error) => tracing::warn!(group = %name, to = heir.0, %error, "the lead was not handed over"),
+        }
+    }
+}
+
+/// Makes the log try again to reserve space while its last attempt found none, so that a full disk needs no restart.
+async fn run_space(node: Weak<Inner>) {
+    loop {
+        tokio::time::sleep(RETRY_SPACE_EVERY).await;
+        let Some(inner) = node.upgrade() else { return };
+        if inner.log.is_out_of_space() {
+            // Once the groups have saved their state to the engine, the log can delete the entries before it.
+            inner.system.save_soon();
+            inner.shards.all().iter().for_each(|(_, shard)| shard.group.save_soon());
+            inner.log.retry_space();
         }
     }
 }

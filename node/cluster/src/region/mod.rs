@@ -6,7 +6,6 @@ pub mod admin;
 pub mod asking;
 pub mod backend;
 pub(crate) mod coordinator;
-pub(crate) mod disk_space;
 pub(crate) mod expiry;
 pub mod failover;
 pub(crate) mod lifecycle;

@@ -1,41 +1,12 @@
-//! Requests for sessions that move between this world and another store.
-//!
-//! One node serves such a session at a time, so that what it does in two stores keeps one order: the leader of the session's
-//! shard, in the region that talks to the old store. What it does there is up to a [`Mover`]. All other requests pass by.
+//! What a node needs of the one who moves sessions between this world and another store. `requests::moving_sessions` brings the
+//! requests there.
 
-use super::{
-    backend::{Read, Unavailable, only},
-    node::{Inner, RegionNode},
-    remote::{ForwardScope, as_asked},
-    requests::{
-        forward::{RETRY_AFTER_MS, scatter},
-        leader_cache::KnownLeader,
-        request_age::RequestAge,
-    },
-    rpc_messages::{self, WireResult},
-};
+use super::backend::Unavailable;
 use bytes::Bytes;
-use futures::future::{BoxFuture, join, join_all};
-use sojourn_consensus::{
-    peers::{Lane, Reply},
-    shard::WriteError,
-    trace::{Reason, waiting},
-};
-use sojourn_core::{
-    Answer, Command, Key, NamespaceId, NodeId, Op, Outcome, Query, RegionId, ShardId,
-    migration::{Migration, Phase},
-    policy::Namespace,
-    region::RegionState,
-};
-use sojourn_proto::{wire::encode_in, wire_enum};
-use sojourn_storage::env::spawn;
-use std::{
-    sync::{Arc, Weak},
-    time::Duration,
-};
-
-/// How long the leader of a shard may take for requests that also concern another store.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+use futures::future::BoxFuture;
+use sojourn_core::{Answer, Command, Key, NamespaceId, Outcome, Query};
+use sojourn_proto::wire_enum;
+use std::sync::Arc;
 
 /// A request for a session that moves between two stores.
 #[derive(Clone, Debug, PartialEq)]
@@ -44,6 +15,16 @@ pub enum MovingRequest {
     Write(Box<Command>),
     /// A read of one session.
     Read(Box<Query>),
+}
+
+impl MovingRequest {
+    /// The session that decides which node serves the request. Reads are always of one session here.
+    pub fn key(&self) -> Option<&Key> {
+        match self {
+            Self::Write(command) => Some(&command.key),
+            Self::Read(query) => query.key(),
+        }
+    }
 }
 
 /// The answer to a [`MovingRequest`].
@@ -75,276 +56,4 @@ pub trait Mover: Send + Sync + 'static {
 
     /// Answers a question of another node's mover.
     fn answer(self: Arc<Self>, question: Bytes) -> BoxFuture<'static, Vec<u8>>;
-}
-
-type Results<T> = Vec<Result<T, Unavailable>>;
-
-impl RegionNode {
-    /// Names the mover that serves migrating sessions at this node. Called once, before clients are let in.
-    pub fn set_mover(&self, mover: Weak<dyn Mover>) {
-        let _first = self.inner.mover.set(mover);
-    }
-
-    /// Asks the mover of a node of this region; `None` if it does not answer.
-    pub async fn ask_mover(&self, node: NodeId, question: &[u8], patience: Duration) -> Option<Bytes> {
-        let inner = &self.inner;
-        if node == inner.options.node {
-            return Some(inner.mover()?.answer(Bytes::copy_from_slice(question)).await.into());
-        }
-        inner.rpc.call(node, Lane::Fast, rpc_messages::MOVER, &[question], patience).await.ok()
-    }
-
-    /// Ends a user's sessions in the other store too, if the namespace moves: a revocation reaches only this one.
-    pub(crate) async fn log_out_elsewhere(self, namespace: NamespaceId, user: Box<[u8]>) -> Result<u64, Unavailable> {
-        let region = self.inner.region();
-        let moves = |namespace: &Namespace| namespace.policy.moving.migration.is_some();
-        if !region.namespaces.get(&namespace).is_some_and(moves) {
-            return Ok(0);
-        }
-        self.inner.mover().ok_or(Unavailable::Loading)?.log_out(namespace, user).await
-    }
-
-    /// Whether this node leads the shard of a session, as far as it knows.
-    pub fn leads(&self, key: &Key) -> bool {
-        let shard = self.inner.region().slots.shard(key.slot());
-        self.inner.own_lead(shard).is_some_and(|lead| lead.node == self.inner.options.node)
-    }
-
-    pub(crate) fn is_any_write_moving(&self, commands: &[Command]) -> bool {
-        let region = self.inner.region();
-        commands.iter().any(|command| is_write_moving(&region, command))
-    }
-
-    pub(crate) fn is_any_read_moving(&self, reads: &[Read]) -> bool {
-        let region = self.inner.region();
-        reads.iter().any(|read| migration(&region, read.query.key()).is_some())
-    }
-
-    /// As [`Backend::write`](super::backend::Backend::write), if sessions that move are among those that are written.
-    pub(crate) async fn write_moving(self, scope: ForwardScope, commands: Vec<Command>) -> Results<Outcome> {
-        let (node, region) = (&self, self.inner.region());
-        let moving = |commands: Vec<Command>| async move {
-            let requests = commands.into_iter().map(|command| MovingRequest::Write(Box::new(command))).collect();
-            let written = |answer| match answer {
-                MovingAnswer::Written(outcome) => Ok(outcome),
-                MovingAnswer::Read(_) => Err(Unavailable::Loading),
-            };
-            node.serve_moving(scope, requests).await.into_iter().map(|answer| answer.and_then(written)).collect()
-        };
-        let others = |commands| self.write_within(scope, commands);
-        apart(commands, |command| is_write_moving(&region, command), moving, others).await
-    }
-
-    /// As [`Backend::read`](super::backend::Backend::read), if sessions that move are among those that are
-    /// read. From phase 4 on, Sojourn answers if it has the session.
-    pub(crate) async fn read_moving(self, reads: Vec<Read>) -> Results<Answer> {
-        let (node, region) = (&self, &self.inner.region());
-        let is_elsewhere = |read: &Read| {
-            migration(region, read.query.key()).is_some_and(|migration| migration.phase < Phase::Switched)
-        };
-        let here = |reads: Vec<Read>| async move {
-            let mut answers = node.read_directly(reads.clone()).await;
-            let is_missing = |at: &usize| {
-                let falls_back =
-                    migration(region, reads[*at].query.key()).is_some_and(|migration| migration.falls_back);
-                falls_back
-                    && matches!(answers[*at], Ok(Answer::Record(None) | Answer::Seen { view: None, token: None, .. }))
-            };
-            let missing: Vec<usize> = (0..answers.len()).filter(is_missing).collect();
-            if !missing.is_empty() {
-                let again = missing.iter().map(|at| reads[*at].clone()).collect();
-                for (at, answer) in missing.into_iter().zip(node.read_at_mover(again).await) {
-                    answers[at] = answer;
-                }
-            }
-            answers
-        };
-        apart(reads, is_elsewhere, |reads| self.read_at_mover(reads), here).await
-    }
-
-    async fn read_at_mover(&self, reads: Vec<Read>) -> Results<Answer> {
-        let requests = reads.into_iter().map(|read| MovingRequest::Read(Box::new(read.query))).collect();
-        let read = |answer| match answer {
-            MovingAnswer::Read(answer) => Ok(answer),
-            MovingAnswer::Written(_) => Err(Unavailable::Loading),
-        };
-        self.serve_moving(ForwardScope::World, requests).await.into_iter().map(|answer| answer.and_then(read)).collect()
-    }
-
-    /// Has requests served where their sessions are: in the region that talks to the old store, at the leader of the shard.
-    async fn serve_moving(&self, scope: ForwardScope, requests: Vec<MovingRequest>) -> Results<MovingAnswer> {
-        let (inner, region) = (&self.inner, &self.inner.region());
-        let away = &|request: &MovingRequest| inner.region_of(region, request).filter(|at| *at != region.region);
-        let abroad = |requests: Vec<MovingRequest>| async move {
-            let asked = requests.into_iter().map(|request| {
-                let at = away(&request).unwrap_or(region.region);
-                async move {
-                    match scope {
-                        ForwardScope::World => inner.serve_abroad(at, request).await,
-                        ForwardScope::Region => {
-                            Err(Unavailable::NotActing { region: at.0, retry_after_ms: RETRY_AFTER_MS })
-                        }
-                    }
-                }
-            });
-            join_all(asked).await
-        };
-        let here = |requests: Vec<MovingRequest>| {
-            let items = requests
-                .into_iter()
-                .map(|request| (region.slots.shard(request.key().map(Key::slot).unwrap_or_default()), request))
-                .collect();
-            async move {
-                let served = scatter(items, |shard, requests| {
-                    let inner = inner.clone();
-                    Box::pin(async move { inner.serve_at_leader(shard, requests).await })
-                });
-                served.await.into_iter().map(|result| result.and_then(|WireResult(answer)| answer)).collect()
-            }
-        };
-        apart(requests, |request| away(request).is_some(), abroad, here).await
-    }
-}
-
-impl MovingRequest {
-    /// The session that decides which node serves the request. Reads are always of one session here.
-    pub fn key(&self) -> Option<&Key> {
-        match self {
-            Self::Write(command) => Some(&command.key),
-            Self::Read(query) => query.key(),
-        }
-    }
-}
-
-impl Inner {
-    pub(crate) fn mover(&self) -> Option<Arc<dyn Mover>> {
-        self.mover.get().and_then(Weak::upgrade)
-    }
-
-    /// The region that serves a migrating session: the one that talks to the old store, or the one that acts for it.
-    fn region_of(&self, region: &RegionState, request: &MovingRequest) -> Option<RegionId> {
-        let key = request.key()?;
-        let home = migration_of(region, key)?.region;
-        Some(self.router.get().and_then(|router| router.acting(home, key)).unwrap_or(home))
-    }
-
-    async fn serve_abroad(&self, at: RegionId, request: MovingRequest) -> Result<MovingAnswer, Unavailable> {
-        let regions = self.remote()?;
-        match request {
-            MovingRequest::Write(command) => only(regions.write(at, vec![*command]).await).map(MovingAnswer::Written),
-            MovingRequest::Read(query) => {
-                let (Query::Get { key, projection } | Query::GetSince { key, projection, .. }) = &*query else {
-                    return Ok(MovingAnswer::Read(Answer::Elsewhere(at)));
-                };
-                let answer = regions.read(at, key.clone(), projection.clone()).await?;
-                let away = Unavailable::HomeAway { region: at.0, retry_after_ms: RETRY_AFTER_MS };
-                as_asked(&query, answer).map(MovingAnswer::Read).map_err(|_| away)
-            }
-        }
-    }
-
-    async fn serve_at_leader(
-        self: &Arc<Self>,
-        shard: ShardId,
-        mut requests: Vec<MovingRequest>,
-    ) -> Result<Vec<WireResult<MovingAnswer>>, Unavailable> {
-        let writes = requests.iter_mut().filter_map(|request| match request {
-            MovingRequest::Write(command) => Some(&mut **command),
-            MovingRequest::Read(_) => None,
-        });
-        // Open until this returns, so that the shard remembers its answers as long as a request may be repeated.
-        let _ticket = self.request_ids.name(shard, writes);
-        let (age, pace) = (RequestAge::new(&self.env), self.backpressure.of(shard));
-        self.retry_at_leader(shard, &pace, Some(&age), |lead| self.serve_once(shard, lead, &requests)).await
-    }
-
-    async fn serve_once(
-        &self,
-        shard: ShardId,
-        lead: KnownLeader,
-        requests: &Vec<MovingRequest>,
-    ) -> Result<Vec<WireResult<MovingAnswer>>, WriteError> {
-        if lead.node == self.options.node {
-            return self.serve_here(shard, requests.clone()).await;
-        }
-        let version = self.written().now();
-        let requests = encode_in(version, requests).map_err(|_| WriteError::NotYet)?;
-        let parts: [&[u8]; 2] = [&rpc_messages::shard_head(shard), &requests];
-        self.forward((shard, lead), (rpc_messages::MOVING, version, &parts), ANSWER_TIMEOUT).await
-    }
-
-    async fn serve_here(
-        &self,
-        shard: ShardId,
-        requests: Vec<MovingRequest>,
-    ) -> Result<Vec<WireResult<MovingAnswer>>, WriteError> {
-        let leads = self.own_lead(shard).is_some_and(|lead| lead.node == self.options.node);
-        let mover = self.mover().filter(|_| leads).ok_or(WriteError::NotLeader)?;
-        // What the mover asks of this region is noted by itself.
-        Ok(waiting(Reason::OldStore, mover.serve(requests)).await.into_iter().map(WireResult).collect())
-    }
-
-    /// Answers [`rpc_messages::MOVING`].
-    pub(crate) fn handle_moving(self: Arc<Self>, version: u8, mut body: Bytes, reply: Reply) {
-        let Some(shard) = rpc_messages::take_u32(&mut body) else { return reply.refuse("a cut message") };
-        rpc_messages::take(version, &body, reply, |requests, reply| {
-            drop(spawn(reply.served("old store").run(async move {
-                let answers = self.serve_here(ShardId(shard), requests).await;
-                reply.send(&[&rpc_messages::encode_answer_in(version, &answers)]);
-            })));
-        });
-    }
-
-    /// Answers [`rpc_messages::MOVER`].
-    pub(crate) fn handle_mover(&self, question: Bytes, reply: Reply) {
-        match self.mover() {
-            Some(mover) => drop(spawn(async move { reply.send(&[&mover.answer(question).await]) })),
-            None => reply.refuse("the node is starting"),
-        }
-    }
-}
-
-/// The migration of a session's namespace.
-fn migration_of<'a>(region: &'a RegionState, key: &Key) -> Option<&'a Migration> {
-    region.namespaces.get(&key.namespace())?.policy.moving.migration.as_ref()
-}
-
-/// The same, if the old store still has a say in what is answered.
-fn migration<'a>(region: &'a RegionState, key: Option<&Key>) -> Option<&'a Migration> {
-    migration_of(region, key?).filter(|migration| migration.phase != Phase::Alone)
-}
-
-/// Whether a write concerns another store. In phase 5 those do that end a session.
-fn is_write_moving(region: &RegionState, command: &Command) -> bool {
-    let migration = migration_of(region, &command.key);
-    !command.op.is_of_shard() && migration.is_some_and(|migration| migration.phase != Phase::Alone || ends(&command.op))
-}
-
-/// Whether an operation ends a session on purpose.
-fn ends(op: &Op) -> bool {
-    match op {
-        Op::Destroy | Op::GetDelete | Op::CompareDelete { .. } => true,
-        Op::Exec { steps, .. } => steps.iter().any(|(_, op)| ends(op)),
-        _other => false,
-    }
-}
-
-/// Runs two kinds of items at the same time, each kind together, and puts the results back in order.
-async fn apart<I, O, A, B>(
-    items: Vec<I>,
-    is_first: impl Fn(&I) -> bool,
-    first: impl FnOnce(Vec<I>) -> A,
-    second: impl FnOnce(Vec<I>) -> B,
-) -> Vec<O>
-where
-    A: Future<Output = Vec<O>>,
-    B: Future<Output = Vec<O>>,
-{
-    let order: Vec<bool> = items.iter().map(&is_first).collect();
-    let (firsts, seconds): (Vec<I>, Vec<I>) = items.into_iter().partition(is_first);
-    let run_first = async { if firsts.is_empty() { Vec::new() } else { first(firsts).await } };
-    let run_second = async { if seconds.is_empty() { Vec::new() } else { second(seconds).await } };
-    let (firsts, seconds) = join(run_first, run_second).await;
-    let (mut firsts, mut seconds) = (firsts.into_iter(), seconds.into_iter());
-    order.into_iter().filter_map(|is_first| if is_first { firsts.next() } else { seconds.next() }).collect()
 }

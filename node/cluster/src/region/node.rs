@@ -2,12 +2,11 @@
 //! starts and stops it.
 
 use super::{
-    admin::{activity::ActivityCounter, status::NodeStatus},
+    admin::activity::ActivityCounter,
     backend::{Topology, Unavailable},
-    failover::{control_group::ControlPlane, led_shards::CollectionCounts},
-    membership::{clocks::Clocks, load::Load},
+    failover::control_group::ControlPlane,
+    membership::clocks::Clocks,
     moving::Mover,
-    relocation::follow_user::Departures,
     remote::{RemoteRegions, SessionRouter},
     requests::{backpressure::Backpressure, leader_cache::LeaderCache, request_ids::RequestIds, turns::Turns},
     rpc_server::RpcServer,
@@ -24,6 +23,7 @@ use sojourn_core::{
     NodeId, RegionId, ShardId, Stamp,
     control::{ControlState, Founding},
     minted_ids::MintKey,
+    node_count::Advice,
     placement::GroupName,
     policy::touch_interval_ms,
     region::{Addresses, Member, RegionRefusal, RegionState, SaidKeys},
@@ -44,7 +44,7 @@ use std::{
     },
     time::Duration,
 };
-use tokio::sync::{broadcast, watch};
+use tokio::sync::{Semaphore, broadcast, watch};
 
 /// The number of the system group, the Raft group for the region's own state; shard `n` is group `n + 1`.
 pub(crate) const SYSTEM_GROUP: GroupId = 0;
@@ -65,6 +65,11 @@ pub(crate) fn control_group(founding: Founding) -> GroupId {
 /// The founding to which a Raft group belongs; `None` if it is not the control group.
 pub(crate) fn founding_of(group: GroupId) -> Option<Founding> {
     Founding::new(CONTROL_GROUP - group)
+}
+
+/// Whether a Raft group is that of a shard.
+pub(crate) fn is_shard(group: GroupId) -> bool {
+    group != SYSTEM_GROUP && founding_of(group).is_none()
 }
 
 /// The shard that a group is for; `None` for the system group.
@@ -182,13 +187,31 @@ pub(crate) struct Inner {
     /// The leases under which this node answers clients.
     pub leases: Arc<Leases>,
     /// Limits how many sessions this node moves to other home regions at a time.
-    pub departures: Departures,
+    pub departures: Arc<Semaphore>,
     /// How many local copies of other regions' sessions were found to differ from the original and were repaired.
-    pub mended: Arc<AtomicU64>,
+    pub repaired: Arc<AtomicU64>,
     /// How often this node checked which tombstones every region has, by result.
     pub collections: Arc<CollectionCounts>,
     pub stopping: AtomicBool,
     pub ended: watch::Sender<Option<Ended>>,
+}
+
+/// What a node last measured and advised.
+#[derive(Default)]
+pub(crate) struct Load {
+    /// The share of its processors that the node used in the last whole minute, in thousandths; `None` in its first.
+    pub busy_permille: Option<u16>,
+    /// What the node last advised as leader of the system group.
+    pub advice: Option<Advice>,
+}
+
+/// How often this node has checked which tombstones every region has, since it started.
+#[derive(Default)]
+pub struct CollectionCounts {
+    /// With a result.
+    pub ended: AtomicU64,
+    /// Without a result: a region did not answer, did not act for itself, or had not caught up.
+    pub left: AtomicU64,
 }
 
 impl RegionNode {
@@ -196,11 +219,6 @@ impl RegionNode {
     /// node has waited for its first lease, holds all of its shards and knows their leaders.
     pub fn is_ready(&self) -> bool {
         self.inner.is_ready()
-    }
-
-    /// This node's status, as operators see it.
-    pub fn node_status(&self) -> NodeStatus {
-        self.inner.node_status()
     }
 
     /// The version in which the region writes, and this node speaks.
@@ -227,9 +245,8 @@ pub(crate) fn group_parts(
     options: &NodeOptions,
     group: GroupId,
 ) -> GroupParts {
-    let is_shard = group != SYSTEM_GROUP && founding_of(group).is_none();
     // Other nodes act on the state of the other groups, so they should learn of a commit soon.
-    let news_delay = if is_shard { SHARD_COMMIT_NEWS_DELAY } else { options.group.commit_news_delay };
+    let news_delay = if is_shard(group) { SHARD_COMMIT_NEWS_DELAY } else { options.group.commit_news_delay };
     GroupParts {
         node: options.node,
         group,

@@ -26,13 +26,13 @@ pub const IS_OUT: u8 = 16;
 /// As [`WRITE`], but for writes that must not be forwarded to another region: they are written here or refused.
 pub const WRITE_AT_HOME: u8 = 18;
 /// A question about what all regions agree on, see `ControlPlane`.
-pub const COUNSEL: u8 = 19;
+pub const CONTROL: u8 = 19;
 /// Asks a node that holds a shard who leads it.
 pub const LEADER: u8 = 17;
 /// Asks the leader of a shard for its `ShardReport`.
-pub const STANDING: u8 = 21;
+pub const SHARD_REPORT: u8 = 21;
 /// Asks the leader of a shard for a page of its sessions of one home region, see `CatchUpPage`.
-pub const HELD: u8 = 22;
+pub const CATCH_UP: u8 = 22;
 
 /// Asks a node which of some request origins are its own, and below which sequence number it repeats none of their
 /// requests.

@@ -1,7 +1,7 @@
 //! Answers calls from other nodes. The Raft groups can be reached before the rest of the node has started.
 
 use super::{
-    membership::{clocks::Clocks, join},
+    membership::clocks::Clocks,
     node::Inner,
     remote::ForwardScope,
     rpc_messages::{self, encode_answer, encode_answer_in, take, take_u32, take_vote},
@@ -59,10 +59,10 @@ impl Service for RpcServer {
             rpc_messages::IS_OUT => answer_later(FORMAT_VERSION, &body, reply, |group| async move {
                 encode_answer(&inner.is_out_here(group, from).await)
             }),
-            rpc_messages::STANDING => answer_later(FORMAT_VERSION, &body, reply, |shard| async move {
+            rpc_messages::SHARD_REPORT => answer_later(FORMAT_VERSION, &body, reply, |shard| async move {
                 encode_answer_in(version, &inner.report_here(shard).await)
             }),
-            rpc_messages::HELD => answer_later(FORMAT_VERSION, &body, reply, |(shard, wanted)| async move {
+            rpc_messages::CATCH_UP => answer_later(FORMAT_VERSION, &body, reply, |(shard, wanted)| async move {
                 encode_answer(&inner.catch_up_page_here(shard, &wanted).await)
             }),
             rpc_messages::SETTLED => take(FORMAT_VERSION, &body, reply, |origins: Vec<u64>, reply| {
@@ -93,7 +93,7 @@ impl Service for RpcServer {
             }
             rpc_messages::MOVING => inner.handle_moving(version, body, reply),
             rpc_messages::MOVER => inner.handle_mover(body, reply),
-            rpc_messages::COUNSEL => inner.answer_control_question(body, reply),
+            rpc_messages::CONTROL => inner.answer_control_question(body, reply),
             other => reply.refuse(&format!("call {other} {}", rpc_messages::UNKNOWN_CALL)),
         }
     }
@@ -116,7 +116,7 @@ impl Service for RpcServer {
 
     fn asked(&self, question: Bytes) -> BoxFuture<'static, Option<Vec<u8>>> {
         let inner = self.node.lock().upgrade();
-        Box::pin(async move { Some(join::answer(inner?, question).await) })
+        Box::pin(async move { Some(inner?.answer_stranger(&question).await) })
     }
 }
 

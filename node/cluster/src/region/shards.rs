@@ -1,7 +1,7 @@
 //! The shards of which this node holds a replica. They change as the region changes their placement.
 
 use super::{
-    relocation::{drain::DrainProgress, follow_user::UseCounts},
+    relocation::use_counts::UseCounts,
     remote::{
         geo_acks::{GeoAcks, RequiredAcks, may_have_written},
         staleness::Staleness,
@@ -13,10 +13,10 @@ use sojourn_consensus::{
     shard::{Proposer, Reads, Sessions, WriteBatch, WriteError, note_write},
     trace::{self, Reason},
 };
-use sojourn_core::{Outcome, ShardId, region::RegionState};
+use sojourn_core::{Outcome, ShardId, region::RegionState, state::HomePlace};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, atomic::AtomicBool},
 };
 use tokio::sync::watch;
 
@@ -32,7 +32,15 @@ pub(crate) struct Shard {
     /// From which regions the sessions are used, counted while this replica leads.
     pub use_counts: UseCounts,
     /// How far this replica, as leader, has moved the sessions to other regions while this region is being drained.
-    pub drain: Arc<DrainProgress>,
+    pub drain: DrainProgress,
+}
+
+/// How far a shard has got with moving its sessions away.
+#[derive(Default)]
+pub(crate) struct DrainProgress {
+    /// Where the next batch begins; `None` for the beginning.
+    pub place: Mutex<Option<HomePlace>>,
+    pub under_way: AtomicBool,
 }
 
 impl Shard {

@@ -39,8 +39,6 @@ pub struct RegionDirectory {
     heard: Mutex<BTreeMap<RegionId, Duration>>,
     /// Since when each region has answered none of this node's questions and calls.
     unanswered: Mutex<BTreeMap<RegionId, Instant>>,
-    /// Regions that do not write for themselves now or are being drained: they take no new sessions.
-    closed: Mutex<BTreeSet<RegionId>>,
     /// The latest state of the control group that this node knows.
     agreed: Mutex<Option<Arc<ControlState>>>,
     /// What was wrong with a region's latest answer, kept so that it is logged only once.
@@ -49,9 +47,9 @@ pub struct RegionDirectory {
 
 impl RegionDirectory {
     pub(crate) fn new(own: Region, neighbours: BTreeMap<RegionId, Neighbour>, roster: Arc<RemoteRoster>) -> Self {
-        let regions = Mutex::new(regions(&own, &neighbours, &BTreeMap::new(), &BTreeSet::new()));
-        let (known, heard, unanswered, closed, agreed, complaints) = Default::default();
-        Self { own, neighbours, roster, known, regions, heard, unanswered, closed, agreed, complaints }
+        let regions = Mutex::new(regions(&own, &neighbours, &BTreeMap::new(), None));
+        let (known, heard, unanswered, agreed, complaints) = Default::default();
+        Self { own, neighbours, roster, known, regions, heard, unanswered, agreed, complaints }
     }
 
     /// All other regions.
@@ -190,20 +188,20 @@ impl RegionDirectory {
         Ok(())
     }
 
-    fn learn(&self, region: RegionId, whereabouts: RegionLocation) {
-        self.roster.learn(region, &whereabouts.nodes);
+    fn learn(&self, region: RegionId, location: RegionLocation) {
+        self.roster.learn(region, &location.nodes);
         self.complaints.lock().remove(&region);
         let mut known = self.known.lock();
         let earlier = known.get(&region);
         // Keep the same `Arc` while nothing changes: others compare it by address.
-        if earlier.is_some_and(|earlier| **earlier == whereabouts) {
+        if earlier.is_some_and(|earlier| **earlier == location) {
             return;
         }
         if earlier.is_none() {
             tracing::info!(region = region.0, "met another region");
         }
-        known.insert(region, Arc::new(whereabouts));
-        self.note(&known, &self.closed.lock());
+        known.insert(region, Arc::new(location));
+        self.note(&known);
     }
 
     /// The numbers of all known nodes of other regions.
@@ -216,12 +214,8 @@ impl RegionDirectory {
     /// Takes over a new state of the control group, and notes which regions take no new sessions.
     pub(crate) fn update_control_state(&self, world: Arc<ControlState>) {
         let known = self.known.lock();
-        let mut closed = self.closed.lock();
-        let is_closed = |region: &&control::Region| region.phase != Phase::Serving || region.draining;
-        *closed = world.regions.values().filter(is_closed).map(|region| region.id).collect();
-        self.note(&known, &closed);
-        drop((known, closed));
         *self.agreed.lock() = Some(world);
+        self.note(&known);
     }
 
     /// Whether this region may apply what the region `teller` sends about sessions of `home`, for which `teller` acts
@@ -240,8 +234,8 @@ impl RegionDirectory {
         epoch == control::EPOCH_ALONE || self.agreed.lock().as_ref().is_some_and(has_always)
     }
 
-    fn note(&self, known: &BTreeMap<RegionId, Arc<RegionLocation>>, closed: &BTreeSet<RegionId>) {
-        let now = regions(&self.own, &self.neighbours, known, closed);
+    fn note(&self, known: &BTreeMap<RegionId, Arc<RegionLocation>>) {
+        let now = regions(&self.own, &self.neighbours, known, self.agreed.lock().as_deref());
         let mut regions = self.regions.lock();
         // Keep the same `Arc` while nothing changes: others compare it by address.
         if *regions != now {
@@ -264,14 +258,18 @@ fn regions(
     own: &Region,
     neighbours: &BTreeMap<RegionId, Neighbour>,
     known: &BTreeMap<RegionId, Arc<RegionLocation>>,
-    closed: &BTreeSet<RegionId>,
+    world: Option<&ControlState>,
 ) -> Arc<[Region]> {
+    let is_open = |id: &RegionId| {
+        let agreed = world.and_then(|world| world.regions.get(id));
+        agreed.is_none_or(|region| region.phase == Phase::Serving && !region.draining)
+    };
     let others = neighbours.iter().map(|(id, Neighbour { name, .. })| {
         let met = known.get(id);
         let coordinates = met.and_then(|met| met.coordinates);
-        Region { id: *id, name: name.clone(), coordinates, open: met.is_some() && !closed.contains(id) }
+        Region { id: *id, name: name.clone(), coordinates, open: met.is_some() && is_open(id) }
     });
-    let own = Region { open: own.open && !closed.contains(&own.id), ..own.clone() };
+    let own = Region { open: own.open && is_open(&own.id), ..own.clone() };
     others.chain([own]).collect()
 }
 

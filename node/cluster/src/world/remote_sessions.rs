@@ -11,8 +11,7 @@ use crate::{
         admin::{
             activity::RegionActivity,
             bulk::{BulkOperation, BulkOutcome},
-            session_trace::RegionTrace,
-            upgrade::RegionFormats,
+            reports::{RegionFormats, RegionTrace},
         },
         backend::{REQUEST_TIMEOUT, Unavailable},
         remote::{Asked, RemoteRegions},
@@ -168,7 +167,7 @@ impl RemoteRegions for RemoteClient {
             // Any node can run it.
             let version = client.written.now();
             let body = encode_in(version, &operation).map_err(|error| Unavailable::Refused(error.to_string()))?;
-            let WireResult(done) = client.ask((region, Slot::default()), (rpc_messages::SWEEP, version, &body)).await?;
+            let WireResult(done) = client.ask((region, Slot::default()), (rpc_messages::BULK, version, &body)).await?;
             done
         })
     }

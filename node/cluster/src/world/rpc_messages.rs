@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 pub use crate::region::rpc_messages::WireResult;
 
-/// Follow the change stream of a shard: [`Follow`], answered by [`Followed`].
+/// Follow the change stream of a shard: [`Follow`], answered by [`FollowReply`].
 pub(crate) const FOLLOW: u8 = 30;
 /// A page of a full copy of a shard: [`CopyRequest`], answered by a packed [`CopyReply`].
 pub(crate) const COPY: u8 = 31;
@@ -32,7 +32,7 @@ pub(crate) const READ: u8 = 36;
 /// A question about the state that the regions agree on: see [`super::control`].
 pub(crate) const CONTROL: u8 = 38;
 /// A [`BulkOperation`](crate::region::admin::bulk::BulkOperation) on all shards of the called region, answered by its outcome.
-pub(crate) const SWEEP: u8 = 37;
+pub(crate) const BULK: u8 = 37;
 
 /// Request origins, answered by those that belong to nodes of the called region, each with the sequence number below
 /// which it sends no retry any more.
@@ -40,7 +40,7 @@ pub(crate) const SETTLED: u8 = 46;
 
 /// A page of what a shard holds of a home region's sessions: [`CatchUpRequest`], answered by a packed
 /// [`CatchUpReply`].
-pub(crate) const HELD: u8 = 45;
+pub(crate) const CATCH_UP: u8 = 45;
 /// Digests of some slots of a shard: [`DigestRequest`], answered by packed [`Digests`], or by `None` if another node
 /// leads the shard.
 pub(crate) const DIGESTS: u8 = 44;
@@ -226,6 +226,7 @@ pub enum CatchUpReply {
 
 wire_struct!(CatchUpRequest { shard, home, epoch, since, span });
 wire_enum!(CatchUpReply { 0 => Page { records, until }, 1 => NotYet, 2 => NotLeader });
+
 /// Asks for digests of the sessions that a shard orders, to compare them with replicas.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DigestRequest {

@@ -16,7 +16,7 @@ use crate::region::{
 };
 use bytes::Bytes;
 use sojourn_consensus::peers::{RemoteRoster, Reply, Service};
-use sojourn_core::{Command, Key, NodeId, Outcome, Projection, Query, RegionId, Stamp};
+use sojourn_core::{Command, Key, NodeId, Outcome, Projection, Query, RegionId, Stamp, minted_ids::MintKey};
 use sojourn_proto::wire::{Wire, encode};
 use sojourn_storage::env::spawn;
 use std::sync::Arc;
@@ -41,11 +41,7 @@ impl RpcServer {
         if let Some(region) = RemoteRoster::region_of(from) {
             self.node.note_writes(region, &commands);
         }
-        let written = if self.node.is_any_write_moving(&commands) {
-            Box::pin(self.node.clone().write_moving(ForwardScope::Region, commands))
-        } else {
-            self.node.write_within(ForwardScope::Region, commands)
-        };
+        let written = self.node.write_wherever(ForwardScope::Region, commands);
         let (format, served) = (self.node.written().clone(), reply.served("write"));
         drop(spawn(served.run(async move {
             let written = written.await;
@@ -61,8 +57,7 @@ impl RpcServer {
         if let Some(region) = RemoteRoster::region_of(from) {
             self.node.note_use(region, &key);
         }
-        let query = Query::GetAtHome { key, projection };
-        let read = self.node.read(vec![Read { shard: None, query }]);
+        let read = self.node.read(vec![Read { shard: None, query: Query::GetAtHome { key, projection } }]);
         let (format, served) = (self.node.written().clone(), reply.served("read"));
         drop(spawn(served.run(async move {
             let answer = only(read.await);
@@ -108,7 +103,7 @@ impl Service for RpcServer {
         match number {
             rpc_messages::WRITE => take(version, &body, reply, |commands, reply| self.write(from, commands, reply)),
             rpc_messages::READ => take(version, &body, reply, |asked, reply| self.read(from, asked, reply)),
-            rpc_messages::SWEEP => take(version, &body, reply, |operation, reply| {
+            rpc_messages::BULK => take(version, &body, reply, |operation, reply| {
                 self.later(reply, |node| async move { WireResult(node.run_bulk(operation).await) });
             }),
             rpc_messages::REVOCATIONS => take(version, &body, reply, |of, reply| {
@@ -123,7 +118,10 @@ impl Service for RpcServer {
                 self.later(reply, |node| async move { WireResult(Ok(node.trace_own(&key).await)) });
             }),
             rpc_messages::ACTIVITY => self.later(reply, |node| async move { node.region_activity().await }),
-            rpc_messages::MINT_KEYS => reply.answer(self.node.written(), &self.node.mint_key_marks()),
+            rpc_messages::MINT_KEYS => {
+                let marks: Vec<u64> = self.node.region().mint_keys().map(MintKey::mark).collect();
+                reply.answer(self.node.written(), &marks);
+            }
             rpc_messages::ADOPT_FORMAT => take(version, &body, reply, |format, reply| {
                 self.later(
                     reply,
@@ -138,7 +136,7 @@ impl Service for RpcServer {
             }
             rpc_messages::FOLLOW => take(version, &body, reply, |of, reply| self.sources.follow(from, of, reply)),
             rpc_messages::COPY => take(version, &body, reply, |copy, reply| self.sources.copy(copy, reply)),
-            rpc_messages::HELD => take(version, &body, reply, |of, reply| self.sources.catch_up_page(of, reply)),
+            rpc_messages::CATCH_UP => take(version, &body, reply, |of, reply| self.sources.catch_up_page(of, reply)),
             rpc_messages::DIGESTS => take(version, &body, reply, |of, reply| self.sources.digests(of, reply)),
             rpc_messages::SURVEY => take(version, &body, reply, |past, reply| self.survey(past, reply)),
             rpc_messages::TICK => take(version, &body, reply, |tick, _| self.sources.tick(from, &tick)),

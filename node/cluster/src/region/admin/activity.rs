@@ -1,17 +1,11 @@
 //! What a region does: which operations clients ask its nodes for, how long these take, and how many sessions its shards have.
-//! Every node counts its own, and the one that is asked adds them up.
+//! Every node counts its own, and the one that is asked adds them up: see [`super::status`].
 //!
 //! Percentiles cannot be added. So nodes tell how many calls took how long.
 
-use crate::region::{RegionNode, node::Inner, rpc_messages};
-use futures::future::join_all;
-use sojourn_core::{NamespaceId, NodeId, RegionId, ShardId, state::Usage};
+use sojourn_core::{NamespaceId, NodeId, ShardId, state::Usage};
 use sojourn_proto::wire_struct;
-use std::{collections::BTreeMap, sync::Weak, time::Duration};
-use tokio::time::timeout;
-
-/// How long another region may take: as long as its slowest node, and the way there and back.
-const REGION_TIMEOUT: Duration = Duration::from_secs(2);
+use std::collections::BTreeMap;
 
 /// Counts what a node does. Its gateways can.
 pub trait ActivityCounter: Send + Sync + 'static {
@@ -110,65 +104,6 @@ impl ShardActivity {
     /// How many bytes its sessions have.
     pub fn bytes(&self) -> u64 {
         self.sessions.values().map(|usage| usage.bytes).sum()
-    }
-}
-
-impl RegionNode {
-    /// Names who counts what this node does. Called once.
-    pub fn set_activity_counter(&self, counter: Weak<dyn ActivityCounter>) {
-        let _first = self.inner.activity_counter.set(counter);
-    }
-
-    /// What each member does; `None` for one that does not tell.
-    pub async fn activity(&self) -> BTreeMap<NodeId, Option<NodeActivity>> {
-        self.inner.activity().await
-    }
-
-    /// What the other regions of the world do; `None` for one that does not tell.
-    pub async fn activity_elsewhere(&self) -> BTreeMap<RegionId, Option<RegionActivity>> {
-        let Ok(Some(router)) = self.inner.router() else { return BTreeMap::new() };
-        let asked = router.regions.regions().into_iter();
-        // Each has its own time, so that one that is cut off does not hide what the others tell.
-        let asked = asked.map(|region| async move {
-            let told = timeout(REGION_TIMEOUT, router.regions.activity(region)).await;
-            (region, told.ok().and_then(Result::ok))
-        });
-        join_all(asked).await.into_iter().collect()
-    }
-
-    /// What this region does.
-    pub(crate) async fn region_activity(&self) -> RegionActivity {
-        let region = self.inner.region();
-        let names = region.members.values().map(|member| (member.id, member.name.clone())).collect();
-        let mut all = RegionActivity { names, ..RegionActivity::default() };
-        for (node, told) in self.inner.activity().await {
-            match told {
-                Some(told) => told.operations.values().for_each(|one| all.operations.add(one)),
-                None => all.silent.extend(region.members.get(&node).map(|member| member.name.clone())),
-            }
-        }
-        all
-    }
-}
-
-impl Inner {
-    /// See [`RegionNode::activity`].
-    pub async fn activity(&self) -> BTreeMap<NodeId, Option<NodeActivity>> {
-        let region = self.region();
-        let asked = region.members.keys().map(|&id| async move { (id, self.ask_activity(id).await) });
-        join_all(asked).await.into_iter().collect()
-    }
-
-    async fn ask_activity(&self, node: NodeId) -> Option<NodeActivity> {
-        if node == self.options.node {
-            return self.own_activity();
-        }
-        self.ask_node(node, rpc_messages::ACTIVITY, &[]).await
-    }
-
-    /// What this node does; `None` while nobody counts it.
-    pub fn own_activity(&self) -> Option<NodeActivity> {
-        Some(self.activity_counter.get()?.upgrade()?.activity())
     }
 }
 

@@ -2,9 +2,8 @@
 //! itself after the world has dropped a namespace.
 
 use crate::region::{
-    RegionNode, asking,
+    asking,
     backend::{Backend, Unavailable, holding},
-    remote::ForwardScope,
 };
 use futures::future::BoxFuture;
 use sojourn_core::{
@@ -70,7 +69,8 @@ impl BulkOperation {
         self.write_by(backend, |commands| backend.write(commands)).await
     }
 
-    async fn write_by(
+    /// The same by another way of writing.
+    pub(crate) async fn write_by(
         &self,
         backend: &dyn Backend,
         write: impl Fn(Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>>,
@@ -111,49 +111,8 @@ impl BulkOperation {
     }
 }
 
-impl RegionNode {
-    /// Runs the operation on every shard of this region, and repeats it until there is nothing left to end.
-    ///
-    /// # Errors
-    /// A shard does not answer; some sessions may have been ended.
-    pub async fn run_bulk(&self, operation: BulkOperation) -> Result<BulkOutcome, Unavailable> {
-        let BulkOperation { namespace, op, .. } = &operation;
-        if let Op::Revoke { user, epoch, .. } = op {
-            let everywhere = holding(&self.region().slots).into_iter().map(|shard| (shard, user.clone())).collect();
-            let highest = asking::epochs(self, *namespace, everywhere).await?.into_iter().max().unwrap_or(0);
-            // An equal epoch was drawn by another revocation, or by an earlier attempt at this one whose answer was
-            // lost.
-            if highest >= *epoch {
-                return Ok(BulkOutcome::EpochTooLow { highest });
-            }
-        }
-        if let Op::LearnRevocations { known, .. } = op {
-            for news in known {
-                let here = revocation_of(self, news.namespace, &news.user).await?;
-                if here.epoch() >= news.revocation.epoch() && !here.includes(&news.revocation) {
-                    return Ok(BulkOutcome::EpochTooLow { highest: here.epoch() });
-                }
-            }
-        }
-        self.write_to_all_shards(&operation).await.map(BulkOutcome::Ended)
-    }
-
-    /// Has every shard log an operation for the sessions whose writes this region orders. Returns how many it ended.
-    ///
-    /// # Errors
-    /// A shard does not answer; the others may have logged it.
-    pub(crate) async fn write_to_all_shards(&self, operation: &BulkOperation) -> Result<u64, Unavailable> {
-        let write = |commands| self.write_within(ForwardScope::Region, commands);
-        Ok(operation.write_by(self, write).await?.ended)
-    }
-
-    /// One key in each shard. Which key it is does not matter, as it only selects the shard.
-    pub fn shard_keys(&self, namespace: NamespaceId) -> BTreeMap<ShardId, Key> {
-        shard_keys(&self.region().slots, namespace)
-    }
-}
-
-fn shard_keys(slots: &SlotTable, namespace: NamespaceId) -> BTreeMap<ShardId, Key> {
+/// One key in each shard. Which key it is does not matter, as it only selects the shard.
+pub(crate) fn shard_keys(slots: &SlotTable, namespace: NamespaceId) -> BTreeMap<ShardId, Key> {
     let in_range = |(first, _, shard)| Some((shard, Key::new(namespace, &id_in(Slot::new(first)?)).ok()?));
     slots.ranges().into_iter().filter_map(in_range).collect()
 }

@@ -3,6 +3,7 @@
 pub mod activity;
 pub mod bulk;
 pub(crate) mod namespaces;
+pub(crate) mod reports;
 pub mod session_trace;
 pub mod status;
 pub mod upgrade;
@@ -96,15 +97,29 @@ pub enum AdminError {
 
 /// What operators may do. The gateways' handlers only translate requests into these calls; each fails as [`AdminError`] says.
 impl RegionNode {
-    /// The region, its members and its groups. Members that do not answer within a second are shown without a status.
-    pub async fn status(&self) -> RegionStatus {
-        self.inner.region_status().await
-    }
-
     /// Transfers the leadership of a group to one of its voters, which has to run and to have caught up. Completes
     /// when that node leads.
     pub async fn transfer_leader(&self, group: GroupName, to: NodeId) -> Result<(), AdminError> {
-        self.inner.transfer_leader(group, to).await
+        let inner = &self.inner;
+        let status = inner.known_status().await?;
+        if !status.region.members.contains_key(&to) {
+            return Err(RegionRefusal::UnknownNode(to).into());
+        }
+        let leader = status.groups.get(&group).ok_or(AdminError::UnknownGroup(group))?.leader;
+        let leader = leader.ok_or(AdminError::NoLeader(group))?;
+        let done = if leader == inner.options.node {
+            inner.transfer_here(group, to).await
+        } else {
+            let parts = encode(&(group, to));
+            let answer = inner.rpc.call(leader, Lane::Fast, rpc_messages::TRANSFER, &[&parts], TRANSFER_TIMEOUT).await;
+            match answer {
+                // A leader that answers strangely runs another version. The status shows whether it transferred the leadership.
+                Ok(bytes) => decode_all(&bytes).unwrap_or(Some(NotTransferred::NotLeader)).map_or(Ok(()), Err),
+                Err(CallError::TimedOut(_)) => Err(NotTransferred::TimedOut { node: to }),
+                Err(_) => return Err(AdminError::NoLeader(group)),
+            }
+        };
+        done.map_err(|why| AdminError::NotTransferred { group, why })
     }
 
     /// Reserves a number for a node that will be started with `--join` under this name and peers address.
@@ -124,7 +139,7 @@ impl RegionNode {
     /// The replicas and leaderships that are being moved, and those that will be. With `what_if`, as if that change
     /// were made; it is not.
     pub async fn rebalance(&self, what_if: WhatIf) -> Result<Rebalance, AdminError> {
-        let (status, activity) = tokio::join!(self.inner.known_status(), self.inner.activity());
+        let (status, activity) = tokio::join!(self.inner.known_status(), self.activity());
         let shards = activity.into_values().flatten().flat_map(|node| node.shards);
         let bytes = shards.map(|(shard, activity)| (shard, activity.bytes())).collect();
         Ok(Rebalance { bytes, ..foresee_with(status?, what_if)? })
@@ -157,7 +172,13 @@ impl RegionNode {
 
     /// How many sessions are at home in each region, by the copies that this region has.
     pub async fn homes(&self) -> Result<SessionsByHome, AdminError> {
-        self.sessions_by_home().await.map_err(|_| AdminError::NoStanding)
+        let reports = self.shard_reports().await.map_err(|_| AdminError::NoStanding)?;
+        let mut homes = SessionsByHome::new();
+        for (home, namespaces) in reports.into_values().flat_map(|report| report.homes) {
+            let of_home = homes.entry(home).or_default();
+            namespaces.into_iter().for_each(|(namespace, count)| *of_home.entry(namespace).or_default() += count);
+        }
+        Ok(homes)
     }
 
     /// Removes a node that has no vote any more. With `force`, also removes a dead one; its votes go to other nodes.
@@ -186,7 +207,7 @@ impl RegionNode {
     /// Changes the region's agreed state; a refusal is an error. Then waits a moment until this node has applied the
     /// change.
     async fn agree(&self, command: RegionCommand) -> Result<RegionOutcome, AdminError> {
-        let changed = self.inner.clone().change(command.clone()).await.map_err(|error| match error {
+        let changed = self.inner.change(command.clone()).await.map_err(|error| match error {
             // It names a shard, since that is what clients know.
             Unavailable::NoLeader { .. } => AdminError::NoLeader(GroupName::System),
             error => error.into(),
@@ -215,28 +236,6 @@ impl Inner {
     async fn known_status(&self) -> Result<RegionStatus, AdminError> {
         self.agreed().ok_or(Unavailable::Loading)?;
         Ok(self.region_status().await)
-    }
-
-    async fn transfer_leader(&self, group: GroupName, to: NodeId) -> Result<(), AdminError> {
-        let status = self.known_status().await?;
-        if !status.region.members.contains_key(&to) {
-            return Err(RegionRefusal::UnknownNode(to).into());
-        }
-        let leader = status.groups.get(&group).ok_or(AdminError::UnknownGroup(group))?.leader;
-        let leader = leader.ok_or(AdminError::NoLeader(group))?;
-        let done = if leader == self.options.node {
-            self.transfer_here(group, to).await
-        } else {
-            let parts = encode(&(group, to));
-            let answer = self.rpc.call(leader, Lane::Fast, rpc_messages::TRANSFER, &[&parts], TRANSFER_TIMEOUT).await;
-            match answer {
-                // A leader that answers strangely runs another version. The status shows whether it transferred the leadership.
-                Ok(bytes) => decode_all(&bytes).unwrap_or(Some(NotTransferred::NotLeader)).map_or(Ok(()), Err),
-                Err(CallError::TimedOut(_)) => Err(NotTransferred::TimedOut { node: to }),
-                Err(_) => return Err(AdminError::NoLeader(group)),
-            }
-        };
-        done.map_err(|why| AdminError::NotTransferred { group, why })
     }
 
     /// Transfers the leadership of a group that this node leads.

@@ -4,77 +4,26 @@
 //! just joined does not know how it ended.
 
 use crate::region::{RegionNode, backend::Unavailable, node::Inner, rpc_messages};
-use futures::future::{join, join_all};
-use sojourn_consensus::shard::Ending;
+use futures::future::{FutureExt, join, join_all};
 use sojourn_core::{
-    Answer, Key, Life, NodeId, Projection, Query, Record, RegionId, ShardId, Stamp, State, View, migration::note_key,
+    Answer, Key, Life, NodeId, Projection, Query, Record, RegionId, ShardId, State, View, migration::note_key,
     placement::GroupName,
 };
-use sojourn_proto::{wire::encode, wire_struct};
+use sojourn_proto::wire::encode;
 use sojourn_storage::env::millis;
 
-/// What a region knows of a session.
-#[derive(Clone, Debug, PartialEq)]
-pub struct RegionTrace {
-    /// The shard that has it, or would.
-    pub shard: ShardId,
-    /// The shard to which it moves with its slot.
-    pub moves_to: Option<ShardId>,
-    /// What each replica of the shard knows, by the name of its node.
-    pub replicas: Vec<(String, ReplicaTrace)>,
-    /// The nodes that should have a replica and told of none.
-    pub silent: Vec<String>,
-}
-
-/// What a replica knows of a session.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ReplicaTrace {
-    /// Whether it leads the shard.
-    pub leads: bool,
-    /// The last entry of the shard's log that it has applied.
-    pub applied: u64,
-    /// The session, or what is left of it.
-    pub known: Option<KnownSession>,
-    /// How the last session with this id ended, if that was lately.
-    pub ending: Option<Ending>,
-    /// Whether it is being renamed to an id in another shard.
-    pub is_leaving: bool,
-    /// Whether one of the two stores may lack its last change, while its namespace moves between them.
-    pub is_noted: bool,
-    /// How old the shard's copies may be of sessions with this home region. Only the leader knows that, and not of its own region.
-    pub copied_ms: Option<u64>,
-}
-
-/// A session, or its tombstone.
-#[derive(Clone, Debug, PartialEq)]
-pub struct KnownSession {
-    /// The session without its fields. Its deadline includes what only the leader knows.
-    pub view: Box<View>,
-    /// Whether it lives.
-    pub life: Life,
-    /// When it was last written or read, as far as the replica knows.
-    pub used: Stamp,
-    /// Whether its user was revoked since the login.
-    pub is_revoked: bool,
-}
-
-wire_struct!(KnownSession { view, life, used, is_revoked });
-wire_struct!(ReplicaTrace { leads, applied, known, ending, is_leaving, is_noted, copied_ms });
-wire_struct!(RegionTrace { shard, moves_to, replicas, silent });
+pub use super::reports::{KnownSession, RegionTrace, ReplicaTrace};
 
 impl RegionNode {
     /// What each region knows of a session, this one first.
     pub async fn trace_session(&self, key: Key) -> Vec<(RegionId, Result<RegionTrace, Unavailable>)> {
-        let asked: Vec<_> = match self.inner.router() {
-            Ok(Some(router)) => {
-                let others = router.regions.regions().into_iter();
-                others.map(|region| (region, router.regions.trace(region, key.clone()))).collect()
-            }
-            Ok(None) | Err(_) => Vec::new(),
-        };
-        let answers = asked.into_iter().map(|(region, answer)| async move { (region, answer.await) });
+        let mut answers = Vec::new();
+        if let Ok(others) = self.inner.remote() {
+            let ask = |region| others.trace(region, key.clone()).map(move |answer| (region, answer));
+            answers.extend(others.regions().into_iter().map(ask));
+        }
         let (own, others) = join(self.trace_own(&key), join_all(answers)).await;
-        [(self.inner.options.region, Ok(own))].into_iter().chain(others).collect()
+        [(self.here(), Ok(own))].into_iter().chain(others).collect()
     }
 
     /// What this region knows of a session.

@@ -1,25 +1,34 @@
-//! The status of a region, for its operators. Every node reports what it sees, and the node that was asked combines
-//! the reports.
+//! The status and the activity of a region, for its operators. Every node reports what it sees, and the node that was
+//! asked combines the reports.
 
+use super::activity::{ActivityCounter, NodeActivity, RegionActivity};
 use crate::{
     edge::resealing::SealingStatus,
-    region::{membership::load::Load, node::Inner, rpc_messages},
+    region::{
+        node::{Inner, Load, RegionNode},
+        rpc_messages,
+    },
 };
 use futures::future::join_all;
 use sojourn_consensus::raft::{GroupFigures, Role};
 use sojourn_core::{
-    NodeId,
+    NodeId, RegionId,
     node_count::Advice,
     region::{Member, RegionState},
 };
-use sojourn_proto::wire_struct;
+use sojourn_proto::{wire::Wire, wire_struct};
 use sojourn_storage::env::millis;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, Weak},
+    time::Duration,
 };
+use tokio::time::timeout;
 
 pub use sojourn_core::placement::GroupName;
+
+/// How long another region may take: as long as its slowest node, and the way there and back.
+const REGION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The region as a whole.
 #[derive(Clone, Debug)]
@@ -148,7 +157,59 @@ wire_struct!(NodeStatus {
     @7 says_secret_before,
 });
 
+impl RegionNode {
+    /// The region, its members and its groups. Members that do not answer within a second are shown without a status.
+    pub async fn status(&self) -> RegionStatus {
+        self.inner.region_status().await
+    }
+
+    /// This node's status, as operators see it.
+    pub fn node_status(&self) -> NodeStatus {
+        self.inner.node_status()
+    }
+
+    /// Names who counts what this node does. Called once.
+    pub fn set_activity_counter(&self, counter: Weak<dyn ActivityCounter>) {
+        let _first = self.inner.activity_counter.set(counter);
+    }
+
+    /// What each member does; `None` for one that does not tell.
+    pub async fn activity(&self) -> BTreeMap<NodeId, Option<NodeActivity>> {
+        self.inner.ask_members(&self.inner.region(), rpc_messages::ACTIVITY, Inner::own_activity).await
+    }
+
+    /// What the other regions of the world do; `None` for one that does not tell.
+    pub async fn activity_elsewhere(&self) -> BTreeMap<RegionId, Option<RegionActivity>> {
+        let Ok(others) = self.inner.remote() else { return BTreeMap::new() };
+        // Each has its own time, so that one that is cut off does not hide what the others tell.
+        let asked = others.regions().into_iter().map(|region| async move {
+            let told = timeout(REGION_TIMEOUT, others.activity(region)).await;
+            (region, told.ok().and_then(Result::ok))
+        });
+        join_all(asked).await.into_iter().collect()
+    }
+
+    /// What this region does.
+    pub(crate) async fn region_activity(&self) -> RegionActivity {
+        let region = self.inner.region();
+        let names = region.members.values().map(|member| (member.id, member.name.clone())).collect();
+        let mut all = RegionActivity { names, ..RegionActivity::default() };
+        for (node, told) in self.activity().await {
+            match told {
+                Some(told) => told.operations.values().for_each(|one| all.operations.add(one)),
+                None => all.silent.extend(region.members.get(&node).map(|member| member.name.clone())),
+            }
+        }
+        all
+    }
+}
+
 impl Inner {
+    /// What this node does; `None` while nobody counts it.
+    pub fn own_activity(&self) -> Option<NodeActivity> {
+        Some(self.activity_counter.get()?.upgrade()?.activity())
+    }
+
     /// This node's own status.
     pub fn node_status(&self) -> NodeStatus {
         let (log, room_bytes) = (self.log.statistics(), self.log.room_bytes());
@@ -181,8 +242,7 @@ impl Inner {
     /// The status of the region; asks every member.
     pub async fn region_status(&self) -> RegionStatus {
         let region = self.region();
-        let asked = region.members.keys().map(|&id| async move { (id, self.ask_status(id).await) });
-        let nodes: BTreeMap<NodeId, Option<NodeStatus>> = join_all(asked).await.into_iter().collect();
+        let nodes = self.ask_members(&region, rpc_messages::STATUS, |this| Some(this.node_status())).await;
         let groups = groups(&nodes);
         let members = region.members.iter().map(|(id, member)| {
             let groups_where = |test: &dyn Fn(&GroupStatus) -> bool| -> BTreeSet<GroupName> {
@@ -204,11 +264,17 @@ impl Inner {
         RegionStatus { this_node, members, groups, advice, slots_wait, region: region.clone() }
     }
 
-    async fn ask_status(&self, node: NodeId) -> Option<NodeStatus> {
-        if node == self.options.node {
-            return Some(self.node_status());
-        }
-        self.ask_node(node, rpc_messages::STATUS, &[]).await
+    /// What each member answers to a call; `own` is the answer of this one.
+    async fn ask_members<T: Wire>(
+        &self,
+        region: &RegionState,
+        call: u8,
+        own: fn(&Self) -> Option<T>,
+    ) -> BTreeMap<NodeId, Option<T>> {
+        let asked = region.members.keys().map(|&id| async move {
+            (id, if id == self.options.node { own(self) } else { self.ask_node(id, call, &[]).await })
+        });
+        join_all(asked).await.into_iter().collect()
     }
 }
 

@@ -7,7 +7,7 @@
 use super::ANSWER_TIMEOUT;
 use crate::region::{
     RegionNode,
-    backend::{REQUEST_TIMEOUT, Unavailable},
+    backend::{Backend, REQUEST_TIMEOUT, Unavailable},
     node::Inner,
     rpc_messages,
 };
@@ -18,44 +18,14 @@ use sojourn_consensus::{
     shard::WriteError,
 };
 use sojourn_core::{NodeId, region::RegionCommand};
-use sojourn_proto::{
-    wire::{FORMAT_VERSION, decode_all, encode},
-    wire_struct,
-};
+use sojourn_proto::wire::{FORMAT_VERSION, decode_all, encode};
 use std::time::Duration;
 use tokio::time::Instant;
 
+pub use super::reports::RegionFormats;
+
 /// The pause before the leader of the system group is looked for again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-
-/// In which formats a region writes and could write.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RegionFormats {
-    /// The region's name.
-    pub region: String,
-    /// What it writes.
-    pub written: u64,
-    /// The newest that all nodes know.
-    pub known: u64,
-    /// Nodes that do not say what they know, each with the reason.
-    pub unknown: Vec<(String, String)>,
-}
-
-wire_struct!(RegionFormats { region, written, known, unknown });
-
-impl RegionFormats {
-    /// Why this region cannot write `version` yet.
-    pub fn lacks(&self, version: u64) -> Option<String> {
-        let Self { region, known, unknown, .. } = self;
-        match unknown.first() {
-            Some((node, why)) => Some(format!("{node} in region {region} {why}")),
-            None if *known < version => {
-                Some(format!("a node in region {region} knows formats up to {known} only: bring it to this version"))
-            }
-            None => None,
-        }
-    }
-}
 
 impl RegionNode {
     /// The formats of all regions, this one first. Of one that does not answer, the reason.
@@ -86,10 +56,8 @@ impl RegionNode {
             }
         }
         self.inner.adopt_format(version).await?;
-        if let Ok(Some(router)) = self.inner.router() {
-            for region in router.regions.regions() {
-                router.regions.adopt_format(region, version).await?;
-            }
+        for region in self.other_regions() {
+            self.inner.remote()?.adopt_format(region, version).await?;
         }
         Ok(())
     }

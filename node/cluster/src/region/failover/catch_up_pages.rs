@@ -56,7 +56,7 @@ impl RegionNode {
             return inner.catch_up_page_here(shard, &wanted).await;
         }
         let body = encode(&(shard, wanted));
-        let answer = inner.rpc.call(lead.node, Lane::Bulk, rpc_messages::HELD, &[&body], PAGE_TIMEOUT).await;
+        let answer = inner.rpc.call(lead.node, Lane::Bulk, rpc_messages::CATCH_UP, &[&body], PAGE_TIMEOUT).await;
         inner.forwarded(shard, lead, FORMAT_VERSION, answer)
     }
 }

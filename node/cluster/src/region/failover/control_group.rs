@@ -6,7 +6,7 @@
 
 use crate::region::{
     backend::Unavailable,
-    node::{Ended, Inner, RegionNode, control_group, founding_of},
+    node::{Inner, RegionNode, control_group, founding_of},
     rpc_messages,
 };
 use bytes::Bytes;
@@ -19,11 +19,9 @@ use sojourn_core::{
     NodeId,
     control::{ControlCommand, ControlOutcome, Founding, GroupTiming},
     region::{RegionCommand, RegionState},
-    routing::Coordinates,
 };
 use std::{
     collections::BTreeSet,
-    io,
     path::PathBuf,
     sync::{Arc, Weak},
     time::Duration,
@@ -43,12 +41,6 @@ pub trait ControlPlane: Send + Sync + 'static {
 }
 
 impl RegionNode {
-    /// Connects this node to the control group.
-    pub fn set_control_plane(&self, control: Weak<dyn ControlPlane>) {
-        // Set only once.
-        let _takes_part = self.inner.control_plane.set(control);
-    }
-
     /// Sends a question about the control group to another node of the region.
     pub fn ask_member(
         &self,
@@ -57,12 +49,7 @@ impl RegionNode {
         timeout: Duration,
     ) -> impl Future<Output = Result<Bytes, CallError>> + Send + use<> {
         let rpc = self.inner.rpc.writing(self.inner.written().now());
-        rpc.call(member, Lane::Fast, rpc_messages::COUNSEL, &[question], timeout)
-    }
-
-    /// Where the region is on the globe, if configured.
-    pub fn coordinates(&self) -> Option<Coordinates> {
-        self.inner.options.coordinates
+        rpc.call(member, Lane::Fast, rpc_messages::CONTROL, &[question], timeout)
     }
 
     /// The foundings of the control group of which this node's log has entries.
@@ -82,11 +69,6 @@ impl RegionNode {
         };
         let node = RemoteRoster::number(inner.options.region, inner.options.node);
         GroupParts { node, rpc, options, ..inner.parts(control_group(founding)) }
-    }
-
-    /// Reports that the node cannot go on, because its log of the control group cannot be read or removed.
-    pub fn give_up(&self, error: &io::Error) {
-        self.inner.end(Ended::Disk(error.to_string()));
     }
 
     /// The file in which the node keeps the control group's state as it last knew it.

@@ -21,14 +21,7 @@ use sojourn_core::{
 use sojourn_storage::env::{Env, WatchReceiver};
 use std::sync::{Arc, atomic::AtomicU64};
 
-/// How often this node has checked which tombstones every region has, since it started.
-#[derive(Default)]
-pub struct CollectionCounts {
-    /// With a result.
-    pub ended: AtomicU64,
-    /// Without a result: a region did not answer, did not act for itself, or had not caught up.
-    pub left: AtomicU64,
-}
+pub use crate::region::node::CollectionCounts;
 
 /// A shard that this node leads.
 #[derive(Clone)]
@@ -141,7 +134,7 @@ impl RegionNode {
     /// Counts the local copies of other regions' sessions that this node, as leader, found to differ from the
     /// original and repaired.
     pub fn repaired_copies(&self) -> Arc<AtomicU64> {
-        self.inner.mended.clone()
+        self.inner.repaired.clone()
     }
 
     /// Counts how often this node checked which tombstones every region has.
@@ -155,18 +148,8 @@ impl RegionNode {
         self.led().into_iter().map(|led| (led.shard, led.sessions().audit(|state| state.tombs(0)))).collect()
     }
 
-    /// How much memory the fields of sessions may take.
-    pub fn memory_bytes_max(&self) -> u64 {
-        self.inner.options.storage.memory_bytes_max
-    }
-
     /// The clock, disk, randomness and task spawner that this node uses.
     pub fn env(&self) -> &Env {
         &self.inner.env
-    }
-
-    /// Who leads a shard, as far as this node knows.
-    pub fn leader(&self, shard: ShardId) -> Option<NodeId> {
-        self.inner.leader(shard)
     }
 }

@@ -122,21 +122,6 @@ impl RegionNode {
         Ok(try_join_all(asked).await?.into_iter().collect())
     }
 
-    /// How many live sessions are at home in each region, by the copies that this region has.
-    ///
-    /// # Errors
-    /// The leader of a shard does not answer.
-    pub async fn sessions_by_home(&self) -> Result<SessionsByHome, WriteError> {
-        let mut homes = SessionsByHome::new();
-        for report in self.shard_reports().await?.into_values() {
-            for (home, namespaces) in report.homes {
-                let of_home = homes.entry(home).or_default();
-                namespaces.into_iter().for_each(|(namespace, count)| *of_home.entry(namespace).or_default() += count);
-            }
-        }
-        Ok(homes)
-    }
-
     /// Whether this node leads the system group, and so coordinates what its region does about other regions.
     pub fn is_coordinator(&self) -> bool {
         self.inner.system.leading_term().is_some()
@@ -150,7 +135,8 @@ impl Inner {
             return self.report_here(shard).await;
         }
         let question = encode(&shard);
-        self.forward((shard, lead), (rpc_messages::STANDING, self.written().now(), &[&question]), ANSWER_TIMEOUT).await
+        self.forward((shard, lead), (rpc_messages::SHARD_REPORT, self.written().now(), &[&question]), ANSWER_TIMEOUT)
+            .await
     }
 
     /// The report on a shard that this node leads. It includes everything that was acknowledged before the call.

@@ -22,7 +22,7 @@ use sojourn_proto::{
     wire::{decode_all, encode},
     wire_enum, wire_struct,
 };
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 
 /// How long founders wait for the rest once a majority is known to be empty.
@@ -313,16 +313,15 @@ impl Service for NotJoinedYet {
     }
 }
 
-/// Answers a question to a node that runs as part of a region.
-pub(crate) async fn answer(inner: Arc<Inner>, question: Bytes) -> Vec<u8> {
-    let answer = match decode_all::<JoinQuestion>(&question) {
-        Ok(question) => inner.answer_question(question).await,
-        Err(error) => JoinAnswer::Refused { reason: error.to_string() },
-    };
-    encode(&answer)
-}
-
 impl Inner {
+    /// Answers a [`JoinQuestion`] to a node that runs as part of a region.
+    pub async fn answer_stranger(&self, question: &[u8]) -> Vec<u8> {
+        encode(&match decode_all(question) {
+            Ok(question) => self.answer_question(question).await,
+            Err(error) => JoinAnswer::Refused { reason: error.to_string() },
+        })
+    }
+
     fn whereabouts(&self, region: &RegionState) -> RegionLocation {
         let nodes = region.members.iter().map(|(id, member)| (*id, member.addresses.peers.clone())).collect();
         let slots = region.slots.ranges().into_iter();

@@ -6,22 +6,13 @@ use crate::region::{
     node::Inner,
 };
 use sojourn_core::{
-    node_count::{Advice, Advisor, JUDGE_EVERY_MS, Situation},
+    node_count::{Advisor, JUDGE_EVERY_MS, Situation},
     placement::{GroupName, plan_place},
 };
 use std::{sync::Weak, time::Duration};
 
 /// Over how long a node's load is averaged.
 const AVERAGE_OVER: Duration = Duration::from_secs(60);
-
-/// What a node last measured and advised.
-#[derive(Default)]
-pub(crate) struct Load {
-    /// The share of its processors that the node used in the last whole minute, in thousandths; `None` in its first.
-    pub busy_permille: Option<u16>,
-    /// What the node last advised as leader of the system group.
-    pub advice: Option<Advice>,
-}
 
 /// A reading of two clocks: the time since boot, and the processor time that this process has used.
 struct Reading {

@@ -34,11 +34,6 @@ impl RegionNode {
         self.inner.system.machine().watch().wait_for(|region| said.fit(region)).await;
     }
 
-    /// The marks of the keys whose ids this region takes.
-    pub(crate) fn mint_key_marks(&self) -> Vec<u64> {
-        self.region().mint_keys().map(MintKey::mark).collect()
-    }
-
     async fn change_mint_keys(&self) -> Result<(), Unavailable> {
         let Some(said) = self.inner.said_keys.lock().clone() else { return Ok(()) };
         let region = self.region();

@@ -7,18 +7,12 @@
 //! anew, and finds the sessions that are left.
 
 use crate::region::{node::Inner, remote::SessionRouter, shards::Shard};
-use parking_lot::Mutex;
 use sojourn_consensus::shard::{WriteBatch, WriteError};
-use sojourn_core::{
-    Command, Key, Op, Outcome, Refusal, RegionId, control::ControlState, region_drain::destination, state::HomePlace,
-};
+use sojourn_core::{Command, Key, Op, Outcome, Refusal, RegionId, control::ControlState, region_drain::destination};
 use sojourn_storage::env::spawn;
 use std::{
     collections::BTreeMap,
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Weak, atomic::Ordering},
     time::Duration,
 };
 use tokio::time::Instant;
@@ -33,14 +27,6 @@ const ENTRY_BYTES_MAX: u64 = 1 << 20;
 /// How long to wait for a batch to arrive. What has left arrives in any case; if it takes longer, the next batch
 /// begins a moment later.
 const ARRIVE_MAX: Duration = Duration::from_secs(8);
-
-/// How far a shard has got with moving its sessions away.
-#[derive(Default)]
-pub(crate) struct DrainProgress {
-    /// Where the next batch begins; `None` for the beginning.
-    place: Mutex<Option<HomePlace>>,
-    under_way: AtomicBool,
-}
 
 impl Inner {
     /// Starts to move the sessions of a shard away, if this node leads it, this region is being drained, and it has

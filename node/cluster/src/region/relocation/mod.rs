@@ -6,3 +6,4 @@ pub mod rename;
 pub mod session_move;
 pub(crate) mod settled_requests;
 pub(crate) mod slots;
+pub(crate) mod use_counts;

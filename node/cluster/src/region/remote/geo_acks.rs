@@ -86,7 +86,19 @@ impl GeoAcks {
 
     /// Records that a region has logged everything in these slots up to `index`.
     pub fn hear(&self, stream: StreamId, region: RegionId, slots: &[(Slot, Slot)], index: u64) {
-        self.known.lock().hear(stream, region, slots, index);
+        let AckState { streams, waiting, .. } = &mut *self.known.lock();
+        match streams.get_mut(&stream) {
+            Some(logged) if logged.index >= index => return,
+            Some(logged) => logged.index = index,
+            None => drop(streams.insert(stream, StreamProgress { region, slots: slots.to_vec(), index })),
+        }
+        let logged = waiting.extract_if(..=(index, u64::MAX), |(at, _), (wanted, _)| {
+            reached(streams, &wanted.slots, *at) >= wanted.regions
+        });
+        for (_, (_, told)) in logged {
+            // Nobody receives this if the write has given up meanwhile.
+            let _gone = told.send(());
+        }
     }
 
     /// Forgets a stream that has ended. Its successor reports its progress anew.
@@ -100,19 +112,21 @@ impl GeoAcks {
     /// [`WriteError::NotCopied`] if that takes too long.
     pub(crate) async fn wait(&self, wanted: RequiredAcks, index: u64) -> Result<(), WriteError> {
         let slots = wanted.slots.clone();
-        let (number, logged) = {
+        let (_waiting, logged) = {
             let mut known = self.known.lock();
-            if known.reached(&wanted.slots, index) >= wanted.regions {
+            if reached(&known.streams, &slots, index) >= wanted.regions {
                 return Ok(());
             }
-            known.wait(wanted, index)
+            known.last_number += 1;
+            let place = (index, known.last_number);
+            let (told, logged) = oneshot::channel();
+            known.waiting.insert(place, (wanted, told));
+            (Waiting { acks: self, place }, logged)
         };
-        let waiting = Waiting { acks: self, place: (index, number) };
         if timeout(WAIT_MAX, logged).await.is_ok() {
             return Ok(());
         }
-        let reached = self.known.lock().reached(&slots, index);
-        drop(waiting);
+        let reached = reached(&self.known.lock().streams, &slots, index);
         Err(WriteError::NotCopied { reached })
     }
 }
@@ -144,43 +158,15 @@ struct StreamProgress {
     index: u64,
 }
 
-impl AckState {
-    fn hear(&mut self, stream: StreamId, region: RegionId, slots: &[(Slot, Slot)], index: u64) {
-        match self.streams.get_mut(&stream) {
-            Some(logged) if logged.index >= index => return,
-            Some(logged) => logged.index = index,
-            None => drop(self.streams.insert(stream, StreamProgress { region, slots: slots.to_vec(), index })),
-        }
-        let is_logged =
-            |place: &(u64, u64), wanted: &RequiredAcks| self.reached(&wanted.slots, place.0) >= wanted.regions;
-        let candidates = self.waiting.range(..=(index, u64::MAX));
-        let logged: Vec<(u64, u64)> =
-            candidates.filter(|(place, (wanted, _))| is_logged(place, wanted)).map(|(place, _)| *place).collect();
-        for place in logged {
-            if let Some((_, told)) = self.waiting.remove(&place) {
-                // Nobody receives this if the write has given up meanwhile.
-                let _gone = told.send(());
-            }
-        }
-    }
-
-    /// How many regions have logged the entry at `index`, in all of these slots.
-    fn reached(&self, slots: &BTreeSet<Slot>, index: u64) -> u16 {
-        let covers = |logged: &&StreamProgress, slot: &Slot| logged.slots.iter().any(|(a, b)| (*a..=*b).contains(slot));
-        let regions = |slot: &Slot| {
-            let logged = self.streams.values().filter(|logged| logged.index >= index && covers(logged, slot));
-            logged.map(|logged| logged.region).collect::<BTreeSet<_>>().len()
-        };
-        let fewest = slots.iter().map(regions).min().unwrap_or_default();
-        u16::try_from(fewest).unwrap_or(u16::MAX)
-    }
-
-    fn wait(&mut self, wanted: RequiredAcks, index: u64) -> (u64, oneshot::Receiver<()>) {
-        self.last_number += 1;
-        let (told, logged) = oneshot::channel();
-        self.waiting.insert((index, self.last_number), (wanted, told));
-        (self.last_number, logged)
-    }
+/// How many regions have logged the entry at `index`, in all of these slots.
+fn reached(streams: &BTreeMap<StreamId, StreamProgress>, slots: &BTreeSet<Slot>, index: u64) -> u16 {
+    let covers = |logged: &&StreamProgress, slot: &Slot| logged.slots.iter().any(|(a, b)| (*a..=*b).contains(slot));
+    let regions = |slot: &Slot| {
+        let logged = streams.values().filter(|logged| logged.index >= index && covers(logged, slot));
+        logged.map(|logged| logged.region).collect::<BTreeSet<_>>().len()
+    };
+    let fewest = slots.iter().map(regions).min().unwrap_or_default();
+    u16::try_from(fewest).unwrap_or(u16::MAX)
 }
 
 /// Whether anything may have been written, judging by the outcomes.

@@ -12,18 +12,13 @@ pub(crate) mod reads;
 pub mod staleness;
 pub(crate) mod writes;
 
-pub use reads::AnswerSource;
-pub(crate) use reads::{aged, as_asked};
-
 use super::{
     admin::{
         activity::RegionActivity,
         bulk::{BulkOperation, BulkOutcome},
-        session_trace::RegionTrace,
-        upgrade::RegionFormats,
+        reports::{RegionFormats, RegionTrace},
     },
     backend::Unavailable,
-    node::RegionNode,
     shards::Shard,
 };
 use crate::edge::KeyMark;
@@ -76,7 +71,7 @@ pub trait RemoteRegions: Send + Sync + 'static {
         Box::pin(ready(Err(Unavailable::Loading)))
     }
 
-    /// Runs an operation on every shard of a region: see [`RegionNode::run_bulk`].
+    /// Runs an operation on every shard of a region: see [`super::RegionNode::run_bulk`].
     fn run_bulk(&self, _region: RegionId, _operation: BulkOperation) -> Asked<BulkOutcome> {
         Box::pin(ready(Err(Unavailable::Loading)))
     }
@@ -291,16 +286,6 @@ impl SessionRouter {
     fn orphaned(&self, slot: Slot) -> Option<RegionId> {
         let world = self.world.borrow();
         world.as_ref()?.regions.values().find(|home| home.acting(slot).is_none()).map(|home| home.id)
-    }
-}
-
-impl RegionNode {
-    /// Writes at another region, as [`RemoteRegions::write`] does.
-    pub async fn write_at(&self, region: RegionId, commands: Vec<Command>) -> Vec<Result<Outcome, Unavailable>> {
-        match self.inner.router.get() {
-            Some(router) => router.regions.write(region, commands).await,
-            None => vec![Err(Unavailable::Loading); commands.len()],
-        }
     }
 }
 

@@ -192,15 +192,15 @@ impl Inner {
         let is_here = |router: &SessionRouter, key: &Key| router.place(held, key) == OrderedBy::Here;
         let router = match self.router() {
             Ok(router) => router,
-            Err(error) => return Either::Left(Either::Left(std::future::ready(Err(error)))),
+            Err(error) => return Either::Left(Either::Left(ready(Err(error)))),
         };
         let uncovered = router.filter(|_| batch.needs_lease()).and_then(|router| router.uncovered(held, batch.keys()));
         if let Some(home) = uncovered {
-            return Either::Left(Either::Left(std::future::ready(Err(WriteError::NotActing(home)))));
+            return Either::Left(Either::Left(ready(Err(WriteError::NotActing(home)))));
         }
         let router = router.filter(|_| scope == ForwardScope::World);
         if let Some(outcomes) = router.and_then(|_| slot_moved_outcomes(held, &batch)) {
-            return Either::Left(Either::Left(std::future::ready(Ok(outcomes))));
+            return Either::Left(Either::Left(ready(Ok(outcomes))));
         }
         let Some(router) = router.filter(|router| !batch.keys().iter().all(|key| is_here(router, key))) else {
             let written = held.write(&self.region(), batch.clone());

@@ -8,7 +8,10 @@ use super::{
 use crate::region::{
     backend::{REQUEST_TIMEOUT, Unavailable},
     node::Inner,
-    remote::{AnswerSource, ForwardScope, aged},
+    remote::{
+        ForwardScope,
+        reads::{AnswerSource, aged},
+    },
     rpc_messages,
     shards::Shard,
 };
@@ -430,21 +433,17 @@ fn is_of_journal(query: &Query) -> bool {
 }
 
 /// Runs the parts of a request that go to different shards in parallel, and puts the results back in order.
-pub(crate) async fn scatter<I, O>(
+pub(crate) async fn scatter<'a, I, O>(
     items: Vec<(ShardId, I)>,
-    run: impl Fn(ShardId, Vec<I>) -> BoxFuture<'static, Result<Vec<O>, Unavailable>>,
+    run: impl Fn(ShardId, Vec<I>) -> BoxFuture<'a, Result<Vec<O>, Unavailable>>,
 ) -> Vec<Result<O, Unavailable>> {
     let count = items.len();
+    let unanswered = || std::iter::repeat_with(|| Err(Unavailable::Loading));
     if let Some(&(shard, _)) = items.first()
         && items.iter().all(|(other, _)| *other == shard)
     {
         return match run(shard, items.into_iter().map(|(_, item)| item).collect()).await {
-            Ok(values) => values
-                .into_iter()
-                .map(Ok)
-                .chain(std::iter::repeat_with(|| Err(Unavailable::Loading)))
-                .take(count)
-                .collect(),
+            Ok(values) => values.into_iter().map(Ok).chain(unanswered()).take(count).collect(),
             Err(error) => std::iter::repeat_n(error, count).map(Err).collect(),
         };
     }
@@ -456,16 +455,12 @@ pub(crate) async fn scatter<I, O>(
     }
     let running =
         parts.into_iter().map(|(shard, (positions, part))| run(shard, part).map(move |done| (positions, done)));
-    let mut results: Vec<Option<Result<O, Unavailable>>> = (0..count).map(|_| None).collect();
+    let mut results: Vec<_> = unanswered().take(count).collect();
     for (positions, done) in join_all(running).await {
         match done {
-            Ok(values) => {
-                for (position, value) in positions.into_iter().zip(values) {
-                    results[position] = Some(Ok(value));
-                }
-            }
-            Err(error) => positions.into_iter().for_each(|position| results[position] = Some(Err(error.clone()))),
+            Ok(values) => positions.into_iter().zip(values).for_each(|(position, value)| results[position] = Ok(value)),
+            Err(error) => positions.into_iter().for_each(|position| results[position] = Err(error.clone())),
         }
     }
-    results.into_iter().map(|result| result.unwrap_or(Err(Unavailable::Loading))).collect()
+    results
 }

@@ -19,52 +19,36 @@ pub(crate) struct KnownLeader {
 /// The shards' leaders, as other nodes reported them.
 #[derive(Default)]
 pub(crate) struct LeaderCache {
-    heard: Mutex<BTreeMap<ShardId, LeaderHint>>,
-}
-
-#[derive(Clone, Copy)]
-enum LeaderHint {
-    Leads(KnownLeader),
-    /// The node that was named as leader for this term, or an earlier one, does not lead.
-    Nobody {
-        term: u64,
-    },
-}
-
-impl LeaderHint {
-    fn term(self) -> u64 {
-        match self {
-            Self::Leads(KnownLeader { term, .. }) | Self::Nobody { term } => term,
-        }
-    }
+    /// The latest term that is known of each shard, and its leader; `None` if the node that was named for this term, or an earlier
+    /// one, does not lead.
+    heard: Mutex<BTreeMap<ShardId, (u64, Option<NodeId>)>>,
 }
 
 impl LeaderCache {
     /// Who leads a shard, where `own` is the leader that this node's replica names, if it holds one.
     pub fn leader(&self, shard: ShardId, own: Option<KnownLeader>) -> Option<KnownLeader> {
         match self.heard.lock().get(&shard) {
-            Some(heard) if own.is_none_or(|own| own.term <= heard.term()) => match heard {
-                LeaderHint::Leads(lead) => Some(*lead),
-                LeaderHint::Nobody { .. } => None,
-            },
+            Some(&(term, node)) if own.is_none_or(|own| own.term <= term) => {
+                node.map(|node| KnownLeader { term, node })
+            }
             Some(_) | None => own,
         }
     }
 
     /// Records the leader that a replica of the shard has named. Ignored if a later term is known.
     pub fn hear(&self, shard: ShardId, lead: KnownLeader) {
-        self.note(shard, LeaderHint::Leads(lead));
+        self.note(shard, lead.term, Some(lead.node));
     }
 
     /// Records that a node which was taken for the leader does not lead, or does not answer.
     pub fn refute(&self, shard: ShardId, lead: KnownLeader) {
-        self.note(shard, LeaderHint::Nobody { term: lead.term });
+        self.note(shard, lead.term, None);
     }
 
-    fn note(&self, shard: ShardId, hint: LeaderHint) {
+    fn note(&self, shard: ShardId, term: u64, node: Option<NodeId>) {
         let mut heard = self.heard.lock();
-        if heard.get(&shard).is_none_or(|before| before.term() <= hint.term()) {
-            heard.insert(shard, hint);
+        if heard.get(&shard).is_none_or(|(before, _)| *before <= term) {
+            heard.insert(shard, (term, node));
         }
     }
 }

@@ -1,19 +1,19 @@
 //! Answers what gateways ask of this node, by way of the leaders of the region's shards.
 
-use super::{forward::scatter, slot_redirect::slot_of};
+use super::{forward::scatter, slot_redirect::slot_of, turns::Turn};
 use crate::region::{
-    admin::bulk::{BulkOperation, BulkOutcome},
-    backend::{Backend, Read, SPREAD_MS_MAX, ShardPlace, Topology, Unavailable},
+    admin::bulk::{BulkOperation, BulkOutcome, revocation_of, shard_keys},
+    asking,
+    backend::{Backend, Read, SPREAD_MS_MAX, ShardPlace, Topology, Unavailable, holding},
     node::{Inner, RegionNode},
     remote::ForwardScope,
-    requests::turns::Turn,
     rpc_messages,
 };
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt};
 use sojourn_consensus::{peers::Lane, shard::Notice};
 use sojourn_core::{
-    Answer, Command, NamespaceId, NodeId, Outcome, RegionId, ShardId, Slot, Stamp,
+    Answer, Command, Key, NamespaceId, NodeId, Op, Outcome, RegionId, ShardId, Slot, Stamp,
     placement::GroupName,
     region::{RegionCommand, RegionOutcome, RegionState},
 };
@@ -37,11 +37,7 @@ impl RegionNode {
         Box::pin(async move {
             let Some(region) = inner.agreed() else { return vec![Err(Unavailable::Loading); commands.len()] };
             let items = commands.into_iter().map(|command| (region.slots.shard(command.key.slot()), command)).collect();
-            scatter(items, |shard, commands| {
-                let inner = inner.clone();
-                Box::pin(async move { inner.write_shard(shard, scope, commands).await })
-            })
-            .await
+            scatter(items, |shard, commands| inner.write_shard(shard, scope, commands).boxed()).await
         })
     }
 
@@ -54,33 +50,72 @@ impl RegionNode {
                 let shard = shard.or_else(|| slot_of(&query).map(|slot| region.slots.shard(slot)));
                 (shard.unwrap_or(ShardId(0)), query)
             });
-            scatter(items.collect(), |shard, queries| {
-                let inner = inner.clone();
-                Box::pin(async move { inner.read_served(shard, queries).await })
-            })
-            .await
+            scatter(items.collect(), |shard, queries| inner.read_served(shard, queries).boxed()).await
         })
+    }
+
+    /// Runs the operation on every shard of this region, and repeats it until there is nothing left to end.
+    ///
+    /// # Errors
+    /// A shard does not answer; some sessions may have been ended.
+    pub async fn run_bulk(&self, operation: BulkOperation) -> Result<BulkOutcome, Unavailable> {
+        let BulkOperation { namespace, op, .. } = &operation;
+        if let Op::Revoke { user, epoch, .. } = op {
+            let everywhere = holding(&self.region().slots).into_iter().map(|shard| (shard, user.clone())).collect();
+            let highest = asking::epochs(self, *namespace, everywhere).await?.into_iter().max().unwrap_or(0);
+            // An equal epoch was drawn by another revocation, or by an earlier attempt at this one whose answer was
+            // lost.
+            if highest >= *epoch {
+                return Ok(BulkOutcome::EpochTooLow { highest });
+            }
+        }
+        if let Op::LearnRevocations { known, .. } = op {
+            for news in known {
+                let here = revocation_of(self, news.namespace, &news.user).await?;
+                if here.epoch() >= news.revocation.epoch() && !here.includes(&news.revocation) {
+                    return Ok(BulkOutcome::EpochTooLow { highest: here.epoch() });
+                }
+            }
+        }
+        self.write_to_all_shards(&operation).await.map(BulkOutcome::Ended)
+    }
+
+    /// Has every shard log an operation for the sessions whose writes this region orders. Returns how many it ended.
+    ///
+    /// # Errors
+    /// A shard does not answer; the others may have logged it.
+    pub(crate) async fn write_to_all_shards(&self, operation: &BulkOperation) -> Result<u64, Unavailable> {
+        let write = |commands| self.write_within(ForwardScope::Region, commands);
+        Ok(operation.write_by(self, write).await?.ended)
+    }
+
+    /// One key in each shard, for commands that concern the shard itself.
+    pub fn shard_keys(&self, namespace: NamespaceId) -> BTreeMap<ShardId, Key> {
+        shard_keys(&self.region().slots, namespace)
     }
 }
 
 impl Backend for RegionNode {
     fn write(&self, commands: Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>> {
-        if self.is_any_write_moving(&commands) {
-            return Box::pin(self.clone().write_moving(ForwardScope::World, commands));
-        }
-        self.write_within(ForwardScope::World, commands)
+        self.write_wherever(ForwardScope::World, commands)
     }
 
     fn read(&self, reads: Vec<Read>) -> BoxFuture<'static, Vec<Result<Answer, Unavailable>>> {
-        if self.is_any_read_moving(&reads) {
-            Box::pin(self.clone().read_moving(reads))
-        } else {
-            self.read_directly(reads)
-        }
+        self.read_wherever(reads)
     }
 
     fn turn(&self, slot: Slot, is_contended: bool) -> BoxFuture<'static, Option<Turn>> {
-        Box::pin(self.inner.clone().turn(slot, is_contended))
+        let inner = self.inner.clone();
+        Box::pin(async move {
+            let leader = inner.leader(inner.agreed()?.slots.shard(slot))?;
+            if leader == inner.options.node {
+                Some(inner.turns.take(slot).await)
+            } else if is_contended {
+                Turn::borrowed(&inner.rpc, leader, inner.env.random.next_u64(), slot).await
+            } else {
+                None
+            }
+        })
     }
 
     fn written_format(&self) -> u8 {
@@ -96,7 +131,7 @@ impl Backend for RegionNode {
         region: RegionId,
         operation: BulkOperation,
     ) -> BoxFuture<'static, Result<BulkOutcome, Unavailable>> {
-        if region == self.inner.options.region {
+        if region == self.here() {
             let node = self.clone();
             return Box::pin(async move { node.run_bulk(operation).await });
         }
@@ -187,22 +222,19 @@ impl Inner {
         }
         let place = |(group, voters): (&GroupName, &BTreeSet<NodeId>)| {
             let GroupName::Shard(shard) = *group else { return None };
+            let leader = self.leader(shard);
             let place = match self.shards.get(shard) {
                 Some(held) => {
                     let figures = held.group.figures();
                     ShardPlace {
-                        leader: self.leader(shard),
+                        leader,
                         term: figures.term,
                         voters: figures.voters.into_iter().collect(),
                         learners: figures.learners.into_iter().collect(),
                         applied: figures.applied.max(held.group.machine().applied()),
                     }
                 }
-                None => ShardPlace {
-                    leader: self.leader(shard),
-                    voters: voters.iter().copied().collect(),
-                    ..ShardPlace::default()
-                },
+                None => ShardPlace { leader, voters: voters.iter().copied().collect(), ..ShardPlace::default() },
             };
             Some((shard, place))
         };

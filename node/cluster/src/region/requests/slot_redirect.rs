@@ -8,9 +8,8 @@
 use super::{forward::RETRY_AFTER_MS, request_age::RequestAge};
 use crate::region::{
     RegionNode,
-    backend::{Backend, REQUEST_TIMEOUT, Unavailable},
+    backend::{REQUEST_TIMEOUT, Unavailable},
     node::Inner,
-    relocation::rename::rename,
     remote::ForwardScope,
 };
 use sojourn_core::{Answer, Command, Key, Op, Outcome, Query, Refusal, ShardId, Slot, region::RegionState};
@@ -48,13 +47,6 @@ impl RetryBudget {
         self.tries += 1;
         Ok(())
     }
-}
-
-/// Where a command goes next.
-enum Redirect {
-    To(ShardId),
-    /// Its sessions are in several shards by now.
-    Apart,
 }
 
 /// What `commands` are answered if a part of them is refused. Others may be written, so it must not say that none is.
@@ -106,7 +98,7 @@ impl Inner {
                 | Op::Exec { .. }
                 | Op::Prepared { .. }
         );
-        names_several && matches!(next_shard(&self.region(), command, None), Redirect::Apart)
+        names_several && next_shard(&self.region(), command, None).is_none()
     }
 
     /// Sends those of `commands` on that `shard` does not serve, under the same request ids, and replaces their
@@ -125,8 +117,8 @@ impl Inner {
             for (at, command) in commands.iter().enumerate() {
                 let Some(Outcome::Refused(Refusal::SlotMoved { to })) = outcomes.get(at) else { continue };
                 match next_shard(&region, command, *to) {
-                    Redirect::To(shard) => parts.entry(shard).or_default().push(at),
-                    Redirect::Apart => outcomes[at] = self.apart(command).await?,
+                    Some(shard) => parts.entry(shard).or_default().push(at),
+                    None => outcomes[at] = RegionNode { inner: self.clone() }.edge().write_apart(command).await?,
                 }
             }
             if parts.is_empty() {
@@ -140,18 +132,6 @@ impl Inner {
                     outcomes[at] = outcome;
                 }
             }
-        }
-    }
-
-    /// Carries out a command whose sessions were in one shard when it was sent, but are in several now.
-    async fn apart(self: &Arc<Self>, command: &Command) -> Result<Outcome, Unavailable> {
-        match &command.op {
-            Op::Rename { to, replace } => {
-                let backend: Arc<dyn Backend> = Arc::new(RegionNode { inner: self.clone() }.edge());
-                let (from, to) = (command.key.clone(), to.clone());
-                Box::pin(rename(&backend, command.rules, from, to, *replace)).await
-            }
-            _several => Ok(Outcome::Refused(Refusal::CrossSlot)),
         }
     }
 
@@ -192,15 +172,15 @@ pub(super) fn slot_of(query: &Query) -> Option<Slot> {
     if let Query::CountSlot { slot, .. } = query { Some(*slot) } else { query.key().map(Key::slot) }
 }
 
-/// Chooses the shard that was named by the one that refused, or else the one in the slot table.
-fn next_shard(region: &RegionState, command: &Command, named: Option<ShardId>) -> Redirect {
+/// Chooses the shard that was named by the one that refused, or else the one in the slot table. `None` if the sessions
+/// of the command are in several shards by now.
+fn next_shard(region: &RegionState, command: &Command, named: Option<ShardId>) -> Option<ShardId> {
     let mut keys = Vec::new();
     command.push_keys(&mut keys);
     let slot = command.key.slot();
     let shard = region.slots.shard(slot);
     if keys.iter().all(|key| key.slot() == slot) {
-        return Redirect::To(named.unwrap_or(shard));
+        return Some(named.unwrap_or(shard));
     }
-    let together = |key: &&Key| region.slots.shard(key.slot()) == shard;
-    if keys.iter().all(together) { Redirect::To(shard) } else { Redirect::Apart }
+    keys.iter().all(|key| region.slots.shard(key.slot()) == shard).then_some(shard)
 }

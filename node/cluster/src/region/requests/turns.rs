@@ -9,7 +9,7 @@
 //! A turn is a courtesy. It is in memory only, and nothing is refused for lack of one: what keeps changes from being lost is the
 //! condition alone. So it does no harm if turns go with a node, or if a node gives them that does not lead.
 
-use crate::region::{node::Inner, rpc_messages};
+use crate::region::rpc_messages;
 use parking_lot::Mutex;
 use sojourn_consensus::{
     peers::{Lane, Rpc},
@@ -41,6 +41,15 @@ impl Turn {
         Self { ends_at: Instant::now() + TURN_TIME_MAX, _held: Box::new(held) }
     }
 
+    /// Waits for a turn at another node, under a `number` that tells it from this node's other ones.
+    pub(crate) async fn borrowed(rpc: &Rpc, from: NodeId, number: u64, slot: Slot) -> Option<Self> {
+        // Before the call, so that the place in the queue ends, too, if nobody waits for it any more.
+        let borrowed = Borrowed { rpc: rpc.clone(), from, number };
+        let answer = rpc.call(from, Lane::Fast, rpc_messages::TURN, &[&encode(&(number, slot))], WAIT_TIME_MAX).await;
+        // A node of an earlier version knows no turns.
+        answer.is_ok().then(|| Self::new(borrowed))
+    }
+
     /// Whether it has lasted so long that it is somebody else's turn.
     pub fn is_over(&self) -> bool {
         Instant::now() >= self.ends_at
@@ -62,7 +71,7 @@ impl Default for Turns {
 
 impl Turns {
     /// Waits for a turn of this node.
-    async fn take(&self, slot: Slot) -> Turn {
+    pub async fn take(&self, slot: Slot) -> Turn {
         Turn::new(waiting(Reason::Turn, self.queue(slot).lock_owned()).await)
     }
 
@@ -110,25 +119,6 @@ struct Borrowed {
 impl Drop for Borrowed {
     fn drop(&mut self) {
         self.rpc.notify(self.from, Lane::Fast, rpc_messages::TURN_ENDS, &[&encode(&self.number)]);
-    }
-}
-
-impl Inner {
-    /// See [`Backend::turn`](crate::region::backend::Backend::turn).
-    pub async fn turn(self: Arc<Self>, slot: Slot, is_contended: bool) -> Option<Turn> {
-        let leader = self.leader(self.agreed()?.slots.shard(slot))?;
-        if leader == self.options.node {
-            return Some(self.turns.take(slot).await);
-        }
-        if !is_contended {
-            return None;
-        }
-        // Before the call, so that the place in the queue ends, too, if nobody waits for it any more.
-        let borrowed = Borrowed { rpc: self.rpc.clone(), from: leader, number: self.env.random.next_u64() };
-        let question = encode(&(borrowed.number, slot));
-        let answer = self.rpc.call(leader, Lane::Fast, rpc_messages::TURN, &[&question], WAIT_TIME_MAX).await;
-        // A node of an earlier version knows no turns.
-        answer.is_ok().then(|| Turn::new(borrowed))
     }
 }
 

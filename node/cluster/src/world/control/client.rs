@@ -124,11 +124,9 @@ impl Inner {
     /// The voters that this node knows of, its own region's first.
     fn voters(&self) -> Vec<NodeId> {
         let own = self.node.region().delegate.map(|delegate| RemoteRoster::number(self.here, delegate.voter));
-        let mut voters: Vec<NodeId> = own.into_iter().collect();
-        let agreed = self.known.latest().into_iter().flat_map(|state| {
-            let number = |region: &sojourn_core::control::Region| Some(RemoteRoster::number(region.id, region.voter?));
-            state.regions.values().filter(|region| region.id != self.here).filter_map(number).collect::<Vec<_>>()
-        });
+        let (mut voters, state) = (Vec::from_iter(own), self.known.latest());
+        let others = state.iter().flat_map(|state| state.regions.values()).filter(|region| region.id != self.here);
+        let agreed = others.filter_map(|region| Some(RemoteRoster::number(region.id, region.voter?)));
         let told = self.directory.upgrade().into_iter().flat_map(|directory| directory.voters());
         for voter in agreed.chain(told) {
             if !voters.contains(&voter) {
@@ -182,11 +180,8 @@ pub(crate) async fn run_news(control: Weak<Inner>) {
         let question = Question::Watch { seen: inner.known.version() };
         let answer = inner.ask(target, &question, inner.patience(NEWS_WAIT + NEWS_WAY, ROUND_TRIPS)).await;
         match answer {
-            Some(Answer::News { state }) => {
-                if let Some(state) = state {
-                    inner.known.learn(Arc::from(state), inner.mark());
-                }
-            }
+            Some(Answer::News { state: Some(state) }) => inner.known.learn(Arc::from(state), inner.mark()),
+            Some(Answer::News { state: None }) => {}
             Some(_) | None => {
                 turn += 1;
                 drop(inner);

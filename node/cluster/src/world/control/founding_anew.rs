@@ -87,13 +87,10 @@ impl Inner {
         let asked: Vec<NodeId> = others.into_iter().chain([self.this]).collect();
         let patience = self.patience(HELD_TIMEOUT, 2);
         let answers = join_all(asked.iter().map(|voter| self.ask(*voter, &Question::Held, patience))).await;
-        let held = asked.into_iter().zip(answers).filter_map(|(voter, answer)| match answer {
-            Some(Answer::Held { logged, known }) => Some((voter, logged, known)),
-            Some(_) | None => None,
-        });
         let (mut regions, mut voters) = (BTreeSet::new(), BTreeSet::new());
         let (mut latest_logged, mut latest_known): (Option<Logged>, Option<Box<ControlState>>) = (None, None);
-        for (voter, logged, known) in held {
+        for (voter, answer) in asked.into_iter().zip(answers) {
+            let Some(Answer::Held { logged, known }) = answer else { continue };
             regions.extend(RemoteRoster::region_of(voter));
             if logged.is_some() {
                 voters.insert(voter);

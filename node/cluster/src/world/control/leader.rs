@@ -103,11 +103,8 @@ impl Inner {
         self.see_to_voters(&group, &state);
         self.count_back(&group, &state, term).await;
         let observed = self.observed(&group, &state, term, now_ms);
-        let silence_ms_max = u64::try_from(self.patience(SILENCE_MAX, ROUND_TRIPS_TO_ASK).as_millis());
-        let patience = FailoverTimeouts {
-            silence_ms_max: silence_ms_max.unwrap_or(u64::MAX),
-            asking_ms: lease_ms / ASKING_PER_LEASE,
-        };
+        let silence_ms_max = millis(self.patience(SILENCE_MAX, ROUND_TRIPS_TO_ASK));
+        let patience = FailoverTimeouts { silence_ms_max, asking_ms: lease_ms / ASKING_PER_LEASE };
         let Some(command) = plan(&state, &observed, &patience) else { return };
         // Without a quorum the fence would wait in this node's log, and could hit a region that has recovered by
         // then.
@@ -209,8 +206,7 @@ impl Inner {
             return;
         }
         let Some(quiet) = group.quorum_since_earlier_leader().await else { return };
-        let quiet_ms = millis(quiet);
-        let before_ms = self.now_ms().saturating_sub(quiet_ms);
+        let before_ms = self.now_ms().saturating_sub(millis(quiet));
         if let Some(led) = self.led.lock().as_mut().filter(|led| led.term == term) {
             led.grants.counting_from(before_ms);
             led.is_counted = true;
@@ -252,8 +248,7 @@ impl Inner {
                 figures.followers.iter().filter(|(voter, _)| RemoteRoster::region_of(**voter) == Some(*region));
             let voted = voters.filter_map(|(_, voter)| Some(now_ms.saturating_sub(voter.silent_ms?))).max();
             let answered = directory.as_ref().and_then(|directory| directory.heard(*region));
-            let answered = answered.map(millis);
-            voted.max(answered).max(asked_ms.get(region).copied())
+            voted.max(answered.map(millis)).max(asked_ms.get(region).copied())
         };
         state.regions.keys().filter_map(|region| Some((*region, heard(region)?))).collect()
     }

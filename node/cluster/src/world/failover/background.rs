@@ -88,25 +88,25 @@ mod tests {
             begun.borrow_mut().entry(home.0).or_default().push_back(end);
             async move { ended.await.unwrap_or(Err("nobody ends it")) }.boxed()
         };
-        let mut chores = BackgroundDuties::default();
-        chores.replace_with(vec![level(1), level(2)], &begin);
-        chores.replace_with(vec![level(2), level(3)], &begin);
+        let mut background = BackgroundDuties::default();
+        background.replace_with(vec![level(1), level(2)], &begin);
+        background.replace_with(vec![level(2), level(3)], &begin);
         let counts =
             |ends: &RefCell<BTreeMap<u16, VecDeque<_>>>| ends.borrow().values().map(VecDeque::len).collect::<Vec<_>>();
         assert_eq!(counts(&ends), [1, 1, 1], "what is under way is not begun again");
         let is_gone = |home: u16| ends.borrow()[&home][0].is_closed();
         assert_eq!([1, 2, 3].map(is_gone), [true, false, false]);
-        assert!(chores.next().now_or_never().is_none());
+        assert!(background.next().now_or_never().is_none());
         let end = |home: u16, how| {
             let ended = ends.borrow_mut().get_mut(&home).and_then(VecDeque::pop_front).map(|end| end.send(how));
             assert_eq!(ended, Some(Ok(())), "somebody waits for it");
         };
         end(3, Err("not now"));
-        assert_eq!(chores.next().await, (level(3), Err("not now")));
+        assert_eq!(background.next().await, (level(3), Err("not now")));
         end(2, Ok(()));
-        let (done, ended) = chores.beside(async { tokio::task::yield_now().await }).await;
+        let (done, ended) = background.beside(async { tokio::task::yield_now().await }).await;
         assert_eq!((done, ended), ((), vec![(level(2), Ok(()))]));
-        chores.replace_with(vec![level(3)], &begin);
+        background.replace_with(vec![level(3)], &begin);
         assert_eq!(counts(&ends), [1, 0, 1], "it is tried again");
     }
 }

@@ -68,7 +68,7 @@ pub(crate) struct Driver {
 /// The result of one round.
 struct Round {
     /// Duties that take long and run in the background.
-    chores: Vec<Duty>,
+    background: Vec<Duty>,
     /// The reports of the shards at the beginning of the round.
     shards: BTreeMap<ShardId, ShardReport>,
     /// Whether any short duty was done, or why one failed.
@@ -79,19 +79,19 @@ impl Driver {
     /// Carries out the duties whenever this node leads its region's system group, until the node is gone.
     pub async fn run(self) {
         let mut world = self.control.watch();
-        let (mut due, mut chores) = (None, BackgroundDuties::default());
+        let (mut due, mut background) = (None, BackgroundDuties::default());
         while self.directory.strong_count() > 0 {
             let coordinates = self.node.is_coordinator();
             let is_due = due.is_none_or(|at| at <= Instant::now());
             let known = world.borrow_and_update().clone();
             match known {
                 Some(known) if coordinates && is_due => {
-                    let (round, ended) = chores.beside(self.round(&known)).await;
+                    let (round, ended) = background.beside(self.round(&known)).await;
                     let pause = match round {
                         // The plan may contain duties that have ended since: plan again before starting them.
                         Ok(_) if !ended.is_empty() => LOOK_AGAIN_AFTER,
-                        Ok(Round { chores: wanted, shards, done }) => {
-                            chores.replace_with(wanted, |duty| self.begin(duty, &known, &shards));
+                        Ok(Round { background: wanted, shards, done }) => {
+                            background.replace_with(wanted, |duty| self.begin(duty, &known, &shards));
                             done.map_or(RETRY_AFTER, |any| if any { LOOK_AGAIN_AFTER } else { IDLE_EVERY })
                         }
                         Err(error) => {
@@ -103,13 +103,13 @@ impl Driver {
                     due = Some(Instant::now() + if failed { RETRY_AFTER } else { pause });
                 }
                 // A node that becomes leader makes a plan at once.
-                Some(_) | None if !coordinates => (due, chores) = (None, BackgroundDuties::default()),
+                Some(_) | None if !coordinates => (due, background) = (None, BackgroundDuties::default()),
                 Some(_) | None => {}
             }
             let pause = due.map_or(LOOK_EVERY, |at| at.saturating_duration_since(Instant::now()).min(LOOK_EVERY));
             tokio::select! {
                 biased;
-                (_, ended) = chores.next() => {
+                (_, ended) = background.next() => {
                     let pause = if ended.is_ok() { LOOK_AGAIN_AFTER } else { RETRY_AFTER };
                     let at = Instant::now() + pause;
                     due = Some(due.map_or(at, |due| due.min(at)));
@@ -132,7 +132,7 @@ impl Driver {
             let is_missed = |home: &RegionId| world.regions.get(home).is_some_and(Region::is_at_rest);
             duties.retain(|duty| !matches!(duty, Duty::Promise { home, .. } if is_missed(home)));
         }
-        let (chores, brief): (Vec<_>, Vec<_>) = duties.into_iter().partition(Duty::takes_long);
+        let (background, brief): (Vec<_>, Vec<_>) = duties.into_iter().partition(Duty::takes_long);
         let mut done = Ok(!brief.is_empty());
         for duty in brief {
             // A failed duty for one home region must not delay the others.
@@ -141,7 +141,7 @@ impl Driver {
                 done = Err(error);
             }
         }
-        Ok(Round { chores, shards, done })
+        Ok(Round { background, shards, done })
     }
 
     /// Starts a duty that takes long.
@@ -272,8 +272,8 @@ impl Driver {
         believed: &HomeEpochs,
     ) -> Result<(), Undone> {
         let directory = self.directory.upgrade().ok_or(Undone::Unknown(from))?;
-        let whereabouts = directory.location(from).ok_or(Undone::Unknown(from))?;
-        for (source, slots) in sources(&self.node.region().slots, shard, &whereabouts) {
+        let location = directory.location(from).ok_or(Undone::Unknown(from))?;
+        for (source, slots) in sources(&self.node.region().slots, shard, &location) {
             let mut after = None;
             loop {
                 let span = Span { after: after.take(), until: None, slots: SlotSet::of(slots.iter().copied()) };
@@ -299,7 +299,7 @@ impl Driver {
         let body = encode(&wanted);
         let mut last = Undone::Unknown(source.region);
         for node in directory.nodes_for(source.region, first) {
-            match self.rpc.call(node, Lane::Bulk, rpc_messages::HELD, &[&body], PAGE_TIMEOUT).await {
+            match self.rpc.call(node, Lane::Bulk, rpc_messages::CATCH_UP, &[&body], PAGE_TIMEOUT).await {
                 Ok(bytes) => match compression::unpack(&bytes)? {
                     CatchUpReply::Page { records, until } => return Ok((records, until)),
                     CatchUpReply::NotYet => return Err(Undone::NotYet(source.region)),

@@ -29,10 +29,7 @@ pub fn parse_address(text: &str) -> Result<IpAddr, BadAddress> {
     let text = text.trim();
     let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
     let with_port = || text.parse().map(|address: SocketAddr| address.ip());
-    let refused = |_| {
-        let cut = (0..=text.len().min(REPEATED_BYTES_MAX)).rev().find(|at| text.is_char_boundary(*at));
-        BadAddress(text[..cut.unwrap_or(0)].to_owned())
-    };
+    let refused = |_| BadAddress(text[..text.floor_char_boundary(REPEATED_BYTES_MAX)].to_owned());
     bare.parse().or_else(|_| with_port()).map_err(refused)
 }
 

@@ -205,8 +205,8 @@ impl Follower {
         let named = self.leader.take();
         let known = || {
             let directory = self.directory.upgrade()?;
-            let whereabouts = directory.location(self.source.region)?;
-            let theirs = whereabouts.slots.iter().find(|(_, shard)| *shard == self.source.shard);
+            let location = directory.location(self.source.region)?;
+            let theirs = location.slots.iter().find(|(_, shard)| *shard == self.source.shard);
             let first = theirs.map_or_else(Slot::default, |((first, _), _)| *first);
             directory.nodes_for(self.source.region, first).first().copied()
         };
@@ -229,13 +229,10 @@ impl Follower {
             let copy = CopyRequest { shard: self.source.shard, begin, span };
             let asked = self.led.sessions().last_stamp();
             let bytes = self.rpc.call(node, Lane::Bulk, rpc_messages::COPY, &[&encode(&copy)], CALL_TIMEOUT).await?;
-            let (as_of, slots, until, homes, records, elsewhere, held) = match compression::unpack(&bytes)? {
-                CopyReply::Page { as_of, slots, until, homes, records, elsewhere, held } => {
-                    (as_of, slots, until, homes, records, elsewhere, held)
-                }
+            let reply = compression::unpack(&bytes)?;
+            let CopyReply::Page { as_of, slots, until, homes, records, elsewhere, held } = reply else {
                 // The next stream starts another copy.
-                CopyReply::BeginAnew => return Ok(changed),
-                CopyReply::NotLeader => return Err(Ended::NotLeader),
+                return if matches!(reply, CopyReply::BeginAnew) { Ok(changed) } else { Err(Ended::NotLeader) };
             };
             let span = Span { until: until.clone(), slots, ..copy.span };
             let homes = self.accepted_homes(homes)?;

@@ -17,7 +17,7 @@ use sojourn_proto::wire::encode;
 use std::{collections::BTreeSet, sync::atomic::Ordering};
 
 /// The most slots that are repaired in one round; the others follow in the next one.
-const MENDED_MAX: usize = 64;
+const REPAIRED_MAX: usize = 64;
 
 impl Follower {
     /// Asks the source for digests of these slots; none if it does not answer or does not lead the shard.
@@ -45,10 +45,10 @@ impl Follower {
     /// Copies these slots again, and counts what that changed.
     pub(crate) async fn repair(&self, node: NodeId, begin: FeedCursor, slots: BTreeSet<Slot>) -> Result<(), Ended> {
         let Source { region, shard } = self.source;
-        for slot in slots.into_iter().take(MENDED_MAX) {
+        for slot in slots.into_iter().take(REPAIRED_MAX) {
             let changed = self.copy(node, begin, (None, &SlotSet::of_slots([slot]))).await?;
             if changed > 0 {
-                self.node.inner.mended.fetch_add(changed, Ordering::Relaxed);
+                self.node.inner.repaired.fetch_add(changed, Ordering::Relaxed);
                 let (region, shard, slot) = (region.0, shard.0, slot.number());
                 tracing::warn!(region, shard, slot, changed, "copies differed from what their region has; taken anew");
             }

@@ -113,13 +113,13 @@ impl StreamSender {
 
     /// How many bytes of changes each shard keeps for followers that are behind: together a quarter of what sessions may take.
     fn backlog_bytes_max(&self) -> u64 {
-        self.node.memory_bytes_max() / 4 / self.node.led().len().max(1) as u64
+        self.node.inner.options.storage.memory_bytes_max / 4 / self.node.led().len().max(1) as u64
     }
 
     /// Starts a stream, if this node leads the shard and the shard's feed reaches back to the follower's cursor.
     pub fn follow(self: &Arc<Self>, from: NodeId, follow: Follow, reply: Reply) {
         let Some(led) = self.led(follow.shard) else {
-            return reply.send(&[&encode(&FollowReply::NotLeader { leader: self.node.leader(follow.shard) })]);
+            return reply.send(&[&encode(&FollowReply::NotLeader { leader: self.node.inner.leader(follow.shard) })]);
         };
         let sources = self.clone();
         drop(spawn(async move {
@@ -148,8 +148,7 @@ impl StreamSender {
             let slots = follow.cursor_slots.clone();
             led.sessions().keep_changes_for(follow.stream, cursor.index, backlog_bytes_max);
             let heard = Mutex::new(FollowerProgress { logged_index: cursor.index, ..FollowerProgress::default() });
-            let told = Notify::new();
-            let stream = Arc::new(Stream { heard, told, to, slots, acks: acks.clone() });
+            let stream = Arc::new(Stream { heard, told: Notify::new(), to, slots, acks: acks.clone() });
             let key = (from, follow.stream);
             {
                 let mut streams = sources.streams.lock();
@@ -315,7 +314,7 @@ async fn digests(led: &LeaderShard, slots: &[(Slot, Slot)], held: u32) -> Option
     }
     // The feed may not contain the last applied entry yet. `confirm` waits until it contains everything that was
     // acknowledged before now.
-    let homes = led.sessions().audit(sojourn_core::State::acts);
+    let homes = led.sessions().audit(State::acts);
     led.confirm().await.then(|| Digests { index: led.sessions().feed_end().index, homes, slots: digests })
 }
 
