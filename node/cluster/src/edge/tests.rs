@@ -7,6 +7,7 @@ use super::{
     key_ring::Keys,
     prepared::{Plan, answering},
 };
+use crate::region::asking::as_session;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use proptest::prelude::*;
 use sojourn_core::{
@@ -48,6 +49,12 @@ fn policy(compress: bool, seal: bool) -> Policy {
     Policy { envelope, size_bytes_max: 4_000, ..Policy::default() }
 }
 
+/// A session as a shard has it.
+fn stored(state: &State, now: Stamp, key: &Key) -> Option<Box<View>> {
+    let query = Query::Get { key: key.clone(), projection: Projection::Whole };
+    as_session(Ok(state.query(now, &|_, _| None, &query).0)).expect("a record")
+}
+
 /// A shard whose clients speak through the edge.
 struct Hidden {
     state: State,
@@ -64,12 +71,13 @@ impl Hidden {
         Self { state: State::new(HERE, 1), region, keys, random: Counter(AtomicU64::new(1)) }
     }
 
+    fn forms(&self) -> Forms<'_> {
+        Forms::of(&self.region, NAMESPACE, &self.keys, &self.random).expect("its forms")
+    }
+
     fn read(&self, now: Stamp, key: &Key) -> Option<Box<View>> {
-        let query = Query::Get { key: key.clone(), projection: Projection::Whole };
-        let answer = self.state.query(now, &|_, _| None, &query).0;
-        let forms = Forms::of(&self.region, NAMESPACE, &self.keys, &self.random).expect("its forms");
-        let Answer::Record(view) = forms.open_answer(key, answer).expect("opened") else { panic!("another answer") };
-        view
+        let answer = Answer::Record(stored(&self.state, now, key));
+        as_session(Ok(self.forms().open_answer(key, answer).expect("opened"))).expect("a record")
     }
 
     /// As [`super::backend::Edge`] does it, without a region.
@@ -272,8 +280,7 @@ proptest! {
             let shown = format!("{:?}", asked.op);
             prop_assert_eq!(comparable(hidden.write(now, asked)), comparable(expected), "{}", shown);
             for key in IDS.map(key) {
-                let query = Query::Get { key: key.clone(), projection: Projection::Whole };
-                let Answer::Record(expected) = plain.query(now, &|_, _| None, &query).0 else { panic!("another answer") };
+                let expected = stored(&plain, now, &key);
                 let found = Outcome::Record(hidden.read(now, &key));
                 prop_assert_eq!(comparable(found), comparable(Outcome::Record(expected)), "{}", shown);
             }
@@ -288,7 +295,7 @@ proptest! {
 #[test]
 fn a_node_without_the_key_takes_nothing_out() {
     let hidden = Hidden { keys: Keys::default(), ..Hidden::new(policy(false, true)) };
-    let forms = Forms::of(&hidden.region, NAMESPACE, &hidden.keys, &hidden.random).expect("its forms");
+    let forms = hidden.forms();
     let refused = Err(EnvelopeError::NoKey("k".to_owned()));
     for mut op in [Op::GetDelete, Op::ListPop { count: 1, end: ListEnd::Tail }] {
         assert_eq!(forms.cover(&key(IDS[0]), &mut op), refused);
@@ -351,21 +358,12 @@ fn sessions_that_were_there_are_stored_anew_in_the_form_that_is_wanted() {
     for (compress, seal) in [(false, true), (true, true), (false, false)] {
         let policy = policy(compress, seal);
         hidden.region.namespaces.insert(NAMESPACE, Namespace { id: NAMESPACE, name: "shop".to_owned(), policy });
-        let stored = |hidden: &Hidden| {
-            let query = Query::Get { key: key(IDS[0]), projection: Projection::Whole };
-            let Answer::Record(Some(view)) = hidden.state.query(BEGIN, &|_, _| None, &query).0 else {
-                panic!("no session")
-            };
-            view
-        };
-        let view = stored(&hidden);
-        let forms = Forms::of(&hidden.region, NAMESPACE, &hidden.keys, &hidden.random).expect("its forms");
-        let recast = forms.recast(&key(IDS[0]), Kind::Hash, &view.fields).expect("recast");
+        let view = stored(&hidden.state, BEGIN, &key(IDS[0])).expect("a session");
+        let recast = hidden.forms().recast(&key(IDS[0]), Kind::Hash, &view.fields).expect("recast");
         hidden.state.apply(BEGIN, command(IDS[0], Op::Recast { fields: recast }), &mut Vec::new());
-        let view = stored(&hidden);
+        let view = stored(&hidden.state, BEGIN, &key(IDS[0])).expect("a session");
         assert_eq!(view.fields.get(b"f").is_some_and(is_stored), seal);
-        let forms = Forms::of(&hidden.region, NAMESPACE, &hidden.keys, &hidden.random).expect("its forms");
-        assert!(forms.recast(&key(IDS[0]), Kind::Hash, &view.fields).expect("recast").is_empty());
+        assert!(hidden.forms().recast(&key(IDS[0]), Kind::Hash, &view.fields).expect("recast").is_empty());
         assert_eq!(hidden.read(BEGIN, &key(IDS[0])).expect("a session").fields, fields);
     }
 }

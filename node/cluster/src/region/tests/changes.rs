@@ -15,7 +15,6 @@ async fn a_fourth_node_joins_under_load_takes_its_share_by_snapshot_and_is_drain
     let purged = world.node(1).log().group(1).state().first_index > Some(1);
     assert!(purged, "nothing was purged, so nothing shows that snapshots work");
     world.join(4, 2).await;
-    load.follow(&world);
     world.until("spread over four", |world| world.settled() && world.leads() == [1, 1, 1, 1]).await;
     let held: usize = world.running.values().map(|running| running.node.inner.shards.all().len()).sum();
     world.until("rid of copies that nobody wants", has_three_shards_each).await;
@@ -28,7 +27,6 @@ async fn a_fourth_node_joins_under_load_takes_its_share_by_snapshot_and_is_drain
     let ended = world.node(2).ended();
     assert_eq!(tokio::time::timeout(Duration::from_secs(10), ended).await, Ok(Ended::Removed));
     world.crash(2).await;
-    load.follow(&world);
     world.until("even without it", |world| world.settled() && world.leads() == [1, 1, 2]).await;
     load.check(&world).await;
 }
@@ -47,17 +45,14 @@ async fn crash_leaders_in_the_middle_of_a_move(seed: u64) {
     let load = Load::start(&world);
     tokio::time::sleep(Duration::from_secs(4)).await;
     world.join(4, 1).await;
-    load.follow(&world);
     for round in 0..6 {
         // The crash may come at any stage of a move: learner, snapshot, joint voters, new voters, removal.
         tokio::time::sleep(Duration::from_millis(50 + simulated_u64().expect("a simulation") % 1_500)).await;
         let victim = world.leader(u32::try_from(round % 4).expect("small"));
         let Some(victim) = victim else { continue };
         world.crash(victim).await;
-        load.follow(&world);
         tokio::time::sleep(Duration::from_millis(simulated_u64().expect("a simulation") % 2_000)).await;
         world.restart(victim).await;
-        load.follow(&world);
     }
     world.until("settled", |world| world.all_ready() && world.settled()).await;
     world.until("led evenly", |world| world.leads() == [1, 1, 1, 1]).await;

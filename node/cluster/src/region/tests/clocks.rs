@@ -36,15 +36,13 @@ impl World {
     /// How many groups a node leads, the system group included.
     fn led_by(&self, number: u64) -> usize {
         let inner = &self.node(number).inner;
-        let shards = inner.shards.all().iter().filter(|(_, shard)| shard.leads()).count();
-        shards + usize::from(inner.system.raft().is_leader())
+        inner.shards.led().len() + usize::from(inner.system.raft().is_leader())
     }
 }
 
 /// Writes a hundred sessions that live for an hour.
 async fn log_in(node: &RegionNode) {
-    let expiry = Expiry::After { ms: 3_600_000 };
-    let op = Op::Set { value: b"v"[..].into(), expiry, condition: Condition::Always, get: false, owner: None };
+    let op = set_op(b"v", Expiry::After { ms: 3_600_000 });
     let commands = (0..100).map(|number| Command { op: op.clone(), ..set(number, 0) }).collect();
     assert!(node.write(commands).await.iter().all(|outcome| *outcome == Ok(Outcome::Done)));
 }

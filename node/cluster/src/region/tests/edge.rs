@@ -9,9 +9,7 @@ async fn a_value_that_looks_like_a_stored_one_is_like_any_other() {
     let edge = world.node(1).edge();
     let write = |op| edge.write(vec![Command { op, ..set(0, 0) }]);
     let value: Box<[u8]> = [&stored_form::head(2, 9)[..], b"of a client"].concat().into();
-    let (expiry, condition) = (Expiry::Never, Condition::Always);
-    let op = Op::Set { value: value.clone(), expiry, condition, get: false, owner: None };
-    assert_eq!(write(op).await.pop(), Some(Ok(Outcome::Done)));
+    assert_eq!(write(set_op(&value, Expiry::Never)).await.pop(), Some(Ok(Outcome::Done)));
 
     let to = Key::new(NamespaceId(0), b"{key-0}").expect("an id in the same slot");
     let renamed = write(Op::Rename { to: to.clone(), replace: false }).await.pop();
@@ -30,8 +28,7 @@ async fn a_value_that_looks_like_a_stored_one_is_like_any_other() {
     assert_eq!(edge.write(vec![append(b"x"), set(1, 1)]).await, [last, done()]);
 
     for key in [to, other] {
-        let read = Read { shard: None, query: Query::Get { key, projection: Projection::Whole } };
-        let Some(Ok(Answer::Record(Some(view)))) = edge.read(vec![read]).await.pop() else { panic!("no session") };
+        let view = edge.read_session(key, Projection::Whole).await.expect("an answer").expect("a session");
         assert_eq!(view.fields.get(b""), Some(&*value));
     }
 }

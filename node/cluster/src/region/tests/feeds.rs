@@ -59,15 +59,13 @@ async fn follow(sessions: &Sessions, mut cursor: FeedCursor, records: &mut BTree
 async fn a_follower_begins_with_a_copy_and_goes_on_at_another_replica_and_after_restarts() {
     let mut world = World::founded(50, 3).await;
     for number in 0..40 {
-        let written = world.node(1).write(vec![set(number, 1)]).await;
-        assert!(written.iter().all(Result::is_ok), "{written:?}");
+        world.node(1).write_one(set(number, 1)).await.expect("written");
     }
     let cursor = sessions(&world, 1).feed_end();
     let mut records = copy(&sessions(&world, 1)).await;
     assert!(records.len() > 4, "one page is no proof");
     for number in 0..40 {
-        let written = world.node(1).write(vec![set(number, 2)]).await;
-        assert!(written.iter().all(Result::is_ok), "{written:?}");
+        world.node(1).write_one(set(number, 2)).await.expect("written");
     }
     // A follower learns of a commit a little later.
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -89,8 +87,7 @@ async fn who_settles_is_given_what_others_lack_and_not_what_they_hold_of_the_sam
     let mut here = (0..).filter(|number| key(*number).slot().number() < 4_096);
     let [first, second] = [0, 1].map(|_| here.next().expect("a session of the first shard"));
     let write = async |world: &World, number| {
-        let written = world.node(1).write(vec![set(number, 1)]).await;
-        assert!(written.iter().all(Result::is_ok), "{written:?}");
+        world.node(1).write_one(set(number, 1)).await.expect("written");
         let leader = sessions(world, world.leader(0).expect("a leader"));
         (leader.record(&key(number)).expect("a record"), leader.feed_end().index)
     };

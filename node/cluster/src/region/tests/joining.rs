@@ -11,7 +11,6 @@ async fn a_region_is_founded_by_a_majority_and_the_late_founder_is_admitted() {
     let load = Load::start(&world);
     tokio::time::sleep(Duration::from_secs(3)).await;
     world.found(&[3]).await;
-    load.follow(&world);
     world.until("all three lead", |world| world.all_ready() && world.leads() == [1, 1, 2]).await;
     let region = world.node(3).topology().region.clone();
     assert!(region.members.values().all(|member| member.disk.is_some()));
@@ -36,7 +35,6 @@ async fn a_founder_that_lost_its_disk_never_votes_again_under_its_number() {
     tokio::time::sleep(Duration::from_secs(2)).await;
     world.crash(3).await;
     world.lose_disk(3);
-    load.follow(&world);
     let refused = world.start(3, By::Founding(3)).await.err().expect("refused").to_string();
     assert!(refused.contains("node 3 was here with another data directory"), "{refused}");
     // What the message says to do.
@@ -45,7 +43,6 @@ async fn a_founder_that_lost_its_disk_never_votes_again_under_its_number() {
     world.lose_disk(3);
     world.join(3, 1).await;
     assert_eq!(world.running[&3].id, NodeId(4), "a number is never used again");
-    load.follow(&world);
     world.until("settled with the new node", |world| world.settled() && world.leads() == [1, 1, 2]).await;
     load.check(&world).await;
 }

@@ -19,10 +19,7 @@ async fn a_leader_whose_process_has_ended_is_replaced_at_once() {
     let mut world = at_rest(70).await;
     let killed = leader(&world);
     let (survivor, began) = (world.node(killed % 3 + 1).clone(), Instant::now());
-    let write = async {
-        let written = survivor.write(vec![set(7, 1)]).await.pop().expect("an outcome");
-        (written, began.elapsed())
-    };
+    let write = async { (survivor.write_one(set(7, 1)).await, began.elapsed()) };
     let ((), (written, took)) = tokio::join!(world.crash(killed), write);
     assert_eq!(written, Ok(Outcome::Done));
     assert!(took < Duration::from_millis(300), "took {took:?}, as long as an election without the news");

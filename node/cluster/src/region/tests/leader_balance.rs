@@ -10,10 +10,8 @@ async fn three_fresh_nodes_come_to_lead_two_one_and_one_and_a_restarted_one_gets
     let load = Load::start(&world);
     tokio::time::sleep(Duration::from_secs(2)).await;
     world.crash(2).await;
-    load.follow(&world);
     world.until("led by the two that are left", |world| world.leads() == [2, 2]).await;
     world.restart(2).await;
-    load.follow(&world);
     world.until("led evenly again", |world| world.leads() == [1, 1, 2]).await;
     load.check(&world).await;
     // No flapping: nothing moves any more.
@@ -95,7 +93,7 @@ async fn a_node_that_stops_hands_over_first_and_hardly_anybody_waits() {
         let gap_ms = load.gap_ms();
         assert!(gap_ms < 300, "handing over took {gap_ms} ms from a client, as long as an election");
         let stopped = world.running.remove(&number).expect("running");
-        load.follow(&world);
+        world.tell_clients();
         stopped.node.shut_down().await;
         world.network.attach(stopped.id, None);
         drop(stopped);
@@ -103,7 +101,6 @@ async fn a_node_that_stops_hands_over_first_and_hardly_anybody_waits() {
         world.disks.insert(number, disk);
         tokio::time::sleep(Duration::from_millis(500)).await;
         world.restart(number).await;
-        load.follow(&world);
         world.until("ready", World::all_ready).await;
     }
     load.check(&world).await;

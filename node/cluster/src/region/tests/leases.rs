@@ -26,12 +26,11 @@ fn grant(world: &World, epoch: u32) {
 }
 
 async fn write(world: &World, value: u64) -> Result<Outcome, Unavailable> {
-    world.node(1).write(vec![set(7, value)]).await.pop().expect("an answer")
+    world.node(1).write_one(set(7, value)).await
 }
 
 async fn read(world: &World) -> Result<u64, Unavailable> {
-    let query = Query::Get { key: key(7), projection: Projection::Whole };
-    world.node(2).read(vec![Read { shard: None, query }]).await.pop().expect("an answer").map(stored)
+    world.node(2).read_one(None, Query::Get { key: key(7), projection: Projection::Whole }).await.map(stored)
 }
 
 fn is_refused<T>(answer: &Result<T, Unavailable>) -> bool {
@@ -89,10 +88,7 @@ async fn a_write_whose_lease_ends_before_it_is_logged_is_not_acknowledged() {
     // The leader can still propose writes, but reaches no follower for a moment.
     let others = || (1..=3).filter(|number| *number != leader).map(NodeId);
     others().for_each(|other| world.network.cut(NodeId(leader), other, true));
-    let write = |value| {
-        let node = node.clone();
-        spawn(async move { node.write(vec![set(7, value)]).await.pop().expect("an answer") })
-    };
+    let write = |value| spawn(node.write_one(set(7, value)));
     let logged = write(8);
     tokio::time::sleep(Duration::from_millis(10)).await;
     let waiting = write(9);

@@ -1,11 +1,7 @@
 //! A region of three nodes whose sessions do not fit in memory, over real engines and logs.
 
 use super::{member, options_of};
-use crate::region::{
-    NodeOptions, RegionNode,
-    backend::{Backend, Read},
-    membership::identity::NodeIdentity,
-};
+use crate::region::{NodeOptions, RegionNode, backend::Backend, membership::identity::NodeIdentity};
 use sojourn_consensus::{
     peers::{Rpc, RpcOptions, simulated::SimulatedNetwork},
     raft::GroupOptions,
@@ -149,8 +145,7 @@ async fn write(node: &RegionNode, commands: Vec<Command>) {
 async fn read(node: &RegionNode, number: u64) -> Answer {
     let began = Instant::now();
     while began.elapsed() < SOON {
-        let answer = node.read(vec![Read { shard: None, query: get(number) }]).await.pop();
-        if let Some(Ok(answer)) = answer {
+        if let Ok(answer) = node.read_one(None, get(number)).await {
             return answer;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;

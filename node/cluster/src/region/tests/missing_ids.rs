@@ -31,7 +31,7 @@ impl RemoteRegions for Others {
 }
 
 async fn ask(world: &World, query: Query) -> Result<Answer, Unavailable> {
-    world.node(1).read(vec![Read { shard: None, query }]).await.pop().expect("an answer")
+    world.node(1).read_one(None, query).await
 }
 
 /// A region beside two others, the second of which answers as given.

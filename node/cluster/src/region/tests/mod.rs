@@ -20,7 +20,7 @@ pub(crate) mod turns;
 use super::{
     NodeOptions, RegionNode,
     admin::AdminError,
-    backend::{Backend, Read},
+    backend::Backend,
     membership::{
         identity::{DataDirectory, Expected, IdentityError, NodeIdentity},
         join::{self, JoinError, JoinQuestion, NotJoinedYet},
@@ -88,6 +88,8 @@ pub(crate) struct World {
     disks: BTreeMap<u64, SimulatedDisk>,
     clocks: BTreeMap<u64, Arc<clocks::MachineClock>>,
     running: BTreeMap<u64, Running>,
+    /// The nodes that run, for the clients of a [`Load`].
+    reachable: Arc<parking_lot::Mutex<Vec<RegionNode>>>,
     seed: u64,
     /// Whether its nodes have to reach other regions before they answer.
     has_neighbours: bool,
@@ -104,9 +106,9 @@ impl World {
     fn new(seed: u64, founders: u64) -> Self {
         simulate(seed);
         let seams = Arc::new(VirtualEnv::start());
-        let (disks, clocks, running) = Default::default();
+        let (disks, clocks, running, reachable) = Default::default();
         let network = SimulatedNetwork::default();
-        Self { network, seams, founders, disks, clocks, running, seed, has_neighbours: false }
+        Self { network, seams, founders, disks, clocks, running, reachable, seed, has_neighbours: false }
     }
 
     /// A region whose founders all run.
@@ -138,16 +140,22 @@ impl World {
         for (number, started) in numbers.iter().zip(futures::future::join_all(starting).await) {
             self.running.insert(*number, started.expect("started"));
         }
+        self.tell_clients();
     }
 
     async fn join(&mut self, number: u64, by_way_of: u64) {
         let joined = self.start(number, By::Joining(by_way_of)).await.expect("joined");
         self.running.insert(number, joined);
+        self.tell_clients();
     }
 
     async fn restart(&mut self, number: u64) {
-        let started = self.start(number, By::Founding(number)).await.expect("started");
-        self.running.insert(number, started);
+        self.found(&[number]).await;
+    }
+
+    /// Clients use the nodes that run now from here on.
+    fn tell_clients(&self) {
+        *self.reachable.lock() = self.running.values().map(|running| running.node.clone()).collect();
     }
 
     fn start(&mut self, number: u64, by: By) -> impl Future<Output = Result<Running, NotStarted>> + use<> {
@@ -168,6 +176,7 @@ impl World {
             let _failed = shard.group.raft().shutdown().await;
         }
         let _failed = running.node.inner.system.raft().shutdown().await;
+        self.tell_clients();
     }
 
     /// Throws away what a node that does not run had on its disk.
@@ -202,9 +211,8 @@ impl World {
 
     /// How many shards each running node leads, lowest first.
     pub(crate) fn leads(&self) -> Vec<usize> {
-        let leads =
-            |running: &Running| running.node.inner.shards.all().iter().filter(|(_, shard)| shard.leads()).count();
-        let mut leads: Vec<usize> = self.running.values().map(leads).collect();
+        let mut leads: Vec<usize> =
+            self.running.values().map(|running| running.node.inner.shards.led().len()).collect();
         leads.sort_unstable();
         leads
     }
@@ -332,15 +340,16 @@ pub(crate) fn key(number: u64) -> Key {
 }
 
 pub(crate) fn set(number: u64, value: u64) -> Command {
-    let (value, expiry, condition) = (value.to_be_bytes().into(), Expiry::Never, Condition::Always);
-    let op = Op::Set { value, expiry, condition, get: false, owner: None };
-    Command::internal(key(number), op)
+    Command::internal(key(number), set_op(&value.to_be_bytes(), Expiry::Never))
+}
+
+fn set_op(value: &[u8], expiry: Expiry) -> Op {
+    Op::Set { value: value.into(), expiry, condition: Condition::Always, get: false, owner: None }
 }
 
 /// Clients that write until the load is stopped. Each writes ever higher values to a key of its own, through one node
 /// after the other.
 struct Load {
-    nodes: Arc<parking_lot::Mutex<Vec<RegionNode>>>,
     stop: Arc<AtomicBool>,
     acknowledged: Arc<Vec<AtomicU64>>,
     gap_ms_max: Arc<AtomicU64>,
@@ -352,15 +361,13 @@ const CLIENTS: u64 = 6;
 impl Load {
     fn start(world: &World) -> Self {
         let mut load = Self {
-            nodes: Arc::default(),
             stop: Arc::default(),
             acknowledged: Arc::new((0..CLIENTS).map(|_| AtomicU64::new(0)).collect()),
             gap_ms_max: Arc::default(),
             tasks: Vec::new(),
         };
-        load.follow(world);
         for client in 0..CLIENTS {
-            let (nodes, stop) = (load.nodes.clone(), load.stop.clone());
+            let (nodes, stop) = (world.reachable.clone(), load.stop.clone());
             let (acknowledged, gap_ms_max) = (load.acknowledged.clone(), load.gap_ms_max.clone());
             load.tasks.push(spawn(async move {
                 let mut last = Instant::now();
@@ -369,8 +376,7 @@ impl Load {
                         let nodes = nodes.lock();
                         nodes[usize::try_from(value + client).expect("small") % nodes.len()].clone()
                     };
-                    let outcome = node.write(vec![set(client, value)]).await.pop().expect("an outcome");
-                    if matches!(outcome, Ok(Outcome::Done)) {
+                    if node.write_one(set(client, value)).await == Ok(Outcome::Done) {
                         acknowledged[client as usize].store(value, Ordering::Relaxed);
                         let gap_ms = u64::try_from(last.elapsed().as_millis()).expect("a short test");
                         gap_ms_max.fetch_max(gap_ms, Ordering::Relaxed);
@@ -384,11 +390,6 @@ impl Load {
             }));
         }
         load
-    }
-
-    /// Uses the nodes that run now from here on.
-    fn follow(&self, world: &World) {
-        *self.nodes.lock() = world.running.values().map(|running| running.node.clone()).collect();
     }
 
     /// The longest time that a client waited between two acknowledged writes since the last call.
@@ -421,13 +422,11 @@ fn stored(answer: Answer) -> u64 {
 
 /// A read that is repeated while its shard has no leader.
 async fn read_again(node: &RegionNode, key: Key) -> Answer {
-    let query = Query::Get { key, projection: Projection::Whole };
     let mut last = None;
     for _ in 0..20 {
-        let read = Read { shard: None, query: query.clone() };
-        match node.read(vec![read]).await.pop() {
-            Some(Ok(answer)) => return answer,
-            refused => last = refused,
+        match node.read_one(None, Query::Get { key: key.clone(), projection: Projection::Whole }).await {
+            Ok(answer) => return answer,
+            Err(refused) => last = Some(refused),
         }
     }
     let held = node.inner.shards.all().into_iter().map(|(id, shard)| (id, shard.group.figures()));

@@ -16,7 +16,6 @@ async fn what_is_shown_before_a_node_joins_is_what_happens_once_nobody_holds_it_
     world.node(1).set_rebalancing(Some(true), Some(64 << 10)).await.expect("held up");
 
     world.join(4, 2).await;
-    load.follow(&world);
     tokio::time::sleep(Duration::from_secs(30)).await;
     assert!(world.node(4).inner.shards.all().is_empty(), "it was given something");
     // The log is small here, and the system group has hardly any entries. They must not keep old segments from being

@@ -6,10 +6,10 @@ use crate::{
     region::{
         admin::bulk::{BulkOperation, BulkOutcome},
         backend::Unavailable,
+        remote::Asked,
     },
     world::revocations::compare,
 };
-use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use sojourn_core::{
     Fields, Kind, Owner, Rules, State,
@@ -26,10 +26,7 @@ struct Neighbour {
 }
 
 impl Neighbour {
-    fn answer<T: Send + 'static>(
-        &self,
-        answer: impl FnOnce(&mut State) -> T,
-    ) -> BoxFuture<'static, Result<T, Unavailable>> {
+    fn answer<T: Send + 'static>(&self, answer: impl FnOnce(&mut State) -> T) -> Asked<T> {
         let away = Unavailable::HomeAway { region: OTHER.0, retry_after_ms: 1 };
         let answer = if self.is_away.load(Ordering::Relaxed) { Err(away) } else { Ok(answer(&mut self.state.lock())) };
         Box::pin(std::future::ready(answer))
@@ -37,19 +34,13 @@ impl Neighbour {
 }
 
 impl RemoteRegions for Neighbour {
-    fn run_bulk(&self, _: RegionId, told: BulkOperation) -> BoxFuture<'static, Result<BulkOutcome, Unavailable>> {
+    fn run_bulk(&self, _: RegionId, told: BulkOperation) -> Asked<BulkOutcome> {
         self.answer(|state| {
-            let BulkOperation { namespace: _, rules, op } = told;
-            let command = Command::new(key(0), rules, op);
-            state.apply(1, command, &mut Vec::new());
+            state.apply(1, Command::new(key(0), told.rules, told.op), &mut Vec::new());
             BulkOutcome::Ended(0)
         })
     }
-    fn revocations(
-        &self,
-        _: RegionId,
-        of: RevocationsOf,
-    ) -> BoxFuture<'static, Result<Vec<RevocationPage>, Unavailable>> {
+    fn revocations(&self, _: RegionId, of: RevocationsOf) -> Asked<Vec<RevocationPage>> {
         self.answer(|state| match state.query(1, &|_, _| None, &Query::Revocations { of }).0 {
             Answer::Revocations(page) => vec![page],
             other => panic!("{other:?}"),
@@ -68,17 +59,19 @@ async fn login(world: &World, number: u64, user: &[u8]) {
     let owner = Some(Box::new(Owner { user: user.into(), revocation_epoch: 0, labels: BTreeMap::new() }));
     let fields = Fields::new();
     let op = Op::Create { kind: Kind::Hash, fields, expiry: Expiry::Default, absolute_deadline: None, owner };
-    let command = Command::internal(key(number), op);
-    let created = world.node(1).write(vec![command]).await.pop();
-    assert!(matches!(created, Some(Ok(Outcome::Written { .. }))), "{created:?}");
+    let created = world.node(1).write_one(Command::internal(key(number), op)).await;
+    assert!(matches!(created, Ok(Outcome::Written { .. })), "{created:?}");
 }
 
 async fn lives(world: &World, number: u64) -> bool {
-    let query = Query::Get { key: key(number), projection: Projection::Summary };
-    match world.node(2).read(vec![Read { shard: None, query }]).await.pop() {
-        Some(Ok(Answer::Record(view))) => view.is_some(),
-        other => panic!("{other:?}"),
-    }
+    world.node(2).read_session(key(number), Projection::Summary).await.expect("an answer").is_some()
+}
+
+/// Tells the shard of `key` that a region has revoked a user.
+fn revoked_by(region: RegionId, user: &[u8], key: Key) -> Command {
+    let revocation = Revocation::default().revoked_by(region, u64::MAX);
+    let known = vec![UserRevocation { namespace: NamespaceId(0), user: user.into(), revocation }];
+    Command::internal(key, Op::LearnRevocations { known, count_max: 9 })
 }
 
 #[tokio::test(start_paused = true)]
@@ -99,11 +92,7 @@ async fn a_revocation_waits_for_nobody_for_long_and_reaches_whoever_missed_it() 
     assert!(!lives(&world, 0).await && lives(&world, 1).await);
 
     // The other region has revoked the other user meanwhile.
-    let revocation = Revocation::default().revoked_by(OTHER, u64::MAX);
-    let known = vec![UserRevocation { namespace: NamespaceId(0), user: Box::from(&b"bob"[..]), revocation }];
-    let op = Op::LearnRevocations { known, count_max: 9 };
-    let command = Command::internal(key(0), op);
-    other.state.lock().apply(1, command, &mut Vec::new());
+    other.state.lock().apply(1, revoked_by(OTHER, b"bob", key(0)), &mut Vec::new());
     let compared = compare(node).await.expect("its own shards answer");
     assert!((compared.heard, compared.settled) == (0, None) && lives(&world, 1).await, "it is away");
     other.is_away.store(false, Ordering::Relaxed);
@@ -124,12 +113,8 @@ async fn a_revocation_that_a_crash_kept_from_some_shards_reaches_them() {
         login(&world, number, b"ann").await;
     }
     let node = world.node(1);
-    let revocation = Revocation::default().revoked_by(RegionId(0), u64::MAX);
-    let known = vec![UserRevocation { namespace: NamespaceId(0), user: Box::from(&b"ann"[..]), revocation }];
-    let op = Op::LearnRevocations { known, count_max: 9 };
     let (_, last) = node.shard_keys(NamespaceId(0)).pop_last().expect("a shard");
-    let command = Command::internal(last, op);
-    assert!(matches!(node.write(vec![command]).await.pop(), Some(Ok(Outcome::Count(_)))));
+    assert!(matches!(node.write_one(revoked_by(RegionId(0), b"ann", last)).await, Ok(Outcome::Count(_))));
     let mut left = 0;
     for number in 0..9 {
         left += usize::from(lives(&world, number).await);

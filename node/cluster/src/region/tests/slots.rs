@@ -140,10 +140,8 @@ async fn who_moves_slots_may_be_lost_at_any_time() {
         }
         let lost = world.coordinator().expect("somebody leads");
         world.crash(lost).await;
-        load.follow(&world);
         world.until("moved by another one", World::rests).await;
         world.restart(lost).await;
-        load.follow(&world);
         world.until("all there", |world| world.all_ready() && world.rests()).await;
         for slot in slots() {
             assert_eq!(world.owners(slot), BTreeSet::from([world.any().region().slots.shard(slot)]), "{slot:?}");

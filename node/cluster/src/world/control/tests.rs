@@ -225,6 +225,9 @@ fn options_of(number: u64) -> NodeOptions {
 
 const NA: RegionId = RegionId(0);
 
+/// A change that every node can be asked for.
+const DRAIN_NA: ControlCommand = ControlCommand::Drain { region: NA, draining: true };
+
 #[tokio::test(start_paused = true)]
 async fn what_one_node_has_agreed_on_all_nodes_soon_know() {
     let world = World::founded(1, FailoverMode::Automatic).await;
@@ -256,8 +259,7 @@ async fn nothing_is_founded_before_all_regions_have_met_and_a_late_one_joins() {
     world.start_each(numbers(0).chain(numbers(1))).await;
     tokio::time::sleep(Duration::from_secs(20)).await;
     assert!(world.running.keys().all(|number| world.state(*number).is_none()));
-    let command = ControlCommand::Drain { region: NA, draining: true };
-    assert_eq!(world.control(2).propose(command).await, Err(NotAgreed::NotFounded));
+    assert_eq!(world.control(2).propose(DRAIN_NA).await, Err(NotAgreed::NotFounded));
     // Two regions found a world if they are configured as the only ones. The third comes later.
     world.crash_each(numbers(0).chain(numbers(1))).await;
     world.regions = vec![0, 1];
@@ -301,8 +303,7 @@ async fn a_leader_that_is_cut_off_grants_nothing_and_another_does() {
     assert!(matches!(answer, Answer::NotLeader { .. }), "{answer:?}");
     world.until("the old one steps down, since no quorum answers", |world| !leads(world, old)).await;
     world.part(old, false);
-    let command = ControlCommand::Drain { region: NA, draining: true };
-    assert_eq!(world.control(old).propose(command).await, Ok(ControlOutcome::Done));
+    assert_eq!(world.control(old).propose(DRAIN_NA).await, Ok(ControlOutcome::Done));
 }
 
 #[tokio::test(start_paused = true)]
@@ -347,9 +348,8 @@ async fn a_region_that_returns_is_told_by_those_that_are_left() {
         }
     };
     part_apac(&world, true);
-    let drain = ControlCommand::Drain { region: NA, draining: true };
     // The leader may have been in apac.
-    while world.control(11).propose(drain.clone()).await != Ok(ControlOutcome::Done) {}
+    while world.control(11).propose(DRAIN_NA).await != Ok(ControlOutcome::Done) {}
     // What regions tell of themselves goes another way.
     let knows_who_is_ahead = |number: u64| {
         let inner = &world.control(number).inner;
@@ -405,8 +405,7 @@ async fn regions_that_were_all_parted_from_each_other_keep_their_homes() {
             world.running.keys().for_each(|number| world.part(*number, cut));
             tokio::time::sleep(Duration::from_millis(parted_ms)).await;
         }
-        let command = ControlCommand::Drain { region: NA, draining: true };
-        assert_eq!(world.control(11).propose(command).await, Ok(ControlOutcome::Done));
+        assert_eq!(world.control(11).propose(DRAIN_NA).await, Ok(ControlOutcome::Done));
         world.until("all have heard", |world| world.all(|state| state.regions[&NA].draining)).await;
         assert_eq!(epochs(&world), before, "none could renew, so none is lost");
     }

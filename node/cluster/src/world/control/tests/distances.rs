@@ -68,6 +68,5 @@ async fn timeouts_follow_a_distance_that_changes() {
     world.wan.set_weather(Weather { delay_us_min: 150_000, delay_us_max: 150_000, ..Weather::default() });
     let longer = GroupTiming::for_round_trip(300);
     world.until("all voters have longer timeouts", |world| timings(world) == [longer; 3]).await;
-    let command = ControlCommand::Drain { region: NA, draining: true };
-    assert_eq!(agree(&world, 2, command).await, ControlOutcome::Done);
+    assert_eq!(agree(&world, 2, DRAIN_NA).await, ControlOutcome::Done);
 }

@@ -1,7 +1,7 @@
 pub(crate) mod file;
 
 use super::{database::Database, *};
-use file::{City, Flat, Value, address_of, database, map};
+use file::{Value, address_of, city, database, flat, map};
 use proptest::prelude::*;
 use sojourn_core::routing::{Coordinates, Country};
 use sojourn_storage::env::{Disk, RealEnv, Spawn, Work, simulated::SimulatedDisk};
@@ -20,8 +20,8 @@ fn cities() -> Vec<u8> {
         "Test-City",
         6,
         &[
-            ("81.2.69.0/24", City("GB", 51.752, -1.258).value()),
-            ("2001:db8:7::/48", City("SE", 63.825_4, 20.263).value()),
+            ("81.2.69.0/24", city("GB", 51.752, -1.258)),
+            ("2001:db8:7::/48", city("SE", 63.825_4, 20.263)),
             ("9.0.0.0/8", map([("continent", map([("code", Value::Text("EU"))]))])),
         ],
     )
@@ -96,7 +96,7 @@ fn both_forms_of_records_are_read() {
     assert_eq!(place(&cities, "81.2.70.1"), ClientLocation::default());
     assert_eq!(cities.about().networks, Some(3));
 
-    let flat = database("flat", 4, &[("81.2.69.0/24", Flat("gb").value())]);
+    let flat = database("flat", 4, &[("81.2.69.0/24", flat("gb"))]);
     let flat = Database::checked("flat", flat).expect("in order");
     assert_eq!(place(&flat, "81.2.69.142"), ClientLocation { country: country("GB"), coordinates: None });
     // This database has no IPv6 networks.
@@ -106,7 +106,7 @@ fn both_forms_of_records_are_read() {
 #[test]
 fn coordinates_off_the_globe_are_none() {
     for (latitude, longitude) in [(91.0, 0.0), (0.0, 180.5), (f64::NAN, 0.0), (0.0, f64::INFINITY), (1e300, 0.0)] {
-        let odd = database("odd", 4, &[("81.2.69.0/24", City("GB", latitude, longitude).value())]);
+        let odd = database("odd", 4, &[("81.2.69.0/24", city("GB", latitude, longitude))]);
         let odd = Database::checked("odd", odd).expect("in order");
         assert_eq!(place(&odd, "81.2.69.142"), ClientLocation { country: country("GB"), coordinates: None });
     }
@@ -165,7 +165,7 @@ proptest! {
     #[test]
     fn networks_hold_what_is_in_them(prefix in 8..=32_u8, inside in any::<u32>(), other in any::<u32>()) {
         let network = address_of(0x5102_458e, prefix);
-        let bytes = database("flat", 6, &[(network.as_str(), Flat("GB").value())]);
+        let bytes = database("flat", 6, &[(network.as_str(), flat("GB"))]);
         let database = Database::checked("flat", bytes).expect("in order");
         let mask = u32::MAX.checked_shl(32 - u32::from(prefix)).unwrap_or(0);
         let within = 0x5102_458e & mask | inside & !mask;
@@ -214,7 +214,7 @@ async fn until_in(geo: &Geo, letters: &str) {
 }
 
 fn one_country(letters: &'static str) -> Vec<u8> {
-    database("flat", 4, &[("81.2.69.0/24", Flat(letters).value())])
+    database("flat", 4, &[("81.2.69.0/24", flat(letters))])
 }
 
 #[tokio::test(start_paused = true)]

@@ -19,23 +19,15 @@ pub fn map<const N: usize>(fields: [(&'static str, Value); N]) -> Value {
 }
 
 /// A record as in MaxMind's city databases.
-pub struct City(pub &'static str, pub f64, pub f64);
-
-impl City {
-    pub fn value(&self) -> Value {
-        let country = map([("geoname_id", Value::U32(7)), ("iso_code", Value::Text(self.0))]);
-        let location = map([("latitude", Value::Double(self.1)), ("longitude", Value::Double(self.2))]);
-        map([("city", map([])), ("country", country), ("location", location), ("subdivisions", Value::Array)])
-    }
+pub fn city(letters: &'static str, latitude: f64, longitude: f64) -> Value {
+    let country = map([("geoname_id", Value::U32(7)), ("iso_code", Value::Text(letters))]);
+    let location = map([("latitude", Value::Double(latitude)), ("longitude", Value::Double(longitude))]);
+    map([("city", map([])), ("country", country), ("location", location), ("subdivisions", Value::Array)])
 }
 
 /// A record as in flat country databases.
-pub struct Flat(pub &'static str);
-
-impl Flat {
-    pub fn value(&self) -> Value {
-        map([("country_code", Value::Text(self.0))])
-    }
+pub fn flat(letters: &'static str) -> Value {
+    map([("country_code", Value::Text(letters))])
 }
 
 /// The IPv4 network of these bits.
