@@ -12,13 +12,11 @@ pub mod files;
 pub mod mongo;
 mod open;
 pub mod redis;
-mod session;
 mod settings;
 mod sql;
 mod store;
 
 pub use error::StoreError;
 pub use open::open;
-pub use session::StoredSession;
 pub use settings::{SETTINGS, Setting, StoreSettings};
-pub use store::{Found, Health, ScanPage, SessionStore};
+pub use store::{Found, Health, ScanPage, SessionStore, StoredSession};

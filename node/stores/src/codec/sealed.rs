@@ -4,16 +4,14 @@
 //! Deriving a key takes tens of milliseconds by intent: do it on blocking threads.
 
 use super::sealed_layout::{Layout, Parts};
+use parking_lot::Mutex;
 use ring::{
     aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey},
     error::Unspecified,
     hmac, pbkdf2,
     rand::{SecureRandom, SystemRandom},
 };
-use std::{
-    num::NonZeroU32,
-    sync::{Mutex, PoisonError},
-};
+use std::num::NonZeroU32;
 
 const SALT_BYTES: usize = 128;
 const AAD_BYTES: usize = 64;
@@ -82,7 +80,7 @@ impl Sealer {
 
     /// Whether it has opened a record yet.
     pub(crate) fn has_opened(&self) -> bool {
-        self.met.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.met.lock().is_some()
     }
 
     /// The text in a sealed record; `None` if the secret is another one, or somebody has changed the record.
@@ -98,7 +96,7 @@ impl Sealer {
         })?;
         let sealed = [&*parts.ciphertext, &parts.tag].concat();
         let plaintext = decrypt(&aes(&key).ok()?, &parts.nonce, &parts.aad, sealed)?;
-        *self.met.lock().unwrap_or_else(PoisonError::into_inner) = Some(recipe);
+        *self.met.lock() = Some(recipe);
         // The package encodes as JSON what it gets, which mostly is JSON text already.
         Some(serde_json::from_str::<String>(&plaintext).unwrap_or(plaintext))
     }
@@ -115,7 +113,7 @@ impl Sealer {
     }
 
     fn recipe(&self) -> Recipe {
-        self.met.lock().unwrap_or_else(PoisonError::into_inner).unwrap_or(self.usual)
+        self.met.lock().unwrap_or(self.usual)
     }
 }
 

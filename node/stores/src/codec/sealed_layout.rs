@@ -145,14 +145,8 @@ impl JsonParts {
     }
 
     fn into_parts(self) -> Option<Parts> {
-        let Self {
-            hmac,
-            ct,
-            iv: Buffer::Buffer { data: nonce },
-            salt: Buffer::Buffer { data: salt },
-            aad,
-            at: Buffer::Buffer { data: tag },
-        } = self;
+        let Self { hmac, ct, iv, salt, aad, at } = self;
+        let [nonce, salt, tag] = [iv, salt, at].map(|Buffer::Buffer { data }| data);
         Some(Parts {
             ciphertext: from_latin1(&ct)?,
             mac: from_latin1(&hmac)?,

@@ -68,10 +68,7 @@ impl Directory {
     /// # Errors
     /// It cannot be removed.
     pub fn remove(&self, id: &[u8]) -> Result<(), StoreError> {
-        match self.file(id).map(fs::remove_file) {
-            Some(Err(error)) if !is_absence(&error) => Err(self.failed(&error)),
-            _ => Ok(()),
-        }
+        self.file(id).map_or(Ok(()), |file| self.remove_file(&file))
     }
 
     /// The ids of all files, in order.
@@ -97,8 +94,13 @@ impl Directory {
         self.metadata()?;
         let probe = self.path.join(format!("sojourn-check{UNFINISHED}"));
         File::create(&probe).map_err(|error| self.failed(&error))?;
-        match fs::remove_file(&probe) {
-            // All nodes check at the same time, so another may have been quicker.
+        // All nodes check at the same time, so another may have been quicker.
+        self.remove_file(&probe)
+    }
+
+    /// It is no error if the file is not there.
+    fn remove_file(&self, file: &Path) -> Result<(), StoreError> {
+        match fs::remove_file(file) {
             Err(error) if !is_absence(&error) => Err(self.failed(&error)),
             _ => Ok(()),
         }

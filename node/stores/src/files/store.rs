@@ -6,11 +6,9 @@ use super::{
 };
 use crate::{Found, Health, ScanPage, SessionStore, StoreError, StoredSession, blocking, clock::now_ms};
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use sojourn_core::Stamp;
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 /// A directory of sessions.
 pub struct FileStore {
@@ -126,7 +124,7 @@ impl Files {
     }
 
     fn scan(&self, from: Option<&str>, count: usize) -> Result<ScanPage, StoreError> {
-        let known = self.listed.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let known = self.listed.lock().clone();
         let ids = match known {
             Some(ids) if from.is_some() => ids,
             // The beginning, or the first page after a restart.
@@ -136,7 +134,7 @@ impl Files {
         let page = &ids[begin..ids.len().min(begin + count)];
         let next = page.last().filter(|_| begin + page.len() < ids.len()).cloned();
         let page = page.iter().map(|id| id.as_bytes().into()).collect();
-        *self.listed.lock().unwrap_or_else(PoisonError::into_inner) = next.is_some().then_some(ids);
+        *self.listed.lock() = next.is_some().then_some(ids);
         Ok(ScanPage { ids: page, next })
     }
 }

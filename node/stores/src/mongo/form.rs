@@ -93,24 +93,18 @@ impl Forms {
     /// # Errors
     /// Why it cannot be read.
     pub fn read(&self, session: &Bson) -> Result<String, &'static str> {
-        const SEALED: &str = "it is sealed: name the secret with secret_file or secret_env";
-        const OTHER_SECRET: &str =
-            "it is sealed with another secret, with other options than the usual ones, or was changed since";
-        let keys = || self.keys.as_ref().ok_or(SEALED);
-        match (Form::of(session), session) {
-            (Some(Form::Text), Bson::String(text)) => Ok(text.clone()),
+        let keys = || self.keys.as_ref().ok_or("it is sealed: name the secret with secret_file or secret_env");
+        let opened = match (Form::of(session), session) {
+            (Some(Form::Text), Bson::String(text)) => return Ok(text.clone()),
             (Some(Form::Object), Bson::Document(session)) => {
-                object::to_json(session).map_err(|_| "it has a value that JSON lacks")
+                return object::to_json(session).map_err(|_| "it has a value that JSON lacks");
             }
-            (Some(Form::Crypto), Bson::String(text)) => keys()?.sealer.open(text).ok_or(OTHER_SECRET),
-            (Some(Form::WebCrypto), Bson::String(text)) => {
-                keys()?.web().and_then(|key| key.open(text)).ok_or(OTHER_SECRET)
-            }
-            (Some(Form::Early), Bson::String(text)) => {
-                keys()?.early().and_then(|key| key.open(text)).ok_or(OTHER_SECRET)
-            }
-            _ => Err("it is neither JSON, an object nor sealed in a way that is known here"),
-        }
+            (Some(Form::Crypto), Bson::String(text)) => keys()?.sealer.open(text),
+            (Some(Form::WebCrypto), Bson::String(text)) => keys()?.web().and_then(|key| key.open(text)),
+            (Some(Form::Early), Bson::String(text)) => keys()?.early().and_then(|key| key.open(text)),
+            _ => return Err("it is neither JSON, an object nor sealed in a way that is known here"),
+        };
+        opened.ok_or("it is sealed with another secret, with other options than the usual ones, or was changed since")
     }
 
     /// A session for a document that has `old` so far. `like` is that, or else the session of any document.

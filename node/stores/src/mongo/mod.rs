@@ -1,6 +1,5 @@
 //! Sessions of connect-mongo in MongoDB.
 
-mod check;
 mod error;
 mod form;
 pub mod object;

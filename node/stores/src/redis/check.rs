@@ -22,15 +22,13 @@ const PREFIX_ENDS: [&str; 6] = [
 /// How many prefixes of other keys are named.
 const PREFIXES_NAMED: usize = 4;
 
-/// What was found out.
-pub(super) struct Findings {
-    pub health: Health,
-    /// The rights that the user lacks, as `ACL SETUSER` names them.
-    pub missing_rights: Vec<String>,
-}
-
-/// Looks at a server through a connection of its own, which is thrown away: it may be left in a transaction.
-pub(super) async fn check(mut server: Server, prefix: &[u8], topology: &Topology) -> RedisResult<Findings> {
+/// Looks at a server through a connection of its own, which is thrown away: it may be left in a transaction. Also returns the
+/// rights that the user lacks, as `ACL SETUSER` names them.
+pub(super) async fn check(
+    mut server: Server,
+    prefix: &[u8],
+    topology: &Topology,
+) -> RedisResult<(Health, Vec<String>)> {
     let nodes = match server.info("default").await {
         Ok(nodes) => nodes,
         Err(error) if error.code() == Some("NOPERM") => [Default::default()].into(),
@@ -68,7 +66,7 @@ pub(super) async fn check(mut server: Server, prefix: &[u8], topology: &Topology
         let (world, namespace) = line(info, "sojourn_namespace").split_once('/')?;
         u128::from_str_radix(world, 16).ok().zip(namespace.parse().ok())
     });
-    Ok(Findings { health: Health { version, warnings, obstacles, others, namespace }, missing_rights })
+    Ok((Health { version, warnings, obstacles, others, namespace }, missing_rights))
 }
 
 /// The runs of all servers, and how often each was emptied.
@@ -110,11 +108,10 @@ fn prefix_of(key: &str) -> Option<String> {
 
 fn version(info: &str) -> String {
     let products = [("sojourn_version", "Sojourn"), ("valkey_version", "Valkey"), ("redis_version", "Redis")];
-    let product = products.into_iter().find(|(name, _)| !line(info, name).is_empty());
-    product.map_or_else(
-        || "Redis of an unknown version".to_owned(),
-        |(name, product)| format!("{product} {}", line(info, name)),
-    )
+    match products.into_iter().find(|(name, _)| !line(info, name).is_empty()) {
+        Some((name, product)) => format!("{product} {}", line(info, name)),
+        None => "Redis of an unknown version".to_owned(),
+    }
 }
 
 fn warnings(info: &str, saves: bool) -> Vec<String> {

@@ -10,12 +10,9 @@ use futures::{
     FutureExt,
     future::{BoxFuture, Shared},
 };
+use parking_lot::Mutex;
 use redis::{RedisError, RedisResult};
-use std::{
-    io,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{io, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// A connection that is there or being made: all calls wait for the same one.
@@ -70,7 +67,7 @@ impl Link {
 
     /// The connection, or the attempt to make it. It goes on when those who wait for it have given up.
     fn connecting(&self) -> Result<Connecting, StoreError> {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         if let Some(connecting) = &*current
             && !matches!(connecting.peek(), Some(Err(_)))
         {
@@ -90,7 +87,7 @@ impl Link {
     /// Lets go of a connection that does not work any longer; whether there was one.
     fn forget(&self, broken: &Connecting) -> bool {
         let was_made = matches!(broken.peek(), Some(Ok(_)));
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         if was_made && current.as_ref().is_some_and(|current| current.ptr_eq(broken)) {
             *current = None;
         }

@@ -142,11 +142,8 @@ impl SessionStore for RedisStore {
         if ids.is_empty() {
             return Ok(());
         }
-        let mut delete = redis::cmd("DEL");
-        for id in ids {
-            delete.arg(self.key(id));
-        }
-        let delete = &delete;
+        let keys: Vec<_> = ids.iter().map(|id| self.key(id)).collect();
+        let delete = &redis::cmd("DEL").arg(keys).take();
         self.link.call(|mut server| async move { server.ask::<()>(delete).await }).await
     }
 
@@ -168,16 +165,16 @@ impl SessionStore for RedisStore {
         let link = Link::new(&self.settings)?;
         let findings = link.call(|server| check::check(server, &self.prefix, &link.address.topology)).await;
         // Servers say nothing, or hang up, if one side speaks TLS and the other does not.
-        let findings = findings.map_err(|error| match error {
+        let (health, missing_rights) = findings.map_err(|error| match error {
             StoreError::Away(reason) => {
                 StoreError::Away(format!("{reason}; mind that rediss:// speaks TLS and redis:// does not"))
             }
             error => error,
         })?;
-        if findings.missing_rights.is_empty() {
-            return Ok(findings.health);
+        if missing_rights.is_empty() {
+            return Ok(health);
         }
-        let (user, rights) = (link.address.user.as_deref().unwrap_or("default"), findings.missing_rights.join(" "));
+        let (user, rights) = (link.address.user.as_deref().unwrap_or("default"), missing_rights.join(" "));
         Err(StoreError::Layout(format!("its user lacks rights: allow them with ACL SETUSER {user} {rights}")))
     }
 }

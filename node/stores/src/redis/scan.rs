@@ -42,17 +42,11 @@ pub(super) async fn scan(
         .and_then(Position::parse)
         .filter(|position| position.servers == servers && position.server < addresses.len())
         .unwrap_or_else(start);
+    let options = ("MATCH", pattern(prefix), "COUNT", count.max(1));
     let mut keys = Vec::new();
     for _ in 0..ROUNDS_MAX {
-        let address = &addresses[position.server];
-        let command = redis::cmd("SCAN")
-            .arg(&position.cursor)
-            .arg("MATCH")
-            .arg(pattern(prefix))
-            .arg("COUNT")
-            .arg(count.max(1))
-            .take();
-        let (cursor, found) = page(&mut server, address, command).await?;
+        let command = redis::cmd("SCAN").arg(&position.cursor).arg(&options).take();
+        let (cursor, found) = page(&mut server, &addresses[position.server], command).await?;
         keys.extend(found);
         position.cursor = cursor;
         if position.cursor == "0" {

@@ -21,10 +21,11 @@ use connections::{Connections, Pooled};
 use dialect::Dialect;
 use library::{LIFETIME, Names};
 use mysql::MySqlDialect;
+use parking_lot::Mutex;
 use postgres::PostgresDialect;
 use sqlite::SqliteDialect;
 use sqlx::{MySql, Postgres, Sqlite};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use store::SqlStore;
 
 /// Opens a store in a SQL database.

@@ -32,9 +32,9 @@ impl Dialect for MySqlDialect {
     }
 
     fn understand(&self, column: Column) -> Column {
-        let end = column.type_name.find(['(', ' ']).unwrap_or(column.type_name.len());
+        let name = column.type_name.split(['(', ' ']).next().unwrap_or_default();
         let unsigned = column.type_name.contains("unsigned");
-        let time = match &column.type_name[..end] {
+        let time = match name {
             "datetime" => Some(Time::Local),
             "timestamp" => Some(Time::Zoned),
             "bigint" => Some(Time::Seconds { max: i64::MAX }),
@@ -42,9 +42,8 @@ impl Dialect for MySqlDialect {
             "int" => Some(Time::Seconds { max: i32::MAX.into() }),
             _ => None,
         };
-        let text =
-            matches!(&column.type_name[..end], "varchar" | "char" | "tinytext" | "text" | "mediumtext" | "longtext");
-        let json = &column.type_name[..end] == "json";
+        let text = matches!(name, "varchar" | "char" | "tinytext" | "text" | "mediumtext" | "longtext");
+        let json = name == "json";
         Column { time, text, json, ..column }
     }
 

@@ -55,7 +55,7 @@ impl Dialect for SqliteDialect {
     }
 
     fn columns(&self, values: &mut Values<'_>, _schema: Option<&str>, table: &str) -> String {
-        let tables = [values.text(table), values.text(table), values.text(table)];
+        let [for_unique, for_indexed, table] = [table; 3].map(|table| values.text(table));
         let index = |table: &str| {
             format!(
                 "SELECT 1 FROM pragma_index_list({table}) l JOIN pragma_index_info(l.name) i \
@@ -65,10 +65,9 @@ impl Dialect for SqliteDialect {
         format!(
             "SELECT c.name, c.type, NULL, NULL, CASE WHEN c.\"notnull\" AND c.dflt_value IS NULL THEN '1' END, \
              CASE WHEN EXISTS ({} AND l.\"unique\" AND (SELECT count(*) FROM pragma_index_info(l.name)) = 1) THEN '1' END, \
-             CASE WHEN EXISTS ({}) THEN '1' END FROM pragma_table_info({}) c",
-            index(&tables[0]),
-            index(&tables[1]),
-            tables[2]
+             CASE WHEN EXISTS ({}) THEN '1' END FROM pragma_table_info({table}) c",
+            index(&for_unique),
+            index(&for_indexed),
         )
     }
 

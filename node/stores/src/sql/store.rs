@@ -15,12 +15,9 @@ use crate::{
     clock::{millis, now_ms, within},
 };
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use sojourn_core::Stamp;
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 /// A store in a SQL database. It asks the server about its table when it is first used.
 pub struct SqlStore {
@@ -38,7 +35,7 @@ pub struct SqlStore {
 impl SqlStore {
     /// What the table is.
     pub(super) async fn table(&self) -> Result<Arc<Table>, StoreError> {
-        let known = self.table.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let known = self.table.lock().clone();
         match known {
             Some(table) => Ok(table),
             None => self.look_at_table().await,
@@ -62,7 +59,7 @@ impl SqlStore {
         {
             return Err(settings::unknown_zone());
         }
-        *self.table.lock().unwrap_or_else(PoisonError::into_inner) = Some(table.clone());
+        *self.table.lock() = Some(table.clone());
         Ok(table)
     }
 
@@ -93,7 +90,7 @@ impl SqlStore {
         let result = within(self.timeout, call).await?;
         if matches!(result, Err(StoreError::Layout(_))) {
             // The table has changed, so the next call looks at it again.
-            *self.table.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            *self.table.lock() = None;
         }
         result
     }
@@ -154,12 +151,9 @@ impl SessionStore for SqlStore {
         let is_last = rows.len() < count;
         let ids: Vec<Box<[u8]>> =
             rows.into_iter().filter_map(|row| row.into_iter().next()?).map(Vec::into_boxed_slice).collect();
-        let next = match ids.last() {
-            Some(last) if !is_last => Some(
-                text(last).ok_or_else(|| StoreError::Failed("it holds an id that is no text".to_owned()))?.to_owned(),
-            ),
-            _ => None,
-        };
+        let no_text = || StoreError::Failed("it holds an id that is no text".to_owned());
+        let next = ids.last().filter(|_| !is_last).map(|last| text(last).ok_or_else(no_text));
+        let next = next.transpose()?.map(str::to_owned);
         Ok(ScanPage { ids, next })
     }
 

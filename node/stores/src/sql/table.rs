@@ -55,18 +55,16 @@ impl Column {
 
     /// Whether a text fits.
     fn check(&self, what: &str, text: &str) -> Result<(), StoreError> {
-        let too_long = |unit: &str, has: usize, max: Option<u64>| {
-            max.filter(|max| u64::try_from(has).unwrap_or(u64::MAX) > *max).map(|max| {
-                StoreError::Unfit(format!(
-                    "{what} has {has} {unit}, and the column {} takes {max}: make it longer",
-                    self.name
-                ))
-            })
-        };
         let characters = self.characters_max.map_or(0, |_| text.chars().count());
-        let error = too_long("characters", characters, self.characters_max)
-            .or_else(|| too_long("bytes", text.len(), self.bytes_max));
-        error.map_or(Ok(()), Err)
+        for (unit, has, max) in [("characters", characters, self.characters_max), ("bytes", text.len(), self.bytes_max)]
+        {
+            if let Some(max) = max.filter(|max| has as u64 > *max) {
+                let reason =
+                    format!("{what} has {has} {unit}, and the column {} takes {max}: make it longer", self.name);
+                return Err(StoreError::Unfit(reason));
+            }
+        }
+        Ok(())
     }
 }
 
