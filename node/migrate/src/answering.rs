@@ -68,11 +68,8 @@ impl SessionMover {
             }
             Course::New { falls_back: true } => {
                 let _locked = self.locks.lock([&key]).await;
-                let keys = std::slice::from_ref(&key);
-                let steps = self.adoptions(&served, keys).await?;
-                if !steps.is_empty() {
-                    self.write_steps(&served, steps).await?;
-                }
+                let steps = self.adoptions(&served, std::slice::from_ref(&key)).await?;
+                self.write_steps(&served, steps).await?;
                 self.read_here(query).await
             }
             Course::New { falls_back: false } | Course::Alone => self.read_here(query).await,
@@ -137,11 +134,10 @@ impl SessionMover {
             return served.store.destroy(&[id]).await;
         };
         let only_later = change.before.as_ref().is_some_and(|before| conversion::has_same_contents(before, &after));
-        let (id, deadline) = (&*id, after.deadline);
-        if only_later && served.store.call(|store| async move { store.touch(id, deadline).await }).await? {
+        if only_later && served.store.call(|store| store.touch(&id, after.deadline)).await? {
             return Ok(());
         }
-        served.store.save(id, &after).await
+        served.store.save(&id, &after).await
     }
 
     /// Sojourn decides, and notes in the same log entry that the old store lacks the result.
@@ -215,14 +211,10 @@ impl SessionMover {
     async fn write_steps(&self, served: &Served, steps: Vec<(Key, Op)>) -> Result<(), Unavailable> {
         let Some((key, _)) = steps.first() else { return Ok(()) };
         let (key, op) = (key.clone(), Op::Exec { watched: Vec::new(), steps });
-        let command = Command::new(key, copy_rules(served), op);
-        let refused = |outcome: &Outcome| match outcome {
-            Outcome::Refused(refusal) => Some(Unavailable::Refused(refusal.to_string())),
-            _written => None,
-        };
-        let outcome = self.write_here(command).await?;
-        let Outcome::Many(outcomes) = outcome else { return Err(refused(&outcome).unwrap_or(Unavailable::Loading)) };
-        outcomes.iter().find_map(refused).map_or(Ok(()), Err)
+        let outcome = self.write_here(Command::new(key, copy_rules(served), op)).await?;
+        check_taken(&outcome)?;
+        let Outcome::Many(outcomes) = outcome else { return Err(Unavailable::Loading) };
+        outcomes.iter().try_for_each(check_taken)
     }
 
     pub(crate) async fn write_here(&self, command: Command) -> Result<Outcome, Unavailable> {
@@ -232,6 +224,11 @@ impl SessionMover {
     async fn read_here(&self, query: Query) -> Result<Answer, Unavailable> {
         only(self.node.read_directly(vec![Read { shard: None, query }]).await)
     }
+}
+
+/// Fails if a write that no client asked for was refused.
+pub(crate) fn check_taken(outcome: &Outcome) -> Result<(), Unavailable> {
+    if let Outcome::Refused(refusal) = outcome { Err(Unavailable::Refused(refusal.to_string())) } else { Ok(()) }
 }
 
 /// The rules for copies of sessions that the old store has: that decides which ids are in use.
@@ -244,8 +241,7 @@ fn sessions(command: &Command) -> Vec<Key> {
     let mut keys = Vec::new();
     command.push_keys(&mut keys);
     let mut seen = BTreeSet::new();
-    let is_session = |key: &&&Key| !matches!(command.op, Op::Exec { .. }) || is_named(command, key);
-    keys.iter().filter(is_session).filter(|key| seen.insert(**key)).map(|key| (**key).clone()).collect()
+    keys.into_iter().filter(|key| is_named(command, key) && seen.insert(*key)).cloned().collect()
 }
 
 /// Whether a step or a condition of a transaction is about this key. Its own key may only say which slot it is for.

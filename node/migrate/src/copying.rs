@@ -112,7 +112,7 @@ impl SessionMover {
     }
 
     async fn total(&self, namespace: NamespaceId, served: &Served) -> Result<u64, Unavailable> {
-        let theirs = served.store.call(|store| async move { store.count().await }).await.map_err(away)?;
+        let theirs = served.store.call(|store| store.count()).await.map_err(away)?;
         Ok(theirs + self.count(namespace).await?)
     }
 
@@ -127,8 +127,7 @@ impl SessionMover {
         if answers == (served.migration.phase >= Phase::Switched) {
             return self.list_own(namespace, cursor.as_deref()).await;
         }
-        let page = served.store.call(|store| async move { store.scan(cursor.as_deref(), PAGE).await });
-        let page = page.await.map_err(away)?;
+        let page = served.store.call(|store| store.scan(cursor.as_deref(), PAGE)).await.map_err(away)?;
         // Ids that are too long for Sojourn cannot have come from its clients.
         let keys = page.ids.iter().filter_map(|id| Key::new(namespace, &served.store.client_id(id)).ok());
         Ok((keys.collect(), page.next))

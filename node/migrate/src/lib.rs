@@ -20,7 +20,6 @@ mod old_store;
 mod progress;
 pub mod questions;
 mod reconciling;
-mod refused;
 mod survey;
 mod unreadable;
 

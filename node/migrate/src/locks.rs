@@ -4,38 +4,32 @@
 //! fixed number of locks, so two sessions may share one; then one request waits for the other in vain, which costs only time.
 
 use sojourn_core::Key;
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, LazyLock},
-};
-use tokio::sync::{Mutex, OwnedMutexGuard};
+use std::{collections::BTreeSet, sync::LazyLock};
+use tokio::sync::{Mutex, MutexGuard};
 
 /// How many locks there are. Few enough that they cost little memory, many enough that requests rarely meet.
 const LOCKS: usize = 16_384;
 
-/// The locks of the sessions that this node serves. They take a megabyte, and only once a session is locked: most nodes never
-/// have a namespace that moves.
-pub struct SessionLocks(LazyLock<Vec<Arc<Mutex<()>>>>);
-
-/// Sessions that nobody else works on until this is dropped.
-pub struct Locked(#[expect(dead_code, reason = "held, not read")] Vec<OwnedMutexGuard<()>>);
+/// The locks of the sessions that this node serves. They take most of a megabyte, and only once a session is locked: most nodes
+/// never have a namespace that moves.
+pub struct SessionLocks(LazyLock<Vec<Mutex<()>>>);
 
 impl Default for SessionLocks {
     fn default() -> Self {
-        Self(LazyLock::new(|| (0..LOCKS).map(|_| Arc::default()).collect()))
+        Self(LazyLock::new(|| (0..LOCKS).map(|_| Mutex::default()).collect()))
     }
 }
 
 impl SessionLocks {
-    /// Waits until nobody else works on these sessions. Whoever asks first is first.
-    pub async fn lock<'a>(&self, keys: impl IntoIterator<Item = &'a Key>) -> Locked {
+    /// Waits until nobody else works on these sessions, and keeps it so until the guards are dropped. Whoever asks first is first.
+    pub async fn lock<'a>(&self, keys: impl IntoIterator<Item = &'a Key>) -> Vec<MutexGuard<'_, ()>> {
         // In the same order for everybody, so that no two wait for each other.
         let places: BTreeSet<usize> = keys.into_iter().map(|key| (key.hash() % LOCKS as u64) as usize).collect();
         let mut held = Vec::with_capacity(places.len());
         for place in places {
-            held.push(self.0[place].clone().lock_owned().await);
+            held.push(self.0[place].lock().await);
         }
-        Locked(held)
+        held
     }
 }
 

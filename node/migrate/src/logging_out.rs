@@ -41,11 +41,9 @@ impl SessionMover {
         let mut from = None;
         loop {
             let (page, found) = served.store.read_page(from, PAGE).await.map_err(away)?;
-            let is_users = |found: &Found| match found {
-                Found::Session(session) => {
-                    conversion::owner(session, &served.policy).is_some_and(|owner| owner.user == user)
-                }
-                Found::Nothing | Found::Unreadable(_) => false,
+            let is_users = |found: &Found| {
+                let Found::Session(session) = found else { return false };
+                conversion::owner(session, &served.policy).is_some_and(|owner| owner.user == user)
             };
             let theirs = page.ids.iter().zip(&found).filter(|(_, found)| is_users(found));
             let keys = theirs.filter_map(|(id, _)| Key::new(namespace, &served.store.client_id(id)).ok());

@@ -1,5 +1,6 @@
 //! The old store of one namespace as this node reaches it: its ids, and what happens while it does not answer.
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use sojourn_core::Key;
 use sojourn_stores::{Found, ScanPage, SessionStore, StoreError, StoreSettings, StoredSession, open};
@@ -128,21 +129,14 @@ impl OldStore {
     /// A session of Sojourn as the application's library wants it back. Those for Express fail without a `cookie`, which sessions
     /// that were made by another client do not have.
     pub fn fitted(&self, session: StoredSession) -> StoredSession {
-        if !self.is_of_express() {
-            return session;
-        }
-        let Some(text) = session.as_value().and_then(|text| text.trim_ascii().strip_prefix(b"{")) else {
-            return session;
-        };
-        let fields: Option<BTreeMap<String, serde::de::IgnoredAny>> =
-            session.as_value().and_then(|text| serde_json::from_slice(text).ok());
-        match fields {
-            Some(fields) if !fields.contains_key("cookie") => {
-                let more: &[u8] = if fields.is_empty() { b"" } else { b"," };
-                StoredSession::value([COOKIE, more, text].concat(), session.deadline)
-            }
-            Some(_) | None => session,
-        }
+        let fitted = session.as_value().filter(|_| self.is_of_express()).and_then(|text| {
+            let rest = text.trim_ascii().strip_prefix(b"{")?;
+            let fields: BTreeMap<String, serde::de::IgnoredAny> = serde_json::from_slice(text).ok()?;
+            let comma: &[u8] = if fields.is_empty() { b"" } else { b"," };
+            (!fields.contains_key("cookie"))
+                .then(|| StoredSession::value([COOKIE, comma, rest].concat(), session.deadline))
+        });
+        fitted.unwrap_or(session)
     }
 
     /// The id under which Sojourn has a session of the old store.
@@ -154,15 +148,15 @@ impl OldStore {
     ///
     /// # Errors
     /// The error of the call, or that of an earlier one.
-    pub async fn call<T, F>(&self, call: impl FnOnce(Arc<dyn SessionStore>) -> F) -> Result<T, StoreError>
-    where
-        F: Future<Output = Result<T, StoreError>>,
-    {
+    pub async fn call<'a, T>(
+        &'a self,
+        call: impl FnOnce(&'a dyn SessionStore) -> BoxFuture<'a, Result<T, StoreError>>,
+    ) -> Result<T, StoreError> {
         if let Some(error) = self.breaker.lock().admit(Instant::now()) {
             return Err(error);
         }
         let result = match self.store.get_or_try_init(|| open(&self.settings)).await {
-            Ok(store) => call(store.clone()).await,
+            Ok(store) => call(&**store).await,
             Err(error) => Err(error),
         };
         self.breaker.lock().note(result.as_ref().err(), Instant::now());
@@ -171,31 +165,31 @@ impl OldStore {
 
     /// What is there under these ids.
     pub async fn get(&self, ids: &[Box<[u8]>]) -> Result<Vec<Found>, StoreError> {
-        self.call(|store| async move { store.get(ids).await }).await
+        self.call(|store| store.get(ids)).await
     }
 
     /// Ends the sessions under these ids. The store is not asked if there are none.
     pub async fn destroy(&self, ids: &[Box<[u8]>]) -> Result<(), StoreError> {
-        if ids.is_empty() { Ok(()) } else { self.call(|store| async move { store.destroy(ids).await }).await }
+        if ids.is_empty() { Ok(()) } else { self.call(|store| store.destroy(ids)).await }
     }
 
     /// Saves a session.
     pub async fn save(&self, id: &[u8], session: &StoredSession) -> Result<(), StoreError> {
-        let saved = self.call(|store| async move { store.set(id, session).await }).await;
+        let saved = self.call(|store| store.set(id, session)).await;
         *self.failed_save.lock() = saved.clone().err().map(|error| (Instant::now(), error));
         saved
     }
 
     /// Some ids, and what is there under each.
     pub async fn read_page(&self, from: Option<String>, count: usize) -> Result<(ScanPage, Vec<Found>), StoreError> {
-        let page = self.call(|store| async move { store.scan(from.as_deref(), count).await }).await?;
+        let page = self.call(|store| store.scan(from.as_deref(), count)).await?;
         let found = self.get(&page.ids).await?;
         Ok((page, found))
     }
 
     /// See [`SessionStore::run_id`].
     pub async fn run_id(&self) -> Result<Option<String>, StoreError> {
-        self.call(|store| async move { store.run_id().await }).await
+        self.call(|store| store.run_id()).await
     }
 
     /// Whether the store answers.

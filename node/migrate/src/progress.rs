@@ -4,6 +4,7 @@ use crate::{mover::SessionMover, questions::Tally};
 use serde::{Deserialize, Serialize};
 use sojourn_cluster::region::backend::{Backend, Unavailable};
 use sojourn_core::{Command, Condition, Expiry, Fields, Key, NamespaceId, Op, Projection, Stamp, migration::PROGRESS};
+use std::collections::BTreeMap;
 
 /// The last stage: everything was looked at.
 pub(crate) const DONE: u8 = 2;
@@ -86,6 +87,11 @@ impl Progress {
 /// When a session was last found in the old store only, in the same place.
 const FALLBACK: &[u8] = b"fallback";
 
+/// The list of sessions that the old store does not take, such as half an emoji in a `jsonb` column; as many as one session can hold.
+/// They must not keep all others from going back. The old store is left without them, not with an earlier version, and operators are
+/// told.
+const REFUSED: &str = "refused";
+
 /// Where one kind of thing that is known about a namespace's migration is kept.
 fn place(kind: &str, namespace: NamespaceId) -> Option<Key> {
     Key::new(PROGRESS, format!("{kind}:{}", namespace.0).as_bytes()).ok()
@@ -121,12 +127,31 @@ impl SessionMover {
         }
     }
 
-    pub(crate) async fn read_progress(&self, kind: &str, namespace: NamespaceId) -> Result<Fields, Unavailable> {
+    /// The sessions that were refused since the last round began, by the names that listings give them, with the reasons.
+    pub(crate) async fn refused(&self, namespace: NamespaceId) -> Result<BTreeMap<String, String>, Unavailable> {
+        let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+        let fields = self.read_progress(REFUSED, namespace).await?;
+        Ok(fields.iter().map(|(session, reason)| (text(session), text(reason))).collect())
+    }
+
+    pub(crate) async fn note_refused(&self, key: &Key, reason: &str) -> Result<(), Unavailable> {
+        let session = self.node.region().mint_key.pseudonym(key.namespace(), key.id());
+        tracing::warn!(session, reason, "the old store does not take a session, which ends if the migration goes back");
+        let fields = Fields::from_slices(vec![(session.as_bytes(), reason.as_bytes())]);
+        self.write_progress(REFUSED, key.namespace(), Op::HashSet { fields, only_new: false }).await
+    }
+
+    /// A round finds them all again.
+    pub(crate) async fn forget_refused(&self, namespace: NamespaceId) -> Result<(), Unavailable> {
+        self.write_progress(REFUSED, namespace, Op::Destroy).await
+    }
+
+    async fn read_progress(&self, kind: &str, namespace: NamespaceId) -> Result<Fields, Unavailable> {
         let Some(key) = place(kind, namespace) else { return Ok(Fields::new()) };
         Ok(self.node.read_session(key, Projection::Whole).await?.map_or_else(Fields::new, |view| view.fields))
     }
 
-    pub(crate) async fn write_progress(&self, kind: &str, namespace: NamespaceId, op: Op) -> Result<(), Unavailable> {
+    async fn write_progress(&self, kind: &str, namespace: NamespaceId, op: Op) -> Result<(), Unavailable> {
         let Some(key) = place(kind, namespace) else { return Ok(()) };
         self.write_here(Command::internal(key, op)).await.map(drop)
     }

@@ -1,7 +1,7 @@
 //! What the movers of a region's nodes ask each other.
 
 use crate::{mover::SessionMover, survey::Survey};
-use sojourn_cluster::region::backend::Backend;
+use sojourn_cluster::region::backend::{Backend, Unavailable};
 use sojourn_core::{Key, NamespaceId, NodeId};
 use sojourn_proto::{
     wire::{decode_all, encode},
@@ -104,12 +104,13 @@ impl Tally {
 
 impl SessionMover {
     pub(crate) async fn reply(&self, question: Question) -> Reply {
+        let failed = |error: Unavailable| Reply::Failed(error.to_string());
         match question {
             Question::Reconcile { keys, write } => {
                 if let Some(led_elsewhere) = keys.iter().find(|key| !self.node.leads(key)) {
                     return Reply::Failed(format!("slot {} is led by another node", led_elsewhere.slot().number()));
                 }
-                self.reconcile(&keys, write).await.map_or_else(|error| Reply::Failed(error.to_string()), Reply::Tally)
+                self.reconcile(&keys, write).await.map_or_else(failed, Reply::Tally)
             }
             Question::Report { namespace } => {
                 let region = self.node.region();
@@ -120,10 +121,9 @@ impl SessionMover {
                 };
                 Reply::Report(Report { epoch, trouble })
             }
-            Question::Hold { namespace, epoch } => self
-                .hold(namespace, epoch)
-                .await
-                .map_or_else(|error| Reply::Failed(error.to_string()), |()| Reply::Held),
+            Question::Hold { namespace, epoch } => {
+                self.hold(namespace, epoch).await.map_or_else(failed, |()| Reply::Held)
+            }
             Question::Check { store } => {
                 let survey = Survey::of(&store, Duration::ZERO).await;
                 survey.map_or_else(|error| Reply::Failed(error.to_string()), |survey| Reply::Checked(survey.checked()))

@@ -1,7 +1,7 @@
 //! Brings the store that does not answer in line with the one that does.
 
 use crate::{
-    answering::{Own, copy_rules},
+    answering::{Own, check_taken, copy_rules},
     conversion,
     mover::{Served, SessionMover, away},
     notes::Note,
@@ -14,9 +14,10 @@ use sojourn_cluster::region::{
     remote::ForwardScope,
 };
 use sojourn_core::{
-    Answer, Command, Key, Op, Outcome, Projection, Query, ShardId, Slot, Stamp, View,
+    Answer, Command, Key, Op, Projection, Query, ShardId, Slot, Stamp, View,
     ids::NEVER,
     migration::{Course, NOTES, Phase, note_key},
+    policy::Namespace,
     query::Filter,
 };
 use sojourn_stores::{Found, StoreError, StoredSession};
@@ -66,8 +67,8 @@ impl SessionMover {
         keys: &[Key],
         write: bool,
     ) -> Result<(Tally, Vec<Key>), Unavailable> {
-        let ids: Vec<Box<[u8]>> = keys.iter().filter_map(|key| served.store.id(key)).collect();
-        let keys: Vec<Key> = keys.iter().filter(|key| served.store.id(key).is_some()).cloned().collect();
+        let (ids, keys): (Vec<_>, Vec<_>) =
+            keys.iter().filter_map(|key| Some((served.store.id(key)?, key.clone()))).unzip();
         let (found, own) = (served.store.get(&ids).await.map_err(away)?, self.own(&keys).await?);
         let mut tally = Tally { seen: keys.len() as u64, ..Tally::default() };
         let (mut copies, mut ended, mut returned) = (Vec::new(), Vec::new(), Vec::new());
@@ -158,10 +159,7 @@ impl SessionMover {
         let rules = copy_rules(served);
         let command = |(key, op)| Command::new(key, rules, op);
         let written = self.node.write_within(ForwardScope::World, steps.into_iter().map(command).collect()).await;
-        written.into_iter().try_for_each(|outcome| match outcome? {
-            Outcome::Refused(refusal) => Err(Unavailable::Refused(refusal.to_string())),
-            _written => Ok(()),
-        })
+        written.into_iter().try_for_each(|outcome| check_taken(&outcome?))
     }
 
     /// Writes sessions to the old store, or ends them there. Returns those that it does not take, and is left without.
@@ -197,12 +195,9 @@ impl SessionMover {
         loop {
             let Some(now) = mover.upgrade() else { return };
             let _woken = timeout(LOOK_EVERY, now.behind.notified()).await;
-            let any =
-                now.node.region().namespaces.values().any(|namespace| namespace.policy.moving.migration.is_some());
-            if !any {
-                continue;
-            }
-            if let Err(error) = now.follow_up_all(false).await {
+            let moves = |namespace: &Namespace| namespace.policy.moving.migration.is_some();
+            let any_moves = now.node.region().namespaces.values().any(moves);
+            if any_moves && let Err(error) = now.follow_up_all(false).await {
                 tracing::debug!(%error, "sessions that the other store lacks are written there later");
             }
         }

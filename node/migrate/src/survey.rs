@@ -69,13 +69,13 @@ impl Survey {
     /// Checks a store, and reads one page of it and more until the time is over.
     pub async fn of(settings: &BTreeMap<String, String>, read_for: Duration) -> Result<Self, StoreError> {
         let mut store = OldStore::new(settings)?;
-        let mut health = store.call(|store| async move { store.check().await }).await?;
-        let found = store.call(|store| async move { store.find_settings().await }).await?;
+        let mut health = store.call(|store| store.check()).await?;
+        let found = store.call(|store| store.find_settings()).await?;
         if !found.is_empty() {
             store = OldStore::new(&settings.clone().into_iter().chain(found.clone()).collect())?;
-            health = store.call(|store| async move { store.check().await }).await?;
+            health = store.call(|store| store.check()).await?;
         }
-        let sessions = store.call(|store| async move { store.count().await }).await?;
+        let sessions = store.call(|store| store.count()).await?;
         let status = StoreStatus { sessions, found_settings: found.into_iter().collect(), ..StoreStatus::default() };
         let mut survey = Self { store, health, status, reason: String::new(), objects: 0, hashed: 0, unsendable: 0 };
         survey.read(read_for).await?;

@@ -30,14 +30,10 @@ impl Migrations {
         store: &BTreeMap<String, String>,
         phase: Phase,
     ) -> Result<StoreStatus, MigrationError> {
-        let namespace = match name {
-            Some(name) => Some(self.ready(name, phase).await),
-            None => None,
-        };
-        let mut found = self.survey(namespace.as_ref().and_then(|ready| ready.as_ref().ok()), store, phase).await?;
-        found
-            .obstacles
-            .extend(namespace.and_then(Result::err).map(|error| format!("No migration can begin there: {error}.")));
+        let Some(name) = name else { return self.survey(None, store, phase).await };
+        let ready = self.ready(name, phase).await;
+        let mut found = self.survey(ready.as_ref().ok(), store, phase).await?;
+        found.obstacles.extend(ready.err().map(|error| format!("No migration can begin there: {error}.")));
         Ok(found)
     }
 
@@ -57,11 +53,9 @@ impl Migrations {
         let node = region.members.get(&this_node).map_or_else(String::new, |member| member.name.clone());
         let survey = survey.map_err(|error| MigrationError::Store { node, reason: error.to_string() })?;
         if namespace.is_some_and(|namespace| survey.health.namespace == Some((region.world, namespace.id.0))) {
-            let (setting, reason) = (
-                "url".to_owned(),
-                "it leads to this very namespace: name the store that the application has used so far".to_owned(),
-            );
-            return Err(MigrationError::Setting(StoreError::Setting { setting, reason }));
+            let reason =
+                "it leads to this very namespace: name the store that the application has used so far".to_owned();
+            return Err(MigrationError::Setting(StoreError::Setting { setting: "url".to_owned(), reason }));
         }
         let mut found = survey.judge(namespace, phase);
         for (node, reply) in replies {
