@@ -21,8 +21,7 @@ impl State {
             largest = bytes.max(largest);
         }
         let next = self.groups.get(&group).and_then(|group| group.next_index()).or(entries.first().map(|e| e.index));
-        let expected = (next.unwrap_or(0)..).zip(entries);
-        let refused = if expected.into_iter().any(|(index, entry)| index != entry.index) {
+        let refused = if (next.unwrap_or(0)..).zip(entries).any(|(index, entry)| index != entry.index) {
             Refused::Hole
         } else if largest > options.segment_bytes / 2 {
             Refused::TooLarge

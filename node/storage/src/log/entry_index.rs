@@ -2,7 +2,7 @@
 //! hard state (vote, committed and purged values).
 
 use super::format::{Kind, Record};
-use bytes::Bytes;
+use bytes::{Buf, BufMut, Bytes};
 use std::collections::VecDeque;
 
 /// Where an entry's record is. It is packed into twelve bytes, because there is one for each entry of the log.
@@ -15,13 +15,13 @@ pub(super) struct EntryPointer {
     payload_bytes: u32,
 }
 
-/// A decoded [`EntryPointer`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum EntryLocation {
-    /// Accepted under this ticket, not durable yet.
-    Waiting(u64),
-    /// In the segment with this sequence number, at this offset.
-    Written { segment: u64, offset: u64, payload_bytes: u64 },
+/// Where the record of a written entry is.
+#[derive(Clone, Copy)]
+pub(super) struct Location {
+    /// Sequence number of the segment.
+    pub segment: u64,
+    pub offset: u64,
+    pub payload_bytes: u64,
 }
 
 /// The highest index that an entry can have, so that there is always a next one.
@@ -38,15 +38,10 @@ impl EntryPointer {
         Self { segment: segment as u32, offset: offset as u32, payload_bytes: payload_bytes as u32 }
     }
 
-    pub fn place(self) -> EntryLocation {
-        match self.segment {
-            0 => EntryLocation::Waiting(u64::from(self.offset) << 32 | u64::from(self.payload_bytes)),
-            segment => EntryLocation::Written {
-                segment: u64::from(segment),
-                offset: u64::from(self.offset),
-                payload_bytes: u64::from(self.payload_bytes),
-            },
-        }
+    /// `None` while the entry waits to be written.
+    pub fn location(self) -> Option<Location> {
+        let [segment, offset, payload_bytes] = [self.segment, self.offset, self.payload_bytes].map(u64::from);
+        (segment != 0).then_some(Location { segment, offset, payload_bytes })
     }
 }
 
@@ -103,8 +98,12 @@ impl GroupIndex {
 
     /// Where the entry at `index` is, if the group has it.
     pub fn slot(&self, index: u64) -> Option<EntryPointer> {
-        let position = index.checked_sub(self.first)?;
-        self.slots.get(usize::try_from(position).ok()?).copied()
+        self.slots.get(self.position(index)?).copied()
+    }
+
+    /// Where in `slots` the entry at `index` belongs.
+    fn position(&self, index: u64) -> Option<usize> {
+        usize::try_from(index.checked_sub(self.first)?).ok()
     }
 
     /// Index of the first entry whose segment was not found.
@@ -114,8 +113,7 @@ impl GroupIndex {
 
     /// The entry's bytes, if they are in the cache.
     pub fn cached(&self, index: u64) -> Option<&Bytes> {
-        let position = usize::try_from(index.checked_sub(self.first)?).ok()?;
-        self.cached.get(position.checked_sub(self.slots.len() - self.cached.len())?)
+        self.cached.get(self.position(index)?.checked_sub(self.slots.len() - self.cached.len())?)
     }
 
     pub fn cached_bytes(&self) -> usize {
@@ -124,10 +122,7 @@ impl GroupIndex {
 
     /// Records where a waiting entry was written, unless it was truncated or purged in the meantime.
     pub fn place(&mut self, index: u64, ticket: u64, segment: u64, offset: u64, payload_bytes: u64) {
-        let Some(position) = index.checked_sub(self.first).and_then(|position| usize::try_from(position).ok()) else {
-            return;
-        };
-        if let Some(slot) = self.slots.get_mut(position)
+        if let Some(slot) = self.position(index).and_then(|position| self.slots.get_mut(position))
             && *slot == EntryPointer::waiting(ticket)
         {
             *slot = EntryPointer::written(segment, offset, payload_bytes);
@@ -175,7 +170,7 @@ impl GroupIndex {
         let mut freed = 0;
         while freed < wanted && !self.cached.is_empty() {
             let slot = self.slots[self.slots.len() - self.cached.len()];
-            if matches!(slot.place(), EntryLocation::Waiting(_)) {
+            if slot.location().is_none() {
                 break;
             }
             freed += self.cached.pop_front().as_ref().map_or(0, cache_cost);
@@ -239,11 +234,14 @@ impl Written {
 
     /// The payload of a `State` record.
     pub fn encode(&self) -> Bytes {
+        let range = self.range.map(|(first, last)| [first.to_le_bytes(), last.to_le_bytes()].concat());
+        let purged = self.purged.as_ref().map(|(index, id)| [&index.to_le_bytes()[..], id].concat());
         let mut bytes = Vec::with_capacity(64);
-        put_optional(&mut bytes, self.range.map(|(first, last)| [first.to_le_bytes(), last.to_le_bytes()].concat()));
-        put_optional(&mut bytes, self.purged.as_ref().map(|(index, id)| [&index.to_le_bytes()[..], id].concat()));
-        put_optional(&mut bytes, self.vote.as_deref().map(<[u8]>::to_vec));
-        put_optional(&mut bytes, self.committed.as_deref().map(<[u8]>::to_vec));
+        for value in [range.as_deref(), purged.as_deref(), self.vote.as_deref(), self.committed.as_deref()] {
+            // The length plus one, so that zero means "absent".
+            bytes.put_u32_le(value.map_or(0, |value| value.len() as u32 + 1));
+            bytes.put_slice(value.unwrap_or_default());
+        }
         bytes.into()
     }
 
@@ -263,26 +261,12 @@ impl Written {
     }
 }
 
-/// Writes the length plus one, so that zero means "absent", and then the value.
-fn put_optional(bytes: &mut Vec<u8>, value: Option<Vec<u8>>) {
-    match value {
-        None => bytes.extend_from_slice(&0u32.to_le_bytes()),
-        Some(value) => {
-            bytes.extend_from_slice(&(value.len() as u32 + 1).to_le_bytes());
-            bytes.extend_from_slice(&value);
-        }
-    }
-}
-
+/// Takes one value of a `State` record, which may be absent; `None` if it is cut.
 fn take_optional<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
-    let (length, rest) = bytes.split_first_chunk::<4>()?;
-    let Some(length) = u32::from_le_bytes(*length).checked_sub(1) else {
-        *bytes = rest;
-        return Some(None);
-    };
-    let (value, rest) = rest.split_at_checked(length as usize)?;
-    *bytes = rest;
-    Some(Some(value))
+    match bytes.try_get_u32_le().ok()?.checked_sub(1) {
+        Some(length) => bytes.split_off(..length as usize).map(Some),
+        None => Some(None),
+    }
 }
 
 fn index_of(bytes: &[u8]) -> Option<u64> {

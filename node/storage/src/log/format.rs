@@ -12,7 +12,7 @@
 //! A frame's checksum is seeded with the random salt of its segment. So neither an old frame in a recycled file nor
 //! client data that looks like a frame is mistaken for a frame of this segment.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
 /// The header has a page of its own, so that rewriting it never touches a frame.
 pub(super) const SEGMENT_HEADER_BYTES: u64 = 4096;
@@ -36,16 +36,6 @@ pub(super) struct SegmentHeader {
     pub capacity_bytes: u64,
 }
 
-impl SegmentHeader {
-    /// Whether a log can have such a segment: [`super::entry_index`] keeps positions in 32 bits.
-    pub fn is_possible(&self) -> bool {
-        let Self { sequence, salt: _, capacity_bytes } = *self;
-        (1..u64::from(u32::MAX)).contains(&sequence)
-            && (SEGMENT_HEADER_BYTES..1 << 32).contains(&capacity_bytes)
-            && capacity_bytes.is_multiple_of(ALIGNMENT)
-    }
-}
-
 /// Why a segment's first page is refused.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum HeaderError {
@@ -54,6 +44,14 @@ pub(super) enum HeaderError {
 }
 
 impl SegmentHeader {
+    /// Whether a log can have such a segment: [`super::entry_index`] keeps positions in 32 bits.
+    pub fn is_possible(&self) -> bool {
+        let Self { sequence, salt: _, capacity_bytes } = *self;
+        (1..u64::from(u32::MAX)).contains(&sequence)
+            && (SEGMENT_HEADER_BYTES..1 << 32).contains(&capacity_bytes)
+            && capacity_bytes.is_multiple_of(ALIGNMENT)
+    }
+
     pub fn encode(&self) -> [u8; HEADER_LENGTH] {
         let mut bytes = [0; HEADER_LENGTH];
         bytes[..8].copy_from_slice(SEGMENT_MAGIC);
@@ -127,17 +125,11 @@ impl<P: AsRef<[u8]>> Record<P> {
     }
 }
 
-/// The record's checksum does not match, or its length or kind is impossible.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct RecordDamaged;
-
-/// Decodes the record at the start of `bytes`; the next one follows after [`Record::encoded_bytes`].
-pub(super) fn decode_record(bytes: &[u8]) -> Result<Record<&[u8]>, RecordDamaged> {
-    let (record, crc) = parse_record(bytes).ok_or(RecordDamaged)?;
-    if record_crc(&bytes[8..RECORD_HEADER_BYTES as usize], record.payload) != crc {
-        return Err(RecordDamaged);
-    }
-    Ok(record)
+/// Decodes the record at the start of `bytes`; the next one follows after [`Record::encoded_bytes`]. `None` if its
+/// checksum does not match, or its length or kind is impossible.
+pub(super) fn decode_record(bytes: &[u8]) -> Option<Record<&[u8]>> {
+    let (record, crc) = parse_record(bytes)?;
+    (record_crc(&bytes[8..RECORD_HEADER_BYTES as usize], record.payload) == crc).then_some(record)
 }
 
 /// Decodes a record without comparing its checksum, which is returned too. Only a planted bug uses the result
@@ -250,13 +242,9 @@ pub(super) const fn align(bytes: u64) -> u64 {
 }
 
 fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    let mut array = [0; 4];
-    array.copy_from_slice(&bytes[at..at + 4]);
-    u32::from_le_bytes(array)
+    (&bytes[at..]).get_u32_le()
 }
 
 fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    let mut array = [0; 8];
-    array.copy_from_slice(&bytes[at..at + 8]);
-    u64::from_le_bytes(array)
+    (&bytes[at..]).get_u64_le()
 }

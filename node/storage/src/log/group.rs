@@ -3,7 +3,7 @@
 use super::{
     Done, GroupId, Handle, LogFailure, LogOptions, Shared,
     accept::Accepted,
-    entry_index::{EntryLocation, GroupIndex},
+    entry_index::Location,
     error::Refused,
     format::{Kind, RECORD_HEADER_BYTES, decode_record},
     state::State,
@@ -13,7 +13,6 @@ use bytes::Bytes;
 use parking_lot::MutexGuard;
 use std::{
     io,
-    ops::Range,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
@@ -53,15 +52,11 @@ pub struct GroupState {
 /// - any other: the log has failed, and all later operations fail too.
 #[derive(Clone)]
 pub struct GroupLog {
-    handle: Arc<Handle>,
-    group: GroupId,
+    pub(super) handle: Arc<Handle>,
+    pub(super) group: GroupId,
 }
 
 impl GroupLog {
-    pub(super) fn new(handle: Arc<Handle>, group: GroupId) -> Self {
-        Self { handle, group }
-    }
-
     /// Which group this is.
     pub fn id(&self) -> GroupId {
         self.group
@@ -137,7 +132,7 @@ impl GroupLog {
 
     /// Whether the log has reached its cap or the disk is full.
     pub fn is_out_of_space(&self) -> bool {
-        self.shared().counts.space_refused.load(Relaxed)
+        self.shared().space_refused.load(Relaxed)
     }
 
     /// Makes the whole log fail, and with it the node, because something else that the log depends on went wrong.
@@ -160,57 +155,64 @@ impl GroupLog {
     /// `NotFound` if `from` was purged or is before the first entry, `InvalidData` if the disk does not return what
     /// was written, or the disk's error.
     pub fn read(&self, from: u64, to_exclusive: u64, bytes_max: usize) -> io::Result<Vec<LogEntry>> {
-        let pieces = self.locate(from, to_exclusive, bytes_max)?;
-        let mut entries = Vec::with_capacity(pieces.len());
-        let mut rest = &pieces[..];
-        while let Some((index, piece)) = rest.first() {
-            match piece {
-                Piece::Cached(bytes) => {
-                    entries.push(LogEntry { index: *index, bytes: bytes.clone() });
-                    rest = &rest[1..];
-                }
-                Piece::OnDisk { file, .. } => {
-                    let run = run_length(rest);
-                    self.read_run(file, &rest[..run], &mut entries)?;
-                    rest = &rest[run..];
-                }
-            }
+        let (on_disk, cached) = self.locate(from, to_exclusive, bytes_max)?;
+        if on_disk.is_empty() {
+            return Ok(cached);
         }
+        let mut entries = Vec::with_capacity(on_disk.len() + cached.len());
+        let mut rest = &on_disk[..];
+        while !rest.is_empty() {
+            let (run, later) = rest.split_at(run_length(rest));
+            self.read_run(run, &mut entries)?;
+            rest = later;
+        }
+        entries.extend(cached);
         Ok(entries)
     }
 
-    fn locate(&self, from: u64, to_exclusive: u64, bytes_max: usize) -> io::Result<Vec<(u64, Piece)>> {
+    /// The entries that have to be read from the disk, and those after them: the cache has the most recent ones.
+    fn locate(&self, from: u64, to_exclusive: u64, bytes_max: usize) -> io::Result<(Vec<OnDisk>, Vec<LogEntry>)> {
         let state = self.shared().state.lock();
-        let Some(group) = state.groups.get(&self.group) else { return Ok(Vec::new()) };
-        let to = to_exclusive.min(group.next_index().unwrap_or(0));
-        let mut pieces = Vec::new();
+        let (mut on_disk, mut cached) = (Vec::new(), Vec::new());
+        let Some(group) = state.groups.get(&self.group) else { return Ok((on_disk, cached)) };
+        let written = |index| {
+            let at = group.slot(index)?.location()?;
+            Some((at, &state.segments.get(&at.segment)?.file))
+        };
         let mut left = bytes_max as u64;
-        for index in from..to {
-            let Some(piece) = piece(&state, group, index) else { return Err(Refused::Purged.as_io()) };
-            if !pieces.is_empty() && piece.bytes() > left {
-                break;
-            }
-            left = left.saturating_sub(piece.bytes());
-            pieces.push((index, piece));
+        for index in from..to_exclusive.min(group.next_index().unwrap_or(0)) {
+            let fits = |bytes| index == from || bytes <= left;
+            let bytes = match group.cached(index) {
+                Some(bytes) if fits(bytes.len() as u64) => {
+                    cached.push(LogEntry { index, bytes: bytes.clone() });
+                    bytes.len() as u64
+                }
+                Some(_) => break,
+                None => {
+                    let (at, file) = written(index).ok_or_else(|| Refused::Purged.as_io())?;
+                    if !fits(at.payload_bytes) {
+                        break;
+                    }
+                    on_disk.push(OnDisk { index, file: file.clone(), at });
+                    at.payload_bytes
+                }
+            };
+            left = left.saturating_sub(bytes);
         }
-        Ok(pieces)
+        Ok((on_disk, cached))
     }
 
     /// Reads neighbouring entries of one segment with a single disk read.
-    fn read_run(&self, file: &Arc<dyn DiskFile>, run: &[(u64, Piece)], entries: &mut Vec<LogEntry>) -> io::Result<()> {
-        let (Some(first), Some(last)) =
-            (run.first().and_then(|(_, p)| p.span()), run.last().and_then(|(_, p)| p.span()))
-        else {
-            return Ok(());
-        };
-        let mut buffer = vec![0; usize::try_from(last.end - first.start).map_err(io::Error::other)?];
-        file.read_at(first.start, &mut buffer)?;
+    fn read_run(&self, run: &[OnDisk], entries: &mut Vec<LogEntry>) -> io::Result<()> {
+        let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(()) };
+        let start = first.at.offset;
+        let mut buffer = vec![0; usize::try_from(last.end() - start).map_err(io::Error::other)?];
+        first.file.read_at(start, &mut buffer)?;
         let buffer = Bytes::from(buffer);
-        for (index, piece) in run {
-            let Some(span) = piece.span() else { continue };
-            let record = &buffer[(span.start - first.start) as usize..(span.end - first.start) as usize];
+        for entry @ OnDisk { index, at, .. } in run {
+            let record = &buffer[(at.offset - start) as usize..(entry.end() - start) as usize];
             let intact = decode_record(record)
-                .is_ok_and(|record| record.group == self.group && record.index == *index && record.kind == Kind::Entry);
+                .is_some_and(|record| (record.group, record.index, record.kind) == (self.group, *index, Kind::Entry));
             if !intact {
                 let what = format!(
                     "log: entry {index} of group {} is damaged on the disk; stop this node, delete its data directory and let it join again under a new identity",
@@ -256,58 +258,28 @@ impl GroupLog {
     }
 }
 
-/// Where one entry was found: in the cache or on the disk.
-enum Piece {
-    Cached(Bytes),
-    OnDisk { file: Arc<dyn DiskFile>, segment: u64, offset: u64, payload_bytes: u64 },
+/// An entry that is not in the cache.
+struct OnDisk {
+    index: u64,
+    file: Arc<dyn DiskFile>,
+    at: Location,
 }
 
-impl Piece {
-    fn bytes(&self) -> u64 {
-        match self {
-            Self::Cached(bytes) => bytes.len() as u64,
-            Self::OnDisk { payload_bytes, .. } => *payload_bytes,
-        }
-    }
-
-    /// The range of the record in its segment; `None` if it is in the cache.
-    fn span(&self) -> Option<Range<u64>> {
-        match self {
-            Self::Cached(_) => None,
-            Self::OnDisk { offset, payload_bytes, .. } => Some(*offset..*offset + RECORD_HEADER_BYTES + *payload_bytes),
-        }
+impl OnDisk {
+    /// Where its record ends in the segment.
+    fn end(&self) -> u64 {
+        self.at.offset + RECORD_HEADER_BYTES + self.at.payload_bytes
     }
 }
 
-fn piece(state: &State, group: &GroupIndex, index: u64) -> Option<Piece> {
-    if let Some(bytes) = group.cached(index) {
-        return Some(Piece::Cached(bytes.clone()));
-    }
-    match group.slot(index)?.place() {
-        EntryLocation::Written { segment, offset, payload_bytes } => {
-            let file = state.segments.get(&segment)?.file.clone();
-            Some(Piece::OnDisk { file, segment, offset, payload_bytes })
-        }
-        EntryLocation::Waiting(_) => None,
-    }
-}
-
-/// How many of the first pieces are read together: those of one segment, in ascending order and without large gaps.
-fn run_length(pieces: &[(u64, Piece)]) -> usize {
+/// How many of the first entries are read together: those of one segment, in ascending order and without large gaps.
+fn run_length(entries: &[OnDisk]) -> usize {
     const GAP_BYTES_MAX: u64 = 64 << 10;
     const RUN_BYTES_MAX: u64 = 1 << 20;
-    let mut length = 1;
-    let Some((_, Piece::OnDisk { segment: first, offset: start, .. })) = pieces.first() else { return length };
-    for pair in pieces.windows(2) {
-        let (Some(before), (_, Piece::OnDisk { segment, offset, payload_bytes, .. })) = (pair[0].1.span(), &pair[1])
-        else {
-            break;
-        };
-        let close = (before.end..before.end + GAP_BYTES_MAX).contains(offset);
-        if segment != first || !close || offset + payload_bytes - start > RUN_BYTES_MAX {
-            break;
-        }
-        length += 1;
-    }
-    length
+    let joins = |(before, OnDisk { at, .. }): &(&OnDisk, &OnDisk)| {
+        let first = entries[0].at;
+        let is_close = (before.end()..before.end() + GAP_BYTES_MAX).contains(&at.offset);
+        at.segment == first.segment && is_close && at.offset + at.payload_bytes - first.offset <= RUN_BYTES_MAX
+    };
+    1 + entries.iter().zip(entries.iter().skip(1)).take_while(joins).count()
 }

@@ -1,17 +1,13 @@
 //! The writer's loop: write a frame, sync it, and only then acknowledge the operations in it.
 
 use super::{
-    Done, LogFailure, Shared, TaskGuard,
+    Done, LogFailure, LogStatistics, Shared, TaskGuard,
     format::{FrameBuilder, Kind, SEGMENT_HEADER_BYTES},
     segment_pool::PIECE_BYTES,
     state::{Batch, Plan},
 };
 use sojourn_core::Bug;
-use std::{
-    io,
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{io, sync::Arc, time::Duration};
 
 pub(super) async fn run(shared: Arc<Shared>) {
     let guard = TaskGuard { shared: &shared, name: "write" };
@@ -75,9 +71,12 @@ async fn commit(shared: &Shared, builder: &mut FrameBuilder, mut batch: Batch) {
     {
         return fail(shared, LogFailure::new("sync", &batch.path, &error), batch);
     }
-    count(shared, &batch, bytes, shared.env.clock.boot().saturating_sub(started));
-    // Not inside the condition: the lock would still be held when `fail` takes it again.
-    let failed_meanwhile = shared.state.lock().failure.clone();
+    let took = shared.env.clock.boot().saturating_sub(started);
+    let failed_meanwhile = {
+        let mut state = shared.state.lock();
+        count(&mut state.counted, &batch, bytes, took);
+        state.failure.clone()
+    };
     if let Some(failure) = failed_meanwhile {
         return fail(shared, failure, batch);
     }
@@ -101,14 +100,12 @@ fn fail(shared: &Shared, failure: LogFailure, batch: Batch) {
     }
 }
 
-fn count(shared: &Shared, batch: &Batch, bytes: u64, took: Duration) {
-    let counts = &shared.counts;
-    let entries = batch.items.iter().filter(|item| item.record.kind == Kind::Entry).count();
-    let microseconds = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-    counts.syncs.fetch_add(1, Relaxed);
-    counts.records.fetch_add(batch.items.len() as u64, Relaxed);
-    counts.entries.fetch_add(entries as u64, Relaxed);
-    counts.bytes.fetch_add(bytes, Relaxed);
-    counts.sync_microseconds.fetch_add(microseconds, Relaxed);
-    counts.sync_microseconds_max.fetch_max(microseconds, Relaxed);
+fn count(counted: &mut LogStatistics, batch: &Batch, bytes: u64, took: Duration) {
+    let took = Duration::from_micros(took.as_micros() as u64);
+    counted.syncs_total += 1;
+    counted.records_total += batch.items.len() as u64;
+    counted.entries_total += batch.items.iter().filter(|item| item.record.kind == Kind::Entry).count() as u64;
+    counted.bytes_total += bytes;
+    counted.sync_time_total += took;
+    counted.sync_time_max = counted.sync_time_max.max(took);
 }

@@ -41,14 +41,13 @@ pub use options::{LogOptions, LogStatistics};
 pub use reservation::Reservation;
 
 use crate::env::{DiskLock, Env};
-use options::Counts;
 use parking_lot::Mutex;
 use state::State;
 use std::{
     io,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 use tokio::sync::{Notify, watch};
@@ -80,7 +79,8 @@ struct Shared {
     env: Env,
     options: LogOptions,
     state: Mutex<State>,
-    counts: Counts,
+    /// Whether the last attempt to reserve space failed.
+    space_refused: AtomicBool,
     /// Space promised to holders of a [`Reservation`].
     promised_bytes: AtomicU64,
     /// How much of it takes no room in the queue.
@@ -124,7 +124,7 @@ impl Log {
             env: env.clone(),
             options,
             state: Mutex::new(opened.state),
-            counts: Counts::default(),
+            space_refused: AtomicBool::new(false),
             promised_bytes: AtomicU64::new(0),
             promised_lost_bytes: AtomicU64::new(0),
             writer_wake: Notify::new(),
@@ -148,7 +148,7 @@ impl Log {
 
     /// The log of one group. An unknown group is created by its first operation.
     pub fn group(&self, group: GroupId) -> GroupLog {
-        GroupLog::new(self.handle.clone(), group)
+        GroupLog { handle: self.handle.clone(), group }
     }
 
     /// The groups that have anything in the log.
@@ -179,7 +179,7 @@ impl Log {
 
     /// Whether the log has reached that limit or the disk is full.
     pub fn is_out_of_space(&self) -> bool {
-        self.handle.shared.counts.space_refused.load(Ordering::Relaxed)
+        self.handle.shared.space_refused.load(Ordering::Relaxed)
     }
 
     /// The size of all segments that hold records.
@@ -194,14 +194,20 @@ impl Log {
         let shared = &self.handle.shared;
         shared.state.lock().queue_owed_purges(&shared.options);
         shared.writer_wake.notify_one();
-        shared.counts.space_refused.store(false, Ordering::Relaxed);
+        shared.space_refused.store(false, Ordering::Relaxed);
         shared.steward_wake.notify_one();
     }
 
     /// Current figures, and counters since the log was opened.
     pub fn statistics(&self) -> LogStatistics {
-        let shared = &self.handle.shared;
-        shared.counts.read(&shared.state.lock())
+        let state = self.handle.shared.state.lock();
+        LogStatistics {
+            segments: state.segments.len(),
+            segments_ahead: state.ahead.len(),
+            queue_bytes: state.queue_bytes,
+            space_refused: self.is_out_of_space(),
+            ..state.counted
+        }
     }
 
     /// Writes what is queued, stops the background tasks and unlocks the directory. Later operations are refused.

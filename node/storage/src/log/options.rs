@@ -3,13 +3,8 @@
 use super::{
     OpenError,
     format::{ALIGNMENT, SEGMENT_HEADER_BYTES},
-    state::State,
 };
-use std::{
-    path::PathBuf,
-    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
-    time::Duration,
-};
+use std::{path::PathBuf, time::Duration};
 
 /// Settings of a [`super::Log`].
 #[derive(Clone, Debug)]
@@ -96,39 +91,6 @@ pub struct LogStatistics {
     pub segments_ahead: usize,
     /// Bytes of accepted operations that are not durable yet.
     pub queue_bytes: u64,
-    /// Bytes of recent entries in memory.
-    pub cache_bytes: usize,
     /// Whether the last attempt to reserve space failed.
     pub space_refused: bool,
-}
-
-#[derive(Default)]
-pub(super) struct Counts {
-    pub syncs: AtomicU64,
-    pub records: AtomicU64,
-    pub entries: AtomicU64,
-    pub bytes: AtomicU64,
-    pub sync_microseconds: AtomicU64,
-    pub sync_microseconds_max: AtomicU64,
-    pub recycled: AtomicU64,
-    pub space_refused: AtomicBool,
-}
-
-impl Counts {
-    pub fn read(&self, state: &State) -> LogStatistics {
-        LogStatistics {
-            syncs_total: self.syncs.load(Relaxed),
-            records_total: self.records.load(Relaxed),
-            entries_total: self.entries.load(Relaxed),
-            bytes_total: self.bytes.load(Relaxed),
-            sync_time_total: Duration::from_micros(self.sync_microseconds.load(Relaxed)),
-            sync_time_max: Duration::from_micros(self.sync_microseconds_max.load(Relaxed)),
-            segments_recycled_total: self.recycled.load(Relaxed),
-            segments: state.segments.len(),
-            segments_ahead: state.ahead.len(),
-            queue_bytes: state.queue_bytes,
-            cache_bytes: state.cached_bytes,
-            space_refused: self.space_refused.load(Relaxed),
-        }
-    }
 }

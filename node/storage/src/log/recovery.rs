@@ -9,11 +9,11 @@ use super::{
     LogOptions, OpenError,
     entry_index::Written,
     format::{
-        ALIGNMENT, HeaderError, SEGMENT_HEADER_BYTES, SegmentHeader, VERSION, decode_record, frame_at, frame_unchecked,
-        parse_record,
+        ALIGNMENT, Frame, HeaderError, SEGMENT_HEADER_BYTES, SegmentHeader, VERSION, decode_record, frame_at,
+        frame_unchecked, parse_record,
     },
     replay::Replay,
-    segment_pool::{self, FileName, segment_path},
+    segment_pool::{self, SPARE_PREFIX, segment_path, sequence_of},
     segment_reader::SegmentReader,
     state::{Segment, State},
 };
@@ -82,18 +82,15 @@ fn find_segments(env: &Env, directory: &Path) -> Result<Vec<Segment>, OpenError>
     let mut segments: Vec<Segment> = Vec::new();
     for name in env.disk.list(directory).map_err(OpenError::disk("list", directory))? {
         let path = directory.join(&name);
-        match FileName::parse(&name) {
-            FileName::Other => {}
-            FileName::Spare => env.disk.remove(&path).map_err(OpenError::disk("remove", &path))?,
-            FileName::Segment(sequence) => {
-                if let Some(last) = segments.last().map(|segment| segment.header.sequence)
-                    && sequence != last + 1
-                {
-                    let missing = segment_path(directory, last + 1);
-                    return Err(damaged(&missing, 0, "the segment is missing, but a later one is there".into()));
-                }
-                segments.push(open_segment(env, &path, sequence)?);
+        if name.starts_with(SPARE_PREFIX) {
+            env.disk.remove(&path).map_err(OpenError::disk("remove", &path))?;
+        } else if let Some(sequence) = sequence_of(&name) {
+            let expected = segments.last().map_or(sequence, |last| last.header.sequence + 1);
+            if sequence != expected {
+                let missing = segment_path(directory, expected);
+                return Err(damaged(&missing, 0, "the segment is missing, but a later one is there"));
             }
+            segments.push(open_segment(env, &path, sequence)?);
         }
     }
     env.disk.sync_directory(directory).map_err(OpenError::disk("sync", directory))?;
@@ -108,8 +105,8 @@ fn open_segment(env: &Env, path: &Path, sequence: u64) -> Result<Segment, OpenEr
         Ok(header) if header.sequence == sequence && header.is_possible() => {
             Ok(Segment { header, path: path.to_owned(), file, highest: Default::default() })
         }
-        Ok(_) => Err(damaged(path, 0, "the header belongs to another segment".into())),
-        Err(HeaderError::Damaged) => Err(damaged(path, 0, "the header's checksum does not match".into())),
+        Ok(_) => Err(damaged(path, 0, "the header belongs to another segment")),
+        Err(HeaderError::Damaged) => Err(damaged(path, 0, "the header's checksum does not match")),
         Err(HeaderError::Version(found)) => {
             Err(OpenError::Version { file: path.to_owned(), found, supported: VERSION })
         }
@@ -153,13 +150,15 @@ impl Scan {
         let mut last_frame = None;
         while let Some(frame) = frame_at(reader.frame(offset)?, offset, &segment.header) {
             if let Some((file, offset)) = &self.ended {
-                return Err(damaged(file, *offset, "a frame does not match its checksum, but later ones do".into()));
+                return Err(damaged(file, *offset, "a frame does not match its checksum, but later ones do"));
             }
-            if self.next_batch.is_some_and(|expected| expected != frame.batch) {
-                return Err(self.batch_missing(segment, offset, frame.batch));
+            if let Some(expected) = self.next_batch.filter(|expected| *expected != frame.batch) {
+                let found = frame.batch;
+                let what =
+                    format!("batch {expected} should be here or at the end of the segment before, {found} was found");
+                return Err(damaged(&segment.path, offset, what));
             }
-            let (body, records) = (frame.body, frame.records);
-            self.read_body(segment, frame.body_offset, body, records, lowest && last_frame.is_none())?;
+            self.read_body(segment, &frame, lowest && last_frame.is_none())?;
             self.next_batch = Some(frame.batch.saturating_add(1));
             last_frame = Some((offset, frame.end));
             offset = frame.end;
@@ -169,7 +168,7 @@ impl Scan {
             return Err(damaged(&segment.path, offset, what));
         }
         if lowest && last_frame.is_none() && segment.header.sequence != 1 {
-            return Err(damaged(&segment.path, offset, "the oldest segment has no valid frame".into()));
+            return Err(damaged(&segment.path, offset, "the oldest segment has no valid frame"));
         }
         match last_frame {
             Some((start, end)) => {
@@ -186,27 +185,13 @@ impl Scan {
         Ok(())
     }
 
-    /// The error for a gap in the batch numbers. If this is the first frame of its segment, the missing one was the
-    /// last of the segment before.
-    fn batch_missing(&self, segment: &Segment, offset: u64, found: u64) -> OpenError {
-        let expected = self.next_batch.unwrap_or(0);
-        let what = format!("batch {expected} should be here or at the end of the segment before, {found} was found");
-        damaged(&segment.path, offset, what)
-    }
-
-    fn read_body(
-        &mut self,
-        segment: &mut Segment,
-        body_offset: u64,
-        body: &[u8],
-        records: u32,
-        opening: bool,
-    ) -> Result<(), OpenError> {
+    fn read_body(&mut self, segment: &mut Segment, frame: &Frame<'_>, opening: bool) -> Result<(), OpenError> {
+        let Frame { body, body_offset, records, .. } = *frame;
         let mut position = 0;
         for _ in 0..records {
             let offset = body_offset + position as u64;
             let record = decode_record(&body[position..])
-                .map_err(|_| damaged(&segment.path, offset, "a record does not match its checksum".into()))?;
+                .ok_or_else(|| damaged(&segment.path, offset, "a record does not match its checksum"))?;
             let (group, index) = (record.group, record.index);
             self.replay
                 .apply(segment, offset, &record, opening)
@@ -214,8 +199,7 @@ impl Scan {
             position += record.encoded_bytes() as usize;
         }
         if position != body.len() {
-            let what = "a frame is longer than its records".into();
-            return Err(damaged(&segment.path, body_offset + position as u64, what));
+            return Err(damaged(&segment.path, body_offset + position as u64, "a frame is longer than its records"));
         }
         Ok(())
     }
@@ -293,6 +277,6 @@ async fn renew(env: &Env, options: &LogOptions, mut after: Vec<Segment>) -> Resu
     Ok(after.into())
 }
 
-pub(super) fn damaged(file: &Path, offset: u64, what: String) -> OpenError {
-    OpenError::Damaged { file: file.to_owned(), offset, what }
+fn damaged(file: &Path, offset: u64, what: impl Into<String>) -> OpenError {
+    OpenError::Damaged { file: file.to_owned(), offset, what: what.into() }
 }

@@ -57,14 +57,14 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 if let Err(failure) = recycle(&shared, *segment, &mut spares.whole) {
                     shared.poison(failure);
                 }
-                shared.counts.space_refused.store(false, Relaxed);
+                shared.space_refused.store(false, Relaxed);
             }
             Job::Grow(bytes) => {
                 if let Err(error) = spares.grow(&shared, bytes) {
                     if !mem::replace(&mut is_full, true) {
                         tracing::warn!(%error, "no room for another log segment; appends are refused when the last is full");
                     }
-                    shared.counts.space_refused.store(true, Relaxed);
+                    shared.space_refused.store(true, Relaxed);
                 }
             }
             Job::Prepare(sequence, spare) => match prepare(&shared.env, &shared.options, sequence, &spare).await {
@@ -103,13 +103,13 @@ fn next(shared: &Shared, spares: &mut Spares) -> Job {
     if let Some(segment) = state.retired.pop_front() {
         return Job::Recycle(Box::new(segment));
     }
-    if state.ahead.len() >= options.segments_ahead || shared.counts.space_refused.load(Relaxed) {
+    if state.ahead.len() >= options.segments_ahead || shared.space_refused.load(Relaxed) {
         return Job::Wait;
     }
     let used: u64 = state.segments.values().chain(&state.ahead).map(|segment| segment.header.capacity_bytes).sum();
     // Existing spares already count towards the limit; without one, a new file has to fit beside the rest.
     if used + spares.files().max(1) * options.segment_bytes > options.log_bytes_max {
-        shared.counts.space_refused.store(true, Relaxed);
+        shared.space_refused.store(true, Relaxed);
         return Job::Full;
     }
     if let Some(spare) = spares.whole.pop() {
@@ -246,31 +246,18 @@ fn recycle(shared: &Shared, segment: Segment, spares: &mut Vec<PathBuf>) -> Resu
     } else {
         disk.remove(&path).map_err(|error| LogFailure::new("remove", &path, &error))?;
     }
-    shared.counts.recycled.fetch_add(1, Relaxed);
+    shared.state.lock().counted.segments_recycled_total += 1;
     disk.sync_directory(directory).map_err(|error| LogFailure::new("sync", directory, &error))
 }
 
-const SPARE_PREFIX: &str = "spare-";
+/// How the names of files begin that are not part of the log.
+pub(super) const SPARE_PREFIX: &str = "spare-";
 const SEGMENT_SUFFIX: &str = ".segment";
 
-/// The kind of a file in the log's directory, according to its name.
-pub(super) enum FileName {
-    Segment(u64),
-    Spare,
-    Other,
-}
-
-impl FileName {
-    pub fn parse(name: &str) -> Self {
-        if name.starts_with(SPARE_PREFIX) {
-            return Self::Spare;
-        }
-        let digits = name.strip_suffix(SEGMENT_SUFFIX).filter(|digits| digits.len() == 16);
-        match digits.and_then(|digits| u64::from_str_radix(digits, 16).ok()) {
-            Some(sequence) => Self::Segment(sequence),
-            None => Self::Other,
-        }
-    }
+/// The sequence number in the name of a segment; `None` for other files.
+pub(super) fn sequence_of(name: &str) -> Option<u64> {
+    let digits = name.strip_suffix(SEGMENT_SUFFIX).filter(|digits| digits.len() == 16)?;
+    u64::from_str_radix(digits, 16).ok()
 }
 
 pub(super) fn segment_path(directory: &Path, sequence: u64) -> PathBuf {

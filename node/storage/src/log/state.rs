@@ -1,7 +1,7 @@
 //! The log's state under its lock: groups, queue, segments and free space.
 
 use super::{
-    Done, GroupId, LogFailure, LogOptions, STATE_VALUE_BYTES_MAX,
+    Done, GroupId, LogFailure, LogOptions, LogStatistics, STATE_VALUE_BYTES_MAX,
     entry_index::{GroupIndex, Written},
     error::Refused,
     format::{
@@ -88,6 +88,8 @@ pub(super) struct State {
     pub next_batch: u64,
     pub failure: Option<LogFailure>,
     pub closing: bool,
+    /// The counters among the statistics.
+    pub counted: LogStatistics,
 }
 
 impl State {

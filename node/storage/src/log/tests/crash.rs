@@ -1,23 +1,20 @@
 //! Crashes with many seeds, and checks that planted bugs are found.
 
 use super::{model::Run, *};
+use futures::{FutureExt, StreamExt, stream};
 use sojourn_core::Bug;
 
-async fn play(seeds: std::ops::Range<u64>, plants: PlantedBugs) -> Result<Run, String> {
-    let mut last = None;
-    for seed in seeds {
-        let mut run = Run::new(seed, plants);
-        run.play(12, 120).await.map_err(|what| format!("seed {seed}: {what}"))?;
-        last = Some(run);
-    }
-    last.ok_or_else(|| "no seeds".into())
+async fn play(seed: u64, plants: PlantedBugs) -> Result<Run, String> {
+    let mut run = Run::new(seed, plants);
+    run.play(12, 120).await.map_err(|what| format!("seed {seed}: {what}"))?;
+    Ok(run)
 }
 
 #[tokio::test]
 async fn what_was_acknowledged_is_recovered_in_order() {
     let (mut lost, mut kept, mut refused, mut failed) = (0, 0, 0, 0);
     for seed in 0..150 {
-        let run = play(seed..seed + 1, PlantedBugs::default()).await.unwrap();
+        let run = play(seed, PlantedBugs::default()).await.unwrap();
         lost += run.lost_unacknowledged;
         kept += run.recovered_unacknowledged;
         refused += run.refused;
@@ -28,16 +25,9 @@ async fn what_was_acknowledged_is_recovered_in_order() {
 }
 
 #[tokio::test]
-async fn an_early_acknowledgement_is_noticed() {
-    play(0..50, PlantedBugs::of([Bug::AcknowledgeBeforeSync])).await.err().unwrap();
-}
-
-#[tokio::test]
-async fn going_on_after_a_failed_sync_is_noticed() {
-    play(0..50, PlantedBugs::of([Bug::GoOnAfterFailedSync])).await.err().unwrap();
-}
-
-#[tokio::test]
-async fn a_kept_torn_tail_is_noticed() {
-    play(0..50, PlantedBugs::of([Bug::KeepTornTail])).await.err().unwrap();
+async fn planted_bugs_are_noticed() {
+    for bug in [Bug::AcknowledgeBeforeSync, Bug::GoOnAfterFailedSync, Bug::KeepTornTail] {
+        let is_noticed = stream::iter(0..50).any(|seed| play(seed, PlantedBugs::of([bug])).map(|run| run.is_err()));
+        assert!(is_noticed.await, "{bug:?}");
+    }
 }
