@@ -19,13 +19,9 @@ type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 /// Stores each group in its own file.
 #[derive(Clone)]
 pub struct FileEngine {
-    inner: Arc<Inner>,
-}
-
-struct Inner {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
-    groups: Mutex<BTreeMap<GroupId, Content>>,
+    groups: Arc<Mutex<BTreeMap<GroupId, Content>>>,
 }
 
 #[derive(Clone, Default)]
@@ -69,11 +65,9 @@ impl FileEngine {
                 None => {}
             }
         }
-        Ok(Self { inner: Arc::new(Inner { disk, directory: directory.to_owned(), groups: Mutex::new(groups) }) })
+        Ok(Self { disk, directory: directory.to_owned(), groups: Arc::new(Mutex::new(groups)) })
     }
-}
 
-impl Inner {
     fn content(&self, group: GroupId) -> Content {
         self.groups.lock().get(&group).cloned().unwrap_or_default()
     }
@@ -100,28 +94,28 @@ impl Inner {
 impl Engine for FileEngine {
     fn write(&self, group: GroupId, changes: Vec<Row>) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
-            let mut rows = (*self.inner.content(group).rows).clone();
+            let mut rows = (*self.content(group).rows).clone();
             for (key, value) in changes {
                 match value {
                     Some(value) => drop(rows.insert(key, value)),
                     None => drop(rows.remove(&key)),
                 }
             }
-            self.inner.store(group, rows).await
+            self.store(group, rows).await
         })
     }
 
     fn read(&self, group: GroupId, keys: &[Vec<u8>]) -> io::Result<Vec<Option<Vec<u8>>>> {
-        let rows = self.inner.content(group).rows;
+        let rows = self.content(group).rows;
         Ok(keys.iter().map(|key| rows.get(key).cloned()).collect())
     }
 
     fn view(&self, group: GroupId) -> io::Result<Box<dyn View>> {
-        Ok(Box::new(FileView(self.inner.content(group).rows)))
+        Ok(Box::new(FileView(self.content(group).rows)))
     }
 
     fn replace(&self, group: GroupId) -> io::Result<Box<dyn Replacement>> {
-        Ok(Box::new(FileReplacement { inner: self.inner.clone(), group, rows: Rows::new() }))
+        Ok(Box::new(FileReplacement { engine: self.clone(), group, rows: Rows::new() }))
     }
 }
 
@@ -129,13 +123,13 @@ struct FileView(Arc<Rows>);
 
 impl View for FileView {
     fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> io::Result<()> {
-        let rows = self.0.range(from.to_vec()..).take_while(|(key, _)| key.as_slice() < to);
-        rows.into_iter().try_for_each(|(key, value)| visit(key, value))
+        let mut rows = self.0.range(from.to_vec()..).take_while(|(key, _)| key.as_slice() < to);
+        rows.try_for_each(|(key, value)| visit(key, value))
     }
 }
 
 struct FileReplacement {
-    inner: Arc<Inner>,
+    engine: FileEngine,
     group: GroupId,
     rows: Rows,
 }
@@ -147,7 +141,7 @@ impl Replacement for FileReplacement {
     }
 
     fn commit(self: Box<Self>) -> BoxFuture<'static, io::Result<()>> {
-        Box::pin(async move { self.inner.store(self.group, self.rows).await })
+        Box::pin(async move { self.engine.store(self.group, self.rows).await })
     }
 }
 

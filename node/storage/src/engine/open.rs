@@ -49,15 +49,13 @@ impl Storage {
     /// # Errors
     /// The files cannot be read or are damaged, or another process uses them.
     pub fn open(env: &Env, options: &StorageOptions) -> io::Result<Self> {
-        let opened = match options.kind {
-            EngineKind::Fjall => {
-                FjallEngine::open(&options.directory).map(|engine| Arc::new(engine) as Arc<dyn Engine>)
-            }
-            EngineKind::Files => {
-                FileEngine::open(env.disk.clone(), &options.directory).map(|engine| Arc::new(engine) as Arc<dyn Engine>)
+        let open = || -> io::Result<Arc<dyn Engine>> {
+            match options.kind {
+                EngineKind::Fjall => Ok(Arc::new(FjallEngine::open(&options.directory)?)),
+                EngineKind::Files => Ok(Arc::new(FileEngine::open(env.disk.clone(), &options.directory)?)),
             }
         };
-        let engine = opened.map_err(|error| {
+        let engine = open().map_err(|error| {
             let directory = options.directory.display();
             io::Error::new(error.kind(), format!("cannot open the engine's files in {directory}: {error}"))
         })?;

@@ -46,6 +46,11 @@ impl<T> WatchSender<T> {
         }
     }
 
+    /// The current value. Drop the reference soon: changes wait while it exists.
+    pub fn borrow(&self) -> watch::Ref<'_, T> {
+        self.told.borrow()
+    }
+
     /// A new receiver.
     pub fn subscribe(&self) -> WatchReceiver<T> {
         WatchReceiver { told: self.told.subscribe(), waiting: self.waiting.0.clone() }
@@ -70,9 +75,8 @@ impl<T> WatchReceiver<T> {
     /// The sender was dropped.
     pub async fn changed(&mut self) -> Result<(), SenderGone> {
         loop {
+            // Created before the look, so that it hears of every change after it.
             let told = self.waiting.notified();
-            tokio::pin!(told);
-            told.as_mut().enable();
             match self.told.has_changed() {
                 Ok(true) => {
                     self.told.mark_unchanged();

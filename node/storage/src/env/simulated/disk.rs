@@ -10,20 +10,18 @@
 //! All choices follow from the seed, so a run can be repeated.
 
 use super::sectors::Content;
-use crate::env::{Disk, DiskFile, DiskLock, SyncFuture};
+use crate::env::{Disk, DiskFile, DiskLock, SyncFuture, Work};
 use parking_lot::Mutex;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    future::Future,
     io,
     path::{Path, PathBuf},
-    pin::Pin,
     sync::Arc,
 };
 
 /// Called with the number of a sync; returns how long it takes, as a future in virtual time.
-pub type SyncDelay = Arc<dyn Fn(u64) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync>;
+pub type SyncDelay = Arc<dyn Fn(u64) -> Work + Send + Sync>;
 
 /// A handle that is valid for one life of the machine, that is until the next crash or kill. Clones belong to the
 /// same life.
@@ -42,8 +40,6 @@ pub struct SimulatedDiskCounts {
     pub syncs_failed: u64,
     /// Writes and allocations refused because the disk was full.
     pub full: u64,
-    /// Crashes.
-    pub crashes: u64,
     /// Unsynced sectors that crashes lost.
     pub sectors_lost: u64,
     /// Unsynced changes of directories (creations, renames, removals) that crashes lost.
@@ -222,7 +218,6 @@ impl Machine {
     fn crash(&mut self) {
         self.life += 1;
         self.locks.clear();
-        self.counts.crashes += 1;
         let changes = std::mem::take(&mut self.name_changes);
         let kept = self.random.random_range(0..=changes.len());
         changes[..kept].iter().for_each(|(_, change)| change.apply(&mut self.durable_names));
@@ -316,13 +311,8 @@ impl Disk for SimulatedDisk {
 
     fn sync_directory(&self, directory: &Path) -> io::Result<()> {
         self.alive(|machine| {
-            let changes = std::mem::take(&mut machine.name_changes);
-            for (inside, change) in changes {
-                if inside == directory {
-                    change.apply(&mut machine.durable_names);
-                } else {
-                    machine.name_changes.push((inside, change));
-                }
+            for (_, change) in machine.name_changes.extract_if(.., |(inside, _)| inside == directory) {
+                change.apply(&mut machine.durable_names);
             }
             Ok(())
         })
