@@ -35,7 +35,7 @@ use sojourn_storage::env::{Env, WatchedFiles};
 use std::{
     fmt, io,
     path::{Path, PathBuf},
-    sync::{Arc, Weak},
+    sync::Arc,
     time::Duration,
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -61,52 +61,12 @@ pub struct Files {
 }
 
 /// Why the files cannot be used, and what to do about it.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadFiles {
-    /// A file cannot be read.
-    #[error("cannot read `{key}` ({file}): {reason}")]
-    Unreadable {
-        /// The key of the configuration.
-        key: &'static str,
-        /// The file's path.
-        file: String,
-        /// The error of the system.
-        reason: String,
-    },
-    /// A file does not contain what it should.
-    #[error("`{key}` ({file}) holds no {what} in PEM form: correct the file or the key")]
-    Strange {
-        /// The key of the configuration.
-        key: &'static str,
-        /// The file's path.
-        file: String,
-        /// What it should hold.
-        what: &'static str,
-    },
-    /// The certificate cannot be shown to clients.
-    #[error("`{key}` ({file}) cannot be used: {reason}")]
-    Useless {
-        /// The key of the configuration.
-        key: &'static str,
-        /// The file's path.
-        file: String,
-        /// Why.
-        reason: String,
-    },
-    /// Other nodes would not accept the certificate.
-    #[error("no other node takes the certificate `tls.certificate` ({file}): {reason}")]
-    Refused {
-        /// The file's path.
-        file: String,
-        /// Why, and what to do about it.
-        reason: String,
-    },
-}
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct BadFiles(String);
 
 /// The TLS configuration of a node. It is shared, and replaced as a whole when the files change.
-pub struct Certificates {
-    current: RwLock<Ends>,
-}
+pub struct Certificates(Arc<RwLock<Ends>>);
 
 impl fmt::Debug for Certificates {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -115,7 +75,6 @@ impl fmt::Debug for Certificates {
 }
 
 /// TLS for outgoing (`calling`) and incoming (`called`) connections.
-#[derive(Clone)]
 struct Ends {
     calling: TlsConnector,
     called: TlsAcceptor,
@@ -127,26 +86,18 @@ impl Certificates {
     /// # Errors
     /// The files cannot be used.
     pub fn open(env: &Env, files: &Files) -> Result<Arc<Self>, BadFiles> {
-        let watched = WatchedFiles::new(env, [&files.certificate, &files.key, &files.authority].map(Clone::clone));
-        let file = files.certificate.clone();
-        let certificates = Arc::new(Self { current: RwLock::new(load(env, files)?) });
-        let (reloading, files) = (env.clone(), files.clone());
-        let reload = move |certificates: &Self| {
-            *certificates.current.write() = load(&reloading, &files)?;
-            Ok(())
-        };
-        env.spawn("certificates", watch(Arc::downgrade(&certificates), file, watched, reload));
-        Ok(certificates)
+        let (paths, files) = ([&files.certificate, &files.key, &files.authority], files.clone());
+        Ok(Arc::new(Self(keep_loaded(env, "certificates", paths, move |env| load(env, &files))?)))
     }
 
     /// Secures connections that this node opens.
     pub fn connector(&self) -> TlsConnector {
-        self.current.read().calling.clone()
+        self.0.read().calling.clone()
     }
 
     /// Secures connections that this node accepts.
     pub fn acceptor(&self) -> TlsAcceptor {
-        self.current.read().called.clone()
+        self.0.read().called.clone()
     }
 }
 
@@ -236,34 +187,37 @@ fn explain(error: &rustls::Error) -> String {
     }
 }
 
-/// Reads the files again whenever they change, for as long as what was made of them is in use. `file` has the certificate.
-async fn watch<T>(
-    made: Weak<T>,
-    file: PathBuf,
-    mut watched: WatchedFiles,
-    reload: impl Fn(&T) -> Result<(), BadFiles>,
-) {
-    while made.strong_count() > 0 {
-        let Some(made) = watched.look().await.then(|| made.upgrade()).flatten() else { continue };
-        match reload(&made) {
-            Ok(()) => tracing::info!(file = %file.display(), "the certificate of this node is read anew"),
-            Err(error) => tracing::error!(%error, "the certificate in memory goes on"),
+/// Makes something of files, and makes it anew whenever they change, for as long as it is in use. The first file has the
+/// certificate.
+fn keep_loaded<T: Send + Sync + 'static>(
+    env: &Env,
+    task: &'static str,
+    files: [&PathBuf; 3],
+    load: impl Fn(&Env) -> Result<T, BadFiles> + Send + 'static,
+) -> Result<Arc<RwLock<T>>, BadFiles> {
+    let mut watched = WatchedFiles::new(env, files.map(Clone::clone));
+    let loaded = Arc::new(RwLock::new(load(env)?));
+    let (in_use, file, machine) = (Arc::downgrade(&loaded), files[0].clone(), env.clone());
+    env.spawn(task, async move {
+        while in_use.strong_count() > 0 {
+            let Some(current) = watched.look().await.then(|| in_use.upgrade()).flatten() else { continue };
+            match load(&machine).map(|new| *current.write() = new) {
+                Ok(()) => tracing::info!(file = %file.display(), "the certificate of this node is read anew"),
+                Err(error) => tracing::error!(%error, "the certificate in memory goes on"),
+            }
         }
-    }
+    });
+    Ok(loaded)
 }
 
 fn load(env: &Env, files: &Files) -> Result<Ends, BadFiles> {
     let chain = certificates_in(env, "tls.certificate", &files.certificate)?;
-    let key = read(env, "tls.key", &files.key)?;
-    let key = PrivateKeyDer::from_pem_slice(&key).map_err(|_| strange("tls.key", &files.key, "private key"))?;
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates_in(env, "tls.authority", &files.authority)? {
-        roots.add(certificate).map_err(|_| strange("tls.authority", &files.authority, "certificate"))?;
-    }
+    let key = private_key_in(env, "tls.key", &files.key)?;
+    let roots = authorities_in(env, "tls.authority", &files.authority)?;
     let now = UnixTime::since_unix_epoch(Duration::from_millis(env.clock.wall_ms()));
     ends((chain, key), roots, now).map_err(|error| {
-        let (file, reason) = (files.certificate.display().to_string(), explain(&error));
-        BadFiles::Refused { file, reason }
+        let (file, reason) = (files.certificate.display(), explain(&error));
+        BadFiles(format!("no other node takes the certificate `tls.certificate` ({file}): {reason}"))
     })
 }
 
@@ -292,10 +246,23 @@ fn ends(
     Ok(Ends { calling: TlsConnector::from(Arc::new(calling)), called: TlsAcceptor::from(Arc::new(called)) })
 }
 
+/// `key` is the key of the configuration that names the file, here and below.
 fn certificates_in(env: &Env, key: &'static str, file: &Path) -> Result<Vec<CertificateDer<'static>>, BadFiles> {
     let bytes = read(env, key, file)?;
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
     all.ok().filter(|all| !all.is_empty()).ok_or_else(|| strange(key, file, "certificate"))
+}
+
+fn private_key_in(env: &Env, key: &'static str, file: &Path) -> Result<PrivateKeyDer<'static>, BadFiles> {
+    PrivateKeyDer::from_pem_slice(&read(env, key, file)?).map_err(|_| strange(key, file, "private key"))
+}
+
+fn authorities_in(env: &Env, key: &'static str, file: &Path) -> Result<RootCertStore, BadFiles> {
+    let mut roots = RootCertStore::empty();
+    for certificate in certificates_in(env, key, file)? {
+        roots.add(certificate).map_err(|_| strange(key, file, "certificate"))?;
+    }
+    Ok(roots)
 }
 
 fn read(env: &Env, key: &'static str, file: &Path) -> Result<Vec<u8>, BadFiles> {
@@ -303,18 +270,18 @@ fn read(env: &Env, key: &'static str, file: &Path) -> Result<Vec<u8>, BadFiles> 
 }
 
 fn unreadable(key: &'static str, file: &Path, error: &io::Error) -> BadFiles {
-    let file = file.display().to_string();
+    let file = file.display();
     let reason = match error.kind() {
         io::ErrorKind::PermissionDenied => {
             format!("this user may not; for the service, `chgrp sojourn {file}` and `chmod 640 {file}` allow it")
         }
         _ => error.to_string(),
     };
-    BadFiles::Unreadable { key, file, reason }
+    BadFiles(format!("cannot read `{key}` ({file}): {reason}"))
 }
 
 fn strange(key: &'static str, file: &Path, what: &'static str) -> BadFiles {
-    BadFiles::Strange { key, file: file.display().to_string(), what }
+    BadFiles(format!("`{key}` ({}) holds no {what} in PEM form: correct the file or the key", file.display()))
 }
 
 #[cfg(test)]

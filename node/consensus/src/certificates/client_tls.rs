@@ -1,15 +1,14 @@
 //! TLS for applications and operators: the certificate that a node shows them, and whether they need one, too.
 
-use super::{BadFiles, certificates_in, explain, read, strange, watch};
+use super::{BadFiles, authorities_in, certificates_in, explain, keep_loaded, private_key_in};
 use parking_lot::RwLock;
 use rustls::{
-    RootCertStore, ServerConfig,
+    ServerConfig,
     crypto::ring,
-    pki_types::{PrivateKeyDer, pem::PemObject},
     server::WebPkiClientVerifier,
     version::{TLS12, TLS13},
 };
-use sojourn_storage::env::{Env, WatchedFiles};
+use sojourn_storage::env::Env;
 use std::{fmt, path::PathBuf, sync::Arc};
 use tokio_rustls::TlsAcceptor;
 
@@ -38,7 +37,7 @@ pub enum Protocol {
 }
 
 /// The TLS configuration of a node's ports for clients. It is shared, and replaced as a whole when the files change.
-pub struct ClientTls(RwLock<[TlsAcceptor; 3]>);
+pub struct ClientTls(Arc<RwLock<[TlsAcceptor; 3]>>);
 
 impl fmt::Debug for ClientTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -53,15 +52,8 @@ impl ClientTls {
     /// The files cannot be used.
     pub fn open(env: &Env, options: &ClientTlsOptions) -> Result<Arc<Self>, BadFiles> {
         let files = [&options.certificate, &options.key, options.authority.as_ref().unwrap_or(&options.key)];
-        let (watched, file) = (WatchedFiles::new(env, files.map(Clone::clone)), options.certificate.clone());
-        let tls = Arc::new(Self(RwLock::new(load(env, options)?)));
-        let (reloading, options) = (env.clone(), options.clone());
-        let reload = move |tls: &Self| {
-            *tls.0.write() = load(&reloading, &options)?;
-            Ok(())
-        };
-        env.spawn("client-certificates", watch(Arc::downgrade(&tls), file, watched, reload));
-        Ok(tls)
+        let options = options.clone();
+        Ok(Arc::new(Self(keep_loaded(env, "client-certificates", files, move |env| load(env, &options))?)))
     }
 
     /// Secures connections that clients open.
@@ -71,22 +63,15 @@ impl ClientTls {
 }
 
 fn load(env: &Env, options: &ClientTlsOptions) -> Result<[TlsAcceptor; 3], BadFiles> {
-    const KEYS: [&str; 3] = ["client_tls.certificate", "client_tls.key", "client_tls.authority"];
     let ClientTlsOptions { certificate, key, authority, accepts_tls12 } = options;
-    let chain = certificates_in(env, KEYS[0], certificate)?;
-    let pem = read(env, KEYS[1], key)?;
-    let private = PrivateKeyDer::from_pem_slice(&pem).map_err(|_| strange(KEYS[1], key, "private key"))?;
+    let chain = certificates_in(env, "client_tls.certificate", certificate)?;
+    let private = private_key_in(env, "client_tls.key", key)?;
+    let roots = authority.as_ref().map(|file| authorities_in(env, "client_tls.authority", file)).transpose()?;
     let versions = if *accepts_tls12 { &[&TLS13, &TLS12][..] } else { &[&TLS13] };
     let provider = Arc::new(ring::default_provider());
-    let mut roots = RootCertStore::empty();
-    if let Some(file) = authority {
-        for certificate in certificates_in(env, KEYS[2], file)? {
-            roots.add(certificate).map_err(|_| strange(KEYS[2], file, "certificate"))?;
-        }
-    }
     let built = || {
         let config = ServerConfig::builder_with_provider(provider.clone()).with_protocol_versions(versions)?;
-        let config = if authority.is_some() {
+        let config = if let Some(roots) = roots {
             let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
             let clients = clients.build().map_err(|error| rustls::Error::General(error.to_string()))?;
             config.with_client_cert_verifier(clients)
@@ -95,10 +80,8 @@ fn load(env: &Env, options: &ClientTlsOptions) -> Result<[TlsAcceptor; 3], BadFi
         };
         config.with_single_cert(chain, private)
     };
-    let config = built().map_err(|error| BadFiles::Useless {
-        key: KEYS[0],
-        file: certificate.display().to_string(),
-        reason: explain(&error),
+    let config = built().map_err(|error| {
+        BadFiles(format!("`client_tls.certificate` ({}) cannot be used: {}", certificate.display(), explain(&error)))
     })?;
     let speaking = |protocols: &[&[u8]]| {
         let mut config = config.clone();

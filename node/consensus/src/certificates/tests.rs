@@ -73,11 +73,8 @@ async fn a_caller_whose_certificate_is_for_another_name_is_refused() {
 
     let files = authority.certify(directory.path(), &Says { name: "shop.example", ..Says::default() });
     let chain = certificates_in(&env, "tls.certificate", &files.certificate).expect("a certificate");
-    let key = PrivateKeyDer::from_pem_slice(&std::fs::read(&files.key).expect("read")).expect("a key");
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates_in(&env, "tls.authority", &files.authority).expect("an authority") {
-        roots.add(certificate).expect("added");
-    }
+    let key = private_key_in(&env, "tls.key", &files.key).expect("a key");
+    let roots = authorities_in(&env, "tls.authority", &files.authority).expect("an authority");
     let shop = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_protocol_versions(&[&TLS13])
         .expect("a version")
