@@ -13,7 +13,7 @@ use bytes::Buf;
 use serde::{Deserialize, Serialize};
 use sojourn_core::NodeId;
 use sojourn_proto::wire::{FORMAT_VERSION, FORMAT_VERSION_MIN, WrittenFormat};
-use std::{io, time::Duration};
+use std::{io, ops::RangeInclusive, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::TcpStream,
@@ -24,15 +24,17 @@ pub fn frame_format(version: u8) -> u32 {
     u32::from(version) + 2
 }
 
-/// The formats that this build speaks.
-const SPOKEN: std::ops::RangeInclusive<u32> = FORMAT_VERSION_MIN as u32 + 2..=FORMAT_VERSION as u32 + 2;
+/// The formats that this node may speak: those of its build, but none that is earlier than what its region writes.
+fn spoken(written: &WrittenFormat) -> RangeInclusive<u32> {
+    frame_format(written.known().unwrap_or(FORMAT_VERSION_MIN))..=frame_format(FORMAT_VERSION)
+}
 
 /// Why a node that greets in `format` is refused, if it is. A node of a region has to speak what the region writes, or more:
 /// then it has learned earlier that the region writes that.
 pub(super) fn refusal(written: &WrittenFormat, format: u32) -> Option<String> {
-    let lowest = written.known().map_or(*SPOKEN.start(), frame_format);
-    let ours = if format < lowest { lowest } else { *SPOKEN.end() };
-    let is_spoken = (lowest..=*SPOKEN.end()).contains(&format);
+    let spoken = spoken(written);
+    let ours = if format < *spoken.start() { spoken.start() } else { spoken.end() };
+    let is_spoken = spoken.contains(&format);
     // Callers look for the second number, also those of earlier builds' operators.
     (!is_spoken).then(|| format!("{CALLER_SPEAKS}{format}{THIS_NODE}{ours}: upgrade the older of the two"))
 }
@@ -40,13 +42,11 @@ pub(super) fn refusal(written: &WrittenFormat, format: u32) -> Option<String> {
 const CALLER_SPEAKS: &str = "the caller speaks frame format ";
 const THIS_NODE: &str = ", this node ";
 
-/// The format in which a node that has refused a greeting wants to be greeted, if this node can do that: it must not speak
-/// an earlier one than its region writes.
+/// The format in which a node that has refused a greeting wants to be greeted, if this node may speak that.
 fn wanted(written: &WrittenFormat, refusal: &str) -> Option<u32> {
     let (_, theirs) = refusal.strip_prefix(CALLER_SPEAKS)?.split_once(THIS_NODE)?;
     let theirs = theirs.split(':').next()?.parse().ok()?;
-    let lowest = written.known().map_or(*SPOKEN.start(), frame_format);
-    (lowest..=*SPOKEN.end()).contains(&theirs).then_some(theirs)
+    spoken(written).contains(&theirs).then_some(theirs)
 }
 
 /// The most bytes of a greeting, an answer to it, or a question.

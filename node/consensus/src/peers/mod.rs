@@ -27,8 +27,7 @@ mod throttle;
 mod tls;
 
 pub use handshake::{Greeting, Identity, Purpose, frame_format, read_message};
-pub use proxy::OutboundProxy;
-pub use proxy::read_head;
+pub use proxy::{OutboundProxy, read_head};
 pub use remote_roster::{RemoteIdentity, RemoteRoster, Traffic, UnknownRemote};
 pub use reply::Reply;
 pub use roster::{Roster, UnknownPeer};

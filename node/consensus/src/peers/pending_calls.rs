@@ -11,9 +11,7 @@ use tokio::sync::oneshot;
 pub type Answered = (Result<Bytes, CallError>, Option<Bytes>);
 
 /// The calls that wait for an answer.
-pub struct PendingCalls {
-    calls: Mutex<Calls>,
-}
+pub struct PendingCalls(Mutex<Calls>);
 
 struct Calls {
     /// The last call number. Numbers start at a random value: an answer to a call from before a restart may still
@@ -31,13 +29,13 @@ struct Waiting {
 impl PendingCalls {
     /// None yet. Their numbers come after `last`.
     pub fn new(last: u64) -> Self {
-        Self { calls: Mutex::new(Calls { last, waiting: BTreeMap::new() }) }
+        Self(Mutex::new(Calls { last, waiting: BTreeMap::new() }))
     }
 
     /// Adds a call to `to`. Returns its number, and where its answer comes.
     pub fn begin(&self, to: NodeId, lane: Lane) -> (u64, oneshot::Receiver<Answered>) {
         let (answer, answered) = oneshot::channel();
-        let mut calls = self.calls.lock();
+        let mut calls = self.0.lock();
         calls.last = calls.last.wrapping_add(1);
         let call = calls.last;
         calls.waiting.insert(call, Waiting { to, lane, answer });
@@ -47,12 +45,8 @@ impl PendingCalls {
     /// Ends a call with the answer of `from`. If addresses lead to other nodes than they should, one node is called as two: it
     /// must not vote for both.
     pub fn finish(&self, (from, call): (NodeId, u64), answered: Answered) {
-        let waiting = {
-            let mut calls = self.calls.lock();
-            let was_called = calls.waiting.get(&call).is_some_and(|waiting| waiting.to == from);
-            if was_called { calls.waiting.remove(&call) } else { None }
-        };
-        if let Some(waiting) = waiting {
+        let waiting = self.0.lock().waiting.extract_if(call..=call, |_, waiting| waiting.to == from).next();
+        if let Some((_, waiting)) = waiting {
             // The caller may have given up, which is fine.
             let _gone = waiting.answer.send(answered);
         }
@@ -60,19 +54,15 @@ impl PendingCalls {
 
     /// Fails all pending calls to a peer on a lane, because their answers may be lost.
     pub fn fail(&self, peer: NodeId, lane: Lane) {
-        let lost: Vec<Waiting> = {
-            let mut calls = self.calls.lock();
-            let gone: Vec<u64> =
-                calls.waiting.iter().filter(|(_, w)| w.to == peer && w.lane == lane).map(|(call, _)| *call).collect();
-            gone.iter().filter_map(|call| calls.waiting.remove(call)).collect()
-        };
-        for waiting in lost {
+        let is_lost = |_: &u64, waiting: &mut Waiting| waiting.to == peer && waiting.lane == lane;
+        let lost: Vec<_> = self.0.lock().waiting.extract_if(.., is_lost).collect();
+        for (_, waiting) in lost {
             let _gone = waiting.answer.send((Err(CallError::Unreachable(peer.0)), None));
         }
     }
 
     /// Drops a call for whose answer nobody waits any more.
     pub fn give_up(&self, call: u64) {
-        self.calls.lock().waiting.remove(&call);
+        self.0.lock().waiting.remove(&call);
     }
 }

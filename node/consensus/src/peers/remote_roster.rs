@@ -24,6 +24,8 @@ pub struct RemoteIdentity {
 /// What this node knows about the nodes of other regions.
 #[derive(Default)]
 pub struct RemoteRoster {
+    /// The other regions' names.
+    names: BTreeMap<RegionId, String>,
     known: Mutex<RosterState>,
     /// Bytes sent and received, by region.
     traffic: Mutex<BTreeMap<RegionId, Traffic>>,
@@ -44,8 +46,6 @@ pub struct Traffic {
 struct RosterState {
     /// The identity of this node; `None` while it is starting.
     identity: Option<RemoteIdentity>,
-    /// The other regions' names.
-    names: BTreeMap<RegionId, String>,
     addresses: BTreeMap<NodeId, String>,
 }
 
@@ -95,9 +95,7 @@ const NODES_BITS: u32 = 48;
 impl RemoteRoster {
     /// A roster for a world that has these other regions.
     pub fn new(names: BTreeMap<RegionId, String>) -> Self {
-        let roster = Self::default();
-        roster.known.lock().names = names;
-        roster
+        Self { names, ..Self::default() }
     }
 
     /// The number under which nodes of other regions address this node.
@@ -163,7 +161,7 @@ impl RemoteRoster {
             Some(through) => detours.insert(peer, through),
             None => detours.remove(&peer),
         };
-        let name = |region| self.known.lock().names.get(&region).cloned();
+        let name = |region| self.names.get(&region).cloned();
         match (had_any, has_any(&detours)) {
             (false, true) => tracing::warn!(
                 region = name(region),
@@ -195,7 +193,7 @@ impl RemoteRoster {
         if caller.region == this.region || caller.region_name == this.region_name {
             return Err(UnknownRemote::SameRegion { id, name });
         }
-        if known.names.get(&id) != Some(&name) {
+        if self.names.get(&id) != Some(&name) {
             return Err(UnknownRemote::UnknownRegion { id, name });
         }
         Ok(Self::number(id, NodeId(caller.node)))

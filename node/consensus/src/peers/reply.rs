@@ -41,7 +41,7 @@ impl Reply {
         let waited = trace::told();
         let about = waited.as_ref().map(|waited| (WAITED, &waited[..]));
         if let Some(rpc) = &self.rpc
-            && !rpc.post_with(about, (self.to, self.lane), (Kind::Answer, self.call, 0), parts)
+            && !rpc.post(about, (self.to, self.lane), (Kind::Answer, self.call, 0), parts)
         {
             self.refuse("too many bytes wait to be sent to the caller already");
         }
@@ -49,8 +49,14 @@ impl Reply {
 
     /// Sends a value as the answer, in the version of the request, or else in the one that the region writes.
     pub fn answer<T: Wire>(self, written: &WrittenFormat, value: &T) {
-        match encode_in(self.version.unwrap_or(written.now()), value) {
-            Ok(bytes) => self.send(&[&bytes]),
+        let version = self.version.unwrap_or(written.now());
+        self.respond(encode_in(version, value));
+    }
+
+    /// Sends the answer, or refuses with the text of the error.
+    pub(crate) fn respond(self, answer: Result<impl AsRef<[u8]>, impl ToString>) {
+        match answer {
+            Ok(bytes) => self.send(&[bytes.as_ref()]),
             Err(error) => self.refuse(&error.to_string()),
         }
     }
@@ -58,7 +64,7 @@ impl Reply {
     /// Answers that the request was refused, with the reason.
     pub fn refuse(self, reason: &str) {
         if let Some(rpc) = &self.rpc {
-            rpc.post(self.to, self.lane, Kind::Failure, self.call, 0, &[reason.as_bytes()]);
+            rpc.post(None, (self.to, self.lane), (Kind::Failure, self.call, 0), &[reason.as_bytes()]);
         }
     }
 }

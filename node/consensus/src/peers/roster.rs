@@ -1,7 +1,10 @@
 //! The members of this node's region: their addresses, and which nodes may connect to this one.
 
 use parking_lot::Mutex;
-use sojourn_core::{NodeId, region::RegionState};
+use sojourn_core::{
+    NodeId,
+    region::{Member, RegionState},
+};
 use std::collections::BTreeMap;
 
 /// What this node knows about its peers; updated as the region changes.
@@ -17,7 +20,6 @@ struct RosterState {
     members: BTreeMap<NodeId, Entry>,
 }
 
-#[derive(Clone, Default)]
 struct Entry {
     address: String,
     disk: Option<u128>,
@@ -53,9 +55,7 @@ pub enum UnknownPeer {
 impl Roster {
     /// A roster for a node of this world; 0 if the world is not known yet.
     pub fn new(world: u128) -> Self {
-        let roster = Self::default();
-        roster.known.lock().world = world;
-        roster
+        Self { known: Mutex::new(RosterState { world, members: BTreeMap::new() }) }
     }
 
     /// Sets the address (`host:port`) at which `node` listens for peers, before the region's state provides it.
@@ -68,12 +68,8 @@ impl Roster {
         if region.world == 0 {
             return;
         }
-        let members = region.members.iter();
-        let entry = |member: &sojourn_core::region::Member| Entry {
-            address: member.addresses.peers.clone(),
-            disk: member.disk,
-        };
-        let members = members.map(|(id, member)| (*id, entry(member))).collect();
+        let entry = |member: &Member| Entry { address: member.addresses.peers.clone(), disk: member.disk };
+        let members = region.members.iter().map(|(id, member)| (*id, entry(member))).collect();
         *self.known.lock() = RosterState { world: region.world, members };
     }
 
@@ -109,7 +105,7 @@ impl Roster {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_core::region::{Addresses, Member};
+    use sojourn_core::region::Addresses;
 
     #[test]
     fn a_caller_must_be_of_the_world_a_member_and_on_its_own_disk() {

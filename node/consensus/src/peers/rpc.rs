@@ -105,17 +105,15 @@ struct Inner {
 impl Rpc {
     /// Makes calls over `network`. Requests from other nodes are refused until [`Rpc::serve`].
     pub fn new(env: Env, network: Arc<dyn Network>, options: RpcOptions) -> Self {
-        let bulk = Arc::new(Throttle::new(env.clone()));
-        let calls = PendingCalls::new(env.random.next_u64());
         let inner = Inner {
+            calls: PendingCalls::new(env.random.next_u64()),
             clocks: PeerClocks::new(env.clock.clone()),
-            bulk,
+            bulk: Arc::new(Throttle::new(env.clone())),
             env,
             network,
             options,
-            service: Mutex::new(None),
-            send_queues: Mutex::new(HashMap::new()),
-            calls,
+            service: Mutex::default(),
+            send_queues: Mutex::default(),
             tracer: OnceLock::new(),
         };
         Self { inner: Arc::new(inner), version: None }
@@ -165,7 +163,7 @@ impl Rpc {
         let waiting = trace::Call::begin(to);
         let context = waiting.context().map(TraceContext::to_bytes);
         let about = context.as_ref().map(|context| (TRACED, &context[..]));
-        if !self.post_with(about, (to, lane), (Kind::Request, call, service), parts) {
+        if !self.post(about, (to, lane), (Kind::Request, call, service), parts) {
             let outbox_bytes_max = self.inner.options.outbox_bytes_max;
             self.inner.calls.finish((to, call), (Err(CallError::Overloaded { node: to.0, outbox_bytes_max }), None));
         }
@@ -186,7 +184,7 @@ impl Rpc {
 
     /// Sends a message to `to` that gets no answer.
     pub fn notify(&self, to: NodeId, lane: Lane, service: u8, parts: &[&[u8]]) {
-        self.post(to, lane, Kind::Notice, 0, service, parts);
+        self.post(None, (to, lane), (Kind::Notice, 0, service), parts);
     }
 
     /// Asks `to` a question that it answers even if this node is no longer a member, see [`Network::ask`].
@@ -194,12 +192,8 @@ impl Rpc {
         self.inner.network.ask(to, question)
     }
 
-    pub(super) fn post(&self, to: NodeId, lane: Lane, kind: Kind, call: u64, service: u8, parts: &[&[u8]]) -> bool {
-        self.post_with(None, (to, lane), (kind, call, service), parts)
-    }
-
-    /// The same with a notice about the message right before it.
-    pub(super) fn post_with(
+    /// Queues a message, perhaps with a notice about it right before it. Returns whether there was room.
+    pub(super) fn post(
         &self,
         about: Option<(u8, &[u8])>,
         (to, lane): (NodeId, Lane),

@@ -34,14 +34,10 @@ pub async fn send_frames(way: Weak<SendQueue>, frames: mpsc::Sender<Bytes>) {
             if !waiting.frame.is_empty() {
                 break waiting.frame.freeze();
             }
-            let filled = way.filled.notified();
-            tokio::pin!(filled);
-            filled.as_mut().enable();
-            if way.outbox.lock().frame.is_empty() {
-                filled.await;
-                // Lets other tasks that are ready run first: their messages share the frame.
-                tokio::task::yield_now().await;
-            }
+            // A message that has come since has left a permit.
+            way.filled.notified().await;
+            // Lets other tasks that are ready run first: their messages share the frame.
+            tokio::task::yield_now().await;
         };
         room.send(frame);
     }

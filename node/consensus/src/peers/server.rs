@@ -154,7 +154,7 @@ impl PeersServer {
 
     /// Starts TLS on the connection if this node has certificates.
     async fn secured(&self, mut stream: TcpStream) -> io::Result<Connection> {
-        let Some(certificates) = &self.certificates else { return Ok(Connection::Plain(stream)) };
+        let Some(certificates) = &self.certificates else { return Ok(Box::new(stream)) };
         let mut first = [0];
         stream.peek(&mut first).await?;
         if first[0] == MAGIC[0] {
@@ -165,8 +165,7 @@ impl PeersServer {
             write_message(&mut stream, &Welcome::Refused(WANTS_TLS.to_owned())).await?;
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, "it speaks without TLS"));
         }
-        let accepted = certificates.acceptor().accept(stream).await.map_err(explained)?;
-        Ok(Connection::Secured(Box::new(accepted.into())))
+        Ok(Box::new(certificates.acceptor().accept(stream).await.map_err(explained)?))
     }
 
     /// Checks the greeting, and determines who calls and which receiver gets its frames.

@@ -98,23 +98,13 @@ impl SimulatedNetwork {
 
     /// Cuts or repairs the link from one node to another; the opposite direction is not affected.
     pub fn cut(&self, from: NodeId, to: NodeId, cut: bool) {
-        let mut state = self.state.lock();
-        if cut {
-            state.cut.insert((from, to))
-        } else {
-            state.cut.remove(&(from, to))
-        };
+        mark(&mut self.state.lock().cut, (from, to), cut);
     }
 
     /// Silences or repairs a link without an error on either side: frames wait, and arrive late if the link is
     /// repaired in time.
     pub fn hush(&self, from: NodeId, to: NodeId, hushed: bool) {
-        let mut state = self.state.lock();
-        if hushed {
-            state.hushed.insert((from, to))
-        } else {
-            state.hushed.remove(&(from, to))
-        };
+        mark(&mut self.state.lock().hushed, (from, to), hushed);
     }
 
     /// Repairs all links.
@@ -162,6 +152,10 @@ impl SimulatedNetwork {
         let state = self.state.lock();
         if state.cut.contains(&(from, to)) { None } else { state.receivers.get(&to).cloned() }
     }
+}
+
+fn mark(links: &mut BTreeSet<(NodeId, NodeId)>, link: (NodeId, NodeId), is_marked: bool) {
+    let _has_changed = if is_marked { links.insert(link) } else { links.remove(&link) };
 }
 
 /// A receiver that runs as part of a simulated node: it is delayed while the node is stopped, and never runs once the

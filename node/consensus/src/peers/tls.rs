@@ -3,17 +3,18 @@
 use super::OutboundProxy;
 use crate::certificates::{Certificates, node_name, refusal};
 use sojourn_proto::wire::WrittenFormat;
-use std::{
-    io::{self, IoSlice},
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
-};
+use std::{io, sync::Arc};
 use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
+    io::{AsyncRead, AsyncWrite},
     net::TcpStream,
 };
-use tokio_rustls::TlsStream;
+
+/// Plain TCP, or TLS over it.
+pub(super) type Connection = Box<dyn Socket>;
+
+pub(super) trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
 /// How this node opens connections to other nodes.
 #[derive(Clone, Debug, Default)]
@@ -38,9 +39,9 @@ impl ConnectOptions {
     ) -> io::Result<Connection> {
         let stream = self.out.connect(address).await?;
         tune(&stream)?;
-        let Some(certificates) = &self.certificates else { return Ok(Connection::Plain(stream)) };
+        let Some(certificates) = &self.certificates else { return Ok(Box::new(stream)) };
         match certificates.connector().connect(node_name(), stream).await {
-            Ok(secured) => Ok(Connection::Secured(Box::new(secured.into()))),
+            Ok(secured) => Ok(Box::new(secured)),
             Err(error) if is_cut(&error) => Err(refused(
                 "it does not speak TLS as this node does: set `tls.certificate`, `tls.key` and `tls.authority` on all nodes \
                  of the world, or on none",
@@ -57,65 +58,9 @@ fn is_cut(error: &io::Error) -> bool {
 
 /// Replaces an error about certificates by one that says what to do; returns any other error unchanged.
 pub(super) fn explained(error: io::Error) -> io::Error {
-    match refusal(&error) {
-        Some(reason) => refused(&reason),
-        None => error,
-    }
+    refusal(&error).map_or(error, |reason| refused(&reason))
 }
 
 fn refused(reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, reason)
-}
-
-/// A connection with or without TLS.
-pub(super) enum Connection {
-    /// Plain TCP.
-    Plain(TcpStream),
-    /// TLS over TCP.
-    Secured(Box<TlsStream<TcpStream>>),
-}
-
-/// Runs the same code on whichever stream the connection has.
-macro_rules! either {
-    ($connection:expr, $stream:ident => $do:expr) => {
-        match $connection.get_mut() {
-            Connection::Plain($stream) => $do,
-            Connection::Secured($stream) => $do,
-        }
-    };
-}
-
-impl AsyncRead for Connection {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        either!(self, stream => Pin::new(stream).poll_read(cx, buffer))
-    }
-}
-
-impl AsyncWrite for Connection {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        either!(self, stream => Pin::new(stream).poll_write(cx, bytes))
-    }
-
-    fn poll_write_vectored(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        parts: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        either!(self, stream => Pin::new(stream).poll_write_vectored(cx, parts))
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        match self {
-            Self::Plain(stream) => stream.is_write_vectored(),
-            Self::Secured(stream) => stream.is_write_vectored(),
-        }
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        either!(self, stream => Pin::new(stream).poll_flush(cx))
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        either!(self, stream => Pin::new(stream).poll_shutdown(cx))
-    }
 }

@@ -51,43 +51,41 @@ impl Receiver for Ears {
     }
 }
 
-async fn server(roster: Roster) -> (String, mpsc::UnboundedReceiver<Inbound>) {
-    secured_server(roster, None).await
+fn ears() -> (Arc<Ears>, mpsc::UnboundedReceiver<Inbound>) {
+    let (ears, heard) = mpsc::unbounded_channel();
+    (Arc::new(Ears(ears)), heard)
 }
 
-async fn secured_server(
-    roster: Roster,
-    certificates: Option<Arc<Certificates>>,
-) -> (String, mpsc::UnboundedReceiver<Inbound>) {
-    let (ears, heard) = mpsc::unbounded_channel();
+fn first_node(ears: Arc<Ears>) -> PeersServer {
+    PeersServer::new(Identity { region: "na".to_owned(), node: NodeId(1), disk: 1 }, Arc::new(Roster::new(0)), ears)
+}
+
+/// Runs node 1. Returns its address, and what it hears.
+async fn server(certificates: Option<Arc<Certificates>>) -> (String, mpsc::UnboundedReceiver<Inbound>) {
+    let (ears, heard) = ears();
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
-    let identity = Identity { region: "na".to_owned(), node: NodeId(1), disk: 1 };
-    let server = PeersServer::new(identity, Arc::new(roster), Arc::new(Ears(ears)));
-    let server = server.with_certificates(certificates);
-    tokio::spawn(server.serve(listener, std::future::pending()));
+    tokio::spawn(first_node(ears).with_certificates(certificates).serve(listener, std::future::pending()));
     (address, heard)
 }
 
-fn caller(region: &str, address: &str) -> TcpNetwork {
-    secured_caller(region, address, None)
-}
-
-fn secured_caller(region: &str, address: &str, certificates: Option<Arc<Certificates>>) -> TcpNetwork {
-    let roster = Roster::new(0);
+/// Connects node 2 of a region to node 1. Returns the queue for its frames, and what it hears.
+fn call(
+    (region, lane): (&str, Lane),
+    address: &str,
+    certificates: Option<Arc<Certificates>>,
+) -> (mpsc::Sender<Bytes>, mpsc::UnboundedReceiver<Inbound>) {
+    let (roster, (ears, heard)) = (Roster::new(0), ears());
     roster.expect(NodeId(1), address.to_owned());
-    TcpNetwork::new(
-        Identity { region: region.to_owned(), node: NodeId(2), disk: 2 },
-        Arc::new(roster),
-        ConnectOptions { certificates, ..ConnectOptions::default() },
-    )
+    let identity = Identity { region: region.to_owned(), node: NodeId(2), disk: 2 };
+    let options = ConnectOptions { certificates, ..ConnectOptions::default() };
+    (TcpNetwork::new(identity, Arc::new(roster), options).open(NodeId(1), lane, ears), heard)
 }
 
 #[tokio::test]
 async fn frames_arrive_in_order_and_a_loss_is_told() {
-    let (address, mut heard) = server(Roster::new(0)).await;
-    let (ears, mut own) = mpsc::unbounded_channel();
-    let way = caller("na", &address).open(NodeId(1), Lane::Bulk, Arc::new(Ears(ears)));
+    let (address, mut heard) = server(None).await;
+    let (way, mut own) = call(("na", Lane::Bulk), &address, None);
     for number in 0..100u32 {
         way.send(Bytes::from(number.to_le_bytes().repeat(1_000))).await.expect("a way");
     }
@@ -102,9 +100,8 @@ async fn frames_arrive_in_order_and_a_loss_is_told() {
 
 #[tokio::test]
 async fn strangers_are_refused_and_frames_to_them_are_lost() {
-    let (address, _heard) = server(Roster::new(0)).await;
-    let (ears, mut own) = mpsc::unbounded_channel();
-    let _way = caller("eu", &address).open(NodeId(1), Lane::Fast, Arc::new(Ears(ears)));
+    let (address, _heard) = server(None).await;
+    let (_way, mut own) = call(("eu", Lane::Fast), &address, None);
     assert!(matches!(own.recv().await, Some(Inbound::Lost { to: NodeId(1), lane: Lane::Fast })));
     let asked = TcpEnquiry::default().ask(address.clone(), Bytes::from_static(b"who")).await;
     assert_eq!(asked.map(|answer| answer.to_vec()), Ok(b"you asked who".to_vec()));
@@ -117,8 +114,7 @@ async fn strangers_are_refused_and_frames_to_them_are_lost() {
 async fn a_process_that_has_ended_is_told_from_one_that_stands_still() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
-    let (ears, mut own) = mpsc::unbounded_channel();
-    let _way = caller("na", &address).open(NodeId(1), Lane::Fast, Arc::new(Ears(ears)));
+    let (_way, mut own) = call(("na", Lane::Fast), &address, None);
     let (silent, _) = listener.accept().await.expect("a caller");
     tokio::time::sleep(RETRY_MIN * 5).await;
     while let Ok(told) = own.try_recv() {
@@ -130,9 +126,7 @@ async fn a_process_that_has_ended_is_told_from_one_that_stands_still() {
 
 #[test]
 fn a_node_does_not_take_itself_for_another_one() {
-    let (ears, _heard) = mpsc::unbounded_channel();
-    let identity = Identity { region: "na".to_owned(), node: NodeId(1), disk: 1 };
-    let server = PeersServer::new(identity, Arc::new(Roster::new(0)), Arc::new(Ears(ears)));
+    let server = first_node(ears().0);
     let refusal = |node, disk| {
         let purpose = Purpose::Frames { lane: Lane::Fast, world: 0, region: "na".to_owned(), node, disk };
         server.check(frame_format(FORMAT_VERSION), purpose).err()
@@ -151,9 +145,8 @@ fn certified(authority: &Authority) -> Option<Arc<Certificates>> {
 #[tokio::test]
 async fn frames_go_over_tls_between_nodes_of_one_authority() {
     let authority = Authority::draw();
-    let (address, mut heard) = secured_server(Roster::new(0), certified(&authority)).await;
-    let (ears, mut own) = mpsc::unbounded_channel();
-    let way = secured_caller("na", &address, certified(&authority)).open(NodeId(1), Lane::Bulk, Arc::new(Ears(ears)));
+    let (address, mut heard) = server(certified(&authority)).await;
+    let (way, mut own) = call(("na", Lane::Bulk), &address, certified(&authority));
     for number in 0..100u32 {
         way.send(Bytes::from(number.to_le_bytes().repeat(10_000))).await.expect("a way");
     }
@@ -168,8 +161,8 @@ async fn frames_go_over_tls_between_nodes_of_one_authority() {
 #[tokio::test]
 async fn whoever_shows_no_certificate_of_the_authority_is_told_why_it_is_refused() {
     let (authority, other) = (Authority::draw(), Authority::draw());
-    let (address, mut heard) = secured_server(Roster::new(0), certified(&authority)).await;
-    let (plain_address, _) = server(Roster::new(0)).await;
+    let (address, mut heard) = server(certified(&authority)).await;
+    let (plain_address, _) = server(None).await;
     let question = Bytes::from_static(b"who");
     let ask = async |certificates, address: &str| {
         let enquiry = TcpEnquiry(ConnectOptions { certificates, ..ConnectOptions::default() });
