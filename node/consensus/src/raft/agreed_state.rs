@@ -1,17 +1,18 @@
 //! Small replicated state, such as that of a region: completely in memory, one row in the engine, and observable
 //! through watchers.
 
-use super::{Applied, Loading, Machine, Proposal, Unsaved, malformed};
+use super::{Applied, Loading, Machine, Proposal, Unsaved, container, malformed, open_container};
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
 use sojourn_core::{
     control::{ControlCommand, ControlState},
     region::{RegionCommand, RegionState},
 };
-use sojourn_proto::wire::{Reader, Wire, WireError, Writer, WrittenFormat, encode_container};
-use sojourn_storage::engine::Rows;
+use sojourn_proto::wire::{Wire, WireError, WrittenFormat, encode_container};
+use sojourn_storage::{
+    engine::Rows,
+    env::{WatchReceiver, WatchSender},
+};
 use std::{io, iter, sync::Arc};
-use tokio::sync::Notify;
 
 /// A state that a Raft group can replicate.
 pub trait AgreedState: Wire + Clone + Default + Send + Sync + 'static {
@@ -39,36 +40,28 @@ impl AgreedState for ControlState {
 }
 
 /// The replicated state of one group, as applied by this replica.
-#[derive(Default)]
 pub struct Agreed<S> {
-    told: Arc<StateWatch<S>>,
+    state: Arc<WatchSender<Arc<S>>>,
     written: WrittenFormat,
-}
-
-/// Like tokio's watch channel, but it wakes receivers in the order in which they began to wait. Tokio's order does
-/// not follow from the simulation's seed.
-#[derive(Default)]
-struct StateWatch<S> {
-    state: Mutex<Version<S>>,
-    changed: Notify,
-}
-
-#[derive(Default)]
-struct Version<S> {
-    number: u64,
-    state: Arc<S>,
 }
 
 /// Observes the state. It sees the latest version; versions that were replaced quickly may be skipped.
 pub struct Watcher<S> {
-    told: Arc<StateWatch<S>>,
-    seen: u64,
+    state: WatchReceiver<Arc<S>>,
+    /// Keeps the channel open: the state of a replica that has ended just does not change any more.
+    _sender: Arc<WatchSender<Arc<S>>>,
+}
+
+impl<S: AgreedState> Default for Agreed<S> {
+    fn default() -> Self {
+        Self::in_format(WrittenFormat::default())
+    }
 }
 
 impl<S: AgreedState> Agreed<S> {
     /// A state that says to `written` in which version it is written.
     pub fn in_format(written: WrittenFormat) -> Self {
-        Self { told: Arc::default(), written }
+        Self { state: Arc::new(WatchSender::new(Arc::default())), written }
     }
 
     /// The version in which the state is written.
@@ -78,56 +71,40 @@ impl<S: AgreedState> Agreed<S> {
 
     /// The state as this replica has applied it so far.
     pub fn now(&self) -> Arc<S> {
-        self.told.state.lock().state.clone()
+        self.state.borrow().clone()
     }
 
     /// A watcher that reports changes from now on.
     pub fn watch(&self) -> Watcher<S> {
-        Watcher { seen: self.told.state.lock().number, told: self.told.clone() }
+        Watcher { state: self.state.subscribe(), _sender: self.state.clone() }
     }
 
-    fn change<T>(&self, change: impl FnOnce(&mut Arc<S>) -> T) -> T {
-        let changed = {
-            let mut version = self.told.state.lock();
-            version.number += 1;
-            change(&mut version.state)
-        };
-        self.told.changed.notify_waiters();
-        changed
+    fn change(&self, change: impl FnOnce(&mut Arc<S>)) {
+        self.state.send_if_modified(|state| {
+            change(state);
+            true
+        });
     }
 }
 
 impl<S: AgreedState> Watcher<S> {
     /// The current state, marked as seen: [`Watcher::changed`] waits for the next change.
     pub fn latest(&mut self) -> Arc<S> {
-        let version = self.told.state.lock();
-        self.seen = version.number;
-        version.state.clone()
+        self.state.borrow_and_update().clone()
     }
 
     /// Completes when the state has changed since this watcher was created or last returned a state.
     pub async fn changed(&mut self) {
-        self.wait_for_version(|version, seen| version.number != seen).await;
+        let _never_closed = self.state.changed().await;
     }
 
     /// Completes when `holds` returns `true` for the state, and returns that state.
     pub async fn wait_for(&mut self, holds: impl Fn(&S) -> bool) -> Arc<S> {
-        self.wait_for_version(|version, _| holds(&version.state)).await
-    }
-
-    async fn wait_for_version(&mut self, holds: impl Fn(&Version<S>, u64) -> bool) -> Arc<S> {
         loop {
-            let changed = self.told.changed.notified();
-            tokio::pin!(changed);
-            changed.as_mut().enable();
-            {
-                let version = self.told.state.lock();
-                if holds(&version, self.seen) {
-                    self.seen = version.number;
-                    return version.state.clone();
-                }
+            if let Some(state) = Some(self.latest()).filter(|state| holds(state)) {
+                return state;
             }
-            changed.await;
+            self.changed().await;
         }
     }
 }
@@ -142,12 +119,7 @@ pub fn encode_change<C: Wire>(version: u8, command: &C) -> Result<Proposal, Wire
 
 /// The version of a container, and its value.
 fn decode<T: Wire>(bytes: &[u8]) -> io::Result<(u8, T)> {
-    let decoded = Reader::of_container(bytes).and_then(|mut input| {
-        let value = T::take(&mut input)?;
-        let version = input.version();
-        input.finish().map(|()| (version, value))
-    });
-    decoded.map_err(|error| malformed(&format!("agreed state: {error}")))
+    open_container(bytes).map_err(|error| malformed(&format!("agreed state: {error}")))
 }
 
 /// The key of the state's only row in the engine.
@@ -163,7 +135,9 @@ impl<S: AgreedState> Machine for Agreed<S> {
 
     fn apply(&self, _index: u64, (version, command): Self::Entry) -> Result<Applied, Self::Entry> {
         self.written.learn(version);
-        Ok(self.change(|state| Arc::make_mut(state).apply(command)))
+        let mut applied = Applied::Nothing;
+        self.change(|state| applied = Arc::make_mut(state).apply(command));
+        Ok(applied)
     }
 
     fn unsaved_bytes(&self) -> u64 {
@@ -201,9 +175,7 @@ struct UnsavedState<S>(u8, Arc<S>);
 impl<S: AgreedState> Unsaved for UnsavedState<S> {
     fn rows(&self) -> Rows<'_> {
         let Self(version, state) = self;
-        let mut out = Writer::of_container(*version);
-        state.put(&mut out);
-        Box::new(iter::once((STATE_KEY.to_vec(), Some(out.into_bytes()))))
+        Box::new(iter::once((STATE_KEY.to_vec(), Some(container(*version, &**state)))))
     }
 }
 

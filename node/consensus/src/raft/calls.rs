@@ -3,20 +3,15 @@
 
 use super::{
     log_store::LogStore,
-    network::Links,
-    snapshot::Snapshot,
+    network::Link,
     state_machine::Adapter,
-    types::{Applied, Proposal, Types, Vote},
+    types::{Applied, Proposal, Types},
 };
-use futures::{future::BoxFuture, stream::BoxStream};
+use futures::future::BoxFuture;
 use openraft::{
     ChangeMembers, Config, EmptyNode, Raft, ReadPolicy,
-    alias::SnapshotOf,
     errors::{ClientWriteError, Fatal, InitializeError, LinearizableReadError, RaftError},
-    raft::{
-        AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
-        VoteRequest, VoteResponse,
-    },
+    raft::{TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse},
 };
 use std::{collections::BTreeMap, io, sync::Arc};
 
@@ -26,11 +21,11 @@ pub(super) type Core = Raft<Types, Adapter>;
 pub(super) fn start(
     node: u64,
     config: Arc<Config>,
-    links: Links,
+    link: Link,
     store: LogStore,
     adapter: Adapter,
 ) -> BoxFuture<'static, io::Result<Core>> {
-    Box::pin(async move { Raft::new(node, config, links, store, adapter).await.map_err(io::Error::other) })
+    Box::pin(async move { Raft::new(node, config, link, store, adapter).await.map_err(io::Error::other) })
 }
 
 pub(super) fn initialize(
@@ -63,13 +58,6 @@ pub(super) fn shut_down(raft: &Core) -> BoxFuture<'_, io::Result<()>> {
     Box::pin(async move { raft.shutdown().await.map_err(io::Error::other) })
 }
 
-pub(super) fn append(
-    raft: &Core,
-    requests: BoxStream<'static, AppendEntriesRequest<Types>>,
-) -> BoxStream<'static, Result<StreamAppendResult<Types>, Fatal<Types>>> {
-    Box::pin(raft.stream_append(requests))
-}
-
 pub(super) fn vote(
     raft: &Core,
     request: VoteRequest<Types>,
@@ -77,24 +65,9 @@ pub(super) fn vote(
     Box::pin(raft.vote(request))
 }
 
-pub(super) fn pre_vote(
-    raft: &Core,
-    request: VoteRequest<Types>,
-) -> BoxFuture<'_, Result<VoteResponse<Types>, RaftError<Types>>> {
-    Box::pin(raft.pre_vote(request))
-}
-
 pub(super) fn take_over(
     raft: &Core,
     request: TransferLeaderRequest<Types>,
 ) -> BoxFuture<'_, Result<TransferLeaderResponse<Types>, Fatal<Types>>> {
     Box::pin(raft.handle_transfer_leader(request))
-}
-
-pub(super) fn install(
-    raft: &Core,
-    vote: Vote,
-    snapshot: SnapshotOf<Types, Snapshot>,
-) -> BoxFuture<'_, Result<SnapshotResponse<Types>, Fatal<Types>>> {
-    Box::pin(raft.install_full_snapshot(vote, snapshot))
 }

@@ -9,31 +9,27 @@
 //! is sent.
 
 use super::{
-    GroupOptions,
+    GroupOptions, GroupParts,
     append_pacing::AppendPacing,
-    network::{decode, encode},
+    position::{PAST_KEY, POSITION_KEY, Position, decode_position, encode_position, index_of},
     replica_tombstone::ReplicaTombstone,
-    snapshot::{Snapshot, SnapshotFile},
-    snapshot_file::SnapshotReader,
+    snapshot::Snapshot,
+    snapshot_file::{SnapshotFile, SnapshotReader},
     snapshot_sender::SnapshotSender,
     state_machine::{Loading, Machine},
-    types::{Applied, LogEntry, LogId, StoredMembership, Types, malformed},
+    types::{Applied, LogEntry, LogId, StoredMembership, Types, decode, encode, malformed},
 };
 use futures::future::BoxFuture;
-use openraft::{
-    EntryPayload,
-    alias::{SnapshotMetaOf, SnapshotOf},
-};
+use openraft::{EntryPayload, alias::SnapshotOf};
 use parking_lot::Mutex;
 use sojourn_core::{Bug, NodeId};
 use sojourn_storage::{
     engine::{Engine, blocking},
     env::{Env, tasks::halt},
-    log::{GroupId, GroupLog, Log},
+    log::{GroupId, GroupLog},
 };
 use std::{
     io, iter,
-    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
@@ -41,12 +37,6 @@ use std::{
     time::Duration,
 };
 use tokio::sync::Notify;
-
-/// The key of the row that holds the applied index and the membership of all other rows.
-pub const POSITION_KEY: &[u8] = &[0];
-
-/// The key of the row with the [`ReplicaTombstone`]; it survives when all other rows are replaced or removed.
-const PAST_KEY: &[u8] = &[0, 1];
 
 /// How long to wait before retrying a write that failed because the disk was full.
 pub(super) const NO_ROOM_PAUSE: Duration = Duration::from_secs(1);
@@ -61,28 +51,6 @@ const PATIENCE: std::ops::RangeInclusive<u32> = 700..=1300;
 
 /// When the unwritten changes exceed the limit this many times, applying entries waits for the engine.
 const BEHIND_TIMES_MAX: u64 = 8;
-
-#[derive(Clone, Default)]
-pub(super) struct Position {
-    pub applied: Option<LogId>,
-    pub membership: StoredMembership,
-}
-
-impl Position {
-    fn meta(&self) -> SnapshotMetaOf<Types> {
-        SnapshotMetaOf::<Types> { last_log_id: self.applied, last_membership: self.membership.clone() }
-    }
-
-    pub fn index(&self) -> u64 {
-        self.applied.map_or(0, |id| id.index)
-    }
-}
-
-impl From<&SnapshotMetaOf<Types>> for Position {
-    fn from(meta: &SnapshotMetaOf<Types>) -> Self {
-        Self { applied: meta.last_log_id, membership: meta.last_membership.clone() }
-    }
-}
 
 /// See the module's documentation.
 pub(super) struct Checkpointer<M> {
@@ -112,28 +80,17 @@ pub(super) struct Checkpointer<M> {
     stopping: AtomicBool,
 }
 
-/// What [`Checkpointer::open`] needs.
-pub(super) struct CheckpointerParts {
-    pub node: NodeId,
-    pub env: Env,
-    pub engine: Arc<dyn Engine>,
-    pub group: GroupId,
-    pub log: Log,
-    pub snapshots: PathBuf,
-    pub options: GroupOptions,
-}
-
 impl<M: Machine> Checkpointer<M> {
     /// Loads the group's state from the engine into `machine`.
-    pub async fn open(parts: CheckpointerParts, machine: Arc<M>) -> io::Result<Self> {
-        let CheckpointerParts { node, env, engine, group, log, snapshots, options } = parts;
+    pub async fn open(parts: &GroupParts, machine: Arc<M>) -> io::Result<Self> {
+        let GroupParts { node, group, ref log, ref env, ref engine, ref options, .. } = *parts;
         let (from, mut loading) = (engine.clone(), machine.loading());
         let work = async move {
             let view = from.view(group)?;
             let (mut position, mut past) = (Position::default(), ReplicaTombstone::default());
             view.scan(&[], M::Loading::KEY_END, &mut |key, value| {
                 match key {
-                    POSITION_KEY => position = Position::from(&decode_position(value)?),
+                    POSITION_KEY => position = decode_position(value)?,
                     PAST_KEY => past = decode(value)?,
                     _ => loading.take(key, value)?,
                 }
@@ -141,18 +98,18 @@ impl<M: Machine> Checkpointer<M> {
             })?;
             Ok((position, past, loading.complete()))
         };
-        let (position, past, loading) = blocking(&env, "engine-load", work).await?;
-        machine.adopt(position.index(), loading, Box::pin(std::future::ready(Ok(())))).await?;
-        let outgoing = SnapshotSender::open(env.clone(), engine.clone(), group, log.group(group), snapshots)?;
+        let (position, past, loading) = blocking(env, "engine-load", work).await?;
+        machine.adopt(index_of(&position), loading, Box::pin(std::future::ready(Ok(())))).await?;
+        let outgoing = SnapshotSender::open(parts)?;
         let pace = Arc::new(AppendPacing::default());
-        pace.learn(node.0, group, &position.membership);
+        pace.learn(node.0, group, &position.last_membership);
         Ok(Self {
-            patience: patience(&env).into(),
-            env,
-            engine,
+            patience: patience(env).into(),
+            env: env.clone(),
+            engine: engine.clone(),
             group,
             log: log.group(group),
-            options,
+            options: options.clone(),
             machine,
             outgoing: Arc::new(outgoing),
             node,
@@ -179,7 +136,7 @@ impl<M: Machine> Checkpointer<M> {
 
     /// The id of the last applied entry.
     pub fn applied_id(&self) -> Option<LogId> {
-        self.position.lock().applied
+        self.position.lock().last_log_id
     }
 
     pub async fn apply(&self, entry: LogEntry) -> io::Result<Applied> {
@@ -203,7 +160,7 @@ impl<M: Machine> Checkpointer<M> {
             let mut position = self.position.lock();
             match self.machine.apply(index, read) {
                 Ok(applied) => {
-                    position.applied = Some(entry.log_id);
+                    position.last_log_id = Some(entry.log_id);
                     return Ok(applied);
                 }
                 Err(unapplied) => read = unapplied,
@@ -214,10 +171,10 @@ impl<M: Machine> Checkpointer<M> {
     fn advance(&self, id: LogId, membership: Option<StoredMembership>) -> Applied {
         let mut position = self.position.lock();
         self.machine.pass(id.index);
-        position.applied = Some(id);
+        position.last_log_id = Some(id);
         if let Some(membership) = membership {
             self.pace.learn(self.node.0, self.group, &membership);
-            position.membership = membership;
+            position.last_membership = membership;
         }
         Applied::Nothing
     }
@@ -270,12 +227,12 @@ impl<M: Machine> Checkpointer<M> {
         let _writing = self.writing.lock().await;
         let (position, unsaved) = {
             let position = self.position.lock();
-            if position.applied == self.durable.lock().applied {
+            if position.last_log_id == self.durable.lock().last_log_id {
                 return Ok(false);
             }
             (position.clone(), self.machine.take_unsaved())
         };
-        let (engine, group, meta) = (self.engine.clone(), self.group, position.meta());
+        let (engine, group, meta) = (self.engine.clone(), self.group, position.clone());
         let apart = self.env.planted_bugs.has(Bug::AppliedApartFromData);
         let saved = blocking(&self.env, "engine-write", async move {
             let position = (POSITION_KEY.to_vec(), Some(encode_position(&meta)?));
@@ -300,9 +257,14 @@ impl<M: Machine> Checkpointer<M> {
     /// The last index that could be purged if no entries were kept for slow followers; `None` if nothing can be
     /// purged. Groups share the segments of the log, so an idle group must not keep the entries of the others alive.
     pub fn purgeable(&self) -> Option<u64> {
-        let durable = if self.purges_ahead() { self.applied().index() } else { self.durable.lock().index() };
+        let durable = index_of(&self.safe().lock());
         let first = self.log.state().first_index?;
         (first <= durable && !self.holds_log()).then_some(durable)
+    }
+
+    /// The position up to which the log is not needed any more.
+    fn safe(&self) -> &Mutex<Position> {
+        if self.purges_ahead() { &self.position } else { &self.durable }
     }
 
     /// A planted bug: the log is purged before the engine has its content.
@@ -310,7 +272,7 @@ impl<M: Machine> Checkpointer<M> {
         self.env.planted_bugs.has(Bug::PurgeAheadOfEngine)
     }
 
-    fn promise(&self, meta: SnapshotMetaOf<Types>) -> SnapshotOf<Types, Snapshot> {
+    fn promise(&self, meta: Position) -> SnapshotOf<Types, Snapshot> {
         SnapshotOf::<Types, Snapshot> { meta, snapshot: Snapshot::Promised(self.outgoing.clone()) }
     }
 
@@ -326,7 +288,7 @@ impl<M: Machine> Checkpointer<M> {
 
     /// Replaces the state machine and the engine's rows with a received snapshot. Waits while the disk is full: Raft cannot do
     /// without a snapshot that it has accepted.
-    pub async fn install(&self, meta: &SnapshotMetaOf<Types>, snapshot: Snapshot) -> io::Result<()> {
+    pub async fn install(&self, meta: &Position, snapshot: Snapshot) -> io::Result<()> {
         let Snapshot::Arrived(file) = snapshot else { return Err(malformed("a snapshot that never arrived")) };
         let mut pause = NO_ROOM_PAUSE;
         let installed = loop {
@@ -353,7 +315,7 @@ impl<M: Machine> Checkpointer<M> {
         installed
     }
 
-    async fn install_file(&self, meta: &SnapshotMetaOf<Types>, file: &SnapshotFile) -> io::Result<()> {
+    async fn install_file(&self, meta: &Position, file: &SnapshotFile) -> io::Result<()> {
         let (engine, group, mut loading, source) =
             (self.engine.clone(), self.group, self.machine.loading(), file.clone());
         let past = encode(&self.tombstone())?;
@@ -378,10 +340,10 @@ impl<M: Machine> Checkpointer<M> {
             return Err(malformed("a snapshot of another position than its sender says"));
         }
         let commit = blocking(&self.env, "engine-commit", replacement.commit());
-        self.machine.adopt(Position::from(meta).index(), loading, Box::pin(commit)).await?;
+        self.machine.adopt(index_of(meta), loading, Box::pin(commit)).await?;
         self.pace.learn(self.node.0, self.group, &meta.last_membership);
-        *self.position.lock() = Position::from(meta);
-        *self.durable.lock() = Position::from(meta);
+        *self.position.lock() = meta.clone();
+        *self.durable.lock() = meta.clone();
         Ok(())
     }
 }
@@ -409,7 +371,7 @@ pub(super) trait AnyCheckpointer: Send + Sync + 'static {
     fn snapshot(&self) -> Option<SnapshotOf<Types, Snapshot>>;
 
     fn apply(&self, entry: LogEntry) -> BoxFuture<'_, io::Result<Applied>>;
-    fn install<'a>(&'a self, meta: &'a SnapshotMetaOf<Types>, snapshot: Snapshot) -> BoxFuture<'a, io::Result<()>>;
+    fn install<'a>(&'a self, meta: &'a Position, snapshot: Snapshot) -> BoxFuture<'a, io::Result<()>>;
 }
 
 impl<M: Machine> AnyCheckpointer for Checkpointer<M> {
@@ -422,7 +384,7 @@ impl<M: Machine> AnyCheckpointer for Checkpointer<M> {
     }
 
     fn wake_if_due(&self) {
-        let behind = self.position.lock().index().saturating_sub(self.durable.lock().index());
+        let behind = index_of(&self.position.lock()).saturating_sub(index_of(&self.durable.lock()));
         let patience = |bound: u64| bound.saturating_mul(self.patience.load(Relaxed).into()) / 1000;
         let due = behind >= patience(self.options.snapshot_entries)
             || self.machine.unsaved_bytes() >= patience(self.options.unsaved_bytes_max);
@@ -436,12 +398,11 @@ impl<M: Machine> AnyCheckpointer for Checkpointer<M> {
     }
 
     fn checkpoint(&self) -> SnapshotOf<Types, Snapshot> {
-        let position = if self.purges_ahead() { self.applied() } else { self.durable.lock().clone() };
-        self.promise(position.meta())
+        self.promise(self.safe().lock().clone())
     }
 
     fn snapshot(&self) -> Option<SnapshotOf<Types, Snapshot>> {
-        let meta = self.outgoing.pinned().unwrap_or_else(|| self.durable.lock().meta());
+        let meta = self.outgoing.pinned().unwrap_or_else(|| self.durable.lock().clone());
         meta.last_log_id.is_some().then(|| self.promise(meta))
     }
 
@@ -449,7 +410,7 @@ impl<M: Machine> AnyCheckpointer for Checkpointer<M> {
         Box::pin(self.apply(entry))
     }
 
-    fn install<'a>(&'a self, meta: &'a SnapshotMetaOf<Types>, snapshot: Snapshot) -> BoxFuture<'a, io::Result<()>> {
+    fn install<'a>(&'a self, meta: &'a Position, snapshot: Snapshot) -> BoxFuture<'a, io::Result<()>> {
         Box::pin(self.install(meta, snapshot))
     }
 }
@@ -457,27 +418,4 @@ impl<M: Machine> AnyCheckpointer for Checkpointer<M> {
 fn patience(env: &Env) -> u32 {
     let span = u64::from(PATIENCE.end() - PATIENCE.start() + 1);
     PATIENCE.start() + (env.random.next_u64() % span) as u32
-}
-
-const POSITION_VERSION: u8 = 1;
-
-fn encode_position(meta: &SnapshotMetaOf<Types>) -> io::Result<Vec<u8>> {
-    postcard::to_extend(meta, vec![POSITION_VERSION]).map_err(io::Error::other)
-}
-
-fn decode_position(bytes: &[u8]) -> io::Result<SnapshotMetaOf<Types>> {
-    match bytes.split_first() {
-        Some((&POSITION_VERSION, rest)) => decode(rest),
-        Some(_) | None => Err(malformed("a checkpoint of another format")),
-    }
-}
-
-/// The position that is stored with the rows of a view.
-pub(super) fn position_of(view: &dyn sojourn_storage::engine::View) -> io::Result<SnapshotMetaOf<Types>> {
-    let mut found = None;
-    view.scan(POSITION_KEY, PAST_KEY, &mut |_, value| {
-        found = Some(decode_position(value)?);
-        Ok(())
-    })?;
-    found.ok_or_else(|| malformed("a checkpoint without a position"))
 }

@@ -2,81 +2,55 @@
 
 use super::{
     calls::{self, Core},
-    checkpointer::{AnyCheckpointer, Checkpointer, CheckpointerParts, NO_ROOM_PAUSE},
-    log_store::LogStore,
+    checkpointer::{Checkpointer, NO_ROOM_PAUSE},
+    log_store::{LogStore, durable},
     log_times::LogTimes,
-    network::Links,
-    options::GroupOptions,
-    read_confirmation::SlowVoters,
+    network::Link,
+    options::{GroupOptions, GroupParts},
     replica_tombstone::ReplicaTombstone,
-    rpc_server::RaftServer,
-    snapshot::Snapshot,
+    rpc_server::{Group, RaftServer},
     snapshot_receiver::SnapshotReceiver,
     state_machine::{Adapter, Machine},
-    types::{Applied, LeaderId, LogEntry, LogId, Proposal, Types, Vote, malformed, payload_bytes},
+    types::{Applied, LeaderId, LogEntry, LogId, Proposal, Types, malformed, payload_bytes},
     vote_history::VoteHistory,
 };
 use crate::peers::Rpc;
-use futures::{future::BoxFuture, stream::BoxStream};
 use openraft::{
     EmptyNode, EntryPayload,
-    alias::{SnapshotOf, WatchReceiverOf},
+    alias::WatchReceiverOf,
     async_runtime::watch::WatchReceiver,
     errors::{Fatal, RaftError},
     impls::ProgressResponder,
     metrics::{RaftMetrics, RaftServerMetrics},
-    raft::{
-        AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderError, TransferLeaderRequest,
-        TransferLeaderResponse, VoteRequest, VoteResponse,
-    },
+    raft::{TransferLeaderError, TransferLeaderRequest, VoteRequest, VoteResponse},
     storage::{RaftLogReader, RaftLogStorage},
 };
 use sojourn_core::{Bug, NodeId};
 use sojourn_storage::{
-    engine::Engine,
-    env::{Env, tasks::halt},
+    env::{halt, spawn},
     log::{GroupId, Log},
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io, mem,
-    path::PathBuf,
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, Ordering},
     },
 };
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::{Mutex, watch::Ref};
 
 type Metrics = WatchReceiverOf<Types, RaftMetrics<Types>>;
 type ServerMetrics = WatchReceiverOf<Types, RaftServerMetrics<Types>>;
 
-/// What [`RunningGroup::start`] needs.
-pub struct GroupParts {
-    /// This node.
-    pub node: NodeId,
-    /// The number of the group.
-    pub group: GroupId,
-    /// The node's log.
-    pub log: Log,
-    /// Makes calls to other nodes.
-    pub rpc: Rpc,
-    /// Clock, disk, tasks and randomness.
-    pub env: Env,
-    /// The storage engine for the group's state.
-    pub engine: Arc<dyn Engine>,
-    /// The directory for snapshots that are being sent or received.
-    pub snapshots: PathBuf,
-    /// Timeouts and limits.
-    pub options: GroupOptions,
-}
-
 /// A running replica of a Raft group, with its state machine.
 pub struct RunningGroup<M: Machine> {
     raft: Core,
+    metrics: Metrics,
     pub(super) checkpointer: Arc<Checkpointer<M>>,
     pub(super) rpc: Rpc,
-    pub(super) late: SlowVoters,
+    /// Voters that did not answer in time when they were last asked. They are asked after the others.
+    pub(super) late: parking_lot::Mutex<BTreeSet<NodeId>>,
     pub(super) vote_history: VoteHistory,
     incoming: Mutex<SnapshotReceiver>,
     pub(super) log: Log,
@@ -96,45 +70,41 @@ impl<M: Machine> RunningGroup<M> {
     /// # Errors
     /// The log or the engine cannot be read; the text says what to do.
     pub async fn start(parts: GroupParts, machine: Arc<M>, inbox: &RaftServer) -> io::Result<Arc<Self>> {
-        let GroupParts { node, group, log, rpc, env, engine, snapshots, options } = parts;
-        let incoming = Mutex::new(SnapshotReceiver::new(env.clone(), snapshots.clone()));
-        let vote_history = VoteHistory::new(env.clock.clone());
-        let confirms_by_position = env.planted_bugs.has(Bug::ReadsConfirmedByPosition);
-        let keeper =
-            CheckpointerParts { node, env, engine, group, log: log.clone(), snapshots, options: options.clone() };
-        let keeper = Arc::new(Checkpointer::open(keeper, machine).await?);
-        check_whole(group, keeper.applied().index(), &log)?;
+        let vote_history = VoteHistory::new(parts.env.clock.clone());
+        let keeper = Arc::new(Checkpointer::open(&parts, machine).await?);
+        let link = Link::own(&parts, keeper.pace.clone());
+        let GroupParts { node, group, log, rpc, env, snapshots, options, .. } = parts;
+        check_whole(group, keeper.applied_id().map_or(0, |id| id.index), &log)?;
         let mut store = LogStore::new(log.group(group)).for_followers_with(options.log_room_bytes_min);
-        let adapter = Adapter::new(keeper.clone());
         let past = keeper.tombstone();
         if let Some(vote) = past.vote.filter(|_| log.group(group).vote().is_none()) {
             store.save_vote(&vote).await?;
         }
         let has_all = last_id(&store, &keeper)? >= past.last;
         let config = options.config(group, has_all)?;
-        let links = Links::new(rpc.clone(), group, keeper.pace.clone(), &options);
-        let log_times = store.times().clone();
-        let raft = calls::start(node.0, config, links, store, adapter).await?;
+        let log_times = store.times.clone();
+        let raft = calls::start(node.0, config, link, store, Adapter { checkpointer: keeper.clone() }).await?;
         let running = Arc::new(Self {
+            metrics: raft.metrics(),
             raft,
             checkpointer: keeper,
             rpc,
-            late: SlowVoters::default(),
+            late: Default::default(),
             vote_history,
-            incoming,
+            confirms_by_position: env.planted_bugs.has(Bug::ReadsConfirmedByPosition),
+            incoming: Mutex::new(SnapshotReceiver::new(env, snapshots)),
             log,
             log_times,
             group,
             options,
-            confirms_by_position,
             has_all: AtomicBool::new(has_all),
             may_lead: AtomicBool::new(true),
         });
-        drop(sojourn_storage::env::spawn(run_keeper(Arc::downgrade(&running))));
+        drop(spawn(run_keeper(Arc::downgrade(&running))));
         if !has_all {
-            drop(sojourn_storage::env::spawn(catch_up(Arc::downgrade(&running), past.last, running.raft.metrics())));
+            drop(spawn(catch_up(Arc::downgrade(&running), past.last, running.raft.metrics())));
         }
-        drop(sojourn_storage::env::spawn(watch_end(Arc::downgrade(&running), running.raft.server_metrics())));
+        drop(spawn(watch_end(Arc::downgrade(&running), running.raft.server_metrics())));
         inbox.add(group, &running);
         Ok(running)
     }
@@ -214,6 +184,11 @@ impl<M: Machine> RunningGroup<M> {
         &self.raft
     }
 
+    /// What openraft says of this replica now. Drop the reference soon: openraft waits while it exists.
+    pub(super) fn metrics(&self) -> Ref<'_, RaftMetrics<Types>> {
+        self.metrics.borrow_watched()
+    }
+
     /// The state machine that entries are applied to.
     pub fn machine(&self) -> &Arc<M> {
         self.checkpointer.machine()
@@ -255,7 +230,7 @@ impl<M: Machine> RunningGroup<M> {
 
     /// Only for a planted bug: openraft purges no further than the last snapshot it knows of.
     async fn note_checkpoint(&self) {
-        let applied = self.checkpointer.applied().applied;
+        let applied = self.checkpointer.applied_id();
         let _stopping = self.raft.trigger().snapshot().await;
         let noted = self.raft.wait(Some(NO_ROOM_PAUSE));
         let _stopping = noted.metrics(|metrics| metrics.snapshot >= applied, "a checkpoint").await;
@@ -282,12 +257,7 @@ impl<M: Machine> RunningGroup<M> {
         let (mut store, before) = (LogStore::new(self.log.group(self.group)), self.checkpointer.tombstone());
         let last = last_id(&store, &self.checkpointer)?.max(before.last);
         self.checkpointer.remember(ReplicaTombstone { vote: store.read_vote().await?, last }).await?;
-        let (sender, removed) = oneshot::channel();
-        self.log.group(self.group).remove(Box::new(move |result| {
-            // The receiver waits below.
-            let _gone = sender.send(result);
-        }));
-        removed.await.map_err(io::Error::other)??;
+        durable(|done| self.log.group(self.group).remove(done)).await?;
         // Only after the log is removed: a purged log is useless without the engine's state.
         self.checkpointer.erase().await
     }
@@ -360,59 +330,18 @@ async fn catch_up<M: Machine>(group: Weak<RunningGroup<M>>, last: Option<LogId>,
 async fn watch_end<M: Machine>(group: Weak<RunningGroup<M>>, mut seldom_changed: ServerMetrics) {
     while seldom_changed.changed().await.is_ok() {}
     let Some(running) = group.upgrade() else { return };
-    let why = running.raft.metrics().borrow_watched().running_state.clone();
+    let why = running.metrics().running_state.clone();
     if !matches!(why, Err(Fatal::Stopped)) && running.log.is_open() {
         let why = why.err().unwrap_or(Fatal::Panicked);
         halt(&format!("Raft of group {} ended by itself: {why}", running.group));
     }
 }
 
-/// A group as seen by [`RaftServer`], regardless of its state machine.
-pub trait Group: Send + Sync + 'static {
-    /// Reserves log space for entries from a leader; the entries hold it from then on. `false` if there is not
-    /// enough.
-    fn reserve_log_space(&self, entries: &mut [LogEntry]) -> bool;
-    /// Whether this replica's last vote is for this leader, so that it has not voted for a later one.
-    fn votes_for(&self, leader: &LeaderId) -> bool;
-    /// Which leaders this replica has confirmed, and when.
-    fn vote_history(&self) -> &VoteHistory;
-    /// Handles the appends of one sender in order.
-    fn stream_append(
-        &self,
-        requests: BoxStream<'static, AppendEntriesRequest<Types>>,
-    ) -> BoxStream<'static, Result<StreamAppendResult<Types>, Fatal<Types>>>;
-    /// Answers a vote request.
-    fn vote(&self, request: VoteRequest<Types>) -> BoxFuture<'_, Result<VoteResponse<Types>, RaftError<Types>>>;
-    /// Answers a pre-vote request.
-    fn pre_vote(&self, request: VoteRequest<Types>) -> BoxFuture<'_, Result<VoteResponse<Types>, RaftError<Types>>>;
-    /// Takes over from a leader that hands over its leadership.
-    fn transfer(
-        &self,
-        request: TransferLeaderRequest<Types>,
-    ) -> BoxFuture<'_, Result<TransferLeaderResponse<Types>, Fatal<Types>>>;
-    /// Installs a received snapshot.
-    fn install(
-        &self,
-        vote: Vote,
-        snapshot: SnapshotOf<Types, Snapshot>,
-    ) -> BoxFuture<'_, Result<SnapshotResponse<Types>, Fatal<Types>>>;
-    /// The snapshot that is being received.
-    fn incoming(&self) -> &Mutex<SnapshotReceiver>;
-    /// The leader says which trace an entry belongs to.
-    fn add_to_trace(&self, told: &[u8]);
-    /// The process of a node has ended.
-    fn gone(self: Arc<Self>, node: NodeId);
-}
-
-impl<M: Machine> RunningGroup<M> {
-    /// The answer to a candidate that lacks entries which this node had before its replica was removed; `None` if it
-    /// lacks none.
-    fn refusal(&self, request: &VoteRequest<Types>) -> Option<VoteResponse<Types>> {
-        self.checkpointer.tombstone().refusal(request, self.raft.metrics().borrow_watched().vote)
-    }
-}
-
 impl<M: Machine> Group for RunningGroup<M> {
+    fn raft(&self) -> &Core {
+        &self.raft
+    }
+
     fn reserve_log_space(&self, entries: &mut [LogEntry]) -> bool {
         if entries.is_empty() {
             return true;
@@ -435,47 +364,16 @@ impl<M: Machine> Group for RunningGroup<M> {
         &self.vote_history
     }
 
-    fn stream_append(
-        &self,
-        requests: BoxStream<'static, AppendEntriesRequest<Types>>,
-    ) -> BoxStream<'static, Result<StreamAppendResult<Types>, Fatal<Types>>> {
-        calls::append(&self.raft, requests)
+    fn vote_refusal(&self, request: &VoteRequest<Types>) -> Option<VoteResponse<Types>> {
+        self.checkpointer.tombstone().refusal(request, self.metrics().vote)
     }
 
-    fn vote(&self, request: VoteRequest<Types>) -> BoxFuture<'_, Result<VoteResponse<Types>, RaftError<Types>>> {
-        match self.refusal(&request) {
-            Some(refusal) => Box::pin(std::future::ready(Ok(refusal))),
-            None => calls::vote(&self.raft, request),
-        }
-    }
-
-    fn pre_vote(&self, request: VoteRequest<Types>) -> BoxFuture<'_, Result<VoteResponse<Types>, RaftError<Types>>> {
-        match self.refusal(&request) {
-            Some(refusal) => Box::pin(std::future::ready(Ok(refusal))),
-            None => calls::pre_vote(&self.raft, request),
-        }
-    }
-
-    fn transfer(
-        &self,
-        request: TransferLeaderRequest<Types>,
-    ) -> BoxFuture<'_, Result<TransferLeaderResponse<Types>, Fatal<Types>>> {
+    fn transfer_refusal(&self, request: &TransferLeaderRequest<Types>) -> Option<TransferLeaderError<Types>> {
         // The others are told, too, so that they vote at once.
-        let is_heir = *request.to_node_id() == self.raft.metrics().borrow_watched().id;
-        if is_heir && !self.may_lead.load(Ordering::Relaxed) {
-            // openraft has no other word for it. The leader asks again for a moment, then the group elects one.
-            let refusal = TransferLeaderError::LogNotFlushed { expected: request.last_log_id().copied(), actual: None };
-            return Box::pin(std::future::ready(Ok(Err(refusal))));
-        }
-        calls::take_over(&self.raft, request)
-    }
-
-    fn install(
-        &self,
-        vote: Vote,
-        snapshot: SnapshotOf<Types, Snapshot>,
-    ) -> BoxFuture<'_, Result<SnapshotResponse<Types>, Fatal<Types>>> {
-        calls::install(&self.raft, vote, snapshot)
+        let is_heir = *request.to_node_id() == self.metrics().id;
+        // openraft has no other word for it. The leader asks again for a moment, then the group elects one.
+        let refusal = TransferLeaderError::LogNotFlushed { expected: request.last_log_id().copied(), actual: None };
+        (is_heir && !self.may_lead.load(Ordering::Relaxed)).then_some(refusal)
     }
 
     fn incoming(&self) -> &Mutex<SnapshotReceiver> {
@@ -488,7 +386,7 @@ impl<M: Machine> Group for RunningGroup<M> {
 
     fn gone(self: Arc<Self>, node: NodeId) {
         if self.leader() == Some(node) {
-            drop(sojourn_storage::env::spawn(async move { self.replace_leader(node).await }));
+            drop(spawn(async move { self.replace_leader(node).await }));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The status of a group as seen by one replica, for operators and for planning the group's membership.
 
 use super::{Machine, RunningGroup};
-use openraft::{Instant, ServerState, async_runtime::watch::WatchReceiver};
+use openraft::{Instant, ServerState};
 use sojourn_core::NodeId;
 use sojourn_proto::{wire_enum, wire_struct};
 use std::collections::{BTreeMap, BTreeSet};
@@ -146,27 +146,24 @@ impl GroupFigures {
 impl<M: Machine> RunningGroup<M> {
     /// The leader, if this replica knows it. Cheap.
     pub fn leader(&self) -> Option<NodeId> {
-        self.raft().metrics().borrow_watched().current_leader.map(NodeId)
+        self.metrics().current_leader.map(NodeId)
     }
 
     /// The current term and its leader, if this replica knows it. Cheap.
     pub fn known_lead(&self) -> Option<(u64, NodeId)> {
-        let metrics = self.raft().metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.metrics();
         metrics.current_leader.map(|leader| (metrics.current_term, NodeId(leader)))
     }
 
     /// The term in which this replica is the leader; `None` if it is not. Cheap.
     pub fn leading_term(&self) -> Option<u64> {
-        let metrics = self.raft().metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.metrics();
         (metrics.current_leader == Some(metrics.id)).then_some(metrics.current_term)
     }
 
     /// The current status of the group as seen by this replica.
     pub fn figures(&self) -> GroupFigures {
-        let metrics = self.raft().metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.metrics();
         let membership = metrics.membership_config.membership();
         let heartbeats = metrics.heartbeat.as_ref();
         let last = metrics.last_log_index;

@@ -17,7 +17,7 @@ use super::{
     Machine, RunningGroup, calls,
     types::{Types, Vote},
 };
-use openraft::{async_runtime::watch::WatchReceiver, raft::TransferLeaderRequest};
+use openraft::raft::TransferLeaderRequest;
 use sojourn_core::NodeId;
 use std::time::Duration;
 
@@ -42,8 +42,7 @@ impl<M: Machine> RunningGroup<M> {
     /// When this voter asks for votes, from 1 on; `None` if it has none itself. Groups differ in that, so that several nodes
     /// share what one has led.
     fn turn(&self, gone: NodeId) -> Option<u32> {
-        let metrics = self.raft().metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.metrics();
         let voters = metrics.membership_config.membership().voter_ids();
         let heirs: Vec<u64> = voters.filter(|voter| *voter != gone.0).collect();
         let position = heirs.iter().position(|heir| *heir == metrics.id)?;

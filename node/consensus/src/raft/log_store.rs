@@ -2,8 +2,7 @@
 
 use super::{
     log_times::LogTimes,
-    network::{decode, encode},
-    types::{LogEntry, LogId, Types, Vote, decode_entry, encode_entry},
+    types::{LogEntry, LogId, Types, Vote, decode, decode_entry, encode, encode_entry},
 };
 use openraft::{
     LogState, OptionalSend, RaftLogReader,
@@ -25,7 +24,8 @@ const READ_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone)]
 pub struct LogStore {
     log: GroupLog,
-    times: Arc<LogTimes>,
+    /// When the latest entries were logged.
+    pub(super) times: Arc<LogTimes>,
     append_bytes_max: usize,
 }
 
@@ -39,11 +39,6 @@ impl LogStore {
     /// one again for ever, so an append is a fraction of that.
     pub(super) fn for_followers_with(self, room_bytes: u64) -> Self {
         Self { append_bytes_max: READ_BYTES_MAX.min(usize::try_from(room_bytes / 4).unwrap_or(usize::MAX)), ..self }
-    }
-
-    /// When the latest entries were logged.
-    pub(super) fn times(&self) -> &Arc<LogTimes> {
-        &self.times
     }
 
     /// The id of the last entry, or of the last purged one if the log is empty.
@@ -62,7 +57,7 @@ impl LogStore {
 }
 
 /// Starts an operation of the log and waits for its `done` callback.
-async fn durable(start: impl FnOnce(sojourn_storage::log::Done)) -> io::Result<()> {
+pub(super) async fn durable(start: impl FnOnce(sojourn_storage::log::Done)) -> io::Result<()> {
     let (sender, receiver) = oneshot::channel();
     start(Box::new(move |result| {
         // Nobody waits any more if the group was shut down in the meantime.
@@ -133,10 +128,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        match &self.log.state().committed {
-            Some(bytes) => decode(bytes),
-            None => Ok(None),
-        }
+        self.log.state().committed.map_or(Ok(None), |bytes| decode(&bytes))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> Result<(), io::Error>

@@ -1,7 +1,6 @@
 //! Changes the membership of a group, one step at a time.
 
-use super::calls;
-use super::{GroupFigures, Machine, NotTransferred, RunningGroup};
+use super::{GroupFigures, Machine, NotTransferred, RunningGroup, calls};
 use openraft::{ChangeMembers, EmptyNode, errors::RaftError};
 use sojourn_core::{
     NodeId,

@@ -18,6 +18,7 @@ mod logged_state;
 mod membership_change;
 mod network;
 mod options;
+mod position;
 mod read_confirmation;
 mod replica_tombstone;
 mod rpc_server;
@@ -34,23 +35,19 @@ mod types;
 mod vote_history;
 mod watch;
 
-pub use agreed_state::{Agreed, AgreedState, LoadingState, Watcher, encode_change};
-pub use group::{Group, GroupParts, RunningGroup};
+pub use agreed_state::{Agreed, AgreedState, Watcher, encode_change};
+pub use group::RunningGroup;
 pub use group_status::{BEHIND_ENTRIES_MAX, FollowerFigures, GroupFigures, Role, SILENT_MS_MAX};
 pub use leader_transfer::NotTransferred;
 pub use log_times::Logged;
 pub use logged_state::LogPosition;
 pub use membership_change::NotChanged;
 pub use network::{decode_append, service};
-pub use options::GroupOptions;
+pub use options::{GroupOptions, GroupParts};
 pub use rpc_server::RaftServer;
 pub use runtime::Runtime;
-pub use snapshot::{PIECE_BYTES, PieceHead, Snapshot, SnapshotFile};
-pub use snapshot_file::SnapshotReader;
-pub use snapshot_receiver::SnapshotReceiver;
-pub use snapshot_sender::{Sending, SnapshotSender};
-pub use state_machine::{Adapter, Builder, Loading, Machine, Unsaved};
-pub use types::{
-    Applied, LogEntry, LogId, Proposal, StoredMembership, Types, Vote, decode_entry, encode_entry, malformed,
-    payload_bytes,
-};
+pub use snapshot::PieceHead;
+pub use snapshot_file::{SnapshotFile, SnapshotReader};
+pub use state_machine::{Loading, Machine, Unsaved};
+pub use types::{Applied, LogEntry, LogId, Proposal, Types, Vote, decode_entry, encode_entry};
+pub(crate) use types::{container, malformed, open_container};

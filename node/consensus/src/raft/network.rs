@@ -3,9 +3,9 @@
 
 use super::{
     append_pacing::{AppendPacing, PacedAppends},
-    options::GroupOptions,
+    options::GroupParts,
     snapshot::Snapshot,
-    types::{LogId, Types, Vote, decode_entry, malformed, payload, put_entry_head},
+    types::{LogId, Types, Vote, decode, decode_entry, malformed, payload, put_entry_head},
 };
 use crate::peers::{CallError, Lane, Rpc};
 use bytes::{Buf, BufMut, Bytes};
@@ -49,34 +49,7 @@ pub mod service {
 /// How many appends may be in flight to one follower of one group.
 const APPENDS_IN_FLIGHT_MAX: usize = 64;
 
-/// Creates links to the other replicas of one group.
-#[derive(Clone)]
-pub struct Links {
-    rpc: Rpc,
-    group: GroupId,
-    pace: Arc<AppendPacing>,
-    commit_news_delay: Duration,
-    append_timeout: Duration,
-}
-
-impl Links {
-    /// Links for `group` over `rpc`.
-    pub(super) fn new(rpc: Rpc, group: GroupId, pace: Arc<AppendPacing>, options: &GroupOptions) -> Self {
-        let (commit_news_delay, append_timeout) = (options.commit_news_delay, options.append_timeout());
-        Self { rpc, group, pace, commit_news_delay, append_timeout }
-    }
-}
-
-impl RaftNetworkFactory<Types> for Links {
-    type Network = Link;
-
-    async fn new_client(&mut self, target: u64, _node: &EmptyNode) -> Link {
-        let Self { rpc, group, pace, commit_news_delay, append_timeout } = self.clone();
-        Link { rpc, group, target: NodeId(target), pace, commit_news_delay, append_timeout }
-    }
-}
-
-/// The connection to one replica of the group.
+/// The connection to one replica of a group.
 #[derive(Clone)]
 pub struct Link {
     pub(super) rpc: Rpc,
@@ -87,7 +60,21 @@ pub struct Link {
     append_timeout: Duration,
 }
 
+impl RaftNetworkFactory<Types> for Link {
+    type Network = Self;
+
+    async fn new_client(&mut self, target: u64, _node: &EmptyNode) -> Self {
+        Self { target: NodeId(target), ..self.clone() }
+    }
+}
+
 impl Link {
+    /// The link to this replica itself. It carries nothing: openraft makes those to the others from it.
+    pub(super) fn own(GroupParts { node, group, rpc, options, .. }: &GroupParts, pace: Arc<AppendPacing>) -> Self {
+        let (commit_news_delay, append_timeout) = (options.commit_news_delay, options.append_timeout());
+        Self { rpc: rpc.clone(), group: *group, target: *node, pace, commit_news_delay, append_timeout }
+    }
+
     fn append(
         &self,
         request: &AppendEntriesRequest<Types>,
@@ -197,16 +184,6 @@ pub(super) fn rpc_error(error: CallError) -> RPCError<Types> {
 
 pub(super) fn network_error<E: std::error::Error + 'static>(error: &E) -> RPCError<Types> {
     RPCError::Network(NetworkError::new(error))
-}
-
-/// Encodes a value as postcard.
-pub(super) fn encode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
-    postcard::to_stdvec(value).map_err(io::Error::other)
-}
-
-/// Decodes a postcard value.
-pub(super) fn decode<T: DeserializeOwned>(body: &[u8]) -> io::Result<T> {
-    postcard::from_bytes(body).map_err(io::Error::other)
 }
 
 /// An encoded append: `group u32 | length u32 | postcard(vote, previous, committed) | (length u32 | entry)*`. The

@@ -1,8 +1,34 @@
-//! Timeouts and limits of Raft groups, and the openraft configuration made from them.
+//! What a Raft group is started with, and the openraft configuration made from its timeouts and limits.
 
+use crate::peers::Rpc;
 use openraft::{Config, SnapshotPolicy};
-use sojourn_storage::{env::millis, log::GroupId};
-use std::{io, sync::Arc, time::Duration};
+use sojourn_core::NodeId;
+use sojourn_storage::{
+    engine::Engine,
+    env::{Env, millis},
+    log::{GroupId, Log},
+};
+use std::{io, path::PathBuf, sync::Arc, time::Duration};
+
+/// What [`RunningGroup::start`](super::RunningGroup::start) needs.
+pub struct GroupParts {
+    /// This node.
+    pub node: NodeId,
+    /// The number of the group.
+    pub group: GroupId,
+    /// The node's log.
+    pub log: Log,
+    /// Makes calls to other nodes.
+    pub rpc: Rpc,
+    /// Clock, disk, tasks and randomness.
+    pub env: Env,
+    /// The storage engine for the group's state.
+    pub engine: Arc<dyn Engine>,
+    /// The directory for snapshots that are being sent or received.
+    pub snapshots: PathBuf,
+    /// Timeouts and limits.
+    pub options: GroupOptions,
+}
 
 /// Timeouts and limits of Raft groups.
 #[derive(Clone, Debug)]

@@ -20,16 +20,13 @@
 
 use super::{
     Machine, RunningGroup, Vote, calls,
-    network::{decode, encode, service},
-    types::{LeaderId, Types},
+    network::service,
+    types::{LeaderId, Types, decode, encode},
 };
 use crate::peers::Lane;
 use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
-use openraft::{
-    ServerState, async_runtime::watch::WatchReceiver, errors::RaftError, metrics::RaftMetrics, vote::RaftLeaderId,
-};
-use parking_lot::Mutex;
+use openraft::{ServerState, errors::RaftError, metrics::RaftMetrics, vote::RaftLeaderId};
 use sojourn_core::NodeId;
 use std::{collections::BTreeSet, io, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -42,10 +39,6 @@ const CONFIRM_PATIENCE: Duration = Duration::from_secs(1);
 
 /// How long it waits before it asks again.
 const CONFIRM_PAUSE: Duration = Duration::from_millis(10);
-
-/// Voters that did not answer in time when they were last asked. They are asked after the others.
-#[derive(Default)]
-pub(super) struct SlowVoters(Mutex<BTreeSet<NodeId>>);
 
 /// This node's leadership, as far as others can confirm it.
 pub(super) struct Lead {
@@ -78,8 +71,7 @@ impl<M: Machine> RunningGroup<M> {
         let until = Instant::now() + CONFIRM_PATIENCE;
         while !self.is_confirmed_by_votes().await {
             let is_leader = {
-                let metrics = self.raft().metrics();
-                let metrics = metrics.borrow_watched();
+                let metrics = self.metrics();
                 metrics.running_state.clone().map_err(io::Error::other)?;
                 metrics.state == ServerState::Leader
             };
@@ -121,8 +113,7 @@ impl<M: Machine> RunningGroup<M> {
 
     /// This node's own confirmation counts in its [`VoteHistory`](super::vote_history::VoteHistory) too.
     fn note_own_lead(&self) {
-        let metrics = self.raft().metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.metrics();
         if metrics.state == ServerState::Leader {
             self.vote_history.note(metrics.vote.leader_id());
         }
@@ -142,7 +133,7 @@ impl<M: Machine> RunningGroup<M> {
         let (mut others, needed) = (lead.others.clone(), lead.needed);
         let Ok(question) = encode(&lead.vote) else { return false };
         if others.len() > needed {
-            let late = self.late.0.lock();
+            let late = self.late.lock();
             others.sort_by_key(|node| late.contains(node));
         }
         let mut waiting = others.into_iter();
@@ -190,8 +181,7 @@ impl<M: Machine> RunningGroup<M> {
     /// This node's leadership, for each set of voters that has to confirm it: two during a change of voters. None
     /// unless its state machine has applied an entry of its own term and its log has no later vote.
     fn leads(&self) -> Vec<Lead> {
-        let metrics = self.raft().metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.metrics();
         let leader = metrics.vote.leader_id();
         let has_applied = self.checkpointer.applied_id().is_some_and(|id| id.leader_id == leader.to_committed());
         let leads = metrics.state == ServerState::Leader && metrics.vote.is_committed();
@@ -213,7 +203,7 @@ impl<M: Machine> RunningGroup<M> {
         let call = self.rpc.call(node, Lane::Fast, service::CONFIRM, &[&group, question], self.options.confirm_timeout);
         let asked = Instant::now();
         let answer = call.await;
-        let mut late = self.late.0.lock();
+        let mut late = self.late.lock();
         if answer.is_err() || asked.elapsed() > HEDGE_DELAY {
             late.insert(node);
         } else if !late.is_empty() {

@@ -4,18 +4,19 @@
 //! be in progress at once. Their answers are sent in the same order.
 
 use super::{
-    Group,
-    network::{decode, decode_append, encode, service, take_sized},
+    calls::{self, Core},
+    network::{decode_append, service, take_sized},
     snapshot::{PieceAnswer, PieceHead, Snapshot},
-    types::{LeaderId, Types, Vote},
+    snapshot_receiver::SnapshotReceiver,
+    types::{LeaderId, LogEntry, Types, Vote, decode, encode},
+    vote_history::VoteHistory,
 };
 use crate::peers::Reply;
 use bytes::{Buf, Bytes};
-use futures::{StreamExt, stream::BoxStream};
+use futures::StreamExt;
 use openraft::{
     alias::SnapshotOf,
-    errors::Fatal,
-    raft::{AppendEntriesRequest, StreamAppendResult},
+    raft::{AppendEntriesRequest, TransferLeaderError, TransferLeaderRequest, VoteRequest, VoteResponse},
 };
 use parking_lot::Mutex;
 use sojourn_core::NodeId;
@@ -33,6 +34,30 @@ pub struct RaftServer {
     /// Weak references, because groups own the [`crate::peers::Rpc`] whose incoming calls end up here.
     groups: Mutex<BTreeMap<GroupId, Weak<dyn Group>>>,
     appends: Mutex<BTreeMap<(NodeId, GroupId), mpsc::UnboundedSender<Append>>>,
+}
+
+/// A group as seen by [`RaftServer`], regardless of its state machine.
+pub trait Group: Send + Sync + 'static {
+    /// openraft's handle.
+    fn raft(&self) -> &Core;
+    /// Reserves log space for entries from a leader; the entries hold it from then on. `false` if there is not
+    /// enough.
+    fn reserve_log_space(&self, entries: &mut [LogEntry]) -> bool;
+    /// Whether this replica's last vote is for this leader, so that it has not voted for a later one.
+    fn votes_for(&self, leader: &LeaderId) -> bool;
+    /// Which leaders this replica has confirmed, and when.
+    fn vote_history(&self) -> &VoteHistory;
+    /// The answer to a candidate that lacks entries which this node had before its replica was removed; `None` if it
+    /// lacks none.
+    fn vote_refusal(&self, request: &VoteRequest<Types>) -> Option<VoteResponse<Types>>;
+    /// The answer to a leader that hands over to this replica although it may not lead; else `None`.
+    fn transfer_refusal(&self, request: &TransferLeaderRequest<Types>) -> Option<TransferLeaderError<Types>>;
+    /// The snapshot that is being received.
+    fn incoming(&self) -> &tokio::sync::Mutex<SnapshotReceiver>;
+    /// The leader says which trace an entry belongs to.
+    fn add_to_trace(&self, told: &[u8]);
+    /// The process of a node has ended.
+    fn gone(self: Arc<Self>, node: NodeId);
 }
 
 /// One append in progress. The number of unanswered appends per sender is bounded, so the queues need no bound of
@@ -82,21 +107,12 @@ impl RaftServer {
         };
         match number {
             service::APPEND => self.append(from, id, group, body, reply),
-            service::CONFIRM => match decode::<Vote>(&body) {
-                Ok(vote) => {
-                    group.vote_history().note(vote.leader_id());
-                    reply.send(&[&[u8::from(group.votes_for(vote.leader_id()))]]);
-                }
-                Err(error) => reply.refuse(&error.to_string()),
-            },
+            service::CONFIRM => reply.respond(decode(&body).map(|vote: Vote| {
+                group.vote_history().note(vote.leader_id());
+                [u8::from(group.votes_for(vote.leader_id()))]
+            })),
             service::TRACED => group.add_to_trace(&body),
-            service::SUPPORT => match decode::<Vote>(&body) {
-                Ok(vote) => match quiet_ms(&*group, vote.leader_id()) {
-                    Some(quiet_ms) => reply.send(&[&quiet_ms.to_le_bytes()]),
-                    None => reply.refuse("this replica does not vote for that leader"),
-                },
-                Err(error) => reply.refuse(&error.to_string()),
-            },
+            service::SUPPORT => reply.respond(quiet_ms(&*group, &body).map(u64::to_le_bytes)),
             _slow => drop(sojourn_storage::env::spawn(answer(group, number, body, reply))),
         }
         None
@@ -124,14 +140,14 @@ impl RaftServer {
     }
 }
 
-/// How long ago a replica that votes for `leader` last confirmed an earlier one. The vote is checked first: a replica
-/// that has it confirms no earlier leader any more.
-fn quiet_ms(group: &dyn Group, leader: &LeaderId) -> Option<u64> {
-    let quiet = group.votes_for(leader).then(|| group.vote_history().since_earlier_leader(leader)).flatten()?;
-    Some(millis(quiet))
+/// How long ago a replica that votes for the asking leader last confirmed an earlier one. The vote is checked first: a
+/// replica that has it confirms no earlier leader any more.
+fn quiet_ms(group: &dyn Group, question: &[u8]) -> io::Result<u64> {
+    let vote: Vote = decode(question)?;
+    let leader = vote.leader_id();
+    let quiet = group.votes_for(leader).then(|| group.vote_history().since_earlier_leader(leader)).flatten();
+    quiet.map(millis).ok_or_else(|| io::Error::other("this replica does not vote for that leader"))
 }
-
-type Results = BoxStream<'static, Result<StreamAppendResult<Types>, Fatal<Types>>>;
 
 /// Feeds the appends of one sender to a group. A rejected append ends openraft's stream. All appends after it are
 /// refused too, and the sender starts again at the position that the rejection gives.
@@ -139,7 +155,7 @@ async fn run_appends(group: Arc<dyn Group>, mut arrivals: mpsc::UnboundedReceive
     loop {
         let (feed, fed) = mpsc::unbounded_channel();
         let fed = futures::stream::unfold(fed, |mut fed| async move { Some((fed.recv().await?, fed)) });
-        let mut results: Results = group.stream_append(fed.boxed());
+        let mut results = group.raft().stream_append(fed.boxed()).boxed();
         let mut replies: VecDeque<Reply> = VecDeque::new();
         loop {
             tokio::select! {
@@ -149,7 +165,7 @@ async fn run_appends(group: Arc<dyn Group>, mut arrivals: mpsc::UnboundedReceive
                     match result {
                         Some(Ok(result)) => {
                             let rejected = result.is_err();
-                            respond(reply, encode(&result));
+                            reply.respond(encode(&result));
                             if rejected { break }
                         }
                         Some(Err(_)) | None => {
@@ -172,16 +188,32 @@ async fn run_appends(group: Arc<dyn Group>, mut arrivals: mpsc::UnboundedReceive
     }
 }
 
+/// Answers a call that takes time.
 async fn answer(group: Arc<dyn Group>, number: u8, body: Bytes, reply: Reply) {
-    let answered = async {
-        match number {
-            service::VOTE => encode(&group.vote(decode(&body)?).await.map_err(io::Error::other)?),
-            service::PRE_VOTE => encode(&group.pre_vote(decode(&body)?).await.map_err(io::Error::other)?),
-            service::TRANSFER => encode(&group.transfer(decode(&body)?).await.map_err(io::Error::other)?),
-            _snapshot => encode(&take_piece(&*group, body).await?),
-        }
+    let answered = match number {
+        service::VOTE | service::PRE_VOTE => vote(&*group, number, &body).await,
+        service::TRANSFER => take_over(&*group, &body).await,
+        _snapshot => take_piece(&*group, body).await.and_then(|answer| encode(&answer)),
     };
-    respond(reply, answered.await);
+    reply.respond(answered);
+}
+
+async fn vote(group: &dyn Group, number: u8, body: &[u8]) -> io::Result<Vec<u8>> {
+    let request = decode(body)?;
+    let response = match group.vote_refusal(&request) {
+        Some(refusal) => Ok(refusal),
+        None if number == service::PRE_VOTE => group.raft().pre_vote(request).await,
+        None => calls::vote(group.raft(), request).await,
+    };
+    encode(&response.map_err(io::Error::other)?)
+}
+
+async fn take_over(group: &dyn Group, body: &[u8]) -> io::Result<Vec<u8>> {
+    let request = decode(body)?;
+    encode(&match group.transfer_refusal(&request) {
+        Some(refusal) => Err(refusal),
+        None => calls::take_over(group.raft(), request).await.map_err(io::Error::other)?,
+    })
 }
 
 async fn take_piece(group: &dyn Group, mut body: Bytes) -> io::Result<PieceAnswer> {
@@ -191,15 +223,8 @@ async fn take_piece(group: &dyn Group, mut body: Bytes) -> io::Result<PieceAnswe
         Err(next) => Ok(PieceAnswer::Continue(next)),
         Ok(snapshot) => {
             let snapshot = SnapshotOf::<Types, _> { meta: head.meta, snapshot: Snapshot::Arrived(snapshot) };
-            let response = group.install(head.vote, snapshot).await.map_err(io::Error::other)?;
+            let response = group.raft().install_full_snapshot(head.vote, snapshot).await.map_err(io::Error::other)?;
             Ok(PieceAnswer::Finished(response.vote))
         }
-    }
-}
-
-fn respond(reply: Reply, answer: io::Result<Vec<u8>>) {
-    match answer {
-        Ok(bytes) => reply.send(&[&bytes]),
-        Err(error) => reply.refuse(&error.to_string()),
     }
 }

@@ -4,28 +4,20 @@
 //! Only one piece is in flight at a time, and it uses the bulk lane, so appends never wait behind a snapshot.
 
 use super::{
-    network::{Link, decode, network_error, rpc_error, service},
+    network::{Link, network_error, rpc_error, service},
+    position::Position,
+    snapshot_file::SnapshotFile,
     snapshot_sender::SnapshotSender,
-    types::{Types, Vote, malformed},
+    types::{Types, Vote, decode, malformed},
 };
 use crate::peers::Lane;
 use openraft::{
-    alias::{SnapshotMetaOf, SnapshotOf},
+    alias::SnapshotOf,
     errors::{RPCError, ReplicationClosed, StreamingError},
     raft::SnapshotResponse,
 };
 use serde::{Deserialize, Serialize};
-use sojourn_storage::env::{Disk, DiskFile};
-use std::{
-    future::Future,
-    io,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
-
-/// The size of one piece in bytes.
-pub const PIECE_BYTES: usize = 1 << 20;
+use std::{io, sync::Arc, time::Duration};
 
 /// How long sending one piece may take.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -42,73 +34,13 @@ pub enum Snapshot {
     Arrived(SnapshotFile),
 }
 
-/// A complete snapshot file on this node's disk.
-#[derive(Clone)]
-pub struct SnapshotFile {
-    inner: Arc<Inner>,
-}
-
-struct Inner {
-    disk: Arc<dyn Disk>,
-    path: PathBuf,
-    file: Box<dyn DiskFile>,
-    length: u64,
-}
-
-impl std::fmt::Debug for SnapshotFile {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "SnapshotFile({}, {} bytes)", self.inner.path.display(), self.inner.length)
-    }
-}
-
-impl SnapshotFile {
-    /// Opens the complete snapshot at `path`.
-    ///
-    /// # Errors
-    /// The error of the disk.
-    pub fn open(disk: &Arc<dyn Disk>, path: &Path) -> io::Result<Self> {
-        let file = disk.open(path, false)?;
-        let length = file.length()?;
-        Ok(Self { inner: Arc::new(Inner { disk: disk.clone(), path: path.to_owned(), file, length }) })
-    }
-
-    /// Deletes the file. Readers that have it open can continue.
-    ///
-    /// # Errors
-    /// The error of the disk.
-    pub fn remove(&self) -> io::Result<()> {
-        self.inner.disk.remove(&self.inner.path)
-    }
-
-    /// The file's name, which is the same on sender and receiver.
-    pub fn name(&self) -> String {
-        self.inner.path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default()
-    }
-
-    /// Its length in bytes.
-    pub fn length(&self) -> u64 {
-        self.inner.length
-    }
-
-    /// Reads up to `bytes_max` bytes at `offset`; fewer only at the end of the file.
-    ///
-    /// # Errors
-    /// The error of the disk.
-    pub fn read(&self, offset: u64, bytes_max: usize) -> io::Result<Vec<u8>> {
-        let mut buffer = vec![0; bytes_max];
-        let read = self.inner.file.read_at(offset, &mut buffer)?;
-        buffer.truncate(read);
-        Ok(buffer)
-    }
-}
-
 /// The header of each piece.
 #[derive(Serialize, Deserialize)]
 pub struct PieceHead {
     /// The sender's vote.
     pub vote: Vote,
     /// The snapshot's position: last entry and membership.
-    pub meta: SnapshotMetaOf<Types>,
+    pub meta: Position,
     /// The name of the snapshot file.
     pub name: String,
     /// The length of the whole file in bytes.
@@ -162,7 +94,7 @@ async fn send_piece(
     link: &Link,
     outgoing: &SnapshotSender,
     vote: &Vote,
-    meta: &SnapshotMetaOf<Types>,
+    meta: &Position,
     file: &SnapshotFile,
     offset: Option<u64>,
 ) -> Result<PieceAnswer, RPCError<Types>> {

@@ -3,12 +3,19 @@
 //! Files are written and read with buffers of bounded size, however long they are.
 
 use super::{
-    snapshot::SnapshotFile,
-    types::{Types, malformed},
+    position::Position,
+    types::{decode, encode, malformed},
 };
-use openraft::alias::SnapshotMetaOf;
-use sojourn_storage::{engine::Visit, env::DiskFile};
-use std::io;
+use bytes::Buf;
+use sojourn_storage::{
+    engine::Visit,
+    env::{Disk, DiskFile},
+};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 /// The size of the buffers for writing and reading.
 const GATHER_BYTES: usize = 256 << 10;
@@ -24,6 +31,56 @@ const HEAD_BYTES_MAX: usize = 1 << 20;
 /// Marks the end of the rows, in place of a key length; no key is this long.
 const END: u32 = u32::MAX;
 
+/// A complete snapshot file on this node's disk.
+#[derive(Clone)]
+pub struct SnapshotFile {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+    file: Arc<dyn DiskFile>,
+    length: u64,
+}
+
+impl SnapshotFile {
+    /// Opens the complete snapshot at `path`.
+    ///
+    /// # Errors
+    /// The error of the disk.
+    pub fn open(disk: &Arc<dyn Disk>, path: &Path) -> io::Result<Self> {
+        let file = disk.open(path, false)?;
+        let length = file.length()?;
+        Ok(Self { disk: disk.clone(), path: path.to_owned(), file: file.into(), length })
+    }
+
+    /// Deletes the file. Readers that have it open can continue.
+    ///
+    /// # Errors
+    /// The error of the disk.
+    pub fn remove(&self) -> io::Result<()> {
+        self.disk.remove(&self.path)
+    }
+
+    /// The file's name, which is the same on sender and receiver.
+    pub fn name(&self) -> String {
+        self.path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default()
+    }
+
+    /// Its length in bytes.
+    pub fn length(&self) -> u64 {
+        self.length
+    }
+
+    /// Reads up to `bytes_max` bytes at `offset`; fewer only at the end of the file.
+    ///
+    /// # Errors
+    /// The error of the disk.
+    pub fn read(&self, offset: u64, bytes_max: usize) -> io::Result<Vec<u8>> {
+        let mut buffer = vec![0; bytes_max];
+        let read = self.file.read_at(offset, &mut buffer)?;
+        buffer.truncate(read);
+        Ok(buffer)
+    }
+}
+
 /// Writes a snapshot: `head length u32 | head | (key length u32 | value length u32 | key | value)* | END | crc u32`.
 pub(super) struct SnapshotWriter<'a> {
     file: &'a dyn DiskFile,
@@ -34,10 +91,10 @@ pub(super) struct SnapshotWriter<'a> {
 }
 
 impl<'a> SnapshotWriter<'a> {
-    pub fn begin(file: &'a dyn DiskFile, meta: &SnapshotMetaOf<Types>) -> io::Result<Self> {
+    pub fn begin(file: &'a dyn DiskFile, meta: &Position) -> io::Result<Self> {
         file.set_length(0)?;
         let mut writer = Self { file, offset: 0, unsynced: 0, buffer: Vec::with_capacity(GATHER_BYTES), crc: 0 };
-        let head = postcard::to_stdvec(meta).map_err(io::Error::other)?;
+        let head = encode(meta)?;
         writer.number(head.len())?;
         writer.buffer.extend_from_slice(&head);
         Ok(writer)
@@ -91,7 +148,7 @@ pub struct SnapshotReader<'a> {
     end: u64,
     buffer: Vec<u8>,
     taken: usize,
-    meta: SnapshotMetaOf<Types>,
+    meta: Position,
 }
 
 impl<'a> SnapshotReader<'a> {
@@ -113,18 +170,17 @@ impl<'a> SnapshotReader<'a> {
         if file.read(end, CHECKSUM_BYTES as usize)? != crc.to_le_bytes() {
             return Err(damaged(file, "damaged: its checksum does not fit"));
         }
-        let meta = SnapshotMetaOf::<Types>::default();
-        let mut reader = Self { file, offset: 0, end, buffer: Vec::new(), taken: 0, meta };
+        let mut reader = Self { file, offset: 0, end, buffer: Vec::new(), taken: 0, meta: Position::default() };
         let length = reader.number()? as usize;
         if length > HEAD_BYTES_MAX {
             return Err(malformed("a snapshot with an impossible head"));
         }
-        reader.meta = postcard::from_bytes(reader.take(length)?).map_err(io::Error::other)?;
+        reader.meta = decode(reader.take(length)?)?;
         Ok(reader)
     }
 
     /// The snapshot's position: last entry and membership.
-    pub fn meta(&self) -> &SnapshotMetaOf<Types> {
+    pub fn meta(&self) -> &Position {
         &self.meta
     }
 
@@ -145,9 +201,7 @@ impl<'a> SnapshotReader<'a> {
     }
 
     fn number(&mut self) -> io::Result<u32> {
-        let mut bytes = [0; 4];
-        bytes.copy_from_slice(self.take(4)?);
-        Ok(u32::from_le_bytes(bytes))
+        Ok(self.take(4)?.get_u32_le())
     }
 
     /// The next `length` bytes.

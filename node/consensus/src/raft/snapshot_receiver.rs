@@ -3,8 +3,8 @@
 //! The received part is kept under the snapshot's name, so that an interrupted transfer continues where it stopped.
 
 use super::{
-    snapshot::{PieceHead, SnapshotFile},
-    snapshot_file::SYNC_BYTES,
+    snapshot::PieceHead,
+    snapshot_file::{SYNC_BYTES, SnapshotFile},
 };
 use bytes::Bytes;
 use sojourn_storage::{

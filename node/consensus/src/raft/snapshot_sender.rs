@@ -6,12 +6,11 @@
 //! entries after it are gone.
 
 use super::{
-    checkpointer::position_of,
-    snapshot::{PIECE_BYTES, SnapshotFile},
-    snapshot_file::SnapshotWriter,
-    types::{LogId, Types},
+    GroupParts,
+    position::{POSITION_KEY, Position, index_of, position_of},
+    snapshot_file::{SnapshotFile, SnapshotWriter},
+    types::LogId,
 };
-use openraft::alias::SnapshotMetaOf;
 use parking_lot::Mutex;
 use sojourn_storage::{
     engine::{Engine, View, blocking},
@@ -27,6 +26,9 @@ use std::{
     },
 };
 
+/// The size of one piece in bytes.
+pub const PIECE_BYTES: usize = 1 << 20;
+
 /// See the module's documentation.
 pub struct SnapshotSender {
     env: Env,
@@ -35,7 +37,7 @@ pub struct SnapshotSender {
     log: GroupLog,
     directory: PathBuf,
     /// The position of the file, set as soon as it is known.
-    pinned: Mutex<Option<SnapshotMetaOf<Types>>>,
+    pinned: Mutex<Option<Position>>,
     /// Locked while the file is created or removed.
     file: tokio::sync::Mutex<Option<SnapshotFile>>,
     sending: AtomicUsize,
@@ -58,18 +60,14 @@ impl Drop for Sending<'_> {
 const ALL: &[u8] = &[sojourn_storage::engine::KEY_FIRST_BYTE_MAX];
 
 impl SnapshotSender {
-    /// Stores the group's snapshot file in `directory`, and removes files that an earlier process left there.
-    pub fn open(
-        env: Env,
-        engine: Arc<dyn Engine>,
-        group: GroupId,
-        log: GroupLog,
-        directory: PathBuf,
-    ) -> io::Result<Self> {
+    /// Removes the group's files that an earlier process left in the directory for snapshots.
+    pub fn open(parts: &GroupParts) -> io::Result<Self> {
+        let (env, group, directory) = (parts.env.clone(), parts.group, parts.snapshots.clone());
         env.disk.create_directory(&directory)?;
         for name in env.disk.list(&directory)?.iter().filter(|name| name.starts_with(&prefix(group))) {
             env.disk.remove(&directory.join(name))?;
         }
+        let (engine, log) = (parts.engine.clone(), parts.log.group(group));
         let (pinned, file) = Default::default();
         Ok(Self { env, engine, group, log, directory, pinned, file, sending: AtomicUsize::new(0) })
     }
@@ -86,18 +84,18 @@ impl SnapshotSender {
     }
 
     /// The position of the existing file, if the log still has all entries after it.
-    pub fn pinned(&self) -> Option<SnapshotMetaOf<Types>> {
+    pub fn pinned(&self) -> Option<Position> {
         let pinned = self.pinned.lock().clone()?;
         self.follows_on(&pinned).then_some(pinned)
     }
 
-    fn follows_on(&self, meta: &SnapshotMetaOf<Types>) -> bool {
+    fn follows_on(&self, meta: &Position) -> bool {
         let purged = self.log.state().purged.map_or(0, |(index, _)| index);
-        meta.last_log_id.map_or(0, |id| id.index) >= purged
+        index_of(meta) >= purged
     }
 
     /// A snapshot that covers at least the entry `at_least`: the existing file or a new one.
-    pub async fn file(&self, at_least: Option<LogId>) -> io::Result<(SnapshotMetaOf<Types>, SnapshotFile)> {
+    pub async fn file(&self, at_least: Option<LogId>) -> io::Result<(Position, SnapshotFile)> {
         let mut file = self.file.lock().await;
         if let (Some(pinned), Some(file)) = (self.pinned(), &*file)
             && pinned.last_log_id >= at_least
@@ -112,7 +110,7 @@ impl SnapshotSender {
         });
         let (meta, view) = view.await?;
         *self.pinned.lock() = Some(meta.clone());
-        let index = meta.last_log_id.map_or(0, |id| id.index);
+        let index = index_of(&meta);
         // The random part distinguishes files that two senders made for the same index, because their bytes may
         // differ.
         let name = format!("{}{index:020}-{:016x}.snapshot", prefix(self.group), self.env.random.next_u64());
@@ -155,12 +153,7 @@ impl SnapshotSender {
     }
 }
 
-async fn write(
-    disk: Arc<dyn Disk>,
-    path: PathBuf,
-    meta: SnapshotMetaOf<Types>,
-    view: Box<dyn View>,
-) -> io::Result<SnapshotFile> {
+async fn write(disk: Arc<dyn Disk>, path: PathBuf, meta: Position, view: Box<dyn View>) -> io::Result<SnapshotFile> {
     write_rows(&*disk, &path, &meta, &*view).await.inspect_err(|_| {
         // A partial file is useless, and the disk may be full because of it.
         let _gone = disk.remove(&path);
@@ -168,11 +161,11 @@ async fn write(
     SnapshotFile::open(&disk, &path)
 }
 
-async fn write_rows(disk: &dyn Disk, path: &Path, meta: &SnapshotMetaOf<Types>, view: &dyn View) -> io::Result<()> {
+async fn write_rows(disk: &dyn Disk, path: &Path, meta: &Position, view: &dyn View) -> io::Result<()> {
     let file = disk.open(path, true)?;
     let mut writer = SnapshotWriter::begin(&*file, meta)?;
     // The position is in the head of the file, so its row is skipped.
-    let mut from = vec![super::checkpointer::POSITION_KEY[0] + 1];
+    let mut from = vec![POSITION_KEY[0] + 1];
     loop {
         let mut stopped_at = None;
         let scanned = view.scan(&from, ALL, &mut |key, value| {

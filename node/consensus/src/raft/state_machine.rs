@@ -1,18 +1,19 @@
 //! Connects openraft's state machine interface to any [`Machine`].
 //!
-//! Entries are applied in memory, and durability comes from the log alone. A [`Checkpointer`] writes the changes to
+//! Entries are applied in memory, and durability comes from the log alone. A checkpointer writes the changes to
 //! the engine in the background. After a restart, the state is loaded from the engine and the rest of the log is
 //! applied again.
 
 use super::{
-    checkpointer::{AnyCheckpointer, Checkpointer, Position},
+    checkpointer::AnyCheckpointer,
+    position::Position,
     snapshot::Snapshot,
     types::{Applied, LogEntry, Proposal, StoredMembership, Types},
 };
 use futures::{Stream, StreamExt, future::BoxFuture};
 use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder,
-    alias::{LogIdOf, SnapshotMetaOf, SnapshotOf},
+    alias::{LogIdOf, SnapshotOf},
     storage::{EntryResponder, RaftStateMachine},
 };
 use sojourn_storage::{
@@ -103,14 +104,7 @@ pub trait Loading: Send + 'static {
 
 /// Implements openraft's state machine.
 pub struct Adapter {
-    checkpointer: Arc<dyn AnyCheckpointer>,
-}
-
-impl Adapter {
-    /// Drives the state machine that `keeper` manages.
-    pub(super) fn new<M: Machine>(keeper: Arc<Checkpointer<M>>) -> Self {
-        Self { checkpointer: keeper }
-    }
+    pub(super) checkpointer: Arc<dyn AnyCheckpointer>,
 }
 
 impl RaftStateMachine<Types> for Adapter {
@@ -118,7 +112,7 @@ impl RaftStateMachine<Types> for Adapter {
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogIdOf<Types>>, StoredMembership), io::Error> {
-        let Position { applied, membership } = self.checkpointer.applied();
+        let Position { last_log_id: applied, last_membership: membership } = self.checkpointer.applied();
         tasks::restored(self.checkpointer.group(), applied.map(|id| id.index));
         Ok((applied, membership))
     }
@@ -154,7 +148,7 @@ impl RaftStateMachine<Types> for Adapter {
         Builder(self.checkpointer.checkpoint())
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<Types>, snapshot: Snapshot) -> Result<(), io::Error> {
+    async fn install_snapshot(&mut self, meta: &Position, snapshot: Snapshot) -> Result<(), io::Error> {
         self.checkpointer.install(meta, snapshot).await?;
         tasks::restored(self.checkpointer.group(), meta.last_log_id.map(|id| id.index));
         Ok(())

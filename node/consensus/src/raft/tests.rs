@@ -2,10 +2,7 @@
 
 mod checkpointer;
 
-use super::{
-    Applied, GroupOptions, GroupParts, Loading, Machine, Proposal, RaftServer, RunningGroup, Unsaved,
-    checkpointer::AnyCheckpointer,
-};
+use super::{Applied, GroupOptions, GroupParts, Loading, Machine, Proposal, RaftServer, RunningGroup, Unsaved};
 use crate::peers::{Reply, Rpc, RpcOptions, Service, simulated::SimulatedNetwork};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -248,11 +245,7 @@ async fn a_replica_that_was_away_for_long_is_caught_up_by_snapshot() {
 async fn a_leader_without_its_quorum_confirms_no_read() {
     let (network, _disks, nodes) = three(3, 1000).await;
     let leader = write(&nodes, 0).await;
-    let id = nodes[leader].id;
-    for other in nodes.iter().filter(|node| node.id != id) {
-        network.cut(id, other.id, true);
-        network.cut(other.id, id, true);
-    }
+    isolate(&network, nodes[leader].id);
     let confirmed = tokio::time::timeout(Duration::from_secs(5), nodes[leader].group.confirm_read()).await;
     assert!(!matches!(confirmed, Ok(Ok(true))), "{confirmed:?}");
     network.heal();
@@ -286,7 +279,7 @@ async fn a_read_waits_for_entries_that_followers_were_told_to_apply() {
     let (_network, _disks, nodes) = three(9, 1000).await;
     let leader = write(&nodes, 0).await;
     let group = &nodes[leader].group;
-    group.checkpointer.pace.tell(group.checkpointer.applied().index() + 1);
+    group.checkpointer.pace.tell(group.checkpointer.applied_id().expect("an entry").index + 1);
     let later = async {
         tokio::time::sleep(Duration::from_millis(100)).await;
         write(&nodes, 1).await;
@@ -312,10 +305,7 @@ async fn a_vote_confirms_reads_until_it_is_given_to_another() {
     assert!(!leader.group.is_confirmed_by(NodeId(9), &vote), "a stranger has no voice");
     assert!(!leader.group.is_confirmed_by(voter.id, &[]), "nothing is no vote");
     assert!(!voter.group.is_confirmed_by(leader.id, &vote), "who does not lead is not confirmed");
-    for position in (0..3).filter(|position| *position != old) {
-        network.cut(leader.id, nodes[position].id, true);
-        network.cut(nodes[position].id, leader.id, true);
-    }
+    isolate(&network, leader.id);
     let new = write(&nodes, 1).await;
     assert_ne!(new, old);
     let vote = voter.group.vote().expect("a vote");
@@ -333,6 +323,11 @@ async fn followers_of_an_idle_group_hear_of_a_commit_before_the_next_heartbeat()
     let committed = tokio::time::Instant::now();
     all_have(&nodes, 1).await;
     assert!(committed.elapsed() < GroupOptions::default().heartbeat / 2, "took {:?}", committed.elapsed());
+}
+
+/// Cuts one of three nodes off from the others.
+fn isolate(network: &SimulatedNetwork, NodeId(node): NodeId) {
+    part(network, &[node], &[node % 3 + 1, (node + 1) % 3 + 1]);
 }
 
 /// Cuts all links between the two sets of nodes.

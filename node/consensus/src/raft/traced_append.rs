@@ -5,7 +5,6 @@
 
 use super::{Machine, RunningGroup, log_times::Logged, network::service};
 use crate::{peers::Lane, trace::TraceContext};
-use openraft::async_runtime::watch::WatchReceiver;
 use sojourn_core::NodeId;
 use sojourn_storage::env::spawn;
 use std::{sync::Arc, time::Duration};
@@ -23,8 +22,7 @@ impl<M: Machine> RunningGroup<M> {
 
     /// Tells all other replicas that the entry at `index` belongs to a trace.
     pub fn tell_traced(&self, index: u64, context: TraceContext) {
-        let metrics = self.raft().metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.metrics();
         let membership = metrics.membership_config.membership();
         let parts: [&[u8]; 3] = [&self.group.to_le_bytes(), &index.to_le_bytes(), &context.to_bytes()];
         for node in membership.voter_ids().chain(membership.learner_ids()).filter(|node| *node != metrics.id) {

@@ -1,10 +1,11 @@
-//! The types with which openraft is configured, and the encoding of log entries.
+//! The types with which openraft is configured, and the encoding of log entries and stored values.
 
 use super::Runtime;
 use bytes::Bytes;
-use openraft::{EmptyNode, Entry, EntryPayload, Membership, vote::RaftLeaderId};
-use serde::{Deserialize, Serialize};
+use openraft::{EmptyNode, EntryPayload};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use sojourn_core::{Outcome, control::ControlOutcome, region::RegionOutcome};
+use sojourn_proto::wire::{Reader, Wire, WireError, Writer, decode_container};
 use std::{fmt, io};
 
 openraft::declare_raft_types!(
@@ -71,7 +72,6 @@ pub type LeaderId = openraft::alias::LeaderIdOf<Types>;
 pub type LogEntry = openraft::alias::EntryOf<Types>;
 /// The membership of a group, with the id of its log entry.
 pub type StoredMembership = openraft::alias::StoredMembershipOf<Types>;
-type CommittedLeaderId = <openraft::alias::LeaderIdOf<Types> as RaftLeaderId>::Committed;
 
 const BLANK: u8 = 0;
 const NORMAL: u8 = 1;
@@ -121,13 +121,32 @@ pub fn decode_entry(bytes: &Bytes) -> io::Result<LogEntry> {
     let payload = match *kind {
         BLANK => EntryPayload::Blank,
         NORMAL => EntryPayload::Normal(Proposal(bytes.slice_ref(payload))),
-        MEMBERSHIP => {
-            let membership: Membership<u64, EmptyNode> = postcard::from_bytes(payload).map_err(io::Error::other)?;
-            EntryPayload::Membership(membership)
-        }
+        MEMBERSHIP => EntryPayload::Membership(decode(payload)?),
         other => return Err(malformed(&format!("an entry of unknown kind {other}"))),
     };
-    Ok(Entry::<CommittedLeaderId, _> { log_id, payload })
+    Ok(LogEntry { log_id, payload })
+}
+
+/// Encodes a value as postcard.
+pub(super) fn encode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
+    postcard::to_stdvec(value).map_err(io::Error::other)
+}
+
+/// Decodes a postcard value.
+pub(super) fn decode<T: DeserializeOwned>(body: &[u8]) -> io::Result<T> {
+    postcard::from_bytes(body).map_err(io::Error::other)
+}
+
+/// Encodes a container in a version that has all of `value`, because that came with entries of this version.
+pub(crate) fn container(version: u8, value: &impl Wire) -> Vec<u8> {
+    let mut out = Writer::of_container(version);
+    value.put(&mut out);
+    out.into_bytes()
+}
+
+/// The version of a container, and its value.
+pub(crate) fn open_container<T: Wire>(bytes: &[u8]) -> Result<(u8, T), WireError> {
+    Ok((Reader::of_container(bytes)?.version(), decode_container(bytes)?))
 }
 
 /// An error for bytes that have a correct checksum but no meaning, because another version wrote them.

@@ -11,12 +11,11 @@
 
 use super::{
     Machine, RunningGroup,
-    network::{encode, service},
+    network::service,
     read_confirmation::Lead,
-    types::LeaderId,
+    types::{LeaderId, encode},
 };
 use crate::peers::Lane;
-use bytes::Buf;
 use futures::{StreamExt, stream::FuturesUnordered};
 use openraft::vote::RaftLeaderId;
 use parking_lot::Mutex;
@@ -104,8 +103,8 @@ impl<M: Machine> RunningGroup<M> {
         let mut missing = needed;
         while missing > 0 {
             let answer = asked.next().await?;
-            if let Some(quiet_ms) = answer.ok().filter(|answer| answer.len() == size_of::<u64>()) {
-                shortest = shortest.min(Duration::from_millis(quiet_ms.clone().get_u64_le()));
+            if let Ok(Ok(quiet_ms)) = answer.as_deref().map(<[u8; 8]>::try_from) {
+                shortest = shortest.min(Duration::from_millis(u64::from_le_bytes(quiet_ms)));
                 missing -= 1;
             }
         }

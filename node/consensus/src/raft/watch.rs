@@ -103,8 +103,6 @@ impl<T: OptionalSend + OptionalSync> watch::WatchReceiver<Watch, T> for Receiver
         };
         loop {
             let notified = waiting.notified();
-            tokio::pin!(notified);
-            notified.as_mut().enable();
             match self.inner.has_changed() {
                 Err(_) => return Err(RecvError(())),
                 Ok(true) => {

@@ -3,12 +3,12 @@
 //! The rows that a restart needs come first and are small: one for the shard itself, one per revoked user, and one head
 //! per session. Fields have rows of their own after all heads and are read when they are needed. A touch rewrites only the head.
 
-use crate::raft::{Loading, Unsaved, malformed};
+use crate::raft::{Loading, Unsaved, container, malformed, open_container};
 use sojourn_core::{
     Body, Fields, Key, NamespaceId, Record, State,
     state::{Changes, Meta, Revocation, RevocationChanges, UserRevocations},
 };
-use sojourn_proto::wire::{Reader, Wire, WireError, Writer, decode_all, decode_container, encode};
+use sojourn_proto::wire::{Wire, WireError, Writer, decode_all, decode_container, encode};
 use sojourn_storage::engine::Rows;
 use std::{io, iter, sync::Arc};
 
@@ -49,7 +49,7 @@ fn user_key(namespace: NamespaceId, user: &[u8]) -> Vec<u8> {
 
 fn key_of(bytes: &[u8]) -> io::Result<Key> {
     let (namespace, id) = bytes.get(8..).and_then(<[u8]>::split_first_chunk).ok_or_else(|| malformed("a cut key"))?;
-    let namespace = sojourn_core::NamespaceId(u32::from_be_bytes(*namespace));
+    let namespace = NamespaceId(u32::from_be_bytes(*namespace));
     Key::new(namespace, id).map_err(|error| malformed(&error.to_string()))
 }
 
@@ -81,19 +81,11 @@ pub(super) struct UnsavedSessions {
     pub revocations: Arc<RevocationChanges>,
 }
 
-impl UnsavedSessions {
-    fn container<T: Wire>(&self, value: &T) -> Vec<u8> {
-        let mut out = Writer::of_container(self.version);
-        value.put(&mut out);
-        out.into_bytes()
-    }
-}
-
 impl Unsaved for UnsavedSessions {
     fn rows(&self) -> Rows<'_> {
-        let meta = (vec![META], Some(self.container(&self.meta)));
+        let meta = (vec![META], Some(container(self.version, &self.meta)));
         let users = self.revocations.iter().map(move |((namespace, user), revocation)| {
-            (user_key(*namespace, user), revocation.as_ref().map(|revocation| self.container(revocation)))
+            (user_key(*namespace, user), revocation.as_ref().map(|revocation| container(self.version, revocation)))
         });
         let heads =
             self.changes.iter().map(|(key, change)| (row_key(HEAD, key), change.record.as_deref().map(head_of)));
@@ -119,24 +111,17 @@ impl Loading for LoadingSessions {
 
     fn take(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         match key.split_first() {
-            Some((&META, [])) => {
-                let version = Reader::of_container(value).map_err(unreadable)?.version();
-                self.meta = Some((version, decode_container(value).map_err(unreadable)?));
-                Ok(())
-            }
+            Some((&META, [])) => self.meta = Some(open_container(value).map_err(unreadable)?),
             Some((&META, user)) => {
                 let (namespace, user) = user.split_first_chunk().ok_or_else(|| malformed("a cut key"))?;
                 let revocation: Revocation = decode_container(value).map_err(unreadable)?;
                 let users = self.revocations.entry(NamespaceId(u32::from_be_bytes(*namespace))).or_default();
                 users.insert(user.into(), revocation);
-                Ok(())
             }
-            Some((&HEAD, rest)) => {
-                self.records.push((key_of(rest)?, decode_all(value).map_err(unreadable)?));
-                Ok(())
-            }
-            Some(_) | None => Ok(()),
+            Some((&HEAD, rest)) => self.records.push((key_of(rest)?, decode_all(value).map_err(unreadable)?)),
+            Some(_) | None => {}
         }
+        Ok(())
     }
 
     fn complete(self) -> Option<(u8, State)> {

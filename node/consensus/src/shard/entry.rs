@@ -3,7 +3,7 @@
 //! Commands are encoded once, where they enter the region. They stay in this form while they are forwarded, proposed,
 //! logged and replicated, until each replica applies them.
 
-use crate::raft::{Proposal, malformed};
+use crate::raft::{Proposal, malformed, open_container};
 use bytes::Bytes;
 use sojourn_core::{Command, Key, Op, RegionId, Stamp, state::Edition, touch};
 use sojourn_proto::wire::{FORMAT_VERSION, Reader, Wire, WireError, Writer, put_varint};
@@ -183,9 +183,7 @@ pub fn encode<'a>(
 /// # Errors
 /// The entry has an unknown format.
 pub fn decode(proposal: &Proposal) -> io::Result<Entry> {
-    let decoded = Reader::of_container(&proposal.0).and_then(|mut reader| {
-        let (version, stamp, commands) = (reader.version(), u64::take(&mut reader)?, Vec::take(&mut reader)?);
-        reader.finish().map(|()| Entry { version, stamp, commands })
-    });
-    decoded.map_err(|error| malformed(&format!("a log entry: {error}")))
+    let (version, (stamp, commands)) =
+        open_container(&proposal.0).map_err(|error| malformed(&format!("a log entry: {error}")))?;
+    Ok(Entry { version, stamp, commands })
 }

@@ -2,7 +2,7 @@
 //! [log entries](super::proposals).
 
 use super::{
-    Leases, Reads, Sessions,
+    Leases, Reads, Sessions, WriteError,
     entry::WriteBatch,
     pending_entry::{Logged, Waiting},
     proposals::Proposals,
@@ -10,7 +10,7 @@ use super::{
 };
 use crate::raft::RunningGroup;
 use futures::TryFutureExt;
-use sojourn_core::{Command, Outcome, RegionId, Stamp};
+use sojourn_core::{Command, Outcome, Stamp};
 use sojourn_proto::wire::WrittenFormat;
 use sojourn_storage::{
     env::{Env, SlewedClock, spawn},
@@ -73,42 +73,6 @@ impl Default for ProposerOptions {
     }
 }
 
-/// Why a write has no outcome.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum WriteError {
-    /// This node is not the leader of the shard, or lost leadership before the outcome was known. Retry at the new
-    /// leader with the same request ids.
-    #[error("this node does not lead the shard")]
-    NotLeader,
-    /// The log has no space; nothing was written.
-    #[error("no room in the log")]
-    NoRoom,
-    /// Too many writes are waiting; nothing was written.
-    #[error("too many writes wait")]
-    Overloaded,
-    /// The node is stopping.
-    #[error("the shard is stopping")]
-    Stopped,
-    /// The region still writes for nodes of an earlier build, which do not know this command; nothing was written.
-    #[error(
-        "the region still writes for nodes of an earlier build: bring all nodes to this one, then run `sojourn cluster upgrade finalize`"
-    )]
-    NotYet,
-    /// The session's home region is another one and does not answer.
-    #[error("the region that keeps the session does not answer")]
-    HomeAway(RegionId),
-    /// The write was applied in this region, but not enough other regions have logged it in time.
-    #[error("only {reached} other regions have logged the write")]
-    NotCopied {
-        /// How many other regions have logged it.
-        reached: u16,
-    },
-    /// This region may have lost the right to write for that home region, or no region has it now. If the write was
-    /// proposed already, it may have been applied.
-    #[error("nobody may write the sessions of region {} now", .0.0)]
-    NotActing(RegionId),
-}
-
 /// Writes to one shard. Cheap to clone.
 #[derive(Clone)]
 pub struct Proposer {
@@ -135,15 +99,12 @@ impl Proposer {
     ) -> Self {
         // Bounded by `commands_waiting_max`.
         let (queue, arrivals) = mpsc::unbounded_channel();
-        let waiting = Arc::new(AtomicU64::new(0));
-        let commands_waiting_max = options.commands_waiting_max;
-        let (clock, written) = (ProposerClock::new(env, clock), options.written.clone());
-        let own = (clock.clone(), group.clone());
-        let proposals =
-            Proposals { clock, log, group, leases: leases.clone(), options, waiting: waiting.clone(), last_stamp: 0 };
-        drop(spawn(proposals.run(arrivals)));
-        let (clock, group) = own;
-        Self { queue, waiting, commands_waiting_max, reads, clock, group, leases, written }
+        let (waiting, clock) = (Arc::default(), ProposerClock::new(env, clock));
+        let (commands_waiting_max, written) = (options.commands_waiting_max, options.written.clone());
+        let proposer = Self { queue, waiting, commands_waiting_max, reads, clock, group, leases, written };
+        let Self { clock, group, leases, waiting, .. } = proposer.clone();
+        drop(spawn(Proposals { clock, log, group, leases, options, waiting, last_stamp: 0 }.run(arrivals)));
+        proposer
     }
 
     /// Logs a batch and waits for the outcomes of its commands.

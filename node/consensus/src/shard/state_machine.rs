@@ -7,7 +7,6 @@ use super::{
     engine_rows::{LoadingSessions, UnsavedSessions},
     entry::{self, Entry},
     leases::is_leased,
-    planted_bugs::LocalClock,
     touches::{Inherited, Intervals, Touches},
     turnover::{Turnover, TurnoverCounts},
 };
@@ -22,7 +21,10 @@ use sojourn_core::{
     state::{Answers, Departure, Usage},
 };
 use sojourn_proto::wire::FORMAT_VERSION;
-use sojourn_storage::{engine::GroupStorage, env::Spawn};
+use sojourn_storage::{
+    engine::GroupStorage,
+    env::{Env, SlewedClock, Spawn},
+};
 use std::{
     collections::BTreeMap,
     io, mem,
@@ -65,7 +67,8 @@ pub struct Sessions {
     /// Drops values that are no longer needed; dropping many sessions at once would block the node.
     spawn: Arc<dyn Spawn>,
     pub(super) plants: PlantedBugs,
-    pub(super) planted_clock: Option<LocalClock>,
+    /// Reads this replica's clock, for [`Bug::ExpiryByLocalClock`].
+    planted_clock: Option<Box<dyn Fn() -> Stamp + Send + Sync>>,
 }
 
 impl Drop for Sessions {
@@ -103,6 +106,17 @@ impl Sessions {
             plants: PlantedBugs::default(),
             planted_clock: None,
         }
+    }
+
+    /// Adds the bugs that a simulation plants through `env`. Real nodes have none.
+    #[must_use]
+    pub fn plant(mut self, env: &Env, clock: Arc<SlewedClock>) -> Self {
+        (self.plants, self.state.get_mut().plants) = (env.planted_bugs, env.planted_bugs);
+        if self.plants.has(Bug::ExpiryByLocalClock) {
+            let machine = env.clock.clone();
+            self.planted_clock = Some(Box::new(move || clock.read_ms(&*machine)));
+        }
+        self
     }
 
     /// The timestamp of the last applied entry.

@@ -25,7 +25,6 @@ pub struct Turnover {
 
 #[derive(Default)]
 pub(super) struct TurnoverCounts {
-    created: AtomicU64,
     expired: AtomicU64,
     destroyed: AtomicU64,
     created_in: Mutex<BTreeMap<NamespaceId, u64>>,
@@ -44,7 +43,6 @@ impl TurnoverCounts {
                 // Clients often create a session and set its deadline right after, in the same entry.
                 Life::Live if record.incarnation.stamp == stamp && last != Some(key) => {
                     last = Some(key);
-                    new.created += 1;
                     created_in.push(key.namespace());
                 }
                 Life::Live => {}
@@ -56,7 +54,6 @@ impl TurnoverCounts {
             let mut all = self.created_in.lock();
             created_in.into_iter().for_each(|namespace| *all.entry(namespace).or_default() += 1);
         }
-        self.created.fetch_add(new.created, Relaxed);
         self.expired.fetch_add(new.expired, Relaxed);
         self.destroyed.fetch_add(new.destroyed, Relaxed);
     }
@@ -68,7 +65,7 @@ impl TurnoverCounts {
 
     pub fn get(&self) -> Turnover {
         Turnover {
-            created: self.created.load(Relaxed),
+            created: self.created_in.lock().values().sum(),
             expired: self.expired.load(Relaxed),
             destroyed: self.destroyed.load(Relaxed),
         }

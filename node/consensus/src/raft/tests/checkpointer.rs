@@ -2,10 +2,16 @@
 //! where they stopped.
 
 use super::{GROUP, Lines, VirtualEnv, line};
-use crate::raft::{
-    GroupOptions, LogEntry, LogId, PIECE_BYTES, PieceHead, Snapshot, SnapshotReceiver, Types, Vote,
-    checkpointer::{AnyCheckpointer, Checkpointer, CheckpointerParts},
-    snapshot::SnapshotFile,
+use crate::{
+    peers::{Rpc, RpcOptions, simulated::SimulatedNetwork},
+    raft::{
+        GroupOptions, GroupParts, LogEntry, LogId, PieceHead, SnapshotFile, Types, Vote,
+        checkpointer::{AnyCheckpointer, Checkpointer},
+        position::{Position, index_of},
+        snapshot::Snapshot,
+        snapshot_receiver::SnapshotReceiver,
+        snapshot_sender::PIECE_BYTES,
+    },
 };
 use bytes::Bytes;
 use futures::FutureExt;
@@ -31,17 +37,11 @@ async fn open(env: Env, engine: Arc<dyn Engine>, directory: &Path) -> io::Result
     let log_options =
         LogOptions { segment_bytes: 256 << 10, log_bytes_max: 8 << 20, ..LogOptions::new(directory.join("log")) };
     let log = Log::open(&env, log_options, Arc::new(|_| {})).await.map_err(io::Error::other)?;
-    let snapshots = directory.join("snapshots");
-    let parts = CheckpointerParts {
-        node: NodeId(1),
-        env,
-        engine,
-        group: GROUP,
-        log: log.clone(),
-        snapshots,
-        options: options(),
-    };
-    Ok((Checkpointer::open(parts, Arc::new(Lines::default())).await?, log))
+    let (node, snapshots) = (NodeId(1), directory.join("snapshots"));
+    // Nobody is called, and the seed is left to the checkpointer.
+    let rpc = Rpc::new(RealEnv::current(), Arc::new(SimulatedNetwork::default().node(node)), RpcOptions::default());
+    let parts = GroupParts { node, group: GROUP, log, rpc, env, engine, snapshots, options: options() };
+    Ok((Checkpointer::open(&parts, Arc::new(Lines::default())).await?, parts.log))
 }
 
 async fn open_simulated(disk: &SimulatedDisk) -> io::Result<(Checkpointer<Lines>, Log)> {
@@ -68,7 +68,7 @@ async fn a_crash_never_parts_an_index_from_its_data() {
         let (mut index, mut durable) = (0, 0);
         for _life in 0..4 {
             let (keeper, log) = open_simulated(&disk).await.expect("a keeper");
-            let applied = keeper.applied().applied.map_or(0, |id| id.index);
+            let applied = index_of(&keeper.applied());
             let lines = keeper.machine().0.lock().clone();
             assert_eq!(lines, (1..=applied).map(|index| line(index).0).collect::<Vec<_>>(), "seed {seed}");
             assert!(durable <= applied, "seed {seed}: {durable} was said to be durable, {applied} is there");
@@ -117,7 +117,7 @@ async fn replicas_that_change_alike_write_at_different_times() {
 /// Transfers a snapshot as `send` does, until `until` bytes have arrived. Returns how many bytes were sent.
 async fn transfer(
     file: &SnapshotFile,
-    meta: &Meta,
+    meta: &Position,
     incoming: &mut SnapshotReceiver,
     until: u64,
 ) -> (u64, Option<SnapshotFile>) {
@@ -144,8 +144,6 @@ async fn transfer(
     }
 }
 
-type Meta = openraft::alias::SnapshotMetaOf<Types>;
-
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_waits_for_room_until_there_is_some_or_the_replica_stops() {
     for stops in [false, true] {
@@ -169,7 +167,7 @@ async fn a_snapshot_waits_for_room_until_there_is_some_or_the_replica_stops() {
         }
         disk.set_capacity_bytes(u64::MAX);
         assert_eq!(installing.await.is_ok(), !stops);
-        assert_eq!((follower.applied().index(), log.is_open()), (u64::from(!stops), true));
+        assert_eq!((index_of(&follower.applied()), log.is_open()), (u64::from(!stops), true));
     }
 }
 
@@ -233,7 +231,7 @@ async fn check_transfer(megabytes: u64) {
     outgoing.finish(sending).await.expect("finished");
     let grown = sojourn_storage::env::memory_bytes().saturating_sub(resident);
 
-    assert_eq!(follower.applied().applied.map(|id| id.index), Some(1));
+    assert_eq!(follower.applied_id().map(|id| id.index), Some(1));
     assert_eq!(*follower.machine().0.lock(), [line(1).0]);
     let mut number = 0;
     let mut check = |key: &[u8], value: &[u8]| {

@@ -51,6 +51,12 @@ fn set() -> Command {
     Command::internal(key(), op)
 }
 
+/// Applies an entry with these operations, all on one session.
+fn write(machine: &Sessions, index: u64, stamp: Stamp, ops: impl IntoIterator<Item = Op>) {
+    let commands = ops.into_iter().map(|op| Command { op, ..set() }).collect();
+    assert!(machine.apply(index, Entry { version: FORMAT_VERSION, stamp, commands }).is_ok());
+}
+
 /// An empty shard in which touches are logged once a minute, and its engine.
 fn shard(kept: &Arc<Kept>) -> (Storage, Sessions) {
     let clock = Arc::new(ManualClock::default());
@@ -66,10 +72,7 @@ async fn who_assumes_a_home_region_ends_none_of_its_sessions_early() {
     const T: Stamp = 1_700_000_000_000;
     let (_storage, machine) = shard(&Arc::default());
     machine.touches.lead(1, T - 1);
-    let write = |index, stamp, op| {
-        let entry = Entry { version: FORMAT_VERSION, stamp, commands: vec![Command { op, ..set() }] };
-        assert!(machine.apply(index, entry).is_ok());
-    };
+    let write = |index, stamp, op| write(&machine, index, stamp, [op]);
     write(1, T, set().op);
     let record = machine.record(&key()).expect("it lives");
     let due = T + 3_600_000;
@@ -81,10 +84,7 @@ async fn who_assumes_a_home_region_ends_none_of_its_sessions_early() {
 #[tokio::test(start_paused = true)]
 async fn a_session_that_is_created_and_given_a_deadline_at_once_counts_once() {
     let (_storage, machine) = shard(&Arc::default());
-    let write = |index, stamp, ops: Vec<Op>| {
-        let commands = ops.into_iter().map(|op| Command { op, ..set() }).collect();
-        assert!(machine.apply(index, Entry { version: FORMAT_VERSION, stamp, commands }).is_ok());
-    };
+    let write = |index, stamp, ops: Vec<Op>| write(&machine, index, stamp, ops);
     write(1, 10, vec![set().op, set().op]);
     write(2, 11, vec![set().op]);
     assert_eq!(machine.turnover(), Turnover { created: 1, ..Turnover::default() });
@@ -122,8 +122,7 @@ async fn how_a_session_ended_is_remembered() {
     const HOUR: Stamp = 3_600_000;
     let (_storage, machine) = shard(&Arc::default());
     let write = |index, stamp, op| {
-        let entry = Entry { version: FORMAT_VERSION, stamp, commands: vec![Command { op, ..set() }] };
-        assert!(machine.apply(index, entry).is_ok());
+        write(&machine, index, stamp, [op]);
         machine.ending(&key()).map(|ending| (ending.at, ending.how, ending.created, ending.used))
     };
     assert_eq!(write(1, 10, set().op), None);
@@ -145,7 +144,7 @@ async fn sessions_that_are_not_needed_any_more_are_given_away() {
     let kept = Arc::new(Kept::default());
     let (_storage, machine) = shard(&kept);
     let write = |index| {
-        assert!(machine.apply(index, Entry { version: FORMAT_VERSION, stamp: 1, commands: vec![set()] }).is_ok());
+        write(&machine, index, 1, [set().op]);
         machine.record(&key()).expect("it lives")
     };
     // A record that the engine has and that a later write has replaced.
@@ -180,9 +179,7 @@ async fn a_revocation_has_a_row_and_is_written_once() {
         Sessions::new(ShardId(0), RegionId(0), 1, intervals, storage.part(1), notices, env.spawn.clone())
     };
     let revoke = |machine: &Sessions, index, user: &str| {
-        let op = Op::Revoke { user: user.as_bytes().into(), epoch: 7, count_max: 1 };
-        let commands = vec![Command { op, ..set() }];
-        assert!(machine.apply(index, Entry { version: FORMAT_VERSION, stamp: 1, commands }).is_ok());
+        write(machine, index, 1, [Op::Revoke { user: user.as_bytes().into(), epoch: 7, count_max: 1 }]);
         let rows: Vec<_> = machine.take_unsaved().rows().collect();
         machine.settle(true);
         rows
