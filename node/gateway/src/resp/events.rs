@@ -8,69 +8,50 @@ use sojourn_core::{Event, Kind};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Classes(u32);
 
-/// The letters in the order in which Redis prints them. `A` stands for the first ten.
-const LETTERS: [(char, u32); 14] = [
-    ('g', 1),
-    ('$', 1 << 1),
-    ('l', 1 << 2),
-    ('s', 1 << 3),
-    ('h', 1 << 4),
-    ('z', 1 << 5),
-    ('x', 1 << 6),
-    ('e', 1 << 7),
-    ('t', 1 << 8),
-    ('d', 1 << 9),
-    ('n', 1 << 10),
-    ('K', KEYSPACE),
-    ('E', KEYEVENT),
-    ('m', 1 << 13),
-];
-const KEYSPACE: u32 = 1 << 11;
-const KEYEVENT: u32 = 1 << 12;
+/// The letters in the order in which Redis prints them. Each has the bit of its position.
+const LETTERS: &str = "g$lshzxetdnKEm";
+
+/// What `A` stands for: the first ten.
 const ALL: u32 = (1 << 10) - 1;
+
+/// The bit of a letter; 0 if it is unknown.
+fn bit(letter: char) -> u32 {
+    LETTERS.find(letter).map_or(0, |at| 1 << at)
+}
 
 impl Default for Classes {
     /// All classes. Thus an application that configures events at one node and subscribes at another still receives
     /// them.
     fn default() -> Self {
-        Self(ALL | KEYSPACE | KEYEVENT)
+        Self(ALL | bit('K') | bit('E'))
     }
 }
 
 impl Classes {
     /// Parses the letters; `None` if one is unknown.
     pub fn parse(letters: &[u8]) -> Option<Self> {
-        let class = |letter: &u8| match letter {
-            b'A' => Some(ALL),
-            letter => LETTERS.iter().find(|(other, _)| *other == char::from(*letter)).map(|(_, class)| *class),
-        };
-        letters.iter().map(class).try_fold(0, |all, class| Some(all | class?)).map(Self)
+        let mut classes = letters.iter().map(|&letter| if letter == b'A' { ALL } else { bit(letter.into()) });
+        classes.try_fold(0, |all, class| (class != 0).then_some(all | class)).map(Self)
     }
 
     /// The letters, as `CONFIG GET` prints them.
     pub fn letters(self) -> String {
-        let mut text = String::new();
-        let mut hidden = 0;
-        if self.0 & ALL == ALL {
-            text.push('A');
-            hidden = ALL;
-        }
-        text.extend(LETTERS.iter().filter(|(_, class)| self.0 & class & !hidden != 0).map(|(letter, _)| letter));
-        text
+        let (all, rest) = if self.0 & ALL == ALL { ("A", Self(self.0 & !ALL)) } else { ("", self) };
+        all.chars().chain(LETTERS.chars().filter(|letter| rest.has(*letter))).collect()
     }
 
     /// Whether events of this class are published on `__keyspace@n__:` channels.
     pub fn tells_keyspace(self, class: char) -> bool {
-        self.tells(class) && self.0 & KEYSPACE != 0
+        self.has(class) && self.has('K')
     }
 
     /// Whether events of this class are published on `__keyevent@n__:` channels.
     pub fn tells_keyevent(self, class: char) -> bool {
-        self.tells(class) && self.0 & KEYEVENT != 0
+        self.has(class) && self.has('E')
     }
 
-    fn tells(self, class: char) -> bool {
-        LETTERS.iter().any(|(letter, bit)| *letter == class && self.0 & bit != 0)
+    fn has(self, letter: char) -> bool {
+        self.0 & bit(letter) != 0
     }
 }
 

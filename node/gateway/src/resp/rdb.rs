@@ -25,9 +25,6 @@ const VERSION_WRITTEN: u16 = 9;
 /// The newest format version that can be read, which is that of Redis 7.4.
 const VERSION_READ_MAX: u16 = 12;
 
-/// The version and the checksum at the end of a payload.
-const FOOTER_BYTES: usize = 2 + 8;
-
 /// The type bytes of the encodings, from `rdb.h`.
 mod form {
     pub const STRING: u8 = 0;
@@ -63,36 +60,25 @@ pub enum RdbError {
 /// Serialises the fields of a session.
 pub fn dump(kind: Kind, fields: &Fields) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(usize::try_from(fields.bytes()).unwrap_or(0) + 64);
-    match kind {
-        Kind::String => {
-            bytes.push(form::STRING);
-            put_string(&mut bytes, fields.get(b"").unwrap_or_default());
-        }
-        Kind::Hash => {
-            bytes.push(form::HASH);
-            put_length(&mut bytes, fields.len());
-            for (name, value) in fields.iter() {
-                put_string(&mut bytes, name);
-                put_string(&mut bytes, value);
+    bytes.push(match kind {
+        Kind::String => form::STRING,
+        Kind::Hash => form::HASH,
+        Kind::Set => form::SET,
+        Kind::SortedSet => form::SORTED_SET,
+        Kind::List => form::LIST,
+    });
+    if kind == Kind::String {
+        put_string(&mut bytes, fields.get(b"").unwrap_or_default());
+    } else {
+        put_length(&mut bytes, fields.len());
+        for (name, value) in fields.iter() {
+            // The names in a list only keep its order.
+            put_string(&mut bytes, if kind == Kind::List { value } else { name });
+            match kind {
+                Kind::Hash => put_string(&mut bytes, value),
+                Kind::SortedSet => bytes.extend_from_slice(&decode_score(value).to_le_bytes()),
+                Kind::String | Kind::Set | Kind::List => {}
             }
-        }
-        Kind::Set => {
-            bytes.push(form::SET);
-            put_length(&mut bytes, fields.len());
-            fields.iter().for_each(|(member, _)| put_string(&mut bytes, member));
-        }
-        Kind::SortedSet => {
-            bytes.push(form::SORTED_SET);
-            put_length(&mut bytes, fields.len());
-            for (member, score) in fields.iter() {
-                put_string(&mut bytes, member);
-                bytes.extend_from_slice(&decode_score(score).to_bits().to_le_bytes());
-            }
-        }
-        Kind::List => {
-            bytes.push(form::LIST);
-            put_length(&mut bytes, fields.len());
-            fields.iter().for_each(|(_, element)| put_string(&mut bytes, element));
         }
     }
     bytes.extend_from_slice(&VERSION_WRITTEN.to_le_bytes());
@@ -141,11 +127,11 @@ fn checksum(bytes: &[u8]) -> u64 {
 /// # Errors
 /// The payload is damaged, from a newer version of Redis, or of an unsupported kind.
 pub fn restore(payload: &[u8]) -> Result<(Kind, Fields), RdbError> {
-    let Some((body, footer)) = payload.split_last_chunk::<FOOTER_BYTES>() else { return Err(RdbError::Footer) };
-    let version = u16::from_le_bytes([footer[0], footer[1]]);
-    let stored = footer[2..].iter().rev().fold(0, |sum, &byte| sum << 8 | u64::from(byte));
+    let (summed, stored) = payload.split_last_chunk().ok_or(RdbError::Footer)?;
+    let (body, version) = summed.split_last_chunk().ok_or(RdbError::Footer)?;
+    let (version, stored) = (u16::from_le_bytes(*version), u64::from_le_bytes(*stored));
     // Redis writes 0 if checksums are turned off.
-    let right = stored == 0 || stored == checksum(&payload[..payload.len() - 8]);
+    let right = stored == 0 || stored == checksum(summed);
     if version > VERSION_READ_MAX || !right {
         return Err(RdbError::Footer);
     }

@@ -31,23 +31,21 @@ pub fn listpack(bytes: &[u8]) -> Option<Vec<Box<[u8]>>> {
     reader.take(HEADER_BYTES)?;
     let mut elements = Vec::new();
     loop {
-        let before = reader.left();
-        let Some(element) = listpack_element(&mut reader)? else {
+        let (before, first) = (reader.left(), reader.byte()?);
+        if first == END {
             return reader.is_empty().then_some(elements);
-        };
+        }
+        elements.push(listpack_element(&mut reader, first)?);
         // Skip the element's length, which is repeated after it so that Redis can iterate backwards.
         reader.take(back_length_bytes(before - reader.left()))?;
-        elements.push(element);
     }
 }
 
-/// Reads the next element; `Some(None)` at the end.
-fn listpack_element(reader: &mut Reader<'_>) -> Option<Option<Box<[u8]>>> {
-    let first = reader.byte()?;
+/// Reads the rest of an element that begins with `first`.
+fn listpack_element(reader: &mut Reader<'_>, first: u8) -> Option<Box<[u8]>> {
     let number = match first {
-        END => return Some(None),
         0..0x80 => i64::from(first),
-        0x80..0xc0 => return text(reader, usize::from(first & 0x3f)),
+        0x80..0xc0 => return reader.take(usize::from(first & 0x3f)).map(Into::into),
         0xc0..0xe0 => {
             let bits = i64::from(first & 0x1f) << 8 | i64::from(reader.byte()?);
             // A signed integer of 13 bits.
@@ -55,11 +53,11 @@ fn listpack_element(reader: &mut Reader<'_>) -> Option<Option<Box<[u8]>>> {
         }
         0xe0..0xf0 => {
             let length = usize::from(first & 0x0f) << 8 | usize::from(reader.byte()?);
-            return text(reader, length);
+            return reader.take(length).map(Into::into);
         }
         0xf0 => {
             let length = u32::from_le_bytes(reader.array()?);
-            return text(reader, usize::try_from(length).ok()?);
+            return reader.take(usize::try_from(length).ok()?).map(Into::into);
         }
         0xf1 => i16::from_le_bytes(reader.array()?).into(),
         0xf2 => int24(reader.array()?),
@@ -67,7 +65,7 @@ fn listpack_element(reader: &mut Reader<'_>) -> Option<Option<Box<[u8]>>> {
         0xf4 => i64::from_le_bytes(reader.array()?),
         _ => return None,
     };
-    Some(Some(decimal(number)))
+    Some(decimal(number))
 }
 
 fn back_length_bytes(length: usize) -> usize {
@@ -93,21 +91,21 @@ pub fn ziplist(bytes: &[u8]) -> Option<Vec<Box<[u8]>>> {
             0xfe => drop(reader.take(4)?),
             _ => {}
         }
-        elements.push(ziplist_element(&mut reader)??);
+        elements.push(ziplist_element(&mut reader)?);
     }
 }
 
-fn ziplist_element(reader: &mut Reader<'_>) -> Option<Option<Box<[u8]>>> {
+fn ziplist_element(reader: &mut Reader<'_>) -> Option<Box<[u8]>> {
     let first = reader.byte()?;
     let number = match first {
-        0..0x40 => return text(reader, usize::from(first)),
+        0..0x40 => return reader.take(usize::from(first)).map(Into::into),
         0x40..0x80 => {
             let length = usize::from(first & 0x3f) << 8 | usize::from(reader.byte()?);
-            return text(reader, length);
+            return reader.take(length).map(Into::into);
         }
         0x80 => {
             let length = u32::from_be_bytes(reader.array()?);
-            return text(reader, usize::try_from(length).ok()?);
+            return reader.take(usize::try_from(length).ok()?).map(Into::into);
         }
         0xc0 => i16::from_le_bytes(reader.array()?).into(),
         0xd0 => i32::from_le_bytes(reader.array()?).into(),
@@ -118,11 +116,7 @@ fn ziplist_element(reader: &mut Reader<'_>) -> Option<Option<Box<[u8]>>> {
         0xf1..=0xfd => i64::from(first & 0x0f) - 1,
         _ => return None,
     };
-    Some(Some(decimal(number)))
-}
-
-fn text(reader: &mut Reader<'_>, length: usize) -> Option<Option<Box<[u8]>>> {
-    reader.take(length).map(|text| Some(text.into()))
+    Some(decimal(number))
 }
 
 fn int24([low, middle, high]: [u8; 3]) -> i64 {

@@ -89,27 +89,18 @@ impl<'a> Reader<'a> {
     /// Reads a number of entries, then `each` strings per entry.
     pub fn strings(&mut self, each: usize) -> Option<Vec<Box<[u8]>>> {
         let count = self.length()?.checked_mul(each)?;
-        // Every string takes at least one byte, so a false count cannot cause a large allocation.
-        let mut strings = Vec::with_capacity(count.min(self.left()));
-        for _ in 0..count {
-            strings.push(self.string()?);
-        }
-        Some(strings)
+        // Nothing is reserved ahead, so a false count cannot cause a large allocation.
+        (0..count).map(|_| self.string()).collect()
     }
 
     /// Reads a number of members, each followed by a score that `score` reads.
     pub fn scored(&mut self, score: fn(&mut Self) -> Option<f64>) -> Option<Vec<(Box<[u8]>, f64)>> {
-        let count = self.length()?;
-        let mut members = Vec::with_capacity(count.min(self.left()));
-        for _ in 0..count {
-            members.push((self.string()?, score(self)?));
-        }
-        Some(members)
+        (0..self.length()?).map(|_| Some((self.string()?, score(self)?))).collect()
     }
 
     /// Reads a score in binary form.
     pub fn score(&mut self) -> Option<f64> {
-        self.array().map(|bytes| f64::from_bits(u64::from_le_bytes(bytes)))
+        self.array().map(f64::from_le_bytes)
     }
 
     /// Reads a score as text. Three values of its length byte stand for the infinities and NaN.

@@ -1,7 +1,7 @@
 //! JSON objects as text: their top-level fields are taken apart and put together, and each stays as somebody has written it.
 
 use serde::{
-    Deserialize, Deserializer,
+    Deserializer,
     de::{MapAccess, Visitor},
 };
 use serde_json::value::RawValue;
@@ -25,7 +25,9 @@ pub struct Object<'a>(pub Vec<Field<'a>>);
 impl<'a> Object<'a> {
     /// Takes a value apart; `None` if it is no JSON object.
     pub fn parse(value: &'a [u8]) -> Option<Self> {
-        let Pairs(pairs) = serde_json::from_str(std::str::from_utf8(value).ok()?).ok()?;
+        let mut input = serde_json::Deserializer::from_str(std::str::from_utf8(value).ok()?);
+        let pairs = input.deserialize_map(Pairs).ok()?;
+        input.end().ok()?;
         let field = |(name, value): (&'a RawValue, &'a RawValue)| {
             Some(Field { name: unquoted(name.get())?, name_text: name.get(), value_text: value.get() })
         };
@@ -66,30 +68,22 @@ fn unquoted(text: &str) -> Option<Cow<'_, str>> {
     }
 }
 
-/// Names and values as they are written.
-struct Pairs<'a>(Vec<(&'a RawValue, &'a RawValue)>);
+/// Collects names and values as they are written.
+struct Pairs;
 
-impl<'de> Deserialize<'de> for Pairs<'de> {
-    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
-        input.deserialize_map(PairsVisitor)
-    }
-}
-
-struct PairsVisitor;
-
-impl<'de> Visitor<'de> for PairsVisitor {
-    type Value = Pairs<'de>;
+impl<'de> Visitor<'de> for Pairs {
+    type Value = Vec<(&'de RawValue, &'de RawValue)>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Pairs<'de>, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         let mut pairs = Vec::new();
         while let Some(pair) = map.next_entry()? {
             pairs.push(pair);
         }
-        Ok(Pairs(pairs))
+        Ok(pairs)
     }
 }
 
