@@ -48,139 +48,95 @@ impl Script {
     }
 }
 
-const KNOWN: [(Script, &str); 27] = [
-    // This text has the SHA-1 b70c2384248f88e6b75b9f89241a180f856ad852, so it must stay byte for byte.
-    (
-        Script::CompareDelete,
-        "if redis.call(\"get\",KEYS[1]) == ARGV[1] then return redis.call(\"del\",KEYS[1]) else return 0 end",
-    ),
-    (
-        Script::CompareDelete,
-        "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('del',KEYS[1]) end return 0",
-    ),
-    (
-        Script::CompareDelete,
-        "if redis.call('get',KEYS[1]) == ARGV[1] then redis.call('del',KEYS[1]) return 1 else return 0 end",
-    ),
-    (
-        Script::CompareDelete,
-        "if redis.call('get',KEYS[1]) == ARGV[1] then redis.call('del',KEYS[1]) return 1 end return 0",
-    ),
-    (
-        Script::CompareDelete,
-        "if ARGV[1] == redis.call('get',KEYS[1]) then return redis.call('del',KEYS[1]) else return 0 end",
-    ),
-    (
-        Script::CompareDelete,
-        "if ARGV[1] == redis.call('get',KEYS[1]) then return redis.call('del',KEYS[1]) end return 0",
-    ),
-    (
-        Script::CompareDelete,
-        "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('unlink',KEYS[1]) else return 0 end",
-    ),
-    (
-        Script::CompareDelete,
-        "local token = redis.call('get', KEYS[1]) if not token or token ~= ARGV[1] then return 0 end \
-         redis.call('del', KEYS[1]) return 1",
-    ),
-    (
-        Script::CompareDelete,
-        "local count = 0 for i, key in ipairs(KEYS) do if redis.call('get', key) == ARGV[1] then redis.pcall('del', key) \
-         count = count + 1 end end return count",
-    ),
-    (
-        Script::CompareExpireMs,
-        "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('pexpire',KEYS[1],ARGV[2]) else return 0 end",
-    ),
-    (
-        Script::CompareExpireMs,
-        "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('pexpire',KEYS[1],ARGV[2]) end return 0",
-    ),
-    (
-        Script::CompareExpireMs,
-        "if ARGV[1] == redis.call('get',KEYS[1]) then return redis.call('pexpire',KEYS[1],ARGV[2]) else return 0 end",
-    ),
-    (
-        Script::CompareExpireMs,
-        "local token = redis.call('get', KEYS[1]) if not token or token ~= ARGV[1] then return 0 end \
-         redis.call('pexpire', KEYS[1], ARGV[2]) return 1",
-    ),
-    (
-        Script::CompareExpireMs,
-        "for i, key in ipairs(KEYS) do if redis.call('get', key) ~= ARGV[1] then return 0 end end \
-         for i, key in ipairs(KEYS) do redis.call('set', key, ARGV[1], 'PX', ARGV[2]) end return #KEYS",
-    ),
-    (
-        Script::CompareExpireSeconds,
-        "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('expire',KEYS[1],ARGV[2]) else return 0 end",
-    ),
-    (
-        Script::CompareExpireSeconds,
-        "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('expire',KEYS[1],ARGV[2]) end return 0",
-    ),
-    (
-        Script::CompareExpireSeconds,
-        "if ARGV[1] == redis.call('get',KEYS[1]) then return redis.call('expire',KEYS[1],ARGV[2]) else return 0 end",
-    ),
-    (
-        Script::CompareExtend,
-        "local token = redis.call('get', KEYS[1]) if not token or token ~= ARGV[1] then return 0 end \
-         local expiration = redis.call('pttl', KEYS[1]) if not expiration then expiration = 0 end \
-         if expiration < 0 then return 0 end local newttl = ARGV[2] if ARGV[3] == '0' then newttl = ARGV[2] + expiration end \
-         redis.call('pexpire', KEYS[1], newttl) return 1",
-    ),
-    (
-        Script::CompareExtend,
-        "local token = redis.call('get', KEYS[1]) if not token or token ~= ARGV[1] then return 0 end \
-         local expiration = redis.call('pttl', KEYS[1]) if not expiration then expiration = 0 end \
-         if expiration < 0 then return 0 end redis.call('pexpire', KEYS[1], expiration + ARGV[2]) return 1",
-    ),
-    (
-        Script::AcquireMs,
-        "for i, key in ipairs(KEYS) do if redis.call('exists', key) == 1 then return 0 end end \
-         for i, key in ipairs(KEYS) do redis.call('set', key, ARGV[1], 'PX', ARGV[2]) end return #KEYS",
-    ),
-    (
-        Script::AcquireMs,
-        "if redis.call('setnx', KEYS[1], ARGV[1]) == 1 then redis.call('pexpire', KEYS[1], ARGV[2]) return 1 else return 0 end",
-    ),
-    (Script::AcquireMs, "if redis.call('set', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then return 1 else return 0 end"),
-    (Script::AddSeconds, "return redis.call('exists',KEYS[1])<1 and redis.call('setex',KEYS[1],ARGV[2],ARGV[1])"),
-    (
-        Script::AcquireOrExtend,
-        "if (redis.call('exists', KEYS[1]) == 0 and ARGV[3] == 'yes') or redis.call('get', KEYS[1]) == ARGV[1] then \
-         return redis.call('set', KEYS[1], ARGV[1], 'PX', ARGV[2]) end",
-    ),
-    (
-        Script::IncrementPresent,
-        "local exists = redis.call('EXISTS', KEYS[1]) if (exists == 1) then return redis.call('INCRBY', KEYS[1], ARGV[1]) \
-         else return false end",
-    ),
-    (
-        Script::IncrementPresent,
-        "if redis.call('exists', KEYS[1]) == 1 then return redis.call('incrby', KEYS[1], ARGV[1]) else return false end",
-    ),
-    (Script::Increment, "return redis.call('INCRBY', KEYS[1], ARGV[1])"),
+/// The texts of each script.
+const KNOWN: [(Script, &[&str]); 9] = [
+    (Script::CompareDelete, COMPARE_DELETE),
+    (Script::CompareExpireMs, COMPARE_EXPIRE_MS),
+    (Script::CompareExpireSeconds, COMPARE_EXPIRE_SECONDS),
+    (Script::CompareExtend, COMPARE_EXTEND),
+    (Script::AcquireMs, ACQUIRE_MS),
+    (Script::AddSeconds, &["return redis.call('exists',KEYS[1])<1 and redis.call('setex',KEYS[1],ARGV[2],ARGV[1])"]),
+    (Script::AcquireOrExtend, ACQUIRE_OR_EXTEND),
+    (Script::IncrementPresent, INCREMENT_PRESENT),
+    (Script::Increment, &["return redis.call('INCRBY', KEYS[1], ARGV[1])"]),
 ];
 
-struct KnownScript {
-    by_text: HashMap<Vec<u8>, Script>,
-    by_sha: HashMap<String, &'static str>,
+const COMPARE_DELETE: &[&str] = &[
+    // This text has the SHA-1 b70c2384248f88e6b75b9f89241a180f856ad852, so it must stay byte for byte.
+    "if redis.call(\"get\",KEYS[1]) == ARGV[1] then return redis.call(\"del\",KEYS[1]) else return 0 end",
+    "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('del',KEYS[1]) end return 0",
+    "if redis.call('get',KEYS[1]) == ARGV[1] then redis.call('del',KEYS[1]) return 1 else return 0 end",
+    "if redis.call('get',KEYS[1]) == ARGV[1] then redis.call('del',KEYS[1]) return 1 end return 0",
+    "if ARGV[1] == redis.call('get',KEYS[1]) then return redis.call('del',KEYS[1]) else return 0 end",
+    "if ARGV[1] == redis.call('get',KEYS[1]) then return redis.call('del',KEYS[1]) end return 0",
+    "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('unlink',KEYS[1]) else return 0 end",
+    "local token = redis.call('get', KEYS[1]) if not token or token ~= ARGV[1] then return 0 end \
+     redis.call('del', KEYS[1]) return 1",
+    "local count = 0 for i, key in ipairs(KEYS) do if redis.call('get', key) == ARGV[1] then redis.pcall('del', key) \
+     count = count + 1 end end return count",
+];
+
+const COMPARE_EXPIRE_MS: &[&str] = &[
+    "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('pexpire',KEYS[1],ARGV[2]) else return 0 end",
+    "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('pexpire',KEYS[1],ARGV[2]) end return 0",
+    "if ARGV[1] == redis.call('get',KEYS[1]) then return redis.call('pexpire',KEYS[1],ARGV[2]) else return 0 end",
+    "local token = redis.call('get', KEYS[1]) if not token or token ~= ARGV[1] then return 0 end \
+     redis.call('pexpire', KEYS[1], ARGV[2]) return 1",
+    "for i, key in ipairs(KEYS) do if redis.call('get', key) ~= ARGV[1] then return 0 end end \
+     for i, key in ipairs(KEYS) do redis.call('set', key, ARGV[1], 'PX', ARGV[2]) end return #KEYS",
+];
+
+const COMPARE_EXPIRE_SECONDS: &[&str] = &[
+    "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('expire',KEYS[1],ARGV[2]) else return 0 end",
+    "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('expire',KEYS[1],ARGV[2]) end return 0",
+    "if ARGV[1] == redis.call('get',KEYS[1]) then return redis.call('expire',KEYS[1],ARGV[2]) else return 0 end",
+];
+
+const COMPARE_EXTEND: &[&str] = &[
+    "local token = redis.call('get', KEYS[1]) if not token or token ~= ARGV[1] then return 0 end \
+     local expiration = redis.call('pttl', KEYS[1]) if not expiration then expiration = 0 end \
+     if expiration < 0 then return 0 end local newttl = ARGV[2] if ARGV[3] == '0' then newttl = ARGV[2] + expiration end \
+     redis.call('pexpire', KEYS[1], newttl) return 1",
+    "local token = redis.call('get', KEYS[1]) if not token or token ~= ARGV[1] then return 0 end \
+     local expiration = redis.call('pttl', KEYS[1]) if not expiration then expiration = 0 end \
+     if expiration < 0 then return 0 end redis.call('pexpire', KEYS[1], expiration + ARGV[2]) return 1",
+];
+
+const ACQUIRE_MS: &[&str] = &[
+    "for i, key in ipairs(KEYS) do if redis.call('exists', key) == 1 then return 0 end end \
+     for i, key in ipairs(KEYS) do redis.call('set', key, ARGV[1], 'PX', ARGV[2]) end return #KEYS",
+    "if redis.call('setnx', KEYS[1], ARGV[1]) == 1 then redis.call('pexpire', KEYS[1], ARGV[2]) return 1 else return 0 end",
+    "if redis.call('set', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then return 1 else return 0 end",
+];
+
+const ACQUIRE_OR_EXTEND: &[&str] =
+    &["if (redis.call('exists', KEYS[1]) == 0 and ARGV[3] == 'yes') or redis.call('get', KEYS[1]) == ARGV[1] then \
+     return redis.call('set', KEYS[1], ARGV[1], 'PX', ARGV[2]) end"];
+
+const INCREMENT_PRESENT: &[&str] = &[
+    "local exists = redis.call('EXISTS', KEYS[1]) if (exists == 1) then return redis.call('INCRBY', KEYS[1], ARGV[1]) \
+     else return false end",
+    "if redis.call('exists', KEYS[1]) == 1 then return redis.call('incrby', KEYS[1], ARGV[1]) else return false end",
+];
+
+fn all() -> impl Iterator<Item = (Script, &'static str)> {
+    KNOWN.into_iter().flat_map(|(script, texts)| texts.iter().map(move |text| (script, *text)))
 }
 
-static TABLE: LazyLock<KnownScript> = LazyLock::new(|| KnownScript {
-    by_text: KNOWN.iter().map(|(script, text)| (normal(text.as_bytes()), *script)).collect(),
-    by_sha: KNOWN.iter().map(|(_, text)| (sha(text.as_bytes()), *text)).collect(),
-});
+static BY_TEXT: LazyLock<HashMap<Vec<u8>, Script>> =
+    LazyLock::new(|| all().map(|(script, text)| (normal(text.as_bytes()), script)).collect());
+
+static BY_SHA: LazyLock<HashMap<String, &str>> =
+    LazyLock::new(|| all().map(|(_, text)| (sha(text.as_bytes()), text)).collect());
 
 /// Recognises a script by its text.
 pub fn of_text(text: &[u8]) -> Option<Script> {
-    TABLE.by_text.get(&normal(text)).copied()
+    BY_TEXT.get(&normal(text)).copied()
 }
 
 /// The text with this SHA-1, if it is one in the table.
 pub fn text(sha: &str) -> Option<&'static str> {
-    TABLE.by_sha.get(sha).copied()
+    BY_SHA.get(sha).copied()
 }
 
 /// The SHA-1 of a text in hexadecimal, as in `EVALSHA`.
@@ -244,10 +200,10 @@ mod tests {
 
     #[test]
     fn every_known_text_is_itself() {
-        for (script, text) in KNOWN {
+        for (script, text) in all() {
             assert_eq!(of_text(text.as_bytes()), Some(script));
         }
-        assert_eq!(TABLE.by_text.len(), KNOWN.len(), "two texts are the same but for what does not matter");
+        assert_eq!(BY_TEXT.len(), all().count(), "two texts are the same but for what does not matter");
     }
 
     #[test]

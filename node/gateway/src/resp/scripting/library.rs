@@ -151,20 +151,17 @@ pub fn error_table(lua: &Lua, text: &str) -> Result<Table> {
 
 /// Whether a library's function has found no memory. What else raises this error asks nobody what to make of it.
 pub fn is_out_of_memory(problem: &Value) -> bool {
-    let mut error = match problem {
-        Value::Error(error) => &**error,
-        _ => return false,
-    };
-    while let mlua::Error::CallbackError { cause, .. } = error {
-        error = &**cause;
-    }
-    matches!(error, mlua::Error::MemoryError(_))
+    matches!(problem, Value::Error(error) if matches!(innermost(error), mlua::Error::MemoryError(_)))
+}
+
+/// An error without the functions that have passed it on.
+fn innermost(error: &mlua::Error) -> &mlua::Error {
+    if let mlua::Error::CallbackError { cause, .. } = error { innermost(cause) } else { error }
 }
 
 /// What went wrong, and whether that is the error of a command.
 fn cause(error: &mlua::Error) -> (String, bool) {
-    match error {
-        mlua::Error::CallbackError { cause: inner, .. } => cause(inner),
+    match innermost(error) {
         mlua::Error::RuntimeError(text) => (text.clone(), false),
         other => match other.downcast_ref::<ReplyError>() {
             Some(ReplyError(text)) => (text.clone(), true),
@@ -189,10 +186,7 @@ pub fn final_text(problem: &Value) -> String {
             Ok(Value::String(text)) => text.to_string_lossy(),
             _ => "ERR unknown error".to_owned(),
         },
-        other => format!(
-            "ERR {}",
-            word(other).map_or("unknown error".into(), |text| String::from_utf8_lossy(&text).into_owned())
-        ),
+        other => format!("ERR {}", String::from_utf8_lossy(word(other).as_deref().unwrap_or(b"unknown error"))),
     }
 }
 
@@ -219,18 +213,12 @@ pub fn explained(lua: &Lua, problem: &Value) -> Result<Value> {
 
 /// The line that runs in the innermost function of a chunk.
 pub fn line_of(lua: &Lua, chunk: &str) -> Option<usize> {
-    let mut level = 1;
-    loop {
-        let line = lua.inspect_stack(level, |frame| match frame.source().short_src.as_deref() == Some(chunk) {
-            true => frame.current_line(),
-            false => None,
-        });
-        match line {
-            None => return None,
-            Some(Some(line)) => return Some(line),
-            Some(None) => level += 1,
-        }
-    }
+    let line_at = |level| {
+        lua.inspect_stack(level, |frame| {
+            frame.current_line().filter(|_| frame.source().short_src.as_deref() == Some(chunk))
+        })
+    };
+    (1..).map_while(line_at).flatten().next()
 }
 
 /// A number in an argument, which may come as text.

@@ -136,25 +136,9 @@ impl Reader<'_> {
             0xd1 => Value::Integer(i16::from_be_bytes(self.take()?).into()),
             0xd2 => Value::Integer(i32::from_be_bytes(self.take()?).into()),
             0xd3 => Value::Integer(i64::from_be_bytes(self.take()?)),
-            0xa0..0xc0 => self.text(usize::from(tag & 0x1f))?,
-            0xd9 => {
-                let length = u8::from_be_bytes(self.take()?).into();
-                self.text(length)?
-            }
-            0xda | 0xdb => {
-                let length = self.length(tag == 0xda)?;
-                self.text(length)?
-            }
-            0x90..0xa0 => self.array(usize::from(tag & 0x0f), depth)?,
-            0xdc | 0xdd => {
-                let length = self.length(tag == 0xdc)?;
-                self.array(length, depth)?
-            }
-            0x80..0x90 => self.map(usize::from(tag & 0x0f), depth)?,
-            0xde | 0xdf => {
-                let length = self.length(tag == 0xde)?;
-                self.map(length, depth)?
-            }
+            0xa0..0xc0 | 0xd9..=0xdb => self.text(tag)?,
+            0x90..0xa0 | 0xdc | 0xdd => self.array(tag, depth)?,
+            0x80..0x90 | 0xde | 0xdf => self.map(tag, depth)?,
             0xc1 | 0xc4..=0xc9 | 0xd4..=0xd8 => return Err(problem(self.lua, BAD)),
         })
     }
@@ -165,27 +149,35 @@ impl Reader<'_> {
         Ok(*taken)
     }
 
-    fn length(&mut self, is_short: bool) -> Result<usize> {
-        Ok(if is_short { u16::from_be_bytes(self.take()?).into() } else { u32::from_be_bytes(self.take()?) as usize })
+    /// The length of a string, an array or a map, which is in its tag or behind it.
+    fn length(&mut self, tag: u8) -> Result<usize> {
+        Ok(match tag {
+            0x80..0xa0 => usize::from(tag & 0x0f),
+            0xa0..0xc0 => usize::from(tag & 0x1f),
+            0xd9 => u8::from_be_bytes(self.take()?).into(),
+            0xda | 0xdc | 0xde => u16::from_be_bytes(self.take()?).into(),
+            _ => u32::from_be_bytes(self.take()?) as usize,
+        })
     }
 
-    fn text(&mut self, length: usize) -> Result<Value> {
+    fn text(&mut self, tag: u8) -> Result<Value> {
+        let length = self.length(tag)?;
         let (text, rest) = self.rest.split_at_checked(length).ok_or_else(|| problem(self.lua, MISSING))?;
         self.rest = rest;
         self.lua.create_string(text).map(Value::String)
     }
 
-    fn array(&mut self, length: usize, depth: usize) -> Result<Value> {
+    fn array(&mut self, tag: u8, depth: usize) -> Result<Value> {
         let items = self.lua.create_table()?;
-        for at in 1..=length {
+        for at in 1..=self.length(tag)? {
             items.raw_set(at, self.value(depth + 1)?)?;
         }
         Ok(Value::Table(items))
     }
 
-    fn map(&mut self, length: usize, depth: usize) -> Result<Value> {
+    fn map(&mut self, tag: u8, depth: usize) -> Result<Value> {
         let pairs = self.lua.create_table()?;
-        for _ in 0..length {
+        for _ in 0..self.length(tag)? {
             let key = self.value(depth + 1)?;
             pairs.raw_set(key, self.value(depth + 1)?)?;
         }
