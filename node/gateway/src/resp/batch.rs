@@ -9,7 +9,7 @@ mod waves;
 
 use self::waves::Waves;
 use super::{
-    command_plan::{OnRead, OnWrite, Plan, Results, unexpected},
+    command_plan::{OnRead, OnWrite, Plan, READS_MAX, reply_from, reply_from_reads, unexpected},
     command_table::Spec,
     error::Error,
     reply::Reply,
@@ -18,15 +18,12 @@ use super::{
     slow_log,
 };
 use futures::future::{BoxFuture, join_all};
-use sojourn_cluster::region::backend::{Read, Unavailable};
-use sojourn_core::{Answer, Command, Key, Op, Outcome, Refusal};
-use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed, time::Instant};
+use sojourn_cluster::region::backend::Read;
+use sojourn_core::{Command, Key};
+use std::{collections::BTreeSet, time::Instant};
 
 /// The most commands in one batch.
 pub const COMMANDS_MAX: usize = 1_024;
-
-/// The most sessions read in one call. All of them are in memory at the same time.
-pub const READS_MAX: usize = 128;
 
 /// The most sessions in a connection's first call, when their size is not known yet.
 const READS_AT_FIRST: usize = 16;
@@ -69,9 +66,7 @@ impl Default for Batch {
 }
 
 struct Entry {
-    spec: &'static Spec,
-    silent: bool,
-    words: usize,
+    about: CommandInfo,
     key: Option<Key>,
     then: PendingReply,
 }
@@ -123,9 +118,7 @@ impl Batch {
     pub fn must_flush_before(&self, plan: &Plan) -> bool {
         match plan {
             Plan::Done => false,
-            Plan::Write(command, _) => self.is_held_by_task(command),
             Plan::Writes(commands, _) => commands.iter().any(|command| self.is_held_by_task(command)),
-            Plan::Read(read, _) => self.may_change_in_task(read),
             Plan::Reads(reads, _) => {
                 let before = self.waves.read_count();
                 let many = before > 0 && before + reads.len() > self.reads_max;
@@ -160,20 +153,11 @@ impl Batch {
     /// Adds a planned command. [`Plan::Task`] and [`Plan::Exec`] must not be added, as they run by themselves, and [`Plan::Decide`]
     /// and [`Plan::Script`] only as what their method `apart` makes of them.
     pub fn add(&mut self, about: CommandInfo, plan: Plan) {
-        let CommandInfo { spec, silent, words, bytes } = about;
-        self.bytes += bytes;
+        self.bytes += about.bytes;
         let (key, then) = match plan {
-            Plan::Write(command, on) => {
-                let key = command.key.clone();
-                (Some(key), PendingReply::Write(self.waves.write(vec![command]), 1, on))
-            }
             Plan::Writes(commands, on) => {
                 let (key, count) = (commands.first().map(|command| command.key.clone()), commands.len());
                 (key, PendingReply::Write(self.waves.write(commands), count, on))
-            }
-            Plan::Read(read, on) => {
-                let key = read.query.key().cloned();
-                (key, PendingReply::Read(self.waves.read(vec![read]), 1, on))
             }
             Plan::Reads(reads, on) => {
                 let (key, count) = (reads.first().and_then(|read| read.query.key()).cloned(), reads.len());
@@ -189,13 +173,12 @@ impl Batch {
                 (None, PendingReply::Staged(self.staged.len()))
             }
         };
-        self.entries.push(Entry { spec, silent, words, key, then });
+        self.entries.push(Entry { about, key, then });
     }
 
     /// Adds a command that failed before it reached the region, so that its error is sent in order.
     pub fn add_failed(&mut self, about: CommandInfo, error: Error) {
-        let CommandInfo { spec, silent, words, .. } = about;
-        self.entries.push(Entry { spec, silent, words, key: None, then: PendingReply::Failed(error) });
+        self.entries.push(Entry { about, key: None, then: PendingReply::Failed(error) });
     }
 
     /// Sends the commands to the region and writes all replies in order.
@@ -212,17 +195,17 @@ impl Batch {
         };
         let mut replies = replies.into_iter();
         let took = started.elapsed();
-        for alike in self.entries.chunk_by(|one, next| one.spec.index == next.spec.index) {
+        for alike in self.entries.chunk_by(|one, next| one.about.spec.index == next.about.spec.index) {
             let calls = alike.iter().filter(|entry| entry.is_timed()).count() as u64;
-            server.stats.per_command.add_time(alike[0].spec, calls, took);
+            server.stats.per_command.add_time(alike[0].about.spec, calls, took);
         }
         // The batch took this long as a whole, so only its first command is noted as slow.
-        if let Some(Entry { spec, words, key, .. }) = self.entries.iter().find(|entry| entry.is_timed()) {
-            slow_log::note(server, session, spec, *words, key.as_ref(), took);
+        if let Some(Entry { about, key, .. }) = self.entries.iter().find(|entry| entry.is_timed()) {
+            slow_log::note(server, session, about.spec, about.words, key.as_ref(), took);
         }
         self.bytes = 0;
-        let (mut staged_from, reply_from) = (0, reply.len());
-        for Entry { spec, silent, then, .. } in self.entries.drain(..) {
+        let (mut staged_from, bytes_before) = (0, reply.len());
+        for Entry { about, then, .. } in self.entries.drain(..) {
             let begin = reply.len();
             let is_counted = matches!(then, PendingReply::Failed(_));
             let told = match then {
@@ -231,31 +214,24 @@ impl Batch {
                     staged_from = end;
                     Ok(())
                 }
-                PendingReply::Write(wave, count, on) => reply_to_writes(reply, &mut waves[wave].outcomes, count, on),
+                PendingReply::Write(wave, count, on) => reply_from(reply, &mut waves[wave].outcomes, count, on),
                 PendingReply::Read(wave, count, on) => {
-                    reply_to_reads(server, reply, &mut waves[wave].answers, count, on)
+                    reply_from_reads(&server.stats, reply, &mut waves[wave].answers, count, on)
                 }
-                PendingReply::Task => match replies.next() {
-                    Some(Ok(encoded)) => {
-                        reply.append(encoded.as_bytes());
-                        Ok(())
-                    }
-                    Some(Err(error)) => Err(error),
-                    None => unexpected(),
-                },
+                PendingReply::Task => replies.next().unwrap_or_else(unexpected).map(|own| reply.append(own.as_bytes())),
                 PendingReply::Failed(error) => Err(error),
             };
             if let Err(error) = told {
                 if !is_counted {
-                    server.stats.per_command.count_failed(spec);
+                    server.stats.per_command.count_failed(about.spec);
                 }
                 tell_error(server, reply, begin, &error);
             }
-            if silent {
+            if about.silent {
                 reply.truncate(begin);
             }
         }
-        self.reads_max = match reply.len() - reply_from {
+        self.reads_max = match reply.len() - bytes_before {
             ..REPLY_BYTES_LARGE => (self.reads_max * 2).min(READS_MAX),
             _ => (self.reads_max / 4).max(1),
         };
@@ -273,70 +249,4 @@ pub fn tell_error(server: &Server, reply: &mut Reply, begin: usize, error: &Erro
     server.stats.count_error(error);
     reply.truncate(begin);
     reply.error(&error.0);
-}
-
-/// Lets a command's handler write the reply from the outcomes of its `count` writes.
-///
-/// # Errors
-/// The error that the handler returns.
-pub fn reply_to_writes(
-    reply: &mut Reply,
-    outcomes: &mut dyn Iterator<Item = Result<Outcome, Unavailable>>,
-    count: usize,
-    on: OnWrite,
-) -> Result<(), Error> {
-    let mut results = Results::new(outcomes, count);
-    let told = on(reply, &mut results);
-    results.finish();
-    told
-}
-
-/// Lets a command's handler write the reply from the answers to its `count` reads.
-///
-/// # Errors
-/// The error that the handler returns.
-pub fn reply_to_reads(
-    server: &Server,
-    reply: &mut Reply,
-    answers: &mut dyn Iterator<Item = Result<Answer, Unavailable>>,
-    count: usize,
-    on: OnRead,
-) -> Result<(), Error> {
-    let mut counted = answers.inspect(|answer| match answer {
-        Ok(Answer::Record(Some(_))) => drop(server.stats.hits.fetch_add(1, Relaxed)),
-        Ok(Answer::Record(None)) => drop(server.stats.misses.fetch_add(1, Relaxed)),
-        _ => {}
-    });
-    let mut results = Results::new(&mut counted, count);
-    let told = on(reply, &mut results);
-    results.finish();
-    told
-}
-
-/// Writes to the region. If a write is refused because its user's sessions were revoked after this node had read the
-/// user's revocation epoch, it is repeated under the epoch in the refusal.
-async fn write(server: &Server, commands: Vec<Command>) -> Vec<Result<Outcome, Unavailable>> {
-    let owned = commands.iter().enumerate().filter(|(_, command)| has_user(command));
-    let owned: Vec<(usize, Command)> = owned.map(|(at, command)| (at, command.clone())).collect();
-    let mut outcomes = server.backend.write(commands).await;
-    let mut again = Vec::new();
-    for (at, mut command) in owned {
-        let Some(Ok(Outcome::Refused(Refusal::Revoked { epoch }))) = outcomes.get(at) else { continue };
-        let Op::Set { owner: Some(owner), .. } = &mut command.op else { continue };
-        owner.revocation_epoch = *epoch;
-        server.epochs.set(command.key.namespace().0, &owner.user, *epoch);
-        again.push((at, command));
-    }
-    if again.is_empty() {
-        return outcomes;
-    }
-    let (places, commands): (Vec<usize>, Vec<Command>) = again.into_iter().unzip();
-    for (at, outcome) in places.into_iter().zip(server.backend.write(commands).await) {
-        outcomes[at] = outcome;
-    }
-    outcomes
-}
-
-fn has_user(command: &Command) -> bool {
-    matches!(&command.op, Op::Set { owner: Some(owner), .. } if !owner.user.is_empty())
 }

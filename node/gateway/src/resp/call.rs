@@ -88,7 +88,7 @@ impl Call<'_> {
         op: Op,
         on: impl FnOnce(&mut Reply, &mut Results<'_, Outcome>) -> Result<(), Error> + Send + 'static,
     ) -> Planned {
-        Ok(Plan::Write(self.command(self.key(1)?, op)?, Box::new(on)))
+        Ok(Plan::writes(vec![self.command(self.key(1)?, op)?], on))
     }
 
     /// Replies `OK`, which leaves nothing to do.
@@ -103,6 +103,15 @@ impl Call<'_> {
     /// The argument is not an integer.
     pub fn integer(&self, index: usize) -> Result<i64, Error> {
         super::codec::integer(self.args.at(index)).ok_or(error::NOT_INTEGER)
+    }
+
+    /// Whether argument `index` is the word `one` and not `other`.
+    ///
+    /// # Errors
+    /// It is neither.
+    pub fn is_rather(&self, index: usize, one: &str, other: &str) -> Result<bool, Error> {
+        let is_one = self.args.is(index, one);
+        if is_one || self.args.is(index, other) { Ok(is_one) } else { Err(error::SYNTAX) }
     }
 
     /// The number of members or elements that may follow the key as the last argument.

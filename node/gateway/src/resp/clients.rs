@@ -24,15 +24,8 @@ pub const UNREAD_BYTES_MAX: usize = 64 << 20;
 pub enum Push {
     /// A message on a channel that the client has subscribed to.
     Message {
-        /// The channel.
-        channel: Bytes,
-        /// The message.
-        message: Bytes,
-    },
-    /// A message on a channel that matches a pattern that the client has subscribed to.
-    Matched {
-        /// The pattern.
-        pattern: Bytes,
+        /// The pattern by which it has done so, if not by the channel's name.
+        pattern: Option<Bytes>,
         /// The channel.
         channel: Bytes,
         /// The message.
@@ -53,8 +46,9 @@ impl Push {
         const OVERHEAD_BYTES: usize = 64;
         OVERHEAD_BYTES
             + match self {
-                Self::Message { channel, message } => channel.len() + message.len(),
-                Self::Matched { pattern, channel, message } => pattern.len() + channel.len() + message.len(),
+                Self::Message { pattern, channel, message } => {
+                    pattern.as_ref().map_or(0, Bytes::len) + channel.len() + message.len()
+                }
                 Self::Monitored(line) => line.len(),
                 Self::Invalid(id) | Self::Redirected(id) => id.as_ref().map_or(0, Bytes::len),
                 Self::Stop => 0,
@@ -172,21 +166,19 @@ impl Client {
         self.command.store(u16::try_from(command).unwrap_or(u16::MAX), Relaxed);
     }
 
-    /// Its line in `CLIENT LIST`, without a line break.
-    pub fn line(&self) -> String {
+    /// Its line in `CLIENT LIST`, without a line break. `name_of` names the command with an index.
+    pub fn line(&self, name_of: fn(usize) -> Option<&'static str>) -> String {
         let details = self.details.lock().clone();
         let age = self.connected.elapsed();
         let idle_ms = (age.as_millis() as u64).saturating_sub(self.used_ms.load(Relaxed));
-        let command = super::commands::name(usize::from(self.command.load(Relaxed))).unwrap_or("NULL");
-        let mut flags = String::new();
-        for (set, letter) in [
-            (details.monitors, 'O'),
-            (details.channels + details.patterns > 0, 'P'),
-            (details.queued.is_some(), 'x'),
-            (details.readonly, 'r'),
-        ] {
-            flags.extend(set.then_some(letter));
-        }
+        let command = name_of(usize::from(self.command.load(Relaxed))).unwrap_or("NULL");
+        let flags = [
+            details.monitors.then_some('O'),
+            (details.channels + details.patterns > 0).then_some('P'),
+            details.queued.map(|_| 'x'),
+            details.readonly.then_some('r'),
+        ];
+        let mut flags: String = flags.into_iter().flatten().collect();
         if flags.is_empty() {
             flags.push('N');
         }
@@ -226,11 +218,14 @@ impl Clients {
         self.next_id.fetch_add(1, Relaxed) + 1
     }
 
-    /// Adds a connection. It is removed when the returned guard is dropped.
-    pub fn add(self: &Arc<Self>, client: Arc<Client>) -> Connected {
-        let id = client.id;
-        self.all.lock().insert(id, client);
-        Connected { clients: Arc::clone(self), id }
+    /// Adds a connection.
+    pub fn add(&self, client: Arc<Client>) {
+        self.all.lock().insert(client.id, client);
+    }
+
+    /// Removes a connection that has ended.
+    pub fn remove(&self, id: u64) {
+        self.all.lock().remove(&id);
     }
 
     /// The connection with this number, if it is open.
@@ -244,25 +239,7 @@ impl Clients {
     }
 
     /// The number of connections.
-    pub fn len(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.all.lock().len()
-    }
-
-    /// Whether there are no connections.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-}
-
-/// Keeps a connection in [`Clients`] until dropped.
-#[derive(Debug)]
-pub struct Connected {
-    clients: Arc<Clients>,
-    id: u64,
-}
-
-impl Drop for Connected {
-    fn drop(&mut self) {
-        self.clients.all.lock().remove(&self.id);
     }
 }

@@ -4,10 +4,13 @@
 //! Handlers do not wait. They turn arguments into a [`Plan`], so that the connection can send the reads and writes of
 //! many pipelined commands to the region in one call, and so that `EXEC` can combine them in one log entry.
 
-use super::{drafting::Decision, error::Error, reply::Reply, scripting::Invocation, session::Session};
+use super::{drafting::Decision, error::Error, reply::Reply, scripting::Invocation, session::Session, stats::Stats};
 use futures::future::BoxFuture;
 use sojourn_cluster::region::backend::{Read, Unavailable};
 use sojourn_core::{Answer, Command, Key, Kind, Outcome, Projection, Query, View};
+
+/// The most sessions read in one call. All of them are in memory at the same time.
+pub const READS_MAX: usize = 128;
 
 /// Writes the reply from the results of a command's writes.
 pub type OnWrite = Box<dyn FnOnce(&mut Reply, &mut Results<'_, Outcome>) -> Result<(), Error> + Send>;
@@ -25,13 +28,9 @@ pub type Finish = Box<dyn FnOnce(&mut Session, &mut Reply) -> Result<(), Error> 
 pub enum Plan {
     /// Nothing: the reply is written already.
     Done,
-    /// One write.
-    Write(Command, OnWrite),
-    /// Several independent writes.
+    /// Writes that do not depend on each other.
     Writes(Vec<Command>, OnWrite),
-    /// One read.
-    Read(Read, OnRead),
-    /// Several reads.
+    /// Reads.
     Reads(Vec<Read>, OnRead),
     /// Several dependent steps. They start after all earlier commands have been answered.
     Task(BoxFuture<'static, Result<Finish, Error>>),
@@ -50,7 +49,7 @@ pub enum Plan {
 pub type Planned = Result<Plan, Error>;
 
 impl Plan {
-    /// Several independent writes, with a function that writes the reply from their outcomes.
+    /// Independent writes, with a function that writes the reply from their outcomes.
     pub fn writes(
         commands: Vec<Command>,
         on: impl FnOnce(&mut Reply, &mut Results<'_, Outcome>) -> Result<(), Error> + Send + 'static,
@@ -64,7 +63,7 @@ impl Plan {
         projection: Projection,
         on: impl FnOnce(&mut Reply, Option<Box<View>>) -> Result<(), Error> + Send + 'static,
     ) -> Self {
-        Self::Read(get(key, projection), Box::new(move |reply, results| on(reply, results.view()?)))
+        Self::reads(vec![get(key, projection)], move |reply, results| on(reply, results.view()?))
     }
 
     /// A read of one session, which fails with `WRONGTYPE` if the session is not of `kind`.
@@ -88,10 +87,8 @@ impl Plan {
     /// The writes that are known before any of them is sent: all but those of plans with several steps.
     pub fn writes_known(&self) -> &[Command] {
         match self {
-            Self::Write(command, _) => std::slice::from_ref(command),
             Self::Writes(commands, _) => commands,
-            Self::Done | Self::Read(..) | Self::Reads(..) => &[],
-            Self::Task(_) | Self::Apart(..) | Self::Decide(_) | Self::Script(_) | Self::Exec => &[],
+            _ => &[],
         }
     }
 
@@ -143,18 +140,49 @@ pub fn of_kind(kind: Kind, view: Option<Box<View>>) -> Result<Option<Box<View>>,
     }
 }
 
+/// Lets a command's handler write the reply from the next `count` of a whole batch's results.
+///
+/// # Errors
+/// The error that the handler returns.
+pub fn reply_from<T>(
+    reply: &mut Reply,
+    results: &mut dyn Iterator<Item = Result<T, Unavailable>>,
+    count: usize,
+    on: impl FnOnce(&mut Reply, &mut Results<'_, T>) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let mut own = Results { results, left: count };
+    let told = on(reply, &mut own);
+    // What the handler has not read is skipped, so that the next command gets its own.
+    own.results.take(own.left).for_each(drop);
+    told
+}
+
+/// The same for reads, which count as hits and misses.
+///
+/// # Errors
+/// The error that the handler returns.
+pub fn reply_from_reads(
+    stats: &Stats,
+    reply: &mut Reply,
+    answers: impl Iterator<Item = Result<Answer, Unavailable>>,
+    count: usize,
+    on: OnRead,
+) -> Result<(), Error> {
+    let mut counted = answers.inspect(|answer| match answer {
+        Ok(Answer::Record(Some(_))) => stats.hits.add(1),
+        Ok(Answer::Record(None)) => stats.misses.add(1),
+        _ => {}
+    });
+    reply_from(reply, &mut counted, count, on)
+}
+
 /// The results of one command's reads or writes, in order.
 pub struct Results<'a, T> {
     results: &'a mut dyn Iterator<Item = Result<T, Unavailable>>,
     left: usize,
 }
 
-impl<'a, T> Results<'a, T> {
-    /// Takes the next `count` results from those of a whole batch.
-    pub fn new(results: &'a mut dyn Iterator<Item = Result<T, Unavailable>>, count: usize) -> Self {
-        Self { results, left: count }
-    }
-
+impl<T> Results<'_, T> {
     /// How many are left.
     pub fn len(&self) -> usize {
         self.left
@@ -172,13 +200,6 @@ impl<'a, T> Results<'a, T> {
     pub fn result(&mut self) -> Result<T, Error> {
         self.left = self.left.checked_sub(1).ok_or(UNEXPECTED)?;
         Ok(self.results.next().ok_or(UNEXPECTED)??)
-    }
-
-    /// Skips results that the handler has not read, so that the next command gets its own.
-    pub fn finish(self) {
-        for _ in 0..self.left {
-            drop(self.results.next());
-        }
     }
 }
 
@@ -218,20 +239,17 @@ impl Results<'_, Answer> {
     pub fn view(&mut self) -> Result<Option<Box<View>>, Error> {
         view(self.result()?)
     }
+}
 
-    /// The sum of all remaining answers, which are counts: sessions and their bytes.
-    ///
-    /// # Errors
-    /// The region was not available.
-    pub fn total(&mut self) -> Result<(u64, u64), Error> {
-        let (mut all, mut all_bytes) = (0_u64, 0_u64);
-        while !self.is_empty() {
-            let Answer::Total { sessions, bytes, .. } = self.result()? else { return Err(UNEXPECTED) };
-            all = all.saturating_add(sessions);
-            all_bytes = all_bytes.saturating_add(bytes);
-        }
-        Ok((all, all_bytes))
+/// Replies with the sum of the sessions that shards have counted.
+pub fn tell_total(reply: &mut Reply, results: &mut Results<'_, Answer>) -> Result<(), Error> {
+    let mut all = 0_u64;
+    while !results.is_empty() {
+        let Answer::Total { sessions, .. } = results.result()? else { return Err(UNEXPECTED) };
+        all = all.saturating_add(sessions);
     }
+    reply.count(all);
+    Ok(())
 }
 
 /// Replies with a number.
@@ -244,6 +262,15 @@ pub fn tell_count(reply: &mut Reply, results: &mut Results<'_, Outcome>) -> Resu
 pub fn tell_ok(reply: &mut Reply, results: &mut Results<'_, Outcome>) -> Result<(), Error> {
     results.outcome()?;
     reply.ok();
+    Ok(())
+}
+
+/// Replies `OK`, or nil if the condition of the write was not met.
+pub fn tell_ok_or_null(reply: &mut Reply, results: &mut Results<'_, Outcome>) -> Result<(), Error> {
+    match results.outcome()? {
+        Outcome::Nothing => reply.null(),
+        _ => reply.ok(),
+    }
     Ok(())
 }
 

@@ -5,55 +5,43 @@
 //! clock is read once for a batch, and commands of one kind in a row are counted in one step. Commands without keys, which
 //! the node answers by itself, are timed one by one.
 
-use super::{command_table::Spec, commands};
-use std::{
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
-    time::Duration,
-};
+use super::{command_table::Spec, commands, counter::Counter};
+use std::time::Duration;
 
 /// How many ranges of times are told apart: up to 1, 2, 4, 8 µs and so on, up to a minute.
 const RANGES: usize = 27;
 
 /// The counters of all commands, in order of their index.
-pub struct CommandStats(Box<[Counters]>);
-
-#[derive(Default)]
-struct Counters {
-    calls: AtomicU64,
-    failed: AtomicU64,
-    rejected: AtomicU64,
-    time_us: AtomicU64,
-    times: [AtomicU64; RANGES],
-}
+pub struct CommandStats(Box<[CommandFigures]>);
 
 /// What is known of one command.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Default)]
 pub struct CommandFigures {
     /// The command, or the subcommand as `config|get`.
     pub name: &'static str,
     /// How often it was run.
-    pub calls: u64,
+    pub calls: Counter,
     /// How many of the calls ended with an error.
-    pub failed: u64,
+    pub failed: Counter,
     /// How often it was refused before it was run.
-    pub rejected: u64,
+    pub rejected: Counter,
     /// How long all calls took, in µs.
-    pub time_us: u64,
+    pub time_us: Counter,
     /// How many calls took a time of each range.
-    times: [u64; RANGES],
+    times: [Counter; RANGES],
 }
 
 impl Default for CommandStats {
     fn default() -> Self {
-        Self((0..commands::count()).map(|_| Counters::default()).collect())
+        Self(commands::names().map(|name| CommandFigures { name, ..CommandFigures::default() }).collect())
     }
 }
 
 impl CommandStats {
-    fn add(&self, spec: &Spec, counter: fn(&Counters) -> &AtomicU64) {
+    fn add(&self, spec: &Spec, counter: fn(&CommandFigures) -> &Counter) {
         // Commands that do not exist have no counters.
         if let Some(counters) = self.0.get(spec.index) {
-            counter(counters).fetch_add(1, Relaxed);
+            counter(counters).add(1);
         }
     }
 
@@ -76,28 +64,20 @@ impl CommandStats {
     pub fn add_time(&self, spec: &Spec, calls: u64, each: Duration) {
         let Some(counters) = self.0.get(spec.index).filter(|_| calls > 0) else { return };
         let each_us = u64::try_from(each.as_micros()).unwrap_or(u64::MAX);
-        counters.time_us.fetch_add(each_us.saturating_mul(calls), Relaxed);
-        counters.times[range(each_us)].fetch_add(calls, Relaxed);
+        counters.time_us.add(each_us.saturating_mul(calls));
+        counters.times[range(each_us)].add(calls);
     }
 
     /// Starts to count anew.
     pub fn reset(&self) {
-        for Counters { calls, failed, rejected, time_us, times } in self.0.iter() {
-            [calls, failed, rejected, time_us].into_iter().chain(times).for_each(|counter| counter.store(0, Relaxed));
+        for CommandFigures { name: _, calls, failed, rejected, time_us, times } in &self.0 {
+            [calls, failed, rejected, time_us].into_iter().chain(times).for_each(Counter::reset);
         }
     }
 
     /// All commands that somebody has sent.
-    pub fn figures(&self) -> impl Iterator<Item = CommandFigures> {
-        let figures = commands::names().zip(self.0.iter()).map(|(name, counters)| CommandFigures {
-            name,
-            calls: counters.calls.load(Relaxed),
-            failed: counters.failed.load(Relaxed),
-            rejected: counters.rejected.load(Relaxed),
-            time_us: counters.time_us.load(Relaxed),
-            times: std::array::from_fn(|at| counters.times[at].load(Relaxed)),
-        });
-        figures.filter(|figures| figures.calls + figures.rejected > 0)
+    pub fn figures(&self) -> impl Iterator<Item = &CommandFigures> {
+        self.0.iter().filter(|figures| figures.calls.since_reset() + figures.rejected.since_reset() > 0)
     }
 }
 
@@ -111,7 +91,7 @@ impl CommandFigures {
     /// The ends in µs of all ranges in which there were calls, each with the number of calls up to it.
     pub fn histogram(&self) -> Vec<(u64, u64)> {
         let mut within = 0_u64;
-        let ranges = self.times.iter().enumerate().filter(|(_, calls)| **calls > 0);
+        let ranges = self.times.iter().map(Counter::since_reset).enumerate().filter(|(_, calls)| *calls > 0);
         ranges
             .map(|(at, calls)| {
                 within += calls;
@@ -119,31 +99,26 @@ impl CommandFigures {
             })
             .collect()
     }
+}
 
-    /// The time in µs within which this share of the calls was answered, as if the calls of a range were spread evenly over it.
-    /// `None` if none was timed.
-    pub fn quantile_us(&self, share: f64) -> Option<f64> {
-        let histogram = self.histogram();
-        let wanted = share * histogram.last()?.1 as f64;
-        let mut below = 0_u64;
-        for (end_us, within) in histogram {
-            if within as f64 >= wanted {
-                let (begin_us, part) = ((end_us / 2) as f64, (wanted - below as f64) / (within - below) as f64);
-                return Some(begin_us + (end_us as f64 - begin_us) * part);
-            }
-            below = within;
+/// The time in µs within which this share of the calls of a histogram was answered, as if the calls of a range were spread evenly
+/// over it. `None` if none was timed.
+pub fn quantile_us(histogram: &[(u64, u64)], share: f64) -> Option<f64> {
+    let wanted = share * histogram.last()?.1 as f64;
+    let mut below = 0_u64;
+    for &(end_us, within) in histogram {
+        if within as f64 >= wanted {
+            let (begin_us, part) = ((end_us / 2) as f64, (wanted - below as f64) / (within - below) as f64);
+            return Some(begin_us + (end_us as f64 - begin_us) * part);
         }
-        None
+        below = within;
     }
+    None
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn figures(stats: &CommandStats) -> Vec<CommandFigures> {
-        stats.figures().collect()
-    }
 
     #[test]
     fn calls_are_counted_with_their_times() {
@@ -157,14 +132,16 @@ mod tests {
         stats.count_failed(get);
         stats.count_rejected(get);
         stats.count(commands::unknown());
-        let all = figures(&stats);
+        let all: Vec<_> = stats.figures().collect();
         let [get] = &all[..] else { panic!("one command") };
-        assert_eq!((get.name, get.calls, get.failed, get.rejected, get.time_us), ("get", 4, 1, 1, 1_000));
-        assert_eq!(get.histogram(), [(128, 3), (1_024, 4)]);
-        assert_eq!([0.75, 1.0].map(|share| get.quantile_us(share)), [Some(128.0), Some(1_024.0)]);
-        assert!(get.quantile_us(0.5).is_some_and(|us| (64.0..128.0).contains(&us)));
+        let counts = [&get.calls, &get.failed, &get.rejected, &get.time_us].map(Counter::since_reset);
+        assert_eq!((get.name, counts), ("get", [4, 1, 1, 1_000]));
+        let histogram = get.histogram();
+        assert_eq!(histogram, [(128, 3), (1_024, 4)]);
+        assert_eq!([0.75, 1.0].map(|share| quantile_us(&histogram, share)), [Some(128.0), Some(1_024.0)]);
+        assert!(quantile_us(&histogram, 0.5).is_some_and(|us| (64.0..128.0).contains(&us)));
         stats.reset();
-        assert!(figures(&stats).is_empty());
+        assert!(stats.figures().next().is_none());
     }
 
     #[test]

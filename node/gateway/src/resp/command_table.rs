@@ -1,6 +1,6 @@
 //! The structure of the command table, which dispatch, arity checks, routing and the `COMMAND` commands all use.
 
-use super::{args::Args, call::Call, command_plan::Planned};
+use super::{args::Args, call::Call, command_plan::Planned, error::wrong_arity};
 
 /// Turns a command into a plan.
 pub type Handler = fn(&mut Call<'_>) -> Planned;
@@ -211,6 +211,17 @@ impl Group {
             handler,
             subcommands: &[],
         }
+    }
+
+    /// The entry of a command that does nothing without one of its subcommands.
+    pub const fn parent(&'static self, name: &'static str, since: &'static str, summary: &'static str) -> Spec {
+        self.command(name, -2, |call| Err(wrong_arity(call.spec.name))).keys(NO_KEYS).docs(since, "subcommand", summary)
+    }
+
+    /// The entry of the subcommand `HELP`.
+    pub const fn help(&'static self, name: &'static str, since: &'static str, handler: Handler) -> Spec {
+        let help = self.command(name, 2, handler).flags(flag::LOADING | flag::STALE);
+        help.keys(NO_KEYS).docs(since, "", "Tells the subcommands.")
     }
 }
 

@@ -11,10 +11,11 @@ use super::{
     batch::Batch,
     clients::{Client, Push},
     codec::{Parsed, Parser, ProtocolError, REQUEST_BYTES_MAX, TooLarge},
+    counter::Counter,
     namespace_policy,
     patience::Patience,
     pushes,
-    reply::Reply,
+    reply::{REPLY_BYTES_MAX, Reply},
     requests::Run,
     sending::send,
     server::Server,
@@ -25,10 +26,7 @@ use bytes::{Buf, BytesMut};
 use futures::FutureExt;
 use std::{
     io,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::Arc,
     time::{Duration, Instant},
 };
 use tokio::{
@@ -39,9 +37,6 @@ use tokio::{
 
 /// How many bytes of replies are collected before they are written to the socket.
 const WRITE_BYTES: usize = 64 << 10;
-
-/// The largest reply in bytes. A client that requests more is disconnected.
-pub const REPLY_BYTES_MAX: usize = 64 << 20;
 
 /// The size of the read buffer while the connection is idle or its requests are small.
 const READ_BYTES_MIN: usize = 4 << 10;
@@ -97,12 +92,11 @@ impl From<io::Error> for End {
 }
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
-    /// A connection that has just been accepted.
+    /// A connection that has just been accepted. It is among the server's clients until it is dropped.
     pub fn new(stream: S, client: Arc<Client>, inbox: mpsc::UnboundedReceiver<Arc<Push>>, server: Arc<Server>) -> Self {
-        let session = {
-            let is_trusted = server.gate.trusts(client.peer.ip());
-            Session::new(client, is_trusted, server.backend.region())
-        };
+        server.clients.add(Arc::clone(&client));
+        let is_trusted = server.gate.trusts(client.peer.ip());
+        let session = Session::new(client, is_trusted, server.backend.region());
         Self {
             stream,
             input: BytesMut::new(),
@@ -132,7 +126,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                 return;
             }
             Err(End::TooMuch) => {
-                self.server.stats.cut_unread.fetch_add(1, Relaxed);
+                self.server.stats.cut_unread.add(1);
                 tracing::warn!(client = self.session.client.id, peer = %self.session.client.peer,
                     reply_bytes_max = REPLY_BYTES_MAX, "cutting a client whose reply would be too large");
                 return;
@@ -188,7 +182,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                 Parsed::Partial => break,
                 Parsed::Skipped(bytes) => bytes,
                 Parsed::Refused(bytes, reason) => {
-                    run.server.stats.size_refusals.fetch_add(1, Relaxed);
+                    run.server.stats.size_refusals.add(1);
                     if let (TooLarge::Argument(bytes), Some(namespace)) = (reason, &run.session.namespace) {
                         namespace_policy::note_overlong(run.server, namespace, bytes, self.parser.kept(&self.input));
                     }
@@ -226,7 +220,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             return false;
         };
         self.is_filled = self.input.len() == self.input.capacity();
-        self.server.stats.bytes_in.fetch_add(bytes as u64, Relaxed);
+        self.server.stats.bytes_in.add(bytes as u64);
         true
     }
 
@@ -287,7 +281,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         // Who is not logged in has little to ask.
         let input_max = if session.namespace.is_some() { REQUEST_BYTES_MAX } else { 0 };
         send(stream, reply.as_bytes(), (input, input_max), &server.stats.bytes_in).await?;
-        self.server.stats.bytes_out.fetch_add(self.reply.len() as u64, Relaxed);
+        self.server.stats.bytes_out.add(self.reply.len() as u64);
         self.reply.clear(READ_BYTES_MIN);
         Ok(())
     }
@@ -302,7 +296,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                 0 => Err(End::Quietly),
                 bytes => {
                     self.is_filled = self.input.len() == self.input.capacity();
-                    self.server.stats.bytes_in.fetch_add(bytes as u64, Relaxed);
+                    self.server.stats.bytes_in.add(bytes as u64);
                     if self.server.pauses.was_paused_recently() && self.has_disconnected().await? {
                         tracing::info!(client = self.session.client.id, "not doing what a client sent that has hung up while this node stood still");
                         return Err(End::Quietly);
@@ -364,18 +358,20 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
 }
 
 /// Reads until the client hangs up. Never completes if the client sends more than [`LEFT_BYTES_MAX`] before.
-async fn until_disconnected(stream: &mut (impl AsyncRead + Unpin), input: &mut BytesMut, bytes_in: &AtomicU64) {
+async fn until_disconnected(stream: &mut (impl AsyncRead + Unpin), input: &mut BytesMut, bytes_in: &Counter) {
     while input.len() < LEFT_BYTES_MAX {
         match stream.read_buf(input).await {
             Ok(0) | Err(_) => return,
-            Ok(bytes) => bytes_in.fetch_add(bytes as u64, Relaxed),
-        };
+            Ok(bytes) => bytes_in.add(bytes as u64),
+        }
     }
     std::future::pending().await
 }
 
 impl<S> Drop for Connection<S> {
     fn drop(&mut self) {
+        // It leaves its channels before it is counted as gone.
         self.session.leave(&self.server.hub);
+        self.server.clients.remove(self.session.client.id);
     }
 }

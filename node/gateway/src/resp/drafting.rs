@@ -5,9 +5,8 @@
 //! were at one moment.
 
 use super::{
-    batch::READS_MAX,
     call::Call,
-    command_plan::{self, Plan, Planned},
+    command_plan::{self, Plan, Planned, READS_MAX},
     command_table::flag,
     error::{self, Error},
     namespace_policy,

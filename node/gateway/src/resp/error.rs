@@ -52,7 +52,7 @@ pub const BAD_DATABASE: Error = Error::new("ERR DB index is out of range");
 /// Only operators may do this.
 pub const NO_PERMISSION: Error =
     Error::new("NOPERM this connection has no permission for this command; an operator can allow it on the listener");
-/// The reply is longer than [`REPLY_BYTES_MAX`](super::REPLY_BYTES_MAX).
+/// The reply is longer than [`REPLY_BYTES_MAX`](super::reply::REPLY_BYTES_MAX).
 pub const REPLY_TOO_LONG: Error = Error::new("ERR the reply is longer than a client may have unread");
 
 /// The bytes of an unknown command's arguments that the error repeats.

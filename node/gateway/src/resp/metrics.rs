@@ -1,15 +1,12 @@
 //! Exports the Redis endpoint's counters to Prometheus.
 
-use super::server::Server;
+use super::{counter::Counter, server::Server};
 use prometheus::{
     IntCounter, IntCounterVec, IntGauge, Opts, Registry,
     core::{Collector, Desc},
     proto::MetricFamily,
 };
-use std::sync::{
-    Arc, Weak,
-    atomic::{AtomicU64, Ordering::Relaxed},
-};
+use std::sync::{Arc, Weak};
 
 /// Registers the metrics of `server`. They are updated until the server is dropped.
 ///
@@ -61,7 +58,7 @@ impl Figures {
 
     fn take(&self, server: &Server) {
         let (stats, saves) = (&server.stats, &server.saves);
-        self.open.set(i64::try_from(server.clients.len()).unwrap_or(i64::MAX));
+        self.open.set(i64::try_from(server.clients.count()).unwrap_or(i64::MAX));
         raise(&self.commands, &stats.commands);
         raise(&self.overwritten, &saves.overwritten);
         for (counter, label, source) in [
@@ -97,6 +94,6 @@ impl Collector for Figures {
 }
 
 /// Raises a counter to its source's value, which never decreases.
-fn raise(counter: &IntCounter, source: &AtomicU64) {
-    counter.inc_by(source.load(Relaxed).saturating_sub(counter.get()));
+fn raise(counter: &IntCounter, source: &Counter) {
+    counter.inc_by(source.total().saturating_sub(counter.get()));
 }

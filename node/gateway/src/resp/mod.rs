@@ -3,7 +3,7 @@
 //! A key is a session id within the connection's namespace. A *string* is a session with the single field `""`, a
 //! *hash* is one with named fields; sets and sorted sets are sessions too. A request passes through these modules:
 //!
-//! - `connection` reads it, and `requests` takes it through all that follows;
+//! - `listener` has accepted its `connection`, which reads it; `requests` takes it through all that follows;
 //! - [`codec`] parses it; [`call`] finds its command in the [`command_table`] and checks whether it is allowed;
 //! - a handler of [`commands`] turns it into a [`command_plan`]: the reads or writes, and how to write the reply from their
 //!   results;
@@ -26,9 +26,11 @@ pub mod command_stats;
 pub mod command_table;
 pub mod commands;
 mod connection;
+pub mod counter;
 pub mod drafting;
 pub mod error;
 pub mod events;
+mod listener;
 mod metrics;
 mod monitor;
 mod namespace_policy;
@@ -52,6 +54,6 @@ pub mod tracking;
 mod transaction;
 mod writer;
 
-pub use connection::REPLY_BYTES_MAX;
-pub use server::{Permissions, RespOptions, Server, serve};
+pub use listener::serve;
+pub use server::{Permissions, RespOptions, Server};
 pub(crate) use session::numbered_name;

@@ -31,7 +31,7 @@ pub fn tell(call: &Call<'_>) {
         }
         line.push('"');
     }
-    call.server.hub.tell_monitors(&Bytes::from(line));
+    call.server.hub.tell_monitors(Bytes::from(line));
 }
 
 /// Whether a word can be shown because it is the name of a subcommand.

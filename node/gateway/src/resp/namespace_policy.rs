@@ -3,7 +3,6 @@
 
 use super::{
     args::Args,
-    command_plan,
     error::{self, Error},
     saves,
     server::Server,
@@ -12,8 +11,8 @@ use super::{
 use crate::notation::show_size;
 use serde_json::Value;
 use sojourn_cluster::api::{json, redaction};
-use sojourn_core::{Answer, Command, Fields, Key, Op, Owner, Projection, Rules, minted_ids::Provenance};
-use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed};
+use sojourn_core::{Command, Fields, Key, Op, Owner, Projection, Rules, minted_ids::Provenance};
+use std::collections::BTreeSet;
 
 /// The rules for a write to `key`, after checking the ids of all sessions that the write names.
 ///
@@ -113,7 +112,7 @@ pub fn hash_fields<'a>(
 }
 
 /// Refuses values above the namespace's maximum size, and logs those above its warning and error sizes with their
-/// largest fields.
+/// largest fields. The log leaves some out, the counters do not.
 fn check_size(
     server: &Server,
     (namespace, user): (&SelectedNamespace, &[u8]),
@@ -125,17 +124,21 @@ fn check_size(
         return Ok(());
     }
     if bytes > policy.size_bytes_max {
-        server.stats.size_refusals.fetch_add(1, Relaxed);
+        server.stats.size_refusals.add(1);
         let largest = largest();
         server.gate.symptoms().note_refused_save(namespace.id, user, bytes, &largest);
         return Err(error::too_large(bytes, policy.size_bytes_max, &largest));
     }
-    if bytes > policy.size_error_bytes {
-        server.stats.size_errors.fetch_add(1, Relaxed);
-        report(server, namespace, bytes, Level::Error, &largest);
-    } else if bytes > policy.size_warn_bytes {
-        server.stats.size_warnings.fetch_add(1, Relaxed);
-        report(server, namespace, bytes, Level::Warning, &largest);
+    let is_error = bytes > policy.size_error_bytes;
+    let counter = if is_error { &server.stats.size_errors } else { &server.stats.size_warnings };
+    counter.add(1);
+    if server.stats.may_log_size() {
+        let (namespace, largest) = (&namespace.name, largest());
+        let names: Vec<_> = largest.iter().map(|(name, bytes)| (String::from_utf8_lossy(name), bytes)).collect();
+        match is_error {
+            true => tracing::error!(namespace, bytes, largest = ?names, "a session is far too large, but kept"),
+            false => tracing::warn!(namespace, bytes, largest = ?names, "a session is large"),
+        }
     }
     Ok(())
 }
@@ -150,32 +153,6 @@ pub fn note_overlong(server: &Server, namespace: &SelectedNamespace, bytes: usiz
     let document = value.and_then(json::read).unwrap_or_default();
     let user = json::owner(&namespace.policy, &document).user;
     symptoms.note_refused_save(namespace.id, &user, bytes as u64, &json::largest(&document));
-}
-
-#[derive(Clone, Copy)]
-enum Level {
-    Warning,
-    Error,
-}
-
-/// Logs at most one line in ten seconds. The counters include all large values.
-fn report(
-    server: &Server,
-    namespace: &SelectedNamespace,
-    bytes: u64,
-    level: Level,
-    largest: impl Fn() -> Vec<(Box<[u8]>, u64)>,
-) {
-    if !server.stats.may_log_size() {
-        return;
-    }
-    let largest = largest();
-    let names: Vec<_> = largest.iter().map(|(name, bytes)| (String::from_utf8_lossy(name), bytes)).collect();
-    let namespace = &namespace.name;
-    match level {
-        Level::Warning => tracing::warn!(namespace, bytes, largest = ?names, "a session is large"),
-        Level::Error => tracing::error!(namespace, bytes, largest = ?names, "a session is far too large, but kept"),
-    }
 }
 
 /// The sessions that writes may add although the namespace is full; none if it has room. A full namespace allows
@@ -199,18 +176,12 @@ pub fn excess(server: &Server, namespace: &SelectedNamespace, writes: &[Command]
 ///
 /// # Errors
 /// The region cannot be asked.
-pub async fn missing(server: &Server, mut keys: BTreeSet<Key>) -> Result<BTreeSet<Key>, Error> {
+pub async fn missing(server: &Server, keys: BTreeSet<Key>) -> Result<BTreeSet<Key>, Error> {
     if keys.is_empty() {
         return Ok(keys);
     }
-    let asked: Vec<Key> = keys.iter().cloned().collect();
-    let reads = asked.iter().map(|key| command_plan::get(key.clone(), Projection::Summary)).collect();
-    for (key, answer) in asked.iter().zip(server.backend.read(reads).await) {
-        if answer? != Answer::Record(None) {
-            keys.remove(key);
-        }
-    }
-    Ok(keys)
+    let views: Result<Vec<_>, Error> = server.views(&keys, &Projection::Summary).await.into_iter().collect();
+    Ok(keys.into_iter().zip(views?).filter(|(_, view)| view.is_none()).map(|(key, _)| key).collect())
 }
 
 /// Checks that all these sessions exist: see [`excess`].

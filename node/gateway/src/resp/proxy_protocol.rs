@@ -1,7 +1,6 @@
 //! Connections from a load balancer, which sends the client's address in a PROXY protocol header first.
 
 use super::server::Server;
-use crate::client_stream::ClientStream;
 use sojourn_cluster::world::routing::client_address::{ProxyError, ProxyHeader, read_proxy_header, vouched};
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
@@ -35,9 +34,7 @@ enum Unproxied {
 pub async fn serve(server: Arc<Server>, mut stream: TcpStream, peer: SocketAddr, task: oneshot::Receiver<AbortHandle>) {
     match client_of(&mut stream, peer).await {
         Ok(address) => {
-            let Some((stream, place)) = server.admit(stream, peer, address.ip()) else { return };
-            let stream = ClientStream::new(stream, peer, server.options.tls.as_ref());
-            let (client, connection) = server.connect(stream, address, Some(place));
+            let Some((client, connection)) = server.admit(stream, peer, address) else { return };
             // Without the handle, `CLIENT KILL` cannot end the connection, but it can still be served.
             if let Ok(task) = task.await {
                 client.runs_in(task);

@@ -16,18 +16,10 @@ const INVALIDATIONS: &[u8] = b"__redis__:invalidate";
 pub fn tell(reply: &mut Reply, server: &Server, session: &mut Session, push: &Push) -> bool {
     reply.set_protocol(session.protocol);
     match push {
-        Push::Message { channel, message } => {
-            reply.push(3);
-            reply.bulk(b"message");
-            reply.bulk(channel);
-            reply.bulk(message);
-        }
-        Push::Matched { pattern, channel, message } => {
-            reply.push(4);
-            reply.bulk(b"pmessage");
-            reply.bulk(pattern);
-            reply.bulk(channel);
-            reply.bulk(message);
+        Push::Message { pattern, channel, message } => {
+            reply.push(3 + usize::from(pattern.is_some()));
+            reply.bulk(if pattern.is_some() { b"pmessage" } else { b"message" });
+            pattern.iter().chain([channel, message]).for_each(|part| reply.bulk(part));
         }
         Push::Monitored(line) => {
             reply.append(b"+");

@@ -4,6 +4,9 @@
 //! receives an array of 6. The encodings are those of Redis 7 (`networking.c`). Scores have the fewest digits that
 //! read back as the same number, as in Redis 7.2 and newer.
 
+/// The largest reply in bytes. A client that requests more is disconnected.
+pub const REPLY_BYTES_MAX: usize = 64 << 20;
+
 /// The protocol version of a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Protocol {

@@ -15,7 +15,9 @@ use super::{
     reply::Reply,
     server::Server,
     session::{ReplyMode, Session},
-    slow_log, tracking, transaction,
+    slow_log,
+    tracking::{Choice, Modes},
+    transaction,
 };
 use sojourn_core::Key;
 use std::{collections::BTreeSet, sync::Arc, time::Instant};
@@ -86,12 +88,31 @@ impl Run<'_> {
         if self.session.transaction.is_some() {
             return;
         }
-        tracking::note(self.server, self.session, spec, args);
+        self.note_keys(spec, args);
         if let Some(modes) = &mut self.session.tracking
             && spec.name != "multi"
             && !spec.name.starts_with("client|")
         {
             modes.excepted = false;
+        }
+    }
+
+    /// Notes what a command reads if its client tracks that, and what it changes. Must be called before the command runs.
+    pub fn note_keys(&mut self, spec: &Spec, args: Args<'_>) {
+        let (tracking, session) = (&self.server.hub.tracking, &mut *self.session);
+        let Some(namespace) = session.namespace.as_ref().filter(|_| tracking.is_used()).map(|own| own.id) else {
+            return;
+        };
+        let keys = || spec.keys_of(args).into_iter().filter_map(move |id| Key::new(namespace, id).ok());
+        if !spec.has(flag::READONLY) {
+            if changes_values(spec) {
+                session.changed.extend(keys());
+            }
+            return;
+        }
+        let is_tracked = |modes: &Modes| modes.prefixes.is_none() && modes.excepted == (modes.choice == Choice::Chosen);
+        if session.tracking.as_deref().is_some_and(is_tracked) {
+            tracking.add_reader(&session.client, &self.server.topology(), keys());
         }
     }
 
@@ -217,4 +238,11 @@ impl Run<'_> {
         self.flush().await;
         namespace_policy::check_all_exist(self.server, &namespace, created).await
     }
+}
+
+/// Whether copies may be old after a command. A deadline is in none.
+fn changes_values(spec: &Spec) -> bool {
+    let is_script = spec.has(flag::MOVABLEKEYS);
+    let moves_deadline = matches!(spec.name, "expire" | "pexpire" | "expireat" | "pexpireat" | "persist" | "getex");
+    is_script || spec.has(flag::WRITE) && !moves_deadline
 }

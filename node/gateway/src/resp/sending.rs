@@ -3,12 +3,12 @@
 //! Many libraries send a whole pipeline before they read the first reply. A node that waited until its replies are taken would
 //! leave the client waiting until its requests are, both for ever. So requests are taken in meanwhile, though not run.
 
+use super::counter::Counter;
 use bytes::BytesMut;
 use std::{
     future::poll_fn,
     io,
     pin::{Pin, pin},
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
     task::{Context, Poll, ready},
 };
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
@@ -24,7 +24,7 @@ pub async fn send(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     replies: &[u8],
     (input, input_max): (&mut BytesMut, usize),
-    bytes_in: &AtomicU64,
+    bytes_in: &Counter,
 ) -> io::Result<()> {
     let (mut left, mut is_open) = (replies, true);
     poll_fn(|cx| {
@@ -34,7 +34,7 @@ pub async fn send(
                 input.reserve(AT_ONCE);
             }
             match pin!(stream.read_buf(input)).poll(cx) {
-                Poll::Ready(Ok(bytes @ 1..)) => drop(bytes_in.fetch_add(bytes as u64, Relaxed)),
+                Poll::Ready(Ok(bytes @ 1..)) => bytes_in.add(bytes as u64),
                 // Whoever reads next finds the end, too.
                 Poll::Ready(Ok(_) | Err(_)) => is_open = false,
                 Poll::Pending => break,
@@ -76,19 +76,19 @@ mod tests {
             far.read_exact(&mut replies).await.expect("all replies");
             replies
         });
-        let (mut input, bytes_in) = (BytesMut::new(), AtomicU64::new(0));
+        let (mut input, bytes_in) = (BytesMut::new(), Counter::default());
         let replies = vec![b'r'; BYTES];
         let sent = send(&mut near, &replies, (&mut input, usize::MAX), &bytes_in);
         timeout(Duration::from_secs(60), sent).await.expect("neither waits for the other").expect("sent");
         assert_eq!((client.await.expect("it ends"), input.len()), (replies, BYTES));
-        assert_eq!(bytes_in.into_inner(), BYTES as u64);
+        assert_eq!(bytes_in.total(), BYTES as u64);
     }
 
     #[tokio::test]
     async fn a_stranger_is_not_listened_to_meanwhile() {
         let (mut near, mut far) = duplex(10);
         far.write_all(b"requests").await.expect("room");
-        let (mut input, bytes_in) = (BytesMut::new(), AtomicU64::new(0));
+        let (mut input, bytes_in) = (BytesMut::new(), Counter::default());
         assert!(send(&mut near, b"more than fits", (&mut input, 0), &bytes_in).now_or_never().is_none());
         assert!(input.is_empty());
         drop(far);

@@ -1,25 +1,14 @@
-//! The Redis endpoint: accepts connections and has the state that they share.
+//! The options of the Redis endpoint, and the state that its connections share.
 
 use super::{
-    clients::{Client, Clients, Push},
-    command_plan,
-    commands::Loaded,
-    connection::Connection,
-    error::Error,
-    metrics,
-    pauses::{self, Pauses},
-    primary::Primary,
-    proxy_protocol,
-    saves::Saves,
-    stats::Stats,
-    subscriptions::Hub,
+    clients::Clients, command_plan, error::Error, pauses::Pauses, primary::Primary, saves::Saves, scripting::Loaded,
+    stats::Stats, subscriptions::Hub,
 };
 use crate::{
-    access::{AddressPlace, Gatekeeper, OpenConnections, random_key},
+    access::{Gatekeeper, OpenConnections, random_key},
     audit::Audit,
-    client_stream::{ClientStream, PortTls},
+    client_stream::PortTls,
     slow_operations::SlowOperations,
-    turn_away::turn_away,
 };
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -30,20 +19,13 @@ use sojourn_cluster::{
         requests::quota::Quota,
     },
 };
-use sojourn_consensus::certificates::Protocol;
 use sojourn_core::{Key, Projection, Query, ShardId, View, policy::Namespace};
 use std::{
     collections::BTreeMap,
     hash::{BuildHasher, RandomState},
     net::{IpAddr, SocketAddr},
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::Arc,
     time::Duration,
-};
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::{TcpListener, TcpStream},
-    sync::oneshot,
-    task::JoinSet,
 };
 
 /// Options of the Redis endpoint.
@@ -120,7 +102,7 @@ pub struct Server {
     /// Counters.
     pub stats: Stats,
     /// The open connections.
-    pub clients: Arc<Clients>,
+    pub clients: Clients,
     /// Subscriptions.
     pub hub: Arc<Hub>,
     /// Checks logins.
@@ -155,7 +137,7 @@ impl Server {
             backend,
             options,
             stats: Stats::default(),
-            clients: Arc::default(),
+            clients: Clients::default(),
             hub: Arc::default(),
             gate,
             quota: Arc::default(),
@@ -174,49 +156,6 @@ impl Server {
     /// other nodes.
     pub fn hashed_id(&self, id: &[u8]) -> String {
         format!("#{:016x}", self.hashing.hash_one(id))
-    }
-
-    /// A place for a further connection from an address. If that has too many, `stream` ends with a reply that says so.
-    pub fn admit(&self, stream: TcpStream, peer: SocketAddr, address: IpAddr) -> Option<(TcpStream, AddressPlace)> {
-        let port = (Protocol::Redis, self.options.clients_max);
-        match self.gate.connections().of_address(address, port) {
-            Ok(place) => Some((stream, place)),
-            Err(error) => {
-                self.turn_away(stream, peer, &format!("{TOO_MANY}: {error}"));
-                None
-            }
-        }
-    }
-
-    fn turn_away(&self, stream: TcpStream, peer: SocketAddr, reason: &str) {
-        self.stats.rejected.fetch_add(1, Relaxed);
-        turn_away(stream, peer, (Protocol::Redis, self.options.tls.as_ref()), reason);
-    }
-
-    /// Creates a connection and the future that serves it until the client leaves, [`Push::Stop`] arrives, or an
-    /// error occurs. The stream can be of any type, so TLS would need no change here. The caller must spawn the
-    /// future and pass its handle to [`Client::runs_in`]. It holds `place` until its end.
-    pub fn connect<S>(
-        self: &Arc<Self>,
-        stream: S,
-        peer: SocketAddr,
-        place: Option<AddressPlace>,
-    ) -> (Arc<Client>, impl Future<Output = ()> + Send + use<S>)
-    where
-        S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    {
-        self.stats.connections.fetch_add(1, Relaxed);
-        let (client, inbox) = Client::new(self.clients.next_id(), peer, self.address);
-        let connected = self.clients.add(Arc::clone(&client));
-        let mut connection = Connection::new(stream, Arc::clone(&client), inbox, Arc::clone(self));
-        let followed = self.options.slow.as_ref().map(|slow| slow.connection()).unwrap_or_default();
-        let run = async move {
-            let _counted = (connected, place);
-            connection.run().await;
-            // It leaves its channels before it is counted as gone.
-            drop(connection);
-        };
-        (client, followed.run(run))
     }
 
     /// The topology of the region, as this node knows it.
@@ -277,116 +216,5 @@ impl Epochs {
             epochs.clear();
         }
         epochs.insert((namespace, user.into()), epoch);
-    }
-}
-
-/// Serves Redis clients on `listener` until `shutdown` completes; then lets connections finish and returns.
-pub fn serve(
-    listener: TcpListener,
-    backend: Arc<dyn Backend>,
-    options: RespOptions,
-    shutdown: impl Future<Output = ()> + Send + 'static,
-) -> BoxFuture<'static, ()> {
-    serve_until(listener, backend, options, Box::pin(shutdown))
-}
-
-/// Boxed, so that connections are compiled in this crate and not where they are served.
-fn serve_until(
-    listener: TcpListener,
-    backend: Arc<dyn Backend>,
-    options: RespOptions,
-    shutdown: BoxFuture<'static, ()>,
-) -> BoxFuture<'static, ()> {
-    Box::pin(accept_all(listener, backend, options, shutdown))
-}
-
-async fn accept_all(
-    listener: TcpListener,
-    backend: Arc<dyn Backend>,
-    options: RespOptions,
-    mut shutdown: BoxFuture<'static, ()>,
-) {
-    let Ok(address) = listener.local_addr() else {
-        tracing::error!("the socket for Redis clients has no address");
-        return;
-    };
-    let server = Server::new(backend, options, address);
-    if let Some(Err(error)) = server.options.registry.as_ref().map(|registry| metrics::register(&server, registry)) {
-        tracing::warn!(%error, "the figures of this endpoint are missing from the metrics");
-    }
-    let mut connections = JoinSet::new();
-    let mut looks = tokio::time::interval(pauses::LOOK_EVERY);
-    loop {
-        tokio::select! {
-            biased;
-            () = &mut shutdown => break,
-            _ = looks.tick() => {
-                server.pauses.look();
-                server.primary.look(&server);
-            }
-            Some(_) = connections.join_next(), if !connections.is_empty() => {}
-            accepted = listener.accept() => match accepted {
-                Ok((stream, peer)) => accept(&server, &mut connections, stream, peer),
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection; raise the limit of open files if it says so");
-                    // The connection stays in the listener's queue, so the next `accept` would fail at once.
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                }
-            },
-        }
-    }
-    drop(listener);
-    // This node has just handed over what it led.
-    server.primary.look(&server);
-    stop(&server, connections).await;
-}
-
-/// What Redis answers to clients beyond its `maxclients`.
-const TOO_MANY: &str = "max number of clients reached";
-
-/// How long to wait after `accept` failed for lack of files or memory.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
-
-fn accept(server: &Arc<Server>, connections: &mut JoinSet<()>, stream: TcpStream, peer: SocketAddr) {
-    if connections.len() >= server.options.clients_max {
-        return server.turn_away(stream, peer, TOO_MANY);
-    }
-    tune(&stream);
-    if server.options.proxied {
-        let (tell, told) = oneshot::channel();
-        let task = connections.spawn(proxy_protocol::serve(Arc::clone(server), stream, peer, told));
-        // It may have ended already.
-        let _ended = tell.send(task);
-        return;
-    }
-    let Some((stream, place)) = server.admit(stream, peer, peer.ip()) else { return };
-    let stream = ClientStream::new(stream, peer, server.options.tls.as_ref());
-    let (client, connection) = server.connect(stream, peer, Some(place));
-    client.runs_in(connections.spawn(connection));
-}
-
-/// Sends replies without delay, and detects clients that disappeared after a few minutes.
-fn tune(stream: &TcpStream) {
-    let tuned = stream.set_nodelay(true).and_then(|()| {
-        rustix::net::sockopt::set_socket_keepalive(stream, true)?;
-        rustix::net::sockopt::set_tcp_keepidle(stream, KEEPALIVE_AFTER)?;
-        Ok(())
-    });
-    if let Err(error) = tuned {
-        tracing::debug!(%error, "cannot tune a connection");
-    }
-}
-
-/// The default of Redis's `tcp-keepalive`.
-const KEEPALIVE_AFTER: Duration = Duration::from_secs(300);
-
-async fn stop(server: &Arc<Server>, mut connections: JoinSet<()>) {
-    let stop = Arc::new(Push::Stop);
-    for client in server.clients.list() {
-        client.push(&stop);
-    }
-    let finished = async { while connections.join_next().await.is_some() {} };
-    if tokio::time::timeout(server.options.stop_within, finished).await.is_err() {
-        connections.shutdown().await;
     }
 }

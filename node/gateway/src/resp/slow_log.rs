@@ -116,13 +116,8 @@ impl SlowLog {
     }
 
     /// How many slow commands are kept.
-    pub fn len(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.commands.lock().latest.len()
-    }
-
-    /// Whether no command was slow.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 
     /// Removes all slow commands.

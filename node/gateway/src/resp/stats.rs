@@ -1,6 +1,6 @@
 //! Numbers about the endpoint, for `INFO` and the node's metrics.
 
-use super::{command_stats::CommandStats, command_table::Spec, error::Error, slow_log::SlowLog};
+use super::{command_stats::CommandStats, command_table::Spec, counter::Counter, error::Error, slow_log::SlowLog};
 use parking_lot::Mutex;
 use std::{
     collections::BTreeMap,
@@ -20,27 +20,27 @@ pub struct Stats {
     /// When the endpoint started.
     started: Moment,
     /// Connections that were accepted.
-    pub connections: AtomicU64,
+    pub connections: Counter,
     /// Connections that were turned away because there were too many.
-    pub rejected: AtomicU64,
+    pub rejected: Counter,
     /// Commands that were run.
-    pub commands: AtomicU64,
+    pub commands: Counter,
     /// Bytes read from clients.
-    pub bytes_in: AtomicU64,
+    pub bytes_in: Counter,
     /// Bytes written to clients.
-    pub bytes_out: AtomicU64,
+    pub bytes_out: Counter,
     /// Reads that found a session.
-    pub hits: AtomicU64,
+    pub hits: Counter,
     /// Reads that found none.
-    pub misses: AtomicU64,
+    pub misses: Counter,
     /// Values above the namespace's `size_warn_bytes`.
-    pub size_warnings: AtomicU64,
+    pub size_warnings: Counter,
     /// Values above the namespace's `size_error_bytes`.
-    pub size_errors: AtomicU64,
+    pub size_errors: Counter,
     /// Values above the namespace's `size_bytes_max`, refused.
-    pub size_refusals: AtomicU64,
+    pub size_refusals: Counter,
     /// Connections that were closed because a reply was too large.
-    pub cut_unread: AtomicU64,
+    pub cut_unread: Counter,
     /// The calls of each command since `CONFIG RESETSTAT`.
     pub per_command: CommandStats,
     /// What took long.
@@ -48,45 +48,13 @@ pub struct Stats {
     /// In which ten seconds a line about a large value was logged last.
     size_logged: AtomicU64,
     errors: Mutex<BTreeMap<String, u64>>,
-    /// The totals at the last `CONFIG RESETSTAT`. The node's metrics go on, as counters of Prometheus must not decrease.
-    reset_at: Mutex<Totals>,
-    rates: Mutex<(Moment, Totals, Rates)>,
-}
-
-/// What `INFO` tells since the start, or since `CONFIG RESETSTAT`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Totals {
-    /// See [`Stats::connections`].
-    pub connections: u64,
-    /// See [`Stats::rejected`].
-    pub rejected: u64,
-    /// See [`Stats::commands`].
-    pub commands: u64,
-    /// See [`Stats::bytes_in`].
-    pub bytes_in: u64,
-    /// See [`Stats::bytes_out`].
-    pub bytes_out: u64,
-    /// See [`Stats::hits`].
-    pub hits: u64,
-    /// See [`Stats::misses`].
-    pub misses: u64,
-    /// Sessions that a deadline has ended.
-    pub expired: u64,
-}
-
-/// What happens in a second.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Rates {
-    /// Commands that are run.
-    pub commands: f64,
-    /// Bytes read from clients.
-    pub bytes_in: f64,
-    /// Bytes written to clients.
-    pub bytes_out: f64,
+    /// How many sessions a deadline had ended at the last `CONFIG RESETSTAT`.
+    pub expired_at_reset: AtomicU64,
+    /// When the rates were measured last, the totals at that time, and the rates.
+    rates: Mutex<(Moment, [u64; 3], [f64; 3])>,
 }
 
 /// The moment at which this was made.
-#[derive(Clone, Copy)]
 struct Moment(Instant);
 
 impl Default for Moment {
@@ -103,7 +71,7 @@ impl Stats {
 
     /// Counts a call of a command.
     pub fn count_call(&self, spec: &Spec) {
-        self.commands.fetch_add(1, Relaxed);
+        self.commands.add(1);
         self.per_command.count(spec);
     }
 
@@ -130,63 +98,24 @@ impl Stats {
         self.errors.lock().clone()
     }
 
-    fn totals(&self, expired: u64) -> Totals {
-        Totals {
-            connections: self.connections.load(Relaxed),
-            rejected: self.rejected.load(Relaxed),
-            commands: self.commands.load(Relaxed),
-            bytes_in: self.bytes_in.load(Relaxed),
-            bytes_out: self.bytes_out.load(Relaxed),
-            hits: self.hits.load(Relaxed),
-            misses: self.misses.load(Relaxed),
-            expired,
-        }
-    }
-
-    /// The totals since `CONFIG RESETSTAT`. `expired` is how many sessions have ended by a deadline since the start.
-    pub fn since_reset(&self, expired: u64) -> Totals {
-        self.totals(expired).since(&self.reset_at.lock())
-    }
-
-    /// Starts to count anew for `INFO` (`CONFIG RESETSTAT`).
+    /// Starts to count anew for `INFO` (`CONFIG RESETSTAT`). `expired` is how many sessions have ended by a deadline since the start.
     pub fn reset(&self, expired: u64) {
-        *self.reset_at.lock() = self.totals(expired);
+        let Self { connections, rejected, commands, bytes_in, bytes_out, hits, misses, .. } = self;
+        [connections, rejected, commands, bytes_in, bytes_out, hits, misses].into_iter().for_each(Counter::reset);
+        self.expired_at_reset.store(expired, Relaxed);
         self.errors.lock().clear();
         self.per_command.reset();
     }
 
-    /// The current rates: those since somebody asked last, if that is not too recent.
-    pub fn rates(&self) -> Rates {
-        let mut last = self.rates.lock();
-        let (Moment(taken), before, _) = *last;
-        let elapsed = taken.elapsed();
+    /// The commands, bytes read and bytes written in a second: since somebody asked last, if that is not too recent.
+    pub fn rates(&self) -> [f64; 3] {
+        let (measured, before, rates) = &mut *self.rates.lock();
+        let elapsed = measured.0.elapsed();
         if elapsed >= RATE_EVERY {
-            let totals = self.totals(0);
-            let new = totals.since(&before);
-            let per_second = |new: u64| new as f64 / elapsed.as_secs_f64();
-            let rates = Rates {
-                commands: per_second(new.commands),
-                bytes_in: per_second(new.bytes_in),
-                bytes_out: per_second(new.bytes_out),
-            };
-            *last = (Moment::default(), totals, rates);
+            let totals = [&self.commands, &self.bytes_in, &self.bytes_out].map(Counter::total);
+            *rates = std::array::from_fn(|at| totals[at].saturating_sub(before[at]) as f64 / elapsed.as_secs_f64());
+            (*measured, *before) = (Moment::default(), totals);
         }
-        last.2
-    }
-}
-
-impl Totals {
-    /// What has come since `before`.
-    fn since(&self, before: &Self) -> Self {
-        Self {
-            connections: self.connections.saturating_sub(before.connections),
-            rejected: self.rejected.saturating_sub(before.rejected),
-            commands: self.commands.saturating_sub(before.commands),
-            bytes_in: self.bytes_in.saturating_sub(before.bytes_in),
-            bytes_out: self.bytes_out.saturating_sub(before.bytes_out),
-            hits: self.hits.saturating_sub(before.hits),
-            misses: self.misses.saturating_sub(before.misses),
-            expired: self.expired.saturating_sub(before.expired),
-        }
+        *rates
     }
 }

@@ -15,7 +15,7 @@ use sojourn_cluster::region::backend::{Backend, Topology};
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{NamespaceId, glob, region::RegionState};
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, btree_map::Entry},
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -41,10 +41,19 @@ pub struct Hub {
 
 #[derive(Default)]
 struct Subscriptions {
-    channels: HashMap<(NamespaceId, Bytes), Subscribers>,
+    channels: BTreeMap<(NamespaceId, Bytes), Subscribers>,
     patterns: BTreeMap<(NamespaceId, Bytes), Subscribers>,
     classes: HashMap<NamespaceId, Classes>,
     listening: bool,
+}
+
+impl Subscriptions {
+    fn of(&mut self, topic: Topic) -> &mut BTreeMap<(NamespaceId, Bytes), Subscribers> {
+        match topic {
+            Topic::Channel => &mut self.channels,
+            Topic::Pattern => &mut self.patterns,
+        }
+    }
 }
 
 /// The type of a subscription.
@@ -67,12 +76,7 @@ impl Hub {
         client: &Arc<Client>,
     ) {
         let mut subscriptions = self.subscriptions.lock();
-        let key = (namespace, name);
-        let subscribers = match topic {
-            Topic::Channel => subscriptions.channels.entry(key).or_default(),
-            Topic::Pattern => subscriptions.patterns.entry(key).or_default(),
-        };
-        subscribers.insert(client.id, Arc::clone(client));
+        subscriptions.of(topic).entry((namespace, name)).or_default().insert(client.id, Arc::clone(client));
         self.listen(backend, &mut subscriptions);
     }
 
@@ -99,17 +103,10 @@ impl Hub {
 
     /// Removes a subscription.
     pub fn unsubscribe(&self, topic: Topic, namespace: NamespaceId, name: &Bytes, client: u64) {
-        let mut subscriptions = self.subscriptions.lock();
-        let key = (namespace, name.clone());
-        match topic {
-            Topic::Channel => leave_channel(&mut subscriptions.channels, key, client),
-            Topic::Pattern => {
-                if let Some(subscribers) = subscriptions.patterns.get_mut(&key) {
-                    subscribers.remove(&client);
-                    if subscribers.is_empty() {
-                        subscriptions.patterns.remove(&key);
-                    }
-                }
+        if let Entry::Occupied(mut subscribers) = self.subscriptions.lock().of(topic).entry((namespace, name.clone())) {
+            subscribers.get_mut().remove(&client);
+            if subscribers.get().is_empty() {
+                subscribers.remove();
             }
         }
     }
@@ -172,30 +169,20 @@ impl Hub {
     }
 
     /// Sends a line to all monitoring clients.
-    pub fn tell_monitors(&self, line: &Bytes) {
-        let push = Arc::new(Push::Monitored(line.clone()));
-        for client in self.monitors.lock().values() {
-            client.push(&push);
-        }
+    pub fn tell_monitors(&self, line: Bytes) {
+        push_to_all(&self.monitors.lock(), Push::Monitored(line));
     }
 
     /// Gives a message to the subscribers of this node.
     pub fn deliver(&self, namespace: NamespaceId, channel: &Bytes, message: &Bytes) {
         let subscriptions = self.subscriptions.lock();
+        let push = |pattern| Push::Message { pattern, channel: channel.clone(), message: message.clone() };
         if let Some(subscribers) = subscriptions.channels.get(&(namespace, channel.clone())) {
-            let push = Arc::new(Push::Message { channel: channel.clone(), message: message.clone() });
-            for client in subscribers.values() {
-                client.push(&push);
-            }
+            push_to_all(subscribers, push(None));
         }
         for ((of, pattern), subscribers) in &subscriptions.patterns {
-            if *of != namespace || !glob::matches(pattern, channel) {
-                continue;
-            }
-            let (pattern, channel, message) = (pattern.clone(), channel.clone(), message.clone());
-            let push = Arc::new(Push::Matched { pattern, channel, message });
-            for client in subscribers.values() {
-                client.push(&push);
+            if *of == namespace && glob::matches(pattern, channel) {
+                push_to_all(subscribers, push(Some(pattern.clone())));
             }
         }
     }
@@ -243,12 +230,10 @@ impl Hub {
     }
 }
 
-fn leave_channel(channels: &mut HashMap<(NamespaceId, Bytes), Subscribers>, key: (NamespaceId, Bytes), client: u64) {
-    if let Some(subscribers) = channels.get_mut(&key) {
-        subscribers.remove(&client);
-        if subscribers.is_empty() {
-            channels.remove(&key);
-        }
+fn push_to_all(subscribers: &Subscribers, push: Push) {
+    let push = Arc::new(push);
+    for client in subscribers.values() {
+        client.push(&push);
     }
 }
 

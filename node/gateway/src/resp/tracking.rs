@@ -13,13 +13,7 @@
 //! A client that hears through another connection (`REDIRECT`) is told by way of the one that reads, after the replies that were
 //! due there. So it does not hear that a copy is old before it has the copy.
 
-use super::{
-    args::Args,
-    clients::{Client, Push},
-    command_table::{Spec, flag},
-    server::Server,
-    session::Session,
-};
+use super::clients::{Client, Push};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use sojourn_cluster::region::backend::Topology;
@@ -92,30 +86,6 @@ struct Tracked {
     broadcast: Option<(NamespaceId, Vec<Bytes>)>,
 }
 
-/// Notes what a command reads if its client tracks that, and what it changes. Must be called before the command runs.
-pub fn note(server: &Server, session: &mut Session, spec: &Spec, args: Args<'_>) {
-    let tracking = &server.hub.tracking;
-    let Some(namespace) = session.namespace.as_ref().filter(|_| tracking.is_used()).map(|own| own.id) else { return };
-    let keys = || spec.keys_of(args).into_iter().filter_map(move |id| Key::new(namespace, id).ok());
-    if !spec.has(flag::READONLY) {
-        if changes_values(spec) {
-            session.changed.extend(keys());
-        }
-        return;
-    }
-    let is_tracked = |modes: &Modes| modes.prefixes.is_none() && modes.excepted == (modes.choice == Choice::Chosen);
-    if session.tracking.as_deref().is_some_and(is_tracked) {
-        tracking.add_reader(&session.client, &server.topology(), keys());
-    }
-}
-
-/// Whether copies may be old after a command. A deadline is in none.
-fn changes_values(spec: &Spec) -> bool {
-    let is_script = spec.has(flag::MOVABLEKEYS);
-    let moves_deadline = matches!(spec.name, "expire" | "pexpire" | "expireat" | "pexpireat" | "persist" | "getex");
-    is_script || spec.has(flag::WRITE) && !moves_deadline
-}
-
 /// Whether this node hears of every change of a shard.
 fn is_heard(topology: &Topology, shard: ShardId) -> bool {
     topology.shards.get(&shard).is_some_and(|place| place.applied.is_some() && place.leader.is_some())
@@ -159,7 +129,8 @@ impl Tracking {
         topology.shards.values().all(|place| place.applied.is_some())
     }
 
-    fn add_reader(&self, client: &Arc<Client>, topology: &Topology, keys: impl Iterator<Item = Key>) {
+    /// Notes that a client is about to read these sessions.
+    pub fn add_reader(&self, client: &Arc<Client>, topology: &Topology, keys: impl Iterator<Item = Key>) {
         let mut table = self.table.lock();
         for key in keys {
             let shard = topology.shard_of(&key);

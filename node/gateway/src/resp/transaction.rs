@@ -11,36 +11,33 @@
 mod drafted;
 
 use super::{
-    REPLY_BYTES_MAX,
     args::OwnedArgs,
-    batch::{self, CommandInfo, READS_MAX},
+    batch::{self, CommandInfo},
     call::{self, Call},
-    command_plan::{OnRead, OnWrite, Plan},
-    command_table::Spec,
+    command_plan::{Plan, READS_MAX, reply_from, reply_from_reads, unexpected},
     commands,
-    error::{self, Error},
+    error::Error,
     namespace_policy::{excess, full, missing},
-    reply::Reply,
+    reply::{REPLY_BYTES_MAX, Reply},
     requests::Run,
     server::Server,
     session::SelectedNamespace,
-    tracking,
     writer::renew_epochs,
 };
-use sojourn_cluster::region::backend::{Backend, Read, Unavailable};
+use sojourn_cluster::region::backend::{Backend, Unavailable};
 use sojourn_core::{Answer, Command, Key, Op, Outcome, Query, Refusal, Version, answer_room::AnswerRoom};
 use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
 /// A queued command with its plan.
 struct Planned {
-    spec: &'static Spec,
+    about: CommandInfo,
     /// The namespace in which it works.
     namespace: Option<Arc<SelectedNamespace>>,
-    words: usize,
-    bytes: usize,
     /// Its reply, if it was ready at once.
     ready: Reply,
     plan: Result<Plan, Error>,
+    /// How many reads or writes it has, also when they were taken out of its plan.
+    step_count: usize,
 }
 
 impl Planned {
@@ -48,11 +45,22 @@ impl Planned {
         matches!(self.plan, Ok(Plan::Script(_)))
     }
 
+    fn needs_region(&self) -> bool {
+        !matches!(self.plan, Ok(Plan::Done) | Err(_))
+    }
+
     /// Whether it reads before it writes, or consists of several steps itself, which cannot be nested.
     fn needs_draft(&self) -> bool {
-        let is_nested = matches!(self.plan, Ok(Plan::Write(Command { op: Op::Exec { .. }, .. }, _)));
-        is_nested || self.is_script() || matches!(self.plan, Ok(Plan::Decide(_)))
+        match &self.plan {
+            Ok(Plan::Writes(commands, _)) => matches!(commands[..], [Command { op: Op::Exec { .. }, .. }]),
+            plan => matches!(plan, Ok(Plan::Script(_) | Plan::Decide(_))),
+        }
     }
+}
+
+/// The plans of the commands that have not failed.
+fn plans(planned: &[Planned]) -> impl Iterator<Item = &Plan> {
+    planned.iter().filter_map(|planned| planned.plan.as_ref().ok())
 }
 
 /// Runs the queued commands and writes their replies.
@@ -90,9 +98,7 @@ pub async fn run(run: &mut Run<'_>) -> Result<(), Error> {
     if is_done {
         // Whoever hears of the changes finds them. What scripts publish comes last.
         let all = messages.into_iter().chain(std::mem::take(&mut run.session.messages));
-        all.for_each(|(namespace, channel, message)| {
-            run.server.backend.publish(namespace, channel, message);
-        });
+        all.for_each(|(namespace, channel, message)| run.server.backend.publish(namespace, channel, message));
     }
     Ok(())
 }
@@ -104,12 +110,18 @@ fn plan(run: &mut Run<'_>, request: &OwnedArgs) -> Planned {
     let (spec, plan) = match call::find(args) {
         Err(error) => (commands::unknown(), Err(error)),
         Ok(spec) => {
-            tracking::note(run.server, run.session, spec, args);
+            run.note_keys(spec, args);
             let mut call = Call { args, spec, session: run.session, server: run.server, reply: &mut ready };
             (spec, call::plan(&mut call))
         }
     };
-    Planned { spec, namespace, words: args.len(), bytes: args.bytes(), ready, plan }
+    let step_count = match &plan {
+        Ok(Plan::Writes(commands, _)) => commands.len(),
+        Ok(Plan::Reads(reads, _)) => reads.len(),
+        _ => 0,
+    };
+    let about = CommandInfo { spec, silent: false, words: args.len(), bytes: args.bytes() };
+    Planned { about, namespace, ready, plan, step_count }
 }
 
 /// If a namespace is full, refuses the commands that would add a session to it.
@@ -130,24 +142,30 @@ async fn refuse_excess(server: &Server, planned: &mut [Planned]) -> Result<(), E
 
 /// The namespace of all commands that need the region; `None` if they work in several.
 fn common_namespace(run: &Run<'_>, planned: &[Planned]) -> Option<Arc<SelectedNamespace>> {
-    let asking = planned.iter().filter(|planned| !matches!(planned.plan, Ok(Plan::Done) | Err(_)));
+    let asking = planned.iter().filter(|planned| planned.needs_region());
     let mut namespaces = asking.filter_map(|planned| planned.namespace.as_ref());
     let Some(first) = namespaces.next() else { return run.session.namespace.clone() };
     namespaces.all(|namespace| namespace.id == first.id).then(|| Arc::clone(first))
 }
 
-/// The keys of a plan. `None` if a single log entry cannot execute the plan.
-fn keys(plan: &Plan) -> Option<Vec<&Key>> {
-    match plan {
-        Plan::Done => Some(Vec::new()),
-        Plan::Write(command, _) => Some(vec![&command.key]),
-        Plan::Writes(commands, _) => Some(commands.iter().map(|command| &command.key).collect()),
-        Plan::Read(read, _) => read.query.key().map(|key| vec![key]),
-        Plan::Reads(reads, _) => reads.iter().map(|read| read.query.key()).collect(),
-        Plan::Decide(decision) => Some(decision.keys.iter().collect()),
-        Plan::Script(script) => Some(script.keys.iter().collect()),
-        Plan::Task(_) | Plan::Apart(..) | Plan::Exec => None,
+/// The keys of the commands. `None` if one of them cannot be part of a single log entry.
+fn keys(planned: &[Planned]) -> Option<Vec<&Key>> {
+    let mut keys = Vec::new();
+    for plan in plans(planned) {
+        match plan {
+            Plan::Done => {}
+            Plan::Writes(commands, _) => keys.extend(commands.iter().map(|command| &command.key)),
+            Plan::Reads(reads, _) => {
+                for read in reads {
+                    keys.push(read.query.key()?);
+                }
+            }
+            Plan::Decide(decision) => keys.extend(&decision.keys),
+            Plan::Script(script) => keys.extend(&script.keys),
+            Plan::Task(_) | Plan::Apart(..) | Plan::Exec => return None,
+        }
     }
+    Some(keys)
 }
 
 const APART: Error = Error::new(
@@ -166,10 +184,8 @@ const SEVERAL_NAMESPACES: Error = Error::new(
 
 /// Checks that one shard has all keys. Clients of a cluster expect the same as from Redis: one slot.
 fn check_together(run: &Run<'_>, watched: &[(Key, Option<Version>)], planned: &[Planned]) -> Result<(), Error> {
-    let mut all: Vec<&Key> = watched.iter().map(|(key, _)| key).collect();
-    for plan in planned.iter().filter_map(|planned| planned.plan.as_ref().ok()) {
-        all.extend(keys(plan).ok_or(NOT_WATCHED)?);
-    }
+    let mut all = keys(planned).ok_or(NOT_WATCHED)?;
+    all.extend(watched.iter().map(|(key, _)| key));
     let topology = run.server.topology();
     let are_apart = |pair: &[&Key]| match (pair[0].slot(), pair[1].slot()) {
         (one, other) if run.server.options.cluster => one != other,
@@ -182,19 +198,14 @@ fn check_together(run: &Run<'_>, watched: &[(Key, Option<Version>)], planned: &[
 /// commands, a script counts as if it had several, since it may use some that its client has not named.
 fn is_one_shard(run: &Run<'_>, planned: &[Planned]) -> bool {
     let topology = run.server.topology();
-    let mut shards = Vec::new();
-    for plan in planned.iter().filter_map(|planned| planned.plan.as_ref().ok()) {
-        let Some(keys) = keys(plan) else { return false };
-        shards.extend(keys.into_iter().map(|key| topology.shard_of(key)));
-    }
-    let has_several = shards.len() > 1 || planned.len() > 1 && planned.iter().any(Planned::is_script);
-    has_several && shards.windows(2).all(|pair| pair[0] == pair[1])
+    let Some(keys) = keys(planned) else { return false };
+    let has_several = keys.len() > 1 || planned.len() > 1 && planned.iter().any(Planned::is_script);
+    has_several && keys.windows(2).all(|pair| topology.shard_of(pair[0]) == topology.shard_of(pair[1]))
 }
 
 async fn in_order(run: &mut Run<'_>, planned: Vec<Planned>) {
     run.reply.array(planned.len());
-    for Planned { spec, words, bytes, ready, plan, .. } in planned {
-        let about = CommandInfo { spec, silent: false, words, bytes };
+    for Planned { about, ready, plan, .. } in planned {
         run.execute_planned(about, &ready, plan).await;
         if run.reply.len() > REPLY_BYTES_MAX {
             // As in a pipeline, such a reply ends the connection.
@@ -205,32 +216,22 @@ async fn in_order(run: &mut Run<'_>, planned: Vec<Planned>) {
     run.flush().await;
 }
 
-/// How to write the reply of one queued command from the outcomes of its steps.
-enum StepReply {
-    Ready(Reply),
-    Failed(Error),
-    Write(usize, OnWrite),
-    Read(usize, OnRead),
-}
-
 /// Returns whether anything was done, and not cancelled because a watched key had changed.
 async fn atomically(
     run: &mut Run<'_>,
     namespace: Arc<SelectedNamespace>,
     watched: Vec<(Key, Option<Version>)>,
-    planned: Vec<Planned>,
+    mut planned: Vec<Planned>,
 ) -> Result<bool, Error> {
     if planned.iter().any(Planned::needs_draft) {
         return drafted::run(run, namespace, watched, planned).await;
     }
-    let mut steps = Vec::new();
-    let told: Vec<(&'static Spec, StepReply)> =
-        planned.into_iter().map(|planned| (planned.spec, into_steps(planned, &mut steps))).collect();
+    let mut steps = take_steps(&mut planned);
     renew_epochs(run.server, &mut steps).await?;
     // What is watched may be in another namespace, whose form of values is not that of the steps.
     let key = steps.iter().map(|(key, _)| key).chain(watched.iter().map(|(key, _)| key)).next().cloned();
     let Some(key) = key else {
-        tell_all(run, told, Vec::new());
+        tell_all(run, planned, Vec::new());
         return Ok(true);
     };
     let (rules, backend) = (namespace.rules, &run.server.backend);
@@ -240,24 +241,19 @@ async fn atomically(
     let apart = may_be_apart.then(|| steps.clone());
     let started = Instant::now();
     let outcome = backend.write_one(command((key, Op::Exec { watched, steps }))).await;
-    // What is logged together takes the same time. The rest was timed when it was planned.
-    let took = started.elapsed();
-    let is_logged = |told: &StepReply| matches!(told, StepReply::Write(..) | StepReply::Read(..));
-    for (spec, _) in told.iter().filter(|(_, told)| is_logged(told)) {
-        run.server.stats.per_command.add_time(spec, 1, took);
-    }
+    note_time(run.server, &planned, started);
     match (outcome?, apart) {
         (Outcome::Nothing, _) => {
             run.reply.null_array();
             return Ok(false);
         }
-        (Outcome::Many(outcomes), _) => tell_all(run, told, outcomes.into_iter().map(Ok).collect()),
+        (Outcome::Many(outcomes), _) => tell_all(run, planned, outcomes.into_iter().map(Ok).collect()),
         (Outcome::Refused(Refusal::CrossSlot), Some(steps)) => {
             let outcomes = singly(backend, steps, command).await;
-            tell_all(run, told, outcomes);
+            tell_all(run, planned, outcomes);
         }
         (Outcome::Refused(refusal), _) => return Err(refusal.into()),
-        _ => return super::command_plan::unexpected(),
+        _ => return unexpected(),
     }
     Ok(true)
 }
@@ -288,67 +284,58 @@ async fn singly(
     outcomes
 }
 
-fn into_steps(planned: Planned, steps: &mut Vec<(Key, Op)>) -> StepReply {
-    match planned.plan {
-        Err(error) => StepReply::Failed(error),
-        Ok(Plan::Done) => StepReply::Ready(planned.ready),
-        Ok(Plan::Write(command, on)) => {
-            steps.push((command.key, command.op));
-            StepReply::Write(1, on)
+/// Takes the reads and writes out of the plans, as the steps of one log entry.
+fn take_steps(planned: &mut [Planned]) -> Vec<(Key, Op)> {
+    let mut steps = Vec::new();
+    for planned in planned {
+        match &mut planned.plan {
+            Ok(Plan::Writes(commands, _)) => steps.extend(commands.drain(..).map(|command| (command.key, command.op))),
+            Ok(Plan::Reads(reads, _)) => steps.extend(reads.drain(..).filter_map(|read| match read.query {
+                Query::Get { key, projection } => Some((key, Op::Read { projection })),
+                // Commands read a session in no other way.
+                _ => None,
+            })),
+            _ => {}
         }
-        Ok(Plan::Writes(commands, on)) => {
-            let count = commands.len();
-            steps.extend(commands.into_iter().map(|command| (command.key, command.op)));
-            StepReply::Write(count, on)
-        }
-        Ok(Plan::Read(read, on)) => StepReply::Read(push_reads(vec![read], steps), on),
-        Ok(Plan::Reads(reads, on)) => StepReply::Read(push_reads(reads, steps), on),
-        // Does not happen: [`keys`] returns `None` for these, so they are not run atomically, or [`drafted`] has replaced them.
-        Ok(Plan::Task(_) | Plan::Apart(..) | Plan::Decide(_) | Plan::Script(_) | Plan::Exec) => {
-            StepReply::Failed(error::CROSS_SLOT)
-        }
+    }
+    steps
+}
+
+/// What is logged together takes the same time. The rest was timed when it was planned.
+fn note_time(server: &Server, planned: &[Planned], started: Instant) {
+    let took = started.elapsed();
+    for planned in planned.iter().filter(|planned| planned.needs_region()) {
+        server.stats.per_command.add_time(planned.about.spec, 1, took);
     }
 }
 
-fn push_reads(reads: Vec<Read>, steps: &mut Vec<(Key, Op)>) -> usize {
-    let before = steps.len();
-    steps.extend(reads.into_iter().filter_map(|read| match read.query {
-        Query::Get { key, projection }
-        | Query::GetAtHome { key, projection }
-        | Query::GetCopy { key, projection }
-        | Query::GetSince { key, projection, .. } => Some((key, Op::Read { projection })),
-        _ => None,
-    }));
-    steps.len() - before
-}
-
-fn tell_all(run: &mut Run<'_>, told: Vec<(&'static Spec, StepReply)>, outcomes: Vec<Result<Outcome, Unavailable>>) {
+/// Writes the replies of the commands from the outcomes of their steps.
+fn tell_all(run: &mut Run<'_>, planned: Vec<Planned>, outcomes: Vec<Result<Outcome, Unavailable>>) {
     let mut outcomes = outcomes.into_iter();
-    let reply = &mut *run.reply;
+    let (stats, reply) = (&run.server.stats, &mut *run.reply);
     reply.set_protocol(run.session.protocol);
-    reply.array(told.len());
-    for (spec, told) in told {
-        let begin = reply.len();
-        let is_counted = matches!(told, StepReply::Failed(_));
-        let result = match told {
-            StepReply::Ready(ready) => {
-                reply.append(ready.as_bytes());
-                Ok(())
-            }
-            StepReply::Failed(error) => Err(error),
-            StepReply::Write(count, on) => batch::reply_to_writes(reply, &mut outcomes, count, on),
-            StepReply::Read(count, on) => {
-                let mut answers = outcomes.by_ref().map(|outcome| match outcome? {
+    reply.array(planned.len());
+    for Planned { about, ready, plan, step_count, .. } in planned {
+        let (begin, is_counted) = (reply.len(), plan.is_err());
+        let told = plan.and_then(|plan| match plan {
+            Plan::Writes(_, on) => reply_from(reply, &mut outcomes, step_count, on),
+            Plan::Reads(_, on) => {
+                let answers = outcomes.by_ref().map(|outcome| match outcome? {
                     Outcome::Record(view) => Ok(Answer::Record(view)),
                     Outcome::Refused(refusal) => Err(Unavailable::Refused(refusal.to_string())),
                     _ => Err(Unavailable::Refused("a read was answered by something else".to_owned())),
                 });
-                batch::reply_to_reads(run.server, reply, &mut answers, count, on)
+                reply_from_reads(stats, reply, answers, step_count, on)
             }
-        };
-        if let Err(error) = result {
+            // Others are not run in one log entry, or `drafted` has made their replies ready.
+            _done => {
+                reply.append(ready.as_bytes());
+                Ok(())
+            }
+        });
+        if let Err(error) = told {
             if !is_counted {
-                run.server.stats.per_command.count_failed(spec);
+                stats.per_command.count_failed(about.spec);
             }
             batch::tell_error(run.server, reply, begin, &error);
         }

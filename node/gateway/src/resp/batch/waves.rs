@@ -3,10 +3,9 @@
 //! What a wave has written is there when the next one begins. Thus a hundred pairs like `SET a`, `GET a` take two calls
 //! to the region, and not two for each pair. Within a wave the region carries out the writes of a session in their order.
 
-use super::write;
 use crate::resp::server::Server;
 use sojourn_cluster::region::backend::{Read, Unavailable};
-use sojourn_core::{Answer, Command, Key, Op, Outcome};
+use sojourn_core::{Answer, Command, Key, Op, Outcome, Refusal};
 use std::{collections::BTreeSet, vec};
 
 /// What goes to the region at the same time. No write may change what a read of the same wave should see.
@@ -109,6 +108,34 @@ impl Waves {
         }
         told
     }
+}
+
+/// Writes to the region. If a write is refused because its user's sessions were revoked after this node had read the
+/// user's revocation epoch, it is repeated under the epoch in the refusal.
+async fn write(server: &Server, commands: Vec<Command>) -> Vec<Result<Outcome, Unavailable>> {
+    let owned = commands.iter().enumerate().filter(|(_, command)| has_user(command));
+    let owned: Vec<(usize, Command)> = owned.map(|(at, command)| (at, command.clone())).collect();
+    let mut outcomes = server.backend.write(commands).await;
+    let mut again = Vec::new();
+    for (at, mut command) in owned {
+        let Some(Ok(Outcome::Refused(Refusal::Revoked { epoch }))) = outcomes.get(at) else { continue };
+        let Op::Set { owner: Some(owner), .. } = &mut command.op else { continue };
+        owner.revocation_epoch = *epoch;
+        server.epochs.set(command.key.namespace().0, &owner.user, *epoch);
+        again.push((at, command));
+    }
+    if again.is_empty() {
+        return outcomes;
+    }
+    let (places, commands): (Vec<usize>, Vec<Command>) = again.into_iter().unzip();
+    for (at, outcome) in places.into_iter().zip(server.backend.write(commands).await) {
+        outcomes[at] = outcome;
+    }
+    outcomes
+}
+
+fn has_user(command: &Command) -> bool {
+    matches!(&command.op, Op::Set { owner: Some(owner), .. } if !owner.user.is_empty())
 }
 
 /// Whether an operation may change sessions other than the one that its command is about.

@@ -1,6 +1,6 @@
 //! `ACL`, as far as clients and tools ask. Users are managed with `sojourn user`, so that every region has them.
 
-use super::{describe::categories, need_subcommand};
+use super::describe::{categories, of_category};
 use crate::resp::{
     call::Call,
     command_plan::{Plan, Planned},
@@ -10,8 +10,7 @@ use crate::resp::{
 use sojourn_core::access::{ALL_NAMESPACES, Right, Role, User};
 use std::{collections::BTreeSet, iter};
 
-pub const COMMANDS: &[Spec] =
-    &[SERVER.command("acl", -2, need_subcommand).docs("6.0.0", "subcommand", "Looks at users.").subcommands(ACL)];
+pub const COMMANDS: &[Spec] = &[SERVER.parent("acl", "6.0.0", "Looks at users.").subcommands(ACL)];
 
 const ACL: &[Spec] = &[
     SERVER.command("acl|whoami", 2, whoami).flags(NOSCRIPT | LOADING | STALE).docs(
@@ -102,19 +101,13 @@ fn get_user(call: &mut Call<'_>) -> Planned {
 }
 
 fn cat(call: &mut Call<'_>) -> Planned {
-    let of = |spec: &'static Spec| categories(spec).map(|category| &category[1..]);
     let found: BTreeSet<&str> = match call.args.get(2) {
-        None => super::all().flat_map(of).collect(),
-        Some(wanted) => {
-            let is_in =
-                |spec: &&'static Spec| of(spec).any(|category| category.as_bytes().eq_ignore_ascii_case(wanted));
-            let named = super::all().filter(is_in).map(|spec| spec.name).collect::<BTreeSet<_>>();
-            if named.is_empty() {
-                return Err(format!("ERR Unknown category '{}'", String::from_utf8_lossy(wanted)).into());
-            }
-            named
-        }
+        None => super::all().flat_map(categories).map(|category| &category[1..]).collect(),
+        Some(wanted) => of_category(wanted).map(|spec| spec.name).collect(),
     };
+    if found.is_empty() {
+        return Err(format!("ERR Unknown category '{}'", String::from_utf8_lossy(call.args.at(2))).into());
+    }
     call.reply.bulks(found.iter());
     Ok(Plan::Done)
 }

@@ -40,7 +40,7 @@ pub fn visible(call: &Call<'_>) -> Result<Vec<Arc<Client>>, Error> {
 fn list(call: &mut Call<'_>) -> Planned {
     let mut clients = visible(call)?;
     retain_chosen(call, &mut clients, (i64::MIN.., Error::new("ERR Invalid client ID")), false)?;
-    let lines: String = clients.iter().map(|client| client.line() + "\n").collect();
+    let lines: String = clients.iter().map(|client| client.line(super::name) + "\n").collect();
     call.reply.verbatim(&lines);
     Ok(Plan::Done)
 }
@@ -101,12 +101,7 @@ fn retain_chosen(
                     call.unsigned(at + 1).ok_or(Error::new("ERR maxage is not an integer or out of range"))?;
                 clients.retain(|client| client.connected.elapsed().as_secs() >= seconds);
             }
-            b"skipme" => {
-                skip_me = value.eq_ignore_ascii_case(b"yes");
-                if !skip_me && !value.eq_ignore_ascii_case(b"no") {
-                    return Err(SYNTAX);
-                }
-            }
+            b"skipme" => skip_me = call.is_rather(at + 1, "yes", "no")?,
             _ => return Err(SYNTAX),
         }
         at = next;

@@ -7,17 +7,20 @@
 //! only if it leads no shard at all: clients that prefer to read from replicas send `READONLY` to replicas, but not
 //! to nodes that they know as primaries.
 
-use super::{Help, help, need_subcommand};
+use super::{Help, help};
 use crate::resp::{
     call::Call,
-    command_plan::{Plan, Planned},
+    command_plan::{Plan, Planned, tell_total},
     command_table::{CLUSTER, Spec, flag::*},
     error::Error,
     reply::Reply,
 };
 use sojourn_cluster::region::backend::{Read, Topology};
 use sojourn_core::{NodeId, Query, ShardId, Slot, region::Member};
-use std::{collections::BTreeMap, fmt::Write};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write,
+};
 
 const FLAGS: u32 = LOADING | STALE;
 
@@ -28,10 +31,7 @@ const NO_CLUSTER: Error = Error::new("ERR This instance has cluster support disa
 const STACK_EXCHANGE: &str = "SE.Redis";
 
 pub const COMMANDS: &[Spec] = &[
-    CLUSTER
-        .command("cluster", -2, need_subcommand)
-        .docs("3.0.0", "subcommand", "Tells which node leads which slots.")
-        .subcommands(SUBCOMMANDS),
+    CLUSTER.parent("cluster", "3.0.0", "Tells which node leads which slots.").subcommands(SUBCOMMANDS),
     CLUSTER.command("readonly", 1, |call| set_readonly(call, true)).flags(FLAGS | FAST).docs(
         "3.0.0",
         "",
@@ -65,11 +65,7 @@ const SUBCOMMANDS: &[Spec] = &[
         "slot",
         "Counts the keys of the namespace in a slot.",
     ),
-    CLUSTER.command("cluster|help", 2, |call| help(call, CLUSTER_HELP)).flags(FLAGS).docs(
-        "5.0.0",
-        "",
-        "Tells the subcommands.",
-    ),
+    CLUSTER.help("cluster|help", "5.0.0", |call| help(call, CLUSTER_HELP)),
 ];
 
 /// A node's id in the form of Redis Cluster: 40 hexadecimal digits, made of the world's number and the node's number.
@@ -116,18 +112,12 @@ fn slots(call: &mut Call<'_>) -> Planned {
     Ok(Plan::Done)
 }
 
-/// The ranges of slots of each shard.
-fn ranges_of_shards(topology: &Topology) -> BTreeMap<ShardId, Vec<(u16, u16)>> {
-    let mut shards: BTreeMap<_, Vec<_>> = BTreeMap::new();
+fn shards(call: &mut Call<'_>) -> Planned {
+    let topology = call.server.topology();
+    let mut shards: BTreeMap<ShardId, Vec<(u16, u16)>> = BTreeMap::new();
     for (first, last, shard) in topology.slots().ranges() {
         shards.entry(shard).or_default().push((first, last));
     }
-    shards
-}
-
-fn shards(call: &mut Call<'_>) -> Planned {
-    let topology = call.server.topology();
-    let shards = ranges_of_shards(&topology);
     call.reply.array(shards.len());
     for (shard, ranges) in shards {
         call.reply.map(2);
@@ -194,9 +184,7 @@ fn info(call: &mut Call<'_>) -> Planned {
     let slots = |(first, last, _): &(u16, u16, ShardId)| u32::from(last - first) + 1;
     let assigned: u32 = ranges.iter().map(slots).sum();
     let served: u32 = ranges.iter().filter(|(.., shard)| topology.leader(*shard).is_some()).map(slots).sum();
-    let mut leaders: Vec<_> = topology.shards.values().filter_map(|place| place.leader).collect();
-    leaders.sort_unstable();
-    leaders.dedup();
+    let leaders: BTreeSet<_> = topology.shards.values().filter_map(|place| place.leader).collect();
     let term = topology.shards.values().map(|place| place.term).max().unwrap_or(0);
     let lines = [
         ("cluster_state", if served == assigned { "ok" } else { "fail" }.to_owned()),
@@ -228,10 +216,7 @@ fn key_slot(call: &mut Call<'_>) -> Planned {
 fn count_keys_in_slot(call: &mut Call<'_>) -> Planned {
     let slot = u16::try_from(call.integer(2)?).ok().and_then(Slot::new).ok_or(Error::new("ERR Invalid slot"))?;
     let query = Query::CountSlot { slot, namespace: call.namespace()?.id };
-    Ok(Plan::reads(vec![Read { shard: None, query }], |reply, results| {
-        reply.count(results.total()?.0);
-        Ok(())
-    }))
+    Ok(Plan::reads(vec![Read { shard: None, query }], tell_total))
 }
 
 fn set_readonly(call: &mut Call<'_>, readonly: bool) -> Planned {

@@ -1,6 +1,6 @@
 //! Commands about the connection itself: `PING`, `RESET`, and how `CLIENT` names and describes it.
 
-use super::{Help, clients, databases, help, login, need_subcommand, tracking};
+use super::{Help, clients, databases, help, login, tracking};
 use crate::resp::{
     call::Call,
     command_plan::{Plan, Planned},
@@ -22,10 +22,7 @@ pub const COMMANDS: &[Spec] = &[
         "",
         "Makes the connection as it was when it was new.",
     ),
-    CONNECTION
-        .command("client", -2, need_subcommand)
-        .docs("2.4.0", "subcommand", "Looks at connections, or describes this one.")
-        .subcommands(CLIENT),
+    CONNECTION.parent("client", "2.4.0", "Looks at connections, or describes this one.").subcommands(CLIENT),
 ];
 
 const CLIENT: &[Spec] = &[
@@ -59,25 +56,17 @@ const CLIENT: &[Spec] = &[
     tracking::CACHING,
     tracking::INFO,
     tracking::REDIRECTION,
-    CONNECTION.command("client|help", 2, |call| help(call, CLIENT_HELP)).flags(LOADING | STALE).docs(
-        "5.0.0",
-        "",
-        "Tells the subcommands.",
-    ),
+    CONNECTION.help("client|help", "5.0.0", |call| help(call, CLIENT_HELP)),
 ];
 
 fn ping(call: &mut Call<'_>) -> Planned {
     if call.args.len() > 2 {
         return Err(error::wrong_arity("ping"));
     }
-    let message = call.args.get(1);
-    if call.session.is_subscriber_only() {
-        call.reply.array(2);
-        call.reply.bulk(b"pong");
-        call.reply.bulk(message.unwrap_or_default());
-        return Ok(Plan::Done);
-    }
-    match message {
+    match call.args.get(1) {
+        message if call.session.is_subscriber_only() => {
+            call.reply.bulks([b"pong".as_slice(), message.unwrap_or_default()].iter())
+        }
         Some(message) => call.reply.bulk(message),
         None => call.reply.simple("PONG"),
     }
@@ -140,7 +129,7 @@ fn id(call: &mut Call<'_>) -> Planned {
 }
 
 fn info(call: &mut Call<'_>) -> Planned {
-    call.reply.verbatim(&(call.session.client.line() + "\n"));
+    call.reply.verbatim(&(call.session.client.line(super::name) + "\n"));
     Ok(Plan::Done)
 }
 
@@ -159,9 +148,7 @@ fn set_reply(call: &mut Call<'_>) -> Planned {
 }
 
 fn no_evict(call: &mut Call<'_>) -> Planned {
-    if !call.args.is(2, "on") && !call.args.is(2, "off") {
-        return Err(SYNTAX);
-    }
+    call.is_rather(2, "on", "off")?;
     call.ok()
 }
 

@@ -2,13 +2,9 @@
 
 use super::{Help, all, find_subcommand, help};
 use crate::resp::{
-    args::Args,
     call::{self, Call},
     command_plan::{Plan, Planned},
-    command_table::{
-        NO_KEYS, SERVER, Spec,
-        flag::{self, *},
-    },
+    command_table::{NO_KEYS, SERVER, Spec, flag::*},
     error::Error,
     reply::Reply,
 };
@@ -42,11 +38,7 @@ const SUBCOMMANDS: &[Spec] = &[
         "command [arg [arg ...]]",
         "Returns the keys of a command.",
     ),
-    SERVER.command("command|help", 2, |call| help(call, COMMAND_HELP)).flags(LOADING | STALE).docs(
-        "5.0.0",
-        "",
-        "Tells the subcommands.",
-    ),
+    SERVER.help("command|help", "5.0.0", |call| help(call, COMMAND_HELP)),
 ];
 
 fn command_all(call: &mut Call<'_>) -> Planned {
@@ -90,8 +82,7 @@ fn tell_info(reply: &mut Reply, spec: &Spec) {
     reply.array(10);
     reply.bulk(spec.name.as_bytes());
     reply.integer(spec.arity.into());
-    let flags: Vec<&str> = flag::NAMES.iter().filter(|(flag, _)| spec.has(*flag)).map(|(_, name)| *name).collect();
-    tell_words(reply, flags.into_iter());
+    tell_words(reply, NAMES.iter().filter(|(flag, _)| spec.has(*flag)).map(|(_, name)| *name));
     for place in [spec.keys.first, spec.keys.last, spec.keys.step] {
         reply.integer(place.into());
     }
@@ -103,8 +94,8 @@ fn tell_info(reply: &mut Reply, spec: &Spec) {
     spec.subcommands.iter().for_each(|subcommand| tell_info(reply, subcommand));
 }
 
-fn tell_words<'a>(reply: &mut Reply, words: impl Iterator<Item = &'a str>) {
-    let words: Vec<&str> = words.collect();
+fn tell_words<'a>(reply: &mut Reply, words: impl IntoIterator<Item = &'a str>) {
+    let words: Vec<&str> = words.into_iter().collect();
     reply.set(words.len());
     words.iter().for_each(|word| reply.simple(word));
 }
@@ -124,6 +115,11 @@ pub(super) fn categories(spec: &Spec) -> impl Iterator<Item = &'static str> {
     categories.into_iter().filter(|(belongs, _)| *belongs).map(|(_, name)| name)
 }
 
+/// The commands of an ACL category, which is named without its `@`.
+pub(super) fn of_category(name: &[u8]) -> impl Iterator<Item = &'static Spec> {
+    all().filter(move |spec| categories(spec).any(|category| category.as_bytes()[1..].eq_ignore_ascii_case(name)))
+}
+
 /// Writes the positions of the keys, as a key specification of Redis 7.
 fn tell_key_places(reply: &mut Reply, spec: &Spec) {
     if spec.keys == NO_KEYS {
@@ -132,8 +128,7 @@ fn tell_key_places(reply: &mut Reply, spec: &Spec) {
     reply.array(1);
     reply.map(3);
     reply.bulk(b"flags");
-    let access = if spec.has(WRITE) { "RW" } else { "RO" };
-    tell_words(reply, [access, if spec.has(WRITE) { "update" } else { "access" }].into_iter());
+    tell_words(reply, if spec.has(WRITE) { ["RW", "update"] } else { ["RO", "access"] });
     reply.bulk(b"begin_search");
     tell_place(reply, b"index", &[("index", spec.keys.first)]);
     reply.bulk(b"find_keys");
@@ -187,7 +182,7 @@ fn tell_argument(reply: &mut Reply, argument: &str) {
     reply.named("type").bulk(b"string");
     if inner.is_some() {
         reply.bulk(b"flags");
-        tell_words(reply, ["optional"].into_iter());
+        tell_words(reply, ["optional"]);
     }
 }
 
@@ -217,10 +212,7 @@ fn list(call: &mut Call<'_>) -> Planned {
     let chosen: Vec<&Spec> = match (call.args.len(), call.args.is(2, "filterby"), filter.as_slice()) {
         (2, ..) => all().collect(),
         (5, true, b"module") => Vec::new(),
-        (5, true, b"aclcat") => {
-            let same = |category: &str| category.as_bytes()[1..].eq_ignore_ascii_case(wanted);
-            all().filter(|spec| categories(spec).any(same)).collect()
-        }
+        (5, true, b"aclcat") => of_category(wanted).collect(),
         (5, true, b"pattern") => all().filter(|spec| glob::matches(wanted, spec.name.as_bytes())).collect(),
         _ => return Err(crate::resp::error::SYNTAX),
     };
@@ -229,7 +221,7 @@ fn list(call: &mut Call<'_>) -> Planned {
 }
 
 fn get_keys(call: &mut Call<'_>) -> Planned {
-    let request: Args<'_> = call.args.from(2);
+    let request = call.args.from(2);
     if super::find(request.at(0)).is_none() {
         return Err(Error::new("ERR Invalid command specified"));
     }

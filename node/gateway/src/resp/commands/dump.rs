@@ -27,21 +27,19 @@ fn dump(call: &mut Call<'_>) -> Planned {
 }
 
 fn restore(call: &mut Call<'_>) -> Planned {
-    let (mut replace, mut absolute, mut hint, mut at) = (false, false, None, 4);
-    while at < call.args.len() {
+    let (mut replace, mut absolute, mut hint, mut words) = (false, false, None, 4..call.args.len());
+    while let Some(at) = words.next() {
         let is_freq = call.args.is(at, "freq");
         if call.args.is(at, "replace") {
             replace = true;
         } else if call.args.is(at, "absttl") {
             absolute = true;
-        } else if (is_freq || call.args.is(at, "idletime")) && hint != Some(!is_freq) && at + 1 < call.args.len() {
-            at += 1;
-            check_hint(call.integer(at)?, is_freq)?;
+        } else if (is_freq || call.args.is(at, "idletime")) && hint != Some(!is_freq) {
+            check_hint(call.integer(words.next().ok_or(SYNTAX)?)?, is_freq)?;
             hint = Some(is_freq);
         } else {
             return Err(SYNTAX);
         }
-        at += 1;
     }
     match restore_value(call, absolute, replace) {
         // That the key is taken counts more than whatever is wrong with the value.

@@ -8,9 +8,9 @@ use crate::resp::{
     command_plan::{Plan, Planned, tell_count},
     command_table::{GENERIC, Spec, flag::*},
     error::{self, Error},
-    reply::Reply,
 };
 use sojourn_core::{Expiry, Op, Projection, Stamp, View, command::ExpireCondition};
+use std::sync::Arc;
 
 pub const COMMANDS: &[Spec] = &[
     GENERIC.command("expire", -3, |call| expire_by(call, Unit::SECONDS)).flags(WRITE | FAST).docs(
@@ -33,18 +33,22 @@ pub const COMMANDS: &[Spec] = &[
         "key unix-time-milliseconds [NX|XX|GT|LT]",
         "Lets a key end at a time in milliseconds.",
     ),
-    GENERIC.command("ttl", 2, ttl).flags(READONLY | FAST).docs("1.0.0", "key", "Returns the seconds until a key ends."),
-    GENERIC.command("pttl", 2, pttl).flags(READONLY | FAST).docs(
+    GENERIC.command("ttl", 2, |call| tell(call, Unit::SECONDS)).flags(READONLY | FAST).docs(
+        "1.0.0",
+        "key",
+        "Returns the seconds until a key ends.",
+    ),
+    GENERIC.command("pttl", 2, |call| tell(call, Unit::MILLISECONDS)).flags(READONLY | FAST).docs(
         "2.6.0",
         "key",
         "Returns the milliseconds until a key ends.",
     ),
-    GENERIC.command("expiretime", 2, expiretime).flags(READONLY | FAST).docs(
+    GENERIC.command("expiretime", 2, |call| tell(call, Unit::AT_SECONDS)).flags(READONLY | FAST).docs(
         "7.0.0",
         "key",
         "Returns the time in seconds at which a key ends.",
     ),
-    GENERIC.command("pexpiretime", 2, pexpiretime).flags(READONLY | FAST).docs(
+    GENERIC.command("pexpiretime", 2, |call| tell(call, Unit::AT_MILLISECONDS)).flags(READONLY | FAST).docs(
         "7.0.0",
         "key",
         "Returns the time in milliseconds at which a key ends.",
@@ -159,34 +163,20 @@ pub fn deadline(view: &View) -> Option<Stamp> {
     (view.idle_timeout_ms > 0).then(|| view.deadline())
 }
 
-/// Replies −2 if there is no session, −1 if it has no deadline, else the result of `show`.
-fn tell(call: &mut Call<'_>, show: impl FnOnce(Stamp) -> u64 + Send + 'static) -> Planned {
-    Ok(Plan::view(call.key(1)?, Projection::Summary, move |reply: &mut Reply, view| {
+/// Replies −2 if there is no session, −1 if it has no deadline, else its deadline, rounded to the unit.
+fn tell(call: &Call<'_>, unit: Unit) -> Planned {
+    let (server, unit_ms) = (Arc::clone(call.server), unit.ms.unsigned_abs());
+    Ok(Plan::view(call.key(1)?, Projection::Summary, move |reply, view| {
         match view.map(|view| deadline(&view)) {
             None => reply.integer(-2),
             Some(None) => reply.integer(-1),
-            Some(Some(deadline)) => reply.count(show(deadline)),
+            Some(Some(deadline)) => {
+                let ms = if unit.absolute { deadline } else { deadline.saturating_sub(server.backend.now_ms()) };
+                reply.count((ms + unit_ms / 2) / unit_ms);
+            }
         }
         Ok(())
     }))
-}
-
-fn ttl(call: &mut Call<'_>) -> Planned {
-    let server = std::sync::Arc::clone(call.server);
-    tell(call, move |deadline| (deadline.saturating_sub(server.backend.now_ms()) + 500) / 1000)
-}
-
-fn pttl(call: &mut Call<'_>) -> Planned {
-    let server = std::sync::Arc::clone(call.server);
-    tell(call, move |deadline| deadline.saturating_sub(server.backend.now_ms()))
-}
-
-fn expiretime(call: &mut Call<'_>) -> Planned {
-    tell(call, |deadline| (deadline + 500) / 1000)
-}
-
-fn pexpiretime(call: &mut Call<'_>) -> Planned {
-    tell(call, |deadline| deadline)
 }
 
 #[cfg(test)]

@@ -5,34 +5,30 @@ use super::{
     reading::{count_fields, one_field, read_fields},
 };
 use crate::resp::{
-    REPLY_BYTES_MAX,
     call::Call,
     command_plan::{Plan, Planned, tell_bytes, tell_count, tell_ok},
     command_table::{HASHES, Spec, flag::*},
     error::{self, Error},
     namespace_policy,
-    reply::Reply,
+    reply::{REPLY_BYTES_MAX, Reply},
 };
 use sojourn_core::{Fields, Kind, Op, Projection};
 
 const WRITES: u32 = WRITE | DENYOOM | FAST;
 
 pub const COMMANDS: &[Spec] = &[
-    HASHES.command("hset", -4, hset).flags(WRITES | MANY).docs(
-        "2.0.0",
-        "key field value [field value ...]",
-        "Sets fields of a hash; others stay.",
-    ),
-    HASHES.command("hmset", -4, hmset).flags(WRITES | MANY).docs(
-        "2.0.0",
-        "key field value [field value ...]",
-        "Sets fields of a hash; others stay.",
-    ),
-    HASHES.command("hsetnx", 4, hsetnx).flags(WRITES).docs(
-        "2.0.0",
-        "key field value",
-        "Sets a field of a hash only if it is new.",
-    ),
+    HASHES
+        .command("hset", -4, |call| call.write(Op::HashSet { fields: given(call)?, only_new: false }, tell_count))
+        .flags(WRITES | MANY)
+        .docs("2.0.0", "key field value [field value ...]", "Sets fields of a hash; others stay."),
+    HASHES
+        .command("hmset", -4, |call| call.write(Op::HashSet { fields: given(call)?, only_new: false }, tell_ok))
+        .flags(WRITES | MANY)
+        .docs("2.0.0", "key field value [field value ...]", "Sets fields of a hash; others stay."),
+    HASHES
+        .command("hsetnx", 4, |call| call.write(Op::HashSet { fields: given(call)?, only_new: true }, tell_count))
+        .flags(WRITES)
+        .docs("2.0.0", "key field value", "Sets a field of a hash only if it is new."),
     HASHES.command("hget", 3, |call| one_field(call, Kind::Hash, Reply::bulk_or_null)).flags(READONLY | FAST).docs(
         "2.0.0",
         "key field",
@@ -48,16 +44,14 @@ pub const COMMANDS: &[Spec] = &[
         "key",
         "Returns all fields of a hash with their values.",
     ),
-    HASHES.command("hdel", -3, hdel).flags(WRITE | FAST | MANY).docs(
-        "2.0.0",
-        "key field [field ...]",
-        "Removes fields of a hash; one without fields is destroyed.",
-    ),
-    HASHES.command("hexists", 3, hexists).flags(READONLY | FAST).docs(
-        "2.0.0",
-        "key field",
-        "Tells whether a hash has a field.",
-    ),
+    HASHES
+        .command("hdel", -3, |call| call.write(Op::HashRemove { names: call.words_from(2) }, tell_count))
+        .flags(WRITE | FAST | MANY)
+        .docs("2.0.0", "key field [field ...]", "Removes fields of a hash; one without fields is destroyed."),
+    HASHES
+        .command("hexists", 3, |call| one_field(call, Kind::Hash, |reply, value| reply.flag(value.is_some())))
+        .flags(READONLY | FAST)
+        .docs("2.0.0", "key field", "Tells whether a hash has a field."),
     HASHES.command("hlen", 2, |call| count_fields(call, Kind::Hash)).flags(READONLY | FAST).docs(
         "2.0.0",
         "key",
@@ -92,22 +86,6 @@ fn given(call: &Call<'_>) -> Result<Fields, Error> {
     namespace_policy::hash_fields(call.server, call.namespace()?, pairs)
 }
 
-fn hset(call: &mut Call<'_>) -> Planned {
-    call.write(Op::HashSet { fields: given(call)?, only_new: false }, tell_count)
-}
-
-fn hmset(call: &mut Call<'_>) -> Planned {
-    call.write(Op::HashSet { fields: given(call)?, only_new: false }, tell_ok)
-}
-
-fn hsetnx(call: &mut Call<'_>) -> Planned {
-    call.write(Op::HashSet { fields: given(call)?, only_new: true }, tell_count)
-}
-
-fn hexists(call: &mut Call<'_>) -> Planned {
-    one_field(call, Kind::Hash, |reply, value| reply.flag(value.is_some()))
-}
-
 fn hstrlen(call: &mut Call<'_>) -> Planned {
     one_field(call, Kind::Hash, |reply, value| reply.count(value.map_or(0, |value| value.len() as u64)))
 }
@@ -126,10 +104,6 @@ fn hmget(call: &mut Call<'_>) -> Planned {
         }
         Ok(())
     }))
-}
-
-fn hdel(call: &mut Call<'_>) -> Planned {
-    call.write(Op::HashRemove { names: call.words_from(2) }, tell_count)
 }
 
 fn hgetall(call: &mut Call<'_>) -> Planned {

@@ -10,10 +10,10 @@ use crate::{
     resp::{
         call::Call,
         command_plan::{Plan, Planned, replying},
-        command_stats::CommandFigures,
+        command_stats::{CommandFigures, quantile_us},
         command_table::{SERVER, Spec, flag::*},
+        counter::Counter,
         server::Server,
-        stats::Totals,
     },
 };
 use sojourn_cluster::region::backend::Topology;
@@ -121,7 +121,7 @@ fn server(server: &Server, topology: &Topology, text: &mut String) {
 }
 
 fn clients(server: &Server, _: &Topology, text: &mut String) {
-    line(text, "connected_clients", server.clients.len());
+    line(text, "connected_clients", server.clients.count());
     line(text, "maxclients", server.options.clients_max);
     line(text, "blocked_clients", 0);
     line(text, "tracking_clients", server.hub.tracking.counts().0);
@@ -172,37 +172,35 @@ fn persistence(server: &Server, topology: &Topology, text: &mut String) {
 }
 
 fn stats(server: &Server, _: &Topology, text: &mut String) {
-    let (stats, rates) = (&server.stats, server.stats.rates());
-    let totals = stats.since_reset(server.backend.expired_sessions());
-    let Totals { connections, rejected, commands, bytes_in, bytes_out, hits, misses, expired } = totals;
+    let (stats, [commands_per_s, in_per_s, out_per_s]) = (&server.stats, server.stats.rates());
+    let expired = server.backend.expired_sessions().saturating_sub(stats.expired_at_reset.load(Relaxed));
     let (channels, patterns) = server.hub.counts();
-    line(text, "total_connections_received", connections);
-    line(text, "total_commands_processed", commands);
-    line(text, "instantaneous_ops_per_sec", rates.commands as u64);
-    line(text, "total_net_input_bytes", bytes_in);
-    line(text, "total_net_output_bytes", bytes_out);
-    line(text, "instantaneous_input_kbps", format_args!("{:.2}", rates.bytes_in / 1024.0));
-    line(text, "instantaneous_output_kbps", format_args!("{:.2}", rates.bytes_out / 1024.0));
-    line(text, "rejected_connections", rejected);
+    line(text, "total_connections_received", stats.connections.since_reset());
+    line(text, "total_commands_processed", stats.commands.since_reset());
+    line(text, "instantaneous_ops_per_sec", commands_per_s as u64);
+    line(text, "total_net_input_bytes", stats.bytes_in.since_reset());
+    line(text, "total_net_output_bytes", stats.bytes_out.since_reset());
+    line(text, "instantaneous_input_kbps", format_args!("{:.2}", in_per_s / 1024.0));
+    line(text, "instantaneous_output_kbps", format_args!("{:.2}", out_per_s / 1024.0));
+    line(text, "rejected_connections", stats.rejected.since_reset());
     line(text, "expired_keys", expired);
     line(text, "evicted_keys", 0);
-    line(text, "keyspace_hits", hits);
-    line(text, "keyspace_misses", misses);
+    line(text, "keyspace_hits", stats.hits.since_reset());
+    line(text, "keyspace_misses", stats.misses.since_reset());
     line(text, "pubsub_channels", channels);
     line(text, "pubsub_patterns", patterns);
     line(text, "latest_fork_usec", 0);
     line(text, "tracking_total_keys", server.hub.tracking.counts().1);
     line(text, "total_error_replies", stats.errors().values().sum::<u64>());
-    line(text, "sojourn_size_warnings", stats.size_warnings.load(Relaxed));
-    line(text, "sojourn_size_errors", stats.size_errors.load(Relaxed));
-    line(text, "sojourn_size_refusals", stats.size_refusals.load(Relaxed));
-    line(text, "sojourn_cut_unread", stats.cut_unread.load(Relaxed));
+    line(text, "sojourn_size_warnings", stats.size_warnings.total());
+    line(text, "sojourn_size_errors", stats.size_errors.total());
+    line(text, "sojourn_size_refusals", stats.size_refusals.total());
+    line(text, "sojourn_cut_unread", stats.cut_unread.total());
 }
 
 /// Every node accepts writes, so every node presents itself as a primary with the other nodes as its replicas.
 fn replication(_: &Server, topology: &Topology, text: &mut String) {
-    let others = topology.region.members.values().filter(|member| member.id != topology.this_node);
-    let others: Vec<_> = others.collect();
+    let others = super::replication::others(topology);
     line(text, "role", "master");
     line(text, "connected_slaves", others.len());
     for (number, member) in others.iter().enumerate() {
@@ -229,6 +227,7 @@ fn cpu(_: &Server, _: &Topology, text: &mut String) {
 
 fn command_stats(server: &Server, _: &Topology, text: &mut String) {
     for CommandFigures { name, calls, failed, rejected, time_us, .. } in server.stats.per_command.figures() {
+        let [calls, failed, rejected, time_us] = [calls, failed, rejected, time_us].map(Counter::since_reset);
         let each_us = time_us as f64 / calls.max(1) as f64;
         let _ = write!(
             text,
@@ -240,8 +239,8 @@ fn command_stats(server: &Server, _: &Topology, text: &mut String) {
 
 fn latency_stats(server: &Server, _: &Topology, text: &mut String) {
     for figures in server.stats.per_command.figures() {
-        if let [Some(half), Some(most), Some(all)] = [0.5, 0.99, 0.999].map(|share| figures.quantile_us(share)) {
-            let name = figures.name;
+        let (name, histogram) = (figures.name, figures.histogram());
+        if let [Some(half), Some(most), Some(all)] = [0.5, 0.99, 0.999].map(|share| quantile_us(&histogram, share)) {
             let _ = write!(text, "latency_percentiles_usec_{name}:p50={half:.3},p99={most:.3},p99.9={all:.3}\r\n");
         }
     }

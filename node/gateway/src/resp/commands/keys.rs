@@ -1,9 +1,9 @@
 //! Commands that work on sessions of any kind.
 
-use super::{Help, copy_away, cross_shard, help, need_subcommand, reading::read_or_null, scan};
+use super::{Help, copy_away, cross_shard, help, reading::read_or_null, scan};
 use crate::resp::{
     call::Call,
-    command_plan::{self, Plan, Planned, Tell, replying, tell_count, tell_ok},
+    command_plan::{self, Plan, Planned, Tell, replying, tell_count, tell_ok, tell_total},
     command_table::{ALL_KEYS, GENERIC, NO_KEYS, SECOND_KEY, SERVER, Spec, TWO_KEYS, flag::*},
     error::{self, Error, SYNTAX},
     writer::Writer,
@@ -57,15 +57,8 @@ pub const COMMANDS: &[Spec] = &[
         "[ASYNC|SYNC]",
         "Destroys all keys of the namespace; others are not touched.",
     ),
-    GENERIC
-        .command("object", -2, need_subcommand)
-        .keys(NO_KEYS)
-        .docs("2.2.3", "subcommand", "Looks at how a value is kept.")
-        .subcommands(OBJECT),
-    SERVER
-        .command("memory", -2, need_subcommand)
-        .docs("4.0.0", "subcommand", "Looks at what memory is used for.")
-        .subcommands(MEMORY),
+    GENERIC.parent("object", "2.2.3", "Looks at how a value is kept.").subcommands(OBJECT),
+    SERVER.parent("memory", "4.0.0", "Looks at what memory is used for.").subcommands(MEMORY),
 ];
 
 const OBJECT: &[Spec] = &[
@@ -89,11 +82,7 @@ const OBJECT: &[Spec] = &[
         "key",
         "Returns 1 for a key that exists.",
     ),
-    GENERIC.command("object|help", 2, |call| help(call, OBJECT_HELP)).keys(NO_KEYS).docs(
-        "6.2.0",
-        "",
-        "Tells the subcommands.",
-    ),
+    GENERIC.help("object|help", "6.2.0", |call| help(call, OBJECT_HELP)).flags(0),
 ];
 
 const MEMORY: &[Spec] = &[
@@ -103,7 +92,7 @@ const MEMORY: &[Spec] = &[
         "Estimates the bytes that a key takes.",
     ),
     SERVER.command("memory|doctor", 2, memory_doctor).docs("4.0.0", "", "Says that there is nothing to say."),
-    SERVER.command("memory|help", 2, |call| help(call, MEMORY_HELP)).docs("4.0.0", "", "Tells the subcommands."),
+    SERVER.help("memory|help", "4.0.0", |call| help(call, MEMORY_HELP)).flags(0),
 ];
 
 fn del(call: &mut Call<'_>) -> Planned {
@@ -113,11 +102,8 @@ fn del(call: &mut Call<'_>) -> Planned {
     let keys = call.keys_from(1)?.into_iter();
     let commands: Result<Vec<_>, Error> = keys.map(|key| call.command(key, Op::Destroy)).collect();
     Ok(Plan::writes(commands?, |reply, results| {
-        let mut count = 0;
-        while !results.is_empty() {
-            count += results.count()?;
-        }
-        reply.integer(count);
+        let counts = (0..results.len()).map(|_| results.count());
+        reply.integer(counts.sum::<Result<i64, Error>>()?);
         Ok(())
     }))
 }
@@ -130,11 +116,8 @@ fn touch(call: &mut Call<'_>) -> Planned {
 fn count_existing(call: &Call<'_>, projection: &Projection) -> Planned {
     let reads = call.keys_from(1)?.into_iter().map(|key| command_plan::get(key, projection.clone())).collect();
     Ok(Plan::reads(reads, |reply, results| {
-        let mut count = 0;
-        while !results.is_empty() {
-            count += i64::from(results.view()?.is_some());
-        }
-        reply.integer(count);
+        let counts = (0..results.len()).map(|_| results.view().map(|view| i64::from(view.is_some())));
+        reply.integer(counts.sum::<Result<i64, Error>>()?);
         Ok(())
     }))
 }
@@ -174,7 +157,7 @@ fn rename_to(call: &mut Call<'_>, replace: bool, tell: Tell) -> Planned {
     if !is_near {
         return Ok(Plan::task(cross_shard::rename(Arc::clone(call.server), command.rules, from, to, replace)));
     }
-    Ok(Plan::Write(command, Box::new(tell)))
+    Ok(Plan::writes(vec![command], tell))
 }
 
 /// Whether one log entry can change both sessions.
@@ -184,17 +167,14 @@ pub fn in_one_shard(call: &Call<'_>, from: &Key, to: &Key) -> bool {
 }
 
 fn copy(call: &mut Call<'_>) -> Planned {
-    let (mut replace, mut database, mut at) = (false, None, 3);
-    while at < call.args.len() {
-        if call.args.is(at, "replace") {
+    let (mut replace, mut database, mut words) = (false, None, 3..call.args.len());
+    while let Some(at) = words.next() {
+        if call.is_rather(at, "replace", "db")? {
             replace = true;
-        } else if call.args.is(at, "db") && call.args.get(at + 1).is_some() {
-            at += 1;
-            database = Some(u32::try_from(call.integer(at)?).map_err(|_| error::BAD_DATABASE)?);
         } else {
-            return Err(SYNTAX);
+            let number = call.integer(words.next().ok_or(SYNTAX)?)?;
+            database = Some(u32::try_from(number).map_err(|_| error::BAD_DATABASE)?);
         }
-        at += 1;
     }
     let here = call.namespace()?.database();
     if let Some(number) = database.filter(|number| *number != here) {
@@ -244,10 +224,7 @@ fn dbsize(call: &mut Call<'_>) -> Planned {
         call.reply.count(0);
         return Ok(Plan::Done);
     }
-    Ok(Plan::reads(reads, |reply, results| {
-        reply.count(results.total()?.0);
-        Ok(())
-    }))
+    Ok(Plan::reads(reads, tell_total))
 }
 
 fn flush(call: &mut Call<'_>) -> Planned {
@@ -283,14 +260,11 @@ fn encoding_name(view: &View) -> &'static str {
             value if value.len() <= EMBEDDED_BYTES_MAX => "embstr",
             _ => "raw",
         },
-        Kind::Hash if small() => "listpack",
-        Kind::Hash => "hashtable",
         Kind::Set if view.field_count <= INTSET_ENTRIES_MAX && view.fields.iter().all(|(name, _)| integer(name)) => {
             "intset"
         }
-        Kind::Set if small() => "listpack",
-        Kind::Set => "hashtable",
-        Kind::SortedSet if small() => "listpack",
+        Kind::Hash | Kind::Set | Kind::SortedSet if small() => "listpack",
+        Kind::Hash | Kind::Set => "hashtable",
         Kind::SortedSet => "skiplist",
         Kind::List if view.bytes <= LIST_BYTES_MAX => "listpack",
         Kind::List => "quicklist",
@@ -332,11 +306,7 @@ const OBJECT_HELP: Help = &[
 fn memory_usage(call: &mut Call<'_>) -> Planned {
     match call.args.len() {
         3 => {}
-        5 if call.args.is(3, "samples") => {
-            if call.integer(4)? < 0 {
-                return Err(SYNTAX);
-            }
-        }
+        5 if call.args.is(3, "samples") && call.integer(4)? >= 0 => {}
         _ => return Err(SYNTAX),
     }
     let key = call.key(2)?;

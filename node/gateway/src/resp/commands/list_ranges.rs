@@ -61,11 +61,9 @@ struct Search {
 
 fn lpos(call: &mut Call<'_>) -> Planned {
     let mut search = Search { element: call.args.at(2).into(), rank: 1, count_max: 1, looks_max: usize::MAX };
-    let (mut is_counted, mut at) = (false, 3);
-    while at < call.args.len() {
-        if call.args.get(at + 1).is_none() {
-            return Err(SYNTAX);
-        }
+    let mut is_counted = false;
+    for at in (3..call.args.len()).step_by(2) {
+        call.args.get(at + 1).ok_or(SYNTAX)?;
         // No limit at all is written as 0.
         let limit = |text| match call.integer(at + 1).map(usize::try_from) {
             Ok(Ok(0)) => Ok(usize::MAX),
@@ -81,7 +79,6 @@ fn lpos(call: &mut Call<'_>) -> Planned {
         } else {
             return Err(SYNTAX);
         }
-        at += 2;
     }
     if search.rank == 0 {
         return Err(Error::new(

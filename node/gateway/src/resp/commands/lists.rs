@@ -6,7 +6,7 @@ use crate::resp::{
     call::Call,
     command_plan::{Planned, Results, tell_bytes, tell_count, tell_ok, unexpected},
     command_table::{LISTS, Spec, TWO_KEYS, flag::*},
-    error::{self, Error, SYNTAX},
+    error::{self, Error},
     reply::Reply,
 };
 use sojourn_cluster::region::backend::LISTS_SINCE;
@@ -126,10 +126,7 @@ fn lset(call: &mut Call<'_>) -> Planned {
 }
 
 fn linsert(call: &mut Call<'_>) -> Planned {
-    let before = call.args.is(2, "before");
-    if !before && !call.args.is(2, "after") {
-        return Err(SYNTAX);
-    }
+    let before = call.is_rather(2, "before", "after")?;
     let (pivot, element) = (call.args.at(3).into(), call.args.at(4).into());
     write(call, Op::ListInsert { pivot, element, before }, tell_count)
 }
@@ -147,13 +144,7 @@ fn lmove(call: &mut Call<'_>) -> Planned {
 }
 
 fn end_at(call: &Call<'_>, at: usize) -> Result<ListEnd, Error> {
-    if call.args.is(at, "left") {
-        Ok(ListEnd::Head)
-    } else if call.args.is(at, "right") {
-        Ok(ListEnd::Tail)
-    } else {
-        Err(SYNTAX)
-    }
+    Ok(if call.is_rather(at, "left", "right")? { ListEnd::Head } else { ListEnd::Tail })
 }
 
 fn shift(call: &Call<'_>, end: ListEnd, to_end: ListEnd) -> Planned {

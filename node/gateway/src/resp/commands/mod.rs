@@ -41,7 +41,6 @@ mod transactions;
 mod usual_scripts;
 mod watching;
 
-pub use super::scripting::Loaded;
 pub use acl::no_permission;
 pub use cluster::place;
 pub use databases::check_queued_select;
@@ -130,11 +129,6 @@ pub fn all() -> impl Iterator<Item = &'static Spec> {
     TABLE.all.iter().filter(|spec| !spec.name.contains('|'))
 }
 
-/// The number of commands and subcommands.
-pub fn count() -> usize {
-    TABLE.all.len()
-}
-
 /// The names of all commands and subcommands, in order of their index.
 pub fn names() -> impl Iterator<Item = &'static str> {
     TABLE.all.iter().map(|spec| spec.name)
@@ -169,11 +163,6 @@ pub fn runs_subscribed(spec: &Spec) -> bool {
 /// Whether the command replies with messages, which `CLIENT REPLY` does not silence.
 pub fn replies_in_messages(spec: &Spec) -> bool {
     matches!(spec.name, "subscribe" | "unsubscribe" | "psubscribe" | "punsubscribe")
-}
-
-/// The handler of commands that need a subcommand, for requests without one.
-fn need_subcommand(call: &mut Call<'_>) -> Planned {
-    Err(error::wrong_arity(call.spec.name))
 }
 
 /// The handler of commands that list what Sojourn never has.

@@ -11,7 +11,7 @@ pub fn float(text: &[u8]) -> Result<f64, Error> {
 }
 
 /// Like [`float`], but returns `None` for other texts.
-pub fn parse(text: &[u8]) -> Option<f64> {
+fn parse(text: &[u8]) -> Option<f64> {
     let text = std::str::from_utf8(text).ok()?;
     text.parse().ok().filter(|value: &f64| !value.is_nan())
 }

@@ -1,6 +1,6 @@
 //! Publish and subscribe. Channels belong to the namespace; messages reach every node of the region.
 
-use super::{Help, help, need_subcommand};
+use super::{Help, help};
 use crate::resp::{
     call::Call,
     command_plan::{Plan, Planned},
@@ -40,10 +40,7 @@ pub const COMMANDS: &[Spec] = &[
         "channel message",
         "Sends a message to the listeners of all nodes; returns how many listen at this one.",
     ),
-    CHANNELS
-        .command("pubsub", -2, need_subcommand)
-        .docs("2.8.0", "subcommand", "Looks at who listens to what at this node.")
-        .subcommands(PUBSUB_COMMANDS),
+    CHANNELS.parent("pubsub", "2.8.0", "Looks at who listens to what at this node.").subcommands(PUBSUB_COMMANDS),
 ];
 
 const PUBSUB_COMMANDS: &[Spec] = &[
@@ -62,11 +59,7 @@ const PUBSUB_COMMANDS: &[Spec] = &[
         "",
         "Counts the patterns that somebody listens to.",
     ),
-    CHANNELS.command("pubsub|help", 2, |call| help(call, PUBSUB_HELP)).flags(LOADING | STALE).docs(
-        "6.2.0",
-        "",
-        "Tells the subcommands.",
-    ),
+    CHANNELS.help("pubsub|help", "6.2.0", |call| help(call, PUBSUB_HELP)),
 ];
 
 fn join(call: &mut Call<'_>, topic: Topic) -> Planned {

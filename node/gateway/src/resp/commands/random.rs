@@ -1,12 +1,11 @@
 //! Random members and fields: `SRANDMEMBER`, `ZRANDMEMBER`, `HRANDFIELD`.
 
 use crate::resp::{
-    REPLY_BYTES_MAX,
     call::Call,
     command_plan::{Plan, Planned},
     command_table::{HASHES, SETS, SORTED_SETS, Spec, flag::*},
     error::{self, Error, SYNTAX},
-    reply::{Protocol, Reply},
+    reply::{Protocol, REPLY_BYTES_MAX, Reply},
 };
 use sojourn_core::{Kind, Projection, state::decode_score};
 

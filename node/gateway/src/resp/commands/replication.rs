@@ -4,7 +4,7 @@
 
 use super::{
     cluster::{name_of, place},
-    need_subcommand, none,
+    none,
 };
 use crate::resp::{
     call::Call,
@@ -25,10 +25,7 @@ pub const COMMANDS: &[Spec] = &[
         "numreplicas timeout",
         "Returns how many other nodes have every acknowledged write on disk: a quorum less this one.",
     ),
-    SERVER
-        .command("sentinel", -2, need_subcommand)
-        .docs("2.8.0", "subcommand", "Answers clients that look for the primary.")
-        .subcommands(SENTINEL),
+    SERVER.parent("sentinel", "2.8.0", "Answers clients that look for the primary.").subcommands(SENTINEL),
 ];
 
 const SENTINEL: &[Spec] = &[
@@ -52,7 +49,8 @@ const SENTINEL: &[Spec] = &[
     ),
 ];
 
-fn others(topology: &Topology) -> Vec<&Member> {
+/// The other nodes of the region.
+pub fn others(topology: &Topology) -> Vec<&Member> {
     topology.region.members.values().filter(|member| member.id != topology.this_node).collect()
 }
 
@@ -125,57 +123,45 @@ fn tell_master(call: &mut Call<'_>, name: &[u8]) {
     let term = topology.shards.values().map(|place| place.term).max();
     let uptime_ms = call.server.stats.uptime().as_millis();
     let id = name_of(&topology, primary);
-    let more = [
-        ("link-pending-commands", "0".to_owned()),
-        ("link-refcount", "1".to_owned()),
-        ("last-ping-sent", "0".to_owned()),
-        ("last-ok-ping-reply", "0".to_owned()),
-        ("last-ping-reply", "0".to_owned()),
-        ("info-refresh", "0".to_owned()),
-        ("role-reported", "master".to_owned()),
-        ("role-reported-time", uptime_ms.to_string()),
-        ("config-epoch", term.unwrap_or(0).to_string()),
-        ("num-slaves", "0".to_owned()),
-        ("num-other-sentinels", others.to_string()),
-        ("quorum", (nodes / 2 + 1).to_string()),
+    let more: &[(&str, &str)] = &[
+        ("link-pending-commands", "0"),
+        ("link-refcount", "1"),
+        ("last-ping-sent", "0"),
+        ("last-ok-ping-reply", "0"),
+        ("last-ping-reply", "0"),
+        ("info-refresh", "0"),
+        ("role-reported", "master"),
+        ("role-reported-time", &uptime_ms.to_string()),
+        ("config-epoch", &term.unwrap_or(0).to_string()),
+        ("num-slaves", "0"),
+        ("num-other-sentinels", &others.to_string()),
+        ("quorum", &(nodes / 2 + 1).to_string()),
         // Settings that Sentinels have, with their defaults: the region elects leaders by itself.
-        ("down-after-milliseconds", "30000".to_owned()),
-        ("failover-timeout", "180000".to_owned()),
-        ("parallel-syncs", "1".to_owned()),
+        ("down-after-milliseconds", "30000"),
+        ("failover-timeout", "180000"),
+        ("parallel-syncs", "1"),
     ];
-    tell_instance(call.reply, name, (host.as_str(), port), &id, "master", &more);
+    tell_instance(call.reply, name, (host.as_str(), port), &id, "master", more);
 }
 
 fn sentinels(call: &mut Call<'_>) -> Planned {
     let topology = call.server.topology();
     let others = others(&topology);
-    let more = [("num-other-sentinels", others.len().to_string())];
+    let more: &[(&str, &str)] = &[("num-other-sentinels", &others.len().to_string())];
     call.reply.array(others.len());
     for member in others {
         let id = name_of(&topology, member.id);
-        tell_instance(call.reply, member.name.as_bytes(), place(&member.addresses.resp), &id, "sentinel", &more);
+        tell_instance(call.reply, member.name.as_bytes(), place(&member.addresses.resp), &id, "sentinel", more);
     }
     Ok(Plan::Done)
 }
 
-fn tell_instance(
-    reply: &mut Reply,
-    name: &[u8],
-    (host, port): (&str, u16),
-    id: &str,
-    flags: &str,
-    more: &[(&str, String)],
-) {
-    let port = port.to_string();
-    let parts: [(&str, &[u8]); 5] = [
-        ("name", name),
-        ("ip", host.as_bytes()),
-        ("port", port.as_bytes()),
-        ("runid", id.as_bytes()),
-        ("flags", flags.as_bytes()),
-    ];
-    reply.map(parts.len() + more.len());
-    for (part, value) in parts.into_iter().chain(more.iter().map(|(part, value)| (*part, value.as_bytes()))) {
-        reply.named(part).bulk(value);
+fn tell_instance(reply: &mut Reply, name: &[u8], place: (&str, u16), id: &str, flags: &str, more: &[(&str, &str)]) {
+    let (host, port) = (place.0, place.1.to_string());
+    let parts = [("ip", host), ("port", port.as_str()), ("runid", id), ("flags", flags)];
+    reply.map(1 + parts.len() + more.len());
+    reply.named("name").bulk(name);
+    for (part, value) in parts.iter().chain(more) {
+        reply.named(part).bulk(value.as_bytes());
     }
 }

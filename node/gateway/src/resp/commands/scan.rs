@@ -5,12 +5,11 @@
 
 use super::reading::read_fields;
 use crate::resp::{
-    REPLY_BYTES_MAX,
     call::Call,
     command_plan::{Finish, Plan, Planned, replying},
     command_table::{GENERIC, HASHES, NO_KEYS, SETS, SORTED_SETS, Spec, flag::*},
     error::{self, Error, SYNTAX},
-    reply::{Reply, double_text},
+    reply::{REPLY_BYTES_MAX, Reply, double_text},
     server::Server,
     session::SelectedNamespace,
 };
@@ -36,17 +35,17 @@ pub const COMMANDS: &[Spec] = &[
         "pattern",
         "Returns all keys that match.",
     ),
-    HASHES.command("hscan", -3, hscan).flags(READONLY).docs(
+    HASHES.command("hscan", -3, |call| scan_fields(call, Kind::Hash)).flags(READONLY).docs(
         "2.8.0",
         "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
         "Returns the fields of a hash that match.",
     ),
-    SETS.command("sscan", -3, |call| scan_fields(call, Kind::Set, 1, tell_name)).flags(READONLY).docs(
+    SETS.command("sscan", -3, |call| scan_fields(call, Kind::Set)).flags(READONLY).docs(
         "2.8.0",
         "key cursor [MATCH pattern] [COUNT count]",
         "Returns the members of a set that match.",
     ),
-    SORTED_SETS.command("zscan", -3, zscan).flags(READONLY).docs(
+    SORTED_SETS.command("zscan", -3, |call| scan_fields(call, Kind::SortedSet)).flags(READONLY).docs(
         "2.8.0",
         "key cursor [MATCH pattern] [COUNT count]",
         "Returns the members of a sorted set that match.",
@@ -75,17 +74,16 @@ fn options(call: &Call<'_>, at: usize, typed: bool) -> Result<Options, Error> {
     let bad_cursor = Error::new("ERR invalid cursor");
     let cursor = std::str::from_utf8(call.args.at(at)).ok().and_then(|text| text.parse().ok()).ok_or(bad_cursor)?;
     let mut options = Options { cursor, pattern: None, count: 10, kind: None, no_values: false };
-    let mut at = at + 1;
-    while at < call.args.len() {
+    let mut words = at + 1..call.args.len();
+    while let Some(at) = words.next() {
         if call.args.is(at, "novalues") {
             if call.spec.name != "hscan" {
                 return Err(Error::new("ERR NOVALUES option can only be used in HSCAN"));
             }
             options.no_values = true;
-            at += 1;
             continue;
         }
-        let Some(value) = call.args.get(at + 1) else { return Err(SYNTAX) };
+        let value = call.args.at(words.next().ok_or(SYNTAX)?);
         if call.args.is(at, "count") {
             options.count = match call.integer(at + 1)? {
                 count if count < 1 => return Err(SYNTAX),
@@ -98,7 +96,6 @@ fn options(call: &Call<'_>, at: usize, typed: bool) -> Result<Options, Error> {
         } else {
             return Err(SYNTAX);
         }
-        at += 2;
     }
     Ok(options)
 }
@@ -115,10 +112,9 @@ fn scan(call: &mut Call<'_>) -> Planned {
         0 => Some(Cursor::default()),
         number => Cursor::from_number(number),
     };
-    let nothing = kind == Some(None) || from.is_none();
     let filter = Filter { kind: kind.flatten(), pattern, ..Filter::default() };
     Ok(Plan::task(async move {
-        let (lines, next) = match from.filter(|_| !nothing) {
+        let (lines, next) = match from.filter(|_| kind != Some(None)) {
             Some(from) => page(&server, namespace, &filter, from, count).await?,
             None => (Vec::new(), None),
         };
@@ -204,34 +200,23 @@ pub async fn clear(server: Arc<Server>, namespace: Arc<SelectedNamespace>) -> Re
     replying(Reply::ok)
 }
 
-/// Writes a field, from its name and value.
-type TellField = fn(&mut Reply, &[u8], &[u8]);
-
-fn tell_name(reply: &mut Reply, name: &[u8], _value: &[u8]) {
-    reply.bulk(name);
-}
-
 /// Replies with all matching fields at once, whatever the cursor and count: a session has at most about a megabyte of
 /// them.
-fn scan_fields(call: &mut Call<'_>, kind: Kind, parts: usize, tell: TellField) -> Planned {
+fn scan_fields(call: &Call<'_>, kind: Kind) -> Planned {
     let Options { pattern, no_values, .. } = options(call, 2, false)?;
-    let (parts, tell) = if no_values { (1, tell_name as TellField) } else { (parts, tell) };
+    let with_values = kind != Kind::Set && !no_values;
     read_fields(call, kind, Projection::Whole, move |reply, fields| {
         let matches = |name: &[u8]| pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, name));
-        let count = fields.iter().filter(|(name, _)| matches(name)).count();
+        let found = || fields.iter().filter(|(name, _)| matches(name));
         reply.array(2);
         reply.bulk(b"0");
-        reply.array(count * parts);
-        fields.iter().filter(|(name, _)| matches(name)).for_each(|(name, value)| tell(reply, name, value));
-    })
-}
-
-fn hscan(call: &mut Call<'_>) -> Planned {
-    scan_fields(call, Kind::Hash, 2, |reply, name, value| reply.named(name).bulk(value))
-}
-
-fn zscan(call: &mut Call<'_>) -> Planned {
-    scan_fields(call, Kind::SortedSet, 2, |reply, name, value| {
-        reply.named(name).bulk(double_text(decode_score(value)).as_bytes());
+        reply.array(found().count() * (1 + usize::from(with_values)));
+        for (name, value) in found() {
+            match kind {
+                Kind::SortedSet => reply.named(name).bulk(double_text(decode_score(value)).as_bytes()),
+                _ if with_values => reply.named(name).bulk(value),
+                _ => reply.bulk(name),
+            }
+        }
     })
 }

@@ -1,6 +1,6 @@
 //! `EVAL` and related commands. [`scripting`] runs the scripts.
 
-use super::{Help, help, need_subcommand, usual_scripts};
+use super::{Help, help, usual_scripts};
 use crate::resp::{
     call::Call,
     command_plan::{Plan, Planned},
@@ -44,10 +44,7 @@ pub const COMMANDS: &[Spec] = &[
         "function numkeys [key [key ...]] [arg [arg ...]]",
         "Is refused: there are no functions.",
     ),
-    SCRIPTING
-        .command("script", -2, need_subcommand)
-        .docs("2.6.0", "subcommand", "Looks after the scripts that this node knows.")
-        .subcommands(SCRIPT),
+    SCRIPTING.parent("script", "2.6.0", "Looks after the scripts that this node knows.").subcommands(SCRIPT),
 ];
 
 const SCRIPT: &[Spec] = &[
@@ -71,11 +68,7 @@ const SCRIPT: &[Spec] = &[
         "",
         "Ends the scripts that run on this node.",
     ),
-    SCRIPTING.command("script|help", 2, |call| help(call, SCRIPT_HELP)).flags(LOADING | STALE).docs(
-        "5.0.0",
-        "",
-        "Tells the subcommands.",
-    ),
+    SCRIPTING.help("script|help", "5.0.0", |call| help(call, SCRIPT_HELP)),
 ];
 
 const NO_SCRIPT: Error = Error::new("NOSCRIPT No matching script. Please use EVAL.");

@@ -1,6 +1,6 @@
 //! Server commands of Redis: settings, time, and replies about features that Sojourn does not have.
 
-use super::{Help, help, need_subcommand, none};
+use super::{Help, help, none};
 use crate::resp::{
     call::Call,
     codec::{self, BULK_BYTES_MAX},
@@ -16,17 +16,14 @@ use sojourn_core::{access::Role, glob};
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
 
 pub const COMMANDS: &[Spec] = &[
-    SERVER.command("config", -2, need_subcommand).docs("2.0.0", "subcommand", "Looks at settings.").subcommands(CONFIG),
+    SERVER.parent("config", "2.0.0", "Looks at settings.").subcommands(CONFIG),
     SERVER.command("time", 1, time).flags(LOADING | STALE | FAST).docs(
         "2.6.0",
         "",
         "Returns the node's time in seconds and microseconds.",
     ),
     SERVER.command("debug", -2, debug).flags(OPERATORS).docs("1.0.0", "subcommand", "Is refused."),
-    SCRIPTING
-        .command("function", -2, need_subcommand)
-        .docs("7.0.0", "subcommand", "Looks at functions: there are none.")
-        .subcommands(FUNCTION),
+    SCRIPTING.parent("function", "7.0.0", "Looks at functions: there are none.").subcommands(FUNCTION),
 ];
 
 const CONFIG: &[Spec] = &[
@@ -47,11 +44,7 @@ const CONFIG: &[Spec] = &[
         "Lets INFO start to count anew.",
     ),
     SERVER.command("config|rewrite", 2, config_rewrite).flags(OPERATORS).docs("2.8.0", "", "Is refused."),
-    SERVER.command("config|help", 2, |call| help(call, CONFIG_HELP)).flags(LOADING | STALE).docs(
-        "5.0.0",
-        "",
-        "Tells the subcommands.",
-    ),
+    SERVER.help("config|help", "5.0.0", |call| help(call, CONFIG_HELP)),
 ];
 
 const FUNCTION: &[Spec] = &[

@@ -10,27 +10,19 @@ use crate::resp::{
 use sojourn_core::{Kind, Op, Outcome, Projection};
 
 pub const COMMANDS: &[Spec] = &[
-    SETS.command("sadd", -3, sadd).flags(WRITE | DENYOOM | FAST | MANY).docs(
-        "1.0.0",
-        "key member [member ...]",
-        "Adds members to a set.",
-    ),
-    SETS.command("srem", -3, srem).flags(WRITE | FAST | MANY).docs(
-        "1.0.0",
-        "key member [member ...]",
-        "Removes members of a set; an empty one is destroyed.",
-    ),
+    SETS.command("sadd", -3, |call| call.write(Op::SetAdd { members: call.words_from(2) }, tell_count))
+        .flags(WRITE | DENYOOM | FAST | MANY)
+        .docs("1.0.0", "key member [member ...]", "Adds members to a set."),
+    SETS.command("srem", -3, |call| call.write(Op::SetRemove { members: call.words_from(2) }, tell_count))
+        .flags(WRITE | FAST | MANY)
+        .docs("1.0.0", "key member [member ...]", "Removes members of a set; an empty one is destroyed."),
     SETS.command("smembers", 2, smembers).flags(READONLY).docs("1.0.0", "key", "Returns the members of a set."),
-    SETS.command("sismember", 3, sismember).flags(READONLY | FAST).docs(
-        "1.0.0",
-        "key member",
-        "Tells whether a set has a member.",
-    ),
-    SETS.command("smismember", -3, smismember).flags(READONLY | FAST | MANY).docs(
-        "6.2.0",
-        "key member [member ...]",
-        "Tells which members a set has.",
-    ),
+    SETS.command("sismember", 3, |call| one_field(call, Kind::Set, |reply, value| reply.flag(value.is_some())))
+        .flags(READONLY | FAST)
+        .docs("1.0.0", "key member", "Tells whether a set has a member."),
+    SETS.command("smismember", -3, |call| each_field(call, Kind::Set, |reply, value| reply.flag(value.is_some())))
+        .flags(READONLY | FAST | MANY)
+        .docs("6.2.0", "key member [member ...]", "Tells which members a set has."),
     SETS.command("scard", 2, |call| count_fields(call, Kind::Set)).flags(READONLY | FAST).docs(
         "1.0.0",
         "key",
@@ -43,27 +35,11 @@ pub const COMMANDS: &[Spec] = &[
     ),
 ];
 
-fn sadd(call: &mut Call<'_>) -> Planned {
-    call.write(Op::SetAdd { members: call.words_from(2) }, tell_count)
-}
-
-fn srem(call: &mut Call<'_>) -> Planned {
-    call.write(Op::SetRemove { members: call.words_from(2) }, tell_count)
-}
-
 fn smembers(call: &mut Call<'_>) -> Planned {
     read_fields(call, Kind::Set, Projection::Whole, |reply, members| {
         reply.set(members.len());
         members.iter().for_each(|(member, _)| reply.bulk(member));
     })
-}
-
-fn sismember(call: &mut Call<'_>) -> Planned {
-    one_field(call, Kind::Set, |reply, value| reply.flag(value.is_some()))
-}
-
-fn smismember(call: &mut Call<'_>) -> Planned {
-    each_field(call, Kind::Set, |reply, value| reply.flag(value.is_some()))
 }
 
 fn spop(call: &mut Call<'_>) -> Planned {

@@ -137,13 +137,12 @@ fn tell(call: &Call<'_>, combination: Combination) -> Planned {
 fn sintercard(call: &mut Call<'_>) -> Planned {
     let keys = call.numbered_keys()?;
     let keys = keys.ok_or(Error::new("ERR Number of keys can't be greater than number of args"))?;
-    let (mut limit, mut at) = (0, 2 + keys.len());
-    while at < call.args.len() {
+    let mut limit = 0;
+    for at in (2 + keys.len()..call.args.len()).step_by(2) {
         if !call.args.is(at, "limit") || call.args.get(at + 1).is_none() {
             return Err(SYNTAX);
         }
         limit = call.unsigned::<usize>(at + 1).ok_or(Error::new("ERR LIMIT can't be negative"))?;
-        at += 2;
     }
     drafting::plan(call, keys, move |found, reply| {
         let count = Combination::Intersection.of_found(found)?.len();

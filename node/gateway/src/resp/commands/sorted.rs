@@ -28,11 +28,10 @@ pub const COMMANDS: &[Spec] = &[
         "key increment member",
         "Adds to the score of a member.",
     ),
-    SORTED_SETS.command("zrem", -3, zrem).flags(WRITE | FAST | MANY).docs(
-        "1.2.0",
-        "key member [member ...]",
-        "Removes members; an empty sorted set is destroyed.",
-    ),
+    SORTED_SETS
+        .command("zrem", -3, |call| call.write(Op::SortedRemove { members: call.words_from(2) }, tell_count))
+        .flags(WRITE | FAST | MANY)
+        .docs("1.2.0", "key member [member ...]", "Removes members; an empty sorted set is destroyed."),
     SORTED_SETS
         .command("zscore", 3, |call| one_field(call, Kind::SortedSet, tell_member_score))
         .flags(READONLY | FAST)
@@ -138,10 +137,6 @@ fn tell_score(reply: &mut Reply, results: &mut Results<'_, Outcome>) -> Result<(
     Ok(())
 }
 
-fn zrem(call: &mut Call<'_>) -> Planned {
-    call.write(Op::SortedRemove { members: call.words_from(2) }, tell_count)
-}
-
 fn tell_member_score(reply: &mut Reply, value: Option<&[u8]>) {
     match value {
         Some(value) => reply.double(decode_score(value)),
@@ -163,13 +158,12 @@ fn rank(call: &mut Call<'_>, from_top: bool) -> Planned {
             return if with_score { reply.null_array() } else { reply.null() };
         };
         let rank = if from_top { members.len() - 1 - at } else { at };
-        if with_score {
-            reply.array(2);
+        if !with_score {
+            return reply.count(rank as u64);
         }
+        reply.array(2);
         reply.count(rank as u64);
-        if with_score {
-            reply.double(members[at].1);
-        }
+        reply.double(members[at].1);
     })
 }
 

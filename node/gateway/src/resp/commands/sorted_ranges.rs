@@ -12,7 +12,7 @@ use crate::resp::{
     drafting::{self, fields_of},
     error::{Error, SYNTAX},
 };
-use sojourn_core::{Kind, Op, Projection};
+use sojourn_core::{Kind, Op, Projection, state::rank_range};
 
 pub const COMMANDS: &[Spec] = &[
     SORTED_SETS.command("zrange", -4, |call| read(call, None, None)).flags(READONLY).docs(
@@ -172,33 +172,18 @@ fn read(call: &mut Call<'_>, by: Option<By>, reversed: Option<bool>) -> Planned 
 }
 
 fn choose<'a>(mut members: Vec<(&'a [u8], f64)>, wanted: &Wanted) -> Vec<(&'a [u8], f64)> {
-    if let Range::Ranks(start, stop) = wanted.range {
-        if wanted.reversed {
-            members.reverse();
-        }
-        let ranks = ranks(members.len(), start, stop);
-        return members.get(ranks).unwrap_or_default().to_vec();
-    }
     members.retain(|(member, score)| holds(&wanted.range, member, *score));
     if wanted.reversed {
         members.reverse();
+    }
+    if let Range::Ranks(start, stop) = wanted.range {
+        return members[rank_range(start, stop, members.len())].to_vec();
     }
     let Some((offset, count)) = wanted.limit else { return members };
     let Ok(offset) = usize::try_from(offset) else { return Vec::new() };
     // A negative count means no limit.
     let count = usize::try_from(count).unwrap_or(usize::MAX);
     members.into_iter().skip(offset).take(count).collect()
-}
-
-/// Converts the ranks `start` to `stop` (inclusive; negative ones count from the end) to a range of indexes.
-fn ranks(length: usize, start: i64, stop: i64) -> std::ops::Range<usize> {
-    let length = i64::try_from(length).unwrap_or(i64::MAX);
-    let place = |at: i64| if at < 0 { length.saturating_add(at) } else { at };
-    let (start, stop) = (place(start).max(0), place(stop).min(length - 1));
-    match (usize::try_from(start), usize::try_from(stop + 1)) {
-        (Ok(start), Ok(end)) if start < end => start..end,
-        _ => 0..0,
-    }
 }
 
 fn holds(range: &Range, member: &[u8], score: f64) -> bool {
@@ -262,10 +247,10 @@ mod tests {
         for (start, stop, expected) in
             [(0, -1, 0..5), (1, 2, 1..3), (-2, -1, 3..5), (-100, 100, 0..5), (3, 1, 0..0), (5, 9, 0..0), (0, -6, 0..0)]
         {
-            assert_eq!(ranks(5, start, stop), expected, "{start} {stop}");
+            assert_eq!(rank_range(start, stop, 5), expected, "{start} {stop}");
         }
-        assert_eq!(ranks(0, 0, -1), 0..0);
-        assert_eq!(ranks(5, i64::MIN, i64::MAX), 0..5);
+        assert_eq!(rank_range(0, -1, 0), 0..0);
+        assert_eq!(rank_range(i64::MIN, i64::MAX, 5), 0..5);
     }
 
     #[test]

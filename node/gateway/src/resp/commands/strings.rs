@@ -7,35 +7,35 @@ use super::{
     reading::read_fields,
 };
 use crate::resp::{
-    REPLY_BYTES_MAX,
-    batch::READS_MAX,
     call::Call,
-    command_plan::{self, Plan, Planned, Results, Tell, replying, tell_bytes, tell_count, unexpected},
+    command_plan::{
+        self, Plan, Planned, READS_MAX, Tell, replying, tell_bytes, tell_count, tell_ok_or_null, unexpected,
+    },
     command_table::{ALL_KEYS, KEY_VALUES, STRINGS, Spec, flag::*},
     error::{self, Error, SYNTAX},
     namespace_policy,
-    reply::Reply,
+    reply::{REPLY_BYTES_MAX, Reply},
     saves::{self, Notes, SetOptions},
 };
-use sojourn_core::{Command, Condition, Expiry, Key, Kind, Op, Outcome, Projection, View};
+use sojourn_core::{Command, Condition, Expiry, Key, Kind, Op, Outcome, Projection, View, state::rank_range};
 use std::{slice, sync::Arc};
 
 const WRITES: u32 = WRITE | DENYOOM;
 
 pub const COMMANDS: &[Spec] = &[
     STRINGS.command("get", 2, get).flags(READONLY | FAST).docs("1.0.0", "key", "Returns the value of a key."),
-    STRINGS.command("set", -3, set).flags(WRITES).docs(
+    STRINGS.command("set", -3, |call| save(call, call.args.at(2), set_options(call)?)).flags(WRITES).docs(
         "1.0.0",
         "key value [NX|XX] [GET] \
          [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]",
         "Sets the value of a key, and when it ends.",
     ),
-    STRINGS.command("setex", 4, setex).flags(WRITES).docs(
+    STRINGS.command("setex", 4, |call| setex(call, Unit::SECONDS)).flags(WRITES).docs(
         "2.0.0",
         "key seconds value",
         "Sets the value of a key that ends after some seconds.",
     ),
-    STRINGS.command("psetex", 4, psetex).flags(WRITES).docs(
+    STRINGS.command("psetex", 4, |call| setex(call, Unit::MILLISECONDS)).flags(WRITES).docs(
         "2.6.0",
         "key milliseconds value",
         "Sets the value of a key that ends after some milliseconds.",
@@ -45,12 +45,11 @@ pub const COMMANDS: &[Spec] = &[
         "key value",
         "Sets the value of a key only if there is none.",
     ),
-    STRINGS.command("getset", 3, getset).flags(WRITES | FAST).docs(
-        "1.0.0",
-        "key value",
-        "Returns the value of a key after setting another.",
-    ),
-    STRINGS.command("getdel", 2, getdel).flags(WRITE | FAST).docs(
+    STRINGS
+        .command("getset", 3, |call| save(call, call.args.at(2), SetOptions { get: true, ..PLAIN }))
+        .flags(WRITES | FAST)
+        .docs("1.0.0", "key value", "Returns the value of a key after setting another."),
+    STRINGS.command("getdel", 2, |call| call.write(Op::GetDelete, tell_bytes)).flags(WRITE | FAST).docs(
         "6.2.0",
         "key",
         "Returns the value of a key after destroying it.",
@@ -75,11 +74,10 @@ pub const COMMANDS: &[Spec] = &[
         "key value [key value ...]",
         "Sets the values of several keys only if none of them has one.",
     ),
-    STRINGS.command("append", 3, append).flags(WRITES | FAST).docs(
-        "2.0.0",
-        "key value",
-        "Appends to the value of a key.",
-    ),
+    STRINGS
+        .command("append", 3, |call| call.write(Op::Append { value: call.args.at(2).into() }, tell_count))
+        .flags(WRITES | FAST)
+        .docs("2.0.0", "key value", "Appends to the value of a key."),
     STRINGS.command("strlen", 2, strlen).flags(READONLY | FAST).docs("2.2.0", "key", "Returns the length of a value."),
     STRINGS.command("getrange", 4, getrange).flags(READONLY).docs(
         "2.4.0",
@@ -94,11 +92,10 @@ pub const COMMANDS: &[Spec] = &[
     ),
     STRINGS.command("incr", 2, incr).flags(WRITES | FAST).docs("1.0.0", "key", "Adds one to the integer of a key."),
     STRINGS.command("decr", 2, decr).flags(WRITES | FAST).docs("1.0.0", "key", "Takes one from the integer of a key."),
-    STRINGS.command("incrby", 3, incrby).flags(WRITES | FAST).docs(
-        "1.0.0",
-        "key increment",
-        "Adds to the integer of a key.",
-    ),
+    STRINGS
+        .command("incrby", 3, |call| call.write(Op::Increment { by: call.integer(2)? }, tell_count))
+        .flags(WRITES | FAST)
+        .docs("1.0.0", "key increment", "Adds to the integer of a key."),
     STRINGS.command("decrby", 3, decrby).flags(WRITES | FAST).docs(
         "1.0.0",
         "key decrement",
@@ -153,13 +150,9 @@ fn set_options(call: &Call<'_>) -> Result<SetOptions, Error> {
     Ok(SetOptions { condition, get, expiry })
 }
 
-fn set(call: &mut Call<'_>) -> Planned {
-    save(call, call.args.at(2), set_options(call)?)
-}
-
 /// Plans a write of a whole value, in which a session library saves what it had read before.
 fn save(call: &Call<'_>, value: &[u8], options: SetOptions) -> Planned {
-    let tell: Tell = if options.get { tell_bytes } else { tell_set };
+    let tell: Tell = if options.get { tell_bytes } else { tell_ok_or_null };
     match saves::plan(call, value, options, tell)? {
         Some(plan) => Ok(plan),
         None => call.write(set_op(call, value, options)?, tell),
@@ -174,42 +167,19 @@ fn set_op(call: &Call<'_>, value: &[u8], options: SetOptions) -> Result<Op, Erro
 /// Sets a value whatever there is.
 const PLAIN: SetOptions = SetOptions { expiry: Expiry::Default, condition: Condition::Always, get: false };
 
-fn tell_set(reply: &mut Reply, results: &mut Results<'_, Outcome>) -> Result<(), Error> {
-    match results.outcome()? {
-        Outcome::Nothing => reply.null(),
-        _ => reply.ok(),
-    }
-    Ok(())
-}
-
-fn setex(call: &mut Call<'_>) -> Planned {
-    save(call, call.args.at(3), SetOptions { expiry: expire::positive(call, 2, Unit::SECONDS)?, ..PLAIN })
-}
-
-fn psetex(call: &mut Call<'_>) -> Planned {
-    save(call, call.args.at(3), SetOptions { expiry: expire::positive(call, 2, Unit::MILLISECONDS)?, ..PLAIN })
+fn setex(call: &Call<'_>, unit: Unit) -> Planned {
+    save(call, call.args.at(3), SetOptions { expiry: expire::positive(call, 2, unit)?, ..PLAIN })
 }
 
 fn setnx(call: &mut Call<'_>) -> Planned {
     call.write(set_op(call, call.args.at(2), SetOptions { condition: Condition::IfAbsent, ..PLAIN })?, tell_count)
 }
 
-fn getset(call: &mut Call<'_>) -> Planned {
-    save(call, call.args.at(2), SetOptions { get: true, ..PLAIN })
-}
-
-fn getdel(call: &mut Call<'_>) -> Planned {
-    call.write(Op::GetDelete, tell_bytes)
-}
-
 fn getex(call: &mut Call<'_>) -> Planned {
     let expiry = match call.args.len() {
         2 => return get(call),
         3 if call.args.is(2, "persist") => Expiry::Never,
-        4 => match Unit::of_option(call.args.at(2)) {
-            Some(unit) => expire::positive(call, 3, unit)?,
-            None => return Err(SYNTAX),
-        },
+        4 => expire::positive(call, 3, Unit::of_option(call.args.at(2)).ok_or(SYNTAX)?)?,
         _ => return Err(SYNTAX),
     };
     match call.session.merges_saves() {
@@ -296,10 +266,6 @@ fn mset(call: &mut Call<'_>) -> Planned {
     }))
 }
 
-fn append(call: &mut Call<'_>) -> Planned {
-    call.write(Op::Append { value: call.args.at(2).into() }, tell_count)
-}
-
 fn strlen(call: &mut Call<'_>) -> Planned {
     read_fields(call, Kind::String, Projection::Whole, |reply, fields| {
         reply.count(fields.get(b"").map_or(0, |value| value.len() as u64));
@@ -319,12 +285,8 @@ fn part(value: &[u8], start: i64, end: i64) -> &[u8] {
     if start < 0 && end < 0 && start > end {
         return &[];
     }
-    let place = |at: i64| if at < 0 { (length + at).max(0) } else { at };
-    let (start, end) = (place(start), place(end).min(length - 1));
-    match (usize::try_from(start), usize::try_from(end)) {
-        (Ok(start), Ok(end)) if start <= end => value.get(start..=end).unwrap_or_default(),
-        _ => &[],
-    }
+    // An end before the beginning counts as the first byte.
+    &value[rank_range(start, end.max(-length), value.len())]
 }
 
 fn setrange(call: &mut Call<'_>) -> Planned {
@@ -345,10 +307,6 @@ fn incr(call: &mut Call<'_>) -> Planned {
 
 fn decr(call: &mut Call<'_>) -> Planned {
     call.write(Op::Increment { by: -1 }, tell_count)
-}
-
-fn incrby(call: &mut Call<'_>) -> Planned {
-    call.write(Op::Increment { by: call.integer(2)? }, tell_count)
 }
 
 fn decrby(call: &mut Call<'_>) -> Planned {

@@ -40,11 +40,7 @@ const NO_CHOICE: Error = Error::new(
 );
 
 fn tracking(call: &mut Call<'_>) -> Planned {
-    let is_on = match call.args.at(2).to_ascii_lowercase().as_slice() {
-        b"on" => true,
-        b"off" => false,
-        _ => return Err(SYNTAX),
-    };
+    let is_on = call.is_rather(2, "on", "off")?;
     let modes = modes(call)?;
     if !is_on {
         call.session.tracking = None;
@@ -77,28 +73,20 @@ fn tracking(call: &mut Call<'_>) -> Planned {
 
 fn modes(call: &Call<'_>) -> Result<Modes, Error> {
     let (mut chosen, mut refusing, mut broadcast, mut no_loop) = (false, false, false, false);
-    let (mut prefixes, mut redirect, mut at) = (Vec::<Bytes>::new(), None, 3);
-    while let Some(word) = call.args.get(at) {
-        match word.to_ascii_lowercase().as_slice() {
+    let (mut prefixes, mut redirect, mut words) = (Vec::<Bytes>::new(), None, 3..call.args.len());
+    while let Some(at) = words.next() {
+        match call.args.at(at).to_ascii_lowercase().as_slice() {
             b"optin" => chosen = true,
             b"optout" => refusing = true,
             b"bcast" => broadcast = true,
             b"noloop" => no_loop = true,
-            b"prefix" => {
-                at += 1;
-                prefixes.push(Bytes::copy_from_slice(call.args.get(at).ok_or(SYNTAX)?));
-            }
+            b"prefix" => prefixes.push(Bytes::copy_from_slice(call.args.at(words.next().ok_or(SYNTAX)?))),
             b"redirect" if redirect.is_some() => {
                 return Err(Error::new("ERR A client can only redirect to a single other client"));
             }
-            b"redirect" => {
-                at += 1;
-                call.args.get(at).ok_or(SYNTAX)?;
-                redirect = Some(other(call, at)?);
-            }
+            b"redirect" => redirect = Some(other(call, words.next().ok_or(SYNTAX)?)?),
             _ => return Err(SYNTAX),
         }
-        at += 1;
     }
     if !prefixes.is_empty() && !broadcast {
         return Err(Error::new("ERR PREFIX option requires BCAST mode to be enabled"));
@@ -143,11 +131,7 @@ fn joined(call: &Call<'_>, given: Vec<Bytes>) -> Result<Vec<Bytes>, Error> {
 }
 
 fn caching(call: &mut Call<'_>) -> Planned {
-    let is_wanted = match call.args.at(2).to_ascii_lowercase().as_slice() {
-        b"yes" => true,
-        b"no" => false,
-        _ => return Err(SYNTAX),
-    };
+    let is_wanted = call.is_rather(2, "yes", "no")?;
     let Some(modes) = &mut call.session.tracking else { return Err(NO_CHOICE) };
     match (modes.choice, is_wanted) {
         (Choice::Chosen, true) | (Choice::NotRefused, false) => modes.excepted = true,

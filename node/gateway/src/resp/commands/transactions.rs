@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 pub const COMMANDS: &[Spec] = &[
     TRANSACTIONS.command("multi", 1, multi).flags(ALWAYS).docs("1.2.0", "", "Begins to collect commands."),
-    TRANSACTIONS.command("exec", 1, exec).flags(NOSCRIPT | LOADING | STALE).docs(
+    TRANSACTIONS.command("exec", 1, |_| Ok(Plan::Exec)).flags(NOSCRIPT | LOADING | STALE).docs(
         "1.2.0",
         "",
         "Runs the collected commands: at once where their keys allow it, else in order.",
@@ -35,10 +35,6 @@ fn multi(call: &mut Call<'_>) -> Planned {
     call.session.transaction = Some(Box::default());
     call.session.client.details.lock().queued = Some(0);
     call.ok()
-}
-
-fn exec(_: &mut Call<'_>) -> Planned {
-    Ok(Plan::Exec)
 }
 
 fn discard(call: &mut Call<'_>) -> Planned {

@@ -3,11 +3,10 @@
 use super::expire::{self, Unit};
 use crate::resp::{
     call::Call,
-    command_plan::{self, Plan, Planned, Results, Tell, replying, tell_count, unexpected},
+    command_plan::{self, Plan, Planned, Tell, replying, tell_count, tell_ok_or_null, unexpected},
     drafting::{TOO_BUSY, until_written},
     error::{Error, NOT_INTEGER, SYNTAX},
     namespace_policy,
-    reply::Reply,
     scripting::known::Script,
     writer::Writer,
 };
@@ -51,16 +50,7 @@ pub fn run(call: &mut Call<'_>, script: Script) -> Planned {
 }
 
 fn write(call: &Call<'_>, op: Op, tell: Tell) -> Planned {
-    Ok(Plan::Write(call.command(call.key(3)?, op)?, Box::new(tell)))
-}
-
-fn tell_ok_or_null(reply: &mut Reply, results: &mut Results<'_, Outcome>) -> Result<(), Error> {
-    match results.outcome()? {
-        Outcome::Done => reply.ok(),
-        Outcome::Nothing => reply.null(),
-        _ => return unexpected(),
-    }
-    Ok(())
+    Ok(Plan::writes(vec![call.command(call.key(3)?, op)?], tell))
 }
 
 fn acquire(call: &Call<'_>, expiry: Expiry) -> Result<Op, Error> {

@@ -1,6 +1,6 @@
 //! Commands for operators: `MONITOR`, the slow log, and latencies.
 
-use super::{Help, help, need_subcommand, server::check_may_watch};
+use super::{Help, help, server::check_may_watch};
 use crate::resp::{
     call::Call,
     codec,
@@ -17,14 +17,8 @@ pub const COMMANDS: &[Spec] = &[
         "",
         "Shows every command that this node gets, ids and values hashed.",
     ),
-    SERVER
-        .command("slowlog", -2, need_subcommand)
-        .docs("2.2.12", "subcommand", "Looks at commands that took long.")
-        .subcommands(SLOWLOG),
-    SERVER
-        .command("latency", -2, need_subcommand)
-        .docs("2.8.13", "subcommand", "Looks at how long commands take.")
-        .subcommands(LATENCY),
+    SERVER.parent("slowlog", "2.2.12", "Looks at commands that took long.").subcommands(SLOWLOG),
+    SERVER.parent("latency", "2.8.13", "Looks at how long commands take.").subcommands(LATENCY),
 ];
 
 const SLOWLOG: &[Spec] = &[
@@ -35,11 +29,7 @@ const SLOWLOG: &[Spec] = &[
     ),
     SERVER.command("slowlog|len", 2, slowlog_len).flags(OPERATORS).docs("2.2.12", "", "Counts the slow commands."),
     SERVER.command("slowlog|reset", 2, slowlog_reset).flags(OPERATORS).docs("2.2.12", "", "Forgets the slow commands."),
-    SERVER.command("slowlog|help", 2, |call| help(call, SLOWLOG_HELP)).flags(LOADING | STALE).docs(
-        "6.2.0",
-        "",
-        "Tells the subcommands.",
-    ),
+    SERVER.help("slowlog|help", "6.2.0", |call| help(call, SLOWLOG_HELP)),
 ];
 
 const LATENCY: &[Spec] = &[
@@ -64,11 +54,7 @@ const LATENCY: &[Spec] = &[
         "Forgets the spikes of events, or of all.",
     ),
     SERVER.command("latency|doctor", 2, doctor).flags(OPERATORS).docs("2.8.13", "", "Tells the spikes in words."),
-    SERVER.command("latency|help", 2, |call| help(call, LATENCY_HELP)).flags(LOADING | STALE).docs(
-        "2.8.13",
-        "",
-        "Tells the subcommands.",
-    ),
+    SERVER.help("latency|help", "2.8.13", |call| help(call, LATENCY_HELP)),
 ];
 
 /// How many slow commands `SLOWLOG GET` returns by default.
@@ -110,7 +96,7 @@ fn slowlog_get(call: &mut Call<'_>) -> Planned {
 
 fn slowlog_len(call: &mut Call<'_>) -> Planned {
     check_may_watch(call)?;
-    call.reply.count(call.server.stats.slow.len() as u64);
+    call.reply.count(call.server.stats.slow.count() as u64);
     Ok(Plan::Done)
 }
 

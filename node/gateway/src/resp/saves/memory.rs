@@ -5,11 +5,9 @@
 //! each reader has saved last is remembered. A reader who is forgotten, or who comes by another node, is judged by the note.
 
 use super::{marks::Known, merge::Merged, note::ANYBODY};
+use crate::resp::counter::Counter;
 use parking_lot::Mutex;
-use std::{
-    collections::{BTreeMap, HashMap},
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
-};
+use std::collections::{BTreeMap, HashMap};
 
 /// The most bytes to remember: a few hundred thousand saves.
 const BYTES_MAX: usize = 64 << 20;
@@ -21,11 +19,11 @@ const READER_BYTES: usize = 128;
 #[derive(Default)]
 pub struct Saves {
     /// Saves of sessions that others had changed since they were read.
-    pub merged: AtomicU64,
+    pub merged: Counter,
     /// Saves of sessions that had ended since they were read.
-    pub ended: AtomicU64,
+    pub ended: Counter,
     /// Fields that both of two crossing saves had changed.
-    pub overwritten: AtomicU64,
+    pub overwritten: Counter,
     readers: Mutex<Readers>,
 }
 
@@ -42,8 +40,8 @@ struct Readers {
 impl Saves {
     /// Counts a save that was merged.
     pub fn count(&self, merged: &Merged) {
-        self.merged.fetch_add(u64::from(merged.is_crossed), Relaxed);
-        self.overwritten.fetch_add(merged.overwritten, Relaxed);
+        self.merged.add(u64::from(merged.is_crossed));
+        self.overwritten.add(merged.overwritten);
     }
 
     /// What a reader has saved last, if that is remembered.

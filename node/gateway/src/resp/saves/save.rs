@@ -8,7 +8,7 @@ use super::{
 };
 use crate::resp::{
     call::Call,
-    command_plan::{Plan, Results, Tell},
+    command_plan::{Plan, Tell, reply_from},
     drafting::until_written,
     error::Error,
     namespace_policy,
@@ -17,7 +17,7 @@ use crate::resp::{
 };
 use sojourn_cluster::drafting::Attempt;
 use sojourn_core::{Condition, Expiry, Key, Kind, Op, Outcome, Owner, Projection, Refusal, Version, View};
-use std::{iter, sync::atomic::Ordering::Relaxed};
+use std::iter;
 
 const TOO_BUSY: Error = Error::new("TRYAGAIN other clients keep changing this session, so it was not saved; try again");
 
@@ -63,7 +63,7 @@ pub fn plan(call: &Call<'_>, value: &[u8], options: SetOptions, tell: Tell) -> R
     let task = async move {
         let mut outcomes = iter::once(Ok(save.run().await?));
         let mut reply = Reply::new(protocol);
-        tell(&mut reply, &mut Results::new(&mut outcomes, 1))?;
+        reply_from(&mut reply, &mut outcomes, 1, tell)?;
         Ok(reply)
     };
     Ok(Some(Plan::Apart(vec![key], Box::pin(task))))
@@ -92,7 +92,7 @@ impl Save {
             },
         };
         let Some(outcome) = written else {
-            saves.ended.fetch_add(1, Relaxed);
+            saves.ended.add(1);
             return Ok(Outcome::Nothing);
         };
         if let Some(object) = Object::parse(&self.value) {

@@ -3,9 +3,8 @@
 use super::{Script, interpreters::Ended};
 use crate::resp::{
     args::OwnedArgs,
-    batch::{self, READS_MAX},
     call::{self, Call},
-    command_plan::{OnRead, OnWrite, Plan},
+    command_plan::{OnRead, OnWrite, Plan, READS_MAX, reply_from, reply_from_reads},
     command_table::{NO_KEYS, Spec, flag},
     commands as table,
     drafting::READ_BYTES_MAX,
@@ -43,6 +42,8 @@ pub struct Commands {
     pub written_bytes: usize,
     /// The state in which they run.
     pub session: Session,
+    /// Whether a script has used sessions that the client had not named.
+    pub has_strayed: bool,
     server: Arc<Server>,
     runtime: Handle,
     topology: Arc<Topology>,
@@ -50,7 +51,6 @@ pub struct Commands {
     declared: Vec<Key>,
     shard: Option<ShardId>,
     only_reads: bool,
-    has_strayed: bool,
     read_bytes: u64,
     messages: Vec<(NamespaceId, Bytes, Bytes)>,
     /// Why the script cannot run at all, whatever it makes of the error.
@@ -79,26 +79,13 @@ impl Commands {
         }
     }
 
-    /// Runs a script to its end. Returns its result, or the error that ended it: as in Redis, what it had changed by then stays.
-    ///
-    /// # Errors
-    /// The script could not run, or not to its end, and nothing on the draft counts.
-    pub(super) fn run_script(&mut self, script: &Script) -> Result<Result<Reply, Error>, Error> {
+    /// Runs a script to its end.
+    pub(super) fn run_script(&mut self, script: &Script) -> Ended {
         self.declared = script.declared().collect();
         self.only_reads = script.only_reads || !script.source.writes;
         let server = Arc::clone(&self.server);
         let ended = server.scripts.interpreters.run(script, self);
-        match (&self.refusal, ended) {
-            (Some(refusal), _) => Err(refusal.clone()),
-            (None, Ended::Stopped(error)) => Err(error),
-            (None, Ended::Failed(error)) => Ok(Err(error)),
-            (None, Ended::Well(reply)) => Ok(Ok(reply)),
-        }
-    }
-
-    /// Whether the script has used sessions that the client had not named.
-    pub fn has_strayed(&self) -> bool {
-        self.has_strayed
+        self.refusal.clone().map_or(ended, Err)
     }
 
     /// What was changed, and what is to be published once that is written.
@@ -152,9 +139,7 @@ impl Commands {
         let is_of_all = spec.keys == NO_KEYS;
         match plan {
             Plan::Done => Ok(()),
-            Plan::Write(command, on) => self.write(vec![command], on, reply),
             Plan::Writes(commands, on) => self.write(commands, on, reply),
-            Plan::Read(read, on) => self.read(vec![read], on, reply),
             Plan::Reads(reads, on) => self.read(reads, on, reply),
             Plan::Decide(decision) => {
                 self.fetch(decision.keys.iter().collect())?;
@@ -182,7 +167,7 @@ impl Commands {
         let count = commands.len();
         let outcomes: Vec<_> = commands.into_iter().map(|command| Ok(self.draft.write(command))).collect();
         self.check_written()?;
-        batch::reply_to_writes(reply, &mut outcomes.into_iter(), count, on)
+        reply_from(reply, &mut outcomes.into_iter(), count, on)
     }
 
     fn check_written(&mut self) -> Result<(), Error> {
@@ -201,7 +186,7 @@ impl Commands {
         } else {
             self.runtime.block_on(server.backend.read(reads))
         };
-        batch::reply_to_reads(&server, reply, &mut answers.into_iter(), count, on)
+        reply_from_reads(&server.stats, reply, answers.into_iter(), count, on)
     }
 
     /// Reads sessions that the draft lacks.
@@ -222,10 +207,7 @@ impl Commands {
         }
         let views = self.runtime.block_on(self.server.views(&lacking, &Projection::Whole));
         for (key, view) in lacking.into_iter().zip(views) {
-            let view = match view {
-                Ok(view) => view,
-                Err(unavailable) => return self.refuse(unavailable),
-            };
+            let view = view.or_else(|unavailable| self.refuse(unavailable))?;
             self.read_bytes += view.as_ref().map_or(0, |view| view.bytes);
             self.draft.put(key, view);
         }

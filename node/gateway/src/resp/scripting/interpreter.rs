@@ -99,15 +99,14 @@ impl Interpreter {
     pub fn run(&mut self, script: &Script, commands: &mut Commands, watch: &Arc<Watch>) -> Ended {
         let function = match self.compile(&script.source) {
             Ok(function) => function,
-            Err(error) => return Ended::Failed(error),
+            Err(error) => return Ok(Err(error)),
         };
         let ended = self.call(function, script, commands, watch);
         // A script may have caught the error that was to end it.
-        match (watch.reason(), ended) {
-            (Some(reason), _) => Ended::Stopped(reason),
-            (None, Ok(ended)) => ended,
-            (None, Err(error)) => Ended::Stopped(broken(&error)),
+        if let Some(reason) = watch.reason() {
+            return Err(reason);
         }
+        ended.map_err(|error| broken(&error))?
     }
 
     fn call(&self, function: Function, script: &Script, commands: &mut Commands, watch: &Arc<Watch>) -> Result<Ended> {
@@ -150,15 +149,12 @@ impl Interpreter {
             };
             let (is_well, value): (bool, Value) = protected_call.call((function, scope.create_function(fail)?))?;
             Ok(match (is_well, failure.take()) {
-                (true, _) => match values::to_reply(&value, script.protocol, protocol.get()) {
-                    Ok(reply) => Ended::Well(reply),
-                    Err(error) => Ended::Failed(error),
-                },
-                (false, Some(text)) => Ended::Failed(text.into()),
-                (false, None) => Ended::Stopped(
-                    format!("ERR the script needs more than {MEMORY_BYTES_MAX} bytes of memory; nothing was written")
-                        .into(),
-                ),
+                (true, _) => Ok(values::to_reply(&value, script.protocol, protocol.get())),
+                (false, Some(text)) => Ok(Err(text.into())),
+                (false, None) => Err(format!(
+                    "ERR the script needs more than {MEMORY_BYTES_MAX} bytes of memory; nothing was written"
+                )
+                .into()),
             })
         })
     }

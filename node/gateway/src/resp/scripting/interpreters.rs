@@ -25,15 +25,9 @@ const TIME_MAX: Duration = Duration::from_secs(5);
 /// The most interpreters that are kept for later.
 const IDLE_MAX: usize = 16;
 
-/// How a script has ended.
-pub enum Ended {
-    /// By itself, with this result.
-    Well(Reply),
-    /// With an error of its own.
-    Failed(Error),
-    /// It was stopped, so nothing of what it did counts.
-    Stopped(Error),
-}
+/// The result of a script, or an error of its own: as in Redis, what it had changed by then stays. The outer error says that it could
+/// not run or was stopped, so that nothing of what it did counts.
+pub type Ended = Result<Result<Reply, Error>, Error>;
 
 /// Tells a running script when it has to end. Belongs to the thread on which that runs.
 pub struct Watch {
@@ -76,15 +70,12 @@ impl Interpreters {
     /// Runs a script to its end.
     pub(super) fn run(&self, script: &Script, commands: &mut Commands) -> Ended {
         let namespace = script.namespace;
-        let mut interpreter = match self.take(namespace) {
-            Ok(interpreter) => interpreter,
-            Err(error) => return Ended::Stopped(error),
-        };
+        let mut interpreter = self.take(namespace)?;
         let watch = Arc::new(Watch::begin());
         self.running.lock().push((namespace, Arc::clone(&watch)));
         let ended = interpreter.run(script, commands, &watch);
         self.running.lock().retain(|(_, other)| !Arc::ptr_eq(other, &watch));
-        if !matches!(ended, Ended::Stopped(_)) {
+        if ended.is_ok() {
             self.keep(namespace, interpreter);
         }
         ended
@@ -110,13 +101,11 @@ impl Interpreters {
 
     fn take(&self, namespace: NamespaceId) -> Result<Interpreter, Error> {
         let mut idle = self.idle.lock();
-        match idle.iter().rposition(|(of, _)| *of == namespace) {
-            Some(at) => Ok(idle.swap_remove(at).1),
-            None => {
-                drop(idle);
-                Interpreter::new().map_err(|error| format!("ERR Lua does not start: {error}").into())
-            }
+        if let Some(at) = idle.iter().rposition(|(of, _)| *of == namespace) {
+            return Ok(idle.swap_remove(at).1);
         }
+        drop(idle);
+        Interpreter::new().map_err(|error| format!("ERR Lua does not start: {error}").into())
     }
 
     fn keep(&self, namespace: NamespaceId, interpreter: Interpreter) {

@@ -109,7 +109,7 @@ impl Invocation {
         let mut commands = Commands::new(Arc::clone(server), self.session.of_script(), draft, None);
         let work = move || {
             let reply = commands.run_script(&script);
-            script.source.note_keys(commands.has_strayed());
+            script.source.note_keys(commands.has_strayed);
             (reply, commands)
         };
         let (reply, commands) = on_own_thread(server, work).await?;

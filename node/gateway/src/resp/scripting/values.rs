@@ -1,9 +1,8 @@
 //! Converts replies to Lua values and results of scripts to replies, by the rules of Redis.
 
 use crate::resp::{
-    REPLY_BYTES_MAX,
     error::{self, Error},
-    reply::{Protocol, Reply},
+    reply::{Protocol, REPLY_BYTES_MAX, Reply},
 };
 use mlua::{Lua, Result, Table, Value};
 use std::str::FromStr;

@@ -4,7 +4,7 @@
 //! Which keys a script uses shows only when it runs. If one is in another shard, the commands run in order after all, unless keys
 //! are watched.
 
-use super::{Planned, in_order, into_steps, keys, tell_all};
+use super::{Planned, in_order, keys, note_time, plans, tell_all};
 use crate::resp::{
     command_plan::Plan,
     drafting::{self, TOO_BUSY},
@@ -148,11 +148,8 @@ async fn attempt(
 
 /// The sessions that the commands name, each once.
 fn sessions(planned: &[Planned]) -> Vec<Key> {
-    let mut named = Vec::new();
-    for plan in planned.iter().filter_map(|planned| planned.plan.as_ref().ok()) {
-        named.extend(keys(plan).into_iter().flatten());
-        plan.writes_known().iter().for_each(|command| command.push_keys(&mut named));
-    }
+    let mut named = keys(planned).unwrap_or_default();
+    plans(planned).flat_map(Plan::writes_known).for_each(|command| command.push_keys(&mut named));
     named.sort_unstable();
     named.dedup();
     named.into_iter().cloned().collect()
@@ -164,10 +161,9 @@ fn sessions(planned: &[Planned]) -> Vec<Key> {
 /// There is more to write or to reply than one transaction may have, or a script did not come to its end.
 fn change(commands: &mut Commands, planned: &[Planned]) -> Result<Drafted, Error> {
     let (mut drafted, begun) = (Drafted::default(), Instant::now());
-    for plan in planned.iter().filter_map(|planned| planned.plan.as_ref().ok()) {
+    for plan in plans(planned) {
         let draft = &mut commands.draft;
         match plan {
-            Plan::Read(asked, _) => drafted.add_outcome(read(draft, &asked.query), draft.step_count()),
             Plan::Reads(asked, _) => {
                 for asked in asked {
                     drafted.add_outcome(read(draft, &asked.query), draft.step_count());
@@ -208,24 +204,16 @@ fn read(draft: &mut Draft, query: &Query) -> Outcome {
 /// Writes the replies, and notes how long the commands took.
 fn tell(run: &mut Run<'_>, mut planned: Vec<Planned>, drafted: Drafted, started: Instant) {
     run.session.messages = drafted.messages;
-    let (stats, took) = (&run.server.stats.per_command, started.elapsed());
-    for planned in planned.iter().filter(|planned| !matches!(planned.plan, Ok(Plan::Done) | Err(_))) {
-        stats.add_time(planned.spec, 1, took);
-    }
+    note_time(run.server, &planned, started);
     let decided = planned.iter_mut().filter(|planned| matches!(planned.plan, Ok(Plan::Decide(_) | Plan::Script(_))));
     for (planned, reply) in decided.zip(drafted.replies) {
-        planned.plan = match reply {
-            Ok(reply) => {
-                planned.ready = reply;
-                Ok(Plan::Done)
-            }
+        match reply {
+            Ok(reply) => planned.ready = reply,
             Err(error) => {
-                stats.count_failed(planned.spec);
-                Err(error)
+                run.server.stats.per_command.count_failed(planned.about.spec);
+                planned.plan = Err(error);
             }
-        };
+        }
     }
-    let mut steps = Vec::new();
-    let told = planned.into_iter().map(|planned| (planned.spec, into_steps(planned, &mut steps))).collect();
-    tell_all(run, told, drafted.outcomes.into_iter().map(Ok).collect());
+    tell_all(run, planned, drafted.outcomes.into_iter().map(Ok).collect());
 }
