@@ -1,7 +1,7 @@
 //! What clients and scenes ask for, in a region that is alone and in a world.
 
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
-use sojourn_core::{Command, Condition, Expiry, Fields, Key, Kind, NamespaceId, Op, Owner, Projection, Query, Rules};
+use sojourn_core::{Command, Condition, Expiry, Fields, Key, Kind, NamespaceId, Op, Owner, Projection, Query};
 
 /// The session with this id in the default namespace.
 pub fn key(id: &str) -> Option<Key> {
@@ -13,12 +13,7 @@ pub fn get(key: &Key) -> Query {
     Query::Get { key: key.clone(), projection: Projection::Whole }
 }
 
-/// A write without a name: the node that is asked gives it one, as it does for clients of Redis.
-pub fn command(key: &Key, rules: Rules, op: Op) -> Command {
-    Command::new(key.clone(), rules, op)
-}
-
-/// The same under the default policy.
+/// A write under the default policy and without a name: the node that is asked gives it one, as it does for clients of Redis.
 pub fn nameless(key: &Key, op: Op) -> Command {
     Command::internal(key.clone(), op)
 }

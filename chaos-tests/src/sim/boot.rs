@@ -12,9 +12,8 @@ use sojourn_consensus::peers::{
     Rpc, RpcOptions,
     simulated::{Living, SimulatedNetwork},
 };
-use sojourn_storage::env::tasks;
 use sojourn_storage::{
-    env::{Env, Life, Random, Spawn, Work},
+    env::{Env, Life, Random, Spawn, Work, tasks},
     log::{Log, LogOptions, OpenError},
 };
 use std::{io, path::Path, sync::Arc, time::Duration};
@@ -69,15 +68,8 @@ impl Spawn for Seams {
 /// How long a node that nobody let in waits before it asks the next member.
 const ASK_AGAIN_EVERY: Duration = Duration::from_millis(200);
 
-/// A node that is up.
-pub(super) struct Opened {
-    pub node: RegionNode,
-    /// What it has of other regions.
-    pub joined: Option<Joined>,
-}
-
 /// Opens the log, finds the way into the region, starts the node and joins it to the other regions.
-pub(super) async fn open(parts: Parts) -> Result<Opened, NotStarted> {
+pub(super) async fn open(parts: Parts) -> Result<(RegionNode, Option<Joined>), NotStarted> {
     let Parts { env, mut options, network, seat, life, death, deaths } = parts;
     let log_options = LogOptions {
         segment_bytes: 256 << 10,
@@ -102,7 +94,7 @@ pub(super) async fn open(parts: Parts) -> Result<Opened, NotStarted> {
     let gate = seat.gate(&env, options.node, &life, rpc.receiver());
     let node = RegionNode::start(env, log, rpc, options).await?;
     let joined = gate.and_then(|gate| seat.join(gate, &node));
-    Ok(Opened { node, joined })
+    Ok((node, joined))
 }
 
 /// Who a node is that did not found the region: from its data directory, or by joining through one member after the other.

@@ -63,16 +63,6 @@ pub struct Client {
     pause_ms_max: u64,
 }
 
-/// What one try brought.
-enum Tried {
-    /// Outcomes.
-    Told(Vec<Outcome>),
-    /// The region says that nothing was written.
-    Nothing(String),
-    /// Nobody knows.
-    Unknown,
-}
-
 impl Client {
     /// Client `number`, from 1.
     pub fn new(world: Arc<World>, number: u64, part: Part, cells: Vec<Cell>, rng: &mut StdRng) -> Self {
@@ -87,7 +77,7 @@ impl Client {
     /// Asks until told to end.
     pub async fn run(mut self, end: watch::Receiver<bool>) {
         while !*end.borrow() {
-            let pause_ms = self.taste.rng().random_range(0..=self.pause_ms_max);
+            let pause_ms = self.taste.rng.random_range(0..=self.pause_ms_max);
             tokio::time::sleep(Duration::from_millis(pause_ms)).await;
             match self.part {
                 Part::Both | Part::Traveller => match self.taste.next() {
@@ -107,7 +97,7 @@ impl Client {
 
     fn node(&mut self) -> usize {
         let nodes = self.world.machines.len();
-        let rng = self.taste.rng();
+        let rng = &mut self.taste.rng;
         let node =
             if self.part == Part::Both && rng.random_ratio(2, 3) { self.home } else { rng.random_range(0..nodes) };
         if self.world.is_reserved(node) { (node + 1) % nodes } else { node }
@@ -120,22 +110,20 @@ impl Client {
         if !matches!(told, Told::Outcomes(_)) {
             return;
         }
-        let wait_ms = self.taste.rng().random_range(0..=REPEAT_AFTER_MS_MAX);
+        let wait_ms = self.taste.rng.random_range(0..=REPEAT_AFTER_MS_MAX);
         let asked_at = self.world.suspended.total();
         tokio::time::sleep(Duration::from_millis(wait_ms)).await;
-        let world = self.world.clone();
-        let _under_way = world.begin_request().await;
+        let _under_way = self.world.begin_request().await;
         if self.world.suspended.total() > asked_at + ASKS_AGAIN_WITHIN {
             return;
         }
-        if let Tried::Told(outcomes) = self.try_write(&commands).await {
+        if let Told::Outcomes(outcomes) = self.try_write(&commands).await {
             self.world.ledger.told_again(call, outcomes);
         }
     }
 
     async fn read(&mut self, key: Key) {
-        let world = self.world.clone();
-        let _under_way = world.begin_request().await;
+        let _under_way = self.world.begin_request().await;
         let query = asking::get(&key);
         let node = self.node();
         let Some(running) = self.world.running(node) else { return };
@@ -151,17 +139,17 @@ impl Client {
 
     /// Asks for a rename once: by which steps it goes on if nobody answers is the region's business.
     async fn rename(&mut self, rename: Rename) {
-        let world = self.world.clone();
-        let _under_way = world.begin_request().await;
+        let _under_way = self.world.begin_request().await;
         let node = self.node();
         let Some(running) = self.world.running(node) else { return };
         let call = self.world.ledger.asked(self.number, Asked::Rename { rename: rename.clone(), told: None });
-        let backend: Arc<dyn Backend> = Arc::new(running.node.clone());
         let Rename { rules, from, to, replace } = rename;
-        let renaming = running.life.spawn(async move { rename::rename(&backend, rules, from, to, replace).await });
-        drop(running);
-        if self.taste.rng().random_ratio(1, 8) {
-            let lives_on = Duration::from_millis(self.taste.rng().random_range(0..LIVES_ON_MS_MAX));
+        let renaming = running.spawn(|node| {
+            let backend: Arc<dyn Backend> = Arc::new(node);
+            async move { rename::rename(&backend, rules, from, to, replace).await }
+        });
+        if self.taste.rng.random_ratio(1, 8) {
+            let lives_on = Duration::from_millis(self.taste.rng.random_range(0..LIVES_ON_MS_MAX));
             drop(tasks::spawn(die_on_the_way(self.world.clone(), node, lives_on)));
         }
         match renaming.await {
@@ -177,8 +165,7 @@ impl Client {
 
     /// Asks until it is told; returns the number of the call, what was asked and what was told.
     async fn write(&mut self, mut commands: Vec<Command>) -> (usize, Vec<Command>, Told) {
-        let world = self.world.clone();
-        let _under_way = world.begin_request().await;
+        let _under_way = self.world.begin_request().await;
         let settled = self.sequence + 1;
         for command in &mut commands {
             self.sequence += 1;
@@ -189,7 +176,7 @@ impl Client {
         let (mut told, mut doubt, asked_at) = (Told::Unknown, false, self.world.suspended.total());
         for turn in 0..TRIES {
             if turn > 0 {
-                let pause_ms = self.taste.rng().random_range(1..400);
+                let pause_ms = self.taste.rng.random_range(1..400);
                 tokio::time::sleep(Duration::from_millis(pause_ms)).await;
                 if self.world.suspended.total() > asked_at + ASKS_AGAIN_WITHIN {
                     break;
@@ -197,31 +184,25 @@ impl Client {
                 self.world.ledger.count("writes asked again");
             }
             match self.try_write(&commands).await {
-                Tried::Told(outcomes) => {
-                    told = Told::Outcomes(outcomes);
-                    break;
-                }
-                Tried::Nothing(why) if !doubt => told = Told::Nothing(why),
-                Tried::Nothing(_) => {}
-                Tried::Unknown => {
-                    (told, doubt) = (Told::Unknown, true);
-                }
+                Told::Unknown => (told, doubt) = (Told::Unknown, true),
+                Told::Nothing(_) if doubt => {}
+                certain => told = certain,
             }
-        }
-        if let Told::Outcomes(outcomes) = &told {
-            commands.iter().zip(outcomes).for_each(|(command, outcome)| self.learn(command, outcome));
+            if let Told::Outcomes(outcomes) = &told {
+                commands.iter().zip(outcomes).for_each(|(command, outcome)| self.learn(command, outcome));
+                break;
+            }
         }
         self.world.ledger.told(call, told.clone());
         (call, commands, told)
     }
 
-    async fn try_write(&mut self, commands: &[Command]) -> Tried {
+    async fn try_write(&mut self, commands: &[Command]) -> Told {
         let node = self.node();
-        let Some(running) = self.world.running(node) else { return Tried::Nothing("no node there".to_owned()) };
-        let (writing, commands) = (running.node.clone(), commands.to_vec());
-        let write = running.life.spawn(async move { writing.write(commands).await });
-        drop(running);
-        let Ok(results) = write.await else { return Tried::Unknown };
+        let Some(running) = self.world.running(node) else { return Told::Nothing("no node there".to_owned()) };
+        let commands = commands.to_vec();
+        let write = running.spawn(|node| async move { node.write(commands).await });
+        let Ok(results) = write.await else { return Told::Unknown };
         let (mut outcomes, mut refusal) = (Vec::new(), None);
         for result in results {
             match result {
@@ -229,30 +210,27 @@ impl Client {
                 Err(error) => {
                     self.world.ledger.count(format!("refused: {}", name(&error)));
                     if !matches!(error, Unavailable::DiskFull | Unavailable::Overloaded { .. }) {
-                        return Tried::Unknown;
+                        return Told::Unknown;
                     }
                     refusal = Some(error.to_string());
                 }
             }
         }
         match refusal {
-            None => Tried::Told(outcomes),
-            Some(why) if outcomes.is_empty() => Tried::Nothing(why),
+            None => Told::Outcomes(outcomes),
+            Some(why) if outcomes.is_empty() => Told::Nothing(why),
             // Parts of the batch went to different shards.
-            Some(_) => Tried::Unknown,
+            Some(_) => Told::Unknown,
         }
     }
 
     fn learn(&mut self, command: &Command, outcome: &Outcome) {
-        match outcome {
-            Outcome::Written { version, .. } => {
-                self.taste.versions.insert(command.key.clone(), *version);
-            }
-            Outcome::Refused(Refusal::Conflict { current }) => {
-                self.taste.versions.insert(command.key.clone(), current.version);
-            }
-            _ => {}
-        }
+        let version = match outcome {
+            Outcome::Written { version, .. } => *version,
+            Outcome::Refused(Refusal::Conflict { current }) => current.version,
+            _ => return,
+        };
+        self.taste.versions.insert(command.key.clone(), version);
     }
 }
 

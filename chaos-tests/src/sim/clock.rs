@@ -15,6 +15,13 @@ use tokio::time::Instant;
 /// When every simulation begins, in ms since the Unix epoch.
 pub const EPOCH_MS: u64 = 1_700_000_000_000;
 
+/// Looks every so many ms of virtual time until something holds.
+pub async fn until(every_ms: u64, holds: impl Fn() -> bool) {
+    while !holds() {
+        tokio::time::sleep(Duration::from_millis(every_ms)).await;
+    }
+}
+
 /// For how long all machines were suspended so far. Meanwhile their processes did nothing, and only their wall clocks and boot
 /// clocks went on. Cheap to clone.
 #[derive(Clone, Default)]

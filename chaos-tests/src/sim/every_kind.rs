@@ -2,8 +2,8 @@
 //! release.
 
 use super::{
-    prove,
-    runner::{Seeds, SimArgs, each, run_seeds},
+    Plan, prove,
+    runner::{SimArgs, each, run_seeds},
 };
 use anyhow::bail;
 use std::time::{Duration, Instant};
@@ -38,6 +38,12 @@ pub fn in_turn(number: u64) -> (&'static Kind, u64) {
     (kind, rounds * (kind.release / fewest) + place)
 }
 
+/// The plan of that run, where the seeds of each kind begin with `first`.
+pub fn plan_in_turn(args: &SimArgs, first: u64, number: u64) -> Plan {
+    let (kind, before) = in_turn(number);
+    kind.of(args).plan(first + before, None, None)
+}
+
 /// Runs the seeds that every change has to pass, and, for as much of `total` as is left, others from `first` on. What those find is
 /// shown and is no error: a rare fault that was there before says nothing against the change at hand.
 ///
@@ -49,29 +55,21 @@ pub fn quick(args: &SimArgs, first: u64, total: Duration) -> anyhow::Result<()> 
     let mut failed = Vec::new();
     for kind in KINDS {
         println!("-- {}", kind.name);
-        if let Err(error) = run_seeds(&kind.of(args), &Seeds { first: 1, count: kind.gate, until: None }) {
+        if let Err(error) = run_seeds(&kind.of(args), 1, kind.gate, None) {
             failed.push(format!("{}: {error}", kind.name));
         }
     }
     println!("-- new seeds of every kind, from {first} on");
     let (mut runs, mut found) = (0, 0);
-    let plan = |number: u64| {
-        let (kind, before) = in_turn(number - 1);
-        kind.of(args).plan(first + before, None, None)
-    };
-    each(
-        args,
-        |_| Instant::now() < end,
-        plan,
-        |report| {
-            runs += 1;
-            if !report.violations.is_empty() {
-                found += 1;
-                print!("FOUND, please mend it whatever this change is about: {report}");
-            }
-            true
-        },
-    )?;
+    let plan = |number| (Instant::now() < end).then(|| plan_in_turn(args, first, number));
+    each(args, plan, |report| {
+        runs += 1;
+        if !report.violations.is_empty() {
+            found += 1;
+            print!("FOUND, please mend it whatever this change is about: {report}");
+        }
+        true
+    })?;
     println!("{found} of {runs} new seeds broke a promise");
     if failed.is_empty() { Ok(()) } else { bail!("{}", failed.join("; ")) }
 }
@@ -86,7 +84,7 @@ pub fn release(args: &SimArgs, first: u64) -> anyhow::Result<()> {
     for kind in KINDS {
         println!("-- {}", kind.name);
         let args = kind.of(args);
-        if let Err(error) = run_seeds(&args, &Seeds { first, count: kind.release, until: None }) {
+        if let Err(error) = run_seeds(&args, first, kind.release, None) {
             failed.push(format!("{}: {error}", kind.name));
         }
         // Worlds of five regions have no bugs of their own.
@@ -102,7 +100,7 @@ pub fn release(args: &SimArgs, first: u64) -> anyhow::Result<()> {
 
 impl Kind {
     /// The same options for worlds of this kind.
-    pub fn of(&self, args: &SimArgs) -> SimArgs {
+    fn of(&self, args: &SimArgs) -> SimArgs {
         args.of_world(self.regions, self.losses, args.seconds)
     }
 }
@@ -110,10 +108,7 @@ impl Kind {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::{
-        plan::Plan,
-        scene::{SCENES, Scene},
-    };
+    use crate::sim::scene::{SCENES, Scene};
 
     /// Those that everyday runs do not play, or so rarely that they are left to longer ones.
     const LEFT_OUT: [Scene; 2] = [Scene::LargeAnswers, Scene::TwoRegions];

@@ -10,8 +10,7 @@ use super::{
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sojourn_cluster::region::admin::status::GroupName;
 use sojourn_consensus::peers::simulated::Weather;
-use sojourn_storage::env::simulated::SyncDelay;
-use sojourn_storage::env::tasks;
+use sojourn_storage::env::{simulated::SyncDelay, tasks};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::mpsc;
 
@@ -145,7 +144,13 @@ pub async fn run(world: Arc<World>, mut rng: StdRng) {
             // If more clocks were wrong at once, nobody could know which are right.
             machine = 0;
         }
-        fire(&world, fault, machine, lasts, &mut rng);
+        let role = world.role(machine);
+        world.ledger.note(format_args!("FAULT {fault:?} on node {machine} ({role}) for {lasts:?}"));
+        world.ledger.count(format!("{fault:?}"));
+        if ON_ONE.contains(&fault) {
+            world.ledger.count(format!("{fault:?} of a {role}"));
+        }
+        bring_about(&world, fault, machine, lasts, &mut rng);
     }
 }
 
@@ -163,16 +168,6 @@ fn preferred(plan: &Plan) -> &'static [Fault] {
         Some("forget-requests-at-snapshot" | "feed-denies-gaps") => &[Kill, Crash, PowerCut, Transfer],
         _ => &[],
     }
-}
-
-fn fire(world: &Arc<World>, fault: Fault, machine: usize, lasts: Duration, rng: &mut StdRng) {
-    let role = world.role(machine);
-    world.ledger.note(format_args!("FAULT {fault:?} on node {machine} ({role}) for {lasts:?}"));
-    world.ledger.count(format!("{fault:?}"));
-    if ON_ONE.contains(&fault) {
-        world.ledger.count(format!("{fault:?} of a {role}"));
-    }
-    bring_about(world, fault, machine, lasts, rng);
 }
 
 /// Does one harm to a region, and takes it back when it has lasted.
@@ -296,8 +291,7 @@ fn transfer(world: &Arc<World>, machine: usize, rng: &mut StdRng) {
     let Some(running) = world.running(machine) else { return };
     let target = world.machines[rng.random_range(0..world.machines.len())].id;
     for group in world.shards().map(GroupName::Shard).chain([GroupName::System]) {
-        let node = running.node.clone();
         // It may well fail: the target may be down.
-        drop(running.life.spawn(async move { node.transfer_leader(group, target).await }));
+        drop(running.clone().spawn(|node| async move { node.transfer_leader(group, target).await }));
     }
 }

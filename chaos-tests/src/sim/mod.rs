@@ -117,12 +117,10 @@ pub fn run_seed(plan: &Plan) -> std::io::Result<Report> {
     // Whatever is left of a node has its machine's clock.
     let left = clock::left_on_this_thread();
     if left > 0 {
-        report
-            .violations
-            .push(Violation { oracle: "freed", what: format!("{left} machines are not freed after the run") });
+        let what = format!("{left} machines are not freed after the run");
+        report.violations.push(Violation { oracle: "freed", what });
     }
-    let panics = PANICS.with(|panics| std::mem::take(&mut *panics.borrow_mut()));
-    report.violations.extend(panics.into_iter().map(|what| Violation { oracle: "panics", what }));
+    report.violations.extend(PANICS.take().into_iter().map(|what| Violation { oracle: "panics", what }));
     Ok(report)
 }
 

@@ -1,7 +1,10 @@
 //! An operator who changes who is in the region while clients ask and things break: what `sojourn cluster add-node`, `drain`,
 //! `remove-node` and `transfer-leader` do, wish after wish, each asked for again until the region has taken it.
 
-use super::world::{Running, Standing, World};
+use super::{
+    faults::restart,
+    world::{End, Running, SHARDS, Standing, World},
+};
 use rand::{Rng, rngs::StdRng};
 use sojourn_cluster::region::{
     admin::{AdminError, status::GroupName},
@@ -122,44 +125,35 @@ impl Wish {
 
 /// Tries to have one wish granted; says why not now, if it is not.
 async fn grant(world: &Arc<World>, wish: Wish, rng: &mut StdRng) -> Result<(), String> {
-    let tried = match wish {
-        Wish::Join => join(world),
+    match wish {
+        Wish::Join => join(world)?,
         Wish::Kill(number) => {
             world.set_standing(number, Standing::Held);
-            world.end(number, super::world::End::Power);
-            Ok(())
+            world.end(number, End::Power);
         }
-        Wish::Reserve
-        | Wish::Drain(_)
-        | Wish::Undrain(_)
-        | Wish::Remove(_)
-        | Wish::RemoveDead(_)
-        | Wish::Lead(_)
-        | Wish::Slot(_) => {
+        _asked_of_a_node => {
             let number = rng.random_range(0..world.machines.len());
             let Some(running) = world.running(number) else { return Err(format!("node {number} is down")) };
-            ask(world, running, wish, rng).await
-        }
-    };
-    if tried.is_ok() {
-        world.ledger.count(wish.name());
-        if world.ledger.now() < world.plan.faults {
-            world.ledger.count(format!("{} amid faults", wish.name()));
-        }
-        if let Wish::RemoveDead(number) = wish {
-            // It comes back one day, and must hear that it is no member.
-            world.set_standing(number, Standing::Invited);
-            super::faults::restart(world, number, Duration::from_millis(rng.random_range(0..3_000)));
+            ask(world, running, wish, rng).await?;
         }
     }
-    tried
+    world.ledger.count(wish.name());
+    if world.ledger.now() < world.plan.faults {
+        world.ledger.count(format!("{} amid faults", wish.name()));
+    }
+    if let Wish::RemoveDead(number) = wish {
+        // It comes back one day, and must hear that it is no member.
+        world.set_standing(number, Standing::Invited);
+        restart(world, number, Duration::from_millis(rng.random_range(0..3_000)));
+    }
+    Ok(())
 }
 
 /// Switches the spare machine on and waits until the region has seen its disk.
 fn join(world: &Arc<World>) -> Result<(), String> {
     let spare = world.machines.len() - 1;
     world.set_standing(spare, Standing::Invited);
-    super::faults::restart(world, spare, Duration::ZERO);
+    restart(world, spare, Duration::ZERO);
     let region = world.region();
     let seen = region.and_then(|region| region.members.get(&world.machines[spare].id)?.disk).is_some();
     if seen { Ok(()) } else { Err("it has not come in yet".to_owned()) }
@@ -169,36 +163,34 @@ fn join(world: &Arc<World>) -> Result<(), String> {
 async fn ask(world: &World, running: Running, wish: Wish, rng: &mut StdRng) -> Result<(), String> {
     let spare = world.machines[world.machines.len() - 1].id;
     let id = |number: usize| world.machines[number].id;
-    let group = match rng.random_range(0..=super::world::SHARDS) {
+    let group = match rng.random_range(0..=SHARDS) {
         0 => GroupName::System,
         shard => GroupName::Shard(ShardId(shard - 1)),
     };
-    let node = running.node.clone();
     let asked = match wish {
         Wish::Reserve => {
             let (name, addresses) = (world.seat.name_of(spare), world.seat.addresses(spare));
-            running.life.spawn(async move { node.add_node(name, addresses).await.map(drop) })
+            running.spawn(|node| async move { node.add_node(name, addresses).await.map(drop) })
         }
         Wish::Drain(number) | Wish::Undrain(number) => {
             let (drained, draining) = (id(number), matches!(wish, Wish::Drain(_)));
-            running.life.spawn(async move { node.drain(drained, draining).await })
+            running.spawn(|node| async move { node.drain(drained, draining).await })
         }
         Wish::Remove(number) | Wish::RemoveDead(number) => {
             let (removed, force) = (id(number), matches!(wish, Wish::RemoveDead(_)));
-            running.life.spawn(async move { node.remove_node(removed, force).await })
+            running.spawn(|node| async move { node.remove_node(removed, force).await })
         }
         Wish::Lead(number) => {
             let to = id(number);
-            running.life.spawn(async move { node.transfer_leader(group, to).await })
+            running.spawn(|node| async move { node.transfer_leader(group, to).await })
         }
         Wish::Slot(slot) => {
-            let from = node.region().slots.shard(slot);
-            let to = ShardId((from.0 + rng.random_range(1..super::world::SHARDS)) % super::world::SHARDS);
-            running.life.spawn(async move { node.move_slots(from, to, (slot, slot)).await.map(drop) })
+            let from = running.node.region().slots.shard(slot);
+            let to = ShardId((from.0 + rng.random_range(1..SHARDS)) % SHARDS);
+            running.spawn(|node| async move { node.move_slots(from, to, (slot, slot)).await.map(drop) })
         }
         Wish::Join | Wish::Kill(_) => return Ok(()),
     };
-    drop(running);
     match asked.await {
         Ok(Ok(())) => Ok(()),
         // An earlier try was granted without anybody being told; or the node that was asked is behind.

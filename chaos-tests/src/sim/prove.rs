@@ -55,19 +55,13 @@ pub fn run(args: &SimArgs) -> anyhow::Result<()> {
         let mut seeds = 0;
         let mut oracles = BTreeSet::new();
         let mut found = None;
-        each(
-            args,
-            |seed| seed <= SEEDS_MAX,
-            |seed| args.plan(seed, Some(plant), Some(plant)),
-            |report| {
-                seeds += 1;
-                if is_noticed(plant, &report) {
-                    found = Some(report.plan.seed);
-                }
-                oracles.extend(noticed_by(&report));
-                found.is_none()
-            },
-        )?;
+        let plan = |number| (number < SEEDS_MAX).then(|| args.plan(number + 1, Some(plant), Some(plant)));
+        each(args, plan, |report| {
+            seeds += 1;
+            found = is_noticed(plant, &report).then_some(report.plan.seed);
+            oracles.extend(noticed_by(&report));
+            found.is_none()
+        })?;
         let names = oracles.into_iter().collect::<Vec<_>>().join(", ");
         let Some(seed) = found else {
             println!("{plant:<30}{seeds:>6}  NOBODY who matters; {names}");

@@ -85,9 +85,7 @@ fn lane(shards: &BTreeMap<ShardId, Shard>, slot: Slot) -> Shard {
     pieces.sort_unstable();
     let mut lane = Shard::new();
     for (_, number, from, to) in pieces {
-        if let Some(shard) = shards.get(&number) {
-            lane.follow(shard, slot, (from, to));
-        }
+        lane.follow(&shards[&number], slot, (from, to));
     }
     lane
 }
@@ -106,16 +104,21 @@ impl Shard {
         std::iter::once((0, founded)).chain(later).collect()
     }
 
+    /// The step that leads to a state.
+    pub fn step_to(&self, state: usize) -> Option<&Step> {
+        self.steps.get(state.checked_sub(1)?)
+    }
+
     /// When the first replica reached a state.
     pub fn tick(&self, state: usize) -> u64 {
-        state.checked_sub(1).and_then(|step| self.steps.get(step)).map_or(0, |step| step.seen.tick)
+        self.step_to(state).map_or(0, |step| step.seen.tick)
     }
 
     /// Goes on with what a shard did between two states. That it took the slot over is a step of its own: it may know of a revocation that
     /// whoever served the slot before had not heard of.
     fn follow(&mut self, shard: &Self, slot: Slot, (from, to): (usize, usize)) {
-        let taken_over = from.checked_sub(1).filter(|_| !self.steps.is_empty());
-        self.steps.extend(taken_over.and_then(|step| shard.steps.get(step)).cloned());
+        let taken_over = shard.step_to(from).filter(|_| !self.steps.is_empty());
+        self.steps.extend(taken_over.cloned());
         let offset = self.steps.len();
         for step in &shard.steps[from..to] {
             self.name(step.command.request, &step.outcome);
@@ -171,7 +174,7 @@ impl Shard {
 
     /// The last stamp in state `number`.
     pub fn stamp(&self, number: usize) -> Stamp {
-        number.checked_sub(1).and_then(|step| self.steps.get(step)).map_or(0, |step| step.stamp)
+        self.step_to(number).map_or(0, |step| step.stamp)
     }
 
     /// The last state that any replica had reached at `tick`.

@@ -12,6 +12,7 @@ use super::{
 use anyhow::{Context, bail};
 use sojourn_storage::env::memory_bytes;
 use std::{
+    iter,
     path::PathBuf,
     sync::{
         atomic::{AtomicU64, Ordering},
@@ -165,51 +166,38 @@ pub fn run(args: &SimArgs) -> anyhow::Result<()> {
         return every_kind::quick(args, args.first_seed, budget);
     }
     let until = args.budget_seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds));
-    run_seeds(args, &Seeds { first: args.first_seed, count: args.seeds, until })
+    run_seeds(args, args.first_seed, args.seeds, until)
 }
 
-/// Seeds that are run one after the other.
-pub(super) struct Seeds {
-    /// The first.
-    pub first: u64,
-    /// How many.
-    pub count: u64,
-    /// When nothing new begins any more.
-    pub until: Option<Instant>,
-}
-
-/// Runs seeds, shows those that broke a promise, and demands that all of them together reached what they are for.
+/// Runs `count` seeds from `first` on, shows those that broke a promise, and demands that all of them together reached what they are
+/// for. None begins after `until`.
 ///
 /// # Errors
 /// They did not, or a promise was broken.
 #[allow(clippy::print_stdout)]
-pub(super) fn run_seeds(args: &SimArgs, seeds: &Seeds) -> anyhow::Result<()> {
+pub(super) fn run_seeds(args: &SimArgs, first: u64, count: u64, until: Option<Instant>) -> anyhow::Result<()> {
     let (plant, stress) = args.bugs()?;
     let started = Instant::now();
     let (mut coverage, mut runs, mut failed, mut virtual_time) = (Coverage::default(), 0, 0, Duration::ZERO);
-    let more = |number: u64| number <= seeds.count && seeds.until.is_none_or(|until| Instant::now() < until);
-    each(
-        args,
-        more,
-        |number| args.plan(seeds.first + number - 1, plant, stress),
-        |report| {
-            coverage.merge(&report.coverage);
-            runs += 1;
-            virtual_time += report.lasted;
-            if !report.violations.is_empty() {
-                failed += 1;
-                print!("{report}");
-            }
-            true
-        },
-    )?;
+    let is_due = |number: u64| number < count && until.is_none_or(|until| Instant::now() < until);
+    let plan = |number| is_due(number).then(|| args.plan(first + number, plant, stress));
+    each(args, plan, |report| {
+        coverage.merge(&report.coverage);
+        runs += 1;
+        virtual_time += report.lasted;
+        if !report.violations.is_empty() {
+            failed += 1;
+            print!("{report}");
+        }
+        true
+    })?;
     summarize(&coverage, runs, virtual_time, started.elapsed());
     if failed > 0 {
         bail!("{failed} of {runs} seeds broke a promise");
     }
-    if runs < seeds.count {
+    if runs < count {
         // What is demanded is what all of them reach together.
-        println!("from seed {} on, until the time was over", seeds.first);
+        println!("from seed {first} on, until the time was over");
         return Ok(());
     }
     demand(args, &coverage, runs)
@@ -223,27 +211,20 @@ fn known(name: &str) -> anyhow::Result<&'static str> {
     bug.with_context(|| format!("no bug called {name} can be planted; there are: {}", all.join(", ")))
 }
 
-/// Runs plans for seeds from 1 on, each on a thread of its own, several at a time, while `more` says so and `take`
-/// wants more reports.
+/// Runs the plans with the numbers from 0 on, each on a thread of its own, several at a time, while there are some and `take` wants
+/// more reports.
 pub(super) fn each(
     args: &SimArgs,
-    more: impl Fn(u64) -> bool + Sync,
-    plan: impl Fn(u64) -> Plan + Sync,
+    plan: impl Fn(u64) -> Option<Plan> + Sync,
     mut take: impl FnMut(Report) -> bool,
 ) -> anyhow::Result<()> {
-    let next = AtomicU64::new(1);
+    let next = AtomicU64::new(0);
     thread::scope(|scope| {
         let (sender, reports) = mpsc::sync_channel(0);
         for _ in 0..args.threads() {
-            let (sender, next, more, plan) = (sender.clone(), &next, &more, &plan);
-            scope.spawn(move || {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if !more(seed) || sender.send(one(args, plan(seed))).is_err() {
-                        return;
-                    }
-                }
-            });
+            let (sender, next, plan) = (sender.clone(), &next, &plan);
+            let mut plans = iter::from_fn(move || plan(next.fetch_add(1, Ordering::Relaxed)));
+            scope.spawn(move || plans.try_for_each(|plan| sender.send(one(args, plan)).ok()));
         }
         drop(sender);
         while let Ok(report) = reports.recv() {

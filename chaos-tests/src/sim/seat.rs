@@ -18,8 +18,7 @@ use sojourn_core::{
     minted_ids::MintKey,
     region::{Addresses, Member},
 };
-use sojourn_storage::env::tasks;
-use sojourn_storage::env::{Env, Life};
+use sojourn_storage::env::{Env, Life, tasks};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// How often regions find out which tombstones are known everywhere, in virtual time.

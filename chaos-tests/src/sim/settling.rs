@@ -3,6 +3,7 @@
 
 use super::{
     asking::{self, set},
+    clock::until,
     faults,
     follower::Copies,
     operator,
@@ -15,7 +16,7 @@ use sojourn_cluster::region::{
     backend::{Backend, Topology},
 };
 use sojourn_consensus::raft::GroupFigures;
-use sojourn_core::{Expiry, NodeId, Rules, Stamp, placement};
+use sojourn_core::{Command, Expiry, NodeId, Rules, Stamp, placement};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -76,9 +77,8 @@ pub async fn views_of_the_settled(
             return views;
         }
     }
-    world
-        .ledger
-        .violation("progress", format!("something was applied whenever replicas were looked at: {}", state(world)));
+    let text = format!("something was applied whenever replicas were looked at: {}", state(world));
+    world.ledger.violation("progress", text);
     views(world, cells).await
 }
 
@@ -89,9 +89,7 @@ const SETTLINGS_MAX: usize = 20;
 /// the same.
 async fn converges(world: &Arc<World>, cells: &[Cell], members: &BTreeSet<NodeId>) -> bool {
     let converging = async {
-        while misplaced(world, members).is_some() {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        until(100, || misplaced(world, members).is_none()).await;
         for machine in world.members() {
             for (number, cell) in cells.iter().enumerate() {
                 while !writes(world, machine, number, cell).await {
@@ -99,9 +97,7 @@ async fn converges(world: &Arc<World>, cells: &[Cell], members: &BTreeSet<NodeId
                 }
             }
         }
-        while !world.is_level() || is_anything_on_its_way(world) {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        until(50, || world.is_level() && !is_anything_on_its_way(world)).await;
     };
     tokio::time::timeout(HEAL_TIMEOUT, converging).await.is_ok()
 }
@@ -157,7 +153,7 @@ async fn writes(world: &World, machine: usize, number: usize, cell: &Cell) -> bo
     let Some(running) = world.running(machine) else { return false };
     let Some(key) = asking::key(&format!("{{cell {number}}}final")) else { return false };
     let rules = Rules { refuse_after_destroy: false, ..cell.rules };
-    matches!(running.write(asking::command(&key, rules, set(b"", Expiry::Never))).await, Ok(Ok(_)))
+    matches!(running.write(Command::new(key, rules, set(b"", Expiry::Never))).await, Ok(Ok(_)))
 }
 
 /// What every replica answers for every session by itself; cold fields are read from its engine.

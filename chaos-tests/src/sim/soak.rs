@@ -4,7 +4,8 @@
 //! that is the easiest to read. Both are written as the soak goes, so it may be ended at any time.
 
 use super::{
-    Report, every_kind,
+    Report,
+    every_kind::{in_turn, plan_in_turn},
     runner::{SimArgs, each},
 };
 use anyhow::{Context, bail};
@@ -53,10 +54,7 @@ pub fn run(args: &SimArgs, directory: &Path, lasts: Duration) -> anyhow::Result<
     let (first_seed, runs_before, found_before) = (played.first_seed, played.runs, played.found.len());
     println!("{runs_before} runs were played before; what breaks goes to {}", directory.join("found.txt").display());
     let (started, mut saved, mut saving) = (Instant::now(), Instant::now(), Ok(()));
-    let plan = |number: u64| {
-        let (kind, before) = every_kind::in_turn(runs_before + number - 1);
-        kind.of(args).plan(first_seed + before, None, None)
-    };
+    let plan = |number| (started.elapsed() < lasts).then(|| plan_in_turn(args, first_seed, runs_before + number));
     let take = |report: Report| {
         played.note(&commit, &report);
         if !report.violations.is_empty() {
@@ -68,7 +66,7 @@ pub fn run(args: &SimArgs, directory: &Path, lasts: Duration) -> anyhow::Result<
         saving.is_ok()
     };
     // A run that takes all memory or never ends cannot be stopped, so the soak ends with it. The next one goes on behind it.
-    if let Err(error) = each(args, |_| started.elapsed() < lasts, plan, take) {
+    if let Err(error) = each(args, plan, take) {
         println!("{error}");
         played.runs += args.threads() as u64;
         played.found.push((u64::MAX, format!("{commit}: {error}\n")));
@@ -98,7 +96,7 @@ impl Played {
     }
 
     fn note(&mut self, commit: &str, report: &Report) {
-        let (kind, _) = every_kind::in_turn(self.runs);
+        let (kind, _) = in_turn(self.runs);
         *self.seeds.entry(commit.to_owned()).or_default().entry(kind.name.to_owned()).or_default() += 1;
         self.runs += 1;
         if !report.violations.is_empty() {

@@ -107,7 +107,8 @@ pub struct Rename {
 
 /// One client's taste and memory.
 pub struct Taste {
-    rng: StdRng,
+    /// For all that the client decides.
+    pub rng: StdRng,
     client: u64,
     asked: u64,
     cells: Vec<Cell>,
@@ -119,11 +120,6 @@ impl Taste {
     /// The taste of `client`.
     pub fn new(rng: StdRng, client: u64, cells: Vec<Cell>) -> Self {
         Self { rng, client, asked: 0, cells, versions: BTreeMap::new() }
-    }
-
-    /// Randomness for what else the client decides.
-    pub fn rng(&mut self) -> &mut StdRng {
-        &mut self.rng
     }
 
     /// What it asks next.
@@ -175,7 +171,7 @@ impl Taste {
             Nature::Mixed => self.mixed(&cell, &key),
             Nature::Moving => self.moving(&key),
         };
-        asking::command(&key, cell.rules, op)
+        Command::new(key, cell.rules, op)
     }
 
     fn value(&mut self) -> Box<[u8]> {

@@ -1,7 +1,7 @@
 //! A region of simulated machines, alone or one of several: started, crashed and started again.
 
 use super::{
-    boot::{self, Death, NotStarted, Opened, Parts, Seams},
+    boot::{self, Death, NotStarted, Parts, Seams},
     clock::{MachineClock, Suspended},
     coverage::Coverage,
     ledger::{Eyes, Ledger},
@@ -32,7 +32,7 @@ use sojourn_storage::{
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{
-    sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc},
+    sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard, mpsc},
     task::JoinHandle,
 };
 
@@ -60,7 +60,7 @@ pub struct World {
     /// For how long all machines were suspended so far.
     pub suspended: Suspended,
     /// What clients have under way, where a scene needs a moment in which there is nothing.
-    under_way: RwLock<()>,
+    under_way: Arc<RwLock<()>>,
     /// A machine that clients leave alone.
     reserved: Mutex<Option<usize>>,
     snapshot_entries: u64,
@@ -116,16 +116,22 @@ pub struct Running {
 
 /// What is asked here runs as a task of the node, and ends with it.
 impl Running {
+    /// Has it do something. Whoever waits for that keeps nothing of a node that ends meanwhile.
+    pub fn spawn<F>(self, work: impl FnOnce(RegionNode) -> F) -> JoinHandle<F::Output>
+    where
+        F: Future<Output: Send + 'static> + Send + 'static,
+    {
+        self.life.spawn(work(self.node))
+    }
+
     /// Has it write.
     pub fn write(&self, command: Command) -> JoinHandle<Result<Outcome, Unavailable>> {
-        let node = self.node.clone();
-        self.life.spawn(async move { node.write_one(command).await })
+        self.clone().spawn(|node| async move { node.write_one(command).await })
     }
 
     /// Has it read.
     pub fn read(&self, query: Query) -> JoinHandle<Result<Answer, Unavailable>> {
-        let node = self.node.clone();
-        self.life.spawn(async move { node.read_one(None, query).await })
+        self.clone().spawn(|node| async move { node.read_one(None, query).await })
     }
 
     /// Has all regions agree on a change; none if nobody answers.
@@ -177,7 +183,7 @@ impl World {
             machines: machines.collect(),
             ledger: Ledger::new(plan.print, seat.label()),
             suspended: suspended.clone(),
-            under_way: RwLock::default(),
+            under_way: Arc::default(),
             reserved: Mutex::default(),
             seat,
             snapshot_entries: rng.random_range(15..=120),
@@ -214,7 +220,7 @@ impl World {
             return;
         }
         match started {
-            Ok(Ok(Opened { node, joined })) => {
+            Ok(Ok((node, joined))) => {
                 drop(life.spawn(self.watch(number, node.clone())));
                 {
                     let mut state = machine.state.lock();
@@ -377,9 +383,9 @@ impl World {
     }
 
     /// A client has a request under way as long as it holds this. Waits while there must be none.
-    pub async fn begin_request(&self) -> Option<RwLockReadGuard<'_, ()>> {
+    pub async fn begin_request(&self) -> Option<OwnedRwLockReadGuard<()>> {
         // Elsewhere nobody waits for it.
-        if self.plan.scene() == Some(Scene::Suspend) { Some(self.under_way.read().await) } else { None }
+        if self.plan.scene() == Some(Scene::Suspend) { Some(self.under_way.clone().read_owned().await) } else { None }
     }
 
     /// Waits until clients have nothing under way, and keeps them from beginning anything.
@@ -405,9 +411,8 @@ impl World {
     /// All of them: one may not know yet that it was deposed.
     pub fn leaders(&self, shard: ShardId) -> Vec<usize> {
         let leads = |number: &usize| {
-            let topology = self.running(*number).map(|running| running.node.topology());
-            let place = topology.as_ref().and_then(|topology| topology.shards.get(&shard));
-            place.is_some_and(|place| place.leader == Some(self.machines[*number].id))
+            let leader = self.running(*number).and_then(|running| running.node.topology().shards.get(&shard)?.leader);
+            leader == Some(self.machines[*number].id)
         };
         (0..self.machines.len()).filter(leads).collect()
     }

@@ -5,7 +5,7 @@ use crate::sim::ledger::{Asked, Told, group};
 
 /// Compares what was told with what all replicas hold in the end.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
-    for (number, call) in evidence.calls.iter().enumerate() {
+    for (number, call) in evidence.book.calls.iter().enumerate() {
         let Asked::Write { commands, told } = &call.asked else { continue };
         for command in commands {
             let request = (command.request.origin, command.request.sequence);

@@ -20,7 +20,7 @@ fn check_logs(evidence: &Evidence<'_>, findings: &mut Findings) {
         let records = shard.records(key, shard.reached(*told_at), shard.steps.len());
         let back = records.iter().find(|(_, record)| record.as_deref().is_some_and(|record| record.life == Life::Live));
         if let Some((state, record)) = back {
-            let by = state.checked_sub(1).and_then(|step| shard.steps.get(step)).map(|step| &step.command.op);
+            let by = shard.step_to(*state).map(|step| &step.command.op);
             findings.report(format!("{key:?} had ended at {told_at} and lives again as {record:?}, by {by:?}"));
         }
         findings.coverage.count("sessions ended for good");

@@ -41,7 +41,7 @@ enum What<'a> {
 /// Judges every shard.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     let mut operations: BTreeMap<(ShardId, Option<Slot>), Vec<Operation<'_>>> = BTreeMap::new();
-    for (number, call) in evidence.calls.iter().enumerate() {
+    for (number, call) in evidence.book.calls.iter().enumerate() {
         let Some(ended) = call.ended else { continue };
         let mut push = |key: &Key, what| {
             let operation = Operation { call: number, invoked: call.invoked, ended, what };

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// Counts what is remembered for each sender: at most the writes of its last call to the shard.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     let mut largest: BTreeMap<u64, usize> = BTreeMap::new();
-    for call in evidence.calls {
+    for call in &evidence.book.calls {
         if let Asked::Write { commands, .. } = &call.asked {
             let most = largest.entry(call.client).or_default();
             *most = commands.len().max(*most);

@@ -32,9 +32,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// What the oracles look at when all is over.
 pub struct Evidence<'a> {
-    /// What clients asked and were told, in order.
-    pub calls: &'a [Call],
-    /// What the book says beside.
+    /// What clients asked and were told, and what replicas applied.
     pub book: &'a Book,
     /// What every shard should be.
     pub shards: BTreeMap<ShardId, Shard>,
@@ -73,7 +71,7 @@ impl Evidence<'_> {
     /// All writes of which clients were told the outcome, each with its call and the number of that.
     pub fn told(&self) -> Vec<(usize, &Call, &Command, &Outcome)> {
         let mut told = Vec::new();
-        for (number, call) in self.calls.iter().enumerate() {
+        for (number, call) in self.book.calls.iter().enumerate() {
             if let Asked::Write { commands, told: Told::Outcomes(outcomes) } = &call.asked {
                 told.extend(commands.iter().zip(outcomes).map(|(command, outcome)| (number, call, command, outcome)));
             }
@@ -83,7 +81,7 @@ impl Evidence<'_> {
 
     /// The same for all reads that found a session.
     pub fn found(&self) -> impl Iterator<Item = (usize, &Call, &Key, &View)> {
-        self.calls.iter().enumerate().filter_map(|(number, call)| match &call.asked {
+        self.book.calls.iter().enumerate().filter_map(|(number, call)| match &call.asked {
             Asked::Read { query: Query::Get { key, .. }, answer: Some(Answer::Record(Some(view))) } => {
                 Some((number, call, key, &**view))
             }
@@ -174,7 +172,7 @@ pub fn audit(world: &World, book: &Book, cells: &[Cell], seen: Seen) -> Findings
         Err(what) => return Findings::of_disagreement(what),
     };
     let lanes = reference::lanes(&shards);
-    let evidence = Evidence { calls: &book.calls, book, shards, lanes, cells, world, seen };
+    let evidence = Evidence { book, shards, lanes, cells, world, seen };
     let mut findings = Findings::default();
     for (oracle, check) in ALL {
         findings.oracle = oracle;

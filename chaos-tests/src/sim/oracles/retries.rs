@@ -20,7 +20,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
 /// Whoever asks again is told the same again.
 fn repeats(evidence: &Evidence<'_>, findings: &mut Findings) {
     for (number, again) in &evidence.book.repeats {
-        let Asked::Write { commands, told: Told::Outcomes(outcomes) } = &evidence.calls[*number].asked else {
+        let Asked::Write { commands, told: Told::Outcomes(outcomes) } = &evidence.book.calls[*number].asked else {
             continue;
         };
         for ((command, first), second) in commands.iter().zip(outcomes).zip(again) {
@@ -36,7 +36,7 @@ fn repeats(evidence: &Evidence<'_>, findings: &mut Findings) {
 fn counters(evidence: &Evidence<'_>, findings: &mut Findings) {
     let mut told: BTreeMap<&Key, BTreeSet<i64>> = BTreeMap::new();
     let mut unknown: BTreeMap<&Key, i64> = BTreeMap::new();
-    for (number, call) in evidence.calls.iter().enumerate() {
+    for (number, call) in evidence.book.calls.iter().enumerate() {
         let Asked::Write { commands, told: answer } = &call.asked else { continue };
         for (position, command) in commands.iter().enumerate() {
             let counter = evidence.cell(&command.key).is_some_and(|cell| cell.nature == Nature::Counter);

@@ -42,7 +42,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             Asked::Write { commands, .. } => commands.iter().any(|command| is_stranger(&command.key)),
             Asked::Rename { .. } => false,
         };
-        if evidence.calls.iter().any(meets_stranger) {
+        if evidence.book.calls.iter().any(meets_stranger) {
             continue;
         }
         let mut operations = operations(evidence, cell);
@@ -63,7 +63,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
 
 fn operations(evidence: &Evidence<'_>, cell: &Cell) -> Vec<Operation> {
     let mut found = Vec::new();
-    for call in evidence.calls {
+    for call in &evidence.book.calls {
         let ended = call.ended.unwrap_or(u64::MAX);
         match &call.asked {
             Asked::Read { query: query @ Query::Get { key, .. }, answer: Some(Answer::Record(view)) } => {

@@ -163,15 +163,13 @@ impl Client {
         let call = self.regions.history.asked(self.number, region, asked);
         let op = Op::Revoke { user: user.clone(), epoch, count_max: 10 };
         let sweep = BulkOperation { namespace: sojourn_core::NamespaceId(0), rules: rules(Nature::Owned), op };
-        let node = running.node.clone();
-        let swept = running.life.spawn(async move {
+        let swept = running.spawn(|node| async move {
             let mut all = vec![node.run_bulk(sweep.clone()).await];
             for region in node.other_regions() {
                 all.push(node.run_bulk_at(region, sweep.clone()).await);
             }
             all
         });
-        drop(running);
         let Ok(all) = swept.await else { return };
         if all.iter().all(|swept| matches!(swept, Ok(BulkOutcome::Ended(_)))) {
             self.regions.history.revoked(call);

@@ -82,11 +82,8 @@ impl Hands {
 
     /// The last epoch before `epoch` under which a region acted for a home.
     pub fn last_acted(&self, by: RegionId, home: RegionId, epoch: u32) -> Option<u32> {
-        let reigns = self.reigns.range((home, 0)..(home, epoch)).rev();
-        reigns
-            .map(|((_, epoch), region)| (*epoch, region))
-            .find(|(_, region)| region.holders().contains(&by))
-            .map(|(epoch, _)| epoch)
+        let mut reigns = self.reigns.range((home, 0)..(home, epoch)).rev();
+        reigns.find(|(_, region)| region.holders().contains(&by)).map(|((_, epoch), _)| *epoch)
     }
 
     /// Whether a home was ever acted for by others.
@@ -102,41 +99,31 @@ impl Hands {
 
     fn take(&mut self, at: Duration, command: ControlCommand) {
         let before = self.world.clone();
-        let fence = match &command {
-            ControlCommand::Fence { cause, .. } => Some(name(*cause)),
-            _ => None,
-        };
-        let settled = match &command {
-            ControlCommand::Handover { home, epoch, step: Step::Settled { by, orphans } } => {
-                // Said again by the next who coordinates, it changes nothing.
-                let is_first = |region: &Region| *by != *home || region.orphans.is_none();
-                before.regions.get(home).is_some_and(is_first).then_some((*by, *home, *epoch, *orphans))
-            }
-            _ => None,
-        };
         if matches!(command, ControlCommand::GoOnFrom { .. }) {
             // The first change since another founding.
             self.world = ControlState::default();
         }
-        if matches!(self.world.apply(command), ControlOutcome::Refused(_)) {
+        if matches!(self.world.apply(command.clone()), ControlOutcome::Refused(_)) {
             self.world = before;
             return;
         }
-        if let Some(cause) = fence {
-            *self.fences.entry(cause).or_default() += 1;
-        }
-        if let (Some((by, home, epoch, orphans)), Some(region)) =
-            (settled, settled.and_then(|(_, home, ..)| before.regions.get(&home)))
-        {
-            self.reconciled.push(Reconciled { by, home, epoch, orphans, at, cut: region.cut.clone() });
+        match command {
+            ControlCommand::Fence { cause, .. } => *self.fences.entry(name(cause)).or_default() += 1,
+            ControlCommand::Handover { home, epoch, step: Step::Settled { by, orphans } } => {
+                // Said again by the next who coordinates, it changes nothing.
+                if let Some(region) = before.regions.get(&home).filter(|region| by != home || region.orphans.is_none())
+                {
+                    self.reconciled.push(Reconciled { by, home, epoch, orphans, at, cut: region.cut.clone() });
+                }
+            }
+            _other => {}
         }
         for (home, now) in &self.world.regions {
             if now.handover().is_some() {
                 continue;
             }
-            let was = before.regions.get(home);
-            if let Some(Phase::CatchingUp { handover, .. }) = was.map(|was| &was.phase) {
-                let mut cut = was.map(|was| was.cut.clone()).unwrap_or_default();
+            if let Some(Region { phase: Phase::CatchingUp { handover, .. }, cut, .. }) = before.regions.get(home) {
+                let mut cut = cut.clone();
                 cut.extend(handover.gaps());
                 self.openings.push(Opening {
                     home: *home,

@@ -24,7 +24,7 @@ pub async fn run(regions: Arc<Regions>, mut rng: StdRng, over: Duration, end: wa
         tokio::time::sleep(Duration::from_millis(rng.random_range(20..LOOK_MS_MAX))).await;
         let waits = regions.person_waits.load(Ordering::Relaxed);
         let Some((running, known)) = look(&regions, &mut rng).filter(|_| !waits) else { continue };
-        if let Some(region) = known.regions.values().find(|region| is_settled(&known, region.id))
+        if let Some(region) = known.regions.values().find(|region| is_settled(region))
             && rng.random()
         {
             wish(&regions, &running, "failback", |at| ControlCommand::Failback { region: region.id, at }).await;
@@ -47,15 +47,13 @@ pub fn is_content(regions: &Regions) -> bool {
 
 /// The latest version of the world's state that any node knows.
 pub fn version(regions: &Regions) -> Option<u64> {
-    nodes(regions).filter_map(|(.., known)| Some(known?.version)).max()
+    regions.all.iter().flat_map(|world| world.all_running()).filter_map(|running| Some(running.agreed()?.version)).max()
 }
 
 /// What a node knows of a region that does not act for itself, or lacks.
 pub fn discontent(regions: &Regions) -> Option<String> {
-    nodes(regions).find_map(|(name, machine, known)| {
-        let Some(known) = known else { return Some(format!("node {machine} of {name} knows of no world")) };
-        let away = known.regions.values().find(|region| !is_at_rest(region))?;
-        Some(format!("node {machine} of {name} knows {away:?}"))
+    find_wrong(regions, |known| {
+        known.regions.values().find(|region| !is_at_rest(region)).map(|away| format!("{away:?}"))
     })
 }
 
@@ -68,24 +66,20 @@ fn is_at_rest(region: &Region) -> bool {
 /// What a node lacks of a world of all regions that writes as it was founded to; nothing if every node knows that it does.
 pub fn unmet(regions: &Regions) -> Option<String> {
     let leased = regions.plan.losses() == Losses::Automatic;
-    nodes(regions).find_map(|(name, machine, known)| {
-        let Some(known) = known else { return Some(format!("node {machine} of {name} knows of no world")) };
-        let is_ready = |region: &RegionId| !leased || known.is_leased(*region);
-        let unready = known.regions.keys().find(|region| !is_ready(region));
-        let lacks = known.regions.len() < regions.all.len();
-        (lacks || unready.is_some()).then(|| {
-            let count = known.regions.len();
-            format!("node {machine} of {name} knows {count} regions, of which {unready:?} does not write under leases")
-        })
+    find_wrong(regions, |known| {
+        let (count, unready) = (known.regions.len(), known.regions.keys().find(|id| leased && !known.is_leased(**id)));
+        let lacks = count < regions.all.len() || unready.is_some();
+        lacks.then(|| format!("{count} regions, of which {unready:?} does not write under leases"))
     })
 }
 
-/// Every node of the world, and what it knows of it.
-fn nodes(regions: &Regions) -> impl Iterator<Item = (&str, usize, Option<Arc<ControlState>>)> {
-    let nodes = regions.all.iter().flat_map(|world| (0..world.machines.len()).map(move |machine| (world, machine)));
-    nodes.map(|(world, machine)| {
+/// The first node that knows of no world, or of one with which something is `wrong`, in words.
+fn find_wrong(regions: &Regions, wrong: impl Fn(&ControlState) -> Option<String>) -> Option<String> {
+    let mut nodes = regions.all.iter().flat_map(|world| (0..world.machines.len()).map(move |machine| (world, machine)));
+    nodes.find_map(|(world, machine)| {
         let known = world.running(machine).and_then(|running| running.agreed());
-        (&*world.seat.name, machine, known)
+        let what = known.map_or_else(|| Some("of no world".to_owned()), |known| wrong(&known))?;
+        Some(format!("node {machine} of {} knows {what}", world.seat.name))
     })
 }
 
@@ -96,9 +90,8 @@ fn look(regions: &Regions, rng: &mut StdRng) -> Option<(Running, Arc<ControlStat
     Some((running, known))
 }
 
-fn is_settled(known: &ControlState, region: RegionId) -> bool {
-    let region = known.regions.get(&region);
-    region.is_some_and(|region| matches!(region.phase, Phase::Returning(_)) && !region.diverged)
+fn is_settled(region: &Region) -> bool {
+    matches!(region.phase, Phase::Returning(_)) && !region.diverged
 }
 
 async fn wish(regions: &Regions, running: &Running, what: &str, command: impl FnOnce(u64) -> ControlCommand) {

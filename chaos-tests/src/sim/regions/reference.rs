@@ -134,7 +134,7 @@ pub struct Reference {
     /// What was ordered of each session, in the order of ranks; touches change no rank.
     pub histories: BTreeMap<Key, Vec<Change>>,
     /// What became of requests, by sender and sequence, each time that they were applied.
-    pub requests: BTreeMap<(u64, u64), Vec<Applied>>,
+    requests: BTreeMap<(u64, u64), Vec<Applied>>,
     /// In no order.
     pub assumed: Vec<Assumed>,
     /// In no order.
@@ -191,40 +191,35 @@ impl Reference {
         let region = usize::from(id.0);
         let by = |home, epoch| By { region: id, shard, home, epoch, stamp, index: seen.id.index, at: seen.at };
         for command in commands {
-            let (request, key) = (command.request, command.key.clone());
-            let settled = matches!(command.op, Op::Settle { .. });
-            let about = About::of(&command);
-            let home = state.record(&key).map_or(id, |record| record.home);
-            let base = state.record(&key).map(|record| rank_of(record));
+            let Command { request, key, op, .. } = &command;
+            let settled = matches!(op, Op::Settle { .. });
+            let home = state.record(key).map_or(id, |record| record.home);
+            let base = state.record(key).map(|record| rank_of(record));
             let found = base.map(|(incarnation, _)| incarnation);
             let acting = state.acts_for(home).map(|epoch| by(home, epoch));
-            self.sweeps += u64::from(matches!(command.op, Op::Swept { known } if known != Collectable::default()));
-            let absorbs = matches!(command.op, Op::Absorb { .. });
-            let releases = matches!(command.op, Op::Release { .. });
-            let moved = if let Op::Slot { slot, .. } = command.op { Some(slot) } else { None };
+            self.sweeps += u64::from(matches!(op, Op::Swept { known } if *known != Collectable::default()));
             let (mut effects, mut dropping) = (Vec::new(), Vec::new());
             if let Some(done) = done {
                 done.apply(stamp, command.clone(), &mut dropping);
             }
-            let outcome = state.apply(stamp, command, &mut effects);
+            let outcome = state.apply(stamp, command.clone(), &mut effects);
             for key in state.collected() {
                 self.collected
                     .extend(self.last.get(&(region, shard, key.clone())).map(|rank| (id, key.clone(), *rank)));
             }
-            let places = effects.iter().map(|effect| (effect.key.clone(), rank_of(&effect.record)));
-            let places: Vec<(Key, Rank)> = places.collect();
-            let mut bases = Vec::with_capacity(places.len());
-            for (changed, rank) in places {
-                let known = base.filter(|_| changed == key && bases.is_empty());
-                let last = self.last.insert((region, shard, changed), rank);
+            let mut bases = Vec::with_capacity(effects.len());
+            for effect in &effects {
+                let known = base.filter(|_| effect.key == *key && bases.is_empty());
+                let last = self.last.insert((region, shard, effect.key.clone()), rank_of(&effect.record));
                 bases.push(known.or(last));
             }
             // Slots bring sessions from other shards without a change. Others than the one that a command names may be changed
             // next: those of a user who is revoked.
-            for (key, record) in state.records(None).filter(|(key, _)| Some(key.slot()) == moved) {
-                self.last.insert((region, shard, key.clone()), rank_of(record));
+            if let Op::Slot { slot, .. } = op {
+                let brought = state.records(None).filter(|(key, _)| key.slot() == *slot);
+                self.last.extend(brought.map(|(key, record)| ((region, shard, key.clone()), rank_of(record))));
             }
-            if absorbs {
+            if matches!(op, Op::Absorb { .. }) {
                 let dropping = if done.is_some() { &dropping } else { &effects };
                 self.dropped.extend(dropping.iter().filter(|effect| was_unknown(effect)).map(|effect| {
                     let Effect { key, record, .. } = effect;
@@ -238,30 +233,29 @@ impl Reference {
             }
             let told = effects.into_iter().zip(bases).filter(|(effect, _)| effect.told);
             for (Effect { key: changed, record, .. }, base) in told {
-                let home = if releases { home } else { record.home };
+                let home = if matches!(op, Op::Release { .. }) { home } else { record.home };
                 let by = by(home, state.acts_for(home).unwrap_or(0));
                 self.histories.entry(changed).or_default().push(Change { region, by, base, record, settled });
             }
-            match (about, &outcome) {
-                (About::Assumption(home, epoch), Outcome::Done) => {
-                    let held = state
-                        .records(None)
-                        .map(|(key, record)| (key.clone(), (rank_of(record), record.home)))
-                        .collect();
+            match (op, &outcome) {
+                (&Op::Assume { home, epoch }, Outcome::Done) => {
+                    let held = state.records(None).map(|(key, record)| (key.clone(), (rank_of(record), record.home)));
+                    let held = held.collect();
                     let served = state.served(table, shard);
                     self.assumed.push(Assumed { by: by(home, epoch), held, served });
                 }
-                (About::Promise(home, epoch), Outcome::Done) => {
+                (&Op::Promise { home, epoch, .. }, Outcome::Done) => {
                     self.promised.entry((id, home, epoch)).or_insert(seen.at);
                 }
-                (About::Settlement(by, home, mine), Outcome::Settled(tally)) => {
+                (&Op::Settle { by, home, ref orphans, .. }, Outcome::Settled(tally)) => {
+                    let mine = orphans.iter().map(|orphan| (orphan.key.clone(), rank_of(&orphan.mine))).collect();
                     let (request, epoch) = ((request.origin, request.sequence), state.acts_for(home).unwrap_or(0));
                     self.settlements.push(Settlement { by, home, epoch, request, at: seen.at, mine, tally: *tally });
                 }
                 _ => {}
             }
             if request.origin != 0 && !settled {
-                let rank = state.record(&key).map(|record| rank_of(record));
+                let rank = state.record(key).map(|record| rank_of(record));
                 let applied = Applied { region, at: seen.at, outcome, found, stamp, rank, by: acting };
                 self.requests.entry((request.origin, request.sequence)).or_default().push(applied);
             }
@@ -273,6 +267,11 @@ impl Reference {
         self.histories.get(key).map_or(&[], Vec::as_slice)
     }
 
+    /// What became of a write, each time that it was applied.
+    pub fn applied(&self, command: &Command) -> &[Applied] {
+        self.requests.get(&(command.request.origin, command.request.sequence)).map_or(&[], Vec::as_slice)
+    }
+
     /// The entries of the journals of all regions.
     pub fn conflicts(&self) -> impl Iterator<Item = Conflict> {
         self.shards.values().flat_map(|state| {
@@ -281,16 +280,10 @@ impl Reference {
         })
     }
 
-    /// Whether all that was done for a request may be missing where others began to act after it.
-    pub fn is_cut(&self, request: (u64, u64)) -> bool {
-        let is_cut = |applied: &Applied| applied.by.as_ref().is_some_and(|by| self.hands.is_cut(by));
-        self.effective(request).is_some_and(is_cut)
-    }
-
     /// The first application of a request that did more than to repeat an answer or to refuse; of those that others who act later
     /// had, if there is one.
-    pub fn effective(&self, request: (u64, u64)) -> Option<&Applied> {
-        let all = self.requests.get(&request)?;
+    pub fn effective(&self, command: &Command) -> Option<&Applied> {
+        let all = self.applied(command);
         let done = || all.iter().filter(|applied| !matches!(applied.outcome, Outcome::Refused(_)));
         let is_kept = |applied: &&Applied| applied.by.as_ref().is_none_or(|by| !self.hands.is_cut(by));
         done().find(is_kept).or_else(|| done().next()).or_else(|| all.first())
@@ -318,12 +311,10 @@ impl Reference {
     }
 
     /// In how many reigns a request was carried out: who acts after another does not know what that one has answered.
-    pub fn times_done(&self, request: (u64, u64)) -> usize {
-        let all = self.requests.get(&request).into_iter().flatten();
-        let done = all.filter(|applied| !matches!(applied.outcome, Outcome::Refused(_)));
-        done.filter_map(|applied| Some((applied.by.as_ref()?.home, applied.by.as_ref()?.epoch)))
-            .collect::<BTreeSet<_>>()
-            .len()
+    pub fn times_done(&self, command: &Command) -> usize {
+        let done = self.applied(command).iter().filter(|applied| !matches!(applied.outcome, Outcome::Refused(_)));
+        let reigns = done.filter_map(|applied| applied.by.as_ref()).map(|by| (by.home, by.epoch));
+        reigns.collect::<BTreeSet<_>>().len()
     }
 
     /// The first place at or after `floor` at which the session does not live.
@@ -358,26 +349,4 @@ fn rank_of(record: &Record) -> Rank {
 /// Whether a session ended because whoever made a page did not know it: its tombstone goes at once.
 fn was_unknown(effect: &Effect) -> bool {
     matches!(effect.record.life.get(), Life::Dead { at, collect_at, expired: true } if at == collect_at)
-}
-
-/// What of a command the reference keeps.
-enum About {
-    Assumption(RegionId, u32),
-    Promise(RegionId, u32),
-    Settlement(RegionId, RegionId, Vec<(Key, Rank)>),
-    Other,
-}
-
-impl About {
-    fn of(command: &Command) -> Self {
-        match &command.op {
-            Op::Assume { home, epoch } => Self::Assumption(*home, *epoch),
-            Op::Promise { home, epoch, .. } => Self::Promise(*home, *epoch),
-            Op::Settle { by, home, orphans, .. } => {
-                let mine = orphans.iter().map(|orphan| (orphan.key.clone(), rank_of(&orphan.mine)));
-                Self::Settlement(*by, *home, mine.collect())
-            }
-            _ => Self::Other,
-        }
-    }
 }

@@ -7,18 +7,14 @@ use super::{
     workload::{Nature, Session, rules},
 };
 use crate::sim::{
-    asking::{self, set},
-    faults as region_faults,
-    ledger::group,
-    oracles::replicas::head,
-    plan::Losses,
+    asking::set, clock::until, faults as region_faults, ledger::group, oracles::replicas::head, plan::Losses,
     world::World,
 };
 use rand::rngs::StdRng;
 use sojourn_cluster::region::backend::Backend;
 use sojourn_consensus::shard::Sessions;
 use sojourn_core::{
-    Condition, Expiry, Life, NamespaceId, Op, Record, ShardId, Stamp,
+    Command, Condition, Expiry, Life, NamespaceId, Op, Record, ShardId, Stamp,
     control::{ControlCommand, Residency, WorldPolicy},
     policy::Policy,
     region::RegionState,
@@ -43,15 +39,13 @@ const NEXT_STEP_WITHIN: Duration = Duration::from_secs(60);
 const HOMES_SETTLED_WITHIN: Duration = Duration::from_secs(300);
 
 /// How often copies are compared.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const LOOK_EVERY_MS: u64 = 250;
 
 /// Makes the sessions that there are in the beginning, and waits until every region has them. Returns whether all went well.
 pub async fn begin(regions: &Arc<Regions>) -> bool {
     let beginning = async {
         let waits = regions.plan.losses() != Losses::Unmet && !regions.plan.loses_early();
-        while waits && person::unmet(regions).is_some() {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        until(50, || !waits || person::unmet(regions).is_none()).await;
         while regions.plan.waits_for_others() && !wait_for_others(regions).await {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -62,9 +56,7 @@ pub async fn begin(regions: &Arc<Regions>) -> bool {
                 }
             }
         }
-        while difference(regions).is_some() {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        until(50, || difference(regions).is_none()).await;
     };
     let begun = tokio::time::timeout(BEGIN_WITHIN, beginning).await.is_ok();
     if !begun {
@@ -105,7 +97,7 @@ async fn make(world: &Arc<World>, session: &Session) -> bool {
     } else {
         set(b"", Expiry::Never)
     };
-    matches!(running.write(asking::command(&session.key, rules(session.nature), op)).await, Ok(Ok(_)))
+    matches!(running.write(Command::new(session.key.clone(), rules(session.nature), op)).await, Ok(Ok(_)))
 }
 
 /// Takes all faults back and starts what is down.
@@ -126,7 +118,7 @@ pub async fn settle_homes(regions: &Arc<Regions>) {
     let healed = ledger.now();
     let (mut agreed, mut since) = (person::version(regions), healed);
     while !person::is_content(regions) {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(Duration::from_millis(LOOK_EVERY_MS)).await;
         let (version, now) = (person::version(regions), ledger.now());
         if version != agreed {
             (agreed, since) = (version, now);
@@ -141,16 +133,12 @@ pub async fn settle_homes(regions: &Arc<Regions>) {
 
 /// Waits until all replicas of every region are level and all regions have the same.
 pub async fn converge(regions: &Arc<Regions>) {
-    let converging = async {
-        while regions.all.iter().any(|world| !world.is_level()) || differing(regions).is_some() {
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
-    };
-    let differing = || differing(regions);
+    let are_level = || regions.all.iter().all(|world| world.is_level());
+    let converging = until(LOOK_EVERY_MS, || are_level() && differing(regions).is_none());
     if tokio::time::timeout(CONVERGED_WITHIN, converging).await.is_err() {
         let what = match regions.all.iter().find(|world| !world.is_level()) {
             Some(world) => format!("the replicas of {} are not level", world.seat.name),
-            None => differing().unwrap_or_else(|| "restless".to_owned()),
+            None => differing(regions).unwrap_or_else(|| "restless".to_owned()),
         };
         let text = format!("copies are not equal {CONVERGED_WITHIN:?} after the heal: {what}");
         regions.history.ledger.violation("converged", text);
@@ -159,8 +147,7 @@ pub async fn converge(regions: &Arc<Regions>) {
 
 /// What regions do not have alike, or do not know that they have, or still move, in words.
 fn differing(regions: &Regions) -> Option<String> {
-    let restless = |world: &World| behind(world).or_else(|| moving(world));
-    let restless = || regions.all.iter().find_map(|world| restless(world));
+    let restless = || regions.all.iter().find_map(|world| behind(world).or_else(|| moving(world)));
     difference(regions).or_else(restless).or_else(|| unrevoked(regions))
 }
 

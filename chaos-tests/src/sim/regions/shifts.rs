@@ -21,12 +21,11 @@ pub async fn run(regions: Arc<Regions>, mut rng: StdRng, end: watch::Receiver<bo
         let world = &regions.all[number];
         let shards = world.seat.shards;
         let Some(running) = world.any(&mut rng).filter(|_| shards > 1) else { continue };
-        let (node, slot) = (running.node.clone(), session.key.slot());
-        let from = node.region().slots.shard(slot);
+        let slot = session.key.slot();
+        let from = running.node.region().slots.shard(slot);
         let to = ShardId((from.0 + rng.random_range(1..shards)) % shards);
         regions.history.ledger.note(format_args!("region {number} is asked to move {slot:?} from {from:?} to {to:?}"));
-        let moved = running.life.spawn(async move { node.move_slots(from, to, (slot, slot)).await });
-        drop(running);
+        let moved = running.spawn(|node| async move { node.move_slots(from, to, (slot, slot)).await });
         regions.history.ledger.count(match moved.await {
             Ok(Ok(_)) => "slots to be moved",
             Ok(Err(AdminError::Refused(RegionRefusal::SlotMoves { .. }))) => "slots on their way already",

@@ -32,13 +32,11 @@ async fn keep_moving(regions: Arc<Regions>, mut rng: StdRng, end: watch::Receive
         if last.is_none() || rng.random_ratio(1, MOVES_OF_ONE) {
             last = regions.catalog.to_read(&mut rng);
         }
-        let Some(session) = last.clone() else { continue };
+        let Some(key) = last.clone().map(|session| session.key) else { continue };
         let (asked, to) = (rng.random_range(0..regions.all.len()), rng.random_range(0..regions.plan.regions));
         let Some(running) = regions.all[asked].any(&mut rng) else { continue };
-        let (node, key) = (running.node.clone(), session.key);
         regions.history.ledger.note(format_args!("region {asked} is asked to move {key:?} to region {to}"));
-        let moved = running.life.spawn(async move { node.move_session(key, RegionId(to)).await });
-        drop(running);
+        let moved = running.spawn(|node| async move { node.move_session(key, RegionId(to)).await });
         regions.history.ledger.count(match moved.await {
             Ok(Ok(Moved::Arrived)) => "sessions moved",
             Ok(Ok(Moved::AtHome)) => "sessions at home already",

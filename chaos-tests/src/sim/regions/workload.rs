@@ -180,7 +180,7 @@ impl Taste {
             }
             _ => self.born(catalog, rng, now_ms)?,
         };
-        Some(asking::command(&session.key, rules(session.nature), op))
+        Some(Command::new(session.key, rules(session.nature), op))
     }
 
     /// A session that is not there yet.

@@ -6,6 +6,7 @@ use crate::sim::world::End;
 use rand::{Rng, seq::IndexedRandom};
 use sojourn_cluster::region::admin::status::GroupName;
 use std::time::Duration;
+use tokio::time::timeout;
 
 /// How wrong the clock may be, in ms.
 const WRONG_BY_MS: [i64; 6] = [-7_200_000, -600_000, -30_000, 30_000, 600_000, 7_200_000];
@@ -56,13 +57,13 @@ pub async fn play_return(mut player: Player) {
 fn ask_to_lead(player: &Player, machine: usize) {
     let (world, target) = (&player.world, player.world.machines[machine].id);
     for group in world.shards().map(GroupName::Shard).chain([GroupName::System]) {
-        let asked = (0..world.machines.len()).filter(|number| *number != machine);
-        for running in asked.filter_map(|number| world.running(number)).take(1) {
-            let node = running.node.clone();
-            // It may well be refused.
-            let asking =
-                async move { tokio::time::timeout(Duration::from_secs(2), node.transfer_leader(group, target)).await };
-            drop(running.life.spawn(asking));
-        }
+        let mut others = (0..world.machines.len()).filter(|number| *number != machine);
+        let Some(running) = others.find_map(|number| world.running(number)) else { return };
+        // It may well be refused.
+        drop(
+            running.spawn(
+                |node| async move { timeout(Duration::from_secs(2), node.transfer_leader(group, target)).await },
+            ),
+        );
     }
 }

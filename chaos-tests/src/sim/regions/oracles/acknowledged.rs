@@ -8,23 +8,20 @@ use sojourn_core::{Op, Outcome, Refusal};
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     for (number, call) in evidence.calls.iter().enumerate() {
         let Asked::Write { command, told } = &call.asked else { continue };
-        let request = (command.request.origin, command.request.sequence);
-        let applied = evidence.reference.requests.get(&request);
+        let applied = evidence.reference.applied(command);
         match told {
             Told::Outcomes(outcomes) => {
                 let outcome = outcomes.first();
-                let same = applied.is_some_and(|all| all.iter().any(|applied| Some(&applied.outcome) == outcome));
+                let same = applied.iter().any(|applied| Some(&applied.outcome) == outcome);
                 if !same && !is_unlogged(&command.op, outcome) {
                     findings.report(format!("call {number}: told {outcome:?}, but regions have {applied:?}"));
                 }
                 findings.coverage.count("writes acknowledged");
             }
-            Told::Unknown | Told::Nothing(_) if applied.is_some() => {
-                findings.coverage.count("writes unknown and applied");
-            }
-            Told::Unknown | Told::Nothing(_) => findings.coverage.count("writes unknown and not applied"),
+            _unknown if applied.is_empty() => findings.coverage.count("writes unknown and not applied"),
+            _unknown => findings.coverage.count("writes unknown and applied"),
         }
-        if applied.is_some_and(|all| all.iter().any(|applied| applied.region != call.region)) {
+        if applied.iter().any(|applied| applied.region != call.region) {
             findings.coverage.count("writes ordered in another region");
         }
     }

@@ -40,9 +40,8 @@ fn check_leases(evidence: &Evidence<'_>, findings: &mut Findings) {
     }
     for (number, call) in evidence.calls.iter().enumerate() {
         let Asked::Write { command, told: Told::Outcomes(outcomes) } = &call.asked else { continue };
-        let request = (command.request.origin, command.request.sequence);
         let told = outcomes.first().filter(|outcome| !matches!(outcome, Outcome::Refused(_)));
-        let (Some(told), Some(all)) = (told, evidence.reference.requests.get(&request)) else { continue };
+        let (Some(told), all @ [_, ..]) = (told, evidence.reference.applied(command)) else { continue };
         // Whoever else was asked may have answered.
         let answers = all.iter().filter(|applied| applied.outcome == *told);
         let late: Vec<_> = answers.map(|applied| later(&begun, applied, call.invoked.at)).collect();

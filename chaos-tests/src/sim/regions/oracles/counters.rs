@@ -16,11 +16,10 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         if evidence.nature(&command.key) != Some(Nature::Counter) {
             continue;
         }
-        let request = (command.request.origin, command.request.sequence);
-        let again = evidence.reference.times_done(request).saturating_sub(1);
+        let again = evidence.reference.times_done(command).saturating_sub(1);
         *unknown.entry(&command.key).or_default() += again as i64;
         match answer {
-            Told::Outcomes(_) if evidence.may_be_lost(request) => {
+            Told::Outcomes(_) if evidence.may_be_lost(command) => {
                 *unknown.entry(&command.key).or_default() += 1;
                 findings.coverage.count("additions beyond a cut");
             }

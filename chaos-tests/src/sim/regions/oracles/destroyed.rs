@@ -1,17 +1,10 @@
 //! Destroyed means destroyed, in every region: whoever destroys a session sees it no more, other regions show it no longer than a copy
 //! may answer, and in the end nobody has it, nor another one that was created before under its id. What a region that was lost had destroyed is seen until it comes back, but not after that.
 
-use super::{Evidence, Findings};
+use super::{COPY_AGE_MAX, Evidence, Findings};
 use crate::sim::{ledger::Told, regions::history::Asked};
-use sojourn_cluster::region::remote::staleness::STALE_MAX;
 use sojourn_core::{Incarnation, Key, Life, Op, Outcome, Stamp};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
-
-/// Clocks of nodes drift while a copy ages.
-const SLACK: Duration = Duration::from_millis(5);
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Looks for sessions that were destroyed and are seen again.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
@@ -25,13 +18,12 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         if !matches!(command.op, Op::Destroy) || outcomes.first() != Some(&Outcome::Count(1)) {
             continue;
         }
-        let request = (command.request.origin, command.request.sequence);
-        let applied = evidence.reference.effective(request);
+        let applied = evidence.reference.effective(command);
         if let Some((incarnation, stamp)) = applied.and_then(|applied| Some((applied.found?, applied.stamp))) {
             let last = last.entry(&command.key).or_default();
             *last = stamp.max(*last);
             gone.entry((&command.key, incarnation)).or_insert((call.region, ended));
-            if evidence.may_be_lost(request) {
+            if evidence.may_be_lost(command) {
                 cut.insert((&command.key, incarnation));
                 findings.coverage.count("sessions destroyed beyond a cut");
             }
@@ -42,8 +34,8 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let Asked::Read { key, answer: Some(Some(view)), .. } = &call.asked else { continue };
         let session = (key, view.incarnation);
         let Some((region, ended)) = gone.get(&session).filter(|_| !cut.contains(&session)) else { continue };
-        let known = if *region == call.region { call.invoked.tick > ended.tick } else { false };
-        if known || call.invoked.at > ended.at + STALE_MAX + SLACK {
+        let known = *region == call.region && call.invoked.tick > ended.tick;
+        if known || call.invoked.at > ended.at + COPY_AGE_MAX {
             findings.report(format!(
                 "call {number} in region {}: read {view:?}, which was destroyed through region {region} at {:?}",
                 call.region, ended.at

@@ -24,7 +24,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         if !is_content || !is_written || is_merged {
             continue;
         }
-        let applied = evidence.reference.effective((command.request.origin, command.request.sequence));
+        let applied = evidence.reference.effective(command);
         let Some(rank) = applied.and_then(|applied| applied.rank) else { continue };
         let known = known.entry(&command.key).or_insert_with(|| what_is_known(evidence, &command.key));
         if !known.contains(&rank) {

@@ -18,9 +18,8 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let (Asked::Write { command, told: Told::Outcomes(outcomes) }, Some(ended)) = (&call.asked, call.ended) else {
             continue;
         };
-        let request = (command.request.origin, command.request.sequence);
         // What was lost may be missing until its region comes back.
-        let once = !evidence.may_be_lost(request)
+        let once = !evidence.may_be_lost(command)
             && matches!(evidence.nature(&command.key), Some(Nature::Minted | Nature::Owned | Nature::Fresh));
         if once && matches!(command.op, Op::Create { .. }) && matches!(outcomes.first(), Some(Outcome::Written { .. }))
         {

@@ -31,8 +31,12 @@ use super::{
     workload::{Nature, Session},
 };
 use crate::sim::oracles::Findings;
-use sojourn_core::Key;
-use std::collections::BTreeMap;
+use sojourn_cluster::region::remote::staleness::STALE_MAX;
+use sojourn_core::{Command, Key};
+use std::{collections::BTreeMap, time::Duration};
+
+/// How old a copy may be that answers. Clocks of nodes drift while it ages.
+const COPY_AGE_MAX: Duration = STALE_MAX.saturating_add(Duration::from_millis(5));
 
 /// What the oracles look at when all is over.
 pub struct Evidence<'a> {
@@ -50,8 +54,9 @@ pub struct Evidence<'a> {
 
 impl Evidence<'_> {
     /// Whether what a client was told of a write may be missing where others act later. Not so where writes wait for other regions.
-    pub fn may_be_lost(&self, request: (u64, u64)) -> bool {
-        !self.regions.plan.waits_for_others() && self.reference.is_cut(request)
+    pub fn may_be_lost(&self, command: &Command) -> bool {
+        let by = self.reference.effective(command).and_then(|applied| applied.by.as_ref());
+        !self.regions.plan.waits_for_others() && by.is_some_and(|by| self.reference.hands.is_cut(by))
     }
 
     /// Whether a read of an id that a client chose was answered while a region that ordered the session could not be asked.

@@ -10,15 +10,11 @@ use super::{
         history::{Asked, Moment},
         reference::{Change, Rank},
     },
-    Evidence, Findings, Nature,
+    COPY_AGE_MAX, Evidence, Findings, Nature,
 };
 use crate::sim::{ledger::Told, plan::Losses};
-use sojourn_cluster::region::remote::staleness::STALE_MAX;
 use sojourn_core::{Key, Outcome};
 use std::{collections::BTreeMap, time::Duration};
-
-/// Clocks of nodes drift while a copy ages.
-const SLACK: Duration = Duration::from_millis(5);
 
 /// Something that somebody knew of a session.
 struct Known {
@@ -35,12 +31,11 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let (Some(since), region) = (call.ended, call.region) else { continue };
         let (key, rank, read) = match &call.asked {
             Asked::Write { command, told: Told::Outcomes(outcomes) } => {
-                let request = (command.request.origin, command.request.sequence);
-                if evidence.may_be_lost(request) {
+                if evidence.may_be_lost(command) {
                     continue;
                 }
                 let refused = matches!(outcomes.first(), Some(Outcome::Refused(_)));
-                let rank = evidence.reference.effective(request).and_then(|applied| applied.rank);
+                let rank = evidence.reference.effective(command).and_then(|applied| applied.rank);
                 (&command.key, rank.filter(|_| !refused), false)
             }
             // Others may act without what was seen of a region that was lost.
@@ -68,7 +63,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let home = stayed.and_then(|history| history.first()).map(|change| change.region);
         let binding = known.iter().filter(|known| {
             let before = known.since.tick < call.invoked.tick;
-            let old = known.since.at + STALE_MAX + SLACK < call.invoked.at;
+            let old = known.since.at + COPY_AGE_MAX < call.invoked.at;
             // A copy that shows what a client has seen answers it, whatever others of its region know.
             let ours = known.region == call.region && token.is_none();
             before && (ours || home == Some(call.region) || old)
@@ -104,7 +99,7 @@ fn is_unaware(evidence: &Evidence<'_>, key: &Key, rank: Rank, at: Duration) -> b
         && openings.any(|Opening { home, epoch, former, answered, .. }| {
             former.difference(answered).any(|given_up| {
                 let heard = reference.promised.range((*given_up, *home, *epoch)..=(*given_up, *home, u32::MAX)).next();
-                heard.is_none_or(|(_, heard)| at < *heard + STALE_MAX + SLACK)
+                heard.is_none_or(|(_, heard)| at < *heard + COPY_AGE_MAX)
             })
         })
 }

@@ -3,7 +3,7 @@
 
 use super::{CHANGED_HANDS_WITHIN, Player};
 use crate::sim::asking::set;
-use sojourn_core::{Expiry, Key, Outcome, RegionId};
+use sojourn_core::{Expiry, Key, Outcome};
 use std::time::Duration;
 
 /// For each session whether it is given away, and whether others write to it after the loss.
@@ -60,7 +60,7 @@ async fn acknowledge(player: &mut Player, through: &[usize], key: &Key, what: &s
 /// Asks for a session to be moved, without waiting for it to arrive.
 fn give(player: &mut Player, home: usize, key: Key, to: usize) {
     let Some(running) = player.node(home) else { return };
-    let (node, to) = (running.node.clone(), RegionId(u16::try_from(to).unwrap_or(0)));
+    let to = player.regions.all[to].seat.region;
     player.regions.history.ledger.note(format_args!("region {home} is asked to give {key:?} to {to:?}"));
-    drop(running.life.spawn(async move { node.move_session(key, to).await }));
+    drop(running.spawn(|node| async move { node.move_session(key, to).await }));
 }

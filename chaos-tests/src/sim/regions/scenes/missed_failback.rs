@@ -2,7 +2,7 @@
 //! region and not the successor, so that no stream tells it of that write.
 
 use super::{CHANGED_HANDS_WITHIN, PATIENCE, Player, faults};
-use crate::sim::asking::set;
+use crate::sim::{asking::set, clock::until};
 use sojourn_cluster::region::backend::Backend;
 use sojourn_core::{
     Expiry, RegionId,
@@ -21,11 +21,7 @@ pub async fn play(mut player: Player) {
     let Some(successor) = successor else { return player.start(away) };
     player.write(&[successor], &key, &set(b"meanwhile", Expiry::Never), PATIENCE).await;
     // The person of every run gives the sessions back.
-    let given_back = async {
-        while acting(&player, home) != Some(home) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
+    let given_back = until(20, || acting(&player, home) == Some(home));
     let _noticed_after_the_heal = tokio::time::timeout(CHANGED_HANDS_WITHIN, given_back).await;
     player.read(&[home], &key).await;
     tokio::time::sleep(Duration::from_secs(1)).await;

@@ -14,12 +14,14 @@ mod weeks_away;
 
 use super::{Regions, faults, history::Asked, person};
 use crate::sim::{
-    asking, faults as region_faults,
+    asking,
+    clock::until,
+    faults as region_faults,
     scene::Scene,
     world::{End, Running},
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use sojourn_core::{Answer, Key, Life, Op, Outcome, Rules, View, policy::Policy};
+use sojourn_core::{Answer, Command, Key, Life, Op, Outcome, Rules, View, policy::Policy};
 use std::{sync::Arc, time::Duration};
 
 /// The number of whoever asks in scenes; clients of the world have lower ones.
@@ -88,7 +90,7 @@ impl Player {
     /// Writes through a region, once, and writes that down. The node that is asked names the request.
     async fn write_at(&mut self, region: usize, key: &Key, op: Op) -> Option<Outcome> {
         let running = self.node(region)?;
-        let command = asking::command(key, self.rules, op);
+        let command = Command::new(key.clone(), self.rules, op);
         self.regions.history.ledger.note(format_args!("region {region} is asked for {command:?}"));
         let written = running.write(command);
         drop(running);
@@ -99,8 +101,8 @@ impl Player {
 
     /// The same through some of these regions, until it is told or `within` is over.
     async fn write(&mut self, through: &[usize], key: &Key, op: &Op, within: Duration) -> Option<Outcome> {
-        let until = self.regions.history.ledger.now() + within;
-        while self.regions.history.ledger.now() < until {
+        let end = self.regions.history.ledger.now() + within;
+        while self.regions.history.ledger.now() < end {
             let region = through[self.rng.random_range(0..through.len())];
             if let Some(outcome) = self.write_at(region, key, op.clone()).await {
                 return Some(outcome);
@@ -160,11 +162,7 @@ impl Player {
 
     /// Waits until every region writes its own sessions.
     async fn until_content(&self) {
-        let settling = async {
-            while !person::is_content(&self.regions) {
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-        };
+        let settling = until(100, || person::is_content(&self.regions));
         // What does not settle is noticed after the heal.
         let _settled = tokio::time::timeout(CHANGED_HANDS_WITHIN, settling).await;
     }

@@ -110,10 +110,7 @@ async fn move_slots(
     range: (Slot, Slot),
 ) -> Option<()> {
     let (world, until) = (player.regions.all[region].clone(), player.regions.history.ledger.now() + MOVED_WITHIN);
-    let running = player.node(region)?;
-    let node = running.node.clone();
-    let asked = running.life.spawn(async move { node.move_slots(from, to, range).await });
-    drop(running);
+    let asked = player.node(region)?.spawn(|node| async move { node.move_slots(from, to, range).await });
     // Whether they have gone shows in the table.
     let _answer = tokio::time::timeout(MOVED_WITHIN, asked).await;
     while [range.0, range.1].iter().any(|slot| world.slots().shard(*slot) != to) {

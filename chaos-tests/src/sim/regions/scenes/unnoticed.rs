@@ -6,6 +6,7 @@ use super::{
 };
 use crate::sim::{
     asking::{self, nameless, set},
+    clock::until,
     regions::Regions,
 };
 use futures::future::join_all;
@@ -35,10 +36,8 @@ pub async fn cut_one_link(mut player: Player) {
     let (regions, other) = (player.regions.clone(), [player.regions.others(one)[0]]);
     let (is_one_way, is_silent): (bool, bool) = player.rng.random();
     let ways = if is_one_way { faults::ways_out(&regions, one, other) } else { faults::ways(&regions, one, other) };
-    regions
-        .history
-        .ledger
-        .note(format_args!("FAULT one link of region {one}: one way {is_one_way}, silent {is_silent}"));
+    let ledger = &regions.history.ledger;
+    ledger.note(format_args!("FAULT one link of region {one}: one way {is_one_way}, silent {is_silent}"));
     let cutting = async {
         faults::cut(&regions, &ways, is_silent, true);
         let mut oldest = oldest_copy_within(&regions, CUT_FOR).await;
@@ -46,13 +45,13 @@ pub async fn cut_one_link(mut player: Player) {
         oldest = oldest.max(oldest_copy_within(&regions, AGE_MAX).await);
         // A move of slots starts their streams anew, which takes several round trips of the detour.
         if oldest > AGE_MAX && !regions.plan.shifts_slots() {
-            regions.history.ledger.violation("unnoticed", format!("one cut link made copies {oldest:?} old"));
+            ledger.violation("unnoticed", format!("one cut link made copies {oldest:?} old"));
         }
     };
     if let Some(refused) = longest_refusal(&regions, &keys, cutting).await.filter(|refused| *refused > REFUSED_MAX) {
-        regions.history.ledger.violation("unnoticed", format!("one cut link had users refused for {refused:?}"));
+        ledger.violation("unnoticed", format!("one cut link had users refused for {refused:?}"));
     }
-    regions.history.ledger.count("links that were cut alone");
+    ledger.count("links that were cut alone");
 }
 
 /// Has another region act for one that runs. The person of every run gives the sessions back.
@@ -64,10 +63,8 @@ pub async fn fail_back(mut player: Player) {
     sleep(SETTLED_AFTER).await;
     regions.person_waits(false);
     let given_back = async {
-        let until = Instant::now() + CHANGED_HANDS_WITHIN;
-        while acting(&player, home) != Some(home) && Instant::now() < until {
-            sleep(Duration::from_millis(20)).await;
-        }
+        let end = Instant::now() + CHANGED_HANDS_WITHIN;
+        until(20, || acting(&player, home) == Some(home) || Instant::now() >= end).await;
         sleep(SETTLED_AFTER).await;
     };
     if let (Ok(Some(_)), Some(refused)) = (replaced, longest_refusal(&regions, &keys, given_back).await) {
@@ -127,14 +124,12 @@ async fn longest_refusal(regions: &Regions, keys: &[Key], event: impl Future<Out
 
 /// Reads a session and saves it.
 async fn visit(regions: &Regions, region: usize, key: &Key) -> Option<()> {
-    let running = regions.all[region].running(0)?;
-    let (node, key) = (running.node.clone(), key.clone());
-    let visiting = running.life.spawn(async move {
+    let key = key.clone();
+    let visiting = regions.all[region].running(0)?.spawn(|node| async move {
         let read = node.read(vec![Read { shard: None, query: asking::get(&key) }]).await;
         let written = node.write(vec![nameless(&key, set(b"visited", Expiry::Never))]).await;
         (read, written)
     });
-    drop(running);
     let (read, written) = visiting.await.ok()?;
     if matches!((&read[..], &written[..]), ([Ok(Answer::Record(Some(_)))], [Ok(outcome)]) if !matches!(outcome, Outcome::Refused(_)))
     {
