@@ -4,7 +4,7 @@ use crate::process::{Node, Request, until_done, wait_until};
 use anyhow::{Context, ensure};
 use serde::{Serialize, de::DeserializeOwned};
 use sojourn_gateway::http::api::{Group, Member, Namespace, RegionStatus, Regions, Replica, Status};
-use std::{net::SocketAddr, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 /// How long a question may take, on a machine that stands still at times.
 pub const ASK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -51,13 +51,24 @@ pub fn region(http: SocketAddr, name: &str) -> anyhow::Result<RegionStatus> {
     regions.find(|region| region.region == name).with_context(|| format!("region {name} is not known yet"))
 }
 
+/// The body of a request that changes these settings of a namespace.
+pub fn change(settings: &[(&str, &str)]) -> String {
+    serde_json::json!({ "settings": settings.iter().copied().collect::<BTreeMap<_, _>>() }).to_string()
+}
+
+/// Changes settings of the default namespace, and waits until all of these nodes know. Fails if the first one refuses for good.
+pub fn set_settings(nodes: &[Node], settings: &[(&str, &str)]) -> anyhow::Result<()> {
+    request("PATCH", DEFAULT_NAMESPACE, &change(settings)).until_done(nodes[0].http, AGREED_MAX)?;
+    wait_settings(nodes, settings)
+}
+
 /// Waits until all of these nodes know of settings of the default namespace. Fails if they do not in time.
 pub fn wait_settings(nodes: &[Node], settings: &[(&str, &str)]) -> anyhow::Result<()> {
     let has_all = |known: Namespace| {
         settings.iter().all(|(name, value)| known.settings.get(*name).is_some_and(|known| known == value))
     };
     let knows = |node: &Node| get(node.http, DEFAULT_NAMESPACE).is_ok_and(has_all);
-    wait_until("all nodes to know the namespace", AGREED_MAX, || nodes.iter().all(knows)).map(drop)
+    wait_until("all nodes to know the namespace", AGREED_MAX, || nodes.iter().all(knows))
 }
 
 /// Whether every shard is where it should be, and replicas and leads are as even as can be.

@@ -1,13 +1,11 @@
 //! The applications of `deploy/examples`: their packages, their processes, and what they want Sojourn to know.
 
-pub use crate::process::run;
 use crate::{
-    admin::{AGREED_MAX, DEFAULT_NAMESPACE, request, wait_settings},
-    process::{Child, Launch, Region, free_addresses, tool, wait_until, workspace},
+    admin::set_settings,
+    process::{Child, Launch, Region, free_addresses, run, tool, wait_until, workspace},
 };
 use anyhow::Context;
 use parking_lot::Mutex;
-use sojourn_gateway::http::api::Change;
 use std::{
     ffi::OsStr,
     fs,
@@ -61,11 +59,24 @@ fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Installs the packages of a project of Node.js. Fails if they cannot be had.
+pub fn install_npm(npm: &Path, directory: &Path) -> anyhow::Result<()> {
+    install(directory, "package-lock.json", &[(npm.as_os_str(), &["ci", "--no-audit", "--no-fund"])])
+}
+
+/// The same for one of Python. Returns the interpreter that has them.
+pub fn install_pip(python: &Path, directory: &Path) -> anyhow::Result<PathBuf> {
+    let pip = directory.join("venv/bin/pip");
+    let steps: [(_, &[&str]); 2] = [
+        (python.as_os_str(), &["-m", "venv", "venv"]),
+        (pip.as_os_str(), &["install", "--quiet", "-r", "requirements.txt"]),
+    ];
+    install(directory, "requirements.txt", &steps)?;
+    Ok(directory.join("venv/bin/python"))
+}
+
 /// Runs programs, unless they have run for the same `locked` file before.
-///
-/// # Errors
-/// One fails.
-pub fn install(directory: &Path, locked: &str, steps: &[(&OsStr, &[&str])]) -> anyhow::Result<()> {
+fn install(directory: &Path, locked: &str, steps: &[(&OsStr, &[&str])]) -> anyhow::Result<()> {
     let _turn = INSTALLING.lock();
     let wanted = fs::read(directory.join(locked))?;
     let stamp = directory.join(format!("{locked}.installed"));
@@ -108,7 +119,7 @@ impl Shop {
     pub fn install() -> anyhow::Result<Self> {
         let needed = |name: &str| tool(name).with_context(|| format!("{name} is not installed"));
         let (node, npm, directory) = (needed("node")?, needed("npm")?, copy_of("express")?);
-        install(&directory, "package-lock.json", &[(npm.as_os_str(), &["ci", "--no-audit", "--no-fund"])])?;
+        install_npm(&npm, &directory)?;
         Ok(Self { node, directory })
     }
 
@@ -130,10 +141,5 @@ impl Shop {
 /// # Errors
 /// It refuses, or does not agree in time.
 pub fn name_users(region: &Region) -> anyhow::Result<()> {
-    let settings = [("fields", "json"), ("user_path", "user"), ("after_destroy", "refuse")];
-    let owned = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let json = serde_json::to_string(&Change { settings: owned.into(), password_hash: None })?;
-    let asked = region.nodes().first().context("a region has nodes")?.http;
-    request("PATCH", DEFAULT_NAMESPACE, &json).until_done(asked, AGREED_MAX)?;
-    wait_settings(region.nodes(), &settings)
+    set_settings(region.nodes(), &[("fields", "json"), ("user_path", "user"), ("after_destroy", "refuse")])
 }

@@ -40,28 +40,17 @@ pub fn is_for_now(error: &str) -> bool {
 
 /// Appends one command.
 pub fn encode(arguments: &[&[u8]], out: &mut Vec<u8>) {
-    head(b'*', arguments.len(), out);
+    head('*', arguments.len(), out);
     for argument in arguments {
-        head(b'$', argument.len(), out);
+        head('$', argument.len(), out);
         out.extend_from_slice(argument);
         out.extend_from_slice(b"\r\n");
     }
 }
 
-fn head(mark: u8, mut number: usize, out: &mut Vec<u8>) {
-    let mut digits = [0_u8; 20];
-    let mut start = digits.len();
-    loop {
-        start -= 1;
-        digits[start] = b'0' + (number % 10) as u8;
-        number /= 10;
-        if number == 0 {
-            break;
-        }
-    }
-    out.push(mark);
-    out.extend_from_slice(&digits[start..]);
-    out.extend_from_slice(b"\r\n");
+fn head(mark: char, number: usize, out: &mut Vec<u8>) {
+    // A vector takes everything.
+    let _written = write!(out, "{mark}{number}\r\n");
 }
 
 /// A line at the beginning of `bytes`, without its end, and where the next begins.
@@ -150,7 +139,8 @@ pub fn glance(bytes: &[u8]) -> anyhow::Result<Option<(Glance<'_>, usize)>> {
 
 /// A connection that asks one thing after another.
 pub struct Client {
-    address: SocketAddr,
+    /// Whom it asks.
+    pub address: SocketAddr,
     timeout: Duration,
     /// None after a call that failed: what is left of it would be taken for the next reply.
     stream: Option<TcpStream>,

@@ -15,15 +15,15 @@ use parking_lot::Mutex;
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
 use std::{
     collections::BTreeSet,
-    fmt,
+    fmt, mem,
     net::SocketAddr,
     ops::Range,
     slice,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
-    thread::JoinHandle,
+    thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
 
@@ -47,7 +47,7 @@ const PREFIX: &str = "sess:";
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// Where a node answers users, and where operators.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy)]
 struct Addresses {
     resp: SocketAddr,
     http: SocketAddr,
@@ -133,35 +133,40 @@ impl fmt::Display for Report {
 
 /// Some users, each with a thread.
 pub struct Visitors {
-    users: Vec<Arc<User>>,
+    memories: Vec<Arc<Mutex<Memory>>>,
     threads: Vec<JoinHandle<anyhow::Result<()>>>,
-    stop: Arc<AtomicBool>,
-    waits: Arc<AtomicBool>,
+    signs: Arc<Signs>,
 }
 
 #[derive(Default)]
-struct User {
-    visits: AtomicU64,
-    counts: Mutex<Counts>,
-    /// Each visit that was written.
-    done: Mutex<Vec<Done>>,
-    /// What failed right after another failure, and what ended the visits.
-    errors: Mutex<Vec<String>>,
-    /// Why requests have failed.
-    failures: Mutex<BTreeSet<String>>,
-    /// When the visit began that is to be written, with its first question.
-    visits_since: Mutex<Option<Instant>>,
-    /// The present session with the last count that was acknowledged, and the sessions that were ended.
-    memory: Mutex<Memory>,
+struct Signs {
+    stop: AtomicBool,
+    waits: AtomicBool,
 }
 
+/// What one user has seen. It is never held while a node is asked.
 #[derive(Default)]
 struct Memory {
-    session: String,
+    /// All that were acknowledged, also those whose counts were taken.
+    visits: u64,
+    counts: Counts,
+    /// Each visit that was written.
+    done: Vec<Done>,
+    /// What failed right after another failure, and what ended the visits.
+    errors: BTreeSet<String>,
+    /// Why requests have failed.
+    failures: BTreeSet<String>,
+    session: Option<Session>,
+    ended: Vec<String>,
+}
+
+#[derive(Clone)]
+struct Session {
+    id: String,
+    /// The last count that was acknowledged.
     acknowledged: u64,
     /// Whether the user has tried to log out.
     is_ending: bool,
-    ended: Vec<String>,
 }
 
 impl Visitors {
@@ -180,22 +185,20 @@ impl Visitors {
     pub fn travelling(numbers: Range<usize>, nodes: [&[Node]; 2], ways: &'static [LogoutWay]) -> anyhow::Result<Self> {
         let nodes: [Vec<Addresses>; 2] =
             nodes.map(|nodes| nodes.iter().map(|node| Addresses { resp: node.resp, http: node.http }).collect());
-        let (stop, waits) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
-        let users: Vec<Arc<User>> = numbers.clone().map(|_| Arc::default()).collect();
-        let start = |(number, user): (usize, &Arc<User>)| {
-            let (user, nodes, stop, waits) = (user.clone(), nodes.clone(), stop.clone(), waits.clone());
-            std::thread::Builder::new().spawn(move || {
-                let ended = user.visit_all((number, ways), &nodes, &stop, &waits);
+        let mut visitors = Self { memories: Vec::new(), threads: Vec::new(), signs: Arc::default() };
+        for number in numbers {
+            let (nodes, signs) = (nodes.clone(), visitors.signs.clone());
+            let mut user = User { number, ways, memory: Arc::default(), logins: 0, unknown: 0, visits_since: None };
+            visitors.memories.push(user.memory.clone());
+            visitors.threads.push(thread::Builder::new().spawn(move || {
                 // The first that finds something strange ends the run.
-                if let Err(error) = &ended {
-                    user.errors.lock().push(format!("{error:#}"));
-                    stop.store(true, Ordering::Relaxed);
-                }
-                ended
-            })
-        };
-        let threads = numbers.zip(&users).map(start).collect::<Result<_, _>>()?;
-        Ok(Self { users, threads, stop, waits })
+                user.visit_all(&nodes, &signs).inspect_err(|error| {
+                    user.memory.lock().errors.insert(format!("{error:#}"));
+                    signs.stop.store(true, Ordering::Relaxed);
+                })
+            })?);
+        }
+        Ok(visitors)
     }
 
     /// Waits until every user was answered some more times.
@@ -210,11 +213,10 @@ impl Visitors {
 
     /// Waits until every user of these groups has made so many more visits.
     pub fn all_visit(all: &[Self], visits: u64) -> anyhow::Result<()> {
-        let users = || all.iter().flat_map(|visitors| visitors.users.iter());
-        let told = |user: &Arc<User>| user.visits.load(Ordering::Relaxed);
-        let wanted: Vec<u64> = users().map(|user| told(user) + visits).collect();
-        let has_stopped = || all.iter().any(|visitors| visitors.stop.load(Ordering::Relaxed));
-        let reached = || users().zip(&wanted).all(|(user, wanted)| told(user) >= *wanted);
+        let told = || all.iter().flat_map(|visitors| &visitors.memories).map(|memory| memory.lock().visits);
+        let wanted: Vec<u64> = told().map(|told| told + visits).collect();
+        let has_stopped = || all.iter().any(|visitors| visitors.signs.stop.load(Ordering::Relaxed));
+        let reached = || told().zip(&wanted).all(|(told, wanted)| told >= *wanted);
         wait_until("all users to be answered", PROGRESS_TIMEOUT, || has_stopped() || reached())?;
         let errors = || all.iter().flat_map(Self::errors).collect::<BTreeSet<String>>();
         ensure!(!has_stopped(), "a user stopped: {:?}", errors());
@@ -223,30 +225,29 @@ impl Visitors {
 
     /// Whether nothing can be answered at present: then users try once in a while only.
     pub fn pause(&self, waits: bool) {
-        self.waits.store(waits, Ordering::Relaxed);
-        std::thread::sleep(Duration::from_secs(1));
+        self.signs.waits.store(waits, Ordering::Relaxed);
+        thread::sleep(Duration::from_secs(1));
     }
 
     /// The errors of all requests that failed right after another one, and what ended the visits, each once.
     pub fn errors(&self) -> BTreeSet<String> {
-        self.users.iter().flat_map(|user| user.errors.lock().clone()).collect()
+        self.memories.iter().flat_map(|memory| memory.lock().errors.clone()).collect()
     }
 
     /// Why requests have failed since the last call.
     pub fn take_failures(&self) -> BTreeSet<String> {
-        self.users.iter().flat_map(|user| std::mem::take(&mut *user.failures.lock())).collect()
+        self.memories.iter().flat_map(|memory| mem::take(&mut memory.lock().failures)).collect()
     }
 
     /// The sessions that are in use.
     pub fn sessions(&self) -> Vec<String> {
-        let memories = self.users.iter().map(|user| user.memory.lock());
-        let in_use = memories.filter(|memory| memory.acknowledged > 0 && !memory.session.is_empty());
-        in_use.map(|memory| memory.session.clone()).collect()
+        let sessions = self.memories.iter().filter_map(|memory| memory.lock().session.clone());
+        sessions.filter(|session| session.acknowledged > 0).map(|session| session.id).collect()
     }
 
     /// What was seen since the last call.
     pub fn take_counts(&self) -> Counts {
-        self.users.iter().map(|user| std::mem::take(&mut *user.counts.lock())).fold(Counts::default(), Counts::plus)
+        self.memories.iter().map(|memory| mem::take(&mut memory.lock().counts)).fold(Counts::default(), Counts::plus)
     }
 
     /// The same of several groups of users together.
@@ -256,7 +257,7 @@ impl Visitors {
 
     /// Each visit since the last call: when it began, and how long it took until it was written, with all tries.
     pub fn take_done(&self) -> Vec<Done> {
-        self.users.iter().flat_map(|user| std::mem::take(&mut *user.done.lock())).collect()
+        self.memories.iter().flat_map(|memory| mem::take(&mut memory.lock().done)).collect()
     }
 
     /// Ends all visits, then looks at every session once more at a node.
@@ -267,19 +268,19 @@ impl Visitors {
 
     /// The same where `look` returns the text of a session.
     pub fn stop(mut self, mut look: impl FnMut(&str) -> anyhow::Result<Option<String>>) -> anyhow::Result<Counts> {
-        self.stop.store(true, Ordering::Relaxed);
-        for thread in std::mem::take(&mut self.threads) {
+        self.signs.stop.store(true, Ordering::Relaxed);
+        for thread in self.threads.drain(..) {
             thread.join().map_err(|_| anyhow::anyhow!("a user panicked"))??;
         }
-        let mut counts = self.users.iter().map(|user| *user.counts.lock()).fold(Counts::default(), Counts::plus);
-        for user in &self.users {
-            let memory = user.memory.lock();
+        let mut counts = self.take_counts();
+        for memory in self.memories.iter().map(|memory| memory.lock()) {
             // On a busy machine somebody may not have come to a login yet.
-            let session = Some(&memory.session).filter(|session| !session.is_empty());
-            let text = session.map(|session| look(session)).transpose()?.flatten();
-            let found = text.map(|text| views(&text)).transpose()?;
-            counts.logged_out += u64::from(found.is_none() && memory.acknowledged > 0 && !memory.is_ending);
-            counts.lost += u64::from(found.is_some_and(|views| views < memory.acknowledged));
+            if let Some(Session { id, acknowledged, is_ending }) = &memory.session {
+                match look(id)? {
+                    Some(text) => counts.lost += u64::from(views(&text)? < *acknowledged),
+                    None => counts.logged_out += u64::from(*acknowledged > 0 && !is_ending),
+                }
+            }
             for ended in &memory.ended {
                 counts.revived += u64::from(look(ended)?.is_some());
             }
@@ -291,7 +292,7 @@ impl Visitors {
 impl Drop for Visitors {
     /// Nobody visits a region that is gone.
     fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
+        self.signs.stop.store(true, Ordering::Relaxed);
     }
 }
 
@@ -301,54 +302,50 @@ fn views(text: &str) -> anyhow::Result<u64> {
     json["views"].as_u64().context("a session without views")
 }
 
+/// One who visits.
+struct User {
+    number: usize,
+    ways: &'static [LogoutWay],
+    memory: Arc<Mutex<Memory>>,
+    logins: usize,
+    /// Visits since the last acknowledged one that may have been written all the same.
+    unknown: u64,
+    /// When the visit began that is to be written, with its first question.
+    visits_since: Option<Instant>,
+}
+
 impl User {
-    fn visit_all(
-        &self,
-        (number, ways): (usize, &[LogoutWay]),
-        [at_login, later]: &[Vec<Addresses>; 2],
-        stop: &AtomicBool,
-        waits: &AtomicBool,
-    ) -> anyhow::Result<()> {
-        let (mut at, mut logins) = (number, 0);
-        let (mut connected, mut nodes): (Option<Client>, _) = (None, at_login);
-        let (mut unknown, mut has_failed, mut leaderless_since) = (0, false, None);
-        while !stop.load(Ordering::Relaxed) {
-            std::thread::sleep(if waits.load(Ordering::Relaxed) { 20 * PAUSE } else { PAUSE });
-            if self.memory.lock().session.is_empty() {
-                logins += 1;
-                unknown = 0;
-                let mut memory = self.memory.lock();
-                memory.session = format!("{PREFIX}{number}-{logins}");
-                (memory.acknowledged, memory.is_ending) = (0, false);
-            }
-            let wanted = if self.memory.lock().acknowledged == 0 { at_login } else { later };
-            if std::mem::replace(&mut nodes, wanted) != wanted {
-                connected = None;
-            }
+    fn visit_all(&mut self, [at_login, later]: &[Vec<Addresses>; 2], signs: &Signs) -> anyhow::Result<()> {
+        let (mut at, mut connected) = (self.number, None::<Client>);
+        let (mut has_failed, mut leaderless_since) = (false, None);
+        while !signs.stop.load(Ordering::Relaxed) {
+            thread::sleep(if signs.waits.load(Ordering::Relaxed) { 20 * PAUSE } else { PAUSE });
+            let session = self.session();
+            let nodes = if session.acknowledged == 0 { at_login } else { later };
             let node = nodes[at % nodes.len()];
-            connected = connected.take().or_else(|| Client::connect(node.resp, ASK_TIMEOUT).ok());
+            let kept = connected.filter(|client| client.address == node.resp);
+            connected = kept.or_else(|| Client::connect(node.resp, ASK_TIMEOUT).ok());
             let Some(client) = &mut connected else {
                 at += 1;
                 continue;
             };
-            let visited = self.visit(client, (number, ways[logins % ways.len()], node.http), &mut unknown);
-            let (error, is_in_a_row) = match visited {
+            let (error, is_in_a_row) = match self.visit(client, node.http, session) {
                 Ok(()) => {
                     (has_failed, leaderless_since) = (false, None);
                     continue;
                 }
                 Err(Failed::Strange(error)) => return Err(error),
-                Err(Failed::NoAnswer(error)) => (error, std::mem::replace(&mut has_failed, true)),
+                Err(Failed::NoAnswer(error)) => (error, mem::replace(&mut has_failed, true)),
                 Err(Failed::NoLeader(error)) => {
                     (error, leaderless_since.get_or_insert_with(Instant::now).elapsed() > LEADERLESS_MAX)
                 }
             };
-            self.failures.lock().insert(error.clone());
-            let mut counts = self.counts.lock();
-            counts.failures += 1;
+            let mut memory = self.memory.lock();
+            memory.failures.insert(error.clone());
+            memory.counts.failures += 1;
             if is_in_a_row {
-                counts.failures_in_a_row += 1;
-                self.errors.lock().push(error);
+                memory.counts.failures_in_a_row += 1;
+                memory.errors.insert(error);
             }
             // The next node is asked, over a new connection: an answer to this one may still come.
             (connected, at) = (None, at + 1);
@@ -356,86 +353,82 @@ impl User {
         Ok(())
     }
 
-    fn visit(
-        &self,
-        client: &mut Client,
-        (number, way, http): (usize, LogoutWay, SocketAddr),
-        unknown: &mut u64,
-    ) -> Result<(), Failed> {
-        let (session, acknowledged, is_ending) = {
-            let memory = self.memory.lock();
-            (memory.session.clone(), memory.acknowledged, memory.is_ending)
+    /// The present session; a new one after a logout.
+    fn session(&mut self) -> Session {
+        let log_in = || {
+            (self.logins, self.unknown) = (self.logins + 1, 0);
+            Session { id: format!("{PREFIX}{}-{}", self.number, self.logins), acknowledged: 0, is_ending: false }
         };
-        if is_ending {
-            return self.log_out(client, &session, (way, number, http));
+        self.memory.lock().session.get_or_insert_with(log_in).clone()
+    }
+
+    fn visit(&mut self, client: &mut Client, http: SocketAddr, session: Session) -> Result<(), Failed> {
+        if session.is_ending {
+            return self.log_out(client, http, session);
         }
+        let (id, acknowledged, unknown) = (session.id.as_bytes(), session.acknowledged, self.unknown);
         // Whoever waits for the answer to the first question waits, too.
-        let began = *self.visits_since.lock().get_or_insert_with(Instant::now);
-        let found = ask(client, &[b"GET", session.as_bytes()])?;
-        let views = match found {
+        let began = *self.visits_since.get_or_insert_with(Instant::now);
+        let views = match ask(client, &[b"GET", id])? {
             Reply::Nil => 0,
             reply => views(&text(&reply).unwrap_or_default()).map_err(Failed::Strange)?,
         };
         if views < acknowledged {
-            let mut counts = self.counts.lock();
+            let counts = &mut self.memory.lock().counts;
             if views == 0 { counts.logged_out += 1 } else { counts.lost += 1 }
-        } else if views > acknowledged + *unknown {
+        } else if views > acknowledged + unknown {
             return Err(Failed::Strange(anyhow::anyhow!("{views} visits, {acknowledged} and {unknown} were made")));
         }
         if views >= VISITS_A_SESSION {
-            *self.visits_since.lock() = None;
-            return self.log_out(client, &session, (way, number, http));
+            self.visits_since = None;
+            return self.log_out(client, http, session);
         }
-        let value = format!(r#"{{"cookie":{{"originalMaxAge":3600000}},"user":"u-{number}","views":{}}}"#, views + 1);
-        *unknown += 1;
-        if ask(client, &[b"SET", session.as_bytes(), value.as_bytes(), b"EX", LIFETIME_S.as_bytes()])? != Reply::Okay {
+        let value =
+            format!(r#"{{"cookie":{{"originalMaxAge":3600000}},"user":"u-{}","views":{}}}"#, self.number, views + 1);
+        self.unknown += 1;
+        if ask(client, &[b"SET", id, value.as_bytes(), b"EX", LIFETIME_S.as_bytes()])? != Reply::Okay {
             return Err(Failed::NoAnswer("no OK for SET".to_owned()));
         }
-        *unknown = 0;
-        self.memory.lock().acknowledged = views + 1;
-        self.visits.fetch_add(1, Ordering::Relaxed);
-        *self.visits_since.lock() = None;
-        let took = began.elapsed();
-        let waited_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-        self.done.lock().push(Done { due: began, took });
-        {
-            let mut counts = self.counts.lock();
-            counts.visits += 1;
-            counts.longest_ms = counts.longest_ms.max(waited_ms);
-        }
+        (self.unknown, self.visits_since) = (0, None);
+        self.note_visit(Session { acknowledged: views + 1, ..session.clone() }, began);
         if views % 4 == 0 {
-            ask(client, &[b"EXPIRE", session.as_bytes(), LIFETIME_S.as_bytes()])?;
+            ask(client, &[b"EXPIRE", id, LIFETIME_S.as_bytes()])?;
         }
         Ok(())
     }
 
+    fn note_visit(&self, session: Session, began: Instant) {
+        let (took, mut memory) = (began.elapsed(), self.memory.lock());
+        memory.session = Some(session);
+        memory.visits += 1;
+        memory.done.push(Done { due: began, took });
+        memory.counts.visits += 1;
+        memory.counts.longest_ms = memory.counts.longest_ms.max(took.as_millis() as u64);
+    }
+
     /// Ends the session, until that is acknowledged, and looks at earlier ones.
-    fn log_out(
-        &self,
-        client: &mut Client,
-        session: &str,
-        (way, number, http): (LogoutWay, usize, SocketAddr),
-    ) -> Result<(), Failed> {
-        self.memory.lock().is_ending = true;
-        match way {
-            LogoutWay::Del => drop(ask(client, &[b"DEL", session.as_bytes()])?),
+    fn log_out(&self, client: &mut Client, http: SocketAddr, session: Session) -> Result<(), Failed> {
+        let (id, number) = (session.id.clone(), self.number);
+        self.memory.lock().session = Some(Session { is_ending: true, ..session });
+        match self.ways[self.logins % self.ways.len()] {
+            LogoutWay::Del => drop(ask(client, &[b"DEL", id.as_bytes()])?),
             LogoutWay::Transaction => {
                 ask(client, &[b"MULTI"])?;
-                ask(client, &[b"DEL", session.as_bytes()])?;
+                ask(client, &[b"DEL", id.as_bytes()])?;
                 ask(client, &[b"EXEC"])?;
             }
-            LogoutWay::Operator => post(http, "/v1/sessions/destroy", &format!(r#"{{"id":"{session}"}}"#))?,
+            LogoutWay::Operator => post(http, "/v1/sessions/destroy", &format!(r#"{{"id":"{id}"}}"#))?,
             LogoutWay::Revocation => post(http, "/v1/sessions/revoke", &format!(r#"{{"user":"u-{number}"}}"#))?,
         }
         let ended = {
             let mut memory = self.memory.lock();
-            memory.ended.push(session.to_owned());
-            memory.session.clear();
+            memory.session = None;
+            memory.ended.push(id);
             memory.ended.clone()
         };
-        for session in ended.iter().rev().take(5) {
-            if !matches!(ask(client, &[b"GET", session.as_bytes()])?, Reply::Nil) {
-                self.counts.lock().revived += 1;
+        for id in ended.iter().rev().take(5) {
+            if ask(client, &[b"GET", id.as_bytes()])? != Reply::Nil {
+                self.memory.lock().counts.revived += 1;
             }
         }
         Ok(())

@@ -52,7 +52,7 @@ impl Server {
             }
             TcpStream::connect(self.address).ok()
         };
-        wait_until("a server to listen", PATIENCE, || listens().is_some()).with_context(|| self.tail()).map(drop)
+        wait_until("a server to listen", PATIENCE, || listens().is_some()).with_context(|| self.tail())
     }
 
     /// Ends it without a chance to tidy up.

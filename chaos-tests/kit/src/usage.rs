@@ -1,6 +1,6 @@
 //! What a process has used, read from `/proc`.
 
-use std::{collections::BTreeMap, ffi::OsString, fs, io, time::Duration};
+use std::{collections::BTreeMap, ffi::OsString, fmt::Display, fs, io, time::Duration};
 
 /// CPU time and memory of a process, or of several together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,11 +34,12 @@ pub fn usage(id: u32) -> io::Result<Usage> {
     Ok(Usage { cpu: user + system, resident_bytes: bytes("VmRSS:"), resident_bytes_peak: bytes("VmHWM:") })
 }
 
-/// CPU time of process `id` since its start: its own, and that of the kernel for it. See proc(5).
+/// CPU time of process `id` since its start: its own, and that of the kernel for it. `PID/task/TID` names one thread. See
+/// proc(5).
 ///
 /// # Errors
 /// There is no such process.
-pub fn cpu_times(id: u32) -> io::Result<[Duration; 2]> {
+pub fn cpu_times(id: impl Display) -> io::Result<[Duration; 2]> {
     let stat = fs::read_to_string(format!("/proc/{id}/stat"))?;
     // The name in the second field may hold anything, also blanks and brackets.
     let after_name = stat.rsplit_once(')').map(|(_, rest)| rest).ok_or_else(|| odd("stat"))?;

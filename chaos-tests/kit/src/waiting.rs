@@ -36,7 +36,7 @@ pub fn until_done<T>(what: &str, timeout: Duration, mut act: impl FnMut() -> any
 ///
 /// # Errors
 /// It did not hold in time.
-pub fn wait_until(what: &str, timeout: Duration, mut holds: impl FnMut() -> bool) -> anyhow::Result<Duration> {
+pub fn wait_until(what: &str, timeout: Duration, mut holds: impl FnMut() -> bool) -> anyhow::Result<()> {
     let started = Instant::now();
     while !holds() {
         if started.elapsed() > timeout {
@@ -44,7 +44,7 @@ pub fn wait_until(what: &str, timeout: Duration, mut holds: impl FnMut() -> bool
         }
         std::thread::sleep(PROBE_EVERY);
     }
-    Ok(started.elapsed())
+    Ok(())
 }
 
 /// A test waits until something holds.

@@ -60,7 +60,7 @@ struct Arguments {
 fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
     ensure!(arguments.smoke || !cfg!(debug_assertions), "a debug build is no measure: run with `--release`");
-    let profile = Profile::of(&sojourn_binary(Profile::own())?);
+    let profile = Profile::of(&sojourn_binary()?);
     ensure!(
         arguments.publish.is_none() || profile == Some(Profile::Dist),
         "published figures are of the profile `dist`: cargo run --profile dist -p sojourn-chaos-tests --bin compare"

@@ -3,9 +3,9 @@
 //! The shop's own `load.js` sends the requests, lets the shops take turns, and prints the table.
 
 use crate::{
-    examples::{Shop, name_users, run, start},
+    examples::{Shop, name_users, start},
     peers::{Running, Servers, Store},
-    process::Child,
+    process::{Child, run},
 };
 use anyhow::Context;
 use std::{

@@ -96,7 +96,7 @@ pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec
 
 /// What an operation costs each node of a route.
 fn turn(region: &Region, operation: Operation, route: &Route, plan: &Plan) -> anyhow::Result<[Cost; 3]> {
-    let load = Load::new(operation, Keys::Uniform(SESSIONS), VALUE_BYTES, CONNECTIONS);
+    let load = Load::new(operation, Keys::Uniform(0..SESSIONS), VALUE_BYTES, CONNECTIONS);
     // There is one shard, so any session tells.
     let leader = || region.lead("any").map(|lead| lead.node);
     for _ in 0..TRIES {

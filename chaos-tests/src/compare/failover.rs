@@ -6,12 +6,12 @@
 use super::Plan;
 use crate::{
     figures::median,
-    load::{Connection, EtcdStatus, KEY_BYTES, Operation, Target, etcd_status, key_of, runtime},
+    load::{Connection, EtcdRole, KEY_BYTES, Operation, Target, etcd_role, key_of, runtime},
     peers::{Running, Servers, Store},
-    process::{Child, wait_until},
+    process::{Child, until_done},
 };
 use anyhow::{Context, bail};
-use futures::future::{join_all, select_ok};
+use futures::future::{join_all, select_ok, try_join_all};
 use rustix::process::Signal;
 use serde::Serialize;
 use std::{
@@ -61,17 +61,12 @@ fn measure(store: Store, plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Res
         gaps_s.push(gap.as_secs_f64());
         running.restart(victim.position)?;
     }
-    let failover = Failover {
-        store: store.name(),
-        median_s: median(gaps_s.clone()),
-        max_s: gaps_s.iter().copied().fold(0.0, f64::max),
-        gaps_s,
-    };
+    let (store, median_s, max_s) = (store.name(), median(gaps_s.clone()), gaps_s.iter().copied().fold(0.0, f64::max));
     tell(&format!(
-        "{}: no write for {:.3} s after the leader was killed (median of {}, longest {:.3} s)",
-        failover.store, failover.median_s, plan.kills, failover.max_s
+        "{store}: no write for {median_s:.3} s after the leader was killed (median of {}, longest {max_s:.3} s)",
+        plan.kills
     ));
-    Ok(failover)
+    Ok(Failover { store, median_s, max_s, gaps_s })
 }
 
 /// Whom to kill, and a session of each shard that it leads.
@@ -93,16 +88,12 @@ fn victim(running: &Running) -> anyhow::Result<Victim> {
             Ok(Victim { position, sessions: shards.into_values().collect() })
         }
         Servers::Processes(_) => {
-            let leads = |status: &anyhow::Result<_>| {
-                status.as_ref().is_ok_and(|status: &EtcdStatus| status.leader == Some(status.member))
-            };
-            let (runtime, mut position) = (runtime()?, None);
-            wait_until("a member that leads", GAP_MAX, || {
-                let statuses = running.target.addresses.iter().map(|at| etcd_status(*at));
-                position = runtime.block_on(join_all(statuses)).iter().position(leads);
-                position.is_some()
+            let runtime = runtime()?;
+            let position = until_done("a member that leads", GAP_MAX, || {
+                let roles = runtime.block_on(join_all(running.target.addresses.iter().copied().map(etcd_role)));
+                roles.iter().position(|role| matches!(role, Ok(Some(EtcdRole::Leader)))).context("no member leads")
             })?;
-            Ok(Victim { position: position.context("no member leads")?, sessions: vec![0] })
+            Ok(Victim { position, sessions: vec![0] })
         }
     }
 }
@@ -125,10 +116,8 @@ async fn gap(running: &Running, victim: &Victim) -> anyhow::Result<Duration> {
     let killed = Instant::now();
     child.signal(Signal::KILL)?;
     let first_of = |writers: Vec<Writer>| select_ok(writers.into_iter().map(|writer| Box::pin(writer.write_at_last())));
-    let all = join_all(writers.into_iter().map(first_of));
-    let written: Result<Vec<_>, _> =
-        timeout(GAP_MAX, all).await.context("no write for too long")?.into_iter().collect();
-    written?;
+    let all = try_join_all(writers.into_iter().map(first_of));
+    timeout(GAP_MAX, all).await.context("no write for too long")??;
     Ok(killed.elapsed())
 }
 

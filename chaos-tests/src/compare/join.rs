@@ -65,7 +65,7 @@ pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Joi
     // A node gets no sessions from a shard that has them all: the three nodes that it is on are enough.
     region.spread(JOIN_MAX).with_context(|| running.tails())?;
     fill(&running, VALUE_BYTES, plan.sessions_held)?;
-    let load = Load::new(Operation::Update, Keys::Uniform(plan.sessions_held), VALUE_BYTES, CONNECTIONS);
+    let load = Load::new(Operation::Update, Keys::Uniform(0..plan.sessions_held), VALUE_BYTES, CONNECTIONS);
     let writes_per_s = (load.run(&running.target, plan.turn(), || {})?.rate() * LOAD_PART).max(WRITES_PER_S_MIN);
     let load = steady(running.target.clone(), load, writes_per_s)?;
     let Servers::Region(region) = &mut running.servers else { bail!("Sojourn runs as a region") };
@@ -73,31 +73,29 @@ pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Joi
     let joined = joined.with_context(|| running.tails());
     // What became of the load says more than what became of the waiting for it.
     let (done, Watched { begun, added, spread, grown_bytes_max, stored_bytes }) = (load.end()?, joined?);
-    let join = Join {
-        sessions: plan.sessions_held,
-        value_bytes: VALUE_BYTES,
-        writes_per_s,
-        before: Delays::of(&done, begun, added)?,
-        joining: Delays::of(&done, added, spread)?,
-        seconds: (spread - added).as_secs_f64(),
-        stored_bytes,
-        grown_bytes_max,
+    let (before, joining) = (Delays::of(&done, begun, added)?, Delays::of(&done, added, spread)?);
+    let (sessions, seconds) = (plan.sessions_held, (spread - added).as_secs_f64());
+    let took = |writes: Delays| {
+        format!("p50 {:.1} ms, p99 {:.1} ms, at most {:.1} ms", writes.p50_ms, writes.p99_ms, writes.max_ms)
     };
     tell(&format!(
-        "sojourn: a node joined in {:.1} s; {:.0} writes/s took p50 {:.1} ms, p99 {:.1} ms, at most {:.1} ms, before it p50 \
-         {:.1} ms, p99 {:.1} ms, at most {:.1} ms; {} took longer than {DELAYED_MS} ms, {} before it",
-        join.seconds,
-        join.writes_per_s,
-        join.joining.p50_ms,
-        join.joining.p99_ms,
-        join.joining.max_ms,
-        join.before.p50_ms,
-        join.before.p99_ms,
-        join.before.max_ms,
-        join.joining.over_50_ms,
-        join.before.over_50_ms,
+        "sojourn: a node joined in {seconds:.1} s; {writes_per_s:.0} writes/s took {}, before it {}; {} took longer than \
+         {DELAYED_MS} ms, {} before it",
+        took(joining),
+        took(before),
+        joining.over_50_ms,
+        before.over_50_ms,
     ));
-    Ok(join)
+    Ok(Join {
+        sessions,
+        value_bytes: VALUE_BYTES,
+        writes_per_s,
+        before,
+        joining,
+        seconds,
+        stored_bytes,
+        grown_bytes_max,
+    })
 }
 
 /// When what happened, and what it cost the nodes.
@@ -113,7 +111,10 @@ fn watch(region: &mut Region, load: &Going, plan: &Plan) -> anyhow::Result<Watch
     sleep(SETTLING);
     let begun = Instant::now();
     sleep(plan.measured.mul_f64(BEFORE_TIMES));
-    let before = forget_peaks(region)?;
+    for node in region.nodes() {
+        forget_peak(node.child()?.id())?;
+    }
+    let before = usages(region)?;
     let added = Instant::now();
     let position = region.add_node()?;
     let has_joined = |status: &Status| status.members.len() > position && is_spread(status);
@@ -128,12 +129,4 @@ fn watch(region: &mut Region, load: &Going, plan: &Plan) -> anyhow::Result<Watch
 
 fn usages(region: &Region) -> anyhow::Result<Vec<Usage>> {
     region.nodes().iter().map(|node| Ok(node.child()?.usage()?)).collect()
-}
-
-/// What the nodes use; their peaks are of what comes after.
-fn forget_peaks(region: &Region) -> anyhow::Result<Vec<Usage>> {
-    for node in region.nodes() {
-        forget_peak(node.child()?.id())?;
-    }
-    usages(region)
 }

@@ -1,7 +1,7 @@
 //! Memory per session: 512 bytes each, with a lifetime.
 
 use super::{Plan, rates::fill};
-use crate::peers::{Running, Store};
+use crate::peers::Store;
 use serde::Serialize;
 
 const VALUE_BYTES: usize = 512;
@@ -26,9 +26,9 @@ pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec
 
 fn measure(store: Store, plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Memory> {
     let running = store.start(&plan.place, false)?;
-    let before = resident_bytes(&running)?;
+    let before = running.usage()?.resident_bytes as f64;
     let filled = fill(&running, VALUE_BYTES, plan.sessions_held)?;
-    let added = resident_bytes(&running)? - before;
+    let added = running.usage()?.resident_bytes as f64 - before;
     let servers = running.processes().len() as f64;
     let memory = Memory {
         store: store.name(),
@@ -41,8 +41,4 @@ fn measure(store: Store, plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Res
         memory.store, memory.bytes_per_session, memory.sessions
     ));
     Ok(memory)
-}
-
-fn resident_bytes(running: &Running) -> anyhow::Result<f64> {
-    Ok(running.usage()?.resident_bytes as f64)
 }

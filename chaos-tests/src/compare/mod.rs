@@ -39,7 +39,7 @@ pub struct Participant {
 /// # Errors
 /// A store is missing, gives a wrong answer, or acknowledges what it has not synced.
 pub fn compare(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report> {
-    let binary = sojourn_binary(Profile::own())?;
+    let binary = sojourn_binary()?;
     let mut report = Report { profile: Profile::of(&binary).map(Profile::name), ..Report::default() };
     for store in &plan.stores {
         let version = store.version().with_context(|| format!("{} cannot be asked for its version", store.name()))?;

@@ -34,10 +34,7 @@ pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Res
     region.wait_ready()?;
     let read = region.nodes()[NODE].connect()?.until_answered(&[b"GET", &key_of(plan.sessions_held / 2)])?;
     ensure!(matches!(read, Reply::BulkString(_)), "a session is gone after the restart: {read:?}");
-    let restart = Restart { sessions: plan.sessions_held, seconds: started.elapsed().as_secs_f64() };
-    tell(&format!(
-        "sojourn: a node with {} sessions answers {:.2} s after its start",
-        restart.sessions, restart.seconds
-    ));
-    Ok(restart)
+    let (sessions, seconds) = (plan.sessions_held, started.elapsed().as_secs_f64());
+    tell(&format!("sojourn: a node with {sessions} sessions answers {seconds:.2} s after its start"));
+    Ok(Restart { sessions, seconds })
 }

@@ -38,19 +38,16 @@ pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Sec
     let plain = Target::of(&secured.region);
     let by_user = Target { protocol: Protocol::Secured(login), ..plain.clone() };
     fill(&plain, 0..SESSIONS, VALUE_BYTES, CONNECTIONS).with_context(|| secured.region.tails())?;
-    let reads = Load::new(Operation::Get, Keys::Uniform(SESSIONS), VALUE_BYTES, CONNECTIONS);
+    let reads = Load::new(Operation::Get, Keys::Uniform(0..SESSIONS), VALUE_BYTES, CONNECTIONS);
     let read = |target: &Target| reads.run(target, plan.turn(), || {}).with_context(|| secured.region.tails());
     let (mut without, mut with) = (Vec::new(), Vec::new());
     for _ in 0..plan.rounds {
         without.push(read(&plain)?.rate());
         with.push(read(&by_user)?.rate());
     }
-    let rates = Secured { plain_per_s: median(without), secured_per_s: median(with) };
-    tell(&format!(
-        "sojourn: {:.0} reads/s by a user over TLS, {:.0} without either",
-        rates.secured_per_s, rates.plain_per_s
-    ));
-    Ok(rates)
+    let (plain_per_s, secured_per_s) = (median(without), median(with));
+    tell(&format!("sojourn: {secured_per_s:.0} reads/s by a user over TLS, {plain_per_s:.0} without either"));
+    Ok(Secured { plain_per_s, secured_per_s })
 }
 
 /// Speaks TLS with those whom an authority certifies.

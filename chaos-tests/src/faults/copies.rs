@@ -49,7 +49,7 @@ impl Copies {
     pub fn wait_seen(&self) -> anyhow::Result<()> {
         let before: Vec<u64> = self.0.iter().map(|way| way.seen.load(Relaxed)).collect();
         let is_seen = || self.0.iter().zip(&before).all(|(way, before)| way.seen.load(Relaxed) > *before);
-        wait_until("every region to show what the others write", SEEN_MAX, is_seen).map(drop)
+        wait_until("every region to show what the others write", SEEN_MAX, is_seen)
     }
 
     /// The longest time from an acknowledgement until the write was read elsewhere, since the last call.

@@ -153,11 +153,8 @@ fn drain(stage: &Stage, at: Place) -> anyhow::Result<()> {
 fn fail_over_and_back(stage: &mut Stage, name: &'static str, at: Place) -> anyhow::Result<()> {
     let region = stage.world.regions()[at.region].name().to_owned();
     stage.step(name, |stage| {
-        post(
-            &stage.world.regions()[at.other],
-            "/v1/regions/failover",
-            &FailOver { region: region.clone(), force: false },
-        )?;
+        let failover = FailOver { region: region.clone(), force: false };
+        post(&stage.world.regions()[at.other], "/v1/regions/failover", &failover)?;
         reaches(stage, at, &["open", "returning"])
     })?;
     stage.step("`region failback`", |stage| {

@@ -11,7 +11,7 @@ mod small_disk;
 
 use crate::{
     figures::tell,
-    process::{Profile, RegionOptions, World, WorldOptions, sojourn_binary},
+    process::{Region, RegionOptions, World, sojourn_binary},
     upgrade::{earlier, finalize},
     visitors::{Counts, LogoutWay, Visitors},
 };
@@ -75,8 +75,7 @@ pub fn run(args: &FaultsArgs) -> anyhow::Result<()> {
     let unpacked = tempfile::tempdir()?;
     let program = Some(earlier::unpack(earlier::SECOND_RELEASE, unpacked.path())?);
     let region = RegionOptions { program, nodes: NODES, ..RegionOptions::default() };
-    let world =
-        World::start(&WorldOptions { region, delay: Duration::from_millis(args.delay_ms), ..WorldOptions::default() })?;
+    let world = World::start(&region, Duration::from_millis(args.delay_ms))?;
     let mut stage = Stage::set(world, small_disk)?;
     let played = stage.upgrade().and_then(|()| stage.play(args)).and_then(|()| stage.look_at_all());
     writeln!(stdout(), "{}", stage.report)?;
@@ -85,7 +84,6 @@ pub fn run(args: &FaultsArgs) -> anyhow::Result<()> {
 
 impl Stage {
     fn set(world: World, small_disk: Option<SmallDisk>) -> anyhow::Result<Self> {
-        world.wait_leased()?;
         let asked = |region: usize| &world.regions()[region % REGIONS].nodes()[..ASKED];
         let routes = (0..REGIONS).flat_map(|home| [[asked(home), asked(home)], [asked(home), asked(home + 1)]]);
         let visit = |(route, first)| Visitors::travelling(first..first + USERS, route, LogoutWay::PLAIN);
@@ -95,7 +93,7 @@ impl Stage {
     }
 
     fn upgrade(&mut self) -> anyhow::Result<()> {
-        let program = sojourn_binary(Profile::own())?;
+        let program = sojourn_binary()?;
         self.serves()?;
         self.noticed();
         for (region, node) in (0..REGIONS).flat_map(|region| (0..NODES).map(move |node| (region, node))) {
@@ -137,9 +135,7 @@ impl Stage {
     /// Does something, waits until all is well again, and notes what users noticed meanwhile.
     fn step(&mut self, name: &'static str, act: impl FnOnce(&mut Self) -> anyhow::Result<()>) -> anyhow::Result<()> {
         act(self).context(name)?;
-        for region in self.world.regions_mut() {
-            region.wait_ready().context(name)?;
-        }
+        self.world.regions_mut().iter_mut().try_for_each(Region::wait_ready).context(name)?;
         self.lasts(1).context(name)?;
         let (counts, seen_ms) = self.noticed();
         tell(&format!(

@@ -6,9 +6,10 @@ use super::{
     mutation::Mutator,
     targets::Target,
 };
+use crate::process::cpu_times;
 use std::{
     fs, io,
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
@@ -130,8 +131,8 @@ struct Progress {
     steps: AtomicU64,
     /// See [`memory::watch`].
     refused_bytes: AtomicUsize,
-    /// Where the system says what the thread has used.
-    stat: OnceLock<PathBuf>,
+    /// What the system calls the thread.
+    thread: OnceLock<PathBuf>,
 }
 
 /// A thread that feeds one target, as the watcher sees it.
@@ -165,21 +166,21 @@ impl Worker {
             return Some(Fault::of_memory(refused_bytes, self.input().len()));
         }
         let (steps, since, used) = self.seen;
-        let uses = self.progress.stat.get().and_then(|stat| cpu_time(stat)).unwrap_or_default();
+        let times = self.progress.thread.get().and_then(|thread| cpu_times(thread.display()).ok());
+        let uses: Duration = times.into_iter().flatten().sum();
         if self.progress.steps.load(Relaxed) != steps {
             self.seen = (self.progress.steps.load(Relaxed), Instant::now(), uses);
             return None;
         }
-        let worked = uses.saturating_sub(used);
-        let is_stuck = worked > WORK_MAX || since.elapsed() > REST_MAX;
-        let what = || {
-            format!(
+        let (worked, lasted) = (uses.saturating_sub(used), since.elapsed());
+        (worked > WORK_MAX || lasted > REST_MAX).then(|| Fault {
+            at: "time".to_owned(),
+            what: format!(
                 "not done after {:.1} s, {:.1} s of them at work",
-                since.elapsed().as_secs_f64(),
+                lasted.as_secs_f64(),
                 worked.as_secs_f64()
-            )
-        };
-        is_stuck.then(|| Fault { at: "time".to_owned(), what: what() })
+            ),
+        })
     }
 
     fn input(&self) -> Vec<u8> {
@@ -198,8 +199,7 @@ impl Worker {
 fn work(job: &Job, amount: Amount, progress: &'static Progress) -> Tally {
     let (target, mutator) = (job.target, &job.mutator);
     memory::watch(&progress.refused_bytes);
-    let own = fs::read_link("/proc/thread-self").unwrap_or_default();
-    progress.stat.get_or_init(|| Path::new("/proc").join(own).join("stat"));
+    progress.thread.get_or_init(|| fs::read_link("/proc/thread-self").unwrap_or_default());
     let (mut input, began) = (Vec::new(), Instant::now());
     let mut tally = Tally { target, tried: 0, accepted: 0, took: Duration::ZERO, findings: Vec::new() };
     while !amount.is_reached(tally.tried, began) {
@@ -221,13 +221,4 @@ fn work(job: &Job, amount: Amount, progress: &'static Progress) -> Tally {
         finding.input = judge::shorten(target, &finding.fault, std::mem::take(&mut finding.input), step);
     }
     tally
-}
-
-/// The CPU time of a thread, see proc(5).
-fn cpu_time(stat: &Path) -> Option<Duration> {
-    let stat = fs::read_to_string(stat).ok()?;
-    let (_, after_name) = stat.rsplit_once(')')?;
-    let mut fields = after_name.split_ascii_whitespace().skip(11).map(str::parse::<u64>);
-    let ticks = fields.next()?.ok()? + fields.next()?.ok()?;
-    Some(Duration::from_millis(ticks * 1_000 / rustix::param::clock_ticks_per_second()))
 }

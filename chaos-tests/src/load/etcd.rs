@@ -23,9 +23,6 @@ struct PutRequest {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct PutResponse {}
-
-#[derive(Clone, PartialEq, prost::Message)]
 struct RangeRequest {
     #[prost(bytes = "bytes", tag = "1")]
     key: Bytes,
@@ -42,9 +39,6 @@ struct RangeResponse {
     #[prost(message, repeated, tag = "2")]
     kvs: Vec<KeyValue>,
 }
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct StatusRequest {}
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct ResponseHeader {
@@ -90,8 +84,7 @@ impl EtcdConnection {
     /// Writes a session.
     pub async fn put(&mut self, key: &[u8; KEY_BYTES], value: &[u8]) -> anyhow::Result<()> {
         let request = PutRequest { key: Bytes::copy_from_slice(key), value: Bytes::copy_from_slice(value) };
-        let PutResponse {} = self.call(PUT, request).await?;
-        Ok(())
+        self.call(PUT, request).await
     }
 
     /// Reads a session.
@@ -102,22 +95,21 @@ impl EtcdConnection {
     }
 }
 
-/// What a member says of itself and of the leader.
+/// What a member is to its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EtcdStatus {
-    /// Its id.
-    pub member: u64,
-    /// The leader's id, if it knows one.
-    pub leader: Option<u64>,
+pub enum EtcdRole {
+    /// It leads.
+    Leader,
+    /// Another one does.
+    Follower,
 }
 
-/// Asks a member.
+/// Asks a member; none while it knows no leader.
 ///
 /// # Errors
 /// It does not answer.
-pub async fn status(address: SocketAddr) -> anyhow::Result<EtcdStatus> {
-    let mut connection = EtcdConnection::open(address).await?;
-    let response: StatusResponse = connection.call(STATUS, StatusRequest {}).await?;
-    let member = response.header.unwrap_or_default().member_id;
-    Ok(EtcdStatus { member, leader: (response.leader != 0).then_some(response.leader) })
+pub async fn role(address: SocketAddr) -> anyhow::Result<Option<EtcdRole>> {
+    let StatusResponse { header, leader } = EtcdConnection::open(address).await?.call(STATUS, ()).await?;
+    let role = if leader == header.unwrap_or_default().member_id { EtcdRole::Leader } else { EtcdRole::Follower };
+    Ok((leader != 0).then_some(role))
 }

@@ -1,6 +1,7 @@
 //! Which session an operation is about.
 
 use rand::{Rng, rngs::SmallRng};
+use std::ops::Range;
 
 /// How often each session is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,17 +36,10 @@ fn scatter(number: u64) -> u64 {
 }
 
 /// Which sessions a load asks for.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub enum Keys {
-    /// Any of so many, all alike.
-    Uniform(u64),
-    /// Any of so many from a number on, all alike.
-    Between {
-        /// The first.
-        first: u64,
-        /// How many.
-        count: u64,
-    },
+    /// Any of these, all alike.
+    Uniform(Range<u64>),
     /// Any of so many, some much more than others.
     Zipf(Zipf),
     /// Each once, from this number on.
@@ -56,7 +50,7 @@ impl Keys {
     /// Draws from `count` sessions.
     pub fn drawn(count: u64, distribution: Distribution) -> Self {
         match distribution {
-            Distribution::Uniform => Self::Uniform(count),
+            Distribution::Uniform => Self::Uniform(0..count),
             Distribution::Zipf => Self::Zipf(Zipf::new(count)),
         }
     }
@@ -64,8 +58,7 @@ impl Keys {
     /// The session of the operation that `before` others went ahead of.
     pub fn draw(&self, before: u64, random: &mut SmallRng) -> u64 {
         match self {
-            Self::Uniform(count) => random.random_range(0..*count),
-            Self::Between { first, count } => first + random.random_range(0..*count),
+            Self::Uniform(sessions) => random.random_range(sessions.clone()),
             Self::Zipf(zipf) => scatter(zipf.rank(random.random())) % zipf.count,
             Self::Counting(from) => from + before,
         }

@@ -14,7 +14,7 @@ mod target;
 mod values;
 
 pub use drive::{Load, Measured, Stop, fill};
-pub use etcd::{EtcdStatus, status as etcd_status};
+pub use etcd::{EtcdRole, role as etcd_role};
 pub use keys::{Distribution, KEY_BYTES, Keys, key_of};
 pub use nats::create_bucket as create_nats_bucket;
 pub(crate) use net::{connect, runtime};

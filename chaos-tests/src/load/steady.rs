@@ -187,7 +187,8 @@ mod tests {
     #[test]
     fn whatever_waits_behind_a_stall_is_charged_for_it() {
         let target = Target { addresses: vec![server()], protocol: Protocol::Resp(Confirm::None) };
-        let going = steady(target, Load::new(Operation::Update, Keys::Uniform(10), 100, 1), 200.0).expect("it begins");
+        let going =
+            steady(target, Load::new(Operation::Update, Keys::Uniform(0..10), 100, 1), 200.0).expect("it begins");
         thread::sleep(3 * STALL);
         let done = going.end().expect("all were answered");
         let late = done.iter().filter(|one| one.took > STALL / 10).count();

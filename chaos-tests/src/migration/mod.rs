@@ -7,19 +7,28 @@ pub mod mishaps;
 mod old_store;
 mod operator;
 
-mod sleepers;
-
 pub use old_store::{OldStore, StoreKind};
 
 use crate::{
     figures::tell,
     process::{Region, RegionOptions},
+    resp::Client,
     visitors::{LogoutWay, Report, Visitors},
 };
 use anyhow::Context;
 use clap::Parser;
 use operator::Operator;
-use std::io::{Write, stdout};
+use std::{
+    io::{Write, stdout},
+    time::Duration,
+};
+
+/// Users who were logged in before anything moved, and whose sessions nobody writes meanwhile.
+const SLEEPERS: usize = 60;
+
+/// A session that lasts far longer than a run.
+const SESSION: &str = r#"{"cookie":{"originalMaxAge":7200000},"views":1}"#;
+const LIFETIME: Duration = Duration::from_secs(7_200);
 
 /// Moves sessions from another store and back under load, with nodes and that store killed on the way.
 #[derive(Debug, Parser)]
@@ -110,7 +119,7 @@ pub fn run(args: &MigrateArgs) -> anyhow::Result<()> {
 pub fn migrate(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report> {
     let mut store = OldStore::start(plan.from)?;
     let mut region = Region::start(&RegionOptions::default())?;
-    sleepers::log_in(&store)?;
+    (0..SLEEPERS).try_for_each(|user| store.add(&format!("sleeper-{user}"), SESSION, LIFETIME))?;
     let operator = Operator::new(&region);
     operator.begin(&store.url())?;
     let visitors = Visitors::start(0..plan.visitors, region.nodes(), LogoutWay::ALL)?;
@@ -143,7 +152,7 @@ pub fn migrate(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report
         };
         step().with_context(|| format!("{what}\n{}", region.tails()))?;
         let mut counts = visitors.take_counts();
-        counts.logged_out += sleepers::missing(&region)?;
+        counts.logged_out += missing(&mut region.first().connect()?, "sleeper", SLEEPERS)? as u64;
         report.rows.push((what, counts));
         phase = next;
     }
@@ -157,4 +166,9 @@ pub fn migrate(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report
     };
     report.rows.push((format!("phase {phase} in the end"), visitors.stop(look)?));
     Ok(report)
+}
+
+/// How many of a group's users are not logged in.
+fn missing(client: &mut Client, group: &str, users: usize) -> anyhow::Result<usize> {
+    (0..users).map(|user| Ok(usize::from(client.get(&format!("sess:{group}-{user}"))?.is_none()))).sum()
 }

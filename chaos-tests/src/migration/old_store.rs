@@ -1,6 +1,7 @@
 //! The server from which sessions move, and how the application's own library would see them there.
 
 use crate::{
+    load::runtime,
     process::{
         PATIENCE, run,
         servers::{self, Server},
@@ -18,7 +19,7 @@ use std::{
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Runtime;
 
 /// What connect-pg-simple asks people to create.
 const TABLE: &str =
@@ -57,7 +58,7 @@ impl OldStore {
             StoreKind::Postgres => servers::postgres(address, directory, None),
             StoreKind::Mongodb => servers::mongodb(address, directory),
         })?;
-        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let runtime = runtime()?;
         let settings = [("url", url(kind, server.address)), ("timeout", "60s".to_owned())];
         let settings = StoreSettings::new(settings.map(|(name, value)| (name.to_owned(), value)).into())?;
         let store = runtime.block_on(sojourn_stores::open(&settings))?;

@@ -60,7 +60,7 @@ impl Operator {
 
     fn until(&self, what: &str, done: impl FnMut() -> bool) -> anyhow::Result<()> {
         let status = || self.status().map_or_else(|error| error.to_string(), |status| format!("{status:?}"));
-        wait_until(what, PHASE_TIMEOUT, done).with_context(status).map(drop)
+        wait_until(what, PHASE_TIMEOUT, done).with_context(status)
     }
 
     fn status(&self) -> anyhow::Result<MigrationStatus> {

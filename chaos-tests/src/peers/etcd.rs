@@ -2,7 +2,7 @@
 
 use super::{READY_TIMEOUT, Servers, Site};
 use crate::{
-    load::{Protocol, Target, etcd_status, runtime},
+    load::{Protocol, Target, etcd_role, runtime},
     process::{Child, free_addresses, wait_until},
 };
 use anyhow::Context;
@@ -43,8 +43,7 @@ pub(super) fn start(site: &Site) -> anyhow::Result<(Servers, Target)> {
 pub(super) fn wait_ready(clients: &[SocketAddr]) -> anyhow::Result<()> {
     let runtime = runtime()?;
     let agreed = |client: &SocketAddr| {
-        let status = runtime.block_on(async { timeout(ANSWER_TIMEOUT, etcd_status(*client)).await });
-        status.is_ok_and(|status| status.is_ok_and(|status| status.leader.is_some()))
+        matches!(runtime.block_on(async { timeout(ANSWER_TIMEOUT, etcd_role(*client)).await }), Ok(Ok(Some(_))))
     };
-    wait_until("etcd to have a leader", READY_TIMEOUT, || clients.iter().all(agreed)).map(drop)
+    wait_until("etcd to have a leader", READY_TIMEOUT, || clients.iter().all(agreed))
 }

@@ -9,7 +9,7 @@ mod redis;
 
 use crate::{
     load::Target,
-    process::{Child, Launch, Region, RegionOptions, Usage, tool},
+    process::{Child, Launch, Region, RegionOptions, Usage, sojourn_binary, tool},
 };
 use anyhow::{Context, bail};
 use std::{
@@ -131,7 +131,7 @@ impl Store {
     /// The program does not run.
     pub fn version(self) -> anyhow::Result<String> {
         let program = match self {
-            Self::Sojourn => crate::process::sojourn_binary(crate::process::Profile::own())?,
+            Self::Sojourn => sojourn_binary()?,
             _ => self.program().context("not installed")?,
         };
         Ok(version_of(&program))
@@ -161,9 +161,7 @@ struct Site {
 impl Site {
     /// A server with a directory of its own.
     fn launch(&self, name: String, directory: &Path) -> Launch {
-        let mut launch = Launch::new(name, &self.program, directory);
-        launch.trace_syncs = self.trace_syncs;
-        launch
+        Launch { trace_syncs: self.trace_syncs, ..Launch::new(name, &self.program, directory) }
     }
 }
 
@@ -215,7 +213,7 @@ impl Running {
             Servers::Region(region) => {
                 region.kill(position)?;
                 region.start_node(position)?;
-                region.wait_ready().map(drop)
+                region.wait_ready()
             }
             Servers::Processes(children) => {
                 children[position].kill()?;

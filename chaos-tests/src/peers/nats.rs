@@ -3,11 +3,11 @@
 use super::{Servers, Site};
 use crate::{
     load::{Protocol, Target, create_nats_bucket, runtime},
-    process::{Child, free_addresses, wait_until},
+    process::{Child, free_addresses, until_done},
 };
 use anyhow::bail;
-use std::{fs, net::SocketAddr, time::Duration};
-use tokio::time::{sleep, timeout};
+use std::{fs, net::SocketAddr, thread::sleep, time::Duration};
+use tokio::time::timeout;
 
 const SERVERS: usize = 3;
 
@@ -26,23 +26,16 @@ pub(super) fn start(site: &Site) -> anyhow::Result<(Servers, Target)> {
     let mut refusals = String::new();
     for founding in 0..FOUNDINGS_MAX {
         let (children, clients) = found(site, founding)?;
-        let mut refusal = None;
-        let ready = wait_until("JetStream to make a bucket", FOUNDED_WITHIN * (founding + 1), || {
+        let ready = until_done("JetStream to make a bucket", FOUNDED_WITHIN * (founding + 1), || {
             // A server that is not ready keeps silent.
-            let made = runtime.block_on(async {
-                let made = timeout(ANSWER_TIMEOUT, create_nats_bucket(clients[0])).await;
-                sleep(ASK_EVERY).await;
-                made
-            });
-            refusal = made.map_err(anyhow::Error::from).flatten().err();
-            refusal.is_none()
+            let made = runtime.block_on(async { timeout(ANSWER_TIMEOUT, create_nats_bucket(clients[0])).await });
+            sleep(ASK_EVERY);
+            made?
         });
         let Err(error) = ready else {
             return Ok((Servers::Processes(children), Target { addresses: clients, protocol: Protocol::Nats }));
         };
-        let tails = children.iter().map(Child::tail).collect::<String>();
-        let refusal = refusal.map(|refusal| refusal.to_string()).unwrap_or_default();
-        refusals += &format!("\n{error}: {refusal}\n{tails}");
+        refusals += &format!("\n{error:#}\n{}", children.iter().map(Child::tail).collect::<String>());
     }
     bail!("NATS was founded {FOUNDINGS_MAX} times:{refusals}")
 }

@@ -21,10 +21,8 @@ pub(super) fn start(store: Store, site: &Site) -> anyhow::Result<(Servers, Targe
     };
     let addresses = free_addresses(1 + replicas)?;
     let primary = addresses[0];
-    let mut children = Vec::new();
-    for (position, address) in addresses.iter().enumerate() {
-        children.push(Child::start(server(store, site, position, *address, primary))?);
-    }
+    let start = |(position, address)| Child::start(server(store, site, position, address, primary));
+    let children = addresses.iter().copied().enumerate().map(start).collect::<anyhow::Result<Vec<_>>>()?;
     let ready = wait_until("Redis to be ready", READY_TIMEOUT, || is_ready(&addresses, confirm).unwrap_or(false));
     ready.with_context(|| children.iter().map(Child::tail).collect::<String>())?;
     Ok((Servers::Processes(children), Target { addresses: vec![primary], protocol: Protocol::Resp(confirm) }))
@@ -45,10 +43,8 @@ fn server(store: Store, site: &Site, position: usize, address: SocketAddr, prima
 
 /// Whether all replicas follow the primary, nobody rewrites its file any more, and a write is confirmed.
 fn is_ready(addresses: &[SocketAddr], confirm: Confirm) -> anyhow::Result<bool> {
-    let mut clients = Vec::new();
-    for address in addresses {
-        clients.push(Client::connect(*address, ANSWER_TIMEOUT)?);
-    }
+    let clients = addresses.iter().map(|address| Client::connect(*address, ANSWER_TIMEOUT));
+    let mut clients = clients.collect::<anyhow::Result<Vec<_>>>()?;
     let info = text(&clients[0].say("INFO replication")?).unwrap_or_default();
     if info.matches("state=online").count() + 1 != addresses.len() {
         return Ok(false);

@@ -1,13 +1,12 @@
 //! Finds the `sojourn` that is run, and never a stale one.
 
 use super::workspace;
-use anyhow::{Context, bail};
+use crate::figures::tell;
+use anyhow::{Context, ensure};
 use std::{
     env, fs,
-    io::{Write, stderr},
     path::{Path, PathBuf},
     process::Command,
-    time::SystemTime,
 };
 
 /// How a binary was built.
@@ -23,9 +22,9 @@ pub enum Profile {
 
 impl Profile {
     /// The profile of this process.
-    pub fn own() -> Self {
-        let own = env::current_exe().ok().map(|program| Self::of(&program));
-        own.flatten().unwrap_or(if cfg!(debug_assertions) { Self::Debug } else { Self::Release })
+    fn own() -> Self {
+        let own = env::current_exe().ok().and_then(|program| Self::of(&program));
+        own.unwrap_or(if cfg!(debug_assertions) { Self::Debug } else { Self::Release })
     }
 
     /// The profile of a program that lies where cargo puts it; tests lie a folder further down.
@@ -46,23 +45,28 @@ impl Profile {
     }
 }
 
-/// The `sojourn` binary, at least as new as its sources: the one that `SOJOURN_BIN` names, or the workspace's own, built
-/// now if need be.
+/// The `sojourn` binary, at least as new as its sources: the one that `SOJOURN_BIN` names, or the workspace's own in the
+/// profile of this process, built now if need be.
 ///
 /// # Errors
 /// A stale `SOJOURN_BIN`, or sources that do not build.
-pub fn sojourn_binary(profile: Profile) -> anyhow::Result<PathBuf> {
-    let changed = sources_changed()?;
-    if let Some(given) = env::var_os("SOJOURN_BIN") {
-        let given = PathBuf::from(given);
-        if built(&given).is_none_or(|built| built < changed) {
-            bail!("SOJOURN_BIN={} is missing or older than the sources: build it again", given.display());
-        }
+pub fn sojourn_binary() -> anyhow::Result<PathBuf> {
+    let changed = |file: &PathBuf| fs::metadata(file).and_then(|file| file.modified()).ok();
+    let sources = [files_below(&workspace().join("node"))?, files_below(&workspace().join("proto"))?].concat();
+    let newest = sources.iter().filter_map(changed).max();
+    let is_fresh = |binary: &PathBuf| changed(binary) >= newest;
+    if let Some(given) = env::var_os("SOJOURN_BIN").map(PathBuf::from) {
+        ensure!(
+            is_fresh(&given),
+            "SOJOURN_BIN={} is missing or older than the sources: build it again",
+            given.display()
+        );
         return Ok(given);
     }
     let target = env::var_os("CARGO_TARGET_DIR").map_or_else(|| workspace().join("target"), PathBuf::from);
+    let profile = Profile::own();
     let binary = target.join(profile.name()).join("sojourn");
-    if built(&binary).is_none_or(|built| built < changed) {
+    if !is_fresh(&binary) {
         build(profile)?;
     }
     Ok(binary)
@@ -70,39 +74,24 @@ pub fn sojourn_binary(profile: Profile) -> anyhow::Result<PathBuf> {
 
 fn build(profile: Profile) -> anyhow::Result<()> {
     // It may take minutes, and whoever waits should know for what.
-    let _unread = writeln!(stderr(), "`sojourn` is older than its sources: it is built first");
-    let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut command = Command::new(cargo);
+    tell("`sojourn` is older than its sources: it is built first");
+    let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     // The whole workspace is named so that dependencies keep the features, and so the builds, that tests have.
     command.current_dir(workspace()).args(["build", "--quiet", "--workspace", "--bin", "sojourn"]);
-    match profile {
-        Profile::Debug => {}
-        Profile::Release | Profile::Dist => drop(command.args(["--profile", profile.name()])),
+    if profile != Profile::Debug {
+        command.args(["--profile", profile.name()]);
     }
     let status = command.status().context("cannot run cargo")?;
-    if !status.success() {
-        bail!("`sojourn` does not build ({status})");
-    }
+    ensure!(status.success(), "`sojourn` does not build ({status})");
     Ok(())
 }
 
-fn built(binary: &Path) -> Option<SystemTime> {
-    fs::metadata(binary).and_then(|metadata| metadata.modified()).ok()
-}
-
-/// When a source of the binary changed last.
-fn sources_changed() -> anyhow::Result<SystemTime> {
-    let mut newest = SystemTime::UNIX_EPOCH;
-    let mut ahead = vec![workspace().join("node"), workspace().join("proto")];
-    while let Some(directory) = ahead.pop() {
-        for entry in fs::read_dir(&directory).with_context(|| format!("cannot read {}", directory.display()))? {
-            let path = entry?.path();
-            if path.is_dir() {
-                ahead.push(path);
-            } else {
-                newest = newest.max(fs::metadata(&path)?.modified()?);
-            }
-        }
+/// All files of a directory and of those in it.
+pub(super) fn files_below(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory).with_context(|| format!("cannot read {}", directory.display()))? {
+        let path = entry?.path();
+        files.extend(if path.is_dir() { files_below(&path)? } else { vec![path] });
     }
-    Ok(newest)
+    Ok(files)
 }

@@ -1,6 +1,6 @@
 //! A region of real nodes on the loopback, and what may happen to them.
 
-use super::{Child, Launch, Profile, free_addresses, http_get, sojourn_binary, wait_until};
+use super::{Child, Launch, binary::files_below, free_addresses, http_get, sojourn_binary, until_done, wait_until};
 use crate::{
     admin::{self, ASK_TIMEOUT, standing},
     resp::{Client, Reply},
@@ -13,7 +13,7 @@ use std::{
     net::SocketAddr,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
-    thread::sleep,
+    thread::{available_parallelism, sleep},
     time::Duration,
 };
 use tempfile::TempDir;
@@ -39,12 +39,10 @@ pub struct RegionOptions {
     pub nodes: usize,
     /// How many shards.
     pub shards: u32,
-    /// Which build of the binary.
-    pub profile: Profile,
-    /// Another binary instead.
+    /// Another binary than the workspace's own.
     pub program: Option<PathBuf>,
     /// Further keys of the configuration, such as `("limits.log_bytes_max", "67108864")`.
-    pub settings: Vec<(String, String)>,
+    pub settings: Vec<(&'static str, String)>,
     /// Whether syncs are counted, see [`Launch::trace_syncs`].
     pub trace_syncs: bool,
     /// Where a directory for the data is made.
@@ -57,7 +55,6 @@ impl Default for RegionOptions {
             name: "na".to_owned(),
             nodes: 3,
             shards: 4,
-            profile: Profile::own(),
             program: None,
             settings: Vec::new(),
             trace_syncs: false,
@@ -68,7 +65,7 @@ impl Default for RegionOptions {
 
 impl RegionOptions {
     pub(super) fn binary(&self) -> anyhow::Result<PathBuf> {
-        self.program.clone().map_or_else(|| sojourn_binary(self.profile), Ok)
+        self.program.clone().map_or_else(sojourn_binary, Ok)
     }
 }
 
@@ -137,20 +134,9 @@ impl Node {
     /// # Errors
     /// It has none.
     pub fn stored_bytes(&self) -> anyhow::Result<u64> {
-        let mut ahead = vec![self.data_dir().join("engine")];
-        let mut bytes = 0;
-        while let Some(directory) = ahead.pop() {
-            for entry in fs::read_dir(&directory)? {
-                let path = entry?.path();
-                if path.is_dir() {
-                    ahead.push(path);
-                } else {
-                    // A running engine removes files as it goes. Files may be longer than what is in them: see stat(2).
-                    bytes += fs::metadata(&path).map_or(0, |metadata| metadata.blocks() * 512);
-                }
-            }
-        }
-        Ok(bytes)
+        // A running engine removes files as it goes. Files may be longer than what is in them: see stat(2).
+        let files = files_below(&self.data_dir().join("engine"))?;
+        Ok(files.iter().flat_map(fs::metadata).map(|file| file.blocks() * 512).sum())
     }
 
     /// The value of one of its metrics.
@@ -192,14 +178,10 @@ impl Region {
         let binary = options.binary()?;
         let data = tempfile::Builder::new().prefix("sojourn-region-").tempdir_in(&options.place)?;
         let name = &options.name;
-        let founders: Vec<String> = addresses
-            .chunks(4)
-            .enumerate()
-            .map(|(position, own)| {
-                format!("{}:{name}-{position}={}/{}/{}/{}", position + 1, own[0], own[1], own[2], own[3])
-            })
-            .collect();
-        let founders = founders.join(",");
+        let founders = addresses.chunks(4).zip(0..).map(|(own, position)| {
+            format!("{}:{name}-{position}={}/{}/{}/{}", position + 1, own[0], own[1], own[2], own[3])
+        });
+        let founders = founders.collect::<Vec<_>>().join(",");
         let mut region = Self { nodes: Vec::new(), options: options.clone(), binary, data };
         for (own, id) in addresses.chunks(4).zip(1..) {
             let keys = [("node.id", id.to_string()), ("region.founders", founders.clone())];
@@ -221,15 +203,27 @@ impl Region {
     }
 
     /// Writes the configuration of a node with these keys of its own.
-    fn prepare(&mut self, id: usize, addresses: &[SocketAddr], keys: &[(&str, String)]) -> anyhow::Result<()> {
+    fn prepare(&mut self, id: usize, addresses: &[SocketAddr], own: &[(&'static str, String)]) -> anyhow::Result<()> {
+        let &[peers, resp, grpc, http] = addresses else { bail!("a node listens at four addresses") };
         let directory = self.data.path().join(format!("node-{id}"));
-        fs::create_dir_all(&directory)?;
+        let cores = available_parallelism().map_or(1, usize::from);
+        let keys = [
+            ("node.data_dir", directory.join("data").display().to_string()),
+            // The nodes share this machine's cores.
+            ("node.threads", (cores / self.options.nodes).max(1).to_string()),
+            ("region.shards", self.options.shards.to_string()),
+            ("listen.peers", peers.to_string()),
+            ("listen.resp", resp.to_string()),
+            ("listen.grpc", grpc.to_string()),
+            ("listen.http", http.to_string()),
+        ];
+        let keys = keys.iter().chain(own).chain(&self.options.settings);
         let config = directory.join("node.toml");
-        fs::write(&config, configuration(addresses, keys, &directory, &self.options))?;
+        fs::create_dir_all(&directory)?;
+        fs::write(&config, keys.map(|(key, value)| format!("{key} = {value:?}\n")).collect::<String>())?;
         let arguments = ["serve".into(), "--config".into(), config.into_os_string()];
         let mut launch = Launch::new(format!("sojourn-{id}"), &self.binary, &directory).arguments(arguments);
         launch.trace_syncs = self.options.trace_syncs;
-        let &[peers, resp, grpc, http] = addresses else { bail!("a node listens at four addresses") };
         self.nodes.push(Node { id, peers, resp, grpc, http, launch, child: None });
         Ok(())
     }
@@ -289,18 +283,13 @@ impl Region {
         wait_max: Duration,
         mut is_so: impl FnMut(&Status) -> bool,
     ) -> anyhow::Result<Status> {
-        let mut seen = None;
-        let waited = wait_until(what, wait_max, || {
-            seen = self.status().ok();
-            let is_over = seen.as_ref().is_some_and(&mut is_so);
-            if !is_over {
-                // Every node tells of itself for a status: asked without pause, it would be a load of its own.
-                sleep(LOOK_EVERY);
-            }
-            is_over
-        });
-        waited.with_context(|| seen.as_ref().map_or_else(|| "no node tells how the region is".to_owned(), standing))?;
-        seen.context("nobody has looked at the region")
+        let mut look = || {
+            let status = self.status().context("no node tells how the region is")?;
+            ensure!(is_so(&status), standing(&status));
+            Ok(status)
+        };
+        // Every node tells of itself for a status: asked without pause, it would be a load of its own.
+        until_done(what, wait_max, || look().inspect_err(|_| sleep(LOOK_EVERY)))
     }
 
     fn running(&self) -> anyhow::Result<&Node> {
@@ -320,6 +309,11 @@ impl Region {
     /// Where the nodes that run take Redis clients.
     pub fn resp_addresses(&self) -> Vec<SocketAddr> {
         self.nodes.iter().filter(|node| node.child.is_some()).map(|node| node.resp).collect()
+    }
+
+    /// Where its nodes take the client crate.
+    pub fn grpc_addresses(&self) -> Vec<String> {
+        self.nodes.iter().map(|node| node.grpc.to_string()).collect()
     }
 
     /// Has a node run another binary from its next start on.
@@ -383,8 +377,7 @@ impl Region {
     ///
     /// # Errors
     /// One ended, or is not ready in time; the text has the end of its log.
-    pub fn wait_ready(&mut self) -> anyhow::Result<Duration> {
-        let mut waited = Duration::ZERO;
+    pub fn wait_ready(&mut self) -> anyhow::Result<()> {
         for node in self.nodes.iter_mut().filter(|node| node.child.is_some()) {
             let what = format!("node {} to be ready", node.id);
             let mut ended = false;
@@ -393,10 +386,10 @@ impl Region {
                 ended || node.is_ready()
             });
             let tail = || node.child.as_ref().map(Child::tail).unwrap_or_default();
-            waited += ready.with_context(tail)?;
+            ready.with_context(tail)?;
             ensure!(!ended, "node {} ended:\n{}", node.id, tail());
         }
-        Ok(waited)
+        Ok(())
     }
 
     /// Who leads the slot of `key`, as a running node knows it. Waits while its shard chooses a leader: one may hand over at
@@ -440,28 +433,4 @@ fn leader(slots: &Reply, slot: i64) -> Option<(i64, u16)> {
         let Some(Reply::Int(port)) = leader.get(1) else { return None };
         (*first..=*last).contains(&slot).then_some((*first, u16::try_from(*port).ok()?))
     })
-}
-
-fn configuration(
-    addresses: &[SocketAddr],
-    own: &[(&str, String)],
-    directory: &Path,
-    options: &RegionOptions,
-) -> String {
-    let listens = ["peers", "resp", "grpc", "http"].map(|what| format!("listen.{what}"));
-    let mut keys = vec![
-        ("node.data_dir".to_owned(), directory.join("data").display().to_string()),
-        // The nodes share this machine's cores.
-        ("node.threads".to_owned(), threads_per_node(options.nodes).to_string()),
-        ("region.shards".to_owned(), options.shards.to_string()),
-    ];
-    keys.extend(own.iter().map(|(key, value)| ((*key).to_owned(), value.clone())));
-    keys.extend(listens.into_iter().zip(addresses).map(|(key, address)| (key, address.to_string())));
-    keys.extend(options.settings.iter().cloned());
-    keys.iter().map(|(key, value)| format!("{key} = {value:?}\n")).collect()
-}
-
-fn threads_per_node(node_count: usize) -> usize {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    (cores / node_count.max(1)).max(1)
 }

@@ -33,7 +33,7 @@ impl SecuredRegion {
         certs(&["server", "node", "--host", "localhost", "--host", "127.0.0.1"])?;
         let mut options = options.clone();
         for (key, name) in [("client_tls.certificate", "node.pem"), ("client_tls.key", "node.key")] {
-            options.settings.push((key.to_owned(), files.path().join(name).display().to_string()));
+            options.settings.push((key, files.path().join(name).display().to_string()));
         }
         let region = Region::start(&options)?;
         let first = region.first().http.to_string();

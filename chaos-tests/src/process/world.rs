@@ -1,6 +1,6 @@
 //! Several regions of real nodes, with ways between them that can be delayed and cut.
 
-use super::{Region, RegionOptions, Request, free_addresses};
+use super::{Region, RegionOptions, free_addresses, http_get, wait_until};
 use crate::{admin::AGREED_MAX, resp::Reply};
 use anyhow::Context;
 use rand::Rng;
@@ -11,23 +11,7 @@ use tokio::{net::TcpListener, runtime::Runtime};
 /// Where a node listens: peers, Redis clients, gRPC, HTTP.
 const PORTS_PER_NODE: usize = 4;
 
-/// What world to start.
-#[derive(Clone, Debug)]
-pub struct WorldOptions {
-    /// The names of its regions.
-    pub regions: Vec<String>,
-    /// How each of them is.
-    pub region: RegionOptions,
-    /// How long what goes from one region to another takes.
-    pub delay: Duration,
-}
-
-impl Default for WorldOptions {
-    fn default() -> Self {
-        let regions = ["na", "eu", "apac"].map(str::to_owned).to_vec();
-        Self { regions, region: RegionOptions::default(), delay: Duration::ZERO }
-    }
-}
+const NAMES: [&str; 3] = ["na", "eu", "apac"];
 
 /// A running world; all of it ends when this is dropped.
 pub struct World {
@@ -39,16 +23,16 @@ pub struct World {
 }
 
 impl World {
-    /// Starts a world and waits until every node can answer and every region knows the others.
+    /// Starts three regions that are `delay` from each other, and waits until every node can answer and every region knows the others
+    /// and writes.
     ///
     /// # Errors
     /// As [`Region::start`]; or regions do not meet.
-    pub fn start(options: &WorldOptions) -> anyhow::Result<Self> {
-        let names = &options.regions;
-        let ports_per_region = options.region.nodes * PORTS_PER_NODE;
+    pub fn start(options: &RegionOptions, delay: Duration) -> anyhow::Result<Self> {
+        let ports_per_region = options.nodes * PORTS_PER_NODE;
         // All at once, so that they differ: those of the nodes, then a way out of each region.
-        let addresses = free_addresses(names.len() * (ports_per_region + 1))?;
-        let (nodes, ways_out) = addresses.split_at(names.len() * ports_per_region);
+        let addresses = free_addresses(NAMES.len() * (ports_per_region + 1))?;
+        let (nodes, ways_out) = addresses.split_at(NAMES.len() * ports_per_region);
         let nodes: Vec<&[SocketAddr]> = nodes.chunks(ports_per_region).collect();
         let ways = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -56,38 +40,40 @@ impl World {
             .enable_all()
             .build()
             .context("cannot start the ways between regions")?;
-        let wan = Wan::new(names.clone());
+        let wan = Wan::new(NAMES.map(str::to_owned).to_vec());
         for pair in wan.pairs() {
-            wan.change(pair, |link| link.delay = options.delay);
+            wan.change(pair, |link| link.delay = delay);
         }
-        for ((name, addresses), way_out) in names.iter().zip(&nodes).zip(ways_out) {
+        for ((name, addresses), way_out) in NAMES.into_iter().zip(&nodes).zip(ways_out) {
             wan.place(name, peers(addresses).map(|address| address.port()))?;
             let listener = ways.block_on(TcpListener::bind(way_out))?;
-            let (wan, name) = (wan.clone(), name.clone());
-            ways.spawn(async move { wan.serve(&name, listener).await });
+            let wan = wan.clone();
+            ways.spawn(async move { wan.serve(name, listener).await });
         }
         let mut random = rand::rng();
-        let entrances = names.iter().zip(0..).zip(&nodes).map(|((name, id), addresses)| {
+        let entrances = NAMES.into_iter().zip(0..).zip(&nodes).map(|((name, id), addresses)| {
             let peers: Vec<String> = peers(addresses).map(|address| address.to_string()).collect();
             format!("{id}:{name}={}", peers.join("/"))
         });
         let shared = [
-            ("region.world".to_owned(), format!("{:x}", random.random_range(1..=u128::MAX))),
-            ("world.secret".to_owned(), format!("{:032x}", random.random::<u128>())),
-            ("world.regions".to_owned(), entrances.collect::<Vec<_>>().join(",")),
+            ("region.world", format!("{:x}", random.random_range(1..=u128::MAX))),
+            ("world.secret", format!("{:032x}", random.random::<u128>())),
+            ("world.regions", entrances.collect::<Vec<_>>().join(",")),
+            // Clients here are on this machine: their sessions are at home where they ask.
+            ("geo.default", "asked".to_owned()),
+            ("log.level", "warn".to_owned()),
         ];
         let mut regions = Vec::new();
-        for (((name, id), addresses), way_out) in names.iter().zip(0..).zip(&nodes).zip(ways_out) {
-            let mut region = RegionOptions { name: name.clone(), ..options.region.clone() };
-            region.settings.extend(shared.iter().cloned());
-            region.settings.extend(own_settings(id, name, *way_out));
-            regions.push(Region::begin(&region, addresses)?);
+        for (((name, id), addresses), way_out) in NAMES.into_iter().zip(0_u16..).zip(&nodes).zip(ways_out) {
+            let own =
+                [("region.id", id.to_string()), ("region.name", name.to_owned()), ("world.proxy", way_out.to_string())];
+            let settings = [&options.settings[..], &shared[..], &own[..]].concat();
+            regions
+                .push(Region::begin(&RegionOptions { name: name.to_owned(), settings, ..options.clone() }, addresses)?);
         }
         let mut world = Self { regions, wan, _ways: ways };
-        for region in &mut world.regions {
-            region.wait_ready()?;
-        }
-        world.wait_met()?;
+        world.regions.iter_mut().try_for_each(Region::wait_ready)?;
+        world.wait_met().and_then(|()| world.wait_leased()).with_context(|| world.tails())?;
         Ok(world)
     }
 
@@ -95,7 +81,7 @@ impl World {
     fn wait_met(&self) -> anyhow::Result<()> {
         for node in self.regions.iter().flat_map(Region::nodes) {
             let mut client = node.connect()?;
-            super::wait_until("the regions to meet", AGREED_MAX, || {
+            wait_until("the regions to meet", AGREED_MAX, || {
                 matches!(client.call(&[b"GET", b"nobody:has:it"]), Ok(Reply::Nil))
             })?;
         }
@@ -103,16 +89,11 @@ impl World {
     }
 
     /// Waits until all regions write under leases: the first ones are asked for when a world is founded, and writes wait for them.
-    ///
-    /// # Errors
-    /// They do not in time.
-    pub fn wait_leased(&self) -> anyhow::Result<()> {
-        let http = self.regions[0].first().http;
-        super::wait_until("the regions to write under leases", AGREED_MAX, || {
-            let status = Request::get("/v1/regions").send(http);
-            status.is_ok_and(|status| status.body.matches(r#""leased":true"#).count() == self.regions.len())
+    fn wait_leased(&self) -> anyhow::Result<()> {
+        wait_until("the regions to write under leases", AGREED_MAX, || {
+            let status = http_get(self.regions[0].first().http, "/v1/regions");
+            status.is_ok_and(|(_, body)| body.matches(r#""leased":true"#).count() == self.regions.len())
         })
-        .map(drop)
     }
 
     /// Its regions, in the order of their names.
@@ -190,16 +171,4 @@ impl World {
 /// The peers addresses among those of a region's nodes.
 fn peers(addresses: &[SocketAddr]) -> impl Iterator<Item = SocketAddr> {
     addresses.iter().step_by(PORTS_PER_NODE).copied()
-}
-
-/// What differs from region to region.
-fn own_settings(id: u16, name: &str, way_out: SocketAddr) -> [(String, String); 5] {
-    [
-        ("region.id".to_owned(), id.to_string()),
-        ("region.name".to_owned(), name.to_owned()),
-        ("world.proxy".to_owned(), way_out.to_string()),
-        // Clients here are on this machine: their sessions are at home where they ask.
-        ("geo.default".to_owned(), "asked".to_owned()),
-        ("log.level".to_owned(), "warn".to_owned()),
-    ]
 }

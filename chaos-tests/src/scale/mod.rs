@@ -7,22 +7,20 @@
 mod operator;
 mod report;
 
-pub use report::{Parts, Report, Row};
-
 use crate::{
     admin::is_spread,
     figures::tell,
     load::{Delays, Done, Keys, Load, Operation, Stop, Target},
     process::{Region, RegionOptions},
-    visitors::{Counts, LogoutWay, Visitors},
+    visitors::{LogoutWay, Visitors},
 };
 use anyhow::Context;
 use clap::{Parser, value_parser};
 use operator::leave;
+use report::{Parts, Report, Row};
 use sojourn_gateway::http::api::Status;
 use std::{
     io::{Write, stdout},
-    mem,
     path::PathBuf,
     thread::sleep,
     time::{Duration, Instant},
@@ -65,30 +63,21 @@ pub struct ScaleArgs {
 /// # Errors
 /// A node does not start, a step does not end in time, or a promise was broken.
 pub fn run(args: &ScaleArgs) -> anyhow::Result<()> {
-    let report = scale(args, &mut tell)?;
-    writeln!(stdout(), "{report}")?;
-    report.check()
-}
-
-/// The same without printing. Says what it does as it goes.
-///
-/// # Errors
-/// See [`run`]; broken promises are in the report.
-pub fn scale(args: &ScaleArgs, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report> {
     let options = RegionOptions {
         // So that in the end each node has one to lead.
         shards: args.to,
-        settings: vec![("region.spread".to_owned(), FOUNDERS.to_string())],
+        settings: vec![("region.spread", FOUNDERS.to_string())],
         place: args.place.clone(),
         ..RegionOptions::default()
     };
     let region = Region::start(&options)?;
     let report = Report { session_bytes: args.bytes, ..Report::default() };
-    let mut scaling = Scaling { visitors: Vec::new(), region, report, args, tell };
+    let mut scaling = Scaling { visitors: Vec::new(), region, report, args };
     let scaled = scaling.grow_and_shrink();
     // What was measured until then may have taken long.
     scaled.with_context(|| format!("{}\n{}", scaling.region.tails(), scaling.report))?;
-    Ok(scaling.report)
+    writeln!(stdout(), "{}", scaling.report)?;
+    scaling.report.check()
 }
 
 struct Scaling<'a> {
@@ -97,34 +86,31 @@ struct Scaling<'a> {
     region: Region,
     report: Report,
     args: &'a ScaleArgs,
-    tell: &'a mut dyn FnMut(&str),
 }
 
 impl Scaling<'_> {
     fn grow_and_shrink(&mut self) -> anyhow::Result<()> {
-        let to = self.args.to as usize;
+        let (to, step_max) = (self.args.to as usize, self.step_max());
         self.fill()?;
         self.welcome(FOUNDERS)?;
         self.watch(FOUNDERS)?;
         for number in FOUNDERS + 1..=to {
-            self.step(&format!("node {number} joins"), number, |region, _, _| region.add_node().map(drop))?;
+            self.step(&format!("node {number} joins"), number, |region| region.add_node().map(drop))?;
             self.welcome(1)?;
         }
-        self.step(&format!("sessions spread over {to} shards"), to, |region, step_max, _| region.spread(step_max))?;
+        self.step(&format!("sessions spread over {to} shards"), to, |region| region.spread(step_max))?;
         self.watch(to)?;
         for number in (FOUNDERS + 1..=to).rev() {
             // The last one goes, so its position is how many are left.
             let left = number - 1;
-            self.step(&format!("node {number} leaves"), left, |region, step_max, tell| {
-                leave(region, left, step_max, tell)
-            })?;
+            self.step(&format!("node {number} leaves"), left, |region| leave(region, left, step_max))?;
         }
         self.look_at_all()
     }
 
     /// Creates the sessions, and notes how much log that takes.
     fn fill(&mut self) -> anyhow::Result<()> {
-        (self.tell)(&format!("creating {} sessions", self.args.sessions));
+        tell(&format!("creating {} sessions", self.args.sessions));
         let before = self.written_bytes()?;
         self.use_each(Operation::Create)?;
         let written = self.written_bytes()?.saturating_sub(before);
@@ -159,7 +145,7 @@ impl Scaling<'_> {
 
     /// Notes what users see while nothing is done to so many nodes.
     fn watch(&mut self, nodes: usize) -> anyhow::Result<()> {
-        self.step("nothing happens", nodes, |_, _, _| {
+        self.step("nothing happens", nodes, |_| {
             sleep(QUIET);
             Ok(())
         })
@@ -170,15 +156,15 @@ impl Scaling<'_> {
         &mut self,
         what: &str,
         nodes: usize,
-        act: impl FnOnce(&mut Region, Duration, &mut dyn FnMut(&str)) -> anyhow::Result<()>,
+        act: impl FnOnce(&mut Region) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        (self.tell)(what);
+        tell(what);
         let step_max = self.step_max();
         let before = self.region.until("the region to answer", step_max, |_| true)?;
         let began = Instant::now();
         let rests =
             |status: &Status| status.members.len() == nodes && is_spread(status) && status.slot_moves.is_empty();
-        let after = act(&mut self.region, step_max, &mut *self.tell)
+        let after = act(&mut self.region)
             .and_then(|()| self.region.until("the region to be at rest", step_max, rests))
             .with_context(|| what.to_owned())?;
         let ended = Instant::now();
@@ -198,23 +184,21 @@ impl Scaling<'_> {
             visits: Delays::of(&done, began, ended).or_else(|_| Delays::of(&done, began, Instant::now()))?,
             counts: Visitors::take_all_counts(&self.visitors),
         };
-        (self.tell)(&format!("  {row}"));
+        tell(&format!("  {row}"));
         self.report.rows.push(row);
         Ok(())
     }
 
     /// Ends all visits, and looks for every session that there has to be. What is missing counts for the last step.
     fn look_at_all(&mut self) -> anyhow::Result<()> {
-        (self.tell)("looking at all sessions");
+        tell("looking at all sessions");
         for error in self.visitors.iter().flat_map(Visitors::errors) {
-            (self.tell)(&format!("failed again: {error}"));
-        }
-        let mut counts = Counts::default();
-        for visitors in mem::take(&mut self.visitors) {
-            counts = counts.plus(visitors.stop_at(self.region.first())?);
+            tell(&format!("failed again: {error}"));
         }
         let last = self.report.rows.last_mut().context("no step was taken")?;
-        last.counts = last.counts.plus(counts);
+        for visitors in self.visitors.drain(..) {
+            last.counts = last.counts.plus(visitors.stop_at(self.region.first())?);
+        }
         self.use_each(Operation::Get).context("not every session that nobody visited can be read")
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::{
     admin::{self, place},
+    figures::tell,
     process::Region,
 };
 use serde::Serialize;
@@ -12,12 +13,7 @@ use std::time::{Duration, Instant};
 const TELL_EVERY: Duration = Duration::from_secs(10);
 
 /// Moves everything away from the node at `position`, stops it, and has the region forget it. Says how far that is.
-pub(super) fn leave(
-    region: &mut Region,
-    position: usize,
-    wait_max: Duration,
-    tell: &mut dyn FnMut(&str),
-) -> anyhow::Result<()> {
+pub(super) fn leave(region: &mut Region, position: usize, wait_max: Duration) -> anyhow::Result<()> {
     let node = format!("{}-{position}", region.name());
     let began = Instant::now();
     post(region, "/v1/members/drain", &Drain { node: node.clone(), draining: true }, wait_max)?;

@@ -6,9 +6,9 @@
 pub mod earlier;
 
 use crate::{
-    admin::{self, AGREED_MAX, DEFAULT_NAMESPACE},
+    admin::{self, AGREED_MAX},
     figures::tell,
-    process::{Node, Profile, Region, RegionOptions, World, WorldOptions, sojourn_binary, until_done, wait_until},
+    process::{Node, Region, RegionOptions, World, sojourn_binary, until_done, wait_until},
     resp::Reply,
     visitors::{LogoutWay, Report, Visitors},
 };
@@ -95,8 +95,7 @@ pub fn upgrade_region(from: Option<&Path>, users: usize, tell: &mut dyn FnMut(&s
 /// See [`run`]; broken promises are in the report.
 pub fn upgrade_world(from: Option<&Path>, users: usize, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report> {
     let builds = Builds::find(from)?;
-    let mut world = World::start(&WorldOptions { region: builds.earlier_region(), ..WorldOptions::default() })?;
-    world.wait_leased()?;
+    let mut world = World::start(&builds.earlier_region(), Duration::ZERO)?;
     let visit =
         |(region, first): (&Region, usize)| Visitors::start(first..first + users, region.nodes(), LogoutWay::PLAIN);
     let visitors: Vec<Visitors> =
@@ -150,7 +149,7 @@ impl Builds {
         let unpacked = tempfile::tempdir()?;
         let old =
             from.map_or_else(|| earlier::unpack(earlier::FIRST_RELEASE, unpacked.path()), |from| Ok(from.to_owned()))?;
-        Ok(Self { old, new: sojourn_binary(Profile::own())?, _unpacked: unpacked })
+        Ok(Self { old, new: sojourn_binary()?, _unpacked: unpacked })
     }
 
     fn earlier_region(&self) -> RegionOptions {
@@ -164,20 +163,18 @@ fn replace(region: &mut Region, position: usize, build: &Path) -> anyhow::Result
     }
     region.set_program(position, build);
     region.start_node(position)?;
-    region.wait_ready().map(drop)
+    region.wait_ready()
 }
 
 /// Logs a user out everywhere.
 fn revokes(nodes: &[Node]) -> anyhow::Result<()> {
-    let ask = |method, path, json| admin::request(method, path, json).until_done(nodes[0].http, AGREED_MAX).map(drop);
-    ask("PATCH", DEFAULT_NAMESPACE, r#"{"settings":{"fields":"json","user_path":"user"}}"#)?;
-    admin::wait_settings(nodes, &[("user_path", "user")])?;
+    admin::set_settings(nodes, &[("fields", "json"), ("user_path", "user")])?;
     let mut clients = nodes.iter().map(Node::connect).collect::<anyhow::Result<Vec<_>>>()?;
     for (id, client) in (0..).zip(&mut clients) {
         let set = client.until_answered(&[b"SET", format!("theirs:{id}").as_bytes(), br#"{"user":"somebody"}"#])?;
         ensure!(set == Reply::Okay, "{set:?}");
     }
-    ask("POST", "/v1/sessions/revoke", r#"{"user":"somebody"}"#)?;
+    admin::request("POST", "/v1/sessions/revoke", r#"{"user":"somebody"}"#).until_done(nodes[0].http, AGREED_MAX)?;
     for (id, client) in (0..).zip(clients.iter_mut().rev()) {
         let found = client.until_answered(&[b"GET", format!("theirs:{id}").as_bytes()])?;
         ensure!(found == Reply::Nil, "a user who was logged out everywhere has {found:?}");
@@ -190,7 +187,7 @@ pub(crate) fn finalize(asked: &[Node], nodes: &[Node]) -> anyhow::Result<()> {
     // It is refused while a node does not say which format it knows.
     admin::insist(asked[0].http, "/v1/upgrade/finalize", &serde_json::json!({}))?;
     let is_done = |node: &Node| admin::get(node.http, "/v1/upgrade").is_ok_and(|upgrade: Upgrade| upgrade.finalized);
-    wait_until("all nodes to write the new format", AGREED_MAX, || nodes.iter().all(is_done)).map(drop)
+    wait_until("all nodes to write the new format", AGREED_MAX, || nodes.iter().all(is_done))
 }
 
 /// Whether the newest format is written already, once all nodes have said that they know it.

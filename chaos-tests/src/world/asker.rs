@@ -3,9 +3,10 @@
 use crate::{
     admin::ASK_TIMEOUT,
     load::connect,
-    resp::{PAUSE, REFUSED_MAX, Reply, exchange, said},
+    resp::{PAUSE, REFUSED_MAX, Reply, exchange, said, text},
 };
 use anyhow::{Context, bail};
+use futures::future::try_join_all;
 use std::{
     net::SocketAddr,
     time::{Duration, Instant},
@@ -73,4 +74,23 @@ impl Asker {
         self.stream = Some(stream);
         Ok(reply)
     }
+}
+
+/// What a node finds of each of these sessions, in their order, over so many connections at a time.
+pub(super) async fn get_all(
+    node: SocketAddr,
+    ids: &[String],
+    connections: usize,
+) -> anyhow::Result<Vec<Option<String>>> {
+    let lookers = ids.chunks(ids.len().div_ceil(connections).max(1)).map(|ids| async move {
+        let (mut asker, mut found) = (Asker::new(node), Vec::new());
+        for id in ids {
+            found.push(match asker.until_answered(&[b"GET", id.as_bytes()]).await? {
+                Reply::Nil => None,
+                reply => Some(text(&reply).with_context(|| format!("{id} cannot be read: {reply:?}"))?),
+            });
+        }
+        anyhow::Ok(found)
+    });
+    Ok(try_join_all(lookers).await?.concat())
 }

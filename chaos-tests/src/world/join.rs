@@ -4,14 +4,13 @@
 
 use super::{
     Plan, Row,
-    loads::{VALUE_BYTES, until_followed, updates},
+    loads::{VALUE_BYTES, create, updates},
 };
 use crate::{
     admin::is_spread,
-    load::{Delays, Going, Keys, Load, Operation, Target, steady},
+    load::{Delays, Going, Target, Values, steady},
     process::{World, wait_until},
 };
-use anyhow::Context;
 use std::{
     thread::sleep,
     time::{Duration, Instant},
@@ -29,11 +28,11 @@ const JOIN_MAX: Duration = Duration::from_secs(600);
 pub(super) fn run(plan: &Plan, world: &mut World) -> anyhow::Result<Vec<Row>> {
     // A node gets no sessions from a shard that has them all: the three nodes that it is on are enough.
     let region = &world.regions()[0];
-    region.spread(JOIN_MAX).and_then(|()| fill(plan, world)).with_context(|| world.tails())?;
+    region.spread(JOIN_MAX)?;
+    create(plan, world, 0..plan.sessions, Values::new(VALUE_BYTES), CONNECTIONS)?;
     let going = steady(Target::of(region), updates(plan, 0, CONNECTIONS), plan.operations_per_s)?;
     let watched = watch(plan, world, &going);
-    let (done, watched) = (going.end()?, watched.with_context(|| world.tails())?);
-    let (begun, added, spread) = watched;
+    let (done, (begun, added, spread)) = (going.end()?, watched?);
     let (before, joining) = (Delays::of(&done, begun, added)?, Delays::of(&done, added, spread)?);
     let note = format!(
         "{:.0} writes/s through the region's first three nodes, {} sessions; it took {:.1} s",
@@ -41,22 +40,12 @@ pub(super) fn run(plan: &Plan, world: &mut World) -> anyhow::Result<Vec<Row>> {
         plan.sessions,
         (spread - added).as_secs_f64()
     );
-    let row = |what: &str, value, unit| Row::new("join", what, value, unit);
     Ok(vec![
-        row("write p99 before a node joins its region", before.p99_ms, "ms"),
-        row("write p99 while replicas move to it", joining.p99_ms, "ms").note(note),
-        row("write p99 while replicas move, times that before", joining.p99_ms / before.p99_ms, "")
+        Row::new("write p99 before a node joins its region", before.p99_ms, "ms"),
+        Row::new("write p99 while replicas move to it", joining.p99_ms, "ms").note(note),
+        Row::new("write p99 while replicas move, times that before", joining.p99_ms / before.p99_ms, "")
             .wanted(RATIO_WANTED_MAX),
     ])
-}
-
-/// Creates the sessions, each once, and waits until the other regions have them.
-fn fill(plan: &Plan, world: &World) -> anyhow::Result<()> {
-    let load = Load::new(Operation::Create, Keys::Counting(0), VALUE_BYTES, CONNECTIONS);
-    let going = steady(Target::of(&world.regions()[0]), load, plan.operations_per_s)?;
-    sleep(Duration::from_secs_f64(plan.sessions as f64 / plan.operations_per_s));
-    let created = going.end()?.len() as u64;
-    until_followed(world, created)
 }
 
 /// From when on was measured, when the node came, and when it had its part.

@@ -4,17 +4,8 @@
 //! Every region is written to at a steady rate. Beside that probes write a session in one region and read it in another until
 //! they see it; each read counts from its beginning to its end, so a probe is late rather than early.
 
-use super::{
-    Plan, Row,
-    asker::Asker,
-    loads::{self, updates},
-};
-use crate::{
-    figures::at,
-    load::{Going, Target, runtime, steady},
-    process::World,
-    resp::Reply,
-};
+use super::{Plan, Row, asker::Asker, loads};
+use crate::{figures::at, load::runtime, process::World, resp::Reply};
 use anyhow::{Context, ensure};
 use futures::future::try_join_all;
 use std::{
@@ -41,12 +32,11 @@ const SEEN_MAX: Duration = Duration::from_secs(120);
 
 pub(super) fn run(plan: &Plan, world: &World) -> anyhow::Result<Vec<Row>> {
     let rows = plan.lag_writes_per_s.iter().map(|writes_per_s| under_load(plan, world, *writes_per_s));
-    Ok(rows.collect::<anyhow::Result<Vec<_>>>().with_context(|| world.tails())?.concat())
+    Ok(rows.collect::<anyhow::Result<Vec<_>>>()?.concat())
 }
 
 fn under_load(plan: &Plan, world: &World, writes_per_s: f64) -> anyhow::Result<Vec<Row>> {
-    let begin = |(number, region)| steady(Target::of(region), updates(plan, number, CONNECTIONS), writes_per_s);
-    let loads: Vec<Going> = world.regions().iter().enumerate().map(begin).collect::<anyhow::Result<_>>()?;
+    let loads = loads::begin(plan, world.regions(), CONNECTIONS, writes_per_s)?;
     std::thread::sleep(plan.warm_up);
     let runtime = runtime()?;
     let until = Instant::now() + plan.measured;
@@ -57,8 +47,8 @@ fn under_load(plan: &Plan, world: &World, writes_per_s: f64) -> anyhow::Result<V
     let part = |values: &mut Vec<f64>, part| at(values, part).context("nothing was measured");
     let took = part(&mut written_ms, 0.99)?;
     Ok(vec![
-        Row::new("lag", format!("lag above the delay p50, {rate}"), part(&mut lags_ms, 0.5)?, "ms"),
-        Row::new("lag", format!("lag above the delay p99, {rate}"), part(&mut lags_ms, 0.99)?, "ms")
+        Row::new(format!("lag above the delay p50, {rate}"), part(&mut lags_ms, 0.5)?, "ms"),
+        Row::new(format!("lag above the delay p99, {rate}"), part(&mut lags_ms, 0.99)?, "ms")
             .wanted(100.0)
             .note(format!("{probes} probes; those writes took p99 {took:.2} ms")),
     ])

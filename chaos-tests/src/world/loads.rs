@@ -3,7 +3,7 @@
 use super::Plan;
 use crate::{
     admin::AGREED_MAX,
-    load::{Going, Keys, Load, Operation, took_ms},
+    load::{Going, Keys, Load, Operation, Target, Values, steady, took_ms},
     process::{Region, World, wait_until},
     resp::Reply,
 };
@@ -17,8 +17,30 @@ pub(super) const VALUE_BYTES: usize = 1024;
 
 /// Writes to the sessions of one region. Each has its own: those of another one would be written there.
 pub(super) fn updates(plan: &Plan, region: usize, connections: usize) -> Load {
-    let keys = Keys::Between { first: region as u64 * plan.sessions, count: plan.sessions };
-    Load::new(Operation::Update, keys, VALUE_BYTES, connections)
+    let first = region as u64 * plan.sessions;
+    Load::new(Operation::Update, Keys::Uniform(first..first + plan.sessions), VALUE_BYTES, connections)
+}
+
+/// Begins those of all regions, so many a second in each.
+pub(super) fn begin(plan: &Plan, regions: &[Region], connections: usize, per_s: f64) -> anyhow::Result<Vec<Going>> {
+    let begin = |(number, region)| steady(Target::of(region), updates(plan, number, connections), per_s);
+    regions.iter().enumerate().map(begin).collect()
+}
+
+/// Creates about these sessions in the first region at the plan's rate, and waits until all regions have them. Returns their number.
+pub(super) fn create(
+    plan: &Plan,
+    world: &World,
+    sessions: Range<u64>,
+    values: Values,
+    connections: usize,
+) -> anyhow::Result<u64> {
+    let load = Load { operation: Operation::Create, keys: Keys::Counting(sessions.start), values, connections };
+    let going = steady(Target::of(&world.regions()[0]), load, plan.operations_per_s)?;
+    sleep(Duration::from_secs_f64((sessions.end - sessions.start) as f64 / plan.operations_per_s));
+    let count = going.end()?.len() as u64;
+    until_followed(world, sessions.start + count)?;
+    Ok(count)
 }
 
 /// Lets loads warm up and go on for a while, and ends them. How long those operations took that were due meanwhile, in ms.
@@ -44,5 +66,5 @@ pub(super) fn until_followed(world: &World, sessions: u64) -> anyhow::Result<()>
 pub(super) fn until_known(region: &Region, sessions: u64) -> anyhow::Result<()> {
     let (mut client, wanted) = (region.first().connect()?, Reply::Int(i64::try_from(sessions)?));
     let what = format!("{} to know {sessions} sessions", region.name());
-    wait_until(&what, AGREED_MAX, || client.say("DBSIZE").is_ok_and(|known| known == wanted)).map(drop)
+    wait_until(&what, AGREED_MAX, || client.say("DBSIZE").is_ok_and(|known| known == wanted))
 }

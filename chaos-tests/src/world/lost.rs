@@ -34,18 +34,14 @@ const WHAT: &str = "a region is lost until all its sessions are writable elsewhe
 pub(super) fn run(plan: &Plan) -> anyhow::Result<Vec<Row>> {
     let (mut seconds, lease) = (Vec::new(), format!("{}ms", plan.lease.as_millis()));
     for _ in 0..plan.losses {
-        let mut world = plan.start_with(&[("world.lease", &lease)])?;
+        let mut world = plan.start(vec![("world.lease", lease.clone())])?;
         match lose(plan, &mut world).with_context(|| world.tails())? {
             Ok(took) => seconds.push(took.as_secs_f64()),
-            Err(why) => return Ok(vec![Row::not_yet("lost", WHAT, "s", why).wanted(SECONDS_WANTED_MAX)]),
+            Err(why) => return Ok(vec![Row::not_yet(WHAT, "s", &why).wanted(SECONDS_WANTED_MAX)]),
         }
     }
     let note = format!("the longest of {}, lease {} s", plan.losses, plan.lease.as_secs());
-    Ok(vec![
-        Row::new("lost", WHAT, at(&mut seconds, 1.0).context("none was lost")?, "s")
-            .wanted(SECONDS_WANTED_MAX)
-            .note(note),
-    ])
+    Ok(vec![Row::new(WHAT, at(&mut seconds, 1.0).context("none was lost")?, "s").wanted(SECONDS_WANTED_MAX).note(note)])
 }
 
 fn id(number: u64) -> String {

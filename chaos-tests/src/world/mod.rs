@@ -105,7 +105,7 @@ pub fn measure(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report
         };
         for row in rows.with_context(|| format!("cannot measure {}", figure.name()))? {
             tell(&format!("{}: {row}", figure.name()));
-            report.rows.push(row);
+            report.rows.push(Row { figure: figure.name(), ..row });
         }
     }
     Ok(report)
@@ -119,9 +119,9 @@ fn within(
 ) -> anyhow::Result<Vec<Row>> {
     let mut world = match left.take() {
         Some(world) => clear(&world).map(|()| world)?,
-        None => plan.start()?,
+        None => plan.start(Vec::new())?,
     };
-    let rows = measure(&mut world)?;
+    let rows = measure(&mut world).with_context(|| world.tails())?;
     *left = plan.same_world.then_some(world);
     Ok(rows)
 }

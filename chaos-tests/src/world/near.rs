@@ -43,8 +43,8 @@ pub(super) async fn measure(plan: &Plan, world: &World) -> anyhow::Result<Vec<Ro
     // A way there and back, and 50 ms.
     let wanted_ms = 2e3 * plan.delay.as_secs_f64() + 50.0;
     Ok(vec![
-        Row::new("revoke", "a read from the near cache p50", read_ns, "ns").wanted(READ_NS_WANTED),
-        Row::new("revoke", "a revoked user is gone from a near cache in another region p99", gone_ms, "ms")
+        Row::new("a read from the near cache p50", read_ns, "ns").wanted(READ_NS_WANTED),
+        Row::new("a revoked user is gone from a near cache in another region p99", gone_ms, "ms")
             .wanted(wanted_ms)
             .note("counted from when the revocation is asked for"),
     ])

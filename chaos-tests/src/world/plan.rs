@@ -2,7 +2,7 @@
 
 use crate::{
     admin::AGREED_MAX,
-    process::{Region, RegionOptions, World, WorldOptions, wait_until},
+    process::{Region, RegionOptions, World, wait_until},
 };
 use std::{
     path::PathBuf,
@@ -53,20 +53,8 @@ impl Figure {
     ];
 
     /// Its name in options and JSON.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Lag => "lag",
-            Self::Writes => "writes",
-            Self::Reads => "reads",
-            Self::Bytes => "bytes",
-            Self::Lost => "lost",
-            Self::Revoke => "revoke",
-            Self::Resurrect => "resurrect",
-            Self::Geo => "geo",
-            Self::Cut => "cut",
-            Self::Frozen => "frozen",
-            Self::Join => "join",
-        }
+    pub fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
     }
 
     /// What is done for it.
@@ -194,17 +182,10 @@ impl Plan {
         }
     }
 
-    /// Starts the world that is measured.
-    pub(super) fn start(&self) -> anyhow::Result<World> {
-        self.start_with(&[])
-    }
-
-    /// The same with further settings of its nodes.
-    pub(super) fn start_with(&self, settings: &[(&str, &str)]) -> anyhow::Result<World> {
-        let settings = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    /// Starts the world that is measured, with further settings of its nodes.
+    pub(super) fn start(&self, settings: Vec<(&'static str, String)>) -> anyhow::Result<World> {
         let region = RegionOptions { place: self.place.clone(), settings, ..RegionOptions::default() };
-        let world = World::start(&WorldOptions { region, delay: self.delay, ..WorldOptions::default() })?;
-        world.wait_leased()?;
+        let world = World::start(&region, self.delay)?;
         self.wait_settled(world.regions())?;
         Ok(world)
     }
@@ -219,7 +200,6 @@ impl Plan {
             }
             since.elapsed() >= self.settled
         })
-        .map(drop)
     }
 }
 

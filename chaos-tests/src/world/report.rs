@@ -14,10 +14,10 @@ pub struct Report {
 }
 
 /// One figure, and the value that is wanted.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct Row {
     /// Which of the measurements it belongs to.
-    pub figure: &'static str,
+    pub figure: String,
     /// What it is.
     pub what: String,
     /// Its value; none if it was not measured.
@@ -34,13 +34,18 @@ pub struct Row {
 
 impl Row {
     /// A figure that is shown for comparison.
-    pub fn new(figure: &'static str, what: impl Into<String>, value: f64, unit: &'static str) -> Self {
-        Self { figure, what: what.into(), value: Some(value), unit, wanted_max: None, holds: None, note: String::new() }
+    pub fn new(what: impl Into<String>, value: f64, unit: &'static str) -> Self {
+        Self { what: what.into(), value: Some(value), unit, ..Self::default() }
+    }
+
+    /// How often something happened that never may.
+    pub fn never(what: impl Into<String>, times: u64) -> Self {
+        Self::new(what, times as f64, "").wanted(0.0)
     }
 
     /// A figure that cannot be measured yet.
-    pub fn not_yet(figure: &'static str, what: impl Into<String>, unit: &'static str, why: impl Into<String>) -> Self {
-        Self { value: None, note: format!("not yet: {}", why.into()), ..Self::new(figure, what, 0.0, unit) }
+    pub fn not_yet(what: &str, unit: &'static str, why: &str) -> Self {
+        Self { what: what.to_owned(), unit, note: format!("not yet: {why}"), ..Self::default() }
     }
 
     /// Says the most that it should be.
@@ -92,10 +97,10 @@ mod tests {
 
     #[test]
     fn a_figure_is_shown_with_what_is_wanted() {
-        let row = Row::new("lag", "lag p99", 12.345, "ms").wanted(20.0);
+        let row = Row::new("lag p99", 12.345, "ms").wanted(20.0);
         assert_eq!(row.to_string(), "lag p99: 12.35 ms, wanted at most 20 ms");
         assert_eq!((row.holds, row.clone().wanted(10.0).holds), (Some(true), Some(false)));
-        let missing = Row::not_yet("lost", "takeover", "s", "nobody takes over").wanted(20.0);
+        let missing = Row::not_yet("takeover", "s", "nobody takes over").wanted(20.0);
         assert_eq!(missing.holds, None);
         let report = Report { delay_ms: 80.0, rows: vec![row, missing] }.to_string();
         assert!(report.contains("12.35 ms") && report.contains("not yet: nobody takes over"), "{report}");

@@ -4,11 +4,15 @@
 //! A save (`SET ... XX`) and a touch (`EXPIRE`) never create. So none that is sent after the destroy was acknowledged may
 //! succeed, the region that destroyed may not find the session any more, and once all is healed nobody may.
 
-use super::{Plan, Row, asker::Asker, loads::until_known};
+use super::{
+    Plan, Row,
+    asker::{Asker, get_all},
+    loads::until_known,
+};
 use crate::{load::runtime, process::World, resp::Reply};
-use anyhow::{Context, anyhow, bail};
+use anyhow::anyhow;
 use futures::{
-    future::{join_all, try_join_all},
+    future::join_all,
     stream::{self, StreamExt, TryStreamExt},
 };
 use rand::{Rng, SeedableRng, rngs::SmallRng};
@@ -55,22 +59,18 @@ pub(super) fn run(plan: &Plan, world: &World) -> anyhow::Result<Vec<Row>> {
         let raced = race_all(plan, world);
         stop.store(true, Ordering::Relaxed);
         let cuts = cutting.join().map_err(|_| anyhow!("the thread that cuts panicked"))??;
-        Ok::<_, anyhow::Error>((raced.with_context(|| world.tails())?, cuts))
+        Ok::<_, anyhow::Error>((raced?, cuts))
     })?;
     let seconds = began.elapsed().as_secs_f64();
     world.heal();
-    let found_in_the_end = audit(plan, world).with_context(|| world.tails())?;
+    let found_in_the_end = audit(plan, world)?;
     let Raced { destroyed, saves, unanswered, late_saves, found_at_once } = raced;
     let note = format!(
         "{saves} saves and touches succeeded before, {unanswered} were not answered; {cuts} cuts in {seconds:.0} s; \
          {late_saves} succeeded after a destroy, {found_at_once} sessions were found at once after, {found_in_the_end} in the end"
     );
-    let back = (late_saves + found_at_once + found_in_the_end) as f64;
-    Ok(vec![
-        Row::new("resurrect", format!("destroyed sessions that came back, of {destroyed}"), back, "")
-            .wanted(0.0)
-            .note(note),
-    ])
+    let back = late_saves + found_at_once + found_in_the_end;
+    Ok(vec![Row::never(format!("destroyed sessions that came back, of {destroyed}"), back).note(note)])
 }
 
 /// Cuts ways at random until told to stop; how many.
@@ -162,26 +162,11 @@ async fn save(mut saver: Asker, id: &str, destroyed: &Cell<bool>, raced: &RefCel
 /// How many sessions are found in any region once all have heard of everything.
 fn audit(plan: &Plan, world: &World) -> anyhow::Result<u64> {
     let runtime = runtime()?;
-    let mut found = 0;
+    let (ids, mut found) = ((0..plan.destroys).map(id).collect::<Vec<_>>(), 0);
     for region in world.regions() {
         // If it does not let all sessions go, what is left is found below.
         let _settled = until_known(region, 0);
-        let node = region.first();
-        let lookers = (0..AT_ONCE as u64).map(|looker| find(node.resp, (looker..plan.destroys).step_by(AT_ONCE)));
-        found += runtime.block_on(try_join_all(lookers))?.into_iter().sum::<u64>();
-    }
-    Ok(found)
-}
-
-/// How many of these sessions a node finds.
-async fn find(node: SocketAddr, numbers: impl Iterator<Item = u64>) -> anyhow::Result<u64> {
-    let (mut looker, mut found) = (Asker::new(node), 0);
-    for number in numbers {
-        match looker.until_answered(&[b"GET", id(number).as_bytes()]).await? {
-            Reply::Nil => {}
-            Reply::BulkString(_) => found += 1,
-            other => bail!("{} cannot be looked for: {other:?}", id(number)),
-        }
+        found += runtime.block_on(get_all(region.first().resp, &ids, AT_ONCE))?.iter().flatten().count() as u64;
     }
     Ok(found)
 }

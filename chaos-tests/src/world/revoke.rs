@@ -20,21 +20,16 @@ const EVERYWHERE_MAX: Duration = Duration::from_secs(60);
 
 pub(super) fn run(plan: &Plan, world: &World) -> anyhow::Result<Vec<Row>> {
     let runtime = runtime()?;
-    let measured = runtime.block_on(async {
-        let revoked = revoke_all(plan, world).await?;
-        anyhow::Ok((revoked, near::measure(plan, world).await?))
-    });
-    let (revoked, near) = measured.with_context(|| world.tails())?;
-    let (mut took_ms, left): (Vec<f64>, Vec<usize>) = revoked.into_iter().unzip();
-    let left: usize = left.into_iter().sum();
+    let (mut took_ms, left): (Vec<f64>, Vec<u64>) = runtime.block_on(revoke_all(plan, world))?.into_iter().unzip();
+    let near = runtime.block_on(near::measure(plan, world))?;
     let note = format!("{} users with a session in each region, through each region in turn", plan.revocations);
     // A way there and back, and 200 ms.
     let wanted_ms = 2e3 * plan.delay.as_secs_f64() + 200.0;
     let mut part = |part| at(&mut took_ms, part).context("nobody was logged out");
     let mut rows = vec![
-        Row::new("revoke", "a user is revoked in all regions p50", part(0.5)?, "ms"),
-        Row::new("revoke", "a user is revoked in all regions p99", part(0.99)?, "ms").wanted(wanted_ms).note(note),
-        Row::new("revoke", "sessions of revoked users that were found after", left as f64, "").wanted(0.0),
+        Row::new("a user is revoked in all regions p50", part(0.5)?, "ms"),
+        Row::new("a user is revoked in all regions p99", part(0.99)?, "ms").wanted(wanted_ms).note(note),
+        Row::never("sessions of revoked users that were found after", left.iter().sum()),
     ];
     rows.extend(near);
     Ok(rows)
@@ -42,12 +37,11 @@ pub(super) fn run(plan: &Plan, world: &World) -> anyhow::Result<Vec<Row>> {
 
 /// A client that stays in a region.
 pub(super) fn client_of(region: &Region) -> Builder {
-    let addresses: Vec<String> = region.nodes().iter().map(|node| node.grpc.to_string()).collect();
-    Client::builder(addresses).deadline(DEADLINE).only_given_regions()
+    Client::builder(region.grpc_addresses()).deadline(DEADLINE).only_given_regions()
 }
 
 /// For each user how long it took, and how many sessions were found after.
-async fn revoke_all(plan: &Plan, world: &World) -> anyhow::Result<Vec<(f64, usize)>> {
+async fn revoke_all(plan: &Plan, world: &World) -> anyhow::Result<Vec<(f64, u64)>> {
     let mut clients = Vec::new();
     for region in world.regions() {
         clients.push(client_of(region).connect().await?);
@@ -57,7 +51,7 @@ async fn revoke_all(plan: &Plan, world: &World) -> anyhow::Result<Vec<(f64, usiz
     users.buffer_unordered(AT_ONCE).try_collect().await
 }
 
-async fn revoke(clients: &[Client], number: usize) -> anyhow::Result<(f64, usize)> {
+async fn revoke(clients: &[Client], number: usize) -> anyhow::Result<(f64, u64)> {
     let user = format!("user-{number}");
     let mut sessions = Vec::new();
     for client in clients {
@@ -70,7 +64,7 @@ async fn revoke(clients: &[Client], number: usize) -> anyhow::Result<(f64, usize
     let mut left = 0;
     for client in clients {
         for session in &sessions {
-            left += usize::from(client.get(session).await?.is_some());
+            left += u64::from(client.get(session).await?.is_some());
         }
     }
     Ok((took_ms, left))

@@ -8,11 +8,11 @@ use super::{
 };
 use crate::{
     figures::at,
-    load::{Going, Stop, Target, steady},
+    load::{Stop, Target},
     process::{Region, RegionOptions},
 };
 use anyhow::{Context, anyhow};
-use std::thread;
+use std::{slice, thread};
 
 /// Connections of each region while its saturation is looked for.
 const SATURATING_CONNECTIONS: usize = 32;
@@ -27,32 +27,28 @@ const LOAD_PART: f64 = 1.0 / 3.0;
 const WRITES_PER_S_MIN: f64 = 30.0;
 
 pub(super) fn run(plan: &Plan) -> anyhow::Result<Vec<Row>> {
-    let world = plan.start()?;
-    let regions: Vec<&Region> = world.regions().iter().collect();
-    let measured = || {
-        let saturation = saturation(plan, &regions)?;
-        let total_per_s = (saturation * LOAD_PART).max(WRITES_PER_S_MIN);
-        Ok::<_, anyhow::Error>((saturation, total_per_s, p99_ms(plan, &regions, total_per_s)?))
-    };
-    let (saturation, total_per_s, together_ms) = measured().with_context(|| world.tails())?;
+    let world = plan.start(Vec::new())?;
+    let saturation = saturation(plan, world.regions()).with_context(|| world.tails())?;
+    let total_per_s = (saturation * LOAD_PART).max(WRITES_PER_S_MIN);
+    let together_ms = p99_ms(plan, world.regions(), total_per_s).with_context(|| world.tails())?;
     drop(world);
     let region = Region::start(&RegionOptions { place: plan.place.clone(), ..RegionOptions::default() })?;
+    let alone = slice::from_ref(&region);
     // It has behind it what the three had: its leads stay where they are, and its log has grown.
-    plan.wait_settled(std::slice::from_ref(&region))?;
-    self::saturation(plan, &[&region]).with_context(|| region.tails())?;
-    let alone_ms = p99_ms(plan, &[&region], total_per_s).with_context(|| region.tails())?;
+    plan.wait_settled(alone)?;
+    self::saturation(plan, alone).with_context(|| region.tails())?;
+    let alone_ms = p99_ms(plan, alone, total_per_s).with_context(|| region.tails())?;
     let load = format!("{total_per_s:.0} writes/s in all");
     Ok(vec![
-        Row::new("writes", "saturation of three regions together", saturation, "writes/s"),
-        Row::new("writes", format!("write p99 of one region alone, {load}"), alone_ms, "ms"),
-        Row::new("writes", format!("write p99 in three regions, {load}"), together_ms, "ms"),
-        Row::new("writes", "write p99 with streams, times that of one region alone", together_ms / alone_ms, "")
-            .wanted(1.5),
+        Row::new("saturation of three regions together", saturation, "writes/s"),
+        Row::new(format!("write p99 of one region alone, {load}"), alone_ms, "ms"),
+        Row::new(format!("write p99 in three regions, {load}"), together_ms, "ms"),
+        Row::new("write p99 with streams, times that of one region alone", together_ms / alone_ms, "").wanted(1.5),
     ])
 }
 
 /// Writes a second that all regions together can do.
-fn saturation(plan: &Plan, regions: &[&Region]) -> anyhow::Result<f64> {
+fn saturation(plan: &Plan, regions: &[Region]) -> anyhow::Result<f64> {
     let stop = Stop::After { warm_up: plan.warm_up, measured: plan.measured / 2 };
     let rates = thread::scope(|scope| {
         let loads = regions.iter().enumerate().map(|(number, region)| {
@@ -67,10 +63,7 @@ fn saturation(plan: &Plan, regions: &[&Region]) -> anyhow::Result<f64> {
 }
 
 /// The 99th percentile of writes in all regions, each with an equal part of the load.
-fn p99_ms(plan: &Plan, regions: &[&Region], total_per_s: f64) -> anyhow::Result<f64> {
-    let per_s = total_per_s / regions.len() as f64;
-    let begin =
-        |(number, region): (usize, &&Region)| steady(Target::of(region), updates(plan, number, CONNECTIONS), per_s);
-    let loads: Vec<Going> = regions.iter().enumerate().map(begin).collect::<anyhow::Result<_>>()?;
+fn p99_ms(plan: &Plan, regions: &[Region], total_per_s: f64) -> anyhow::Result<f64> {
+    let loads = loads::begin(plan, regions, CONNECTIONS, total_per_s / regions.len() as f64)?;
     at(&mut loads::watch(plan, loads, plan.measured)?, 0.99).context("no write was due")
 }

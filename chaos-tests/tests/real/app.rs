@@ -1,7 +1,7 @@
 //! Applications of others: their packages, their processes, and visitors that count.
 
 use anyhow::{Context, anyhow, ensure};
-pub use sojourn_chaos_tests::examples::{copy_from, copy_of};
+pub use sojourn_chaos_tests::examples::{copy_from, copy_of, install_npm, install_pip};
 pub use sojourn_chaos_tests::process::required;
 use sojourn_chaos_tests::{
     examples,
@@ -10,7 +10,6 @@ use sojourn_chaos_tests::{
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
 use std::{
     net::SocketAddr,
-    path::{Path, PathBuf},
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::{Duration, Instant},
 };
@@ -25,26 +24,15 @@ const READING_TIME: Duration = Duration::from_millis(20);
 /// How long the visitors may take to get on, whatever happens to the nodes.
 pub const PROGRESS_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Installs the packages of a project of Node.js.
-pub fn install_npm(npm: &Path, directory: &Path) -> anyhow::Result<()> {
-    examples::install(directory, "package-lock.json", &[(npm.as_os_str(), &["ci", "--no-audit", "--no-fund"])])
-}
-
-/// The same for one of Python. Returns the interpreter that has them.
-pub fn install_pip(python: &Path, directory: &Path) -> anyhow::Result<PathBuf> {
-    let pip = directory.join("venv/bin/pip");
-    let steps: [(_, &[&str]); 2] = [
-        (python.as_os_str(), &["-m", "venv", "venv"]),
-        (pip.as_os_str(), &["install", "--quiet", "-r", "requirements.txt"]),
-    ];
-    examples::install(directory, "requirements.txt", &steps)?;
-    Ok(directory.join("venv/bin/python"))
-}
+/// The JSON of an answer, and the cookie that the visitor has after it.
+type Answer = (serde_json::Value, String);
 
 /// A running application.
 pub struct App {
     /// Where it listens.
     pub address: SocketAddr,
+    /// How long an answer may take.
+    pub timeout: Duration,
     _process: Child,
 }
 
@@ -52,42 +40,19 @@ impl App {
     /// Starts it for the node at `redis`, and waits until it listens.
     pub fn start(launch: Launch, redis: SocketAddr) -> anyhow::Result<Self> {
         let (address, process) = examples::start(launch.variable("REDIS_URL", format!("redis://{redis}")))?;
-        Ok(Self { address, _process: process })
+        Ok(Self { address, timeout: VISIT_TIMEOUT, _process: process })
     }
 
-    /// Asks for something as the visitor with `cookie`; the answer's JSON and its cookie, or the old one.
-    pub fn ask(
-        &self,
-        method: &str,
-        path: &str,
-        cookie: &str,
-        json: &str,
-    ) -> anyhow::Result<(serde_json::Value, String)> {
-        self.ask_within(VISIT_TIMEOUT, (method, path), cookie, json)
-    }
-
-    /// The same of an application whose node nobody kills: it may take this long.
-    pub fn ask_within(
-        &self,
-        timeout: Duration,
-        (method, path): (&str, &str),
-        cookie: &str,
-        json: &str,
-    ) -> anyhow::Result<(serde_json::Value, String)> {
+    /// Asks for something as the visitor with `cookie`.
+    pub fn ask(&self, method: &str, path: &str, cookie: &str, json: &str) -> anyhow::Result<Answer> {
         let sent = (!cookie.is_empty()).then_some(cookie);
-        let response = Request { method, path, cookie: sent, json, timeout }.send(self.address)?;
+        let response = Request { method, path, cookie: sent, json, timeout: self.timeout }.send(self.address)?;
         ensure!(response.status == 200, "{method} {path} is answered with {}: {}", response.status, response.body);
         Ok((serde_json::from_str(&response.body)?, response.cookie.unwrap_or_else(|| cookie.to_owned())))
     }
 
     /// Asks again where a node may have refused, see [`may_be_refused`].
-    pub fn until_answered(
-        &self,
-        method: &str,
-        path: &str,
-        cookie: &str,
-        json: &str,
-    ) -> anyhow::Result<(serde_json::Value, String)> {
+    pub fn until_answered(&self, method: &str, path: &str, cookie: &str, json: &str) -> anyhow::Result<Answer> {
         let began = Instant::now();
         loop {
             let asked = Instant::now();
@@ -106,6 +71,7 @@ fn may_be_refused(began: Instant) -> bool {
 }
 
 /// One who visits again and again, and remembers what the application said.
+#[derive(Default)]
 pub struct Visitor {
     number: usize,
     cookie: parking_lot::Mutex<String>,
@@ -204,7 +170,7 @@ impl Traffic<'_> {
         let reached = || told().zip(&wanted).all(|(told, wanted)| told >= *wanted);
         let answered = || self.stop.load(Ordering::Relaxed) || reached();
         let waited = wait_until("all visitors to be answered", PROGRESS_TIMEOUT, answered);
-        waited.with_context(|| format!("told {:?} of {wanted:?} visits", told().collect::<Vec<_>>())).map(drop)
+        waited.with_context(|| format!("told {:?} of {wanted:?} visits", told().collect::<Vec<_>>()))
     }
 }
 
@@ -214,9 +180,7 @@ pub fn with_traffic(
     count: usize,
     events: impl FnOnce(&Traffic<'_>) -> anyhow::Result<()>,
 ) -> anyhow::Result<Vec<Visitor>> {
-    let new =
-        |number| Visitor { number, cookie: <_>::default(), acknowledged: <_>::default(), unknown: <_>::default() };
-    let visitors: Vec<Visitor> = (0..count).map(new).collect();
+    let visitors: Vec<Visitor> = (0..count).map(|number| Visitor { number, ..Visitor::default() }).collect();
     let acknowledged = visitors.iter().map(|visitor| &visitor.acknowledged);
     while_visited(acknowledged, |number, stop| visitors[number].visit(apps, stop), events)?;
     Ok(visitors)
@@ -252,15 +216,14 @@ pub fn while_visited<'a>(
 /// Kills a leader in the middle of traffic, brings it back, then restarts the nodes of `rolling` one after another.
 pub fn hurt(region: &mut Region, victim: usize, rolling: &[usize], traffic: &Traffic<'_>) -> anyhow::Result<()> {
     traffic.goes_on(5)?;
-    region.kill(victim)?;
-    traffic.goes_on(5)?;
-    region.start_node(victim)?;
-    region.wait_ready()?;
-    traffic.goes_on(5)?;
-    for node in rolling {
-        region.shut_down(*node)?;
+    for (turn, &node) in [victim].iter().chain(rolling).enumerate() {
+        if turn == 0 {
+            region.kill(node)?
+        } else {
+            region.shut_down(node)?
+        }
         traffic.goes_on(5)?;
-        region.start_node(*node)?;
+        region.start_node(node)?;
         region.wait_ready()?;
         traffic.goes_on(5)?;
     }

@@ -1,13 +1,12 @@
 //! The simulation, run as anybody runs it: it notices bugs, and what it has shown once it shows again.
 
 use crate::beside;
+use sojourn_chaos_tests::process::said;
 
 /// What the command prints for a seed that breaks nothing.
+#[track_caller]
 fn run(options: &[&str]) -> String {
-    let run = beside(env!("CARGO_BIN_EXE_chaos-tests")).arg("sim").args(options).output().expect("a run");
-    let (output, errors) = (String::from_utf8_lossy(&run.stdout), String::from_utf8_lossy(&run.stderr));
-    assert!(run.status.success(), "{options:?} failed: {output}{errors}");
-    output.into_owned()
+    said(beside(env!("CARGO_BIN_EXE_chaos-tests")).arg("sim").args(options)).done()
 }
 
 /// Addresses, hash seeds and the order of threads differ from process to process; a run must depend on none of them.

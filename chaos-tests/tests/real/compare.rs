@@ -2,7 +2,7 @@
 
 use sojourn_chaos_tests::{
     compare::{Plan, compare},
-    peers::Store,
+    process::skip,
 };
 
 #[test]
@@ -10,7 +10,9 @@ fn every_store_is_compared_and_syncs_what_it_acknowledges() -> anyhow::Result<()
     let _alone = crate::alone();
     let mut plan = Plan::smoke(std::env::temp_dir());
     // `.ci/run` installs them all, and there a missing one is a failure.
-    plan.stores.retain(|store| store.program().is_some() || is_missed(*store));
+    for store in plan.stores.extract_if(.., |store| store.program().is_none()) {
+        skip(&format!("{} is left out of the comparison: {}", store.name(), store.installation()));
+    }
     let report = compare(&plan, &mut |_| {})?;
     assert_eq!(report.syncs.len(), plan.stores.len());
     assert_eq!(report.rates.len(), plan.stores.len() * plan.workloads.len());
@@ -19,9 +21,4 @@ fn every_store_is_compared_and_syncs_what_it_acknowledges() -> anyhow::Result<()
     let json = serde_json::to_value(&report)?;
     assert!(json["ratios"].is_object() && report.to_string().contains("update 1 KiB"));
     Ok(())
-}
-
-/// Whether a store that cannot be started is a failure; otherwise it is named.
-fn is_missed(store: Store) -> bool {
-    crate::skipped(&format!("{} is left out of the comparison: {}", store.name(), store.installation()))
 }

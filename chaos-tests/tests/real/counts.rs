@@ -21,7 +21,7 @@ fn every_count_that_the_client_crate_was_told_is_found_once() -> anyhow::Result<
     let _alone = crate::alone();
     let mut region = Region::start(&RegionOptions::default())?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    let addresses: Vec<String> = region.nodes().iter().map(|node| node.grpc.to_string()).collect();
+    let addresses = region.grpc_addresses();
     let connect = || runtime.block_on(Client::builder(addresses.clone()).deadline(PROGRESS_TIMEOUT).connect());
     let client = connect()?;
     let create = || runtime.block_on(client.create(NewSession::new().field("visits", "0"))).map(|created| created.id);

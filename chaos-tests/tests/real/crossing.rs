@@ -23,7 +23,10 @@ fn crossing_requests_keep_each_others_changes_where_saves_are_merged() -> anyhow
     let node = &region.nodes()[0];
     let json = r#"{"namespace":"merged","settings":{"db":"1","fields":"json","concurrent_saves":"merge"}}"#;
     admin::ask(node.http, "POST", "/v1/namespaces", json)?;
-    let app = App::start(Launch::new("crossing", &shop.node, &shop.directory).arguments(["crossing.js"]), node.resp)?;
+    let launch = Launch::new("crossing", &shop.node, &shop.directory).arguments(["crossing.js"]);
+    let mut app = App::start(launch, node.resp)?;
+    // Nobody kills its node, so no visit has to be given up.
+    app.timeout = PROGRESS_TIMEOUT;
 
     let plain = Visitor::new(&app, 0)?;
     assert_eq!(plain.change_at_once()?, 1, "if nothing is lost here, this test sees nothing");
@@ -34,7 +37,8 @@ fn crossing_requests_keep_each_others_changes_where_saves_are_merged() -> anyhow
     assert_eq!(merged.change_at_once()?, CROSSING);
     assert_eq!((counted(node, "merged")?, overwritten(node)?), (CROSSING as f64 - 1.0, 0.0));
     // What one request sets and takes back is no change of others, however often it saves.
-    merged.change(r#"{"steps":[{"set":{"busy":true,"draft":1}},{"set":{"busy":false},"remove":["draft"]}]}"#)?;
+    let steps = r#"{"steps":[{"set":{"busy":true,"draft":1}},{"set":{"busy":false},"remove":["draft"]}]}"#;
+    merged.post("change", steps)?;
     let session = merged.session()?;
     assert_eq!((&session["user"], &session["busy"], &session["draft"]), (&"ada".into(), &false.into(), &Value::Null));
     // Of two changes of the same field, the later one stands.
@@ -66,23 +70,17 @@ struct Visitor<'a> {
 impl<'a> Visitor<'a> {
     fn new(app: &'a App, database: u32) -> anyhow::Result<Self> {
         let login = r#"{"steps":[{"set":{"user":"ada","busy":false}}]}"#;
-        let (_, cookie) = app.ask_within(PROGRESS_TIMEOUT, ("POST", &format!("/{database}/change")), "", login)?;
+        let (_, cookie) = app.ask("POST", &format!("/{database}/change"), "", login)?;
         Ok(Self { app, database, cookie })
     }
 
     fn session(&self) -> anyhow::Result<Value> {
-        self.app
-            .ask_within(PROGRESS_TIMEOUT, ("GET", &format!("/{}/", self.database)), &self.cookie, "")
-            .map(|(session, _)| session)
-    }
-
-    fn change(&self, json: &str) -> anyhow::Result<()> {
-        self.post("change", json)
+        self.app.ask("GET", &format!("/{}/", self.database), &self.cookie, "").map(|(session, _)| session)
     }
 
     fn post(&self, path: &str, json: &str) -> anyhow::Result<()> {
         let path = format!("/{}/{path}", self.database);
-        self.app.ask_within(PROGRESS_TIMEOUT, ("POST", &path), &self.cookie, json).map(drop)
+        self.app.ask("POST", &path, &self.cookie, json).map(drop)
     }
 
     fn at_once(&self, requests: Vec<(&str, String)>) -> anyhow::Result<()> {

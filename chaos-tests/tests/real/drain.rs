@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 use futures::future::try_join_all;
 use sojourn_chaos_tests::{
     admin,
-    process::{Region, World, WorldOptions, until_done, wait_until},
+    process::{Region, RegionOptions, World, until_done, wait_until},
     resp::{self, Reply, is_for_now, said},
 };
 use sojourn_client::{Client, Error, NewSession, Put, SessionId};
@@ -36,14 +36,16 @@ const READING_TIME: Duration = Duration::from_millis(20);
 #[test]
 fn a_region_is_drained_while_its_sessions_are_used_everywhere() -> anyhow::Result<()> {
     let _alone = crate::alone();
-    let mut world = World::start(&WorldOptions { delay: Duration::from_millis(10), ..WorldOptions::default() })?;
-    world.wait_leased().and_then(|()| drained(&mut world)).with_context(|| world.tails())
+    let mut world = World::start(&RegionOptions::default(), Duration::from_millis(10))?;
+    drained(&mut world).with_context(|| world.tails())
 }
 
 fn drained(world: &mut World) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    let clients: Vec<Client> =
-        world.regions().iter().map(|region| runtime.block_on(connect(region))).collect::<Result<_, _>>()?;
+    let connect = |region: &Region| {
+        runtime.block_on(Client::builder(region.grpc_addresses()).deadline(PROGRESS_TIMEOUT).connect())
+    };
+    let clients: Vec<Client> = world.regions().iter().map(connect).collect::<Result<_, _>>()?;
     let ids: Vec<SessionId> = (0..VISITED).map(|_| runtime.block_on(create(&clients[NA]))).collect::<Result<_, _>>()?;
     // Not the one that is killed: what it asked for may be asked again for minutes, as far as anybody knows.
     let mut na = world.regions()[NA].nodes()[1].connect()?;
@@ -83,12 +85,7 @@ fn drained(world: &mut World) -> anyhow::Result<()> {
 
 /// Writes, as soon as the region may.
 fn written(na: &mut resp::Client, command: &str) -> anyhow::Result<()> {
-    wait_until("na to write", PROGRESS_TIMEOUT, || na.say(command).is_ok()).map(drop)
-}
-
-async fn connect(region: &Region) -> Result<Client, Error> {
-    let addresses: Vec<String> = region.nodes().iter().map(|node| node.grpc.to_string()).collect();
-    Client::builder(addresses).deadline(PROGRESS_TIMEOUT).connect().await
+    wait_until("na to write", PROGRESS_TIMEOUT, || na.say(command).is_ok())
 }
 
 /// A session to be visited. It shares its slot with no idle one, which could only leave together with it.
@@ -150,7 +147,7 @@ fn drain_under_visits(world: &mut World, told: &[AtomicU64], failed: impl Fn() -
     })
     .with_context(|| format!("{:?} of what is idle is left", idle_of_na(world)))?;
     let before = now();
-    wait_until("all sessions to be visited again", DRAINED_MAX, || failed() || moved_on(&before)).map(drop)
+    wait_until("all sessions to be visited again", DRAINED_MAX, || failed() || moved_on(&before))
 }
 
 /// Which sessions that nobody asks for are still at home in `na`, as any region knows.

@@ -4,8 +4,8 @@
 use crate::app::{App, PROGRESS_TIMEOUT, Visitor, hurt, required, with_traffic};
 use sojourn_chaos_tests::{
     compare::{AppPlan, compare_app},
-    examples::{Shop, name_users, run},
-    process::{Region, RegionOptions, until_done},
+    examples::{Shop, name_users},
+    process::{Region, RegionOptions, run, until_done},
 };
 
 const VISITORS: usize = 8;

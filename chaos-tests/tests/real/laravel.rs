@@ -2,7 +2,7 @@
 
 use crate::app::{App, Visitor, as_any, copy_of, hurt, required, with_traffic};
 use anyhow::ensure;
-use sojourn_chaos_tests::process::{Launch, Region, RegionOptions};
+use sojourn_chaos_tests::process::{Launch, Region, RegionOptions, skip};
 use std::path::Path;
 
 const VISITORS: usize = 6;
@@ -19,7 +19,7 @@ fn laravel_sessions_survive_the_leader() -> anyhow::Result<()> {
         return Ok(());
     }
     if !Path::new(LARAVEL).exists() {
-        ensure!(!crate::skipped("php-illuminate-http is not installed"), "php-illuminate-http is not installed");
+        skip("php-illuminate-http is not installed");
         return Ok(());
     }
     let directory = copy_of("laravel")?;

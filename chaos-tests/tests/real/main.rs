@@ -1,6 +1,5 @@
 //! Tests with real processes. They share the machine with what they start, so they run one after another. What is simulated, built or
 //! installed needs no quiet, and goes on beside them.
-#![allow(clippy::print_stderr)]
 
 mod app;
 mod browser;
@@ -38,10 +37,4 @@ fn beside(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("nice");
     command.args(["-n", "5"]).arg(program);
     command
-}
-
-/// Says what is not tested because a program is missing; under CI that is a failure, and this answers so.
-fn skipped(what: &str) -> bool {
-    eprintln!("skipped: {what}");
-    std::env::var_os("CI").is_some()
 }

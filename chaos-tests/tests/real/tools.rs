@@ -111,5 +111,4 @@ fn redis_cli_looks_at_a_node_that_leads_nothing(program: &Path, region: &Region)
         stat.tail().lines().filter(|line| figures(line)).count() > 1
     })
     .with_context(|| stat.tail())
-    .map(drop)
 }

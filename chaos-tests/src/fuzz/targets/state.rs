@@ -61,9 +61,7 @@ fn apply(input: &[u8]) -> bool {
     let mut state = State::new(REGION, 1);
     state.follow(entry.edition());
     run(&mut state, entry.stamp, entry.commands);
-    let meta = state.meta();
-    let records: Vec<(Key, Record)> =
-        state.records(None).map(|(key, record)| (key.clone(), (**record).clone())).collect();
+    let (meta, records) = stored(&state);
     let restored = State::restore(meta.clone(), records);
     assert!(encode(&restored.meta()) == encode(&meta), "a shard is not restored as it was stored");
     true
@@ -93,10 +91,11 @@ thread_local! {
 
 /// The state of a shard with some sessions, as it is stored.
 pub fn stored_shard() -> (Meta, Vec<(Key, Record)>) {
-    SHARD.with(|state| {
-        let records = state.records(None).map(|(key, record)| (key.clone(), (**record).clone()));
-        (state.meta(), records.collect())
-    })
+    SHARD.with(stored)
+}
+
+fn stored(state: &State) -> (Meta, Vec<(Key, Record)>) {
+    (state.meta(), state.records(None).map(|(key, record)| (key.clone(), Record::clone(record))).collect())
 }
 
 fn queries() -> Corpus {

@@ -4,21 +4,16 @@
 mod postgres;
 mod redis;
 
-use super::{OldStore, StoreKind, operator::Operator};
+use super::{OldStore, SESSION, StoreKind, missing, operator::Operator};
 use crate::{
-    process::{Profile, Region, RegionOptions, sojourn_binary, wait_until},
+    process::{PATIENCE, Region, RegionOptions, sojourn_binary, wait_until},
     resp::{Client, Reply, said},
 };
 use anyhow::{Context, bail, ensure};
-use std::{
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::{process::Command, time::Instant};
 
 /// How many sessions a store has in which a few are hard to find.
 pub const CROWD: usize = 200_000;
-
-const PATIENCE: Duration = Duration::from_secs(120);
 
 type Mishap = fn(&mut Stage<'_>) -> anyhow::Result<()>;
 
@@ -65,8 +60,7 @@ impl Stage<'_> {
     /// Runs `sojourn` with these words; whether it succeeds, and all that it says.
     fn run(&self, words: &str) -> anyhow::Result<(bool, String)> {
         let node = self.region.nodes()[1].http.to_string();
-        let output =
-            Command::new(sojourn_binary(Profile::own())?).args(words.split(' ')).args(["--node", &node]).output()?;
+        let output = Command::new(sojourn_binary()?).args(words.split(' ')).args(["--node", &node]).output()?;
         Ok((output.status.success(), String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned()))
     }
 
@@ -87,7 +81,7 @@ impl Stage<'_> {
     /// Waits until the status of the migration is as wanted.
     fn status_until(&self, wanted: impl Fn(&str) -> bool) -> anyhow::Result<()> {
         let status = || self.run("migrate status default").map(|(_, said)| said).unwrap_or_default();
-        wait_until("another status", PATIENCE, || wanted(&status())).with_context(status).map(drop)
+        wait_until("another status", PATIENCE, || wanted(&status())).with_context(status)
     }
 
     /// The command that begins to move from the old store.
@@ -113,10 +107,7 @@ impl Stage<'_> {
 
     /// Checks how many of a group's users are logged in.
     fn are_logged_in(&mut self, group: &str, users: usize, wanted: usize) -> anyhow::Result<()> {
-        let mut found = 0;
-        for user in 0..users {
-            found += usize::from(self.app.get(&format!("sess:{group}-{user}"))?.is_some());
-        }
+        let found = users - missing(&mut self.app, group, users)?;
         ensure!(found == wanted, "{found} of {users} users of the group {group:?} are logged in, not {wanted}");
         Ok(())
     }
@@ -124,8 +115,6 @@ impl Stage<'_> {
     /// Ends a migration that is in phase 1 or 5, and leaves the namespace empty.
     fn clear(&mut self) -> anyhow::Result<()> {
         self.run("migrate finish default")?;
-        wait_until("an empty namespace", PATIENCE, || self.ask("FLUSHALL").is_ok()).map(drop)
+        wait_until("an empty namespace", PATIENCE, || self.ask("FLUSHALL").is_ok())
     }
 }
-
-const SESSION: &str = r#"{"cookie":{"originalMaxAge":7200000},"views":1}"#;

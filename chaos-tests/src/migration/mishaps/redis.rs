@@ -1,9 +1,9 @@
 //! Mishaps with a Redis.
 
 use super::{SESSION, Stage};
-use crate::resp::Reply;
+use crate::{migration::LIFETIME, resp::Reply};
 use anyhow::{Context, ensure};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 pub fn wrong_starts(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     let (start, mut redis) = (stage.start(), stage.store.connect()?);
@@ -16,7 +16,7 @@ pub fn wrong_starts(stage: &mut Stage<'_>) -> anyhow::Result<()> {
 
     stage.says("namespace set default --size-max 100KiB", "")?;
     for (bytes, mend) in [(1_500_000, "Make them smaller"), (300_000, "namespace set default --size-max 1MiB")] {
-        stage.store.add("cart", &format!(r#"{{"cart":"{}"}}"#, "x".repeat(bytes)), Duration::from_secs(7_200))?;
+        stage.store.add("cart", &format!(r#"{{"cart":"{}"}}"#, "x".repeat(bytes)), LIFETIME)?;
         stage.refuses(&start, mend)?;
     }
     stage.says("namespace set default --size-max 1MiB", "")?;
@@ -129,7 +129,7 @@ pub fn redacts(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     const KEPT: &str = r#""z":"\ud83d","n":123456789012345678901234567890}"#;
     let whole = format!(r#"{{"password":"p",{KEPT}"#);
     stage.says("namespace set default --fields json --redact password", "")?;
-    stage.store.add("copied", &whole, Duration::from_secs(7_200))?;
+    stage.store.add("copied", &whole, LIFETIME)?;
     stage.says(&stage.start(), "phase 1 of 5")?;
     stage.ask(&format!("SET sess:saved {whole}"))?;
     stage.go(1, 5)?;

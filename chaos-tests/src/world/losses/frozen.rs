@@ -56,7 +56,7 @@ struct Visits {
 }
 
 pub(in crate::world) fn frozen(plan: &Plan) -> anyhow::Result<Vec<Row>> {
-    let world = plan.start()?;
+    let world = plan.start(Vec::new())?;
     operator::prepare(&world, Kind::Geo)?;
     let stop = AtomicBool::new(false);
     let visits = scope(|scope| {
@@ -79,7 +79,7 @@ pub(in crate::world) fn frozen(plan: &Plan) -> anyhow::Result<Vec<Row>> {
         note = format!("{note}, such as this one: {}", story.join("; "));
     }
     let what = format!("destroyed sessions that came back with a region that stood still, of {}", stories.len());
-    Ok(vec![Row::new("frozen", what, seen_again.len() as f64, "").wanted(0.0).note(note)])
+    Ok(vec![Row::never(what, seen_again.len() as u64).note(note)])
 }
 
 /// Holds all nodes of a region until others act for it, lets them go on, and gives it its sessions back.
@@ -146,8 +146,8 @@ impl Person<'_> {
             self.gone.pop_front();
         }
         let Some(id) = self.gone.iter().choose(&mut self.random).cloned() else { return };
-        let (region, mut asker) = self.anyone();
-        if let Ok(Reply::BulkString(_)) = self.ask((region, &mut asker), &[b"GET", id.as_bytes()]).await {
+        let region = self.any_region();
+        if let Ok(Reply::BulkString(_)) = self.ask(region, &[b"GET", id.as_bytes()]).await {
             self.visits.borrow_mut().seen_again.insert(id);
         }
     }
@@ -155,22 +155,23 @@ impl Person<'_> {
     /// Asks one region after the other until one does it.
     async fn until_answered(&mut self, arguments: &[&[u8]]) -> anyhow::Result<()> {
         let began = Instant::now();
-        let (mut region, mut asker) = self.anyone();
-        while let Err(refusal) = self.ask((region, &mut asker), arguments).await {
+        let mut region = self.any_region();
+        while let Err(refusal) = self.ask(region, arguments).await {
             if began.elapsed() > REFUSED_MAX {
                 bail!("`{}` is refused: {refusal}", String::from_utf8_lossy(&arguments.join(&b' ')));
             }
             self.visits.borrow_mut().sent_again += 1;
             self.pause().await;
             region = (region + 1) % self.regions.len();
-            asker = self.someone_in(region);
         }
         self.pause().await;
         Ok(())
     }
 
-    /// Asks about the session that the arguments name, and notes what came of it.
-    async fn ask(&mut self, (region, asker): (usize, &mut Asker), arguments: &[&[u8]]) -> Result<Reply, String> {
+    /// Asks some node of a region about the session that the arguments name, and notes what came of it.
+    async fn ask(&mut self, region: usize, arguments: &[&[u8]]) -> Result<Reply, String> {
+        let nodes = &self.regions[region];
+        let mut asker = Asker::patient_for(nodes[self.random.random_range(0..nodes.len())], PATIENCE);
         let sent_ms = now_ms();
         let answer = match asker.ask(arguments).await {
             Ok(Reply::ServerError(refusal)) => Err(said(&refusal)),
@@ -188,14 +189,8 @@ impl Person<'_> {
         tokio::time::sleep(Duration::from_millis(self.random.random_range(0..PAUSE_MAX_MS))).await;
     }
 
-    fn anyone(&mut self) -> (usize, Asker) {
-        let region = self.random.random_range(0..self.regions.len());
-        (region, self.someone_in(region))
-    }
-
-    fn someone_in(&mut self, region: usize) -> Asker {
-        let nodes = &self.regions[region];
-        Asker::patient_for(nodes[self.random.random_range(0..nodes.len())], PATIENCE)
+    fn any_region(&mut self) -> usize {
+        self.random.random_range(0..self.regions.len())
     }
 }
 

@@ -4,37 +4,16 @@ use super::{
     Kind,
     told::{Told, Write},
 };
-use crate::{resp::Reply, world::asker::Asker};
-use anyhow::{Context, bail};
-use futures::future::try_join_all;
-use sojourn_core::{ShardId, SlotTable, Stamp};
+use sojourn_core::{ShardId, Slot, SlotTable, Stamp};
 use sojourn_gateway::http::api::{Conflict, Cut, Orphans, RegionStatus};
-use std::{collections::BTreeMap, net::SocketAddr};
-
-/// Sessions that are looked for at the same time.
-const AT_ONCE: usize = 32;
-
-/// What a node finds of each session, in their order: the number that was written last; 0 for none.
-pub(super) async fn look(node: SocketAddr, told: &[Told]) -> anyhow::Result<Vec<u64>> {
-    let lookers = (0..AT_ONCE).map(|looker| async move {
-        let (mut asker, mut found) = (Asker::new(node), Vec::new());
-        for told in told.iter().skip(looker).step_by(AT_ONCE) {
-            found.push(match asker.until_answered(&[b"GET", told.id.as_bytes()]).await? {
-                Reply::Nil => 0,
-                Reply::BulkString(value) => std::str::from_utf8(&value)?.parse()?,
-                other => bail!("{} cannot be read: {other:?}", told.id),
-            });
-        }
-        Ok(found)
-    });
-    let found = try_join_all(lookers).await?;
-    let of = |position: usize| found.get(position % AT_ONCE)?.get(position / AT_ONCE).copied();
-    (0..told.len()).map(|position| of(position).context("a session was not looked for")).collect()
-}
+use std::collections::BTreeMap;
 
 /// What the world reports as cut.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Reported {
+    /// The region that is lost, by its position.
+    lost: usize,
+    /// How it divides its slots.
+    slots: SlotTable,
     /// From when on each shard's writes may be missing; all of those that are not named.
     since_ms: BTreeMap<ShardId, Stamp>,
     /// When it was killed: nothing is missing that was asked after that.
@@ -44,35 +23,41 @@ pub(super) struct Reported {
 }
 
 impl Reported {
-    pub fn of(region: &RegionStatus, killed_ms: Stamp) -> Self {
+    pub fn of(region: &RegionStatus, lost: usize, slots: SlotTable, killed_ms: Stamp) -> Self {
         let own = || region.cut.iter().filter(|cut| cut.region == region.region);
         // The time that is reported ends once others decide, which is after it was killed.
         let since_ms = |cut: &Cut| cut.since_ms.max(killed_ms.saturating_sub(cut.ms));
         Self {
+            lost,
+            slots,
             since_ms: own().map(|cut| (ShardId(cut.shard), since_ms(cut))).collect(),
             killed_ms,
             longest_ms: own().map(|cut| cut.ms).max().unwrap_or_default(),
         }
     }
 
-    fn since_ms(&self, shard: ShardId) -> Stamp {
-        self.since_ms.get(&shard).copied().unwrap_or_default()
+    fn shard(&self, told: &Told) -> ShardId {
+        self.slots.shard(Slot::of(told.id.as_bytes()))
     }
 
-    /// Whether a write to this shard of the lost region that is missing is among those that may be.
-    fn covers(&self, shard: ShardId, write: &Write) -> bool {
-        write.sent_ms <= self.killed_ms && write.acknowledged_ms.is_some_and(|at| at >= self.since_ms(shard))
+    fn since_ms(&self, told: &Told) -> Stamp {
+        self.since_ms.get(&self.shard(told)).copied().unwrap_or_default()
     }
 
-    /// Whether the lost region has certainly done this after all that others have heard of its shard.
-    fn is_after(&self, shard: ShardId, write: &Write) -> bool {
+    fn after_kill_ms(&self, at: Stamp) -> i64 {
+        at as i64 - self.killed_ms as i64
+    }
+
+    /// Whether the lost region has certainly done this after all that others have heard of the session's shard.
+    fn is_after(&self, told: &Told, write: &Write) -> bool {
         let done = write.acknowledged_ms.is_some_and(|at| at <= self.killed_ms);
-        done && write.sent_ms > self.since_ms(shard)
+        told.home == self.lost && done && write.sent_ms > self.since_ms(told)
     }
 
-    /// Whether it may have.
-    fn may_be_after(&self, shard: ShardId, write: &Write) -> bool {
-        write.sent_ms <= self.killed_ms && write.acknowledged_ms.is_none_or(|at| at >= self.since_ms(shard))
+    /// Whether it may have. Then the write is among those that may be missing.
+    fn may_be_after(&self, told: &Told, write: &Write) -> bool {
+        let is_late = write.acknowledged_ms.is_none_or(|at| at >= self.since_ms(told));
+        told.home == self.lost && write.sent_ms <= self.killed_ms && is_late
     }
 }
 
@@ -93,16 +78,11 @@ pub(super) struct Missing {
     pub example: Option<String>,
 }
 
-/// What is missing of `found`, with `lost` being the region that is lost.
-pub(super) fn missing(
-    (told, found): (&[Told], &[u64]),
-    (lost, slots): (usize, &SlotTable),
-    reported: &Reported,
-) -> anyhow::Result<Missing> {
+/// What is missing of `found`: the number that was written last to each session, or 0.
+pub(super) fn missing(told: &[Told], found: &[u64], reported: &Reported) -> Missing {
     let mut missing = Missing { reported_ms: reported.longest_ms, ..Missing::default() };
     for (told, found) in told.iter().zip(found) {
-        let shard = told.shard(slots)?;
-        let covers = |write: &Write| told.home == lost && reported.covers(shard, write);
+        let covers = |write: &Write| reported.may_be_after(told, write);
         if let Some(end) = told.end.filter(|end| end.acknowledged_ms.is_some()) {
             match (*found > 0, covers(&end)) {
                 (false, _) => {}
@@ -120,27 +100,26 @@ pub(super) fn missing(
             missing.count += 1;
             if !covers(write) {
                 missing.uncovered += 1;
-                missing.example.get_or_insert_with(|| uncovered(told, write, *found, (shard, reported)));
+                missing.example.get_or_insert_with(|| uncovered(told, write, *found, reported));
             }
             missing.numbers.insert(told.id.clone(), write.number);
         }
     }
-    Ok(missing)
+    missing
 }
 
 /// A write that is missing although no report says so.
-fn uncovered(told: &Told, write: &Write, found: u64, (shard, reported): (ShardId, &Reported)) -> String {
-    let from_kill = |at: Stamp| at as i64 - reported.killed_ms as i64;
+fn uncovered(told: &Told, write: &Write, found: u64, reported: &Reported) -> String {
     format!(
         "{} of region {} and shard {} has {found}, not {}, which was sent {} ms after the kill and acknowledged at {:?}; \
          cut at {}",
         told.id,
         told.home,
-        shard.0,
+        reported.shard(told).0,
         write.number,
-        from_kill(write.sent_ms),
-        write.acknowledged_ms.map(from_kill),
-        from_kill(reported.since_ms(shard))
+        reported.after_kill_ms(write.sent_ms),
+        write.acknowledged_ms.map(|at| reported.after_kill_ms(at)),
+        reported.after_kill_ms(reported.since_ms(told))
     )
 }
 
@@ -162,7 +141,8 @@ impl std::ops::AddAssign for After {
 
 /// What is wrong with `found`. `before` was missing while the region was lost.
 pub(super) fn after(
-    (told, found): (&[Told], &[u64]),
+    told: &[Told],
+    found: &[u64],
     before: &BTreeMap<String, u64>,
     journal: &BTreeMap<String, u64>,
 ) -> After {
@@ -194,38 +174,35 @@ pub(super) fn journaled(conflicts: &[Conflict], kind: Kind) -> BTreeMap<String, 
 
 /// Why the counts of a return cannot be right, if they cannot: `entries` lie in the journal.
 pub(super) fn wrong_counts(
-    (told, missing): (&[Told], &Missing),
-    (lost, slots): (usize, &SlotTable),
+    told: &[Told],
+    missing: &Missing,
     reported: &Reported,
-    (orphans, entries): (&Orphans, &[Conflict]),
-) -> anyhow::Result<Option<String>> {
-    let (mut least, mut most) = (0_u64, 0_u64);
-    for told in told.iter().filter(|told| told.home == lost) {
-        let shard = told.shard(slots)?;
-        least += u64::from(told.all().any(|write| reported.is_after(shard, write)));
-        most += u64::from(told.all().any(|write| reported.may_be_after(shard, write)));
-    }
+    orphans: &Orphans,
+    entries: &[Conflict],
+) -> Option<String> {
+    let certain = told.iter().filter_map(|told| {
+        let write = told.all().find(|write| reported.is_after(told, write))?;
+        let [sent_ms, cut_ms] = [write.sent_ms, reported.since_ms(told)].map(|at| reported.after_kill_ms(at));
+        Some(format!("{} at {sent_ms} ms of {cut_ms}", told.id))
+    });
+    let certain: Vec<String> = certain.collect();
+    let possible = told.iter().filter(|told| told.all().any(|write| reported.may_be_after(told, write)));
+    let (least, most) = (certain.len() as u64, possible.count() as u64);
     let Orphans { already_applied, merged, fast_forwarded, journaled } = *orphans;
     let settled = merged + fast_forwarded + journaled;
     let total = settled + already_applied;
     let unheard = missing.numbers.len() as u64;
-    let wrong = if !(least..=most).contains(&total) {
-        let certain = told.iter().filter(|told| told.home == lost).filter_map(|told| {
-            let (shard, times) = (told.shard(slots).ok()?, |at: Stamp| at as i64 - reported.killed_ms as i64);
-            let write = told.all().find(|write| reported.is_after(shard, write))?;
-            Some(format!("{} at {} ms of {}", told.id, times(write.sent_ms), times(reported.since_ms(shard))))
-        });
-        let certain = certain.collect::<Vec<_>>().join(", ");
-        format!("{total} sessions were counted of {least} to {most} that were written after the cut: {certain}")
+    if !(least..=most).contains(&total) {
+        let certain = certain.join(", ");
+        Some(format!("{total} sessions were counted of {least} to {most} that were written after the cut: {certain}"))
     } else if settled < unheard {
-        format!("{settled} sessions were settled, and {unheard} had not been heard of")
+        Some(format!("{settled} sessions were settled, and {unheard} had not been heard of"))
     } else if journaled != entries.len() as u64 {
         let example = entries.first().map(|entry| format!(", such as {entry:?}")).unwrap_or_default();
-        format!("{journaled} were counted as noted, and {} entries lie in the journal{example}", entries.len())
+        Some(format!("{journaled} were counted as noted, and {} entries lie in the journal{example}", entries.len()))
     } else {
-        return Ok(None);
-    };
-    Ok(Some(wrong))
+        None
+    }
 }
 
 #[cfg(test)]
@@ -245,7 +222,8 @@ mod tests {
 
     /// All shards were heard of until 100, and killed at 200.
     fn reported() -> Reported {
-        Reported { since_ms: [(ShardId(0), 100)].into(), killed_ms: 200, longest_ms: 90 }
+        let since_ms = [(ShardId(0), 100)].into();
+        Reported { lost: LOST, slots: SlotTable::even(1), since_ms, killed_ms: 200, longest_ms: 90 }
     }
 
     fn conflict() -> Conflict {
@@ -257,8 +235,7 @@ mod tests {
     }
 
     fn judged(told: Told, found: u64) -> Missing {
-        let slots = SlotTable::even(1);
-        missing((&[told], &[found]), (LOST, &slots), &reported()).expect("an id")
+        missing(&[told], &[found], &reported())
     }
 
     #[test]
@@ -283,7 +260,7 @@ mod tests {
         let unheard = judged(ended(150), 1);
         assert_eq!((unheard.revived, unheard.count), (0, 1));
         assert_eq!(judged(ended(300), 1).revived, 1, "destroyed where it lives");
-        let after = |found| after((&[ended(150)], &[found]), &BTreeMap::new(), &BTreeMap::new()).revived;
+        let after = |found| after(&[ended(150)], &[found], &BTreeMap::new(), &BTreeMap::new()).revived;
         assert_eq!((after(0), after(1)), (0, 1));
     }
 
@@ -292,7 +269,7 @@ mod tests {
         let told = [session(LOST, &[write(4, 150, Some(170))], None)];
         let before = BTreeMap::from([("sess:0".to_owned(), 7)]);
         let journal = |number| BTreeMap::from([("sess:0".to_owned(), number)]);
-        let missing = |found, noted| after((&told, &[found]), &before, &journal(noted)).missing;
+        let missing = |found, noted| after(&told, &[found], &before, &journal(noted)).missing;
         assert_eq!((missing(7, 0), missing(4, 7), missing(4, 0), missing(3, 6)), (0, 0, 1, 1));
     }
 
@@ -307,8 +284,7 @@ mod tests {
         let says = |fast_forwarded, journaled, entries| {
             let entries = vec![conflict(); entries];
             let orphans = Orphans { already_applied: 0, merged: 0, fast_forwarded, journaled };
-            let slots = SlotTable::even(1);
-            wrong_counts((&told, &missing), (LOST, &slots), &reported(), (&orphans, &entries)).expect("ids")
+            wrong_counts(&told, &missing, &reported(), &orphans, &entries)
         };
         assert_eq!((says(1, 0, 0), says(2, 0, 0), says(1, 1, 1)), (None, None, None));
         let has = |said: Option<String>, text: &str| said.is_some_and(|said| said.contains(text));

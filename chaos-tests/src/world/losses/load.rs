@@ -96,7 +96,7 @@ impl Load {
         let now = || self.acknowledged.iter().map(|count| count.load(Ordering::Relaxed));
         let before: Vec<u64> = now().collect();
         let all = || now().zip(&before).all(|(now, before)| now > *before);
-        wait_until("all sessions to be written again", PROGRESS_MAX, || self.thread.is_finished() || all()).map(drop)
+        wait_until("all sessions to be written again", PROGRESS_MAX, || self.thread.is_finished() || all())
     }
 
     /// Waits until the region that is about to be lost has acknowledged a write that was sent after this call.
@@ -104,7 +104,7 @@ impl Load {
         let acknowledged = || self.signs.own.load(Ordering::Relaxed);
         // Each client may have sent one before.
         let wanted = acknowledged() + SESSIONS_PER_PAIR as u64 + 1;
-        wait_until("writes of which nobody hears", PROGRESS_MAX, || acknowledged() >= wanted).map(drop)
+        wait_until("writes of which nobody hears", PROGRESS_MAX, || acknowledged() >= wanted)
     }
 
     /// Ends it and tells all that was done.

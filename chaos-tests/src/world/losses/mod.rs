@@ -15,7 +15,7 @@ mod script;
 mod told;
 
 use super::{Plan, Row};
-use crate::{figures::at, process::RegionOptions};
+use crate::process::RegionOptions;
 use anyhow::Context;
 pub(super) use frozen::frozen;
 use script::Loss;
@@ -34,20 +34,15 @@ pub(super) fn geo(plan: &Plan) -> anyhow::Result<Vec<Row>> {
     let sum = |part: fn(&Loss) -> u64| losses.iter().map(part).sum::<u64>();
     let acknowledged = sum(|loss| loss.acknowledged);
     let what = format!("acknowledged writes lost with a region, of {acknowledged} that waited for another one");
-    let lost = sum(|loss| loss.missing.count + loss.returned.missing + loss.back.missing);
+    let lost = sum(|loss| loss.missing.count + loss.after.missing);
     let note = format!("all nodes killed under load {} times, each region in turn; {}", losses.len(), times(&losses)?);
-    Ok(vec![
-        Row::new("geo", what, lost as f64, "").wanted(0.0).note(note),
-        Row::new("geo", "destroyed sessions that came back through loss and return", revived(&losses) as f64, "")
-            .wanted(0.0)
-            .note(format!("of {}", sum(|loss| loss.destroyed))),
-    ])
+    Ok(vec![Row::never(what, lost).note(note), revived(&losses)])
 }
 
 pub(super) fn cut(plan: &Plan) -> anyhow::Result<Vec<Row>> {
     let losses = lose_all(plan, Kind::Cut)?;
     let sum = |part: fn(&Loss) -> u64| losses.iter().map(part).sum::<u64>();
-    let mut reported_s: Vec<f64> = losses.iter().map(|loss| loss.missing.reported_ms as f64 / 1e3).collect();
+    let reported_s = longest(&losses, |loss| loss.missing.reported_ms as f64 / 1e3)?;
     let note = format!(
         "{} writes of {} were missing after {} losses; {}",
         sum(|loss| loss.missing.count),
@@ -63,39 +58,32 @@ pub(super) fn cut(plan: &Plan) -> anyhow::Result<Vec<Row>> {
         sum(|loss| loss.orphans.journaled)
     );
     let wrong: Vec<String> = losses.iter().filter_map(|loss| loss.wrong_counts.clone()).collect();
-    let vanished = sum(|loss| loss.returned.missing + loss.back.missing);
+    let uncovered = sum(|loss| loss.missing.uncovered);
+    let vanished = sum(|loss| loss.after.missing);
     Ok(vec![
-        Row::new("cut", "the longest time that is reported as cut", at(&mut reported_s, 1.0).context("no loss")?, "s")
-            .note(note),
-        Row::new("cut", "acknowledged writes missing that the reported cut does not cover", sum(uncovered) as f64, "")
-            .wanted(0.0)
+        Row::new("the longest time that is reported as cut", reported_s, "s").note(note),
+        Row::never("acknowledged writes missing that the reported cut does not cover", uncovered)
             .note(losses.iter().filter_map(|loss| loss.missing.example.clone()).collect::<Vec<_>>().join("; ")),
-        Row::new("cut", "losses after whose return the counts do not add up", wrong.len() as f64, "")
-            .wanted(0.0)
+        Row::never("losses after whose return the counts do not add up", wrong.len() as u64)
             .note(std::iter::once(counts).chain(wrong).collect::<Vec<_>>().join("; ")),
-        Row::new("cut", "acknowledged values neither current nor in the journal after the return", vanished as f64, "")
-            .wanted(0.0),
-        Row::new("cut", "destroyed sessions that came back through loss and return", revived(&losses) as f64, "")
-            .wanted(0.0)
-            .note(format!("of {}", sum(|loss| loss.destroyed))),
+        Row::never("acknowledged values neither current nor in the journal after the return", vanished),
+        revived(&losses),
     ])
 }
 
-fn uncovered(loss: &Loss) -> u64 {
-    loss.missing.uncovered
+fn revived(losses: &[Loss]) -> Row {
+    let revived = losses.iter().map(|loss| loss.missing.revived + loss.after.revived).sum();
+    let destroyed: u64 = losses.iter().map(|loss| loss.destroyed).sum();
+    Row::never("destroyed sessions that came back through loss and return", revived).note(format!("of {destroyed}"))
 }
 
-fn revived(losses: &[Loss]) -> u64 {
-    losses.iter().map(|loss| loss.missing.revived + loss.returned.revived + loss.back.revived).sum()
+fn longest(losses: &[Loss], part: fn(&Loss) -> f64) -> anyhow::Result<f64> {
+    losses.iter().map(part).reduce(f64::max).context("no region was lost")
 }
 
 /// How long the parts of a loss took at most.
 fn times(losses: &[Loss]) -> anyhow::Result<String> {
-    let longest = |part: fn(&Loss) -> f64| {
-        let mut seconds: Vec<f64> = losses.iter().map(part).collect();
-        at(&mut seconds, 1.0).context("no region was lost")
-    };
-    let (acting, settled) = (longest(|loss| loss.acting_s)?, longest(|loss| loss.settled_s)?);
+    let (acting, settled) = (longest(losses, |loss| loss.acting_s)?, longest(losses, |loss| loss.settled_s)?);
     Ok(format!("at most {acting:.1} s until another acts, {settled:.1} s from the restart until all is settled"))
 }
 
@@ -103,7 +91,7 @@ fn times(losses: &[Loss]) -> anyhow::Result<String> {
 fn lose_all(plan: &Plan, kind: Kind) -> anyhow::Result<Vec<Loss>> {
     // All shards have sessions, so that each has a cut of its own.
     let shards = RegionOptions::default().shards.to_string();
-    let mut world = plan.start_with(&[("region.spread", &shards)])?;
+    let mut world = plan.start(vec![("region.spread", shards)])?;
     operator::prepare(&world, kind)?;
     let mut losses = Vec::new();
     for round in 0..plan.region_losses {

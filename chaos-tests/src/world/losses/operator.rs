@@ -7,7 +7,7 @@ use crate::{
 };
 use anyhow::ensure;
 use serde::Serialize;
-use sojourn_gateway::http::api::{Change, Conflict, Conflicts, FailBack, FailOver, ListConflicts, RegionStatus};
+use sojourn_gateway::http::api::{Conflict, Conflicts, FailBack, FailOver, ListConflicts, RegionStatus};
 use std::{net::SocketAddr, time::Duration};
 
 /// How long it may take until others act for a region, or until it is back.
@@ -91,8 +91,7 @@ impl Operator {
 pub(super) fn prepare(world: &World, kind: Kind) -> anyhow::Result<()> {
     let ack = if kind == Kind::Geo { "geo" } else { "local" };
     let settings = [("ack", ack), ("reads", "home")];
-    let owned = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let json = serde_json::to_string(&Change { settings: owned.into(), password_hash: None })?;
+    let json = admin::change(&settings);
     let first = world.regions()[0].first().http;
     until_done("the namespace to change", AGREED_MAX, || admin::ask(first, "PATCH", DEFAULT_NAMESPACE, &json))?;
     world.regions().iter().try_for_each(|region| admin::wait_settings(region.nodes(), &settings))

@@ -9,8 +9,8 @@ use super::{
 };
 use crate::{
     load::runtime,
-    process::{RegionOptions, World, wait_until},
-    world::Plan,
+    process::{Region, RegionOptions, World, wait_until},
+    world::{Plan, asker::get_all},
 };
 use anyhow::Context;
 use sojourn_core::SlotTable;
@@ -20,6 +20,9 @@ use std::{
     thread::sleep,
     time::{Duration, Instant},
 };
+
+/// Sessions that are looked for at the same time.
+const AT_ONCE: usize = 32;
 
 /// How long the entries of the journal may take to come to another region.
 const NOTED_MAX: Duration = Duration::from_secs(120);
@@ -40,10 +43,8 @@ pub(super) struct Loss {
     pub settled_s: f64,
     /// What was missing while they acted.
     pub missing: Missing,
-    /// What was wrong once the region was back.
-    pub returned: After,
-    /// What was wrong once it had taken over again.
-    pub back: After,
+    /// What was wrong once the region was back, and once it had taken over again.
+    pub after: After,
     /// What became of what only it had.
     pub orphans: Orphans,
     /// Why that cannot be, if it cannot.
@@ -55,7 +56,6 @@ pub(super) fn lose(plan: &Plan, world: &mut World, kind: Kind, round: usize) -> 
     let others: Vec<usize> = (0..world.regions().len()).filter(|other| *other != lost).collect();
     // Whoever hears last decides: one that stays.
     let operator = Operator::at(&world.regions()[(lost + 1) % world.regions().len()], &world.regions()[lost]);
-    let slots = SlotTable::even(RegionOptions::default().shards);
     operator.until_serving()?;
 
     let load = Load::begin(Place { regions: world.resp_addresses(), lost, name: format!("loss{round}") })?;
@@ -82,10 +82,10 @@ pub(super) fn lose(plan: &Plan, world: &mut World, kind: Kind, round: usize) -> 
     let acting_s = killed.elapsed().as_secs_f64();
     load.wait_written()?;
     let told = load.end()?;
-    let reported = Reported::of(&open, killed_ms);
+    let reported = Reported::of(&open, lost, SlotTable::even(RegionOptions::default().shards), killed_ms);
     let mut missing = Missing::default();
     for found in look(world, &told, |region| region != lost)? {
-        let here = judge::missing((&told, &found), (lost, &slots), &reported)?;
+        let here = judge::missing(&told, &found, &reported);
         if here.count + here.revived >= missing.count + missing.revived {
             missing = here;
         }
@@ -100,27 +100,25 @@ pub(super) fn lose(plan: &Plan, world: &mut World, kind: Kind, round: usize) -> 
     let orphans = returned_as.orphans.context("a region that has returned says what became of its writes")?;
     let conflicts = conflicts(&operator, round, orphans.journaled);
     let journal = judge::journaled(&conflicts, kind);
-    let mut returned = After::default();
+    let mut after = After::default();
     for found in look(world, &told, |_| true)? {
-        returned += judge::after((&told, &found), &missing.numbers, &journal);
+        after += judge::after(&told, &found, &missing.numbers, &journal);
     }
-    let counted = (&orphans, &conflicts[..]);
-    let wrong_counts = judge::wrong_counts((&told, &missing), (lost, &slots), &reported, counted)?;
+    let wrong_counts = judge::wrong_counts(&told, &missing, &reported, &orphans, &conflicts);
 
     let load = Load::begin(Place { regions: world.resp_addresses(), lost, name: format!("back{round}") })?;
     operator.fail_back()?;
     load.wait_written()?;
     let told_since = load.end()?;
-    let mut back = After::default();
     for (told, journal) in [(&told, &journal), (&told_since, &BTreeMap::new())] {
         for found in look(world, told, |_| true)? {
-            back += judge::after((told, &found), &missing.numbers, journal);
+            after += judge::after(told, &found, &missing.numbers, journal);
         }
     }
     let all = || told.iter().chain(&told_since);
     let acknowledged = all().flat_map(Told::all).filter(|write| write.acknowledged_ms.is_some()).count() as u64;
     let destroyed = all().filter(|told| told.is_destroyed()).count() as u64;
-    Ok(Loss { acknowledged, destroyed, acting_s, settled_s, missing, returned, back, orphans, wrong_counts })
+    Ok(Loss { acknowledged, destroyed, acting_s, settled_s, missing, after, orphans, wrong_counts })
 }
 
 /// Entries of the journal about sessions of this loss, once there are as many as were counted.
@@ -135,9 +133,14 @@ fn conflicts(operator: &Operator, round: usize, counted: u64) -> Vec<Conflict> {
     entries
 }
 
-/// What each of some regions finds of all sessions.
+/// What each of some regions finds of all sessions: the number that was written last; 0 for none.
 fn look(world: &World, told: &[Told], asked: impl Fn(usize) -> bool) -> anyhow::Result<Vec<Vec<u64>>> {
     let runtime = runtime()?;
+    let ids: Vec<String> = told.iter().map(|told| told.id.clone()).collect();
+    let numbers = |region: &Region| -> anyhow::Result<Vec<u64>> {
+        let found = runtime.block_on(get_all(region.first().resp, &ids, AT_ONCE))?;
+        found.into_iter().map(|value| Ok(value.as_deref().map_or(Ok(0), str::parse)?)).collect()
+    };
     let regions = world.regions().iter().enumerate().filter(|(position, _)| asked(*position));
-    regions.map(|(_, region)| runtime.block_on(judge::look(region.first().resp, told))).collect()
+    regions.map(|(_, region)| numbers(region)).collect()
 }

@@ -1,7 +1,6 @@
 //! What clients were told while a region was lost.
 
-use anyhow::Context;
-use sojourn_core::{Key, ShardId, SlotTable, Stamp, region::DEFAULT_NAMESPACE};
+use sojourn_core::Stamp;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// A write as its client saw it. Times are of this machine's wall clock, by which its nodes stamp, in ms.
@@ -42,12 +41,6 @@ impl Told {
     /// All that was asked of it, in order.
     pub fn all(&self) -> impl DoubleEndedIterator<Item = &Write> {
         self.writes.iter().chain(&self.end)
-    }
-
-    /// Which shard of a region that divides its slots evenly has it.
-    pub fn shard(&self, slots: &SlotTable) -> anyhow::Result<ShardId> {
-        let key = Key::new(DEFAULT_NAMESPACE, self.id.as_bytes());
-        Ok(slots.shard(key.ok().with_context(|| format!("{} is no id", self.id))?.slot()))
     }
 }
 
