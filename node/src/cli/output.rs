@@ -4,14 +4,14 @@ mod yaml;
 
 use clap::ValueEnum;
 use comfy_table::{CellAlignment, Table, presets};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::io::{ErrorKind, Write};
 
 /// Ends a line that is written over: the cursor returns to its start, and the rest is cleared.
 pub const OVERWRITE: &str = "\r\x1b[K";
 
 /// The output format.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 pub enum Format {
     /// Aligned columns for people.
     #[default]
@@ -117,7 +117,7 @@ pub fn not_looked_at(unseen: &[String]) -> String {
 /// # Errors
 /// The value cannot be represented in JSON, which is a bug.
 pub fn yaml(value: &impl Serialize) -> anyhow::Result<String> {
-    Ok(yaml::document(&serde_json::to_value(value)?))
+    yaml::document(&serde_json::to_value(value)?)
 }
 
 /// Formats a value as indented JSON.

@@ -1,93 +1,12 @@
 //! JSON values as YAML.
-//!
-//! Readers of YAML take many bare words for something else: `no` for false, `1:30` for ninety, `2027-01-31` for a date. So text
-//! is quoted unless it can only be text, and what some readers take for the end of a line is escaped.
 
-use serde_json::{Number, Value};
-use std::iter::once;
+use serde_json::Value;
 
 /// The value as a document, which begins with `---`, so that several can follow each other.
-pub fn document(value: &Value) -> String {
-    once("---".to_owned()).chain(lines(value)).map(|line| line + "\n").collect()
-}
-
-fn lines(value: &Value) -> Vec<String> {
-    match value {
-        Value::Array(items) if !items.is_empty() => items.iter().flat_map(item).collect(),
-        Value::Object(members) if !members.is_empty() => {
-            members.iter().flat_map(|(name, value)| member(name, value)).collect()
-        }
-        value => vec![scalar(value)],
-    }
-}
-
-fn item(value: &Value) -> impl Iterator<Item = String> {
-    let marks = once("- ").chain(std::iter::repeat("  "));
-    marks.zip(lines(value)).map(|(mark, line)| format!("{mark}{line}"))
-}
-
-/// Readers look for the colon after a name only so far.
-const NAME_BYTES_MAX: usize = 1_000;
-
-fn member(name: &str, value: &Value) -> Vec<String> {
-    let name = text(name);
-    let (mut head, last) = if name.len() > NAME_BYTES_MAX {
-        (vec![format!("? {name}")], ":".to_owned())
-    } else {
-        (Vec::new(), name + ":")
-    };
-    let is_nested = match value {
-        Value::Array(items) => !items.is_empty(),
-        Value::Object(members) => !members.is_empty(),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => false,
-    };
-    if is_nested {
-        head.push(last);
-        head.extend(lines(value).into_iter().map(|line| format!("  {line}")));
-    } else {
-        head.push(format!("{last} {}", scalar(value)));
-    }
-    head
-}
-
-/// A value without parts.
-fn scalar(value: &Value) -> String {
-    match value {
-        Value::Null => "null".to_owned(),
-        Value::Bool(value) => value.to_string(),
-        Value::Number(value) => number(value),
-        Value::String(value) => text(value),
-        Value::Array(_) => "[]".to_owned(),
-        Value::Object(_) => "{}".to_owned(),
-    }
-}
-
-/// Some readers take a number with an exponent for text unless it has a point and a sign, too.
-fn number(number: &Number) -> String {
-    let text = number.to_string();
-    let Some((digits, exponent)) = text.split_once('e') else { return text };
-    let point = if digits.contains('.') { "" } else { ".0" };
-    let sign = if exponent.starts_with(['-', '+']) { "" } else { "+" };
-    format!("{digits}{point}e{sign}{exponent}")
-}
-
-/// Words of letters that some readers take for something else.
-const MEANT_OTHERWISE: [&str; 9] = ["y", "n", "yes", "no", "true", "false", "on", "off", "null"];
-
-fn text(text: &str) -> String {
-    let is_word = text.starts_with(|first: char| first.is_ascii_alphabetic())
-        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-./".contains(&byte));
-    if is_word && !MEANT_OTHERWISE.iter().any(|word| text.eq_ignore_ascii_case(word)) {
-        return text.to_owned();
-    }
-    let escaped = text.chars().map(|letter| match letter {
-        '"' | '\\' => format!("\\{letter}"),
-        '\n' => "\\n".to_owned(),
-        '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => format!("\\u{:04x}", u32::from(letter)),
-        letter if letter.is_control() => format!("\\u{:04x}", u32::from(letter)),
-        letter => letter.to_string(),
-    });
-    format!("\"{}\"", escaped.collect::<String>())
+pub fn document(value: &Value) -> anyhow::Result<String> {
+    // Each text stays on one line, where `grep` finds it.
+    let options = serde_saphyr::ser_options! { compact_list_indent: false, prefer_block_scalars: false };
+    Ok(format!("---\n{}", serde_saphyr::to_string_with_options(value, options)?))
 }
 
 #[cfg(test)]
@@ -112,7 +31,7 @@ members:
     node: na-1
 none: []
 ";
-        assert_eq!(document(&value), expected);
+        assert_eq!(document(&value).expect("YAML"), expected);
     }
 
     /// What readers might take for something else, or stumble over.
@@ -227,7 +146,7 @@ for text, value in json.load(sys.stdin):
         };
         let mut random = Random(1);
         let values = (0..500).map(|_| random.value(3));
-        let documents: Vec<(String, Value)> = values.map(|value| (document(&value), value)).collect();
+        let documents: Vec<(String, Value)> = values.map(|value| (document(&value).expect("YAML"), value)).collect();
         let mut reader = Command::new(python).args(["-c", READER]).stdin(Stdio::piped()).spawn().expect("it runs");
         let asked = serde_json::to_vec(&documents).expect("JSON");
         reader.stdin.take().expect("a pipe").write_all(&asked).expect("written");
