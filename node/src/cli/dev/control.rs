@@ -1,11 +1,10 @@
 //! The protocol between `sojourn dev` subcommands and the running world: one line of JSON in each direction, over a
 //! Unix socket in the world's directory.
 
-use super::{
-    directory::control_socket,
-    wan::{Ask, LinkLine},
-};
-use anyhow::{Context, bail};
+use super::{directory::control_socket, wan};
+use crate::cli::output::{self, Format};
+use anyhow::{Context, bail, ensure};
+use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
 use std::{
     io::{BufRead, BufReader, ErrorKind, Write},
@@ -18,83 +17,50 @@ use tokio::{
     sync::{mpsc, oneshot},
 };
 
-/// A request to a running world.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case", tag = "do")]
+/// What a running world is asked.
+#[derive(Clone, Debug, Subcommand, Serialize, Deserialize)]
 pub enum Request {
-    /// Returns the state of the nodes.
-    Status,
-    /// Kills a node with SIGKILL.
-    Kill {
-        /// The node's name.
-        node: String,
+    /// Show the nodes: running or not, where, how often started
+    Status {
+        /// How to print it
+        #[arg(short, long, value_enum, default_value_t)]
+        output: Format,
     },
-    /// Freezes a node with SIGSTOP.
-    Stop {
-        /// The node's name.
-        node: String,
-    },
-    /// Resumes a frozen node with SIGCONT.
-    Cont {
-        /// The node's name.
-        node: String,
-    },
-    /// Sets the clock of a node wrong, or right.
+    /// Kill a node with SIGKILL; it stays down until it is started
+    Kill(Nodes),
+    /// Freeze a node with SIGSTOP
+    Stop(Nodes),
+    /// Let a frozen node go on with SIGCONT
+    Cont(Nodes),
+    /// Set the clock of a node wrong; without a time, set it right
     Clock {
-        /// The node's name.
-        node: String,
-        /// By how many ms it is ahead; behind if negative.
-        ahead_ms: i64,
+        #[command(flatten)]
+        nodes: Nodes,
+        /// How far it is ahead, such as 2h
+        #[arg(long, value_name = "DURATION", value_parser = wan::duration)]
+        ahead: Option<u64>,
+        /// How far it is behind
+        #[arg(long, value_name = "DURATION", value_parser = wan::duration, conflicts_with = "ahead")]
+        behind: Option<u64>,
     },
-    /// Starts a node that is down, or resumes a frozen one.
-    Start {
-        /// The node's name.
-        node: String,
-    },
-    /// Shows or changes the simulated links between regions.
-    Wan {
-        /// What to show or change.
-        ask: Ask,
-    },
+    /// Start a node that is down and wait until it is ready; a frozen one goes on
+    Start(Nodes),
+    /// Show the simulated links between regions; delay, limit, cut and heal them
+    #[command(subcommand)]
+    Wan(wan::Ask),
 }
 
-/// The reply to a request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Reply {
-    /// The state of the nodes.
-    Nodes(Vec<NodeLine>),
-    /// The state of the links between regions.
-    Links(Vec<LinkLine>),
-    /// The request was carried out, as the text describes.
-    Done(String),
-    /// The request was refused. The text says why and what to do.
-    Refused(String),
-}
-
-/// A node in the output of `dev status`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeLine {
-    /// Its name.
+#[derive(Clone, Debug, Args, Serialize, Deserialize)]
+pub struct Nodes {
+    /// A node, such as na-2, or a region for all its nodes
     pub node: String,
-    /// `starting`, `ready`, `frozen` or `down`.
-    pub state: String,
-    /// Its process id, if it runs.
-    pub pid: Option<u32>,
-    /// The address for Redis clients.
-    pub resp: String,
-    /// The address for probes and administration.
-    pub http: String,
-    /// The address for gRPC clients.
-    pub grpc: String,
-    /// How often it was started.
-    pub starts: u64,
-    /// How it ended, if it is down.
-    pub ended: Option<String>,
 }
+
+/// The text to print, or why something was refused and what to do. A request for several nodes gets one for each.
+pub type Reply = Result<String, String>;
 
 /// A request, with the channel for its reply.
-pub type Asked = (Request, oneshot::Sender<Reply>);
+pub type Asked = (Request, oneshot::Sender<Vec<Reply>>);
 
 /// The longest request in bytes.
 const REQUEST_BYTES_MAX: u64 = 4_096;
@@ -128,7 +94,7 @@ async fn converse(stream: tokio::net::UnixStream, asked: mpsc::Sender<Asked>) {
     }
     let reply = match serde_json::from_str(&line) {
         Ok(request) => ask_world(request, &asked).await,
-        Err(error) => Reply::Refused(format!("a request of another version: {error}")),
+        Err(error) => vec![Err(format!("a request of another version: {error}"))],
     };
     if let Ok(mut bytes) = serde_json::to_vec(&reply) {
         bytes.push(b'\n');
@@ -137,20 +103,18 @@ async fn converse(stream: tokio::net::UnixStream, asked: mpsc::Sender<Asked>) {
     }
 }
 
-async fn ask_world(request: Request, asked: &mpsc::Sender<Asked>) -> Reply {
+async fn ask_world(request: Request, asked: &mpsc::Sender<Asked>) -> Vec<Reply> {
     let (sender, reply) = oneshot::channel();
-    let sent = asked.send((request, sender)).await;
-    match (sent, reply.await) {
-        (Ok(()), Ok(reply)) => reply,
-        _ => Reply::Refused("the world is ending".to_owned()),
-    }
+    // Then the sender is dropped.
+    let _ending = asked.send((request, sender)).await;
+    reply.await.unwrap_or_else(|_| vec![Err("the world is ending".to_owned())])
 }
 
-/// Sends a request to the world that runs in `data_dir`.
+/// Sends a request to the world that runs in `data_dir`, and prints what it answers.
 ///
 /// # Errors
 /// No world runs there, or it refuses the request.
-pub fn ask(data_dir: &Path, request: &Request) -> anyhow::Result<Reply> {
+pub fn ask(data_dir: &Path, request: &Request) -> anyhow::Result<()> {
     let stream = match UnixStream::connect(control_socket(data_dir)) {
         Ok(stream) => stream,
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => bail!(
@@ -164,8 +128,10 @@ pub fn ask(data_dir: &Path, request: &Request) -> anyhow::Result<Reply> {
     (&stream).write_all(&bytes)?;
     let mut line = String::new();
     BufReader::new(stream).read_line(&mut line)?;
-    match serde_json::from_str(&line).context("the world ended before it answered")? {
-        Reply::Refused(why) => bail!(why),
-        reply => Ok(reply),
-    }
+    let replies: Vec<Reply> =
+        serde_json::from_str(&line).context("the world gave no answer that this build understands")?;
+    replies.iter().flatten().try_for_each(|text| output::print(&format!("{}\n", text.trim_end_matches('\n'))))?;
+    let refused: Vec<String> = replies.into_iter().filter_map(Result::err).collect();
+    ensure!(refused.is_empty(), refused.join("\n"));
+    Ok(())
 }

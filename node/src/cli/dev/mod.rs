@@ -10,24 +10,15 @@ mod wait_for_regions;
 mod wan;
 mod world;
 
-use super::{
-    keys,
-    machine::random,
-    output::{self, Format},
-};
-use anyhow::{Context, anyhow, ensure};
-use clap::{Args, Subcommand};
-use control::{Reply, Request};
+use super::{keys, machine::random};
+use crate::health::remedy::DEV_DATA_DIR;
+use anyhow::{Context, ensure};
+use clap::Args;
+use control::Request;
 use directory::{DataDir, Founded};
 use plan::{BASE_PORT, NODES_MAX, Plan};
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{path::PathBuf, time::Duration};
 use wan::PairDelay;
-
-/// The default data directory.
-pub const DATA_DIR: &str = crate::health::remedy::DEV_DATA_DIR;
 
 /// Start a world on this machine, or act on the one that runs.
 ///
@@ -42,10 +33,10 @@ pub const DATA_DIR: &str = crate::health::remedy::DEV_DATA_DIR;
 #[command(args_conflicts_with_subcommands = false, subcommand_negates_reqs = true)]
 pub struct DevArgs {
     #[command(subcommand)]
-    act: Option<Act>,
+    request: Option<Request>,
 
     /// Where the world is kept
-    #[arg(long, global = true, value_name = "DIR", default_value = DATA_DIR)]
+    #[arg(long, global = true, value_name = "DIR", default_value = DEV_DATA_DIR)]
     data_dir: PathBuf,
 
     /// The regions to start; one region is lighter, and enough for most experiments
@@ -74,109 +65,15 @@ pub struct DevArgs {
     restart_after: Option<u64>,
 }
 
-/// Controls the running world.
-#[derive(Debug, Subcommand)]
-enum Act {
-    /// Show the nodes: running or not, where, how often started
-    Status {
-        /// How to print it
-        #[arg(short, long, value_enum, default_value_t)]
-        output: Format,
-    },
-    /// Kill a node with SIGKILL; it stays down until it is started
-    Kill {
-        /// A node, such as na-2, or a region for all its nodes
-        node: String,
-    },
-    /// Freeze a node with SIGSTOP
-    Stop {
-        /// A node, such as na-2, or a region for all its nodes
-        node: String,
-    },
-    /// Let a frozen node go on with SIGCONT
-    Cont {
-        /// A node, such as na-2, or a region for all its nodes
-        node: String,
-    },
-    /// Set the clock of a node wrong; without a time, set it right
-    Clock {
-        /// A node, such as na-2, or a region for all its nodes
-        node: String,
-        /// How far it is ahead, such as 2h
-        #[arg(long, value_name = "DURATION", value_parser = wan::duration)]
-        ahead: Option<u64>,
-        /// How far it is behind
-        #[arg(long, value_name = "DURATION", value_parser = wan::duration, conflicts_with = "ahead")]
-        behind: Option<u64>,
-    },
-    /// Start a node that is down and wait until it is ready; a frozen one goes on
-    Start {
-        /// A node, such as na-2, or a region for all its nodes
-        node: String,
-    },
-    /// Show the simulated links between regions; delay, limit, cut and heal them
-    #[command(subcommand)]
-    Wan(wan::Act),
-}
-
 /// Starts a world and runs it until a signal ends it, or sends a request to the running one.
 ///
 /// # Errors
 /// The world cannot start, or the running one refuses the request. The text says what to do.
 pub fn run(args: DevArgs) -> anyhow::Result<()> {
-    let (request, format) = match &args.act {
-        None => return start(&args),
-        Some(Act::Status { output }) => (Request::Status, *output),
-        Some(Act::Kill { node }) => return each(&args.data_dir, node, |node| Request::Kill { node }),
-        Some(Act::Stop { node }) => return each(&args.data_dir, node, |node| Request::Stop { node }),
-        Some(Act::Cont { node }) => return each(&args.data_dir, node, |node| Request::Cont { node }),
-        Some(Act::Clock { node, ahead, behind }) => {
-            let ahead_ms = ahead.unwrap_or_default().cast_signed() - behind.unwrap_or_default().cast_signed();
-            return each(&args.data_dir, node, |node| Request::Clock { node, ahead_ms });
-        }
-        Some(Act::Start { node }) => return each(&args.data_dir, node, |node| Request::Start { node }),
-        Some(Act::Wan(wan::Act::Show { output })) => (Request::Wan { ask: wan::Ask::Show }, *output),
-        Some(Act::Wan(wan::Act::Change(ask))) => (Request::Wan { ask: ask.clone() }, Format::Table),
-    };
-    match (control::ask(&args.data_dir, &request)?, format) {
-        (Reply::Nodes(nodes), format) => format.print(&nodes, |nodes| page::status(nodes)),
-        (Reply::Links(links), format) => format.print(&links, |links| wan::links(links)),
-        (Reply::Done(text) | Reply::Refused(text), _) => output::print(&format!("{text}\n")),
+    match &args.request {
+        Some(request) => control::ask(&args.data_dir, request),
+        None => start(&args),
     }
-}
-
-/// Sends a request for a node, or for all nodes of a region at once. They must be started together, because the first
-/// one is not ready before others run.
-fn each(data_dir: &Path, name: &str, request: impl Fn(String) -> Request + Sync) -> anyhow::Result<()> {
-    let known = match control::ask(data_dir, &Request::Status)? {
-        Reply::Nodes(nodes) => nodes,
-        Reply::Links(_) | Reply::Done(_) | Reply::Refused(_) => Vec::new(),
-    };
-    let of_region = known.into_iter().map(|node| node.node).filter(|node| region_of(node) == Some(name));
-    let mut named: Vec<String> = of_region.collect();
-    if named.is_empty() {
-        named.push(name.to_owned());
-    }
-    let ask = |node: &String| control::ask(data_dir, &request(node.clone()));
-    let answers = std::thread::scope(|scope| {
-        let asked: Vec<_> = named.iter().map(|node| scope.spawn(move || ask(node))).collect();
-        asked.into_iter().map(|asked| asked.join().map_err(|_| anyhow!("asking failed"))?).collect::<Vec<_>>()
-    });
-    let mut failed = Vec::new();
-    for answer in answers {
-        match answer {
-            Ok(Reply::Done(text) | Reply::Refused(text)) => output::print(&format!("{text}\n"))?,
-            Ok(Reply::Nodes(_) | Reply::Links(_)) => {}
-            Err(error) => failed.push(error.to_string()),
-        }
-    }
-    ensure!(failed.is_empty(), failed.join("\n"));
-    Ok(())
-}
-
-/// The region in a node's name.
-fn region_of(node: &str) -> Option<&str> {
-    node.rsplit_once('-').map(|(region, _)| region)
 }
 
 fn start(args: &DevArgs) -> anyhow::Result<()> {

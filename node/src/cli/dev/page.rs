@@ -1,14 +1,36 @@
 //! The texts that `sojourn dev` prints.
 
-use super::{control::NodeLine, plan::Plan};
+use super::plan::Plan;
 use crate::{
     cli::output::{or_dash, table},
-    health::remedy::word,
+    health::remedy::{DEV_DATA_DIR, word},
 };
+use serde::Serialize;
 use std::{
     path::{Path, absolute},
     time::Duration,
 };
+
+/// A node in the output of `dev status`.
+#[derive(Serialize)]
+pub struct NodeLine {
+    /// Its name.
+    pub node: String,
+    /// `starting`, `ready`, `frozen` or `down`.
+    pub state: String,
+    /// Its process id, if it runs.
+    pub pid: Option<u32>,
+    /// The address for Redis clients.
+    pub resp: String,
+    /// The address for probes and administration.
+    pub http: String,
+    /// The address for gRPC clients.
+    pub grpc: String,
+    /// How often it was started.
+    pub starts: u64,
+    /// How it ended, if it is down.
+    pub ended: Option<String>,
+}
 
 /// How to use a world that is ready. `program` is the path by which this binary was called.
 pub fn welcome(plan: &Plan, nodes: &[NodeLine], program: &str, took: Duration) -> String {
@@ -119,7 +141,7 @@ fn what(plan: &Plan) -> String {
 
 /// The flag that makes `sojourn dev ...` use this world; empty for the default directory.
 pub fn at(data_dir: &Path) -> String {
-    if data_dir.ends_with(super::DATA_DIR) { String::new() } else { format!(" --data-dir {}", word(&shown(data_dir))) }
+    if data_dir.ends_with(DEV_DATA_DIR) { String::new() } else { format!(" --data-dir {}", word(&shown(data_dir))) }
 }
 
 fn addresses(nodes: &[NodeLine]) -> String {

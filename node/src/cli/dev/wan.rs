@@ -1,9 +1,9 @@
 //! The simulated links between regions: `--wan-delay`, and `dev wan ...` while the world runs.
 
-use super::{control::Reply, plan::Plan};
+use super::plan::Plan;
 use crate::{
     cli::output::{Format, table},
-    wan::{Link, NoPair, Pair, Report, Wan},
+    wan::{Link, Pair, Report, Wan},
 };
 use anyhow::{Context, ensure};
 use clap::Subcommand;
@@ -61,26 +61,15 @@ fn size(text: &str) -> Result<u64, String> {
     parse_size(text).ok_or_else(|| "give bytes a second such as 10MiB, or 0 for no limit".to_owned())
 }
 
-/// Shows or changes the links between regions.
-#[derive(Debug, Subcommand)]
-pub enum Act {
+/// What the running world is asked about its links.
+#[derive(Clone, Debug, PartialEq, Eq, Subcommand, Serialize, Deserialize)]
+pub enum Ask {
     /// Show the links in both directions
     Show {
         /// How to print it
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
-    #[command(flatten)]
-    Change(Ask),
-}
-
-/// What the running world is asked about its links.
-#[derive(Clone, Debug, PartialEq, Eq, Subcommand, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Ask {
-    /// Returns the state of the links.
-    #[command(skip)]
-    Show,
     /// Change a link; options that are not given stay as they are
     Set {
         /// Two regions, such as na-eu
@@ -123,7 +112,7 @@ pub enum Ask {
 }
 
 /// One direction of a link in the output of `dev wan show`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Serialize)]
 pub struct LinkLine {
     /// The region that sends.
     pub from: String,
@@ -220,21 +209,18 @@ pub async fn open(plan: &Plan, delays: &[PairDelay]) -> anyhow::Result<Option<Wa
 }
 
 /// Handles a request from another shell.
-pub fn act(wan: Option<&Wan>, ask: &Ask) -> Reply {
-    let Some(wan) = wan else {
-        return Reply::Refused("this world has one region: start it with --regions na,eu,apac".to_owned());
-    };
-    match acted(wan, ask) {
-        Ok(reply) => reply,
-        Err(error) => Reply::Refused(error.to_string()),
-    }
-}
-
-fn acted(wan: &Wan, ask: &Ask) -> Result<Reply, NoPair> {
+///
+/// # Errors
+/// It names no link of this world.
+pub fn act(wan: Option<&Wan>, ask: &Ask) -> anyhow::Result<String> {
+    let wan = wan.context("this world has one region: start it with --regions na,eu,apac")?;
     let pair_of = |PairName { from, to }: &PairName| wan.pair(from, to);
     let ways = |pair: Pair, one_way: bool| if one_way { vec![pair] } else { vec![pair, pair.back()] };
     let said = match ask {
-        Ask::Show => return Ok(Reply::Links(wan.report().into_iter().map(LinkLine::from).collect())),
+        Ask::Show { output } => {
+            let lines: Vec<LinkLine> = wan.report().into_iter().map(LinkLine::from).collect();
+            output.text(&lines, |lines| links(lines))?
+        }
         Ask::Set { pair, delay_ms, jitter_ms, bytes_per_s_max, one_way } => {
             for way in ways(pair_of(pair)?, *one_way) {
                 wan.change(way, |link| {
@@ -268,7 +254,7 @@ fn acted(wan: &Wan, ask: &Ask) -> Result<Reply, NoPair> {
             format!("the connections between {} and {} are broken; nodes open others", pair.from, pair.to)
         }
     };
-    Ok(Reply::Done(said))
+    Ok(said)
 }
 
 fn shown(pair: &PairName, one_way: bool) -> String {
@@ -317,9 +303,9 @@ mod tests {
             bytes_per_s_max,
             one_way,
         };
-        let said = act(Some(&wan), &set(Some(80), Some(5), Some(10 << 20), false));
-        assert_eq!(said, Reply::Done("na-eu has a delay of 80ms, a jitter of 5ms, a limit of 10MiB/s".to_owned()));
-        act(Some(&wan), &set(None, None, Some(0), true));
+        let said = act(Some(&wan), &set(Some(80), Some(5), Some(10 << 20), false)).expect("done");
+        assert_eq!(said, "na-eu has a delay of 80ms, a jitter of 5ms, a limit of 10MiB/s");
+        act(Some(&wan), &set(None, None, Some(0), true)).expect("done");
         let (there, back) = (line(&wan, "na", "eu"), line(&wan, "eu", "na"));
         assert_eq!((there.delay_ms, there.jitter_ms, there.bytes_per_s_max), (80, 5, None));
         assert_eq!((back.delay_ms, back.bytes_per_s_max), (80, Some(10 << 20)));
@@ -331,33 +317,30 @@ mod tests {
     fn cuts_are_made_and_healed() {
         let wan = world();
         let cut = |from, to| line(&wan, from, to).cut;
-        act(Some(&wan), &Ask::Cut { pair: pair("na-eu"), one_way: true });
-        act(Some(&wan), &Ask::Cut { pair: pair("na-apac"), one_way: false });
+        act(Some(&wan), &Ask::Cut { pair: pair("na-eu"), one_way: true }).expect("done");
+        act(Some(&wan), &Ask::Cut { pair: pair("na-apac"), one_way: false }).expect("done");
         assert_eq!(
             [cut("na", "eu"), cut("eu", "na"), cut("apac", "na"), cut("eu", "apac")],
             [true, false, true, false]
         );
-        act(Some(&wan), &Ask::Heal { pair: Some(pair("eu-na")), fully: false });
+        act(Some(&wan), &Ask::Heal { pair: Some(pair("eu-na")), fully: false }).expect("done");
         assert_eq!([cut("na", "eu"), cut("na", "apac")], [false, true]);
         let slow = Link { delay: Duration::from_secs(1), ..Link::default() };
         wan.change(wan.pair("na", "eu").expect("two regions"), |link| *link = slow);
-        act(Some(&wan), &Ask::Heal { pair: None, fully: false });
+        act(Some(&wan), &Ask::Heal { pair: None, fully: false }).expect("done");
         assert!(wan.report().iter().all(|report| !report.link.cut));
         assert_eq!(line(&wan, "na", "eu").delay_ms, 1_000);
-        let healed = act(Some(&wan), &Ask::Heal { pair: None, fully: true });
-        assert_eq!(healed, Reply::Done("nothing is cut, delayed or limited".to_owned()));
+        let healed = act(Some(&wan), &Ask::Heal { pair: None, fully: true }).expect("done");
+        assert_eq!(healed, "nothing is cut, delayed or limited");
         assert!(wan.report().iter().all(|report| report.link == Link::default()));
     }
 
     #[test]
     fn what_cannot_be_done_is_refused_with_the_regions_that_there_are() {
-        let refused = |wan: Option<&Wan>, ask: &Ask| match act(wan, ask) {
-            Reply::Refused(why) => why,
-            other => panic!("{other:?}"),
-        };
+        let refused = |wan: Option<&Wan>, ask: &Ask| act(wan, ask).expect_err("refused").to_string();
         let unknown = refused(Some(&world()), &Ask::Cut { pair: pair("na-mars"), one_way: false });
         assert!(unknown.contains("no region mars") && unknown.contains("na, eu, apac"), "{unknown}");
         assert!(refused(Some(&world()), &Ask::Drop { pair: pair("na-na") }).contains("name two"));
-        assert!(refused(None, &Ask::Show).contains("one region"));
+        assert!(refused(None, &Ask::Show { output: Format::Table }).contains("one region"));
     }
 }

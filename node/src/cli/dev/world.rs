@@ -3,15 +3,15 @@
 
 use super::{
     child,
-    control::{self, Asked, NodeLine, Reply, Request},
-    page,
+    control::{self, Asked, Nodes, Reply, Request},
+    page::{self, NodeLine},
     plan::{Plan, PlannedNode, Ports},
     wait_for_regions, wan,
 };
 use crate::{cli::output, wan::Wan};
 use anyhow::bail;
 use futures::{
-    future::{BoxFuture, FutureExt},
+    future::{BoxFuture, FutureExt, join_all, ready},
     stream::{FuturesUnordered, StreamExt},
 };
 use rustix::process::Signal;
@@ -60,6 +60,13 @@ struct Node {
 }
 
 impl Node {
+    /// Completes when it is ready or down, with how it ended if it did.
+    fn settled(&mut self) -> oneshot::Receiver<Option<String>> {
+        let (sender, settled) = oneshot::channel();
+        self.waiting.push(sender);
+        settled
+    }
+
     fn tell_waiting(&mut self, ended: Option<&str>) {
         for waiting in self.waiting.drain(..) {
             // The requester may have disconnected.
@@ -82,12 +89,26 @@ struct World {
     welcomed: bool,
 }
 
+/// A reply, once what was asked for has happened.
+type Later = BoxFuture<'static, Reply>;
+
+/// An error ends the world.
+type Acted = anyhow::Result<Later>;
+
+fn now(reply: Reply) -> Later {
+    ready(reply).boxed()
+}
+
+fn is_down(Node { planned: PlannedNode { name, .. }, .. }: &Node) -> Acted {
+    Ok(now(Err(format!("{name} is down: start it with `sojourn dev start {name}`"))))
+}
+
 /// Runs the world until SIGINT, SIGTERM or SIGHUP.
 ///
 /// # Errors
 /// A node does not start. The error has the end of its log.
 pub async fn run(plan: Plan, wan: Option<Wan>, restart_after: Option<Duration>) -> anyhow::Result<()> {
-    let (sender, mut ready) = mpsc::channel(16);
+    let (sender, mut readied) = mpsc::channel(16);
     for (index, node) in plan.nodes.iter().enumerate() {
         child::set_clock(&plan.clock_file(node), 0)?;
         child::listen_for_ready(&plan.notify_socket(node), index, sender.clone())?;
@@ -104,7 +125,7 @@ pub async fn run(plan: Plan, wan: Option<Wan>, restart_after: Option<Duration>) 
         tokio::select! {
             Some((index, ended)) = world.running.next(), if !world.running.is_empty() => world.on_ended(index, ended)?,
             Some(index) = world.restarts.next(), if !world.restarts.is_empty() => world.on_restart(index)?,
-            Some(index) = ready.recv() => world.on_ready(index)?,
+            Some(index) = readied.recv() => world.on_ready(index)?,
             Some(met) = world.meeting.next(), if !world.meeting.is_empty() => world.on_met(met)?,
             Some(asked) = asked.recv() => world.on_asked(asked)?,
             _ = interrupt.recv() => break,
@@ -217,124 +238,115 @@ impl World {
     }
 
     fn on_asked(&mut self, (request, reply): Asked) -> anyhow::Result<()> {
-        let name = match &request {
-            Request::Status => {
-                // The requester may have disconnected, here and below.
-                let _gone = reply.send(Reply::Nodes(self.lines()));
-                return Ok(());
-            }
-            Request::Wan { ask } => {
-                let said = wan::act(self.wan.as_ref(), ask);
-                if let Reply::Done(text) = &said {
+        let replies = match &request {
+            Request::Status { output } => vec![now(Ok(output.text(&self.lines(), |nodes| page::status(nodes))?))],
+            Request::Wan(ask) => {
+                let said = wan::act(self.wan.as_ref(), ask).map_err(|error| error.to_string());
+                if let (Ok(text), false) = (&said, matches!(ask, wan::Ask::Show { .. })) {
                     self.tell(text)?;
                 }
-                let _gone = reply.send(said);
-                return Ok(());
+                vec![now(said)]
             }
-            Request::Kill { node }
-            | Request::Stop { node }
-            | Request::Cont { node }
-            | Request::Clock { node, .. }
-            | Request::Start { node } => node,
+            Request::Kill(nodes) => self.each(nodes, Self::kill)?,
+            Request::Stop(nodes) => self.each(nodes, Self::freeze)?,
+            Request::Cont(nodes) => self.each(nodes, Self::thaw)?,
+            Request::Start(nodes) => self.each(nodes, Self::start_again)?,
+            Request::Clock { nodes, ahead, behind } => {
+                let ahead_ms = ahead.unwrap_or_default().cast_signed() - behind.unwrap_or_default().cast_signed();
+                self.each(nodes, |world, index| world.set_clock(index, ahead_ms))?
+            }
         };
-        let Some(index) = self.nodes.iter().position(|node| node.planned.name == *name) else {
-            let names: Vec<&str> = self.nodes.iter().map(|node| node.planned.name.as_str()).collect();
-            let _gone =
-                reply.send(Reply::Refused(format!("no node {name} in this world: it has {}", names.join(", "))));
-            return Ok(());
-        };
-        match (&request, self.nodes[index].pid) {
-            (Request::Start { .. }, None) => {
-                self.tell(&format!("{name} starts, as asked"))?;
-                self.start(index)?;
-                self.reply_when_started(index, reply);
-            }
-            (Request::Clock { ahead_ms, .. }, _) => {
-                let said = self.set_clock(index, *ahead_ms)?;
-                let _gone = reply.send(said);
-            }
-            (Request::Start { .. }, Some(pid)) if !matches!(self.nodes[index].state, State::Frozen { .. }) => {
-                let _gone = reply.send(Reply::Refused(format!("{name} runs already, as process {pid}")));
-            }
-            (_, None) => {
-                let mend = format!("{name} is down: start it with `sojourn dev start {name}`");
-                let _gone = reply.send(Reply::Refused(mend));
-            }
-            (Request::Kill { .. }, Some(pid)) => {
-                child::signal(pid, Signal::KILL);
-                self.reply_when_down(index, reply);
-            }
-            (Request::Stop { .. }, Some(pid)) => {
-                let was_ready = self.nodes[index].state == State::Ready;
-                if !matches!(self.nodes[index].state, State::Frozen { .. }) {
-                    self.nodes[index].state = State::Frozen { was_ready };
-                }
-                child::signal(pid, Signal::STOP);
-                self.tell(&format!("{name} is frozen"))?;
-                let at = page::at(&self.plan.data_dir);
-                let _gone = reply.send(Reply::Done(format!("{name} is frozen until: sojourn dev cont {name}{at}")));
-            }
-            (Request::Cont { .. } | Request::Start { .. } | Request::Status | Request::Wan { .. }, Some(pid)) => {
-                if let State::Frozen { was_ready } = self.nodes[index].state {
-                    self.nodes[index].state = if was_ready { State::Ready } else { State::Starting };
-                }
-                child::signal(pid, Signal::CONT);
-                self.tell(&format!("{name} goes on"))?;
-                let _gone = reply.send(Reply::Done(format!("{name} goes on")));
-            }
-        }
+        // The requester may have disconnected.
+        tokio::spawn(async move { reply.send(join_all(replies).await).is_ok() });
         Ok(())
     }
 
-    fn set_clock(&self, index: usize, ahead_ms: i64) -> anyhow::Result<Reply> {
-        let node = &self.nodes[index].planned;
+    /// Does something to a node, or to all of a region at once: the first one is not ready before others run.
+    fn each(
+        &mut self,
+        Nodes { node: name }: &Nodes,
+        act: impl Fn(&mut Self, usize) -> Acted,
+    ) -> anyhow::Result<Vec<Later>> {
+        let nodes = &self.plan.nodes;
+        let is_meant = |index: &usize| [&nodes[*index].name, &nodes[*index].region.name].contains(&name);
+        let meant: Vec<usize> = (0..nodes.len()).filter(is_meant).collect();
+        if meant.is_empty() {
+            let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
+            return Ok(vec![now(Err(format!("no node {name} in this world: it has {}", names.join(", "))))]);
+        }
+        meant.into_iter().map(|index| act(self, index)).collect()
+    }
+
+    fn kill(&mut self, index: usize) -> Acted {
+        let (node, at) = (&mut self.nodes[index], page::at(&self.plan.data_dir));
+        let Some(pid) = node.pid else { return is_down(node) };
+        child::signal(pid, Signal::KILL);
+        let name = node.planned.name.clone();
+        Ok(node.settled().map(move |_| Ok(format!("{name} is down until: sojourn dev start {name}{at}"))).boxed())
+    }
+
+    fn freeze(&mut self, index: usize) -> Acted {
+        let (node, at) = (&mut self.nodes[index], page::at(&self.plan.data_dir));
+        let Some(pid) = node.pid else { return is_down(node) };
+        if !matches!(node.state, State::Frozen { .. }) {
+            node.state = State::Frozen { was_ready: node.state == State::Ready };
+        }
+        child::signal(pid, Signal::STOP);
+        let name = &self.plan.nodes[index].name;
+        self.tell(&format!("{name} is frozen"))?;
+        Ok(now(Ok(format!("{name} is frozen until: sojourn dev cont {name}{at}"))))
+    }
+
+    fn thaw(&mut self, index: usize) -> Acted {
+        let node = &mut self.nodes[index];
+        let Some(pid) = node.pid else { return is_down(node) };
+        if let State::Frozen { was_ready } = node.state {
+            node.state = if was_ready { State::Ready } else { State::Starting };
+        }
+        child::signal(pid, Signal::CONT);
+        self.done(format!("{} goes on", self.plan.nodes[index].name))
+    }
+
+    fn start_again(&mut self, index: usize) -> Acted {
+        let Node { planned, state, pid, .. } = &self.nodes[index];
+        let (name, http, log_file) = (planned.name.clone(), planned.ports.http, self.plan.log_file(planned));
+        match (state, pid) {
+            (State::Frozen { .. }, _) => return self.thaw(index),
+            (_, Some(pid)) => return Ok(now(Err(format!("{name} runs already, as process {pid}")))),
+            (_, None) => self.tell(&format!("{name} starts, as asked"))?,
+        }
+        self.start(index)?;
+        let shown = page::shown(&log_file);
+        let settled = tokio::time::timeout(START_TIMEOUT, self.nodes[index].settled());
+        let said = settled.map(move |settled| match settled {
+            Ok(Ok(Some(ended))) => {
+                Err(format!("{name} {ended}; its log {shown} ends with:\n{}", child::last_words(&log_file, LAST_WORDS)))
+            }
+            Ok(_) => Ok(format!("{name} was started; its log is {shown}")),
+            Err(_) => Ok(format!(
+                "{name} runs but is not ready yet; `curl http://127.0.0.1:{http}/readyz` says what is missing"
+            )),
+        });
+        Ok(said.boxed())
+    }
+
+    fn set_clock(&self, index: usize, ahead_ms: i64) -> Acted {
+        let (node, at) = (&self.nodes[index].planned, page::at(&self.plan.data_dir));
         let (name, file) = (&node.name, self.plan.clock_file(node));
         if let Err(error) = child::set_clock(&file, ahead_ms) {
-            return Ok(Reply::Refused(format!("cannot write {}: {error}", page::shown(&file))));
+            return Ok(now(Err(format!("cannot write {}: {error}", page::shown(&file)))));
         }
         let (off, side) = (about(ahead_ms.unsigned_abs()), if ahead_ms > 0 { "ahead" } else { "behind" });
-        let said = match ahead_ms {
+        self.done(match ahead_ms {
             0 => format!("the clock of {name} is right"),
-            _ => format!(
-                "the clock of {name} is {off} {side} until: sojourn dev clock {name}{}",
-                page::at(&self.plan.data_dir)
-            ),
-        };
+            _ => format!("the clock of {name} is {off} {side} until: sojourn dev clock {name}{at}"),
+        })
+    }
+
+    /// Says the same here and to the requester.
+    fn done(&self, said: String) -> Acted {
         self.tell(&said)?;
-        Ok(Reply::Done(said))
-    }
-
-    fn reply_when_down(&mut self, index: usize, reply: oneshot::Sender<Reply>) {
-        let node = &mut self.nodes[index];
-        let (name, at) = (node.planned.name.clone(), page::at(&self.plan.data_dir));
-        let (sender, down) = oneshot::channel();
-        node.waiting.push(sender);
-        tokio::spawn(async move {
-            let _told = down.await;
-            let _gone = reply.send(Reply::Done(format!("{name} is down until: sojourn dev start {name}{at}")));
-        });
-    }
-
-    fn reply_when_started(&mut self, index: usize, reply: oneshot::Sender<Reply>) {
-        let node = &mut self.nodes[index];
-        let (name, http) = (node.planned.name.clone(), node.planned.ports.http);
-        let log_file = self.plan.log_file(&node.planned);
-        let shown = page::shown(&log_file);
-        let (sender, settled) = oneshot::channel();
-        node.waiting.push(sender);
-        tokio::spawn(async move {
-            let said = match tokio::time::timeout(START_TIMEOUT, settled).await {
-                Ok(Ok(Some(ended))) => Reply::Refused(format!(
-                    "{name} {ended}; its log {shown} ends with:\n{}",
-                    child::last_words(&log_file, LAST_WORDS)
-                )),
-                Ok(_) => Reply::Done(format!("{name} was started; its log is {shown}")),
-                Err(_) => Reply::Done(format!(
-                    "{name} runs but is not ready yet; `curl http://127.0.0.1:{http}/readyz` says what is missing"
-                )),
-            };
-            let _gone = reply.send(said);
-        });
+        Ok(now(Ok(said)))
     }
 
     fn lines(&self) -> Vec<NodeLine> {
