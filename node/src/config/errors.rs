@@ -3,86 +3,33 @@
 use std::fmt;
 
 /// Something that is wrong with a configuration, with what to do about it.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ConfigError {
-    /// The file does not exist or cannot be read.
-    #[error("cannot read the configuration {file}: {reason}")]
-    Unreadable {
-        /// The path of the file.
-        file: String,
-        /// The reason, and what to do about it.
-        reason: String,
-    },
-    /// A line of the file is not in TOML.
-    #[error("{0}")]
-    Syntax(String),
-    /// A key does not exist.
-    #[error("unknown key `{key}`{}", mend.as_ref().map(|mend| format!("; {mend}")).unwrap_or_default())]
-    UnknownKey {
-        /// The key.
-        key: String,
-        /// What may have been meant.
-        mend: Option<String>,
-    },
-    /// A value in the file is a table, a list or a row of a table that does not fit its key.
-    #[error("`{key}` is not understood; {mend}")]
-    Misshapen {
-        /// The key.
-        key: String,
-        /// What to use instead.
-        mend: String,
-    },
-    /// A value is not valid.
-    #[error("`{key}` is {value:?}; {mend}")]
-    BadValue {
-        /// The key.
-        key: &'static str,
-        /// Its value.
-        value: String,
-        /// What to use instead.
-        mend: String,
-    },
-    /// A value is missing that others need.
-    #[error("`{key}` is missing; {mend}")]
-    Missing {
-        /// The key.
-        key: &'static str,
-        /// What to say.
-        mend: String,
-    },
-    /// Listeners would be open to other machines without protection.
-    #[error(
-        "{listeners} can be reached from other machines, beyond the loopback, without TLS; say {mend}, listen on 127.0.0.1, or say \
-         `insecure = true` if another layer protects them"
-    )]
-    Insecure {
-        /// The key of the first one.
-        key: &'static str,
-        /// The keys and addresses of the listeners.
-        listeners: String,
-        /// The keys that bring TLS.
-        mend: &'static str,
-    },
-}
-
-impl ConfigError {
-    /// The key whose value is wrong, if there is such a value.
-    pub(super) fn key(&self) -> Option<&str> {
-        match self {
-            Self::BadValue { key, .. } | Self::Missing { key, .. } | Self::Insecure { key, .. } => Some(key),
-            Self::UnknownKey { key, .. } | Self::Misshapen { key, .. } => Some(key),
-            Self::Unreadable { .. } | Self::Syntax(_) => None,
-        }
-    }
-}
-
-/// An error, and where it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     /// A line of the file, a variable or a flag: `node.toml:7`, `SOJOURN_JOIN` or `--join`.
-    pub place: Option<String>,
-    /// What is wrong there.
-    pub error: ConfigError,
+    pub(super) place: Option<String>,
+    /// The key whose value is wrong, by which the place is found.
+    pub(super) key: Option<&'static str>,
+    said: String,
+}
+
+impl Fault {
+    /// Of the file itself, at a line if there is one.
+    pub(super) fn of_file(place: Option<String>, said: String) -> Self {
+        Self { place, key: None, said }
+    }
+
+    pub(super) fn of_key(key: &'static str, said: String) -> Self {
+        Self { place: None, key: Some(key), said }
+    }
+
+    pub(super) fn bad_value(key: &'static str, value: &str, mend: &str) -> Self {
+        Self::of_key(key, format!("`{key}` is {value:?}; {mend}"))
+    }
+
+    /// Of a value that others need.
+    pub(super) fn missing(key: &'static str, mend: &str) -> Self {
+        Self::of_key(key, format!("`{key}` is missing; {mend}"))
+    }
 }
 
 impl fmt::Display for Fault {
@@ -90,7 +37,7 @@ impl fmt::Display for Fault {
         if let Some(place) = &self.place {
             write!(f, "{place}: ")?;
         }
-        write!(f, "{}", self.error)
+        f.write_str(&self.said)
     }
 }
 
@@ -100,15 +47,11 @@ pub struct Faults(pub Vec<Fault>);
 
 impl Faults {
     /// Takes a result apart: what is missing for an error is a default, with which the search for others goes on.
-    pub(super) fn take<T: Default>(&mut self, result: Result<T, ConfigError>) -> T {
-        result.unwrap_or_else(|error| {
-            self.add([error]);
+    pub(super) fn take<T: Default>(&mut self, result: Result<T, Fault>) -> T {
+        result.unwrap_or_else(|fault| {
+            self.0.push(fault);
             T::default()
         })
-    }
-
-    pub(super) fn add(&mut self, errors: impl IntoIterator<Item = ConfigError>) {
-        self.0.extend(errors.into_iter().map(|error| Fault { place: None, error }));
     }
 
     /// The value, if nothing is wrong.
@@ -120,17 +63,9 @@ impl Faults {
     }
 }
 
-impl From<ConfigError> for Faults {
-    fn from(error: ConfigError) -> Self {
-        [error].into_iter().collect()
-    }
-}
-
-impl FromIterator<ConfigError> for Faults {
-    fn from_iter<I: IntoIterator<Item = ConfigError>>(errors: I) -> Self {
-        let mut faults = Self::default();
-        faults.add(errors);
-        faults
+impl From<Fault> for Faults {
+    fn from(fault: Fault) -> Self {
+        Self(vec![fault])
     }
 }
 

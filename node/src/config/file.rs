@@ -4,7 +4,7 @@
 
 use super::{
     Texts,
-    errors::{ConfigError, Fault, Faults},
+    errors::{Fault, Faults},
     keys, saved_text, tables,
 };
 use std::{
@@ -36,8 +36,7 @@ impl ConfigFile {
     /// The file cannot be read, or it is not in TOML.
     pub fn read(path: &Path) -> Result<Self, Faults> {
         let file = path.display().to_string();
-        let unreadable = |reason| Faults::from(ConfigError::Unreadable { file: file.clone(), reason });
-        let bytes = fs::read(path).map_err(|error| unreadable(reason(&file, &error)))?;
+        let bytes = fs::read(path).map_err(|error| unreadable(&file, &reason(&file, &error)))?;
         Self::parse(&file, &bytes)
     }
 
@@ -46,8 +45,7 @@ impl ConfigFile {
     /// # Errors
     /// It is not in TOML.
     pub fn parse(file: &str, bytes: &[u8]) -> Result<Self, Faults> {
-        let unreadable = |reason| Faults::from(ConfigError::Unreadable { file: file.to_owned(), reason });
-        let text = saved_text::decode(bytes).map_err(unreadable)?;
+        let text = saved_text::decode(bytes).map_err(|reason| unreadable(file, &reason))?;
         let (table, errors) = DeTable::parse_recoverable(&text);
         if !errors.is_empty() {
             return Err(syntax_faults(file, &text, &errors));
@@ -64,6 +62,8 @@ impl ConfigFile {
 
     /// Takes the values of a table whose keys begin with `within`. `place` names the place of a byte.
     fn take(&mut self, within: &str, table: &DeTable<'_>, place: &dyn Fn(usize) -> String) {
+        let misshapen =
+            |key: &str, at, mend: &str| Fault::of_file(Some(place(at)), format!("`{key}` is not understood; {mend}"));
         for (name, value) in table {
             let mut key = format!("{within}{}", name.get_ref());
             // `node = "na-1"` is its name.
@@ -83,22 +83,25 @@ impl ConfigFile {
                         self.texts.insert(key, text);
                     }
                     Err(rows) if rows.is_empty() => {
-                        let error = ConfigError::Misshapen { key, mend: format!("use {}", known.form) };
-                        self.faults.push(Fault { place: Some(place(name.span().start)), error });
+                        self.faults.push(misshapen(&key, name.span().start, &format!("use {}", known.form)));
                     }
-                    Err(rows) => self.faults.extend(rows.into_iter().map(|row| {
-                        let error = ConfigError::Misshapen { key: format!("{key}.{}", row.name), mend: row.mend };
-                        Fault { place: Some(place(row.at)), error }
-                    })),
+                    Err(rows) => self
+                        .faults
+                        .extend(rows.iter().map(|row| misshapen(&format!("{key}.{}", row.name), row.at, &row.mend))),
                 },
                 (None, DeValue::Table(table)) if keys::is_section(&key) => self.take(&format!("{key}."), table, place),
                 (None, _) => {
-                    let error = ConfigError::UnknownKey { mend: keys::instead_of(&key), key };
-                    self.faults.push(Fault { place: Some(place(name.span().start)), error });
+                    let mend = keys::instead_of(&key).map(|mend| format!("; {mend}")).unwrap_or_default();
+                    self.faults
+                        .push(Fault::of_file(Some(place(name.span().start)), format!("unknown key `{key}`{mend}")));
                 }
             }
         }
     }
+}
+
+fn unreadable(file: &str, reason: &str) -> Fault {
+    Fault::of_file(None, format!("cannot read the configuration {file}: {reason}"))
 }
 
 /// Why a file cannot be read, and what to do about it.
@@ -124,7 +127,7 @@ fn syntax_faults(file: &str, text: &str, errors: &[toml::de::Error]) -> Faults {
         let explained = || explain(error.message(), whole, text.get(span).unwrap_or_default());
         found.entry(line).or_insert_with(|| told().unwrap_or_else(explained));
     }
-    let fault = |(line, told)| Fault { place: Some(format!("{file}:{line}")), error: ConfigError::Syntax(told) };
+    let fault = |(line, told)| Fault::of_file(Some(format!("{file}:{line}")), told);
     Faults(found.into_iter().take(SYNTAX_FAULTS_MAX).map(fault).collect())
 }
 

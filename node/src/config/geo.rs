@@ -1,6 +1,6 @@
 //! The configuration of how new sessions get their home region.
 
-use super::{ConfigError, Source};
+use super::{Fault, Source};
 use sojourn_cluster::world::routing::home_choice::{DefaultRegion, HomeOptions};
 use sojourn_core::routing::Countries;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ pub struct GeoConfig {
 }
 
 impl Source<'_> {
-    pub(super) fn geo(&self) -> Result<GeoConfig, ConfigError> {
+    pub(super) fn geo(&self) -> Result<GeoConfig, Fault> {
         let rows: Option<Countries> = self.understood("geo.countries")?;
         let countries = rows.map_or_else(Countries::default, |rows| Countries::default().overridden_by(rows));
         let default = match self.text("geo.default").unwrap_or_default() {

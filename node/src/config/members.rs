@@ -1,6 +1,6 @@
 //! The nodes of the region as the configuration lists them, which of them this one is, and where it therefore listens.
 
-use super::{ConfigError, Listen, forms, keys, places, source::Source};
+use super::{Fault, Listen, forms, keys, places, source::Source};
 use sojourn_core::{
     NodeId,
     region::{Addresses, Member},
@@ -17,7 +17,7 @@ pub(super) struct Members {
 }
 
 impl Source<'_> {
-    pub(super) fn members(&self) -> Result<Members, ConfigError> {
+    pub(super) fn members(&self) -> Result<Members, Fault> {
         let given = self.0.iter().find_map(|texts| {
             ["members", "region.founders"].into_iter().find_map(|key| Some((key, texts.get(key)?.clone())))
         });
@@ -27,7 +27,7 @@ impl Source<'_> {
             return Ok(Members::default());
         }
         let (key, text) = given.unwrap_or_else(|| ("members", self.text("members").unwrap_or_default()));
-        let listed = places::members(&text).map_err(|mend| ConfigError::BadValue { key, value: text, mend })?;
+        let listed = places::members(&text).map_err(|mend| Fault::bad_value(key, &text, &mend))?;
         let has_numbers = listed.iter().all(|one| one.id.is_some());
         let members = places::numbered(listed);
         if !is_given {
@@ -55,37 +55,31 @@ impl Source<'_> {
     }
 
     /// The error of a node that is none of the members.
-    fn nobody(&self, members: &[Member]) -> ConfigError {
+    fn nobody(&self, members: &[Member]) -> Fault {
         let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
         let names = names.join(", ");
         match self.text("node.name") {
-            None => {
-                let mend = format!("say which of the members this node is: {names}");
-                ConfigError::Missing { key: "node.name", mend }
-            }
+            None => Fault::missing("node.name", &format!("say which of the members this node is: {names}")),
             Some(value) => {
                 let mend = format!("the members are {names}: add this node, or say `join` if the region runs already");
-                ConfigError::BadValue { key: "node.name", value, mend }
+                Fault::bad_value("node.name", &value, &mend)
             }
         }
     }
 
     /// Where the node listens: as configured, or else where others look for it, or else on the loopback.
-    pub(super) fn listens(&self, own: Option<&Addresses>) -> Result<Listen, ConfigError> {
+    pub(super) fn listens(&self, own: Option<&Addresses>) -> Listen {
         let at = |key: &'static str, reached: Option<&String>| {
             let default = || keys::find(key).and_then(|known| known.default?.parse().ok());
             let usual = reached.and_then(|reached| places::listens_for(reached)).or_else(default);
             let usual = usual.unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 0)));
-            match self.given(key) {
-                Some(_) => self.read(key, |text| places::listener(text, usual)),
-                None => Ok(usual),
-            }
+            self.given(key).and_then(|text| places::listener(text, usual)).unwrap_or(usual)
         };
-        Ok(Listen {
-            grpc: at("listen.grpc", own.map(|own| &own.grpc))?,
-            resp: at("listen.resp", own.map(|own| &own.resp))?,
-            http: at("listen.http", own.map(|own| &own.http))?,
-            peers: at("listen.peers", own.map(|own| &own.peers))?,
-        })
+        Listen {
+            grpc: at("listen.grpc", own.map(|own| &own.grpc)),
+            resp: at("listen.resp", own.map(|own| &own.resp)),
+            http: at("listen.http", own.map(|own| &own.http)),
+            peers: at("listen.peers", own.map(|own| &own.peers)),
+        }
     }
 }

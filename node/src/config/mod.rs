@@ -23,7 +23,7 @@ mod traces;
 mod world;
 
 pub use describe::{changed_keys, describe, describe_as_json};
-pub use errors::{ConfigError, Fault, Faults};
+pub use errors::{Fault, Faults};
 pub use file::ConfigFile;
 pub use forms::Form;
 pub use geo::GeoConfig;
@@ -138,31 +138,31 @@ impl NodeConfig {
         let mut faults = Faults::default();
         let Members { founders, own } = faults.take(source.members());
         let own = own.as_ref();
-        let region = faults.take(source.region());
+        let region = source.region();
         let config = Self {
-            id: source.optional("node.id", forms::number)?.map(NodeId),
+            id: source.read("node.id", forms::number).map(NodeId),
             name: source.text("node.name").or_else(|| own.map(|own| own.name.clone())),
             addresses: source
-                .optional("node.addresses", places::addresses)?
+                .read("node.addresses", places::addresses)
                 .or_else(|| own.map(|own| own.addresses.clone())),
             data_dir: source.text("node.data_dir").unwrap_or_default().into(),
-            threads: source.number("node.threads")?,
-            world: source.optional("region.world", forms::world_number)?,
-            shard_count: source.number("region.shards")?,
+            threads: source.number("node.threads"),
+            world: source.read("region.world", forms::world_number),
+            shard_count: source.number("region.shards"),
             spread: faults.take(source.spread(founders.len())),
-            replicas: source.number("region.replicas")?,
+            replicas: source.number("region.replicas"),
             coordinates: source.understood("region.coordinates")?,
             geo: source.geo()?,
             region_given: source.is_given("region.name"),
             founders,
-            join: source.optional("join", |text| places::with_port(text, places::PEERS_PORT))?,
-            listen: source.listens(own.map(|own| &own.addresses))?,
-            resp_cluster: source.flag("resp.cluster")?,
-            resp_proxy: source.flag("resp.proxy")?,
+            join: source.read("join", |text| places::with_port(text, places::PEERS_PORT)),
+            listen: source.listens(own.map(|own| &own.addresses)),
+            resp_cluster: source.flag("resp.cluster"),
+            resp_proxy: source.flag("resp.proxy"),
             resp_primaries: source.names("resp.primaries"),
-            log_bytes_max: source.read("limits.log_bytes_max", forms::size)?,
-            memory_bytes_max: source.optional("limits.memory_bytes_max", forms::size)?,
-            address_connections_max: source.optional("limits.address_connections_max", forms::number)?,
+            log_bytes_max: source.read("limits.log_bytes_max", forms::size).unwrap_or_default(),
+            memory_bytes_max: source.read("limits.memory_bytes_max", forms::size),
+            address_connections_max: source.read("limits.address_connections_max", forms::number),
             log: LogOptions { format: source.log_format(), level: source.text("log.level").unwrap_or_default() },
             tracing: source.tracing()?,
             other_regions: faults.take(source.abroad(region.0)),
@@ -170,10 +170,10 @@ impl NodeConfig {
             tls: faults.take(source.tls()),
             client_tls: faults.take(source.client_tls()),
             sealing_keys: source.text("sealing.keys").map(PathBuf::from),
-            insecure: source.flag("insecure")?,
-            trusts_loopback: source.flag("trust_loopback")?,
+            insecure: source.flag("insecure"),
+            trusts_loopback: source.flag("trust_loopback"),
         };
-        faults.add(config.contradictions());
+        faults.0.extend(config.contradictions());
         faults.or(config)
     }
 
@@ -204,7 +204,7 @@ impl NodeConfig {
     }
 
     /// What does not fit together.
-    fn contradictions(&self) -> Vec<ConfigError> {
+    fn contradictions(&self) -> Vec<Fault> {
         let Listen { grpc, resp, http, peers } = self.listen;
         let for_nodes = [("listen.peers", peers)];
         let for_clients = [("listen.grpc", grpc), ("listen.resp", resp), ("listen.http", http)];
@@ -212,8 +212,7 @@ impl NodeConfig {
         found.extend(self.listen.taken_twice());
         if self.log_bytes_max < LOG_BYTES_MIN {
             let mend = format!("use at least {}", show_size(LOG_BYTES_MIN));
-            let value = show_size(self.log_bytes_max);
-            found.push(ConfigError::BadValue { key: "limits.log_bytes_max", value, mend });
+            found.push(Fault::bad_value("limits.log_bytes_max", &show_size(self.log_bytes_max), &mend));
         }
         if !self.insecure {
             let mend = "`tls.certificate`, `tls.key` and `tls.authority`";
@@ -224,38 +223,43 @@ impl NodeConfig {
         if let (Some(id), None) = (self.id, &self.join)
             && !self.founders.iter().any(|member| member.id == id)
         {
-            let mend = "give a number that the list of members has, or `join` a region".to_owned();
-            found.push(ConfigError::BadValue { key: "node.id", value: id.0.to_string(), mend });
+            let mend = "give a number that the list of members has, or `join` a region";
+            found.push(Fault::bad_value("node.id", &id.0.to_string(), mend));
         }
         found
     }
 }
 
 /// The error of those listeners that other machines reach, if there are any.
-fn open_listeners(listeners: &[(&'static str, SocketAddr)], mend: &'static str) -> Option<ConfigError> {
+fn open_listeners(listeners: &[(&'static str, SocketAddr)], mend: &'static str) -> Option<Fault> {
     let open: Vec<_> = listeners.iter().copied().filter(|(_, address)| !address.ip().is_loopback()).collect();
     let (key, _) = *open.first()?;
     let listeners: Vec<String> = open.iter().map(|(key, address)| format!("{key} on {address}")).collect();
-    Some(ConfigError::Insecure { key, listeners: listeners.join(", "), mend })
+    let said = format!(
+        "{} can be reached from other machines, beyond the loopback, without TLS; say {mend}, listen on 127.0.0.1, or say \
+         `insecure = true` if another layer protects them",
+        listeners.join(", ")
+    );
+    Some(Fault::of_key(key, said))
 }
 
 impl Source<'_> {
     /// The TLS files for connections between nodes: all three, or none.
-    fn tls(&self) -> Result<Option<Files>, ConfigError> {
+    fn tls(&self) -> Result<Option<Files>, Fault> {
         let keys = ["tls.certificate", "tls.key", "tls.authority"];
         let texts = keys.map(|key| self.text(key));
         if texts.iter().all(Option::is_none) {
             return Ok(None);
         }
         let file = |at: usize| {
-            let mend = "say all of `tls.certificate`, `tls.key` and `tls.authority`, or none".to_owned();
-            texts[at].as_ref().map(PathBuf::from).ok_or(ConfigError::Missing { key: keys[at], mend })
+            let mend = "say all of `tls.certificate`, `tls.key` and `tls.authority`, or none";
+            texts[at].as_ref().map(PathBuf::from).ok_or_else(|| Fault::missing(keys[at], mend))
         };
         Ok(Some(Files { certificate: file(0)?, key: file(1)?, authority: file(2)? }))
     }
 
     /// The TLS files for clients' connections.
-    fn client_tls(&self) -> Result<Option<ClientTlsOptions>, ConfigError> {
+    fn client_tls(&self) -> Result<Option<ClientTlsOptions>, Fault> {
         let [certificate, key, authority] = ["client_tls.certificate", "client_tls.key", "client_tls.authority"]
             .map(|key| self.text(key).map(PathBuf::from));
         let accepts_tls12 = self.text("client_tls.version").as_deref() == Some("1.2");
@@ -264,8 +268,7 @@ impl Source<'_> {
             (None, None) if authority.is_none() => Ok(None),
             (certificate, _) => {
                 let key = if certificate.is_none() { "client_tls.certificate" } else { "client_tls.key" };
-                let mend = "say both `client_tls.certificate` and `client_tls.key`, or neither".to_owned();
-                Err(ConfigError::Missing { key, mend })
+                Err(Fault::missing(key, "say both `client_tls.certificate` and `client_tls.key`, or neither"))
             }
         }
     }
@@ -279,20 +282,20 @@ impl Source<'_> {
     /// Over how many shards the slots of a new region are spread. A shard executes its writes one after the other.
     /// More busy shards than threads on the nodes that have them would only make log entries smaller, not writes
     /// faster.
-    fn spread(&self, founders: usize) -> Result<u32, ConfigError> {
-        let (given, shards): (u32, u32) = (self.number("region.spread")?, self.number("region.shards")?);
+    fn spread(&self, founders: usize) -> Result<u32, Fault> {
+        let (given, shards): (u32, u32) = (self.number("region.spread"), self.number("region.shards"));
         if given > shards {
             let mend = format!("there are {shards} shards (region.shards): use 1 to {shards}, or 0 for one a thread");
-            return Err(ConfigError::BadValue { key: "region.spread", value: given.to_string(), mend });
+            return Err(Fault::bad_value("region.spread", &given.to_string(), &mend));
         }
         if given > 0 {
             return Ok(given);
         }
-        let threads = match self.number("node.threads")? {
+        let threads = match self.number("node.threads") {
             0 => std::thread::available_parallelism().map_or(1, NonZero::get),
             threads => threads,
         };
-        let replicas: usize = self.number("region.replicas")?;
+        let replicas: usize = self.number("region.replicas");
         let busy = threads.saturating_mul((founders / replicas.max(1)).max(1));
         Ok(u32::try_from(busy).unwrap_or(u32::MAX).min(shards))
     }
@@ -304,7 +307,7 @@ impl Source<'_> {
 
 impl Listen {
     /// The error of a listener that would find its port taken by another one.
-    fn taken_twice(&self) -> Option<ConfigError> {
+    fn taken_twice(&self) -> Option<Fault> {
         let Self { grpc, resp, http, peers } = *self;
         let all = [("listen.grpc", grpc), ("listen.resp", resp), ("listen.http", http), ("listen.peers", peers)];
         let is_taken = |one: SocketAddr, other: SocketAddr| {
@@ -316,7 +319,7 @@ impl Listen {
         later.find_map(|(at, &(key, address))| {
             let (first, _) = all[..at].iter().find(|(_, other)| is_taken(address, *other))?;
             let mend = format!("`{first}` has that port already: use another one for each");
-            Some(ConfigError::BadValue { key, value: address.to_string(), mend })
+            Some(Fault::bad_value(key, &address.to_string(), &mend))
         })
     }
 

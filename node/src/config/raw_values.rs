@@ -85,9 +85,9 @@ impl Given {
         self.file.place(key).cloned()
     }
 
-    fn placed(&self, Faults(faults): Faults) -> Vec<Fault> {
-        let placed = |fault: Fault| Fault { place: fault.error.key().and_then(|key| self.place(key)), ..fault };
-        faults.into_iter().map(placed).collect()
+    fn placed(&self, Faults(mut faults): Faults) -> Vec<Fault> {
+        faults.iter_mut().for_each(|fault| fault.place = fault.key.and_then(|key| self.place(key)));
+        faults
     }
 }
 

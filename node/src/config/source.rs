@@ -1,11 +1,11 @@
 //! Looks up the values of keys, and reads them.
 
 use super::{
-    errors::{ConfigError, Faults},
+    errors::{Fault, Faults},
     forms,
     keys::{self, KEYS},
 };
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt::Display, str::FromStr};
 
 /// Raw values by key.
 pub type Texts = BTreeMap<String, String>;
@@ -20,9 +20,9 @@ impl Source<'_> {
             let value = self.given(key.name)?;
             let mend = key.form.check(value).err()?;
             let value = if key.is_secret() { format!("{} letters", value.len()) } else { value.clone() };
-            Some(ConfigError::BadValue { key: key.name, value, mend })
+            Some(Fault::bad_value(key.name, &value, &mend))
         };
-        KEYS.iter().filter_map(fault).collect()
+        Faults(KEYS.iter().filter_map(fault).collect())
     }
 
     pub(super) fn given(&self, key: &str) -> Option<&String> {
@@ -34,38 +34,28 @@ impl Source<'_> {
         self.given(key).cloned().or_else(default)
     }
 
-    /// Reads a value in a way that accepts what the key's form accepts.
-    pub(super) fn read<T>(&self, key: &'static str, read: impl FnOnce(&str) -> Option<T>) -> Result<T, ConfigError> {
-        let value = self.text(key).unwrap_or_default();
-        let mend = || keys::find(key).map(|known| format!("use {}", known.form)).unwrap_or_default();
-        read(&value).ok_or_else(|| ConfigError::BadValue { key, value, mend: mend() })
-    }
-
-    /// The same for a value that may be missing.
-    pub(super) fn optional<T>(
-        &self,
-        key: &'static str,
-        read: impl FnOnce(&str) -> Option<T>,
-    ) -> Result<Option<T>, ConfigError> {
-        self.text(key).map(|_| self.read(key, read)).transpose()
+    /// Reads a value that its form has accepted, if there is one.
+    pub(super) fn read<T>(&self, key: &'static str, read: impl FnOnce(&str) -> Option<T>) -> Option<T> {
+        read(&self.text(key)?)
     }
 
     /// Parses a value whose error type explains what to use instead.
-    pub(super) fn understood<T: std::str::FromStr<Err: std::fmt::Display>>(
-        &self,
-        key: &'static str,
-    ) -> Result<Option<T>, ConfigError> {
+    pub(super) fn understood<T: FromStr<Err: Display>>(&self, key: &'static str) -> Result<Option<T>, Fault> {
         let Some(value) = self.text(key) else { return Ok(None) };
-        let refused = |error: T::Err| ConfigError::BadValue { key, value: value.clone(), mend: error.to_string() };
-        value.parse().map(Some).map_err(refused)
+        value.parse().map(Some).map_err(|error: T::Err| Fault::bad_value(key, &value, &error.to_string()))
     }
 
-    pub(super) fn number<T: std::str::FromStr>(&self, key: &'static str) -> Result<T, ConfigError> {
-        self.read(key, forms::number)
+    pub(super) fn number<T: FromStr + Default>(&self, key: &'static str) -> T {
+        self.read(key, forms::number).unwrap_or_default()
     }
 
-    pub(super) fn flag(&self, key: &'static str) -> Result<bool, ConfigError> {
-        self.read(key, forms::switch)
+    pub(super) fn flag(&self, key: &'static str) -> bool {
+        self.read(key, forms::switch).unwrap_or_default()
+    }
+
+    /// In ms.
+    pub(super) fn duration(&self, key: &'static str) -> u64 {
+        self.read(key, forms::duration).unwrap_or_default()
     }
 
     pub(super) fn is_given(&self, key: &str) -> bool {

@@ -1,6 +1,6 @@
 //! The configuration of what is followed of clients' requests: which are slow, and which are traced.
 
-use super::{ConfigError, Source, forms};
+use super::{Fault, Source};
 use crate::telemetry::Collector;
 use sojourn_consensus::trace::MILLION;
 use std::time::Duration;
@@ -17,14 +17,12 @@ pub struct TracingConfig {
 }
 
 impl Source<'_> {
-    pub(super) fn tracing(&self) -> Result<TracingConfig, ConfigError> {
+    pub(super) fn tracing(&self) -> Result<TracingConfig, Fault> {
         let value = self.text("tracing.share").unwrap_or_default();
-        let share = share(&value).ok_or_else(|| {
-            let mend = "use a share from 0% to 100%, such as 0.5%".to_owned();
-            ConfigError::BadValue { key: "tracing.share", value, mend }
-        })?;
+        let share = share(&value)
+            .ok_or_else(|| Fault::bad_value("tracing.share", &value, "use a share from 0% to 100%, such as 0.5%"))?;
         Ok(TracingConfig {
-            slow_after: Duration::from_millis(self.read("log.slow_after", forms::duration)?),
+            slow_after: Duration::from_millis(self.duration("log.slow_after")),
             collector: self.understood("tracing.otlp")?,
             share,
         })

@@ -1,7 +1,7 @@
 //! The configuration of the other regions of the world.
 
 use super::{
-    ConfigError, Source, forms,
+    Fault, Source,
     places::{self, PEERS_PORT},
 };
 use hmac::{Hmac, Mac};
@@ -65,48 +65,46 @@ pub struct WorldConfig {
 
 impl Source<'_> {
     /// The region's number and name.
-    pub(super) fn region(&self) -> Result<(RegionId, String), ConfigError> {
+    pub(super) fn region(&self) -> (RegionId, String) {
         let name = self.text("region.name").unwrap_or_default();
         if self.is_given("region.id") {
-            return Ok((RegionId(self.number("region.id")?), name));
+            return (RegionId(self.number("region.id")), name);
         }
-        let regions = self.listed_regions()?;
+        let regions = self.listed_regions();
         let listed = regions.iter().find(|(_, region)| region.name == name).map(|(id, _)| *id);
         // To the first release names said nothing: it had all others listed with their numbers, and this one was 0.
         let has_number = |one: &str| region(one).is_some_and(|(id, _)| id.is_some_and(|id| id.0 > 0));
         let is_first = self.text("world.regions").is_some_and(|text| text.split(',').map(str::trim).all(has_number));
         let usual = || usual_number(&name).filter(|id| !regions.contains_key(id) && !is_first);
-        Ok((listed.or_else(usual).unwrap_or_default(), name))
+        (listed.or_else(usual).unwrap_or_default(), name)
     }
 
-    fn listed_regions(&self) -> Result<BTreeMap<RegionId, Neighbour>, ConfigError> {
-        let Some(value) = self.text("world.regions") else { return Ok(BTreeMap::new()) };
-        regions(&value).map_err(|mend| ConfigError::BadValue { key: "world.regions", value, mend })
+    fn listed_regions(&self) -> BTreeMap<RegionId, Neighbour> {
+        self.read("world.regions", |text| regions(text).ok()).unwrap_or_default()
     }
 
-    pub(super) fn abroad(&self, here: RegionId) -> Result<WorldConfig, ConfigError> {
+    pub(super) fn abroad(&self, here: RegionId) -> Result<WorldConfig, Fault> {
         let [secret, secret_before] =
             ["world.secret", "world.secret_before"].map(|key| self.text(key).map(WorldSecret));
         let outbound_proxy = self.text("world.proxy").map_or(OutboundProxy::Direct, OutboundProxy::Proxy);
-        let listed = self.listed_regions()?;
-        let neighbours = listed.iter().filter(|(id, _)| **id != here);
-        let neighbours: BTreeMap<RegionId, Neighbour> =
-            neighbours.map(|(id, neighbour)| (*id, neighbour.clone())).collect();
+        let listed = self.listed_regions();
+        let mut neighbours = listed.clone();
+        neighbours.remove(&here);
         Ok(WorldConfig {
             failover: self.failover(neighbours.len() + 1)?,
             neighbours,
             secret,
             secret_before,
             outbound_proxy,
-            lease_ms: self.read("world.lease", forms::duration)?,
-            digest_interval: Duration::from_millis(self.read("world.digest_interval", forms::duration)?),
-            sweep_interval: Duration::from_millis(self.read("world.sweep_interval", forms::duration)?),
+            lease_ms: self.duration("world.lease"),
+            digest_interval: Duration::from_millis(self.duration("world.digest_interval")),
+            sweep_interval: Duration::from_millis(self.duration("world.sweep_interval")),
             listed,
         })
     }
 
     /// Who decides that a region is lost. The default is `automatic` if the world has enough regions for it.
-    fn failover(&self, regions: usize) -> Result<FailoverMode, ConfigError> {
+    fn failover(&self, regions: usize) -> Result<FailoverMode, Fault> {
         let enough = regions >= AUTOMATIC_REGIONS_MIN;
         match self.text("world.failover").as_deref() {
             None if enough => Ok(FailoverMode::Automatic),
@@ -114,7 +112,7 @@ impl Source<'_> {
             Some(few @ "automatic") => {
                 let mend = "that needs three regions or more in `world.regions`, this one among them: with fewer a loss cannot be \
                             told from a cut, so use operator";
-                Err(ConfigError::BadValue { key: "world.failover", value: few.to_owned(), mend: mend.to_owned() })
+                Err(Fault::bad_value("world.failover", few, mend))
             }
             // Its form allows no other word.
             None | Some(_) => Ok(FailoverMode::Operator),
@@ -170,28 +168,31 @@ impl WorldConfig {
 
     /// Checks that settings which several regions need are present, and that no two regions have the same name or
     /// number.
-    pub(super) fn faults(&self, world: Option<u128>, (id, name): &(RegionId, String)) -> Vec<ConfigError> {
+    pub(super) fn faults(&self, world: Option<u128>, (id, name): &(RegionId, String)) -> Vec<Fault> {
         let here = self.listed.get(id);
         let same_name = self.neighbours.values().any(|neighbour| neighbour.name == *name);
         if here.is_some_and(|listed| listed.name != *name) || same_name {
             let value = format!("{name} with region.id {}", id.0);
-            let mend = "`world.regions` says otherwise: correct one of both".to_owned();
-            return vec![ConfigError::BadValue { key: "region.name", value, mend }];
+            return vec![Fault::bad_value(
+                "region.name",
+                &value,
+                "`world.regions` says otherwise: correct one of both",
+            )];
         }
-        let missing = |key, draws: &str| {
-            let mend = format!("say it, the same in all regions: `{draws}` draws one");
-            ConfigError::Missing { key, mend }
-        };
+        let missing =
+            |key, draws: &str| Fault::missing(key, &format!("say it, the same in all regions: `{draws}` draws one"));
         let (has_others, has_former) = (!self.neighbours.is_empty(), self.secret_before.is_some());
         let is_same = has_former && self.secret == self.secret_before;
         let found = [
             (world.is_none() && has_others).then(|| missing("region.world", "openssl rand -hex 16")),
             (self.secret.is_none() && (has_others || has_former))
                 .then(|| missing("world.secret", "openssl rand -hex 32")),
-            is_same.then(|| ConfigError::BadValue {
-                key: "world.secret_before",
-                value: "the same as `world.secret`".to_owned(),
-                mend: "say the former one, or leave this out".to_owned(),
+            is_same.then(|| {
+                Fault::bad_value(
+                    "world.secret_before",
+                    "the same as `world.secret`",
+                    "say the former one, or leave this out",
+                )
             }),
         ];
         found.into_iter().flatten().collect()
