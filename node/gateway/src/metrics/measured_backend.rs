@@ -25,16 +25,12 @@ const GIVEN_UP_AFTER: Duration = Duration::from_millis(500);
 
 /// See [`super::Metrics::measured`].
 pub struct Measured {
-    backend: Arc<dyn Backend>,
-    operations: Arc<Operations>,
-    symptoms: Arc<Symptoms>,
+    pub(super) backend: Arc<dyn Backend>,
+    pub(super) operations: Arc<Operations>,
+    pub(super) symptoms: Arc<Symptoms>,
 }
 
 impl Measured {
-    pub(super) fn new(backend: Arc<dyn Backend>, operations: Arc<Operations>, symptoms: Arc<Symptoms>) -> Self {
-        Self { backend, operations, symptoms }
-    }
-
     fn begin(&self, kinds: Vec<usize>) -> Waiting {
         Waiting { kinds, began: Instant::now(), operations: self.operations.clone(), symptoms: self.symptoms.clone() }
     }

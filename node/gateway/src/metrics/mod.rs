@@ -9,7 +9,6 @@ pub(crate) mod process;
 mod remote_regions;
 
 pub use measured_backend::Measured;
-pub use operations::OperationFigures;
 pub use remote_regions::RemoteSources;
 
 use crate::health::{Alert, Symptoms};
@@ -18,8 +17,11 @@ use node::Totals;
 use operations::Operations;
 use parking_lot::Mutex;
 use prometheus::{Registry, TextEncoder};
-use sojourn_cluster::{region::RegionNode, world::control::Control};
-use std::sync::Arc;
+use sojourn_cluster::{
+    region::{RegionNode, admin::activity::OperationActivity},
+    world::control::Control,
+};
+use std::{collections::BTreeMap, sync::Arc};
 
 /// So many findings are told, the worst first. All nodes of a large region may miss hundreds of others.
 const FINDINGS_MAX: usize = 50;
@@ -51,7 +53,7 @@ impl Metrics {
 
     /// The node as protocol handlers use it, with every operation counted and timed. What goes wrong is noted in `symptoms`.
     pub fn measured(&self, symptoms: Arc<Symptoms>) -> Measured {
-        Measured::new(Arc::new(self.node.edge()), self.operations.clone(), symptoms)
+        Measured { backend: Arc::new(self.node.edge()), operations: self.operations.clone(), symptoms }
     }
 
     /// Replaces the findings that the metrics tell.
@@ -64,9 +66,9 @@ impl Metrics {
         &self.registry
     }
 
-    /// How many operations of each kind gateways asked for, and how long they took.
-    pub fn operations(&self) -> Vec<OperationFigures> {
-        self.operations.figures()
+    /// How many operations of each kind gateways asked for, and how long they took, since the node started.
+    pub fn operations(&self) -> BTreeMap<&'static str, OperationActivity> {
+        self.operations.totals()
     }
 
     /// All metrics in Prometheus's text format.

@@ -2,7 +2,9 @@
 
 use super::maker::Maker;
 use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, core::Metric};
+use sojourn_cluster::region::admin::activity::OperationActivity;
 use sojourn_core::{Key, Op, Outcome, Query};
+use std::{collections::BTreeMap, mem};
 
 /// The kinds of operations. Similar commands share one, as Prometheus needs labels with few values.
 const KINDS: [&str; 19] = [
@@ -33,21 +35,6 @@ pub struct Operations {
     times: Vec<Histogram>,
 }
 
-/// What is known of the operations of one kind, since the node started.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct OperationFigures {
-    /// The kind.
-    pub operation: &'static str,
-    /// How many succeeded.
-    pub ok: u64,
-    /// How many were refused.
-    pub refused: u64,
-    /// How many the region could not answer.
-    pub unavailable: u64,
-    /// How many calls took at most so many seconds, with the bound first, and in the end all of them.
-    pub times: Vec<(f64, u64)>,
-}
-
 impl Operations {
     pub(super) fn new(make: &Maker<'_>) -> prometheus::Result<Self> {
         let help = "Operations on sessions that gateways asked for, by kind and result.";
@@ -62,18 +49,14 @@ impl Operations {
         })
     }
 
-    /// The figures of all kinds.
-    pub fn figures(&self) -> Vec<OperationFigures> {
+    /// See [`super::Metrics::operations`].
+    pub fn totals(&self) -> BTreeMap<&'static str, OperationActivity> {
         let kinds = KINDS.iter().zip(&self.counts).zip(&self.times);
-        let figures = kinds.map(|((&operation, counts), times)| {
+        let totals = kinds.map(|((&kind, counts), times)| {
             let [ok, refused, unavailable] = counts.each_ref().map(IntCounter::get);
-            let metric = times.metric();
-            let buckets = metric.get_histogram().get_bucket().iter();
-            let within = buckets.map(|bucket| (bucket.upper_bound(), bucket.cumulative_count()));
-            let times = within.chain([(f64::INFINITY, times.get_sample_count())]).collect();
-            OperationFigures { operation, ok, refused, unavailable, times }
+            (kind, OperationActivity { ok, refused, unavailable, per_s: 0.0, times_us: times_us(times) })
         });
-        figures.collect()
+        totals.collect()
     }
 
     pub fn count(&self, kind: Kind, became: OperationResult) {
@@ -83,6 +66,15 @@ impl Operations {
     pub fn time(&self, kind: Kind, seconds: f64) {
         self.times[kind].observe(seconds);
     }
+}
+
+/// The calls in each bucket. Prometheus counts those of all lower buckets in, too.
+fn times_us(times: &Histogram) -> BTreeMap<u64, u64> {
+    let (metric, mut below) = (times.metric(), 0);
+    let buckets = metric.get_histogram().get_bucket().iter();
+    let within = buckets.map(|bucket| ((bucket.upper_bound() * 1e6).round() as u64, bucket.cumulative_count()));
+    let within = within.chain([(u64::MAX, times.get_sample_count())]);
+    within.map(|(bound_us, calls)| (bound_us, calls.saturating_sub(mem::replace(&mut below, calls)))).collect()
 }
 
 pub fn became<E>(outcome: &Result<Outcome, E>) -> OperationResult {
@@ -126,4 +118,19 @@ fn kind_of_steps(steps: &[(Key, Op)]) -> Kind {
 fn kind(name: &'static str) -> Kind {
     // A linear search over a few short words is cheaper than hashing.
     KINDS.iter().position(|kind| *kind == name).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_is_in_one_bucket() {
+        let options = HistogramOpts::new("seconds", "How long.").buckets(vec![0.001, 0.002]);
+        let times = Histogram::with_opts(options).expect("a histogram");
+        for seconds in [0.0005, 0.0015, 0.0015] {
+            times.observe(seconds);
+        }
+        assert_eq!(times_us(&times), BTreeMap::from([(1_000, 1), (2_000, 2), (u64::MAX, 0)]));
+    }
 }

@@ -1,6 +1,5 @@
 //! Rates and latencies out of counters that only grow.
 
-use crate::metrics::OperationFigures;
 use sojourn_cluster::region::admin::activity::{OperationActivity, ShardActivity};
 use sojourn_consensus::shard::Turnover;
 use sojourn_core::{ShardId, Stamp};
@@ -23,8 +22,8 @@ const APART: Duration = Duration::from_millis(500);
 pub struct Sample {
     /// When, on the boot clock.
     pub at: Duration,
-    /// What clients asked for.
-    pub operations: Vec<OperationFigures>,
+    /// What clients asked for since the node started, by the kind of operation.
+    pub operations: BTreeMap<&'static str, OperationActivity>,
     /// For each shard of which this node has a replica: its sessions, and the time that its log has reached.
     pub shards: BTreeMap<ShardId, (Turnover, Stamp)>,
 }
@@ -60,28 +59,20 @@ impl Rates {
             return BTreeMap::new();
         };
         let seconds = (now.at - lately.at).as_secs_f64();
-        let asked = now.operations.iter().filter(|figures| figures.count() > 0);
-        let activity = asked.map(|one| {
-            let at = |sample: &Sample| {
-                let known = sample.operations.iter().find(|earlier| earlier.operation == one.operation);
-                known.cloned().unwrap_or_default()
-            };
-            let calls = one.count().saturating_sub(at(lately).count());
-            let activity = OperationActivity {
-                ok: one.ok,
-                refused: one.refused,
-                unavailable: one.unavailable,
-                per_s: if seconds > 0.0 { calls as f64 / seconds } else { 0.0 },
-                times_us: since(&at(before).times, &one.times),
-            };
-            (one.operation.to_owned(), activity)
+        let count = |all: &OperationActivity| all.ok + all.refused + all.unavailable;
+        let activity = now.operations.iter().filter(|(_, all)| count(all) > 0).map(|(&kind, all)| {
+            let calls = count(all).saturating_sub(lately.operations.get(kind).map_or(0, count));
+            let per_s = if seconds > 0.0 { calls as f64 / seconds } else { 0.0 };
+            let earlier = |bound: &u64| before.operations.get(kind)?.times_us.get(bound).copied();
+            let since = |(bound, calls): (&u64, &u64)| (*bound, calls.saturating_sub(earlier(bound).unwrap_or(0)));
+            (kind.to_owned(), OperationActivity { per_s, times_us: all.times_us.iter().map(since).collect(), ..*all })
         });
         activity.collect()
     }
 
     /// How many requests got no answer lately.
     pub fn failed(&self) -> u64 {
-        let failed = |sample: &Sample| sample.operations.iter().map(|figures| figures.unavailable).sum::<u64>();
+        let failed = |sample: &Sample| sample.operations.values().map(|all| all.unavailable).sum::<u64>();
         self.ends(RATE_OVER).map_or(0, |(then, now)| failed(now).saturating_sub(failed(then)))
     }
 
@@ -106,49 +97,31 @@ impl Rates {
     }
 }
 
-impl OperationFigures {
-    fn count(&self) -> u64 {
-        self.ok + self.refused + self.unavailable
-    }
-}
-
-/// How long the calls between two moments took, as [`OperationActivity::times_us`] has it.
-fn since(before: &[(f64, u64)], now: &[(f64, u64)]) -> BTreeMap<u64, u64> {
-    let old = |at: usize| before.get(at).map_or(0, |(_, count)| *count);
-    let mut below = 0;
-    let buckets = now.iter().enumerate().map(|(at, (bound_s, count))| {
-        let within = count.saturating_sub(old(at));
-        let inside = within.saturating_sub(std::mem::replace(&mut below, within));
-        // The last bound is infinite, which becomes the highest number.
-        ((bound_s * 1e6).round() as u64, inside)
-    });
-    buckets.collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn gets(ok: u64, fast: u64) -> Vec<OperationFigures> {
-        let times = vec![(0.001, fast), (0.002, ok), (f64::INFINITY, ok)];
-        vec![OperationFigures { operation: "get", ok, times, ..OperationFigures::default() }]
+    /// So many reads, of which some were fast.
+    fn gets(second: u64, ok: u64, fast: u64) -> Sample {
+        let times_us = [(1_000, fast), (2_000, ok - fast), (u64::MAX, 0)].into();
+        Sample { operations: [("get", OperationActivity { ok, times_us, ..Default::default() })].into(), ..at(second) }
     }
 
-    fn at(second: u64, operations: Vec<OperationFigures>) -> Sample {
-        Sample { at: Duration::from_secs(second), operations, ..Sample::default() }
+    fn at(second: u64) -> Sample {
+        Sample { at: Duration::from_secs(second), ..Sample::default() }
     }
 
     #[test]
     fn rates_are_of_the_last_seconds_and_latencies_of_the_last_minute() {
         let mut rates = Rates::default();
-        rates.add(at(0, gets(1_000, 0)));
-        rates.add(at(50, gets(1_000, 0)));
-        rates.add(at(60, gets(1_100, 50)));
+        rates.add(gets(0, 1_000, 0));
+        rates.add(gets(50, 1_000, 0));
+        rates.add(gets(60, 1_100, 50));
         let gets_now = &rates.operations()["get"];
         assert_eq!((gets_now.ok, gets_now.per_s, gets_now.within_ms(0.5)), (1_100, 10.0, Some(1.0)));
         assert_eq!(gets_now.times_us, BTreeMap::from([(1_000, 50), (2_000, 50), (u64::MAX, 0)]));
         for _ in 0..1_000 {
-            rates.add(at(120, gets(1_100, 50)));
+            rates.add(gets(120, 1_100, 50));
         }
         assert!(rates.0.len() < 5, "{} samples of one moment", rates.0.len());
         assert_eq!(rates.operations()["get"].within_ms(0.99), None, "nobody has asked for a minute");
@@ -159,8 +132,8 @@ mod tests {
         let shards =
             |created, stamp| BTreeMap::from([(ShardId(0), (Turnover { created, ..Turnover::default() }, stamp))]);
         let mut rates = Rates::default();
-        rates.add(Sample { shards: shards(0, 0), ..at(0, Vec::new()) });
-        rates.add(Sample { shards: shards(3_600, 3_600_000), ..at(1, Vec::new()) });
+        rates.add(Sample { shards: shards(0, 0), ..at(0) });
+        rates.add(Sample { shards: shards(3_600, 3_600_000), ..at(1) });
         let expected = ShardActivity { created_per_s: 1.0, ..ShardActivity::default() };
         assert_eq!(rates.turnover(), BTreeMap::from([(ShardId(0), expected)]));
     }
