@@ -12,10 +12,7 @@ use super::{
 };
 use anyhow::bail;
 use clap::{Args, Subcommand};
-use sojourn_gateway::http::api::{
-    Status,
-    audit::{Line, ListAudit, VerifiedAudit},
-};
+use sojourn_gateway::http::api::audit::{VerifiedAudit, Wanted};
 use source::{Source, merge};
 use std::{path::PathBuf, time::Duration};
 
@@ -97,9 +94,9 @@ struct Filters {
 }
 
 impl Filters {
-    fn query(self, after: Option<u64>, limit: usize) -> ListAudit {
+    fn query(self, after: Option<u64>, limit: usize) -> Wanted {
         let Self { since, who, action } = self;
-        ListAudit { after, limit: Some(limit), who, action, since: since.map(|ms| now_ms().saturating_sub(ms)) }
+        Wanted { after, limit: Some(limit), who, action, since: since.map(|ms| now_ms().saturating_sub(ms)) }
     }
 }
 
@@ -115,7 +112,7 @@ pub async fn run(args: AuditArgs) -> anyhow::Result<()> {
         Act::Show { filters, limit, follow } => {
             // What has ended has two lines.
             let query = filters.query(None, 2 * usize::from(limit));
-            show(sources(client(), all, &query).await?, limit.into(), follow).await
+            show(sources(client(), all, &[query]).await?, limit.into(), follow).await
         }
         Act::Verify { file } if !file.is_empty() => {
             output::print(&copies::verify(file)?.iter().map(lines::checked).collect::<String>())
@@ -123,7 +120,7 @@ pub async fn run(args: AuditArgs) -> anyhow::Result<()> {
         Act::Verify { file: _ } => verify(client(), all).await,
         Act::Export { filters, csv } => {
             let query = filters.query(Some(0), 1_000);
-            export(sources(client(), all, &query).await?, csv).await
+            export(sources(client(), all, &[query]).await?, csv).await
         }
     }
 }
@@ -133,56 +130,44 @@ pub async fn nodes(client: Client, all: bool) -> anyhow::Result<(Vec<Client>, Ve
     if !all {
         return Ok((vec![client], Vec::new()));
     }
-    let Status { members, .. } = client.get("/v1/status").await?;
+    let members = client.status().await?.members;
     let (down, up): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| member.state == "down");
     let clients = up.into_iter().map(|member| client.at(&member.addresses.http)).collect();
     Ok((clients, down.into_iter().map(|member| member.node).collect()))
 }
 
-async fn sources(client: Client, all: bool, query: &ListAudit) -> anyhow::Result<Vec<Source>> {
+/// What each query selects at each node. Says which nodes are missing.
+async fn sources(client: Client, all: bool, queries: &[Wanted]) -> anyhow::Result<Vec<Source>> {
     let (clients, missing) = nodes(client, all).await?;
-    tell_missing(&missing);
-    Ok(clients.into_iter().map(|client| Source::new(client, query.clone())).collect())
-}
-
-fn tell_missing(nodes: &[String]) {
-    if !nodes.is_empty() {
-        output::say(&format!("Without the lines of {}, which does not answer.\n", nodes.join(", ")));
+    if !missing.is_empty() {
+        output::say(&format!("Without the lines of {}, which does not answer.\n", missing.join(", ")));
     }
+    let asked = clients.iter().flat_map(|client| queries.iter().map(move |query| (client, query)));
+    Ok(asked.map(|(client, query)| Source::new(client.clone(), query.clone())).collect())
 }
 
-/// What all nodes of the region have lately recorded of sessions and namespaces, as far as it is wanted, oldest first.
-///
-/// # Errors
-/// A node does not answer any more.
-pub async fn about_sessions(
-    client: &Client,
-    since: Option<u64>,
-    is_wanted: impl Fn(&Line) -> bool,
-) -> anyhow::Result<Vec<Found>> {
-    let (clients, missing) = nodes(client.clone(), true).await?;
-    tell_missing(&missing);
+/// A page of each source, oldest line first.
+async fn pages(sources: &mut [Source]) -> anyhow::Result<Vec<Found>> {
     let mut found = Vec::new();
-    for client in clients {
-        for action in ["session.", "namespace."] {
-            let query =
-                ListAudit { limit: Some(1_000), action: Some(action.to_owned()), since, ..ListAudit::default() };
-            found.extend(Source::new(client.clone(), query).page().await?);
-        }
+    for source in sources {
+        found.extend(source.page().await?);
     }
-    found.retain(|found| is_wanted(&found.line));
     found.sort_by_key(|found| found.line.at);
     Ok(found)
 }
 
+/// What all nodes of the region have lately recorded of sessions and namespaces, oldest first.
+///
+/// # Errors
+/// A node does not answer any more.
+pub async fn about_sessions(client: &Client, since: Option<u64>) -> anyhow::Result<Vec<Found>> {
+    let query = |action: &str| Wanted { limit: Some(1_000), action: Some(action.into()), since, ..Wanted::default() };
+    pages(&mut sources(client.clone(), true, &["session.", "namespace."].map(query)).await?).await
+}
+
 async fn show(mut sources: Vec<Source>, limit: usize, follow: bool) -> anyhow::Result<()> {
     let mut table = Table::default();
-    let mut found: Vec<Found> = Vec::new();
-    for source in &mut sources {
-        found.extend(source.page().await?);
-    }
-    found.sort_by_key(|found| found.line.at);
-    output::print(&table.add_last(&found, limit))?;
+    output::print(&table.add_last(&pages(&mut sources).await?, limit))?;
     if !follow {
         return Ok(());
     }

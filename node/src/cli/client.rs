@@ -141,7 +141,7 @@ impl Client {
     pub async fn with_members(&self) -> Self {
         let mut all = self.clone();
         // Without an answer there is nothing to add.
-        if let Ok(Status { members, .. }) = self.get("/v1/status").await {
+        if let Ok(Status { members, .. }) = self.status().await {
             let others = members.into_iter().map(|member| member.addresses.http);
             all.nodes.extend(others.filter(|node| !self.nodes.contains(node)));
         }
@@ -164,9 +164,7 @@ impl Client {
     /// The same client, for one node only.
     #[must_use]
     pub fn at(&self, node: &str) -> Self {
-        let mut one = self.clone();
-        one.nodes = vec![node.to_owned()];
-        one
+        Self { nodes: vec![node.to_owned()], ..self.clone() }
     }
 
     /// `GET path`, for pages that are text.
@@ -192,6 +190,14 @@ impl Client {
     /// No node is up, or the node refuses the request. The text says what to do.
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
         self.call(Method::GET, path, None::<&()>).await
+    }
+
+    /// `GET /v1/status`.
+    ///
+    /// # Errors
+    /// As [`Client::get`].
+    pub async fn status(&self) -> anyhow::Result<Status> {
+        self.get("/v1/status").await
     }
 
     /// `POST path`.

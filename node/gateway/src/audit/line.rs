@@ -35,9 +35,9 @@ impl Who {
     /// Stands for somebody on the node's machine who has not said a name.
     pub const LOCAL: &str = "local";
 
-    /// The node itself.
-    pub fn node() -> Self {
-        Self { name: "node".to_owned(), role: String::new(), address: Ipv4Addr::UNSPECIFIED.into() }
+    /// Somebody without a role or an address.
+    fn nowhere(name: &str) -> Self {
+        Self { name: name.to_owned(), role: String::new(), address: Ipv4Addr::UNSPECIFIED.into() }
     }
 }
 
@@ -86,9 +86,8 @@ impl Entry {
 
     /// What clients did who have no line each.
     pub(super) fn of_others(action: &'static str, outcome: Outcome) -> Self {
-        let who = Who { name: "others".to_owned(), role: String::new(), address: Ipv4Addr::UNSPECIFIED.into() };
         let reason = "there were too many callers for a line each".to_owned();
-        Self { who, action, target: Target::new(), outcome, reason }
+        Self { who: Who::nowhere("others"), action, target: Target::new(), outcome, reason }
     }
 
     /// The same with texts as short as a line holds them. Many entries wait for their line, and callers choose most texts.
@@ -115,8 +114,7 @@ impl Entry {
 
     /// Something that the log says of itself.
     pub(super) fn own(action: &'static str, target: Target) -> Self {
-        let (who, outcome, reason) = (Who::node(), Outcome::Done, String::new());
-        Self { who, action, target, outcome, reason }
+        Self { who: Who::nowhere("node"), action, target, outcome: Outcome::Done, reason: String::new() }
     }
 }
 
@@ -185,19 +183,19 @@ impl Line {
     /// The line that follows `before`.
     pub(super) fn new(draft: &Draft, node: &str, before: &Link, at: u64) -> Self {
         let Draft { entry, count, begun } = draft;
-        let Entry { who: Who { name, role, address }, action, target, outcome, reason } = entry;
+        let Entry { who: Who { name, role, address }, action, target, outcome, reason } = entry.clone().shortened();
         Self {
             time: rfc3339(at),
             at,
             seq: before.number + 1,
             node: node.to_owned(),
-            who: cut(name),
-            role: cut(role),
+            who: name,
+            role,
             from: if address.is_unspecified() { String::new() } else { address.to_canonical().to_string() },
-            action: (*action).to_owned(),
-            target: target.iter().map(|(kind, name)| (kind.clone(), cut(name))).collect(),
-            outcome: *outcome,
-            reason: cut(reason),
+            action: action.to_owned(),
+            target,
+            outcome,
+            reason,
             count: *count,
             begun: *begun,
             before: before.hash.clone(),

@@ -5,19 +5,24 @@ use serde::Deserialize;
 use sojourn_storage::env::Disk;
 use std::{borrow::Cow, io, path::Path};
 
-/// Which lines somebody wants to see.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// Lines per page: the default and the maximum. `sojourn audit show` lists up to 1000 actions, of which each may have two lines.
+const LIMIT: usize = 100;
+const LIMIT_MAX: usize = 2_000;
+
+/// Which lines somebody wants to see: the query of `GET /v1/audit`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Wanted {
-    /// The first ones after the line of this number; the newest ones if `None`.
+    /// Where to go on: `last` of the page before. Without it, the newest lines are listed.
     pub after: Option<u64>,
-    /// How many at most.
-    pub limit: usize,
+    /// The maximum number of lines; a page has 2000 at most.
+    pub limit: Option<usize>,
     /// Only of this name.
     pub who: Option<String>,
-    /// Only actions that begin so.
+    /// Only actions that begin so, such as `session.`.
     pub action: Option<String>,
     /// Only from this time on, in ms since the Unix epoch.
-    pub since: u64,
+    pub since: Option<u64>,
 }
 
 /// Some lines, oldest first.
@@ -43,10 +48,14 @@ struct Head<'a> {
 }
 
 impl Wanted {
+    fn limit(&self) -> usize {
+        self.limit.unwrap_or(LIMIT).clamp(1, LIMIT_MAX)
+    }
+
     fn takes(&self, line: &Head<'_>) -> bool {
         self.who.as_ref().is_none_or(|who| *who == line.who)
             && self.action.as_ref().is_none_or(|action| line.action.starts_with(action.as_str()))
-            && line.at >= self.since
+            && line.at >= self.since.unwrap_or(0)
     }
 }
 
@@ -71,7 +80,7 @@ fn following(disk: &dyn Disk, directory: &Path, wanted: &Wanted, after: u64, end
     for (_, path) in &files[begin..] {
         let bytes = read(disk, path)?;
         for (line, text) in lines(&bytes, end).filter(|(line, _)| line.seq > after) {
-            if page.lines.len() >= wanted.limit {
+            if page.lines.len() >= wanted.limit() {
                 page.more = true;
                 return Ok(page);
             }
@@ -93,11 +102,11 @@ fn newest(disk: &dyn Disk, directory: &Path, wanted: &Wanted, end: u64) -> io::R
         }
         found.append(&mut page.lines);
         page.lines = found;
-        if page.lines.len() >= wanted.limit || latest.is_some_and(|latest| latest < wanted.since) {
+        if page.lines.len() >= wanted.limit() || latest.is_some_and(|latest| latest < wanted.since.unwrap_or(0)) {
             break;
         }
     }
-    page.lines.drain(..page.lines.len().saturating_sub(wanted.limit));
+    page.lines.drain(..page.lines.len().saturating_sub(wanted.limit()));
     Ok(page)
 }
 

@@ -22,6 +22,7 @@ const CALLERS_MAX: usize = 1_000;
 const LINES_MAX: u64 = 1_000;
 
 /// The counts of the last seconds.
+#[derive(Default)]
 pub struct Repeats {
     counts: BTreeMap<Entry, u64>,
     /// How many of them there are, by action.
@@ -41,15 +42,7 @@ pub struct Repeats {
 impl Repeats {
     /// Begins `now`, a time since boot.
     pub fn new(now: Duration) -> Self {
-        Self {
-            counts: BTreeMap::new(),
-            callers: BTreeMap::new(),
-            others: BTreeMap::new(),
-            recorded: BTreeSet::new(),
-            is_awaited: false,
-            lines_left: BTreeMap::new(),
-            allowed_at: now,
-        }
+        Self { allowed_at: now, ..Self::default() }
     }
 
     /// Counts an entry. If this returns true, [`Repeats::take`] has to be called after [`TOGETHER`].

@@ -48,8 +48,9 @@ const USER: &str = "user";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fields {
     told: BTreeMap<String, String>,
-    /// Whether values came as a list, without the names of their fields.
-    are_nameless: bool,
+    /// Whether values came as a list, without the names of their fields. Handlers would take that for the object, and the log
+    /// would not say what it is about.
+    pub are_nameless: bool,
 }
 
 impl Fields {
@@ -58,12 +59,6 @@ impl Fields {
         let mut fields = Self::default();
         let _rest = Known(&mut fields).deserialize(&mut serde_json::Deserializer::from_slice(body));
         fields
-    }
-
-    /// Whether values came as a list, without the names of their fields. Handlers would take that for the object, and the log
-    /// would not say what it is about.
-    pub fn are_nameless(&self) -> bool {
-        self.are_nameless
     }
 
     /// Whether a field is true.
@@ -195,7 +190,7 @@ mod tests {
 
     #[test]
     fn values_without_names_are_noticed() {
-        let are_nameless = |body: &str| Fields::of(body.as_bytes()).are_nameless();
+        let are_nameless = |body: &str| Fields::of(body.as_bytes()).are_nameless;
         let lists = [
             r#"["shop","sess:1",true]"#,
             r#"{"which":["shop"],"show_ids":true}"#,

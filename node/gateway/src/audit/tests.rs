@@ -31,7 +31,7 @@ impl Node {
     }
 
     async fn lines(&self) -> Vec<Line> {
-        let page = self.log.page(Wanted { limit: usize::MAX, ..Wanted::default() }).await.expect("a page");
+        let page = self.log.page(Wanted { limit: Some(usize::MAX), ..Wanted::default() }).await.expect("a page");
         page.lines.iter().map(|line| serde_json::from_str(line).expect("a line")).collect()
     }
 
@@ -222,7 +222,7 @@ async fn lines_are_found_page_by_page_across_files() {
         let line = |line: &String| serde_json::from_str::<Line>(line).expect("a line").seq;
         (page.lines.iter().map(line).collect::<Vec<u64>>(), page.last, page.more)
     };
-    let (after, limit, who) = (Some(0), 4, Some("amy".to_owned()));
+    let (after, limit, who) = (Some(0), Some(4), Some("amy".to_owned()));
     let newest = Wanted { limit, who: who.clone(), ..Wanted::default() };
     assert_eq!(found(newest.clone()).await, (vec![70, 80, 90, 100], 100, false));
     assert_eq!(found(Wanted { after, limit, who, ..Wanted::default() }).await, (vec![10, 20, 30, 40], 40, true));
@@ -230,7 +230,7 @@ async fn lines_are_found_page_by_page_across_files() {
     assert_eq!(found(Wanted { after: Some(80), ..newest.clone() }).await, (vec![90, 100], 100, false));
     assert_eq!(found(Wanted { after: Some(100), ..newest }).await, (vec![], 100, false));
     let since = 1_798_761_599_123 + 98_000;
-    let late = Wanted { limit: 9, since, ..Wanted::default() };
+    let late = Wanted { limit: Some(9), since: Some(since), ..Wanted::default() };
     assert_eq!(found(late.clone()).await, (vec![98, 99, 100], 100, false));
     assert_eq!(found(Wanted { action: Some("session.".to_owned()), ..late.clone() }).await.0.len(), 3);
     assert_eq!(found(Wanted { action: Some("region.".to_owned()), ..late }).await.0.len(), 0);

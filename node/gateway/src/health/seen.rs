@@ -96,12 +96,6 @@ impl Seen {
 }
 
 impl SeenRegion {
-    /// A region of which only the status is known, as the node at `asked` has told it.
-    pub fn new(asked: String, status: Status) -> Self {
-        let (world, upgrade, migrations, namespaces, rebalance, stats) = Default::default();
-        Self { asked, who: String::new(), status, world, upgrade, migrations, namespaces, rebalance, stats }
-    }
-
     /// The member of this name.
     pub fn member(&self, node: &str) -> Option<&Member> {
         self.status.members.iter().find(|member| member.node == node)

@@ -3,7 +3,6 @@
 use super::{Node, admin::HttpError};
 use axum::{
     Router,
-    extract::State,
     http::{StatusCode, header},
     response::IntoResponse,
     routing::get,
@@ -13,7 +12,7 @@ pub(super) fn routes() -> Router<Node> {
     Router::new().route("/metrics", get(metrics))
 }
 
-async fn metrics(State(node): State<Node>) -> Result<impl IntoResponse, HttpError> {
+async fn metrics(node: Node) -> Result<impl IntoResponse, HttpError> {
     written(node.metrics.text())
 }
 

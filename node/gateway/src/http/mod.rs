@@ -6,7 +6,6 @@ mod dashboard;
 mod metrics;
 mod node;
 mod probes;
-mod starting;
 
 use crate::{
     access::{Gatekeeper, OpenConnections},
@@ -14,12 +13,14 @@ use crate::{
     client_stream::PortTls,
     connections::{Connections, Peer, Port},
     health::Judge,
-    metrics::Metrics,
+    metrics::{Metrics, text_of_starting_node},
     slow_operations::SlowOperations,
 };
+use admin::HttpError;
 use axum::{
     Extension, Router,
     extract::{Request, State},
+    http::{HeaderMap, StatusCode},
     response::Response,
     routing::{get, post},
 };
@@ -86,10 +87,8 @@ impl Endpoint {
         audit: Audit,
         options: HttpOptions,
     ) {
-        let region = node.clone();
         let node = Node {
             backend: Arc::new(node.edge()),
-            stored: Arc::new(node.clone()),
             admin: node,
             metrics,
             home_chooser: guide,
@@ -104,7 +103,7 @@ impl Endpoint {
             started: Instant::now(),
             names: Arc::default(),
         };
-        let watcher = Watcher::start(node.clone(), region, options.judge);
+        let watcher = Watcher::start(node.clone(), options.judge);
         let router = Router::new()
             .merge(probes::of_the_process())
             .merge(probes::routes())
@@ -132,7 +131,7 @@ impl Endpoint {
     ) -> BoxFuture<'static, std::io::Result<()>> {
         // Boxed, so that connections are compiled in this crate and not where they are served.
         let port = Port { protocol: Protocol::Http, connections_max, tls, open };
-        let starting = starting::routes(self.clone());
+        let starting = self.clone().starting();
         let routes = Router::new().fallback(async move |request| self.answer(&starting, request).await);
         let service = routes.into_make_service_with_connect_info::<Peer>();
         let connections = Connections::new(listener, port);
@@ -151,12 +150,29 @@ impl Endpoint {
         self.node.get().unwrap_or(starting).clone().call(request).await
     }
 
-    fn missing(&self) -> String {
-        self.missing.lock().clone()
+    /// The routes while the node starts: the process is alive, the node is not ready, and what it waits for.
+    fn starting(self: Arc<Self>) -> Router {
+        Router::new()
+            .merge(probes::of_the_process())
+            .merge(dashboard::routes())
+            .route("/dashboard", get(async |headers: HeaderMap| dashboard::plain(&headers)))
+            .route("/readyz", get(not_ready))
+            .route("/metrics", get(async || metrics::written(text_of_starting_node())))
+            .fallback(not_yet)
+            .with_state(self)
     }
 }
 
+async fn not_ready(State(endpoint): State<Arc<Endpoint>>) -> (StatusCode, String) {
+    probes::readiness(&[endpoint.missing.lock().clone()])
+}
+
+async fn not_yet(State(endpoint): State<Arc<Endpoint>>) -> HttpError {
+    let error = format!("the node is starting: {}", endpoint.missing.lock());
+    HttpError::new(StatusCode::SERVICE_UNAVAILABLE, &error, "ask another node, or again")
+}
+
 /// Answers in gRPC, whose clients make nothing of other answers.
-async fn wrong_port(State(node): State<Node>) -> Response {
+async fn wrong_port(node: Node) -> Response {
     tonic::Status::unavailable(crate::grpc::wrong_port(&*node.backend, "HTTP")).into_http()
 }

@@ -2,21 +2,21 @@
 
 use super::admin::BrowserLogins;
 use crate::{access::Gatekeeper, audit::Audit, metrics::Metrics, slow_operations::SlowOperations};
+use axum::{extract::FromRequestParts, http::request::Parts};
 use parking_lot::Mutex;
 use sojourn_cluster::{
     region::{RegionNode, backend::Backend, requests::quota::Quota},
     world::{control::Control, routing::home_choice::HomeChooser},
 };
-use sojourn_core::{NodeId, RegionId, control::ControlState};
+use sojourn_core::{NodeId, RegionId, control::ControlState, policy::Namespace, region::RegionRefusal};
 use sojourn_migrate::Migrations;
-use std::{collections::BTreeMap, sync::Arc, time::Instant};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Instant};
 
 /// What the handlers work with.
 #[derive(Clone)]
 pub(super) struct Node {
     pub backend: Arc<dyn Backend>,
-    /// The same with values as they are stored.
-    pub stored: Arc<dyn Backend>,
+    /// The node itself. As a backend it has values as they are stored.
     pub admin: RegionNode,
     pub metrics: Arc<Metrics>,
     pub home_chooser: Arc<HomeChooser>,
@@ -40,7 +40,22 @@ pub(super) struct Node {
     pub names: Arc<Mutex<BTreeMap<RegionId, BTreeMap<NodeId, String>>>>,
 }
 
+impl FromRequestParts<Node> for Node {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(_: &mut Parts, node: &Node) -> Result<Self, Infallible> {
+        Ok(node.clone())
+    }
+}
+
 impl Node {
+    /// The namespace called `name`.
+    pub fn namespace(&self, name: &str) -> Result<Namespace, RegionRefusal> {
+        let region = &self.backend.topology().region;
+        let id = region.namespace(name)?;
+        region.namespaces.get(&id).cloned().ok_or_else(|| RegionRefusal::UnknownNamespace(name.to_owned()))
+    }
+
     /// The name of a node of any region, if that is known.
     pub fn name_of(&self, region: RegionId, node: NodeId) -> Option<String> {
         let own = self.backend.region();

@@ -3,7 +3,6 @@
 use super::{Node, dashboard};
 use axum::{
     Router,
-    extract::State,
     http::{HeaderMap, StatusCode},
     response::{IntoResponse, Redirect, Response},
     routing::get,
@@ -62,7 +61,7 @@ Administration, from this machine or with a login; JSON in and out, as `sojourn 
 Users, regions, migrations, keys, backups and the audit log have paths of their own below /v1/, as the manual says.
 ";
 
-async fn ready(State(node): State<Node>) -> (StatusCode, String) {
+async fn ready(node: Node) -> (StatusCode, String) {
     judged(&node.backend.topology(), node.started.elapsed())
 }
 

@@ -2,7 +2,7 @@
 
 use crate::cli::client::{Client, encoded};
 use anyhow::{Context, ensure};
-use sojourn_gateway::http::api::audit::{AuditPage, Line, ListAudit};
+use sojourn_gateway::http::api::audit::{AuditPage, Line, Wanted};
 use std::collections::VecDeque;
 
 /// A line of a node's log.
@@ -17,7 +17,7 @@ pub struct Found {
 /// The log of one node.
 pub struct Source {
     client: Client,
-    query: ListAudit,
+    query: Wanted,
     /// Numbers mean something to the node that gave them only.
     node: Option<String>,
     found: VecDeque<Found>,
@@ -26,7 +26,7 @@ pub struct Source {
 
 impl Source {
     /// Lines that `query` selects.
-    pub fn new(client: Client, query: ListAudit) -> Self {
+    pub fn new(client: Client, query: Wanted) -> Self {
         Self { client, query, node: None, found: VecDeque::new(), is_at_end: false }
     }
 
@@ -48,14 +48,6 @@ impl Source {
         found.collect()
     }
 
-    /// Whether there is a line that was not taken.
-    async fn has_more(&mut self) -> anyhow::Result<bool> {
-        while self.found.is_empty() && !self.is_at_end {
-            self.found = self.page().await?.into();
-        }
-        Ok(!self.found.is_empty())
-    }
-
     /// Lets [`merge`] ask for lines that were written since.
     pub fn look_again(&mut self) {
         self.is_at_end = false;
@@ -67,18 +59,17 @@ impl Source {
 /// # Errors
 /// As [`Source::page`].
 pub async fn merge(sources: &mut [Source]) -> anyhow::Result<Option<Found>> {
-    let mut oldest: Option<(u64, usize)> = None;
-    for (number, source) in sources.iter_mut().enumerate() {
-        if source.has_more().await? {
-            let at = source.found.front().map_or(u64::MAX, |found| found.line.at);
-            oldest = Some(oldest.map_or((at, number), |oldest| oldest.min((at, number))));
+    for source in sources.iter_mut() {
+        while source.found.is_empty() && !source.is_at_end {
+            source.found = source.page().await?.into();
         }
     }
-    Ok(oldest.and_then(|(_, number)| sources[number].found.pop_front()))
+    let next = sources.iter_mut().filter_map(|source| Some((source.found.front()?.line.at, source)));
+    Ok(next.min_by_key(|(at, _)| *at).and_then(|(_, source)| source.found.pop_front()))
 }
 
-fn path(query: &ListAudit) -> String {
-    let ListAudit { after, limit, who, action, since } = query;
+fn path(query: &Wanted) -> String {
+    let Wanted { after, limit, who, action, since } = query;
     let number = |number: &u64| number.to_string();
     let given = [
         ("after", after.as_ref().map(number)),
@@ -97,7 +88,7 @@ mod tests {
 
     #[test]
     fn names_may_have_any_letters() {
-        let query = ListAudit { after: Some(7), who: Some("amy & bob/ü".to_owned()), ..ListAudit::default() };
+        let query = Wanted { after: Some(7), who: Some("amy & bob/ü".to_owned()), ..Wanted::default() };
         assert_eq!(path(&query), "/v1/audit?after=7&who=amy%20%26%20bob%2F%C3%BC");
     }
 }

@@ -1,7 +1,7 @@
 //! `sojourn session trace`: what became of a session, by what all regions and the audit log know of it.
 
 use crate::cli::{
-    audit::{Found, Table, about_sessions},
+    audit::{Table, about_sessions},
     client::Client,
     output::{self, Format, or_dash, table},
 };
@@ -30,13 +30,13 @@ struct Known<'a> {
 pub async fn run(client: &Client, namespace: String, id: String, format: Format) -> anyhow::Result<()> {
     let trace: SessionTrace =
         client.post("/v1/sessions/trace", &TraceSession { namespace: namespace.clone(), id }).await?;
-    let found = about_sessions(client, trace.created_at, |line| concerns(&trace, &namespace, line)).await;
-    let found: Vec<Found> = match (found, format) {
+    let mut found = match (about_sessions(client, trace.created_at).await, format) {
         (Err(error), Format::Table) => {
             return output::print(&format!("{}\nThe audit log cannot be read: {error:#}\n", page(&trace)));
         }
         (found, _) => found?,
     };
+    found.retain(|found| concerns(&trace, &namespace, &found.line));
     let known = Known { trace: &trace, audit: found.iter().map(|found| &found.line).collect() };
     format.print(&known, |_| {
         let logged = match found.as_slice() {

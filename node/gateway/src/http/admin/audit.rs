@@ -1,15 +1,12 @@
 //! The audit log of the node that is asked: recording what is asked of it, and showing that.
 
-use super::HttpError;
+use super::{Answer, HttpError, Node};
 use crate::{
     access::Caller,
-    audit::{Action, Audit, AuditError, Entry, Fields, Kind, Outcome, Wanted, Who, target},
-    http::{
-        Node,
-        api::{
-            Problem,
-            audit::{AuditPage, ListAudit, VerifiedAudit},
-        },
+    audit::{Action, Audit, AuditError, Entry, Fields, Kind, Outcome, Page, Wanted, Who, target},
+    http::api::{
+        Problem,
+        audit::{AuditPage, VerifiedAudit},
     },
     notation::unescape,
 };
@@ -17,7 +14,7 @@ use axum::{
     Extension, Json, Router,
     body::{Body, Bytes, to_bytes},
     extract::{
-        Query, RawPathParams, Request, State,
+        Query, RawPathParams, Request,
         rejection::{QueryRejection, RawPathParamsRejection},
     },
     http::StatusCode,
@@ -26,6 +23,7 @@ use axum::{
     routing::get,
 };
 use futures::{StreamExt, stream};
+use serde_json::value::RawValue;
 
 /// How much of a request is read to find out what it concerns, in bytes. All requests but imports are smaller.
 const HEAD_BYTES_MAX: usize = 2 << 20;
@@ -33,33 +31,26 @@ const HEAD_BYTES_MAX: usize = 2 << 20;
 /// The longest answer that says why something was refused, in bytes.
 const PROBLEM_BYTES_MAX: usize = 1 << 20;
 
-/// Lines per page: the default and the maximum. `sojourn audit show` lists up to 1000 actions, of which each may have two lines.
-const LIMIT: usize = 100;
-const LIMIT_MAX: usize = 2_000;
-
 /// Its routes.
 pub(super) fn routes() -> Router<Node> {
     Router::new().route("/audit", get(show)).route("/audit/verify", get(verify))
 }
 
-async fn show(
-    State(node): State<Node>,
-    query: Result<Query<ListAudit>, QueryRejection>,
-) -> Result<Json<AuditPage>, HttpError> {
-    let Query(ListAudit { after, limit, who, action, since }) =
-        query.map_err(|error| HttpError::new(error.status(), &error.body_text(), ""))?;
-    let limit = limit.unwrap_or(LIMIT).clamp(1, LIMIT_MAX);
-    let page = node.audit.page(Wanted { after, limit, who, action, since: since.unwrap_or(0) }).await?;
-    Ok(Json(AuditPage::of(node.audit.node(), page)))
+async fn show(node: Node, query: Result<Query<Wanted>, QueryRejection>) -> Answer<AuditPage> {
+    let Query(wanted) = query.map_err(|error| HttpError::new(error.status(), &error.body_text(), ""))?;
+    let Page { lines, last, more } = node.audit.page(wanted).await?;
+    // They were read as JSON before.
+    let lines = lines.into_iter().filter_map(|line| RawValue::from_string(line).ok()).collect();
+    Ok(Json(AuditPage { node: node.audit.node().to_owned(), lines, last, more }))
 }
 
-async fn verify(State(node): State<Node>) -> Result<Json<VerifiedAudit>, HttpError> {
+async fn verify(node: Node) -> Answer<VerifiedAudit> {
     Ok(Json(VerifiedAudit { node: node.audit.node().to_owned(), report: node.audit.verify().await? }))
 }
 
 /// Records what a request does. Without a line in the log, nothing is changed and no contents are shown.
 pub(super) async fn record(
-    State(node): State<Node>,
+    node: Node,
     Extension(caller): Extension<Caller>,
     path: Result<RawPathParams, RawPathParamsRejection>,
     request: Request,
@@ -72,7 +63,7 @@ pub(super) async fn record(
     let who = Who { name, role: caller.role.name().to_owned(), address: caller.address };
     let (request, head) = peek(request).await;
     let fields = Fields::of(&head);
-    let are_nameless = fields.are_nameless();
+    let are_nameless = fields.are_nameless;
     if let Kind::Shows(only_with) = action.kind
         && !are_nameless
         && !only_with.is_empty()

@@ -1,51 +1,61 @@
-//! Requests about the region, its nodes and its Raft groups.
+//! Requests about the region, its nodes and its Raft groups, and about moving replicas and leaders between nodes.
 
-use super::{Answer, Body, HttpError};
+use super::{Answer, Body, DONE, HttpError, Node};
 use crate::http::{
-    Node,
-    api::{AddMember, Added, Done, Drain, Remove, Status, Transfer},
+    api::{AddMember, Added, Done, Drain, Rebalance, Remove, SetRebalancing, Status, Transfer, WhatIf},
     dashboard::Watcher,
 };
-use axum::{Extension, Json, extract::State, http::StatusCode};
-use sojourn_cluster::region::admin::status::GroupName;
+use axum::{Extension, Json, http::StatusCode};
+use sojourn_cluster::region::{admin::status::GroupName, membership::rebalance};
 use sojourn_core::{
     NodeId, ShardId,
     region::{Member, RegionCommand, RegionOutcome},
 };
 use std::sync::Arc;
 
-const DONE: Json<Done> = Json(Done { done: true });
-
-pub async fn status(State(node): State<Node>, Extension(watcher): Extension<Arc<Watcher>>) -> Json<Status> {
+pub async fn status(node: Node, Extension(watcher): Extension<Arc<Watcher>>) -> Json<Status> {
     let status: Status = node.admin.status().await.into();
     Json(Status { findings: watcher.alerts(), ..status })
 }
 
-pub async fn add(State(node): State<Node>, body: Body<AddMember>) -> Answer<Added> {
-    let Json(AddMember { node: name, addresses }) = body?;
+pub async fn add(node: Node, Body(AddMember { node: name, addresses }): Body<AddMember>) -> Answer<Added> {
     tracing::info!(target: "audit", node = name, "a node is added");
     let id = node.admin.add_node(name, addresses.into()).await?;
     Ok(Json(Added { id: id.0 }))
 }
 
-pub async fn drain(State(node): State<Node>, body: Body<Drain>) -> Answer<Done> {
-    let Json(Drain { node: name, draining }) = body?;
+pub async fn drain(node: Node, Body(Drain { node: name, draining }): Body<Drain>) -> Answer<Done> {
     tracing::info!(target: "audit", node = name, draining, "a node is drained, or no longer");
     node.admin.drain(node_id(&node, &name)?, draining).await?;
     Ok(DONE)
 }
 
-pub async fn remove(State(node): State<Node>, body: Body<Remove>) -> Answer<Done> {
-    let Json(Remove { node: name, force }) = body?;
+pub async fn remove(node: Node, Body(Remove { node: name, force }): Body<Remove>) -> Answer<Done> {
     tracing::info!(target: "audit", node = name, force, "a node is removed");
     node.admin.remove_node(node_id(&node, &name)?, force).await?;
     Ok(DONE)
 }
 
-pub async fn transfer(State(node): State<Node>, body: Body<Transfer>) -> Answer<Done> {
-    let Json(Transfer { group, to }) = body?;
+pub async fn transfer(node: Node, Body(Transfer { group, to }): Body<Transfer>) -> Answer<Done> {
     tracing::info!(target: "audit", group, to, "a lead is handed over");
     node.admin.transfer_leader(group_name(&group)?, node_id(&node, &to)?).await?;
+    Ok(DONE)
+}
+
+pub async fn show_rebalance(node: Node) -> Answer<Rebalance> {
+    Ok(Json(node.admin.rebalance(rebalance::WhatIf::default()).await?.into()))
+}
+
+pub async fn plan_rebalance(node: Node, Body(WhatIf { drained, joining, removed }): Body<WhatIf>) -> Answer<Rebalance> {
+    let number = |name: Option<String>| name.map(|name| node_id(&node, &name)).transpose();
+    let what_if = rebalance::WhatIf { drained: number(drained)?, joining, removed: number(removed)? };
+    Ok(Json(node.admin.rebalance(what_if).await?.into()))
+}
+
+pub async fn set_rebalancing(node: Node, Body(body): Body<SetRebalancing>) -> Answer<Done> {
+    let SetRebalancing { paused, bytes_per_s_max } = body;
+    tracing::info!(target: "audit", ?paused, ?bytes_per_s_max, "how replicas are moved is changed");
+    node.admin.set_rebalancing(paused, bytes_per_s_max).await?;
     Ok(DONE)
 }
 
@@ -57,7 +67,7 @@ pub(super) async fn agree(node: &Node, command: RegionCommand) -> Result<RegionO
     }
 }
 
-pub(super) fn node_id(node: &Node, name: &str) -> Result<NodeId, HttpError> {
+fn node_id(node: &Node, name: &str) -> Result<NodeId, HttpError> {
     let members = &node.backend.topology().region.members;
     let is_it = |member: &&Member| member.name == name || member.id.0.to_string() == name;
     members.values().find(is_it).map(|member| member.id).ok_or_else(|| {

@@ -2,19 +2,16 @@
 //!
 //! Every region has a copy of every entry, so any node of any region answers for the world.
 
-use super::{Body, HttpError, error::other_version, namespaces, scan::Scan};
+use super::{Body, HttpError, Node, error::other_version, scan::Scan};
 use crate::{
-    http::{
-        Node,
-        api::{Conflict, Conflicts, ListConflicts, Place},
-    },
+    http::api::{Conflict, Conflicts, ListConflicts, Place},
     notation::{escape, unescape},
 };
-use axum::{Json, extract::State};
+use axum::Json;
 use sojourn_core::{
-    Answer, Fields, Key, NamespaceId, Projection, Query, ShardId,
+    Answer, Fields, Key, Projection, Query, ShardId,
     ids::NEVER,
-    query::{Filter, Line},
+    query::Filter,
     state::{self, JOURNAL},
 };
 use std::time::Duration;
@@ -32,10 +29,15 @@ const LOOKED_MAX: u64 = 2_000;
 /// How many entries are requested from a shard at a time.
 const AT_ONCE: u64 = 32;
 
-pub async fn list(State(node): State<Node>, body: Body<ListConflicts>) -> Result<Json<Conflicts>, HttpError> {
-    let Json(ListConflicts { namespace, user, limit, from, show_ids, values }) = body?;
-    let namespace = namespace.map(|name| namespaces::find(&node, &name)).transpose()?.map(|namespace| namespace.id);
-    let wanted = Wanted { namespace, user: user.map(|user| unescape(&user)) };
+pub async fn list(node: Node, Body(body): Body<ListConflicts>) -> Result<Json<Conflicts>, HttpError> {
+    let ListConflicts { namespace, user, limit, from, show_ids, values } = body;
+    let namespace = namespace.map(|name| node.namespace(&name)).transpose()?.map(|namespace| namespace.id);
+    let user = user.map(|user| unescape(&user));
+    let is_wanted = |state::Conflict { key, mine, theirs, .. }: &state::Conflict| {
+        let mut owners = std::iter::once(mine).chain(theirs).filter_map(|side| side.owner.as_deref());
+        namespace.is_none_or(|namespace| key.namespace() == namespace)
+            && user.as_ref().is_none_or(|user| owners.any(|owner| *owner.user == **user))
+    };
     let limit = limit.unwrap_or(LIMIT).clamp(1, LIMIT_MAX);
     // Entries come in the order in which they were written, since the scan is by deadline and all are kept for the same time.
     let scan = Scan::new(&node, JOURNAL, Filter { expiring_before: Some(NEVER), ..Filter::default() });
@@ -52,12 +54,13 @@ pub async fn list(State(node): State<Node>, body: Body<ListConflicts>) -> Result
         for line in lines {
             let key = Key::new(JOURNAL, &line.id)?;
             if bytes >= PAGE_BYTES_MAX {
-                page.next = Some(position(shard, &key, &line));
+                let (deadline, slot) = (line.view.deadline(), key.slot().number());
+                page.next = Some(Place { shard: shard.0, deadline, slot, hash: key.hash() });
                 break;
             }
             looked += 1;
             bytes += line.view.bytes;
-            let found = entry(&node, shard, key).await?.filter(|conflict| wanted.takes(conflict));
+            let found = entry(&node, shard, key).await?.filter(is_wanted);
             page.conflicts.extend(found.map(|conflict| shown(&node, conflict, show_ids, values)));
         }
     }
@@ -87,26 +90,6 @@ pub(super) async fn of_session(node: &Node, key: &Key) -> Result<Vec<Conflict>, 
 pub(super) async fn count(node: &Node, patience: Duration) -> Option<u64> {
     let counted = tokio::time::timeout(patience, node.backend.count_sessions(JOURNAL, Filter::default())).await;
     Some(counted.ok()?.ok()?.sessions)
-}
-
-/// The filter of a listing.
-struct Wanted {
-    namespace: Option<NamespaceId>,
-    user: Option<Vec<u8>>,
-}
-
-impl Wanted {
-    fn takes(&self, state::Conflict { key, mine, theirs, .. }: &state::Conflict) -> bool {
-        let mut owners = std::iter::once(mine).chain(theirs).filter_map(|side| side.owner.as_deref());
-        self.namespace.is_none_or(|namespace| key.namespace() == namespace)
-            && self.user.as_ref().is_none_or(|user| owners.any(|owner| *owner.user == **user))
-    }
-}
-
-/// The position of an entry in the scan's order.
-fn position(shard: ShardId, key: &Key, line: &Line) -> Place {
-    let deadline = line.view.deadline();
-    Place { shard: shard.0, deadline, slot: key.slot().number(), hash: key.hash() }
 }
 
 /// The content of an entry. `None` if it has expired in the meantime.

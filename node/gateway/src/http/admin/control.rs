@@ -1,15 +1,15 @@
 //! Requests about the regions of the world: their status, failover, failback, draining, forgetting, and the failover policy.
 
-use super::{Answer, Body, HttpError, conflicts};
-use crate::http::{
-    Node,
-    api::{
-        Done, DrainRegion, DrainWhatIf, Draining, FailBack, FailOver, FailOverPlan, FailOverWhatIf, ForgetRegion,
-        LossPolicy, Regions,
-    },
+use super::{Answer, Body, DONE, HttpError, Node, conflicts};
+use crate::http::api::{
+    Done, DrainRegion, DrainWhatIf, Draining, FailBack, FailOver, FailOverPlan, FailOverWhatIf, ForgetRegion,
+    LossPolicy, Regions, Route, RouteOf,
 };
-use axum::{Json, extract::State, http::StatusCode};
-use sojourn_cluster::world::control::{Control, NotAgreed};
+use axum::{Json, http::StatusCode};
+use sojourn_cluster::world::{
+    control::{Control, NotAgreed},
+    routing::client_address::parse_address,
+};
 use sojourn_core::{
     NodeId, RegionId,
     control::{ControlCommand, ControlState, FailoverMode, Phase, Region},
@@ -21,7 +21,7 @@ use tokio::time::timeout;
 /// if they take longer.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub async fn status(State(node): State<Node>) -> Json<Regions> {
+pub async fn status(node: Node) -> Json<Regions> {
     Json(regions(&node, true).await)
 }
 
@@ -49,17 +49,15 @@ pub async fn regions(node: &Node, with_counts: bool) -> Regions {
     Regions { conflicts, ..regions.with_homes(view.as_ref(), homes.as_ref()) }
 }
 
-pub async fn fail_over(State(node): State<Node>, body: Body<FailOver>) -> Answer<Done> {
-    let Json(FailOver { region, force }) = body?;
+pub async fn fail_over(node: Node, Body(FailOver { region, force }): Body<FailOver>) -> Answer<Done> {
     tracing::info!(target: "audit", region, force, "a region is failed over");
     let (control, state) = world(&node)?;
     control.fail_over(named(&state, &region)?.id, force, node.backend.now_ms()).await?;
     control.wait_applied(state.version + 1).await;
-    Ok(Json(Done { done: true }))
+    Ok(DONE)
 }
 
-pub async fn plan_failover(State(node): State<Node>, body: Body<FailOverWhatIf>) -> Answer<FailOverPlan> {
-    let Json(FailOverWhatIf { region }) = body?;
+pub async fn plan_failover(node: Node, Body(FailOverWhatIf { region }): Body<FailOverWhatIf>) -> Answer<FailOverPlan> {
     let (control, state) = world(&node)?;
     let lost = named(&state, &region)?.id;
     let (view, homes) = tokio::join!(control.view(), timeout(COUNT_TIMEOUT, node.admin.homes()));
@@ -67,8 +65,7 @@ pub async fn plan_failover(State(node): State<Node>, body: Body<FailOverWhatIf>)
     Ok(Json(FailOverPlan::of(&state, lost, view.figures.as_ref(), homes.as_ref())))
 }
 
-pub async fn fail_back(State(node): State<Node>, body: Body<FailBack>) -> Answer<Done> {
-    let Json(FailBack { region }) = body?;
+pub async fn fail_back(node: Node, Body(FailBack { region }): Body<FailBack>) -> Answer<Done> {
     tracing::info!(target: "audit", region, "a region is failed back");
     let agreed = agree(&node, &region, |region| ControlCommand::Failback { region, at: node.backend.now_ms() }).await;
     agreed.map_err(|refused| cannot_take_over(&node, &region).unwrap_or(refused))
@@ -93,28 +90,25 @@ fn cannot_take_over(node: &Node, region: &str) -> Option<HttpError> {
     Some(HttpError::new(StatusCode::CONFLICT, &format!("{region} {error}"), mend))
 }
 
-pub async fn drain(State(node): State<Node>, body: Body<DrainRegion>) -> Answer<Done> {
-    let Json(DrainRegion { region, draining }) = body?;
+pub async fn drain(node: Node, Body(DrainRegion { region, draining }): Body<DrainRegion>) -> Answer<Done> {
     tracing::info!(target: "audit", region, draining, "a region is drained, or no longer");
     agree(&node, &region, |region| ControlCommand::Drain { region, draining }).await
 }
 
-pub async fn plan_drain(State(node): State<Node>, body: Body<DrainWhatIf>) -> Answer<Draining> {
-    let Json(DrainWhatIf { region }) = body?;
+pub async fn plan_drain(node: Node, Body(DrainWhatIf { region }): Body<DrainWhatIf>) -> Answer<Draining> {
     let (_, state) = world(&node)?;
     let from = named(&state, &region)?.id;
     let homes = node.admin.homes().await?;
     Ok(Json(Draining::of(&state, from, homes.get(&from).unwrap_or(&BTreeMap::new()))))
 }
 
-pub async fn forget(State(node): State<Node>, body: Body<ForgetRegion>) -> Answer<Done> {
-    let Json(ForgetRegion { region }) = body?;
+pub async fn forget(node: Node, Body(ForgetRegion { region }): Body<ForgetRegion>) -> Answer<Done> {
     tracing::info!(target: "audit", region, "a region is forgotten");
     agree(&node, &region, |region| ControlCommand::Forget { region, at: node.backend.now_ms() }).await
 }
 
-pub async fn set_policy(State(node): State<Node>, body: Body<LossPolicy>) -> Answer<Done> {
-    let Json(LossPolicy { failover, lease_ms, tombstones_max }) = body?;
+pub async fn set_policy(node: Node, Body(body): Body<LossPolicy>) -> Answer<Done> {
+    let LossPolicy { failover, lease_ms, tombstones_max } = body;
     tracing::info!(target: "audit", failover, lease_ms, tombstones_max, "how losses of regions are met is changed");
     let (control, state) = world(&node)?;
     let mode = match failover.as_deref() {
@@ -136,6 +130,13 @@ pub async fn set_policy(State(node): State<Node>, body: Body<LossPolicy>) -> Ans
     propose(control, &state, ControlCommand::SetFailover { mode, lease_ms }).await
 }
 
+/// Explains which region would become the home region for a client's address.
+pub async fn explain_route(node: Node, Body(RouteOf { address }): Body<RouteOf>) -> Answer<Route> {
+    let address =
+        parse_address(&address).map_err(|error| HttpError::new(StatusCode::BAD_REQUEST, &error.to_string(), ""))?;
+    Ok(Json(node.home_chooser.explain(address).into()))
+}
+
 /// Proposes a command about the region called `name` to the control group, and waits until it is applied.
 async fn agree(node: &Node, name: &str, command: impl FnOnce(RegionId) -> ControlCommand) -> Answer<Done> {
     let (control, state) = world(node)?;
@@ -155,7 +156,7 @@ async fn propose(control: &Control, known: &ControlState, command: ControlComman
     control.propose(command).await?;
     // So that the operator's next request to this node already sees the change.
     control.wait_applied(known.version + 1).await;
-    Ok(Json(Done { done: true }))
+    Ok(DONE)
 }
 
 pub(super) fn world(node: &Node) -> Result<(&Control, Arc<ControlState>), HttpError> {

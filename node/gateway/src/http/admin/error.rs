@@ -1,20 +1,36 @@
 //! Errors in JSON: what happened, and what to do about it.
 
-use crate::{http::api::Problem, notation::SettingError};
+use crate::{
+    http::api::{Done, Problem},
+    notation::SettingError,
+};
 use axum::{
     Json,
-    extract::rejection::JsonRejection,
+    extract::{FromRequest, Request},
     http::{StatusCode, Uri},
     response::{IntoResponse, Response},
 };
+use serde::de::DeserializeOwned;
 use sojourn_cluster::region::{admin::AdminError, backend::Unavailable};
 use sojourn_core::{Refusal, ids::KeyError, region::RegionRefusal};
 
-/// The body of a request, as a handler gets it.
-pub type Body<T> = Result<Json<T>, JsonRejection>;
+/// The JSON body of a request. One that cannot be read is refused with an [`HttpError`].
+pub struct Body<T>(pub T);
+
+impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
+    type Rejection = HttpError;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, HttpError> {
+        let read = Json::<T>::from_request(request, state).await;
+        read.map(|Json(body)| Self(body)).map_err(|error| HttpError::new(error.status(), &error.body_text(), ""))
+    }
+}
 
 /// What most handlers return.
 pub type Answer<T> = Result<Json<T>, HttpError>;
+
+/// The answer to a request that succeeded and returns no data.
+pub const DONE: Json<Done> = Json(Done { done: true });
 
 /// The answer to a request that failed.
 #[derive(Debug)]
@@ -48,12 +64,6 @@ pub fn other_version() -> HttpError {
 /// Answers requests for unknown paths.
 pub async fn unknown_path(uri: Uri) -> HttpError {
     HttpError::new(StatusCode::NOT_FOUND, &format!("there is no {}", uri.path()), "GET / lists what there is")
-}
-
-impl From<JsonRejection> for HttpError {
-    fn from(rejection: JsonRejection) -> Self {
-        Self::new(rejection.status(), &rejection.body_text(), "")
-    }
 }
 
 impl From<Unavailable> for HttpError {

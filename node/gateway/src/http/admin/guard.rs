@@ -4,11 +4,10 @@
 //! is a user: by password, by token, or by the cookie of a login in a browser. As long as there is no admin, somebody on the
 //! node's machine is trusted in any case, to create one.
 
-use super::HttpError;
+use super::{HttpError, Node};
 use crate::{
     access::{Caller, Credentials, NotLoggedIn, TooManyConnections},
     connections::Peer,
-    http::Node,
 };
 use axum::{
     Extension,
@@ -23,7 +22,7 @@ use std::net::IpAddr;
 
 /// Puts the [`Caller`] into the request, or refuses it.
 pub async fn identify(
-    State(node): State<Node>,
+    node: Node,
     ConnectInfo(Peer { address, visitors }): ConnectInfo<Peer>,
     mut request: Request,
     next: Next,

@@ -1,14 +1,12 @@
 //! Shows which node has which key, and how many sessions need it.
 
-use crate::http::{
-    Node,
-    api::{SealingKey, SealingKeys},
-};
-use axum::{Json, extract::State};
+use super::Node;
+use crate::http::api::{SealingKey, SealingKeys};
+use axum::Json;
 use sojourn_cluster::{edge::resealing::SealingStatus, region::admin::status::RegionStatus};
 use std::collections::BTreeMap;
 
-pub async fn show(State(node): State<Node>) -> Json<SealingKeys> {
+pub async fn show(node: Node) -> Json<SealingKeys> {
     Json(combined(&node.admin.status().await))
 }
 

@@ -1,8 +1,8 @@
 //! `GET /v1/live`: what the dashboard shows, as a WebSocket. The first message is the whole picture, each further one a JSON merge
 //! patch (RFC 7396) of what has changed.
 
-use super::HttpError;
-use crate::http::{Node, dashboard::Watcher};
+use super::{HttpError, Node};
+use crate::http::dashboard::Watcher;
 use axum::{
     Extension, Router,
     extract::ws::{Message, WebSocket, WebSocketUpgrade, rejection::WebSocketUpgradeRejection},

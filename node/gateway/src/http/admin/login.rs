@@ -1,18 +1,15 @@
 //! Logging in from a browser. The login is kept in a cookie that no script can read, and only on the node that was asked:
 //! another node, or this one after a restart, asks for the password again.
 
-use super::{Body, HttpError};
+use super::{Body, DONE, HttpError, Node};
 use crate::{
     access::{Caller, Credentials},
     connections::Peer,
-    http::{
-        Node,
-        api::{Done, Login, Me},
-    },
+    http::api::{Done, Login, Me},
 };
 use axum::{
     Extension, Json, Router,
-    extract::{ConnectInfo, State},
+    extract::ConnectInfo,
     http::{HeaderMap, HeaderName, header},
     routing::post,
 };
@@ -47,10 +44,9 @@ impl BrowserLogins {
     fn add(&self, id: String, login: BrowserLogin) {
         let mut logins = self.0.lock();
         logins.retain(|_, login| login.since.elapsed() < LOGIN_AGE_MAX);
-        while logins.len() >= LOGINS_MAX {
-            let Some(oldest) = logins.iter().min_by_key(|(_, login)| login.since).map(|(id, _)| id.clone()) else {
-                break;
-            };
+        if logins.len() >= LOGINS_MAX
+            && let Some(oldest) = logins.iter().min_by_key(|(_, login)| login.since).map(|(id, _)| id.clone())
+        {
             logins.remove(&oldest);
         }
         logins.insert(id, login);
@@ -77,11 +73,10 @@ pub fn routes() -> Router<Node> {
 }
 
 async fn log_in(
-    State(node): State<Node>,
+    node: Node,
     ConnectInfo(Peer { address, .. }): ConnectInfo<Peer>,
-    body: Body<Login>,
+    Body(Login { user, password }): Body<Login>,
 ) -> Result<([(HeaderName, String); 1], Json<Me>), HttpError> {
-    let Json(Login { user, password }) = body?;
     let region = node.backend.region();
     let credentials = Credentials::Password { user, secret: password.into_bytes().into() };
     let login = node.gate.log_in(&region.users, &credentials, ("http", address.ip()), node.backend.now_ms()).await?;
@@ -95,13 +90,13 @@ async fn log_in(
     Ok(([(header::SET_COOKIE, cookie)], Json(me)))
 }
 
-async fn log_out(State(node): State<Node>, headers: HeaderMap) -> ([(HeaderName, String); 1], Json<Done>) {
+async fn log_out(node: Node, headers: HeaderMap) -> ([(HeaderName, String); 1], Json<Done>) {
     let cookies = headers.get(header::COOKIE).and_then(|value| value.to_str().ok());
     if let Some(id) = cookies.and_then(id_in) {
         node.logins.0.lock().remove(id);
     }
     let cookie = format!("{COOKIE}=; Path=/; Max-Age=0; HttpOnly; SameSite=Strict");
-    ([(header::SET_COOKIE, cookie)], Json(Done { done: true }))
+    ([(header::SET_COOKIE, cookie)], DONE)
 }
 
 /// Who asks.

@@ -7,15 +7,12 @@ mod conflicts;
 pub(super) mod control;
 mod error;
 mod guard;
-mod home_choice;
 mod keys;
 mod live;
 mod login;
 mod migrations;
 mod namespaces;
 mod prune;
-mod rebalance;
-mod revoke_others;
 mod scan;
 mod session_move;
 mod sessions;
@@ -39,7 +36,7 @@ use axum::{
     middleware,
     routing::{delete, get, patch, post},
 };
-use error::{Answer, Body};
+use error::{Answer, Body, DONE};
 use sojourn_core::access::Role;
 
 /// All routes. [`guard::identify`] finds out who asks; each group of routes takes a role.
@@ -66,11 +63,11 @@ fn for_viewers() -> Router<Node> {
         .route("/regions", get(control::status))
         .route("/regions/drain/plan", post(control::plan_drain))
         .route("/regions/failover/plan", post(control::plan_failover))
-        .route("/regions/route", post(home_choice::explain))
+        .route("/regions/route", post(control::explain_route))
         .route("/migrations", get(migrations::list))
         .route("/migrations/{name}", get(migrations::show))
-        .route("/rebalance", get(rebalance::show))
-        .route("/rebalance/plan", post(rebalance::plan))
+        .route("/rebalance", get(cluster::show_rebalance))
+        .route("/rebalance/plan", post(cluster::plan_rebalance))
         .route("/slots/plan", post(slots::plan))
         .route("/slots/spread/plan", post(slots::plan_spread))
         .route("/sessions/count", post(sessions::count))
@@ -100,7 +97,7 @@ fn for_operators() -> Router<Node> {
         .route("/migrations/{name}/rollback", post(migrations::roll_back))
         .route("/migrations/{name}/unreadable", post(migrations::unreadable))
         .route("/migrations/{name}/verify", post(migrations::verify))
-        .route("/rebalance", post(rebalance::set))
+        .route("/rebalance", post(cluster::set_rebalancing))
         .route("/slots/move", post(slots::move_slots))
         .route("/slots/spread", post(slots::spread))
         .route("/slots/stop", post(slots::stop))
@@ -112,7 +109,7 @@ fn for_operators() -> Router<Node> {
         .route("/sessions/destroy", post(sessions::destroy))
         .route("/sessions/prune", post(prune::prune))
         .route("/sessions/revoke", post(sessions::revoke))
-        .route("/sessions/revoke-others", post(revoke_others::revoke_others))
+        .route("/sessions/revoke-others", post(sessions::revoke_others))
         .route("/namespaces", post(namespaces::create))
         .route("/namespaces/{name}", patch(namespaces::set))
         .merge(audit::routes())

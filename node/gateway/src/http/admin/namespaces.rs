@@ -1,54 +1,45 @@
 //! Namespaces and their settings.
 
-use super::{Answer, Body, HttpError, cluster::agree};
+use super::{Answer, Body, DONE, HttpError, Node, cluster::agree};
 use crate::{
-    http::{
-        Node,
-        api::{Change, Create, Created, Done, Namespace, Namespaces},
-    },
+    http::api::{Change, Create, Created, Done, Namespace, Namespaces},
     notation,
     resp::numbered_name,
 };
-use axum::{
-    Json,
-    extract::{Path, State},
-    http::StatusCode,
-};
+use axum::{Json, extract::Path, http::StatusCode};
 use sojourn_cluster::region::{admin::bulk::BulkOperation, backend::Unavailable};
 use sojourn_core::{
     ids::NEVER,
     policy::{self, Policy},
     query::Filter,
-    region::{RegionCommand, RegionOutcome, RegionRefusal},
+    region::{RegionCommand, RegionOutcome},
 };
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;
 
-pub async fn list(State(node): State<Node>) -> Json<Namespaces> {
+pub async fn list(node: Node) -> Json<Namespaces> {
     let namespaces = node.backend.topology().region.namespaces.values().map(Namespace::from).collect();
     Json(Namespaces { namespaces })
 }
 
-pub async fn show(State(node): State<Node>, Path(name): Path<String>) -> Answer<Namespace> {
-    Ok(Json(Namespace::from(&find(&node, &name)?)))
+pub async fn show(node: Node, Path(name): Path<String>) -> Answer<Namespace> {
+    Ok(Json(Namespace::from(&node.namespace(&name)?)))
 }
 
-pub async fn create(State(node): State<Node>, body: Body<Create>) -> Answer<Created> {
-    let Json(Create { namespace: name, settings, password_hash }) = body?;
+pub async fn create(node: Node, Body(body): Body<Create>) -> Answer<Created> {
+    let Create { namespace: name, settings, password_hash } = body;
     tracing::info!(target: "audit", namespace = name, "a namespace is created");
     let policy = changed(Policy::default(), &settings, password_hash)?;
     free_database(&node, &name, &policy).await?;
     match agree(&node, RegionCommand::CreateNamespace { name, policy }).await? {
         RegionOutcome::Namespace(id) => Ok(Json(Created { id: id.0 })),
-        RegionOutcome::Done | RegionOutcome::Node(_) | RegionOutcome::SlotMove(_) | RegionOutcome::Refused(_) => {
-            Err(Unavailable::Loading.into())
-        }
+        _other => Err(Unavailable::Loading.into()),
     }
 }
 
-pub async fn set(State(node): State<Node>, Path(name): Path<String>, body: Body<Change>) -> Answer<Namespace> {
-    let Json(Change { settings, password_hash }) = body?;
-    let old = find(&node, &name)?;
+pub async fn set(node: Node, Path(name): Path<String>, Body(body): Body<Change>) -> Answer<Namespace> {
+    let Change { settings, password_hash } = body;
+    let old = node.namespace(&name)?;
     tracing::info!(target: "audit", namespace = name, settings = ?settings.keys(), "a namespace is changed");
     let policy = changed(old.policy, &settings, password_hash)?;
     free_database(&node, &name, &policy).await?;
@@ -59,7 +50,7 @@ pub async fn set(State(node): State<Node>, Path(name): Path<String>, body: Body<
 /// Drops the namespace that has the database which `name` is to get, if nothing but a `SELECT` has made it and it has no sessions.
 async fn free_database(node: &Node, name: &str, policy: &Policy) -> Result<(), HttpError> {
     let Some(unnamed) = policy.database.map(numbered_name).filter(|unnamed| unnamed != name) else { return Ok(()) };
-    let Some(owner) = find(node, &unnamed).ok().filter(|owner| owner.policy.database == policy.database) else {
+    let Some(owner) = node.namespace(&unnamed).ok().filter(|owner| owner.policy.database == policy.database) else {
         return Ok(());
     };
     if node.backend.count_sessions(owner.id, Filter::default()).await?.sessions > 0 {
@@ -70,9 +61,9 @@ async fn free_database(node: &Node, name: &str, policy: &Policy) -> Result<(), H
     agree(node, RegionCommand::DropNamespace { name: unnamed }).await.map(drop)
 }
 
-pub async fn forget(State(node): State<Node>, Path(name): Path<String>) -> Answer<Done> {
+pub async fn forget(node: Node, Path(name): Path<String>) -> Answer<Done> {
     tracing::info!(target: "audit", namespace = name, "a namespace is dropped");
-    let namespace = find(&node, &name)?;
+    let namespace = node.namespace(&name)?;
     agree(&node, RegionCommand::DropNamespace { name }).await?;
     // Nobody can use its sessions any more. To destroy many of them takes long, and must not end with the client's patience.
     let clearing = BulkOperation::clearing(namespace.id, namespace.policy.rules(false), NEVER);
@@ -82,18 +73,11 @@ pub async fn forget(State(node): State<Node>, Path(name): Path<String>) -> Answe
         Ok(Err(error)) => return Err(HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string(), "")),
         Err(_goes_on) => {}
     }
-    Ok(Json(Done { done: true }))
+    Ok(DONE)
 }
 
 /// How long a client waits until the sessions of a namespace that was dropped are destroyed.
 const CLEAR_PATIENCE: Duration = Duration::from_secs(10);
-
-/// The namespace called `name`.
-pub fn find(node: &Node, name: &str) -> Result<policy::Namespace, RegionRefusal> {
-    let region = &node.backend.topology().region;
-    let id = region.namespace(name)?;
-    region.namespaces.get(&id).cloned().ok_or_else(|| RegionRefusal::UnknownNamespace(name.to_owned()))
-}
 
 fn changed(
     mut policy: Policy,

@@ -1,11 +1,8 @@
 //! Ends the sessions that a flood has left behind: those of nobody, which were saved once and never used again.
 
-use super::{Answer, Body, namespaces, scan::Scan};
-use crate::http::{
-    Node,
-    api::{Prune, Pruned},
-};
-use axum::{Json, extract::State};
+use super::{Answer, Body, Node, scan::Scan};
+use crate::http::api::{Prune, Pruned};
+use axum::Json;
 use sojourn_core::{
     Command, Key, Op, Outcome,
     query::{Filter, Line, View},
@@ -14,9 +11,9 @@ use sojourn_core::{
 /// How many sessions one request looks at.
 const AT_ONCE: u64 = 1_000;
 
-pub async fn prune(State(node): State<Node>, body: Body<Prune>) -> Answer<Pruned> {
-    let Json(Prune { namespace, begun_within_ms, pattern, dry_run, from }) = body?;
-    let namespace = namespaces::find(&node, &namespace)?;
+pub async fn prune(node: Node, Body(body): Body<Prune>) -> Answer<Pruned> {
+    let Prune { namespace, begun_within_ms, pattern, dry_run, from } = body;
+    let namespace = node.namespace(&namespace)?;
     let filter = Filter { pattern: pattern.map(|pattern| pattern.into_bytes().into()), ..Filter::default() };
     let scan = Scan::new(&node, namespace.id, filter);
     let Some(place) = from.or(scan.first()) else { return Ok(Json(Pruned::default())) };

@@ -1,7 +1,7 @@
 //! Goes through the sessions of a namespace page by page, one shard after the other.
 
-use super::error::{HttpError, other_version};
-use crate::http::{Node, api::Place};
+use super::{HttpError, Node, error::other_version};
+use crate::http::api::Place;
 use sojourn_core::{
     Answer, NamespaceId, Query, ShardId,
     query::{Cursor, Filter, Line},

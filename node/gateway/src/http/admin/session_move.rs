@@ -1,19 +1,15 @@
 //! Moves a session to another home region.
 
 use super::{
-    Answer, Body, HttpError,
+    Answer, Body, HttpError, Node,
     control::{named, world},
-    namespaces,
     sessions::audit,
 };
 use crate::{
-    http::{
-        Node,
-        api::{MoveSession, MovedSession},
-    },
+    http::api::{MoveSession, MovedSession},
     notation::unescape,
 };
-use axum::{Json, extract::State, http::StatusCode};
+use axum::{Json, http::StatusCode};
 use sojourn_cluster::region::relocation::session_move::{Moved, NotMoved};
 use sojourn_core::{
     Key, Slot,
@@ -21,9 +17,9 @@ use sojourn_core::{
     policy::Namespace,
 };
 
-pub async fn move_session(State(node): State<Node>, body: Body<MoveSession>) -> Answer<MovedSession> {
-    let Json(MoveSession { namespace, id, to }) = body?;
-    let (id, namespace) = (unescape(&id), namespaces::find(&node, &namespace)?);
+pub async fn move_session(node: Node, Body(body): Body<MoveSession>) -> Answer<MovedSession> {
+    let MoveSession { namespace, id, to } = body;
+    let (id, namespace) = (unescape(&id), node.namespace(&namespace)?);
     let key = Key::new(namespace.id, &id)?;
     let (_, state) = world(&node)?;
     let to = named(&state, &to)?;

@@ -1,15 +1,14 @@
 //! Requests about sessions: one by its id, or many by a filter.
 
-use super::{Answer, Body, HttpError, error::other_version, namespaces, scan::Scan};
+use super::{Answer, Body, HttpError, Node, error::other_version, scan::Scan};
 use crate::{
     access::Caller,
-    http::{
-        Node,
-        api::{Counted, Destroyed, Find, Found, List, Page, RevokeUser, RevokedUser, Session, SetTtl, Which},
+    http::api::{
+        Counted, Destroyed, Find, Found, List, Page, RevokeOthers, RevokeUser, RevokedUser, Session, SetTtl, Which,
     },
     notation::{escape, unescape},
 };
-use axum::{Extension, Json, extract::State, http::StatusCode};
+use axum::{Extension, Json, http::StatusCode};
 use sojourn_cluster::api::revocations::{self, Revoked};
 use sojourn_consensus::trace;
 use sojourn_core::{
@@ -33,12 +32,14 @@ const LOOKED_MAX: u64 = 50_000;
 const WAIT_MS: u64 = 2_000;
 const WAIT_MS_MAX: u64 = 10_000;
 
+/// How many sessions of a user are looked at at once, if some are spared.
+const REVOKED_AT_ONCE: u64 = 10_000;
+
 /// How much longer the shards of this region may take.
 const REVOKE_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub async fn get(State(node): State<Node>, body: Body<Find>) -> Answer<Found> {
-    let Json(Find { namespace, id, values }) = body?;
-    let key = Key::new(namespaces::find(&node, &namespace)?.id, &unescape(&id))?;
+pub async fn get(node: Node, Body(Find { namespace, id, values }): Body<Find>) -> Answer<Found> {
+    let key = Key::new(node.namespace(&namespace)?.id, &unescape(&id))?;
     trace::name_session(&key);
     let projection = if values { Projection::Whole } else { Projection::Summary };
     let view = node.backend.read_session(key, projection).await?;
@@ -47,17 +48,16 @@ pub async fn get(State(node): State<Node>, body: Body<Find>) -> Answer<Found> {
     Ok(Json(Found { session: view.map(shown) }))
 }
 
-pub async fn destroy(State(node): State<Node>, body: Body<Find>) -> Answer<Destroyed> {
-    let Json(Find { namespace, id, values: _ }) = body?;
-    let namespace = namespaces::find(&node, &namespace)?;
+pub async fn destroy(node: Node, Body(Find { namespace, id, values: _ }): Body<Find>) -> Answer<Destroyed> {
+    let namespace = node.namespace(&namespace)?;
     let outcome = write(&node, &namespace, &unescape(&id), "destroyed", Op::Destroy).await?;
     let Outcome::Count(count) = outcome else { return Err(other_version()) };
     Ok(Json(Destroyed { destroyed: count.unsigned_abs() }))
 }
 
-pub async fn revoke(State(node): State<Node>, body: Body<RevokeUser>) -> Answer<RevokedUser> {
-    let Json(RevokeUser { namespace, user, wait_ms }) = body?;
-    let (user, namespace) = (unescape(&user), namespaces::find(&node, &namespace)?);
+pub async fn revoke(node: Node, Body(body): Body<RevokeUser>) -> Answer<RevokedUser> {
+    let RevokeUser { namespace, user, wait_ms } = body;
+    let (user, namespace) = (unescape(&user), node.namespace(&namespace)?);
     let wait_ms = wait_ms.unwrap_or(WAIT_MS);
     if user.is_empty() || wait_ms > WAIT_MS_MAX {
         let mend = format!("name a user, and wait at most {WAIT_MS_MAX} ms for other regions");
@@ -78,33 +78,55 @@ pub async fn revoke(State(node): State<Node>, body: Body<RevokeUser>) -> Answer<
     Ok(Json(RevokedUser { revocation_epoch: epoch, destroyed, acknowledged, pending, bound_ms }))
 }
 
-pub async fn ttl(State(node): State<Node>, body: Body<SetTtl>) -> Answer<Found> {
-    let Json(SetTtl { namespace, id, ttl_ms }) = body?;
-    let at = namespaces::find(&node, &namespace)?;
-    let op = Op::SetExpiry { expiry: Expiry::After { ms: ttl_ms.max(1) }, condition: ExpireCondition::Always };
-    write(&node, &at, &unescape(&id), "given another deadline", op).await?;
-    get(State(node), Ok(Json(Find { namespace, id, values: false }))).await
+/// Ends the sessions of a user except some: "log out my other devices", or an operator who keeps the customer on the phone
+/// logged in.
+///
+/// A revocation cannot spare a session, so each of the others is destroyed by itself. Logins that are under way go on.
+pub async fn revoke_others(node: Node, Body(body): Body<RevokeOthers>) -> Answer<Destroyed> {
+    let RevokeOthers { namespace, user, except } = body;
+    let (user, namespace) = (unescape(&user), node.namespace(&namespace)?);
+    if user.is_empty() {
+        return Err(HttpError::new(StatusCode::BAD_REQUEST, "nobody to revoke", "name a user"));
+    }
+    let except: Vec<Vec<u8>> = except.iter().map(|id| unescape(id)).collect();
+    let scan = Scan::new(&node, namespace.id, Filter { user: Some(user.into()), ..Filter::default() });
+    let (mut from, mut destroyed) = (scan.first(), 0);
+    while let Some(place) = from {
+        let (lines, next) = scan.page(place, REVOKED_AT_ONCE).await?;
+        let mut commands = Vec::new();
+        for line in lines.iter().filter(|line| !except.iter().any(|id| **id == *line.id)) {
+            commands.push(command(&node, &namespace, Key::new(namespace.id, &line.id)?, "destroyed", Op::Destroy));
+        }
+        for outcome in node.backend.write(commands).await {
+            if let Outcome::Count(count) = outcome? {
+                destroyed += count.unsigned_abs();
+            }
+        }
+        from = next;
+    }
+    Ok(Json(Destroyed { destroyed }))
 }
 
-pub async fn count(
-    State(node): State<Node>,
-    Extension(caller): Extension<Caller>,
-    body: Body<Which>,
-) -> Answer<Counted> {
-    let Json(which) = body?;
+pub async fn ttl(node: Node, Body(SetTtl { namespace, id, ttl_ms }): Body<SetTtl>) -> Answer<Found> {
+    let at = node.namespace(&namespace)?;
+    let op = Op::SetExpiry { expiry: Expiry::After { ms: ttl_ms.max(1) }, condition: ExpireCondition::Always };
+    write(&node, &at, &unescape(&id), "given another deadline", op).await?;
+    get(node, Body(Find { namespace, id, values: false })).await
+}
+
+pub async fn count(node: Node, Extension(caller): Extension<Caller>, Body(which): Body<Which>) -> Answer<Counted> {
     // Whoever may try patterns finds whole ids, letter by letter, and ids are credentials.
     if which.pattern.is_some() && caller.role < Role::Operator {
         let error = "to count sessions by a pattern of their ids takes the role operator";
         return Err(HttpError::new(StatusCode::FORBIDDEN, error, "count by user, label or deadline"));
     }
-    let namespace = namespaces::find(&node, &which.namespace)?.id;
+    let namespace = node.namespace(&which.namespace)?.id;
     let counted = node.backend.count_sessions(namespace, filter(&node, which)).await?;
     Ok(Json(Counted { sessions: counted.sessions, bytes: counted.bytes }))
 }
 
-pub async fn list(State(node): State<Node>, body: Body<List>) -> Answer<Page> {
-    let Json(List { which, limit, from, show_ids, listed_as }) = body?;
-    let namespace = namespaces::find(&node, &which.namespace)?.id;
+pub async fn list(node: Node, Body(List { which, limit, from, show_ids, listed_as }): Body<List>) -> Answer<Page> {
+    let namespace = node.namespace(&which.namespace)?.id;
     let limit = limit.unwrap_or(LIMIT).clamp(1, LIMIT_MAX);
     let scan = Scan::new(&node, namespace, filter(&node, which));
     let region = node.backend.topology().region.clone();
@@ -144,7 +166,7 @@ fn filter(node: &Node, which: Which) -> Filter {
 }
 
 /// An operator's write. The audit log names the session by a keyed hash instead of its id.
-pub(super) fn command(node: &Node, namespace: &Namespace, key: Key, what: &str, op: Op) -> Command {
+fn command(node: &Node, namespace: &Namespace, key: Key, what: &str, op: Op) -> Command {
     audit(node, namespace, key.id(), what);
     let is_minted = matches!(node.backend.region().provenance(namespace.id, key.id()), Provenance::Minted(_));
     Command::new(key, namespace.policy.rules(is_minted), op)

@@ -1,16 +1,14 @@
 //! What took long at the node that is asked.
 
+use super::Node;
 use crate::{
     connections::Peer,
-    http::{
-        Node,
-        api::{SlowOperation, SlowOperations, Wait},
-    },
-    slow_operations::{Noted, Operation},
+    http::api::{SlowOperation, SlowOperations, Wait},
+    slow_operations::Operation,
 };
 use axum::{
     Json, Router,
-    extract::{ConnectInfo, Request, State},
+    extract::{ConnectInfo, Request},
     middleware::Next,
     response::Response,
     routing::get,
@@ -24,39 +22,30 @@ pub(super) fn routes() -> Router<Node> {
     Router::new().route("/slow", get(list))
 }
 
-async fn list(State(node): State<Node>) -> Json<SlowOperations> {
-    let operations = node.slow.latest().into_iter().map(|slow| shown(&node, slow)).collect();
+async fn list(node: Node) -> Json<SlowOperations> {
+    let named = |waits: Vec<trace::Wait>| waits.into_iter().map(|wait| waited(&node, wait)).collect();
+    let latest = node.slow.latest().into_iter();
+    let operations = latest.map(|(slow, waits)| SlowOperation { waits: named(waits), ..slow }).collect();
     let slow_after_ms = millis(node.slow.slow_after());
     Json(SlowOperations { node: node.audit.node().to_owned(), slow_after_ms, operations })
 }
 
-fn shown(node: &Node, (slow, waits): Noted) -> SlowOperation {
-    SlowOperation { waits: waits.into_iter().map(|wait| waited(node, wait)).collect(), ..slow }
-}
-
 fn waited(node: &Node, trace::Wait { reason, node: at, took }: trace::Wait) -> Wait {
     let region = at.and_then(RemoteRoster::region_of);
-    let name = match (at, region) {
-        (None, _) => node.audit.node().to_owned(),
-        (Some(at), None) => {
-            let region = node.backend.region();
-            region.members.get(&at).map_or_else(|| at.0.to_string(), |member| member.name.clone())
-        }
-        (Some(at), Some(region)) => {
-            let at = RemoteRoster::node_of(at);
-            node.name_of(region, at).unwrap_or_else(|| at.0.to_string())
-        }
+    let name = |at| {
+        let (region, at) = region.map_or((node.backend.region().region, at), |id| (id, RemoteRoster::node_of(at)));
+        node.name_of(region, at).unwrap_or_else(|| at.0.to_string())
     };
     Wait {
         reason: reason.name().to_owned(),
-        node: name,
+        node: at.map_or_else(|| node.audit.node().to_owned(), name),
         region: region.map(|id| node.region_name(id)),
         ms: millis(took),
     }
 }
 
 /// Follows requests about sessions. Others, such as those of the dashboard, often wait for nodes that are down.
-pub(super) async fn follow(State(node): State<Node>, request: Request, next: Next) -> Response {
+pub(super) async fn follow(node: Node, request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
     if !path.starts_with("/sessions/") {
         return next.run(request).await;

@@ -1,8 +1,7 @@
 //! Figures of a region: sessions, operations, averages, and how they went.
 
-use super::HttpError;
+use super::{Answer, HttpError, Node};
 use crate::http::{
-    Node,
     api::stats::{Stats, StatsHistory},
     dashboard::Watcher,
 };
@@ -32,7 +31,7 @@ struct Span {
 async fn history(
     Extension(watcher): Extension<Arc<Watcher>>,
     query: Result<Query<Span>, QueryRejection>,
-) -> Result<Json<StatsHistory>, HttpError> {
+) -> Answer<StatsHistory> {
     let unknown = || HttpError::new(StatusCode::BAD_REQUEST, "no such span", "say ?span=hour, day or month");
     let Query(Span { span }) = query.map_err(|_| unknown())?;
     Ok(Json(watcher.history(&span).ok_or_else(unknown)?))

@@ -1,39 +1,31 @@
 //! What became of a session, by what all regions know of it.
 
 use super::{
-    Answer, Body, conflicts, namespaces,
-    trace_answer::{self, Origin, Story},
+    Answer, Body, Node, conflicts,
+    trace_answer::{self, Story},
 };
 use crate::{
-    http::{
-        Node,
-        api::{SessionTrace, TraceSession, TracedRegion, TracedReplica, life_name, version_name},
-    },
+    http::api::{SessionTrace, TraceSession, TracedRegion, TracedReplica, life_name, version_name},
     notation::{escape, unescape},
 };
-use axum::{Json, extract::State};
+use axum::Json;
 use sojourn_cluster::region::{
     admin::session_trace::{KnownSession, RegionTrace, ReplicaTrace},
     backend::Unavailable,
 };
-use sojourn_core::{Key, Life, RegionId, minted_ids::Provenance};
+use sojourn_core::{Key, Life, RegionId};
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// How long the journal of conflicts may take.
 const JOURNAL_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub async fn show(State(node): State<Node>, body: Body<TraceSession>) -> Answer<SessionTrace> {
-    let Json(TraceSession { namespace, id }) = body?;
-    let (namespace, id) = (namespaces::find(&node, &namespace)?, unescape(&id));
+pub async fn show(node: Node, Body(TraceSession { namespace, id }): Body<TraceSession>) -> Answer<SessionTrace> {
+    let (namespace, id) = (node.namespace(&namespace)?, unescape(&id));
     let key = Key::new(namespace.id, &id)?;
     let traces = node.admin.trace_session(key.clone()).await;
     let (region, now) = (node.backend.region(), node.backend.now_ms());
-    let origin = match region.provenance(namespace.id, &id) {
-        Provenance::Minted(_) => Origin::Minted,
-        Provenance::Foreign => Origin::Chosen,
-        Provenance::Forged => Origin::Forged,
-    };
+    let origin = region.provenance(namespace.id, &id);
     let name = |region| node.region_name(region);
     let known: Vec<(String, &RegionTrace)> =
         traces.iter().filter_map(|(region, trace)| Some((name(*region), trace.as_ref().ok()?))).collect();

@@ -6,18 +6,7 @@ use crate::{
 };
 use sojourn_cluster::region::admin::session_trace::{KnownSession, RegionTrace};
 use sojourn_consensus::shard::{End, Ending};
-use sojourn_core::{Incarnation, Life, RegionId, Stamp, Version, ids::NEVER};
-
-/// Where an id comes from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
-    /// Minted here.
-    Minted,
-    /// Chosen by an application.
-    Chosen,
-    /// It only looks as if it was minted here.
-    Forged,
-}
+use sojourn_core::{Incarnation, Life, RegionId, Stamp, Version, ids::NEVER, minted_ids::Provenance};
 
 /// The newest that any replica of any region knows of a session.
 #[derive(Clone, Copy, Debug, Default)]
@@ -69,7 +58,7 @@ impl<'a> Story<'a> {
     }
 
     /// What became of it.
-    pub fn answer(&self, origin: Origin, now: Stamp) -> String {
+    pub fn answer(&self, origin: Provenance, now: Stamp) -> String {
         let user = self.user().map(escape);
         if let Some(ending) = self.ending {
             return ended(ending, user.as_deref(), now);
@@ -124,11 +113,11 @@ fn expired(at: Stamp, idle: Option<(Stamp, u64)>, now: Stamp) -> String {
     format!("Expired at {}: {why}.", moment(at, now))
 }
 
-fn unknown(origin: Origin) -> &'static str {
+fn unknown(origin: Provenance) -> &'static str {
     match origin {
-        Origin::Minted => "Unknown: there was a session with this id, but no node remembers its end.",
-        Origin::Chosen => "Unknown: no session has this id, and no node remembers one that had.",
-        Origin::Forged => "Unknown: this id looks like one of Sojourn's, but was not made here for this namespace.",
+        Provenance::Minted(_) => "Unknown: there was a session with this id, but no node remembers its end.",
+        Provenance::Foreign => "Unknown: no session has this id, and no node remembers one that had.",
+        Provenance::Forged => "Unknown: this id looks like one of Sojourn's, but was not made here for this namespace.",
     }
 }
 
@@ -172,7 +161,7 @@ pub fn notes(story: &Story<'_>, regions: &[(String, &RegionTrace)], name: impl F
 mod tests {
     use super::*;
     use sojourn_cluster::region::admin::session_trace::ReplicaTrace;
-    use sojourn_core::{Fields, Kind, Owner, ShardId, View};
+    use sojourn_core::{Fields, Kind, Owner, ShardId, View, minted_ids::Minted};
 
     /// 14 May 2026, 14:00 UTC.
     const T: Stamp = 1_778_767_200_000;
@@ -222,7 +211,7 @@ mod tests {
 
     fn answer(known: Option<KnownSession>, ending: Option<Ending>, now: Stamp) -> String {
         let region = region(known, ending);
-        Story::of(&[("na".to_owned(), &region)]).answer(Origin::Chosen, now)
+        Story::of(&[("na".to_owned(), &region)]).answer(Provenance::Foreign, now)
     }
 
     #[test]
@@ -251,7 +240,8 @@ mod tests {
         let (behind, ahead) = (region(Some(known(Life::Live, 5)), None), region(Some(known(dead, 6)), None));
         let regions = [("na".to_owned(), &behind), ("eu".to_owned(), &ahead)];
         let story = Story::of(&regions);
-        assert!(story.answer(Origin::Minted, T).starts_with("Ended at"));
+        let minted = Provenance::Minted(Minted { region: RegionId(1), absolute_deadline: NEVER });
+        assert!(story.answer(minted, T).starts_with("Ended at"));
         let name = |region: RegionId| if region == RegionId(1) { "eu" } else { "na" }.to_owned();
         assert_eq!(notes(&story, &regions, name), ["Region na does not have its latest change yet."]);
         let (lives, nothing) = (region(Some(known(Life::Live, 5)), None), region(None, None));

@@ -1,41 +1,32 @@
 //! Users and their rights.
 
-use super::{Answer, Body, HttpError, cluster::agree};
-use crate::http::{
-    Node,
-    api::{self, Done, SetUser, UserList},
-};
-use axum::{
-    Json,
-    extract::{Path, State},
-    http::StatusCode,
-};
+use super::{Answer, Body, DONE, HttpError, Node, cluster::agree};
+use crate::http::api::{self, Done, SetUser, UserList};
+use axum::{Json, extract::Path, http::StatusCode};
 use sojourn_core::{
     access::{ALL_NAMESPACES, ConnectionsMax, PASSWORDS_MAX, Right, Role, Token, User, UserRefusal},
     region::{RegionCommand, RegionState},
 };
 
-pub async fn list(State(node): State<Node>) -> Json<UserList> {
+pub async fn list(node: Node) -> Json<UserList> {
     let users = node.backend.region().users.iter().map(|(name, user)| shown(name, user)).collect();
     Json(UserList { users })
 }
 
-pub async fn create(State(node): State<Node>, body: Body<SetUser>) -> Answer<api::User> {
-    let Json(mut wish) = body?;
+pub async fn create(node: Node, Body(mut wish): Body<SetUser>) -> Answer<api::User> {
     let name = wish.name.take().ok_or_else(|| invalid("a user needs a name: say `name`"))?;
     put(&node, name, User::default(), wish).await
 }
 
-pub async fn set(State(node): State<Node>, Path(name): Path<String>, body: Body<SetUser>) -> Answer<api::User> {
-    let Json(wish) = body?;
+pub async fn set(node: Node, Path(name): Path<String>, Body(wish): Body<SetUser>) -> Answer<api::User> {
     let user = node.backend.region().users.get(&name).cloned();
     let user = user.ok_or_else(|| sojourn_core::region::RegionRefusal::from(UserRefusal::Unknown(name.clone())))?;
     put(&node, name, user, wish).await
 }
 
-pub async fn forget(State(node): State<Node>, Path(name): Path<String>) -> Answer<Done> {
+pub async fn forget(node: Node, Path(name): Path<String>) -> Answer<Done> {
     agree(&node, RegionCommand::DropUser { name }).await?;
-    Ok(Json(Done { done: true }))
+    Ok(DONE)
 }
 
 async fn put(node: &Node, name: String, user: User, wish: SetUser) -> Answer<api::User> {

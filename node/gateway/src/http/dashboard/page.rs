@@ -7,7 +7,7 @@ use crate::{
 };
 use axum::{
     Extension,
-    extract::{ConnectInfo, State},
+    extract::ConnectInfo,
     http::{HeaderMap, header},
     response::{IntoResponse, Response},
 };
@@ -19,7 +19,7 @@ const EMPTY: &str = "<section id=\"figures\" aria-label=\"Figures\"></section>";
 
 /// `GET /dashboard`.
 pub async fn page(
-    State(node): State<Node>,
+    node: Node,
     Extension(watcher): Extension<Arc<Watcher>>,
     ConnectInfo(Peer { address, .. }): ConnectInfo<Peer>,
     headers: HeaderMap,
@@ -37,15 +37,7 @@ fn with_number(page: &str, sessions: u64) -> String {
 
 /// `1,234,567`, as the page's scripts write it.
 fn grouped(number: u64) -> String {
-    let digits = number.to_string();
-    let mut text = String::new();
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
+    if number < 1_000 { number.to_string() } else { format!("{},{:03}", grouped(number / 1_000), number % 1_000) }
 }
 
 #[cfg(test)]

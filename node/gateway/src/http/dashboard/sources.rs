@@ -13,7 +13,6 @@ use crate::{
         api::Degrees,
     },
 };
-use axum::extract::State;
 use sojourn_cluster::{
     region::{
         admin::activity::{ActivityCounter, NodeActivity, RegionActivity},
@@ -186,7 +185,7 @@ impl Watcher {
     async fn ask_changes(&self) {
         let upgrade = async {
             // Other regions are asked for this, and an upgrade that has ended does not begin again before this program does.
-            if self.is_upgraded() { None } else { Some(upgrade::show(State(self.node.clone())).await.0) }
+            if self.is_upgraded() { None } else { Some(upgrade::show(self.node.clone()).await.0) }
         };
         let (moves, migrations, upgrade) =
             tokio::join!(self.node.admin.rebalance(WhatIf::default()), self.node.migrations.list(), upgrade);

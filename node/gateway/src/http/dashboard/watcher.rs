@@ -94,13 +94,15 @@ impl Known {
         let picture = &self.picture;
         let asked = picture.nodes.get(&picture.node).map(|line| line.http.clone()).unwrap_or_default();
         let here = self.status.clone().map(|status| SeenRegion {
+            asked,
+            who: String::new(),
+            status,
             world: picture.world.clone(),
             upgrade: picture.upgrade.clone(),
             migrations: Some(picture.migrations.clone()),
             namespaces: Some(region.namespaces.values().map(Namespace::from).collect()),
             rebalance: picture.rebalance.clone(),
             stats: Some(picture.stats.clone()),
-            ..SeenRegion::new(asked, status)
         });
         let (regions, nodes) = (here.into_iter().collect(), self.activity.seen(region));
         Seen { now_ms: picture.at, is_from_within: true, regions, nodes, ..Seen::default() }
@@ -145,7 +147,8 @@ fn figures(Picture { stats, lags_ms, disk, alerts, .. }: &Picture) -> Values {
 
 impl Watcher {
     /// Watches until the returned value is dropped.
-    pub fn start(node: Node, region: RegionNode, judge: Judge) -> Arc<Self> {
+    pub fn start(node: Node, judge: Judge) -> Arc<Self> {
+        let region = node.admin.clone();
         let directory = region.control_file().with_file_name("dashboard");
         let disk = &region.env().disk;
         if let Err(error) = disk.create_directory(&directory) {

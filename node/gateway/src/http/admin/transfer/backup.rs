@@ -5,13 +5,13 @@ use crate::http::{
     admin::{Body, HttpError, error::other_version},
     api::{BackupHead, Create, ListRevocations, Namespace, Revocations, Revoked},
 };
-use axum::{Json, extract::State};
+use axum::Json;
 use sojourn_core::{Answer, Query, query::RevocationsOf, state::UserRevocation};
 
 /// How many of the 256 parts of all revocations a page has.
 const PARTS_PER_PAGE: u8 = 16;
 
-pub async fn head(State(node): State<Node>) -> Json<BackupHead> {
+pub async fn head(node: Node) -> Json<BackupHead> {
     tracing::info!(target: "audit", "a backup begins, with the hashes of all passwords");
     let region = node.backend.region();
     let namespaces = region.namespaces.values().map(|known| {
@@ -27,11 +27,8 @@ pub async fn head(State(node): State<Node>) -> Json<BackupHead> {
     })
 }
 
-pub async fn revocations(
-    State(node): State<Node>,
-    body: Body<ListRevocations>,
-) -> Result<Json<Revocations>, HttpError> {
-    let Json(ListRevocations { from }) = body?;
+pub async fn revocations(node: Node, Body(body): Body<ListRevocations>) -> Result<Json<Revocations>, HttpError> {
+    let ListRevocations { from } = body;
     let first = from.unwrap_or(0);
     let last = first.saturating_add(PARTS_PER_PAGE - 1);
     // Every shard knows those of all users.

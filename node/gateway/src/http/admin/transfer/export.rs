@@ -4,10 +4,10 @@
 use super::in_pieces;
 use crate::http::{
     Node,
-    admin::{Body, HttpError, error::other_version, namespaces},
+    admin::{Body, HttpError, error::other_version},
     api::{ExportSessions, ExportedSessions, PortableSession},
 };
-use axum::{Json, extract::State, http::StatusCode};
+use axum::{Json, http::StatusCode};
 use sojourn_cluster::region::{
     asking,
     backend::{Backend, Read},
@@ -26,9 +26,9 @@ const PAGE_BYTES: u64 = 1 << 20;
 /// How many records one page examines. After that it may have no session.
 const LOOKED_MAX: u64 = 50_000;
 
-pub async fn export(State(node): State<Node>, body: Body<ExportSessions>) -> Result<Json<ExportedSessions>, HttpError> {
-    let Json(ExportSessions { namespace, limit, from, sealed }) = body?;
-    let namespace = namespaces::find(&node, &namespace)?;
+pub async fn export(node: Node, Body(body): Body<ExportSessions>) -> Result<Json<ExportedSessions>, HttpError> {
+    let ExportSessions { namespace, limit, from, sealed } = body;
+    let namespace = node.namespace(&namespace)?;
     let limit = limit.unwrap_or(LIMIT_MAX).clamp(1, LIMIT_MAX);
     let mut next = Some(match from {
         None => Cursor::default(),
@@ -43,7 +43,7 @@ pub async fn export(State(node): State<Node>, body: Body<ExportSessions>) -> Res
     if from.is_none() {
         tracing::info!(target: "audit", namespace = namespace.name, sealed, "sessions are exported");
     }
-    let backend = if sealed { &node.stored } else { &node.backend };
+    let backend: &dyn Backend = if sealed { &node.admin } else { &*node.backend };
     let (mut sessions, mut looked) = (Vec::new(), 0);
     while let Some(from) = next.filter(|_| sessions.is_empty() && looked < LOOKED_MAX) {
         let run = node.backend.region().slots.run_of(from.slot);
@@ -52,7 +52,7 @@ pub async fn export(State(node): State<Node>, body: Body<ExportSessions>) -> Res
         let count = page_length(namespace.id, &lines);
         next = lines.get(count).and_then(|line| position(namespace.id, line)).or(after);
         lines.truncate(count);
-        sessions = read(&node, &**backend, namespace.id, lines).await?;
+        sessions = read(&node, backend, namespace.id, lines).await?;
         looked += limit;
     }
     Ok(Json(ExportedSessions { sessions, next: next.map(Cursor::to_number) }))

@@ -9,10 +9,10 @@ use super::{
 };
 use crate::http::{
     Node,
-    admin::{Body, HttpError, error::other_version, namespaces},
+    admin::{Body, HttpError, error::other_version},
     api::{ImportSessions, Imported},
 };
-use axum::{Json, extract::State, http::StatusCode};
+use axum::{Json, http::StatusCode};
 use sojourn_cluster::region::backend::{COPY_IN_SINCE, LISTS_SINCE, Read};
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
@@ -28,9 +28,9 @@ use std::collections::BTreeMap;
 /// send each other.
 pub const BODY_BYTES_MAX: usize = 128 << 20;
 
-pub async fn import(State(node): State<Node>, body: Body<ImportSessions>) -> Result<Json<Imported>, HttpError> {
-    let Json(ImportSessions { namespace, replace, sealed, sessions }) = body?;
-    let namespace = namespaces::find(&node, &namespace)?;
+pub async fn import(node: Node, Body(body): Body<ImportSessions>) -> Result<Json<Imported>, HttpError> {
+    let ImportSessions { namespace, replace, sealed, sessions } = body;
+    let namespace = node.namespace(&namespace)?;
     if node.backend.written_format() < COPY_IN_SINCE {
         // Not as something that passes by itself, which would be tried again.
         return Err(HttpError::new(StatusCode::CONFLICT, &WriteError::NotYet.to_string(), ""));
