@@ -95,7 +95,9 @@ impl SlowOperations {
                 waits: Vec::new(),
                 trace: story.trace().map(|trace| format!("{trace:032x}")),
             };
-            self.add((slow, waits));
+            let mut latest = self.latest.lock();
+            latest.push_front((slow, waits));
+            latest.truncate(KEPT);
         }
         let facts = [
             ("protocol", Some(protocol.to_owned())),
@@ -104,12 +106,6 @@ impl SlowOperations {
             ("client", client),
         ];
         story.tell(name, took, facts.into_iter().filter_map(|(fact, value)| Some((fact, value?))).collect());
-    }
-
-    fn add(&self, slow: Noted) {
-        let mut latest = self.latest.lock();
-        latest.push_front(slow);
-        latest.truncate(KEPT);
     }
 
     /// The latest slow operations, the newest first.

@@ -33,8 +33,8 @@ pub enum TooManyConnections {
 /// The open connections of a node.
 pub struct OpenConnections {
     address_max: Option<usize>,
-    addresses: Arc<Counts<(&'static str, IpAddr)>>,
-    users: Arc<Counts<Arc<str>>>,
+    addresses: Counts<(&'static str, IpAddr)>,
+    users: Counts<Arc<str>>,
     refused: IntCounterVec,
 }
 
@@ -79,7 +79,7 @@ impl OpenConnections {
             None => (port_max / 2).max(1),
         };
         let address = network(address);
-        self.addresses.add((label(protocol), address), most).ok_or_else(|| {
+        Counted::add(&self.addresses, (label(protocol), address), most).ok_or_else(|| {
             self.refused.with_label_values(&[label(protocol), "address"]).inc();
             TooManyConnections::OfAddress { address, most }
         })
@@ -96,7 +96,7 @@ impl OpenConnections {
         protocol: Protocol,
     ) -> Result<UserPlace, TooManyConnections> {
         let places = if most == 0 { usize::MAX } else { usize::try_from(most).unwrap_or(usize::MAX) };
-        self.users.add(user.clone(), places).ok_or_else(|| {
+        Counted::add(&self.users, user.clone(), places).ok_or_else(|| {
             self.refused.with_label_values(&[label(protocol), "user"]).inc();
             TooManyConnections::OfUser { user: user.clone(), most }
         })
@@ -137,36 +137,30 @@ impl Visitors {
 }
 
 /// Counts by key. Keys without any are forgotten.
-struct Counts<K>(Mutex<HashMap<K, usize>>);
+type Counts<K> = Arc<Mutex<HashMap<K, usize>>>;
 
-impl<K> Default for Counts<K> {
-    fn default() -> Self {
-        Self(Mutex::default())
-    }
+/// Something that counts until it is dropped.
+pub struct Counted<K: Eq + Hash> {
+    counts: Counts<K>,
+    key: K,
 }
 
-impl<K: Clone + Eq + Hash> Counts<K> {
+impl<K: Clone + Eq + Hash> Counted<K> {
     /// Counts one more, unless there are `most` already.
-    fn add(self: &Arc<Self>, key: K, most: usize) -> Option<Counted<K>> {
-        let mut counts = self.0.lock();
+    fn add(all: &Counts<K>, key: K, most: usize) -> Option<Self> {
+        let mut counts = all.lock();
         let count = counts.get(&key).copied().unwrap_or(0);
         if count >= most {
             return None;
         }
         counts.insert(key.clone(), count + 1);
-        Some(Counted { counts: Arc::clone(self), key })
+        Some(Self { counts: Arc::clone(all), key })
     }
-}
-
-/// Something that counts until it is dropped.
-pub struct Counted<K: Eq + Hash> {
-    counts: Arc<Counts<K>>,
-    key: K,
 }
 
 impl<K: Eq + Hash> Drop for Counted<K> {
     fn drop(&mut self) {
-        let mut counts = self.counts.0.lock();
+        let mut counts = self.counts.lock();
         match counts.get_mut(&self.key) {
             Some(count) if *count > 1 => *count -= 1,
             Some(_) | None => drop(counts.remove(&self.key)),
@@ -191,7 +185,7 @@ mod tests {
         assert!(open.of_address(there, REDIS).is_ok() && open.of_address(here, (Protocol::Http, 4)).is_ok());
         drop(held);
         assert!(open.of_address(here, REDIS).is_ok());
-        assert!(open.addresses.0.lock().is_empty(), "who has none is forgotten");
+        assert!(open.addresses.lock().is_empty(), "who has none is forgotten");
         let own: Vec<_> = (0..9).map(|_| open.of_address("::1".parse().expect("an address"), REDIS)).collect();
         assert!(own.iter().all(Result::is_ok));
     }

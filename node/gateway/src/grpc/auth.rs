@@ -31,23 +31,17 @@ use tower_service::Service;
 /// Wraps a gRPC service with authentication. It is the only one of its port.
 #[derive(Clone)]
 pub struct AuthLayer<S> {
-    service: S,
-    door: Door,
+    pub service: S,
+    pub door: Door,
 }
 
 /// Where callers are let in.
 #[derive(Clone)]
-struct Door {
-    api: Arc<Api>,
-    gate: Arc<Gatekeeper>,
-    slow: Arc<SlowOperations>,
-}
-
-impl<S> AuthLayer<S> {
-    /// Passes calls on to `service` if `api` accepts their credentials. Those that take long are noted in `slow`.
-    pub fn new(service: S, (api, gate): (Arc<Api>, Arc<Gatekeeper>), slow: Arc<SlowOperations>) -> Self {
-        Self { service, door: Door { api, gate, slow } }
-    }
+pub struct Door {
+    pub api: Arc<Api>,
+    pub gate: Arc<Gatekeeper>,
+    /// Where calls that take long are noted.
+    pub slow: Arc<SlowOperations>,
 }
 
 impl<S> Service<http::Request<Body>> for AuthLayer<S>
@@ -108,7 +102,7 @@ impl Door {
     ) -> Result<T, Status> {
         let began = Instant::now();
         let (client, mut namespace) = (caller.peer.as_ref().map(|peer| peer.address), None);
-        let answered = match Authenticated::enter((&self.api, &self.gate), caller, name).await {
+        let answered = match Authenticated::enter(self, caller, name).await {
             Ok(entered) => {
                 namespace = Some(entered.namespace);
                 if let Some(peer) = entered.peer {
@@ -133,14 +127,6 @@ pub struct Pipelined {
 }
 
 impl Pipelined {
-    /// Takes the caller that [`AuthLayer`] attached to the request.
-    ///
-    /// # Errors
-    /// The call did not pass through [`AuthLayer`], which is a bug.
-    pub fn take(extensions: &mut Extensions) -> Result<Self, Status> {
-        extensions.remove().ok_or_else(|| Status::internal("the stream came in without being let in"))
-    }
-
     /// Lets one of the calls in and handles it.
     pub async fn serve<Q, R, F>(
         &self,
@@ -160,6 +146,14 @@ impl Pipelined {
         };
         followed.run(self.door.serve(caller, name, handle)).await
     }
+}
+
+/// Takes the [`Authenticated`] or the [`Pipelined`] that [`AuthLayer`] attached to a request.
+///
+/// # Errors
+/// The call did not pass through [`AuthLayer`], which is a bug.
+pub fn let_in<T: Send + Sync + 'static>(extensions: &mut Extensions) -> Result<T, Status> {
+    extensions.remove().ok_or_else(|| Status::internal("the call came in without being let in"))
 }
 
 /// Whether a path is `/service/call`.
@@ -183,14 +177,14 @@ pub struct Authenticated {
 }
 
 impl Authenticated {
-    async fn enter(node: (&Api, &Gatekeeper), caller: Caller, name: &str) -> Result<Self, Status> {
+    async fn enter(door: &Door, caller: Caller, name: &str) -> Result<Self, Status> {
         let deadline = Instant::now() + caller.time;
-        let region = node.0.region();
+        let region = door.api.region();
         let entering = async {
             match &caller.credentials {
-                Some(credentials) => enter_as_user(node, &region, credentials, &caller, name).await,
+                Some(credentials) => enter_as_user(door, &region, credentials, &caller, name).await,
                 None => {
-                    let entered = enter_namespace(node, &region, &caller).await;
+                    let entered = enter_namespace(door, &region, &caller).await;
                     entered.map(|namespace| (namespace, None)).map_err(Status::from)
                 }
             }
@@ -227,14 +221,6 @@ impl Authenticated {
         Entry { who, action, target, outcome: Outcome::Begun, reason: String::new() }
     }
 
-    /// Takes the caller that [`AuthLayer`] attached to the request.
-    ///
-    /// # Errors
-    /// The call did not pass through [`AuthLayer`], which is a bug.
-    pub fn take(extensions: &mut Extensions) -> Result<Self, Status> {
-        extensions.remove().ok_or_else(|| Status::internal("the call came in without being let in"))
-    }
-
     /// How much time the caller has left.
     pub fn time_left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
@@ -259,16 +245,12 @@ impl Authenticated {
 }
 
 /// The namespace that a caller names, who may need its password. Guessing that becomes slow.
-async fn enter_namespace(
-    (api, gate): (&Api, &Gatekeeper),
-    region: &RegionState,
-    caller: &Caller,
-) -> Result<NamespaceId, Failure> {
-    let entered = api.enter(region, &caller.who).await.map(|scope| scope.id());
+async fn enter_namespace(door: &Door, region: &RegionState, caller: &Caller) -> Result<NamespaceId, Failure> {
+    let entered = door.api.enter(region, &caller.who).await.map(|scope| scope.id());
     if let (Err(Failure::Locked), Some(_wrong), Some(peer)) = (&entered, &caller.who.password, &caller.peer) {
         let user = caller.who.namespace.clone().filter(|name| region.namespace(name).is_ok());
         let (address, reason) = (peer.address.ip(), NotLoggedIn::Wrong);
-        gate.note_wrong(Refused { protocol: "grpc", user, address, reason }).await;
+        door.gate.note_wrong(Refused { protocol: "grpc", user, address, reason }).await;
     }
     entered
 }
@@ -281,7 +263,7 @@ const READING: [&str; 7] = ["Get", "ReadUser", "Count", "List", "Watch", "Topolo
 
 /// The namespace that a user asks for, or else the first that is granted; and the user's name.
 async fn enter_as_user(
-    (api, gate): (&Api, &Gatekeeper),
+    Door { api, gate, .. }: &Door,
     region: &RegionState,
     credentials: &Credentials,
     caller: &Caller,

@@ -16,7 +16,7 @@ use crate::{
     connections::{Connections, Port},
     slow_operations::SlowOperations,
 };
-use auth::AuthLayer;
+use auth::{AuthLayer, Door};
 use futures::future::BoxFuture;
 use service::SessionsService;
 use sojourn_cluster::{api::Api, region::backend::Backend};
@@ -63,28 +63,17 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// The server failed.
 pub fn serve(
     listener: TcpListener,
-    api: (Arc<Api>, Arc<Gatekeeper>),
-    options: GrpcOptions,
+    (api, gate): (Arc<Api>, Arc<Gatekeeper>),
+    GrpcOptions { connections_max, tls, audit, slow }: GrpcOptions,
     closing: watch::Receiver<bool>,
 ) -> BoxFuture<'static, Result<(), tonic::transport::Error>> {
-    // Boxed, so that connections are compiled in this crate and not where they are served.
-    Box::pin(serve_until(listener, api, options, closing))
-}
-
-async fn serve_until(
-    listener: TcpListener,
-    (api, gate): (Arc<Api>, Arc<Gatekeeper>),
-    options: GrpcOptions,
-    closing: watch::Receiver<bool>,
-) -> Result<(), tonic::transport::Error> {
-    let GrpcOptions { connections_max, tls, audit, slow } = options;
-    let service = SessionsServer::new(SessionsService::new(api.clone(), audit, closing.clone()))
+    let service = SessionsServer::new(SessionsService { api: api.clone(), audit, closing: closing.clone() })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let port = Port { protocol: Protocol::Grpc, connections_max, tls, open: gate.connections().clone() };
     let connections = Connections::new(listener, port);
     // There is nothing else here, so no router has to look for the service with each call.
-    let service = AuthLayer::new(service, (api, gate), slow);
+    let service = AuthLayer { service, door: Door { api, gate, slow } };
     let server = Server::builder()
         .max_concurrent_streams(CALLS_PER_CONNECTION_MAX)
         .initial_stream_window_size(CALL_WINDOW_BYTES)
@@ -93,13 +82,16 @@ async fn serve_until(
         .http2_keepalive_interval(Some(PING_EVERY))
         .http2_keepalive_timeout(Some(PING_TIMEOUT))
         .serve_with_incoming_shutdown(service, connections.stream(), is_set(closing.clone()));
-    tokio::pin!(server);
-    tokio::select! {
-        served = &mut server => return served,
-        () = is_set(closing) => {}
-    }
-    // Calls that take longer are cut off with their connections.
-    tokio::time::timeout(STOP_WITHIN, server).await.unwrap_or(Ok(()))
+    // Boxed, so that connections are compiled in this crate and not where they are served.
+    Box::pin(async move {
+        tokio::pin!(server);
+        tokio::select! {
+            served = &mut server => return served,
+            () = is_set(closing) => {}
+        }
+        // Calls that take longer are cut off with their connections.
+        tokio::time::timeout(STOP_WITHIN, server).await.unwrap_or(Ok(()))
+    })
 }
 
 /// What another port of the node tells a gRPC client: `clients` says whom that one is for.

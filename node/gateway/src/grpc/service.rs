@@ -1,7 +1,7 @@
 //! The handlers of the `Sessions` service.
 
 use super::{
-    auth::{Authenticated, Pipelined},
+    auth::{Authenticated, Pipelined, let_in},
     is_set, pipeline, topology,
 };
 use crate::audit::{Audit, Ending};
@@ -23,19 +23,15 @@ use tonic::{Request, Response, Status, Streaming, async_trait};
 /// The `Sessions` service of one node.
 #[derive(Clone)]
 pub struct SessionsService {
-    api: Arc<Api>,
-    audit: Audit,
-    closing: watch::Receiver<bool>,
+    pub api: Arc<Api>,
+    pub audit: Audit,
+    /// Streams end when it is set.
+    pub closing: watch::Receiver<bool>,
 }
 
 type Answer<T> = Result<Response<T>, Status>;
 
 impl SessionsService {
-    /// Serves calls from `api`. Streams end when `closing` is set.
-    pub fn new(api: Arc<Api>, audit: Audit, closing: watch::Receiver<bool>) -> Self {
-        Self { api, audit, closing }
-    }
-
     /// Has the audit log say how a call ends that concerns others than the user of one session.
     fn ending<Q>(&self, request: &Request<Q>, action: &'static str, users: &[(&'static str, &[u8])]) -> Option<Ending> {
         let entered = request.extensions().get::<Authenticated>()?;
@@ -65,7 +61,7 @@ impl SessionsService {
         A: Send,
         R: From<A>,
     {
-        let entered = Authenticated::take(request.extensions_mut())?;
+        let entered: Authenticated = let_in(request.extensions_mut())?;
         let call = C::try_from(request.into_inner()).map_err(Failure::from)?;
         let scope = entered.scope()?;
         Ok(Response::new(entered.in_time(ask(&self.api, &scope, call)).await?.into()))
@@ -156,7 +152,7 @@ impl Sessions for SessionsService {
     }
 
     async fn list(&self, mut request: Request<v1::ListRequest>) -> Answer<Self::ListStream> {
-        let entered = Authenticated::take(request.extensions_mut())?;
+        let entered: Authenticated = let_in(request.extensions_mut())?;
         let call = List::try_from(request.into_inner()).map_err(Failure::from)?;
         let scope = entered.scope()?;
         let pages = self.api.list(&scope, call)?;
@@ -168,7 +164,7 @@ impl Sessions for SessionsService {
     }
 
     async fn watch(&self, mut request: Request<v1::WatchRequest>) -> Answer<Self::WatchStream> {
-        let entered = Authenticated::take(request.extensions_mut())?;
+        let entered: Authenticated = let_in(request.extensions_mut())?;
         let call = Watch::try_from(request.into_inner()).map_err(Failure::from)?;
         let scope = entered.scope()?;
         let watcher = self.api.watch(&scope, call)?;
@@ -187,7 +183,7 @@ impl Sessions for SessionsService {
     }
 
     async fn pipeline(&self, mut request: Request<Streaming<v1::PipelineRequest>>) -> Answer<Self::PipelineStream> {
-        let caller = Pipelined::take(request.extensions_mut())?;
+        let caller: Pipelined = let_in(request.extensions_mut())?;
         let both = Arc::new((self.clone(), caller));
         // Calls that are under way may finish, so the stream does not end at once.
         let messages = request.into_inner().take_until(is_set(self.closing.clone()));

@@ -2,25 +2,19 @@
 
 /// Escapes bytes: printable text stays, a backslash is doubled, and every other byte becomes `\xNN`.
 pub fn escape(bytes: &[u8]) -> String {
+    let escaped = |byte: u8| format!("\\x{byte:02x}");
     let mut out = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for letter in chunk.valid().chars() {
             match letter {
                 '\\' => out.push_str("\\\\"),
-                letter if letter.is_control() => {
-                    let mut buffer = [0; 4];
-                    letter.encode_utf8(&mut buffer).bytes().for_each(|byte| push_byte(&mut out, byte));
-                }
+                letter if letter.is_control() => out.extend(letter.to_string().bytes().map(escaped)),
                 letter => out.push(letter),
             }
         }
-        chunk.invalid().iter().for_each(|byte| push_byte(&mut out, *byte));
+        out.extend(chunk.invalid().iter().copied().map(escaped));
     }
     out
-}
-
-fn push_byte(out: &mut String, byte: u8) {
-    out.push_str(&format!("\\x{byte:02x}"));
 }
 
 /// Reverses [`escape`]. A backslash that does not start an escape sequence stands for itself.

@@ -4,7 +4,7 @@ use super::settings::SETTINGS;
 use sojourn_core::policy::Policy;
 
 /// A setting of a policy.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub struct Setting {
     /// Its name. The command-line flag has dashes instead of underscores.
     pub name: &'static str,
@@ -18,12 +18,6 @@ pub struct Setting {
     pub show: fn(&Policy) -> String,
     /// Changes its value in a policy; `None` if the text is not an accepted value.
     pub(super) set: fn(&mut Policy, &str) -> Option<()>,
-}
-
-impl std::fmt::Debug for Setting {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(self.name)
-    }
 }
 
 /// Why a setting was not changed.
