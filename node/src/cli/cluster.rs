@@ -93,8 +93,8 @@ enum Act {
 pub async fn run(args: ClusterArgs) -> anyhow::Result<()> {
     let client = Client::new(&args.node);
     match args.act {
-        Act::Status(shown) => shown.run(&client, status, groups).await,
-        Act::Members(shown) => shown.run(&client, status, members).await,
+        Act::Status(shown) => shown.run(&client, Client::status, groups).await,
+        Act::Members(shown) => shown.run(&client, Client::status, members).await,
         Act::AddNode { name, plan, .. } if plan.dry_run => {
             let what_if = WhatIf { joining: Some(name), ..WhatIf::default() };
             let moves: Rebalance = client.post("/v1/rebalance/plan", &what_if).await?;
@@ -118,7 +118,7 @@ pub async fn run(args: ClusterArgs) -> anyhow::Result<()> {
         Act::Upgrade(args) => upgrade::run(&client, args).await,
         Act::RemoveNode(args) => drain::remove(&client, args).await,
         Act::TransferLeader { group, to } => {
-            let to = drain::member(&status(&client).await?, &to).map_or(to, |member| member.node.clone());
+            let to = drain::member(&client.status().await?, &to).map_or(to, |member| member.node.clone());
             let body = Transfer { group: group.clone(), to: to.clone() };
             let Done { .. } = client.post("/v1/groups/transfer", &body).await?;
             output::print(&format!("{to} leads {}\n", group_label(&group)))
@@ -129,14 +129,10 @@ pub async fn run(args: ClusterArgs) -> anyhow::Result<()> {
 /// The command that starts a node whose number was reserved.
 async fn joining(client: &Client, name: &str, addresses: &Addresses) -> anyhow::Result<String> {
     let Addresses { peers, resp, grpc, http } = addresses;
-    let status: Status = client.get("/v1/status").await?;
+    let status = client.status().await?;
     let running = status.members.iter().find(|member| member.state == "ready" && member.node != name);
     let join = running.map_or("HOST:PORT", |member| member.addresses.peers.as_str());
     Ok(format!("sojourn serve --join {join} --node-name {name} --members {name}={peers}/{resp}/{grpc}/{http}"))
-}
-
-async fn status(client: &Client) -> anyhow::Result<Status> {
-    client.get("/v1/status").await
 }
 
 fn groups(status: &Status) -> String {

@@ -35,14 +35,6 @@ pub struct PlanArgs {
     output: Format,
 }
 
-/// What counts as consent.
-#[derive(Clone, Copy, Debug)]
-enum Expected<'a> {
-    Yes,
-    /// This name, typed.
-    Name(&'a str),
-}
-
 /// Whether somebody is there who can answer.
 ///
 /// If the output goes elsewhere, that is so for a command that was typed: a shell makes it a job of its own, and one in a script
@@ -58,7 +50,7 @@ impl ConsentArgs {
     /// # Errors
     /// It shall not.
     pub fn ask(self, foreseen: &str) -> anyhow::Result<()> {
-        self.ask_for(Expected::Yes, foreseen)
+        self.ask_for(None, foreseen)
     }
 
     /// The same for what cannot be undone: the answer is the name of what will be gone.
@@ -66,36 +58,34 @@ impl ConsentArgs {
     /// # Errors
     /// It shall not.
     pub fn ask_for_name(self, name: &str, foreseen: &str) -> anyhow::Result<()> {
-        self.ask_for(Expected::Name(name), foreseen)
+        self.ask_for(Some(name), foreseen)
     }
 
-    fn ask_for(self, expected: Expected<'_>, foreseen: &str) -> anyhow::Result<()> {
+    fn ask_for(self, name: Option<&str>, foreseen: &str) -> anyhow::Result<()> {
         if self.yes || !is_attended() {
             output::say(foreseen);
             return Ok(());
         }
-        let question = match expected {
-            Expected::Yes => "Go on? [y/N] ".to_owned(),
-            Expected::Name(name) => format!("This cannot be undone. Type {name} to go on: "),
+        let question = match name {
+            None => format!("{foreseen}Go on? [y/N] "),
+            Some(name) => format!("{foreseen}This cannot be undone. Type {name} to go on: "),
         };
-        let question = format!("{foreseen}{question}");
         match stdout().is_terminal() {
             true => output::print(&question)?,
             false => File::options().write(true).open("/dev/tty")?.write_all(question.as_bytes())?,
         }
         let mut answer = String::new();
         stdin().read_line(&mut answer).context("cannot read the answer")?;
-        ensure!(expected.is_met_by(&answer), "nothing was changed");
+        ensure!(is_consent(&answer, name), "nothing was changed");
         Ok(())
     }
 }
 
-impl Expected<'_> {
-    fn is_met_by(self, answer: &str) -> bool {
-        match self {
-            Self::Yes => matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"),
-            Self::Name(name) => answer.trim() == name,
-        }
+/// Whether an answer is consent: the name, if one has to be typed, or else a yes.
+fn is_consent(answer: &str, name: Option<&str>) -> bool {
+    match name {
+        None => matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"),
+        Some(name) => answer.trim() == name,
     }
 }
 
@@ -126,9 +116,9 @@ mod tests {
 
     #[test]
     fn only_a_clear_answer_is_consent() {
-        assert!(["y\n", " Yes \n"].iter().all(|answer| Expected::Yes.is_met_by(answer)));
-        assert!(!["", "\n", "n\n", "yesterday\n"].iter().any(|answer| Expected::Yes.is_met_by(answer)));
-        let name = Expected::Name("shop");
-        assert!(name.is_met_by("shop\n") && !name.is_met_by("y\n") && !name.is_met_by("Shop\n") && !name.is_met_by(""));
+        assert!(["y\n", " Yes \n"].iter().all(|answer| is_consent(answer, None)));
+        assert!(!["", "\n", "n\n", "yesterday\n"].iter().any(|answer| is_consent(answer, None)));
+        let is_name = |answer| is_consent(answer, Some("shop"));
+        assert!(is_name("shop\n") && !is_name("y\n") && !is_name("Shop\n") && !is_name(""));
     }
 }

@@ -283,24 +283,16 @@ fn path(namespace: &str, rest: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::Parser;
-
-    #[derive(Debug, Parser)]
-    struct Typed {
-        #[command(flatten)]
-        args: MigrateArgs,
-    }
+    use crate::cli::written_commands::arguments;
 
     #[test]
     fn the_settings_of_the_old_store_are_flags() {
         let typed = ["migrate", "start", "shop", "--url", "redis://cache", "--client-prefix", "", "--rate", "500"];
-        let Act::Start { namespace, store, phase, .. } = Typed::try_parse_from(typed).expect("understood").args.act
-        else {
-            panic!("another command")
-        };
+        let MigrateArgs { act, .. } = arguments(typed).expect("understood");
+        let Act::Start { namespace, store, phase, .. } = act else { panic!("another command") };
         let expected = [("url", "redis://cache"), ("client_prefix", ""), ("rate", "500")];
         assert_eq!((namespace.as_str(), phase), ("shop", 1));
         assert_eq!(store.given, expected.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
-        assert!(Typed::try_parse_from(["migrate", "start", "shop"]).is_err(), "a URL is needed");
+        assert!(arguments::<MigrateArgs>(["migrate", "start", "shop"]).is_err(), "a URL is needed");
     }
 }

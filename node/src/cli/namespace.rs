@@ -127,10 +127,7 @@ pub async fn run(args: NamespaceArgs) -> anyhow::Result<()> {
             shown.run(&client, async |client: &Client| client.get(&path).await, details).await
         }
         Act::List(shown) => {
-            let ask = async |client: &Client| {
-                let Namespaces { namespaces } = client.get("/v1/namespaces").await?;
-                Ok(namespaces)
-            };
+            let ask = async |client: &Client| Ok(client.get::<Namespaces>("/v1/namespaces").await?.namespaces);
             shown.run(&client, ask, |namespaces: &Vec<Namespace>| lines(namespaces)).await
         }
         Act::Drop { name, consent } => {
@@ -194,20 +191,13 @@ fn details(namespace: &Namespace) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::Parser;
-
-    #[derive(Debug, Parser)]
-    struct Typed {
-        #[command(flatten)]
-        args: NamespaceArgs,
-    }
+    use crate::cli::written_commands::arguments;
 
     #[test]
     fn settings_are_flags() {
         let typed = ["namespace", "create", "shop", "--idle-timeout", "30m", "--redact", "password"];
-        let Act::Create { name, settings, .. } = Typed::try_parse_from(typed).expect("understood").args.act else {
-            panic!("another command")
-        };
+        let NamespaceArgs { act, .. } = arguments(typed).expect("understood");
+        let Act::Create { name, settings, .. } = act else { panic!("another command") };
         let expected = [("idle_timeout", "30m"), ("redact", "password")].map(|(k, v)| (k.to_owned(), v.to_owned()));
         assert_eq!((name.as_str(), settings.given), ("shop", expected.into()));
     }

@@ -4,7 +4,7 @@
 use super::{client::Client, cluster::group_label, output::table, watch::Shown};
 use clap::Args;
 use sojourn_gateway::{
-    http::api::{Advice, Coming, Done, Kept, Lead, Move, Rebalance, SetRebalancing, SlotMove, Status},
+    http::api::{Advice, Coming, Done, Kept, Lead, Move, Rebalance, SetRebalancing, SlotMove},
     notation::{parse_size, show_size},
 };
 
@@ -46,10 +46,7 @@ pub async fn run(client: &Client, args: RebalanceArgs) -> anyhow::Result<()> {
 /// # Errors
 /// What went wrong, and what to do about it.
 pub async fn advise(client: &Client, shown: Shown) -> anyhow::Result<()> {
-    let ask = async |client: &Client| {
-        let Status { advice, .. } = client.get("/v1/status").await?;
-        Ok(advice)
-    };
+    let ask = async |client: &Client| Ok(client.status().await?.advice);
     shown.run(client, ask, |advice: &Option<Advice>| advised(advice.as_ref())).await
 }
 

@@ -3,7 +3,6 @@
 mod conflicts;
 mod drain;
 mod failover;
-mod forget;
 mod policy;
 mod status;
 
@@ -13,7 +12,7 @@ use super::{
     watch::Shown,
 };
 use clap::{Args, Subcommand};
-use sojourn_gateway::http::api::{Degrees, GeoDatabase, Route, RouteOf};
+use sojourn_gateway::http::api::{Degrees, Route, RouteOf};
 
 /// Look at the regions of the world, and decide over them.
 #[derive(Debug, Args)]
@@ -44,7 +43,7 @@ enum Act {
     ///
     /// Others must write its sessions already, and go on doing so. Its nodes can never come back with their data, and
     /// what only they had written is lost. The others stop remembering ended sessions for it.
-    Forget(forget::ForgetArgs),
+    Forget(failover::ForgetArgs),
     /// Move the sessions of a region to other regions
     ///
     /// New sessions get another home region. Each existing session moves to the nearest region that accepts it, or to
@@ -86,7 +85,7 @@ pub async fn run(args: RegionArgs) -> anyhow::Result<()> {
         Act::Failback(args) => failover::fail_back(&client, args).await,
         Act::Drain(args) => drain::run(&client, args).await,
         Act::Policy(args) => policy::run(&client, args).await,
-        Act::Forget(args) => forget::run(&client, args).await,
+        Act::Forget(args) => failover::forget(&client, args).await,
         Act::Conflicts(args) => conflicts::run(&client, args).await,
         Act::Route { address, shown } => {
             let body = RouteOf { address };
@@ -96,9 +95,7 @@ pub async fn run(args: RegionArgs) -> anyhow::Result<()> {
 }
 
 fn explained(route: &Route) -> String {
-    let Route {
-        address, country, coordinates, measured_from, table_region: _, region, reason, regions, database, ..
-    } = route;
+    let Route { address, country, coordinates, measured_from, region, reason, regions, database, .. } = route;
     let place = coordinates.map(|Degrees { latitude, longitude }| {
         let from = measured_from.as_deref().map(|from| if from == "country" { " (middle of the country)" } else { "" });
         format!("{latitude:.3},{longitude:.3}{}", from.unwrap_or_default())
@@ -109,7 +106,7 @@ fn explained(route: &Route) -> String {
         ("coordinates", or_dash(place)),
         ("home", region.clone().unwrap_or_else(|| "none".to_owned())),
         ("why", reason.clone()),
-        ("database", database_line(database)),
+        ("database", format!("{} ({})", database.file.as_deref().unwrap_or("built in"), database.kind)),
     ];
     let facts: String = facts.iter().map(|(name, value)| format!("{name:<13}{value}\n")).collect();
     let columns = ["REGION", ">DISTANCE", "NEW SESSIONS"];
@@ -123,14 +120,10 @@ fn explained(route: &Route) -> String {
     format!("{facts}\n{}", table(&columns, rows))
 }
 
-fn database_line(GeoDatabase { file, kind, built_ms: _ }: &GeoDatabase) -> String {
-    format!("{} ({kind})", file.as_deref().unwrap_or("built in"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_gateway::http::api::Candidate;
+    use sojourn_gateway::http::api::{Candidate, GeoDatabase};
 
     #[test]
     fn a_route_is_explained_line_by_line() {

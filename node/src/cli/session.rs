@@ -10,7 +10,7 @@ use super::{
     stats,
     watch::{Shown, WatchArgs},
 };
-use anyhow::bail;
+use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use sojourn_gateway::{
     http::api::{
@@ -199,8 +199,8 @@ pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
     }
     match act {
         Act::Get { id, values, output } => {
-            let session = find(client, &namespace, id, values).await?;
-            output.print(&session, details)
+            let body = Find { namespace: namespace.clone(), id, values };
+            output.print(&living(client.post("/v1/sessions/get", &body).await?, &namespace)?, details)
         }
         Act::Trace { id, output } => trace::run(client, namespace, id, output).await,
         Act::List { which, limit, show_ids, output, watch } => {
@@ -225,9 +225,7 @@ pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
         Act::Destroy { id } => {
             let body = Find { namespace: namespace.clone(), id, values: false };
             let Destroyed { destroyed } = client.post("/v1/sessions/destroy", &body).await?;
-            if destroyed == 0 {
-                bail!(no_session(&namespace));
-            }
+            ensure!(destroyed > 0, no_session(&namespace));
             output::print("The session is destroyed.\n")
         }
         Act::Revoke { user, except, output, .. } if !except.is_empty() => {
@@ -245,22 +243,18 @@ pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
         Act::Move { id, to } => {
             let body = MoveSession { namespace, id, to: to.clone() };
             let MovedSession { moved } = client.post("/v1/sessions/move", &body).await?;
-            output::print(&if moved {
-                format!("The session is at home in {to} now.\n")
-            } else {
-                format!("The session was at home in {to} already.\n")
+            output::print(&match moved {
+                true => format!("The session is at home in {to} now.\n"),
+                false => format!("The session was at home in {to} already.\n"),
             })
         }
         Act::Ttl { id, set, output } => {
-            let session = match set {
-                None => find(client, &namespace, id, false).await?,
-                Some(ttl_ms) => {
-                    let body = SetTtl { namespace: namespace.clone(), id, ttl_ms };
-                    let Found { session } = client.post("/v1/sessions/ttl", &body).await?;
-                    session.ok_or_else(|| anyhow::anyhow!(no_session(&namespace)))?
-                }
+            let name = namespace.clone();
+            let found = match set {
+                None => client.post("/v1/sessions/get", &Find { namespace: name, id, values: false }).await,
+                Some(ttl_ms) => client.post("/v1/sessions/ttl", &SetTtl { namespace: name, id, ttl_ms }).await,
             };
-            output.print(&session, |session| format!("{}\n", ends(session)))
+            output.print(&living(found?, &namespace)?, |session| format!("{}\n", ends(session)))
         }
     }
 }
@@ -289,10 +283,8 @@ async fn knows_no_users(client: &Client, namespace: &str) -> Option<String> {
     })
 }
 
-async fn find(client: &Client, namespace: &str, id: String, values: bool) -> anyhow::Result<Session> {
-    let body = Find { namespace: namespace.to_owned(), id, values };
-    let Found { session } = client.post("/v1/sessions/get", &body).await?;
-    session.ok_or_else(|| anyhow::anyhow!(no_session(namespace)))
+fn living(Found { session }: Found, namespace: &str) -> anyhow::Result<Session> {
+    session.with_context(|| no_session(namespace))
 }
 
 fn no_session(namespace: &str) -> String {

@@ -96,17 +96,7 @@ fn reckon(args: &SizingArgs) -> anyhow::Result<Sizing> {
 }
 
 fn page(args: &SizingArgs, sizing: &Sizing) -> String {
-    let Sizing {
-        nodes,
-        decided_by,
-        shards,
-        busy_shards,
-        nodes_max,
-        limited_by,
-        node,
-        to_each_region_bytes_per_s,
-        between_nodes_bytes_per_s,
-    } = sizing;
+    let Sizing { nodes, decided_by, shards, busy_shards, nodes_max, limited_by, node, .. } = sizing;
     let machine = format!("{} processors and {}", args.cores, about_bytes(args.memory));
     let why = match decided_by {
         Decision::Replicas => format!("{nodes} nodes with {machine}, the fewest that survive the loss of one"),
@@ -130,8 +120,8 @@ fn page(args: &SizingArgs, sizing: &Sizing) -> String {
     let of_region = [
         ("region.shards, when it is founded", shards.to_string()),
         ("shards that share the sessions", busy_shards.to_string()),
-        ("to each other region", per_s(*to_each_region_bytes_per_s)),
-        ("between its nodes", per_s(*between_nodes_bytes_per_s)),
+        ("to each other region", per_s(sizing.to_each_region_bytes_per_s)),
+        ("between its nodes", per_s(sizing.between_nodes_bytes_per_s)),
     ];
     let all = nodes * args.regions;
     let limit = if all > WORLD_NODES_MAX {
@@ -161,16 +151,10 @@ fn facts<const COUNT: usize>(heading: &'static str, facts: [(&str, String); COUN
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::Parser;
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        args: SizingArgs,
-    }
+    use crate::cli::written_commands::arguments;
 
     fn said(line: &str) -> String {
-        let Line { args } = Line::try_parse_from(line.split(' ').skip(1)).expect("it is understood");
+        let args: SizingArgs = arguments(line.split(' ').skip(1)).expect("it is understood");
         page(&args, &reckon(&args).expect("it fits"))
     }
 

@@ -16,7 +16,6 @@ use sojourn_gateway::{
     notation::{about, about_bytes},
 };
 use std::{
-    cell::RefCell,
     collections::BTreeMap,
     time::{Duration, Instant},
 };
@@ -45,12 +44,11 @@ type AllRates = BTreeMap<String, Rates>;
 /// The terminal cannot be written.
 pub async fn run(args: TopArgs) -> anyhow::Result<()> {
     let (client, thresholds) = (Client::new(&args.node), Thresholds::usual());
-    let before = RefCell::new(None);
+    let mut before = None;
     let answer = async || {
         let seen = gather(&client, PATIENCE).await;
         let now = Instant::now();
-        let rates =
-            before.replace(Some((now, seen.nodes.clone()))).map(|(then, nodes)| rates(&nodes, &seen, now - then));
+        let rates = before.replace((now, seen.nodes.clone())).map(|(then, nodes)| rates(&nodes, &seen, now - then));
         let text = page(&seen, &judge(&seen, &thresholds), &rates.unwrap_or_default());
         Ok(fit(&text, terminal_size()))
     };

@@ -8,7 +8,7 @@ use super::{
 };
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use sojourn_gateway::http::api::{Done, FinalizeUpgrade, Member, Status, Upgrade};
+use sojourn_gateway::http::api::{Done, FinalizeUpgrade, Member, Upgrade};
 
 /// Looks at an upgrade, or ends it.
 #[derive(Debug, Args)]
@@ -65,10 +65,7 @@ struct Turn {
 
 /// Runs `sojourn cluster restart-plan`.
 pub async fn plan(client: &Client, shown: Shown) -> anyhow::Result<()> {
-    let ask = async |client: &Client| {
-        let Status { members, .. } = client.get("/v1/status").await?;
-        Ok(turns(&members))
-    };
+    let ask = async |client: &Client| Ok(turns(client.status().await?.members));
     shown.run(client, ask, |turns: &Vec<Turn>| order(turns)).await
 }
 
@@ -84,13 +81,12 @@ fn order(turns: &[Turn]) -> String {
 }
 
 /// Those that lead least come first, the leader of the system group last: each lead changes hands as seldom as possible.
-fn turns(members: &[Member]) -> Vec<Turn> {
-    let turn = |member: &'_ Member| (member.leads.iter().any(|group| group == "system"), member.leads.len(), member.id);
-    let mut members: Vec<&Member> = members.iter().collect();
-    members.sort_by_key(|member| turn(member));
-    let turns = members.into_iter().map(|member| {
-        let leads_system = turn(member).0;
-        Turn { node: member.node.clone(), leads: member.leads.len() - usize::from(leads_system), leads_system }
-    });
-    turns.collect()
+fn turns(members: Vec<Member>) -> Vec<Turn> {
+    let turn = |Member { node, leads, .. }| {
+        let leads_system = leads.iter().any(|group| group == "system");
+        Turn { node, leads: leads.len() - usize::from(leads_system), leads_system }
+    };
+    let mut turns: Vec<Turn> = members.into_iter().map(turn).collect();
+    turns.sort_by_key(|turn| (turn.leads_system, turn.leads));
+    turns
 }

@@ -121,13 +121,11 @@ fn grant(text: &str) -> Result<(String, String), String> {
 impl Rights {
     fn wish(self) -> anyhow::Result<SetUser> {
         let role = self.role.and_then(|role| role.to_possible_value()).map(|role| role.get_name().to_owned());
-        let password = if self.password { Some(password::new_secret(VARIABLE)?) } else { None };
-        let hash =
-            |password: String| Ok::<_, anyhow::Error>(user_secrets::hash_password(password.as_bytes(), &random()?));
+        let hash = || anyhow::Ok(user_secrets::hash_password(password::new_secret(VARIABLE)?.as_bytes(), &random()?));
         Ok(SetUser {
             role,
             grants: self.grant.into_iter().collect(),
-            password_hash: password.map(hash).transpose()?,
+            password_hash: self.password.then(hash).transpose()?,
             requests_per_s_max: self.requests_per_second,
             connections_max: self.connections,
             ..SetUser::default()
@@ -168,10 +166,7 @@ pub async fn run(args: UserArgs) -> anyhow::Result<()> {
             output::print(&format!("{token}\n"))
         }
         Act::List(shown) => {
-            let ask = async |client: &Client| {
-                let UserList { users } = client.get("/v1/users").await?;
-                Ok(users)
-            };
+            let ask = async |client: &Client| Ok(client.get::<UserList>("/v1/users").await?.users);
             shown.run(&client, ask, |users: &Vec<User>| table_of(users)).await
         }
         Act::Drop { name } => {

@@ -7,7 +7,6 @@ use super::{
 use clap::Args;
 use serde::Serialize;
 use std::{
-    cell::RefCell,
     io::{IsTerminal, stdout},
     time::Duration,
 };
@@ -45,7 +44,7 @@ impl WatchArgs {
     ///
     /// # Errors
     /// The error of `answer`, unless it is repeated.
-    pub async fn run(self, answer: impl AsyncFn() -> anyhow::Result<String>) -> anyhow::Result<()> {
+    pub async fn run(self, mut answer: impl AsyncFnMut() -> anyhow::Result<String>) -> anyhow::Result<()> {
         let Some(seconds) = self.watch else { return output::print(&answer().await?) };
         let mut ticks = tokio::time::interval(Duration::from_secs(seconds));
         loop {
@@ -74,19 +73,10 @@ impl Shown {
         page: impl Fn(&T) -> String,
     ) -> anyhow::Result<()> {
         let Self { output, watch } = self;
-        let client = RefCell::new(match watch.watch {
-            Some(_seconds) => client.with_members().await,
-            None => client.clone(),
-        });
+        let mut client = if watch.watch.is_some() { client.with_members().await } else { client.clone() };
         let answer = async || {
-            let asked = client.borrow().clone();
-            match ask(&asked).await {
-                Ok(answer) => output.text(&answer, &page),
-                Err(error) => {
-                    client.borrow_mut().turn_to_another();
-                    Err(error)
-                }
-            }
+            let answer = ask(&client).await;
+            output.text(&answer.inspect_err(|_| client.turn_to_another())?, &page)
         };
         watch.run(answer).await
     }

@@ -1,7 +1,7 @@
 //! Commands that are written down, in the manual, in help texts and in what the doctor says, are ones that the program takes.
 
 use super::{command, in_order};
-use clap::{Command, Error, error::ErrorKind};
+use clap::{Args, Command, Error, error::ErrorKind};
 use std::{
     ffi::OsString,
     fs,
@@ -16,6 +16,11 @@ pub fn assert_taken(line: &str) {
     for words in calls {
         parse(&words).unwrap_or_else(|error| panic!("{line}\n{error}"));
     }
+}
+
+/// The arguments of one command, read from words that begin with its name.
+pub fn arguments<A: Args>(words: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Result<A, Error> {
+    A::from_arg_matches(&A::augment_args(Command::new("sojourn")).try_get_matches_from(words)?)
 }
 
 fn parse(words: &[&str]) -> Result<(), Error> {

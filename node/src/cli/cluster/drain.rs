@@ -49,7 +49,7 @@ pub struct RemoveArgs {
 /// What went wrong, and what to do about it.
 pub async fn drain(client: &Client, args: DrainArgs) -> anyhow::Result<()> {
     let DrainArgs { name, undo, plan, consent, follow } = args;
-    let status: Status = client.get("/v1/status").await?;
+    let status = client.status().await?;
     let node = member(&status, &name).map_or(name, |member| member.node.clone());
     if undo {
         let Done { .. } = client.post("/v1/members/drain", &Drain { node: node.clone(), draining: false }).await?;
@@ -66,7 +66,7 @@ pub async fn drain(client: &Client, args: DrainArgs) -> anyhow::Result<()> {
     output::print(&format!("{node} is being drained; `sojourn cluster members --watch` shows what is left\n"))?;
     let kept = kept(&node, &moves);
     let all = member(&status, &node).map_or(0, |member| left(member, &kept));
-    let look = async |client: &Client| Ok(progress(&client.get("/v1/status").await?, &node, &kept, all));
+    let look = async |client: &Client| Ok(progress(&client.status().await?, &node, &kept, all));
     follow.run(client, look).await
 }
 
@@ -75,7 +75,7 @@ pub async fn drain(client: &Client, args: DrainArgs) -> anyhow::Result<()> {
 /// # Errors
 /// What went wrong, and what to do about it.
 pub async fn remove(client: &Client, RemoveArgs { name, force, consent }: RemoveArgs) -> anyhow::Result<()> {
-    let status: Status = client.get("/v1/status").await?;
+    let status = client.status().await?;
     let name = member(&status, &name).map_or(name, |member| member.node.clone());
     // Without force, a node that still votes is refused anyway.
     if member(&status, &name).is_some_and(|member| force || member.votes_in.is_empty()) {

@@ -39,7 +39,7 @@ pub struct OkToStopArgs {
 pub async fn run(client: &Client, OkToStopArgs { wait, then }: OkToStopArgs) -> anyhow::Result<()> {
     let mut said = None;
     loop {
-        let (status, world): (Status, Regions) = (client.get("/v1/status").await?, client.get("/v1/regions").await?);
+        let (status, world): (Status, Regions) = (client.status().await?, client.get("/v1/regions").await?);
         let (node, now) = (&status.answered_by, SystemTime::UNIX_EPOCH.elapsed()?.as_secs());
         let Some(need) = need_of_region(&status).or_else(|| need_of_world(&status, &world, wait.then_some(now))) else {
             output::print(&format!("{node} can be stopped.\n"))?;

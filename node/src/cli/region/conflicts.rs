@@ -130,14 +130,8 @@ fn row(now: u64, conflict: &Conflict) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::Parser;
+    use crate::cli::written_commands::arguments;
     use sojourn_gateway::http::api::{Place, Side};
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        args: ConflictsArgs,
-    }
 
     fn conflict(at: u64, kept: &str, differs: &[&str]) -> Conflict {
         Conflict {
@@ -180,10 +174,9 @@ mod tests {
     #[test]
     fn what_is_asked_for_is_understood() {
         let line = ["conflicts", "-n", "shop", "--user", "7", "--limit", "0", "-o", "json"];
-        let ConflictsArgs { namespace, user, limit, show_ids, output } =
-            Line::try_parse_from(line).expect("understood").args;
+        let ConflictsArgs { namespace, user, limit, show_ids, output } = arguments(line).expect("understood");
         assert_eq!((namespace.as_deref(), user.as_deref(), limit), (Some("shop"), Some("7"), 0));
         assert!(!show_ids && output == Format::Json);
-        assert!(Line::try_parse_from(["conflicts", "--limit", "many"]).is_err());
+        assert!(arguments::<ConflictsArgs>(["conflicts", "--limit", "many"]).is_err());
     }
 }

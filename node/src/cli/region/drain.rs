@@ -64,42 +64,30 @@ fn progress(status: &Regions, name: &str, all: u64) -> Progress {
             Progress::Going { done: 0, of: all, what }
         }
         Some((true, Some(homes))) if moving(homes) > 0 => {
-            let left = moving(homes);
-            Progress::Going { done: all.saturating_sub(left), of: all.max(left), what: left_line(name, homes) }
+            let (moving, what) = (moving(homes), left(name, homes).lines().next().unwrap_or_default().to_owned());
+            Progress::Going { done: all.saturating_sub(moving), of: all.max(moving), what }
         }
         Some((true, Some(homes))) => Progress::Over(left(name, homes).trim_end().to_owned()),
         Some((false, _)) | None => Progress::Over(format!("{name} is not drained any more")),
     }
 }
 
-/// What is left in one line.
-fn left_line(name: &str, homes: &Draining) -> String {
-    left(name, homes).lines().next().unwrap_or_default().to_owned()
-}
-
 /// The progress of draining a region: how many sessions are left, and where they go.
 pub fn left(name: &str, draining: &Draining) -> String {
-    match (draining.sessions(), going(&draining.goes, "goes", "go")) {
-        (0, _) => format!("{name}: no homes are left\n"),
-        (count, Some(going)) => {
-            format!("{name}: {} left: {going}\n", homes(count, "is", "are"))
-                + &staying(name, draining, ["stays", "stay"])
-        }
-        (count, None) => {
-            format!("{name}: {} left\n", homes(count, "is", "are")) + &staying(name, draining, ["stays", "stay"])
-        }
-    }
+    let homes = match draining.sessions() {
+        0 => return format!("{name}: no homes are left\n"),
+        1 => "1 home is".to_owned(),
+        count => format!("{count} homes are"),
+    };
+    let going = going(&draining.goes, "goes", "go").map(|going| format!(": {going}")).unwrap_or_default();
+    format!("{name}: {homes} left{going}\n") + &staying(name, draining, ["stays", "stay"])
 }
 
 /// The forecast for a region: how many sessions would go where.
-pub fn foreseen(name: &str, draining: &Draining) -> String {
+fn foreseen(name: &str, draining: &Draining) -> String {
     let going = going(&draining.goes, "would go", "would go").unwrap_or_else(|| "none would go".to_owned());
-    format!("{name} has {}: {going}\n", homes(draining.sessions(), "", "").trim_end())
-        + &staying(name, draining, ["would stay", "would stay"])
-}
-
-fn homes(count: u64, is: &str, are: &str) -> String {
-    if count == 1 { format!("1 home {is}") } else { format!("{count} homes {are}") }
+    let homes = output::counted(draining.sessions(), "home");
+    format!("{name} has {homes}: {going}\n") + &staying(name, draining, ["would stay", "would stay"])
 }
 
 /// Formats `3 go to eu, 1 goes to apac`; `None` if no session goes anywhere.

@@ -1,4 +1,4 @@
-//! `sojourn region failover` and `failback`: who writes a region's sessions.
+//! `sojourn region failover`, `failback` and `forget`: who writes a region's sessions.
 
 use crate::cli::{
     client::Client,
@@ -8,7 +8,9 @@ use crate::cli::{
 };
 use clap::Args;
 use sojourn_gateway::{
-    http::api::{Done, FailBack, FailOver, FailOverPlan, FailOverWhatIf, HandedOver, RegionStatus, Regions},
+    http::api::{
+        Done, FailBack, FailOver, FailOverPlan, FailOverWhatIf, ForgetRegion, HandedOver, RegionStatus, Regions,
+    },
     notation::about,
 };
 
@@ -37,6 +39,15 @@ pub struct FailBackArgs {
     consent: ConsentArgs,
     #[command(flatten)]
     follow: FollowArgs,
+}
+
+/// Which region to forget.
+#[derive(Debug, Args)]
+pub struct ForgetArgs {
+    /// The region's name
+    name: String,
+    #[command(flatten)]
+    consent: ConsentArgs,
 }
 
 /// Fails the region over. Says first what this means, also if it needs the control group to be founded anew.
@@ -72,6 +83,19 @@ pub async fn fail_back(client: &Client, args: FailBackArgs) -> anyhow::Result<()
     let Done { .. } = client.post("/v1/regions/failback", &FailBack { region: name.clone() }).await?;
     output::print(&format!("{name} takes over again; `sojourn region status --watch` shows how far it is\n"))?;
     follow.run(client, async |client: &Client| Ok(handover(&client.get("/v1/regions").await?, &name))).await
+}
+
+/// Takes a region out of the world that is gone for good.
+///
+/// # Errors
+/// The region is not gone, or somebody who was asked says no.
+pub async fn forget(client: &Client, ForgetArgs { name, consent }: ForgetArgs) -> anyhow::Result<()> {
+    let foreseen = format!("{name} can never come back with its data, and what only it had written is lost.\n");
+    consent.ask_for_name(&name, &foreseen)?;
+    let Done { .. } = client.post("/v1/regions/forget", &ForgetRegion { region: name.clone() }).await?;
+    output::print(&format!(
+        "{name} is forgotten. Remove it from `world.regions` of every node when you next change the configuration.\n"
+    ))
 }
 
 /// What a failover does, in sentences.

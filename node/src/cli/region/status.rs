@@ -12,14 +12,11 @@ use std::collections::BTreeMap;
 pub fn regions(status: &Regions) -> String {
     let columns = ["REGION", "PHASE", ">EPOCH", "WRITTEN BY", "LEASES", "HEARD", "VOTER", "NOTES"];
     let rows = status.regions.iter().map(|region| row(status, region));
-    let details: String = status.regions.iter().map(details).chain(contradictions(status)).collect();
-    let details = format!("{details}{}", conflicts(status.conflicts));
+    let contradictions = status.contradictions.iter().map(|it| format!("{}: {it}\n", status.here));
+    let details: String = status.regions.iter().map(details).chain(contradictions).collect();
+    let details = details + &conflicts(status.conflicts);
     let details = if details.is_empty() { details } else { format!("\n{details}") };
     format!("{}\n{}{details}", headline(status), table(&columns, rows))
-}
-
-fn contradictions(status: &Regions) -> impl Iterator<Item = String> {
-    status.contradictions.iter().map(|contradiction| format!("{}: {contradiction}\n", status.here))
 }
 
 fn conflicts(count: Option<u64>) -> String {

@@ -58,7 +58,7 @@ pub async fn run(args: ImportArgs) -> anyhow::Result<()> {
     if let Some(form) = other_form(begin, &file.display().to_string(), &namespace) {
         bail!("{form}");
     }
-    let mut rejects = Rejects::new(rejects.unwrap_or_else(|| beside(&file)));
+    let mut rejects = Rejects { path: rejects.unwrap_or_else(|| beside(&file)), file: None };
     let (mut tally, mut progress) = (Tally::default(), Progress::new(quiet));
     // If an id comes twice, the later line counts: so pages that overwrite each other are written in order.
     let at_once = if replace { 1 } else { PAGES_AT_ONCE };
@@ -103,10 +103,6 @@ struct Rejects {
 }
 
 impl Rejects {
-    fn new(path: PathBuf) -> Self {
-        Self { path, file: None }
-    }
-
     fn add(&mut self, origin: &Origin, imported: &Imported) -> anyhow::Result<()> {
         let refused = imported.rejected.iter().filter_map(|one| Some((*origin.lines.get(one.at)?, &*one.reason)));
         let unreadable = origin.unreadable.iter().map(|(line, reason)| (*line, &**reason));
