@@ -16,11 +16,7 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
         }
         Ok((_, at)) => {
             let age_ms = seen.now_ms.saturating_sub(*at);
-            let severity = match age_ms {
-                old if old >= thresholds.backup_age.critical => Severity::Critical,
-                old if old >= thresholds.backup_age.warning => Severity::Warning,
-                _ => return Some(Vec::new()),
-            };
+            let Some(severity) = thresholds.backup_age.worst(|level| age_ms >= level) else { return Some(Vec::new()) };
             (severity, format!("The newest backup, {path}, is {} old.", about(age_ms)))
         }
     };

@@ -1,9 +1,13 @@
 //! Certificates that end soon.
 
-use super::{kinds, remedy::word, thresholds::Thresholds};
+use super::{
+    kinds,
+    remedy::word,
+    thresholds::{Levels, Thresholds},
+};
 use crate::address::remote_host;
 use sojourn_gateway::{
-    health::{Figure, Finding, Seen, SeenNode, Severity},
+    health::{Figure, Finding, Seen, SeenNode},
     notation::{about, show_duration},
 };
 use std::path::Path;
@@ -21,29 +25,24 @@ const AUTHORITY_WARNED_MS: u64 = 30 * 86_400_000;
 const RENEWED_MS: u64 = 30 * 86_400_000;
 
 pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
-    let (mut findings, mut is_known) = (Vec::new(), false);
-    for node in &seen.nodes {
-        for figure in node.figures.named(EXPIRES) {
-            is_known = true;
-            let left_ms = (figure.value * 1_000.0) as u64;
-            let left_ms = left_ms.saturating_sub(seen.now_ms);
-            let warning = thresholds.certificate.warning;
-            let warning = if is_authority(figure) { warning.max(AUTHORITY_WARNED_MS) } else { warning };
-            let severity = match left_ms {
-                left if left < thresholds.certificate.critical => Severity::Critical,
-                left if left < warning => Severity::Warning,
-                _ => continue,
-            };
-            let certificate = figure.label("certificate");
-            let ends = if left_ms == 0 { "has ended".to_owned() } else { format!("ends in {}", about(left_ms)) };
-            let clients = if is_authority(figure) { " Clients need the renewed one, too." } else { "" };
-            let problem = format!("The certificate {certificate} of {} {ends}.{clients}", node.node);
-            let within_ms = thresholds.certificate.warning.max(thresholds.certificate.critical);
-            let remedy = renew(node, figure, seen.authority.as_deref().unwrap_or(AUTHORITY), within_ms);
-            findings.push(kinds::CERTIFICATE.found(severity, &format!("{} {certificate}", node.node), problem, remedy));
-        }
-    }
-    is_known.then_some(findings)
+    let all = || seen.nodes.iter().flat_map(|node| node.figures.named(EXPIRES).map(move |figure| (node, figure)));
+    all().next()?;
+    Some(all().filter_map(|(node, figure)| ending(seen, node, figure, thresholds.certificate)).collect())
+}
+
+fn ending(seen: &Seen, node: &SeenNode, figure: &Figure, levels: Levels) -> Option<Finding> {
+    let left_ms = ((figure.value * 1_000.0) as u64).saturating_sub(seen.now_ms);
+    let (warning, clients) = match is_authority(figure) {
+        true => (levels.warning.max(AUTHORITY_WARNED_MS), " Clients need the renewed one, too."),
+        false => (levels.warning, ""),
+    };
+    let severity = Levels { warning, ..levels }.worst(|level| left_ms < level)?;
+    let certificate = figure.label("certificate");
+    let ends = if left_ms == 0 { "has ended".to_owned() } else { format!("ends in {}", about(left_ms)) };
+    let problem = format!("The certificate {certificate} of {} {ends}.{clients}", node.node);
+    let within_ms = levels.warning.max(levels.critical);
+    let remedy = renew(node, figure, seen.authority.as_deref().unwrap_or(AUTHORITY), within_ms);
+    Some(kinds::CERTIFICATE.found(severity, &format!("{} {certificate}", node.node), problem, remedy))
 }
 
 fn is_authority(figure: &Figure) -> bool {
@@ -77,11 +76,8 @@ fn renew(node: &SeenNode, figure: &Figure, authority: &str, within_ms: u64) -> S
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        cli::written_commands,
-        health::{healthy, thresholds::Levels},
-    };
-    use sojourn_gateway::health::Figures;
+    use crate::{cli::written_commands, health::healthy};
+    use sojourn_gateway::health::{Figures, Severity};
 
     #[test]
     fn certificates_are_renewed_before_they_end() {

@@ -81,14 +81,7 @@ impl Disk {
     }
 
     fn severity(&self, levels: Levels) -> Option<Severity> {
-        if self.free >= ENOUGH_BYTES {
-            return None;
-        }
-        match self.percent() {
-            low if low < levels.critical as f64 => Some(Severity::Critical),
-            low if low < levels.warning as f64 => Some(Severity::Warning),
-            _ => None,
-        }
+        levels.worst(|level| self.free < ENOUGH_BYTES && self.percent() < level as f64)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{kinds, remedy, thresholds::Thresholds};
 use sojourn_gateway::{
-    health::{Finding, Seen, Severity},
+    health::{Finding, Seen},
     http::api::RegionStatus,
     notation::about,
 };
@@ -23,11 +23,7 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
     }
     let between_serving = oldest.into_iter().filter(|((here, of), _)| serves(here) && serves(of));
     let found = between_serving.filter_map(|((here, of), age_ms)| {
-        let severity = match age_ms {
-            old if old >= thresholds.lag.critical => Severity::Critical,
-            old if old >= thresholds.lag.warning => Severity::Warning,
-            _ => return None,
-        };
+        let severity = thresholds.lag.worst(|level| age_ms >= level)?;
         let problem = format!("{here} has copies of {of}'s sessions that are {} old.", about(age_ms));
         let asked = seen.region(here).or_else(|| seen.regions.first())?;
         Some(kinds::LAG.found(severity, &format!("{of} in {here}"), problem, remedy::hurry(of, here, seen, asked)))
@@ -39,8 +35,10 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
 mod tests {
     use super::*;
     use crate::health::healthy;
-    use sojourn_gateway::health::Figures;
-    use sojourn_gateway::http::api::Regions;
+    use sojourn_gateway::{
+        health::{Figures, Severity},
+        http::api::Regions,
+    };
 
     #[test]
     fn the_oldest_copies_of_each_region_count() {

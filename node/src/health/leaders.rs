@@ -17,22 +17,15 @@ fn of_region(seen: &Seen, region: &SeenRegion) -> Vec<Finding> {
     let mut findings = Vec::new();
     if !shards.is_empty() {
         let (are, have) = if shards.len() == 1 { ("Shard", "has") } else { ("Shards", "have") };
-        let numbers: Vec<&str> = shards.iter().map(|group| group.group.as_str()).collect();
-        findings.push(kinds::NO_LEADER.critical(
-            &format!("shards of {name}"),
-            format!(
-                "{are} {} of {name} {have} no leader: their sessions can be neither read nor written.",
-                numbers.join(", ")
-            ),
-            mend(seen, region, &shards),
-        ));
+        let numbers = shards.iter().map(|group| group.group.as_str()).collect::<Vec<_>>().join(", ");
+        let problem =
+            format!("{are} {numbers} of {name} {have} no leader: their sessions can be neither read nor written.");
+        findings.push(kinds::NO_LEADER.critical(&format!("shards of {name}"), problem, mend(seen, region, &shards)));
     }
     if !system.is_empty() {
-        findings.push(kinds::NO_SYSTEM_LEADER.critical(
-            &format!("system group of {name}"),
-            format!("The system group of {name} has no leader: neither nodes nor namespaces can be changed."),
-            mend(seen, region, &system),
-        ));
+        let about = format!("system group of {name}");
+        let problem = format!("The {about} has no leader: neither nodes nor namespaces can be changed.");
+        findings.push(kinds::NO_SYSTEM_LEADER.critical(&about, problem, mend(seen, region, &system)));
     }
     findings
 }

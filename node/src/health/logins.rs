@@ -21,11 +21,8 @@ pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
         );
         // Among many, the first is another one at each look.
         let about = if 2 * most > count { address.to_string() } else { "many addresses".to_owned() };
-        Some(kinds::GUESSING.warning(
-            &about,
-            problem,
-            remedy::sojourn("audit show --all --action login --since 1h", region),
-        ))
+        let remedy = remedy::sojourn("audit show --all --action login --since 1h", region);
+        Some(kinds::GUESSING.warning(&about, problem, remedy))
     })
 }
 

@@ -3,7 +3,7 @@
 use super::{kinds, remedy, thresholds::Thresholds, topic::by_stats};
 use sojourn_core::policy::Policy;
 use sojourn_gateway::{
-    health::{Finding, RefusedSave, Seen, SeenRegion},
+    health::{Finding, RefusedSave, Seen, SeenRegion, Severity},
     http::api::{
         Namespace,
         stats::{NamespaceStats, Stats},
@@ -68,12 +68,8 @@ fn full(region: &SeenRegion, name: &str, policy: &Policy, held: NamespaceStats) 
     ];
     let (is_full, has, more) = limits.into_iter().flatten().max_by_key(|(is_full, ..)| *is_full)?;
     let remedy = remedy::sojourn(&format!("namespace set {name} {more}"), region);
-    Some(match is_full {
-        true => kinds::NAMESPACE_FULL.critical(name, format!("Nobody can log in to {name}: it has {has}."), remedy),
-        false => {
-            kinds::NAMESPACE_FULL.warning(name, format!("Soon nobody can log in to {name}: it has {has}."), remedy)
-        }
-    })
+    let (severity, nobody) = if is_full { (Severity::Critical, "Nobody") } else { (Severity::Warning, "Soon nobody") };
+    Some(kinds::NAMESPACE_FULL.found(severity, name, format!("{nobody} can log in to {name}: it has {has}."), remedy))
 }
 
 fn refused(
@@ -117,7 +113,6 @@ fn doubled(region: &SeenRegion, stats: &Stats) -> Option<Finding> {
 mod tests {
     use super::*;
     use crate::health::healthy;
-    use sojourn_gateway::health::Severity;
 
     fn found(mut seen: Seen, setting: &str, value: &str) -> Vec<Finding> {
         for region in &mut seen.regions {

@@ -58,18 +58,12 @@ impl View<'_> {
         let lost = members.map(|region| &region.region).find(|name| seen.region(name).is_none());
         let remedy =
             lost.map_or_else(|| remedy::connect_regions(seen, asked), |name| remedy::start_region(name, seen, asked));
-        if is_automatic(world) {
-            let problem = format!(
-                "The control group has no leader that answers {}: regions stop answering when their leases end.",
-                asked.name()
-            );
-            return Some(kinds::NO_CONTROL_LEADER.critical("control group", problem, remedy));
-        }
-        let problem = format!(
-            "The control group has no leader that answers {}: neither namespaces nor regions can be changed.",
-            asked.name()
-        );
-        Some(kinds::NO_CONTROL_LEADER.warning("control group", problem, remedy))
+        let (severity, effect) = match is_automatic(world) {
+            true => (Severity::Critical, "regions stop answering when their leases end"),
+            false => (Severity::Warning, "neither namespaces nor regions can be changed"),
+        };
+        let problem = format!("The control group has no leader that answers {}: {effect}.", asked.name());
+        Some(kinds::NO_CONTROL_LEADER.found(severity, "control group", problem, remedy))
     }
 
     /// A region that shall write, with a leader whose lease has ended.

@@ -17,11 +17,8 @@ pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
     for region in &seen.regions {
         for contradiction in region.world.iter().flat_map(|world| &world.contradictions) {
             let problem = format!("In {}, {contradiction}.", region.name());
-            findings.push(kinds::CONTRADICTION.warning(
-                region.name(),
-                problem,
-                remedy::sojourn("namespace list", region),
-            ));
+            let remedy = remedy::sojourn("namespace list", region);
+            findings.push(kinds::CONTRADICTION.warning(region.name(), problem, remedy));
         }
     }
     let regions = world.regions.iter().filter(|region| region.phase != "forgotten").count();

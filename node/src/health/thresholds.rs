@@ -1,7 +1,7 @@
 //! From when on something is unwell.
 
 use clap::Parser;
-use sojourn_gateway::notation::parse_duration;
+use sojourn_gateway::{health::Severity, notation::parse_duration};
 
 /// The thresholds, each a flag.
 #[derive(Clone, Debug, Parser)]
@@ -53,6 +53,14 @@ pub struct Levels {
     pub warning: u64,
     /// Where something is critical.
     pub critical: u64,
+}
+
+impl Levels {
+    /// The worst level that something has passed; `None` if it has passed neither.
+    pub fn worst(self, has_passed: impl Fn(u64) -> bool) -> Option<Severity> {
+        let levels = [(self.critical, Severity::Critical), (self.warning, Severity::Warning)];
+        levels.into_iter().find_map(|(level, severity)| has_passed(level).then_some(severity))
+    }
 }
 
 /// Reads a duration in ms.
