@@ -115,8 +115,10 @@ impl Inner {
             return;
         };
         // If this fails, the next round tries again.
-        if let Ok(RegionOutcome::Refused(refusal)) = self.change_once(&command).await {
-            self.end(Ended::Refused(refusal));
+        match self.change_once(&command).await {
+            Ok(RegionOutcome::Refused(RegionRefusal::UnknownNode(_))) => self.end(Ended::Removed),
+            Ok(RegionOutcome::Refused(refusal)) => self.end(Ended::Refused(refusal)),
+            Ok(_) | Err(_) => {}
         }
     }
 
