@@ -69,10 +69,8 @@ impl SessionMover {
         if let Some(served) = known.get(&namespace).filter(|served| Arc::ptr_eq(&served.region, &region)) {
             return Ok(Some(served.clone()));
         }
-        let Some(policy) = region.namespaces.get(&namespace).map(|namespace| namespace.policy.clone()) else {
-            return Ok(None);
-        };
-        let Some(migration) = policy.moving.migration.clone() else {
+        let policy = region.namespaces.get(&namespace).map(|namespace| &namespace.policy);
+        let Some((policy, migration)) = policy.and_then(|it| Some((it.clone(), it.moving.migration.clone()?))) else {
             known.remove(&namespace);
             return Ok(None);
         };
