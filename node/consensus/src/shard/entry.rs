@@ -149,12 +149,12 @@ impl Entry {
     /// The rules by which its commands are applied.
     pub fn edition(&self) -> Edition {
         match self.version {
-            ..4 => Edition::Release,
-            4..7 => Edition::Revised,
-            7 => Edition::SecondRelease,
-            8 => Edition::ThirdRelease,
-            9 => Edition::FourthRelease,
-            _ => Edition::Current,
+            ..4 => Edition::Format3,
+            4..7 => Edition::Format4,
+            7 => Edition::Format7,
+            8 => Edition::Format8,
+            9 => Edition::Format9,
+            _ => Edition::Format10,
         }
     }
 }

@@ -328,7 +328,7 @@ impl ApplyContext<'_> {
     /// Refuses a change that leaves a session too large, unless it makes it smaller: the limit may be lower by now than what the
     /// session had.
     pub fn check_change(&self, kind: Kind, old: &Fields, new: &Fields) -> Result<(), Refusal> {
-        let is_smaller = self.state.edition >= Edition::SecondRelease && self.size(new) < self.size(old);
+        let is_smaller = self.state.edition >= Edition::Format7 && self.size(new) < self.size(old);
         if is_smaller { Ok(()) } else { self.check_size(kind, new) }
     }
 

@@ -40,7 +40,7 @@ impl State {
     /// Whether a session existed before `before`. The incarnation alone does not say so: if an id is used, destroyed and
     /// used again within a millisecond, its incarnation is ahead of the time.
     fn existed(&self, record: &Record, before: Stamp) -> bool {
-        let was_written = self.edition > Edition::Release && record.written < before;
+        let was_written = self.edition >= Edition::Format4 && record.written < before;
         record.incarnation.stamp < before || was_written
     }
 }

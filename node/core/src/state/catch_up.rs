@@ -102,13 +102,14 @@ impl ApplyContext<'_> {
                 (known.home, self.state.written_for(&key, known)) == (home, home)
                     && known.incarnation < record.incarnation
             };
-            let replaces = self.state.edition >= Edition::ThirdRelease && known.is_some_and(is_replaced);
+            let replaces = self.state.edition >= Edition::Format8 && known.is_some_and(is_replaced);
+            // What this shard wrote itself may be later than the copy that another region has of it.
             let is_own = |known: &Record| {
                 known.home == record.home
                     && !self.state.accepts_for(&believed, known.home)
                     && self.state.may_have_written(known)
             };
-            if self.state.edition > Edition::ThirdRelease && known.is_some_and(is_own) {
+            if self.state.edition >= Edition::Format9 && known.is_some_and(is_own) {
                 continue;
             }
             if replaces || self.state.refusal_for_record(teller, &key, known, &record).is_none() {

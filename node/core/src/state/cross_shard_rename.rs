@@ -156,7 +156,7 @@ impl ApplyContext<'_> {
             MoveStep::Settle { version, arrived } => self.settle(key, version, arrived),
             MoveStep::Recall { from, version } => self.recall(key, from, version),
             MoveStep::Forget { from, version } => {
-                let is_release = self.state.edition == Edition::Release;
+                let is_release = self.state.edition < Edition::Format4;
                 let closed = self.state.moves.closed.entry((self.stamp, from)).or_insert(version);
                 // A repeated step of an earlier rename may come in the same millisecond, and must not keep the note of
                 // the later one from being dropped.
@@ -177,7 +177,7 @@ impl ApplyContext<'_> {
     /// held up until then must neither create the session again nor replace that note.
     fn is_overtaken(&self, from: &Key, version: Version) -> bool {
         let moves = &self.state.moves;
-        self.state.edition > Edition::FourthRelease
+        self.state.edition >= Edition::Format10
             && moves.arrivals.get(from).is_some_and(|known| known.version != version)
             && moves.closed_at(from, version).is_some()
     }
@@ -209,7 +209,7 @@ impl ApplyContext<'_> {
         let arrived = !refused && (replace || !lives);
         self.home()?;
         // The first release did not note this, and replicas that have its notes must not differ from others.
-        let is_noted = arrived && self.state.edition != Edition::Release;
+        let is_noted = arrived && self.state.edition >= Edition::Format4;
         let incarnation = if is_noted { self.next_incarnation(key) } else { Incarnation::default() };
         self.state.moves.arrivals.insert(from, Arrival { version, arrived, slot: key.slot(), incarnation });
         let is_placed = arrived && self.revive(key, view, Event::RenameTo);

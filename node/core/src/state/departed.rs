@@ -51,7 +51,7 @@ impl ApplyContext<'_> {
 
     /// Whether the session is still on its way, and this entry may end it there: those of the first release do not.
     fn may_end(&self, departure: &Departure) -> bool {
-        let is_heeded = self.state.edition != Edition::Release && !self.state.plants.has(Bug::DestroyMissesDepartures);
+        let is_heeded = self.state.edition >= Edition::Format4 && !self.state.plants.has(Bug::DestroyMissesDepartures);
         is_heeded && departure.view.is_some() && departure.meanwhile == Meanwhile::Nothing
     }
 

@@ -26,7 +26,7 @@ impl ApplyContext<'_> {
                 let (contents, times) = (Contents { kind, fields, owner: None }, self.times(expiry, None));
                 let is_over = contents.fields.is_empty() && kind != Kind::String || times.idle_deadline <= self.stamp;
                 // The id stays in use, so it does not matter whether it might be used again.
-                let kept = current.as_deref().filter(|_| !is_over && self.state.edition != Edition::Release);
+                let kept = current.as_deref().filter(|_| !is_over && self.state.edition >= Edition::Format4);
                 if current.is_some() && kept.is_none() {
                     self.end(key, false);
                 }

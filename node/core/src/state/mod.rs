@@ -147,22 +147,22 @@ pub struct Ended {
 ///
 /// Replicas replay a log from different places: what one has applied with the build before, another applies with this
 /// one. They have to come to the same result. So a rule changes only for entries that are logged from then on, and a
-/// command that was logged before keeps its meaning.
+/// command that was logged before keeps its meaning. Each rule names the format in which it began.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Edition {
     /// Those of the first release.
-    Release,
+    Format3,
     /// Those of the formats 4 to 6.
-    Revised,
+    Format4,
     /// Those of format 7.
-    SecondRelease,
+    Format7,
     /// Those of format 8.
-    ThirdRelease,
+    Format8,
     /// Those of format 9.
-    FourthRelease,
+    Format9,
     /// Those of this build.
     #[default]
-    Current,
+    Format10,
 }
 
 /// How long tombstones are kept if [`Bug::TombstonesByWindow`] is planted, in ms.
@@ -242,7 +242,7 @@ impl State {
         self.answers.pass(self.last_stamp, stamp);
         self.last_stamp = stamp;
         self.collect_tombstones(stamp);
-        self.answers.sweep(self.edition == Edition::Release || self.plants.has(Bug::AnswersShareRoom));
+        self.answers.sweep(self.edition < Edition::Format4 || self.plants.has(Bug::AnswersShareRoom));
         let Command { request, key, rules, touched, op } = command;
         match self.answers.recall(request) {
             Recall::Known(outcome) if needs_record(&outcome) => return Outcome::Refused(self.conflict(&key)),

@@ -28,7 +28,7 @@ pub(super) fn sum(left: f64, right: f64, edition: Edition) -> Result<Box<[u8]>, 
         return Err(Refusal::NotFinite);
     }
     let needed = decimals(left).max(decimals(right)).min(DECIMALS_MAX);
-    let decimals = if edition >= Edition::SecondRelease { needed } else { DECIMALS_MAX };
+    let decimals = if edition >= Edition::Format7 { needed } else { DECIMALS_MAX };
     let (shortest, rounded) = (format!("{sum}"), format!("{sum:.decimals$}"));
     let text = if shortest.len() <= rounded.len() { shortest } else { rounded };
     let text = if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { &text };
@@ -67,11 +67,11 @@ mod tests {
             (1e20, 0.1, "100000000000000000000"),
             (0.1, 1e-20, "0.1"),
         ] {
-            assert_eq!(sum(left, right, Edition::Current).as_deref(), Ok(text.as_bytes()), "{left} and {right}");
+            assert_eq!(sum(left, right, Edition::Format10).as_deref(), Ok(text.as_bytes()), "{left} and {right}");
         }
-        for earlier in [Edition::Release, Edition::Revised] {
+        for earlier in [Edition::Format3, Edition::Format4] {
             assert_eq!(sum(0.1, 0.2, earlier).as_deref(), Ok(&b"0.30000000000000004"[..]), "as it was logged");
         }
-        assert!(sum(f64::MAX, f64::MAX, Edition::Current).is_err());
+        assert!(sum(f64::MAX, f64::MAX, Edition::Format10).is_err());
     }
 }

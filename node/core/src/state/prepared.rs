@@ -21,7 +21,7 @@ use crate::{
 impl ApplyContext<'_> {
     /// Whether values may be stored in another form. In earlier formats and outside of shards none is, whatever it looks like.
     pub(super) fn may_be_stored(&self) -> bool {
-        self.state.edition >= Edition::SecondRelease && !self.state.is_transient
+        self.state.edition >= Edition::Format7 && !self.state.is_transient
     }
 
     /// Refuses a value that was made here and looks like a stored one. The edge stores it so that it is not taken for one.

@@ -51,7 +51,7 @@ impl ApplyContext<'_> {
         if orphans.iter().any(|orphan| self.state.records.get(&orphan.key).is_some_and(|record| record.is_cold())) {
             return Err(Refusal::NotHere);
         }
-        let is_revised = self.state.edition > Edition::Release;
+        let is_revised = self.state.edition >= Edition::Format4;
         let mut tally = Tally::default();
         for Orphaned { key, mine, base } in orphans {
             let current = self.state.records.get(key).cloned();

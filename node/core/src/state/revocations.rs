@@ -324,7 +324,7 @@ impl State {
     /// Begins to apply entries by other rules. The first release stored only the epoch of each revoked user. So a replica
     /// that was started meanwhile knows no more, and after its last entry all replicas go on from that.
     pub fn follow(&mut self, edition: Edition) {
-        if self.edition == Edition::Release && edition > Edition::Release {
+        if self.edition < Edition::Format4 && edition >= Edition::Format4 {
             for (namespace, users) in self.revocations.all() {
                 for (user, revocation) in users {
                     let known = Revocation { base: revocation.epoch(), ..Revocation::default() };

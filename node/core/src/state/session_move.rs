@@ -38,7 +38,7 @@ impl State {
     /// Whether such a session goes after all, because this shard has not written to it.
     pub(super) fn leaves_late(&self, known: &Record, record: &Record) -> bool {
         let is_untouched = self.acts_for(known.home).is_some_and(|epoch| known.version.epoch < epoch);
-        self.edition > Edition::Release && is_untouched && self.is_released_late(known, record)
+        self.edition >= Edition::Format4 && is_untouched && self.is_released_late(known, record)
     }
 
     fn is_released_late(&self, known: &Record, record: &Record) -> bool {
@@ -85,7 +85,7 @@ impl ApplyContext<'_> {
         let goes = !self.state.orders(&record);
         self.place(key, record, event);
         self.tell_last();
-        if goes && self.state.edition > Edition::Release {
+        if goes && self.state.edition >= Edition::Format4 {
             self.state.given.insert(key.clone(), from);
         }
     }
@@ -94,7 +94,7 @@ impl ApplyContext<'_> {
     /// from it where the session went. If it had written to the session, the others did not know of that, and its value
     /// goes to the journal.
     pub(super) fn place_received(&mut self, key: &Key, record: Record, event: Event) {
-        let lost = self.state.taken_away(key, &record).filter(|_| self.state.edition > Edition::Release).cloned();
+        let lost = self.state.taken_away(key, &record).filter(|_| self.state.edition >= Edition::Format4).cloned();
         let Some(lost) = lost else {
             self.place(key, record, event);
             return;

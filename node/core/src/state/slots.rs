@@ -263,7 +263,7 @@ impl State {
                 (self.moves.closed_at(&from, known.version).is_none(), known.version)
                     > (closed.is_none(), arrival.version)
             };
-            let stays = self.edition > Edition::FourthRelease && self.moves.arrivals.get(&from).is_some_and(later);
+            let stays = self.edition >= Edition::Format10 && self.moves.arrivals.get(&from).is_some_and(later);
             if let Some(closed) = closed {
                 self.moves.closed.insert((closed, from.clone()), arrival.version);
             }

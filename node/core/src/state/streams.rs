@@ -124,7 +124,7 @@ impl State {
         let others = self.followed.keys().map(|source| source.region).filter(|region| *region != theirs.region);
         // Several entries may have the stamp up to which a region has followed another, and the last of them may be
         // missing. In the first release no two entries had the same stamp.
-        let since = record.written.saturating_add(u64::from(self.edition > Edition::Release));
+        let since = record.written.saturating_add(u64::from(self.edition >= Edition::Format4));
         let knows = |region| theirs.held.get(&region).is_some_and(|held| *held >= since);
         let has_travelled = record.version.home_epoch > 0 && record.home != self.region;
         has_travelled && record.is_live(now) && !others.chain([self.region]).all(knows)
@@ -217,7 +217,7 @@ impl ApplyContext<'_> {
                     return Ok(Outcome::Nothing);
                 };
                 self.state.check(self.stamp, &records, teller)?;
-                let is_told = self.state.edition != Edition::Release && !self.state.plants.has(Bug::LatePagesDrop);
+                let is_told = self.state.edition >= Edition::Format4 && !self.state.plants.has(Bug::LatePagesDrop);
                 let read_at = held.get(&source.region).copied().filter(|_| is_told);
                 let theirs = Theirs {
                     region: source.region,

@@ -65,7 +65,7 @@ impl State {
 
     fn may_go(&self, record: &Record, stamp: Stamp) -> bool {
         let swept = self.plants.has(Bug::TombstonesByWindow) || self.is_alone() || self.swept.covers(record);
-        let goes_by_deadline = self.edition < Edition::ThirdRelease || self.plants.has(Bug::TombstonesByDeadline);
+        let goes_by_deadline = self.edition < Edition::Format8 || self.plants.has(Bug::TombstonesByDeadline);
         let overdue = goes_by_deadline && self.acts_for(self.region).is_some() && is_overdue(record, stamp);
         may_collect(record, swept || overdue, stamp)
     }
@@ -96,7 +96,7 @@ impl State {
     /// Data that was requested at the very stamp of the collection may have been requested before it: then the request
     /// is repeated. In the first release no two entries had the same stamp.
     pub(super) fn may_predate_a_sweep(&self, asked: Stamp) -> bool {
-        if self.edition == Edition::Release { asked < self.swept_at } else { asked <= self.swept_at }
+        if self.edition < Edition::Format4 { asked < self.swept_at } else { asked <= self.swept_at }
     }
 }
 

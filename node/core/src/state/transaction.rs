@@ -14,7 +14,7 @@ impl ApplyContext<'_> {
         if !self.are_unchanged(watched) {
             return Outcome::Nothing;
         }
-        let (mut room, is_bounded) = (AnswerRoom::default(), self.state.edition >= Edition::SecondRelease);
+        let (mut room, is_bounded) = (AnswerRoom::default(), self.state.edition >= Edition::Format7);
         let run = steps.into_iter().map(|(key, op)| {
             let checked = if is_bounded { room.check(&op) } else { Ok(()) };
             let outcome = checked.and_then(|()| match op {

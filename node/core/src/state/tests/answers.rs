@@ -122,7 +122,7 @@ fn small_answers_are_bounded_too_and_only_who_has_the_most_loses_some() {
 #[test]
 fn entries_of_the_first_release_forget_answers_as_they_did() {
     let mut state = State::new(RegionId(0), 1);
-    state.edition = Edition::Release;
+    state.edition = Edition::Format3;
     for sequence in 1..=100 {
         apply(&mut state, T, large(sequence));
     }

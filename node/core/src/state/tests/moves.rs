@@ -96,7 +96,7 @@ fn a_late_step_of_an_earlier_rename_does_not_keep_the_note_of_the_next_one() {
 
 #[test]
 fn a_step_that_is_held_up_until_the_next_rename_from_its_id_brings_nothing_back() {
-    for (edition, returns) in [(Edition::Current, false), (Edition::FourthRelease, true)] {
+    for (edition, returns) in [(Edition::Format10, false), (Edition::Format9, true)] {
         let mut two = Two::new();
         two.new.edition = edition;
         let first = two.depart(true);
@@ -236,7 +236,7 @@ fn entries_of_the_first_release_miss_departures_as_they_did_then() {
         let mut two = Two::new();
         match is_planted {
             true => two.old.plants = PlantedBugs::of([Bug::DestroyMissesDepartures]),
-            false => two.old.edition = Edition::Release,
+            false => two.old.edition = Edition::Format3,
         }
         let view = two.depart(false);
         assert_eq!(run(&mut two.old, T + 2, "from", Op::Destroy), Outcome::Count(0));

@@ -130,7 +130,7 @@ fn a_session_ends_when_its_minted_id_states_whatever_writes_it() {
 #[test]
 fn commands_of_the_first_release_keep_their_meaning() {
     let (mut state, id) = destroyed();
-    state.edition = Edition::Release;
+    state.edition = Edition::Format3;
     let rules = Rules { minted_ids: Default::default(), ..rules() };
     let op = Op::Exec { watched: Vec::new(), steps: vec![(key(&id), set("again", Expiry::Default))] };
     assert_eq!(apply(&mut state, T, Command { rules, ..command(&id, op) }), Outcome::Many(vec![Outcome::Done]));

@@ -204,7 +204,7 @@ fn a_save_has_only_the_revocations_that_are_new() {
 
 #[test]
 fn replicas_go_on_alike_after_the_first_release_whether_they_were_started_meanwhile_or_not() {
-    let mut stayed = State { edition: Edition::Release, ..State::new(RegionId(1), 1) };
+    let mut stayed = State { edition: Edition::Format3, ..State::new(RegionId(1), 1) };
     for epoch in [3, 5] {
         run(&mut stayed, 10, "any", Op::Revoke { user: bytes("u"), epoch, count_max: 100 });
     }
@@ -217,11 +217,11 @@ fn replicas_go_on_alike_after_the_first_release_whether_they_were_started_meanwh
     for revocation in meta.revocations.values_mut().flat_map(BTreeMap::values_mut) {
         *revocation = Revocation { base: revocation.epoch(), ..Revocation::default() };
     }
-    let mut started = State { edition: Edition::Release, ..State::restore(meta, []) };
+    let mut started = State { edition: Edition::Format3, ..State::restore(meta, []) };
     assert_eq!(epochs(&started), epochs(&stayed));
     assert_ne!(all(&started), all(&stayed), "only one of them has counts");
     for state in [&mut stayed, &mut started] {
-        state.follow(Edition::Current);
+        state.follow(Edition::Format10);
         assert_eq!(revoke(state, 20, 30), 6);
     }
     assert_eq!(all(&started), all(&stayed));

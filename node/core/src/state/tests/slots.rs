@@ -233,7 +233,7 @@ fn a_slot_takes_along_all_that_belongs_to_it() {
 
 #[test]
 fn the_note_of_an_earlier_rename_does_not_replace_that_of_a_later_one_where_its_slot_goes() {
-    for (edition, returns) in [(Edition::Current, false), (Edition::FourthRelease, true)] {
+    for (edition, returns) in [(Edition::Format10, false), (Edition::Format9, true)] {
         let mut elsewhere = State::new(RegionId(0), 1);
         let [first, second] = [T, T + 1].map(|stamp| {
             run(&mut elsewhere, stamp, "from", set("v", Expiry::Default));

@@ -39,7 +39,7 @@ fn one_that_nobody_has_swept_stands_however_long_it_takes() {
 
 #[test]
 fn entries_of_format_7_drop_it_after_its_deadline() {
-    let mut state = State { edition: Edition::SecondRelease, ..ended() };
+    let mut state = State { edition: Edition::Format7, ..ended() };
     let deadline = state.record(&key("s")).expect("a tombstone").absolute_deadline;
     assert_eq!(deadline, T + 10 + rules().absolute_ms, "counted from the destroy");
     assert!(deadline > T + 300 * DAY_MS);
@@ -64,7 +64,7 @@ fn one_that_is_known_everywhere_goes_when_nobody_asks_again() {
 
 #[test]
 fn a_region_that_others_act_for_keeps_what_is_not_swept() {
-    let mut state = State { edition: Edition::SecondRelease, ..ended() };
+    let mut state = State { edition: Edition::Format7, ..ended() };
     let deadline = state.record(&key("s")).expect("a tombstone").absolute_deadline;
     run(&mut state, T + 20, "any", Op::Promise { home: HERE, epoch: 9, holders: [HERE].into() });
     let later = deadline + 10 * CLOCK_SLACK_MS;
@@ -75,7 +75,7 @@ fn a_region_that_others_act_for_keeps_what_is_not_swept() {
 
 #[test]
 fn those_that_must_stay_keep_none_from_going() {
-    let mut state = State { edition: Edition::SecondRelease, ..ended() };
+    let mut state = State { edition: Edition::Format7, ..ended() };
     let count = 10 * crate::state::COLLECTED_PER_APPLY_MAX;
     for number in 0..count {
         run(&mut state, T + 20, &format!("id{number}"), set("v", Expiry::Default));
@@ -136,9 +136,9 @@ fn what_was_asked_for_before_a_sweep_ended_is_not_taken_in_after_it() {
         assert_eq!(take_in(&mut state, T + 40, asked), Outcome::Count(0));
     }
     // Entries of the first release mean what they meant then.
-    state.edition = Edition::Release;
+    state.edition = Edition::Format3;
     assert_eq!(take_in(&mut state, T + 40, page(T + 30, 7)), Outcome::Count(0));
-    state.edition = Edition::Current;
+    state.edition = Edition::Format10;
     run(&mut state, T + 50, "any", swept(4, T + 9));
     assert_eq!(take_in(&mut state, T + 60, page(T + 40, 7)), Outcome::Count(0), "nothing more was forgotten");
     let again = State::restore(state.meta(), Vec::new());

@@ -310,7 +310,7 @@ fn a_session_that_was_in_use_meanwhile_does_not_end_because_of_a_write_from_long
 
 #[test]
 fn who_catches_up_for_a_home_learns_that_its_session_was_replaced_by_one_of_a_home_that_changes_hands() {
-    for (edition, left) in [(Edition::Current, "another"), (Edition::SecondRelease, "first")] {
+    for (edition, left) in [(Edition::Format10, "another"), (Edition::Format7, "first")] {
         let (mut na, mut eu, mut ap) = (State::new(NA, 1), State::new(EU, 2), State::new(AP, 3));
         does(&mut na, T, "s", set("first", Expiry::Default));
         for state in [&mut eu, &mut ap] {
@@ -330,7 +330,7 @@ fn who_catches_up_for_a_home_learns_that_its_session_was_replaced_by_one_of_a_ho
 
 #[test]
 fn who_catches_up_for_one_home_keeps_what_it_wrote_for_another() {
-    for (edition, left) in [(Edition::Current, "alone"), (Edition::ThirdRelease, "later")] {
+    for (edition, left) in [(Edition::Format10, "alone"), (Edition::Format8, "later")] {
         let (_, mut eu, mut ap, _) = parted_acting();
         does(&mut eu, T + 4, "s", set("alone", Expiry::Default));
         // EU is lost, and AP acts for NA without that write.

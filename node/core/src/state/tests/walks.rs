@@ -175,9 +175,9 @@ fn clearing_ends_what_was_used_again_and_again_within_a_millisecond() {
     run(&mut state, T, "lock", set("v", Expiry::Default));
     assert!(record(&state, "lock").is_some_and(|record| record.incarnation.stamp > T + 10), "ahead of time");
     let clear = Op::Clear { namespace: NAMESPACE, before: T + 1, count_max: 9 };
-    state.edition = Edition::Release;
+    state.edition = Edition::Format3;
     assert_eq!(run(&mut state, T, "x", clear.clone()), Outcome::Count(0), "as the first release did");
-    state.edition = Edition::Current;
+    state.edition = Edition::Format10;
     assert_eq!(run(&mut state, T, "x", clear), Outcome::Count(1));
 }
 
