@@ -8,6 +8,7 @@ use sojourn_cluster::{
         RegionNode,
         backend::Backend,
         membership::{
+            founding::enter_as_founder,
             identity::{DataDirectory, Expected, NodeIdentity},
             join::{self, JoinQuestion, NotJoinedYet},
         },
@@ -105,7 +106,7 @@ pub async fn identify_and_connect(
             let region = (config.region.0, config.region.1.as_str());
             let founders = &config.founders;
             endpoint.set_waiting_for(founders_wanted(founders));
-            let entered = join::enter_as_founder(&enquiry, founders, region, node, disk).await;
+            let entered = enter_as_founder(&enquiry, founders, region, node, disk).await;
             let later = "this node starts as one of the first of its region; one that comes later says `join`";
             let (identity, members) = entered.context(later)?;
             members.iter().for_each(|member| roster.expect(member.id, member.addresses.peers.clone()));

@@ -9,6 +9,7 @@ mod file;
 mod forms;
 mod geo;
 mod keys;
+mod listen;
 #[cfg(test)]
 mod manual;
 mod members;
@@ -28,6 +29,7 @@ pub use file::ConfigFile;
 pub use forms::Form;
 pub use geo::GeoConfig;
 pub use keys::{KEYS, Key, environment_name, flag_name};
+pub use listen::Listen;
 pub use raw_values::{Given, read_environment};
 pub use source::Texts;
 pub use traces::TracingConfig;
@@ -43,7 +45,7 @@ use sojourn_core::{
 };
 use sojourn_gateway::notation::show_size;
 use source::Source;
-use std::{net::SocketAddr, num::NonZero, path::PathBuf};
+use std::{num::NonZero, path::PathBuf};
 
 /// The least that the log may take: two segments.
 const LOG_BYTES_MIN: u64 = 128 << 20;
@@ -111,19 +113,6 @@ pub struct NodeConfig {
     pub insecure: bool,
     /// Whether clients on the node's own machine need no login.
     pub trusts_loopback: bool,
-}
-
-/// The addresses that a node listens on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Listen {
-    /// gRPC clients.
-    pub grpc: SocketAddr,
-    /// Redis clients.
-    pub resp: SocketAddr,
-    /// Probes, metrics and administration.
-    pub http: SocketAddr,
-    /// Other nodes.
-    pub peers: SocketAddr,
 }
 
 impl NodeConfig {
@@ -205,9 +194,6 @@ impl NodeConfig {
 
     /// What does not fit together.
     fn contradictions(&self) -> Vec<Fault> {
-        let Listen { grpc, resp, http, peers } = self.listen;
-        let for_nodes = [("listen.peers", peers)];
-        let for_clients = [("listen.grpc", grpc), ("listen.resp", resp), ("listen.http", http)];
         let mut found = self.other_regions.faults(self.world, &self.region);
         found.extend(self.listen.taken_twice());
         if self.log_bytes_max < LOG_BYTES_MIN {
@@ -215,10 +201,7 @@ impl NodeConfig {
             found.push(Fault::bad_value("limits.log_bytes_max", &show_size(self.log_bytes_max), &mend));
         }
         if !self.insecure {
-            let mend = "`tls.certificate`, `tls.key` and `tls.authority`";
-            found.extend(open_listeners(&for_nodes, mend).filter(|_| self.tls.is_none()));
-            let mend = "`client_tls.certificate` and `client_tls.key`";
-            found.extend(open_listeners(&for_clients, mend).filter(|_| self.client_tls.is_none()));
+            found.extend(self.listen.unprotected(self.tls.is_some(), self.client_tls.is_some()));
         }
         if let (Some(id), None) = (self.id, &self.join)
             && !self.founders.iter().any(|member| member.id == id)
@@ -228,19 +211,6 @@ impl NodeConfig {
         }
         found
     }
-}
-
-/// The error of those listeners that other machines reach, if there are any.
-fn open_listeners(listeners: &[(&'static str, SocketAddr)], mend: &'static str) -> Option<Fault> {
-    let open: Vec<_> = listeners.iter().copied().filter(|(_, address)| !address.ip().is_loopback()).collect();
-    let (key, _) = *open.first()?;
-    let listeners: Vec<String> = open.iter().map(|(key, address)| format!("{key} on {address}")).collect();
-    let said = format!(
-        "{} can be reached from other machines, beyond the loopback, without TLS; say {mend}, listen on 127.0.0.1, or say \
-         `insecure = true` if another layer protects them",
-        listeners.join(", ")
-    );
-    Some(Fault::of_key(key, said))
 }
 
 impl Source<'_> {
@@ -302,30 +272,5 @@ impl Source<'_> {
 
     fn log_format(&self) -> LogFormat {
         if self.text("log.format").as_deref() == Some("json") { LogFormat::Json } else { LogFormat::Text }
-    }
-}
-
-impl Listen {
-    /// The error of a listener that would find its port taken by another one.
-    fn taken_twice(&self) -> Option<Fault> {
-        let Self { grpc, resp, http, peers } = *self;
-        let all = [("listen.grpc", grpc), ("listen.resp", resp), ("listen.http", http), ("listen.peers", peers)];
-        let is_taken = |one: SocketAddr, other: SocketAddr| {
-            let has_all = one.ip().is_unspecified() || other.ip().is_unspecified();
-            let is_same_place = one.ip() == other.ip() || has_all && one.is_ipv4() == other.is_ipv4();
-            one.port() != 0 && one.port() == other.port() && is_same_place
-        };
-        let mut later = all.iter().enumerate().skip(1);
-        later.find_map(|(at, &(key, address))| {
-            let (first, _) = all[..at].iter().find(|(_, other)| is_taken(address, *other))?;
-            let mend = format!("`{first}` has that port already: use another one for each");
-            Some(Fault::bad_value(key, &address.to_string(), &mend))
-        })
-    }
-
-    /// The default for the addresses at which others reach this node.
-    fn addresses(&self) -> Addresses {
-        let Self { grpc, resp, http, peers } = self;
-        Addresses { peers: peers.to_string(), resp: resp.to_string(), grpc: grpc.to_string(), http: http.to_string() }
     }
 }

@@ -19,10 +19,12 @@ pub fn by_stats<F: IntoIterator<Item = Finding>>(
     Some(known.flat_map(|(region, stats)| judge(region, stats)).collect())
 }
 
-/// Whether a region's nodes tell each other what goes wrong for their clients, which came with format 10.
+const TROUBLES_SINCE: u64 = 10;
+
+/// Whether a region's nodes tell each other what goes wrong for their clients.
 pub fn tells_troubles(region: &SeenRegion) -> bool {
     let mut formats = region.upgrade.iter().flat_map(|upgrade| &upgrade.regions);
-    !formats.any(|formats| formats.region == region.name() && formats.written_format < 10)
+    !formats.any(|formats| formats.region == region.name() && formats.written_format < TROUBLES_SINCE)
 }
 
 /// As [`by_stats`], for what nodes of earlier builds do not tell: where nothing is found, nothing is known.

@@ -9,7 +9,7 @@ use sojourn_cluster::{
             status::NodeStatus,
             upgrade::RegionFormats,
         },
-        failover::{catch_up_pages::CopiedUpTo, shard_report::ShardReport},
+        failover::{shard_report::ShardReport, unsettled_pages::CopiedUpTo},
         membership::join::{JoinAnswer, JoinQuestion},
         moving::{MovingAnswer, MovingRequest},
         rpc_messages::Published,

@@ -4,8 +4,8 @@
 use super::{
     expiry::run_expiry,
     membership::{
-        bootstrap::run_bootstrap,
         clocks::{Clocks, run_clocks},
+        founding::run_founding,
         load::run_load,
         members::run_members,
         replicas::run_replicas,
@@ -117,7 +117,7 @@ impl RegionNode {
         if inner.options.founder {
             let founders = inner.options.founders.iter().map(|member| member.id);
             inner.system.initialize(sojourn_core::placement::system_founders(founders)).await?;
-            drop(spawn(run_bootstrap(Arc::downgrade(&inner))));
+            drop(spawn(run_founding(Arc::downgrade(&inner))));
         }
         drop(spawn(run_replicas(Arc::downgrade(&inner))));
         drop(spawn(run_members(Arc::downgrade(&inner))));

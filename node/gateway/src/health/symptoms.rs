@@ -1,4 +1,5 @@
 //! What goes wrong for the clients of a node. It names users and addresses, so it is not among the metrics, which everybody may read.
+//! Other nodes hear of it with the activity of this one, from format 10 on.
 
 use super::Callers;
 use crate::{access::Guesses, notation::escape};

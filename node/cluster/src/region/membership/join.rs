@@ -1,17 +1,10 @@
-//! How a node with an empty data directory enters a region: as a founder, or by joining.
-//!
-//! A founder with an empty directory cannot tell whether the region is new or whether its own disk was lost. So it
-//! asks the other founders. If one of them knows the region, the node is admitted only if the region has never seen
-//! another disk of it. If a majority is as empty as the node itself, no quorum of an older region can be left to
-//! contradict them, and they found the region. Founders that decide so at the same time found the same groups.
-//!
-//! If a majority of the founders lost their disks and nobody else answers, the region is founded anew as another
-//! world; nodes that kept their disks refuse it.
+//! How a node joins a region that exists, and what else nodes ask of a region of which they are no members. Founders begin in
+//! `founding`.
 
 use super::identity::NodeIdentity;
 use crate::region::node::{Inner, shard_of};
 use bytes::Bytes;
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use sojourn_consensus::peers::{Enquiry, NoAnswer, Service};
 use sojourn_core::{
     NamespaceId, NodeId, RegionId, ShardId, Slot,
@@ -23,13 +16,9 @@ use sojourn_proto::{
     wire_enum, wire_struct,
 };
 use std::{collections::BTreeMap, time::Duration};
-use tokio::time::Instant;
-
-/// How long founders wait for the rest once a majority is known to be empty.
-const MAJORITY_GRACE: Duration = Duration::from_secs(2);
 
 /// How long to wait before everybody is asked again.
-const ASK_AGAIN_EVERY: Duration = Duration::from_millis(100);
+pub(super) const ASK_AGAIN_EVERY: Duration = Duration::from_millis(100);
 
 /// What a node asks before it is a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -181,7 +170,11 @@ impl From<NoAnswer> for JoinError {
 }
 
 /// Asks `address` again and again until the answer is not "later".
-async fn ask(enquiry: &dyn Enquiry, address: &str, question: &JoinQuestion) -> Result<JoinAnswer, JoinError> {
+pub(super) async fn ask(
+    enquiry: &dyn Enquiry,
+    address: &str,
+    question: &JoinQuestion,
+) -> Result<JoinAnswer, JoinError> {
     loop {
         let bytes = enquiry.ask(address.to_owned(), Bytes::from(encode(question))).await?;
         match decode_all(&bytes) {
@@ -215,89 +208,13 @@ pub async fn join(
     }
 }
 
-fn as_member(node: NodeId, disk: u128, world: u128, (region, region_name): (RegionId, String)) -> NodeIdentity {
-    NodeIdentity { world, region, region_name, node, disk, founder: false }
-}
-
-/// What a founder with an empty data directory should do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
-    Found,
-    AskForAdmission,
-    Wait,
-}
-
-/// Decides by the answers of the founders: how many founders there are, how many are empty (including the one that
-/// asks), whether one of them knows the region, and whether [`MAJORITY_GRACE`] is over.
-fn judge(founders: usize, empty: usize, founded: bool, grace_is_over: bool) -> Verdict {
-    if founded {
-        Verdict::AskForAdmission
-    } else if empty == founders || (empty > founders / 2 && grace_is_over) {
-        Verdict::Found
-    } else {
-        Verdict::Wait
-    }
-}
-
-/// Enters the region as a founder: founds it with the others, or is admitted if they did so without this node.
-/// Meanwhile [`NotJoinedYet`] must answer the other founders' questions to this node.
-///
-/// # Errors
-/// The region exists and has seen another disk of this node.
-pub async fn enter_as_founder(
-    enquiry: &dyn Enquiry,
-    founders: &[Member],
-    region: (RegionId, &str),
+pub(super) fn as_member(
     node: NodeId,
     disk: u128,
-) -> Result<(NodeIdentity, Vec<Member>), JoinError> {
-    let others: Vec<&Member> = founders.iter().filter(|member| member.id != node).collect();
-    let mut majority_since = None;
-    let mut told = false;
-    loop {
-        let question = Bytes::from(encode(&JoinQuestion::Who { region: region.1.to_owned() }));
-        let asked = others.iter().map(|member| enquiry.ask(member.addresses.peers.clone(), question.clone()));
-        let answers = join_all(asked).await;
-        let answers = answers.iter().map(|answer| answer.as_ref().ok().and_then(|bytes| decode_all(bytes).ok()));
-        let answers: Vec<(&Member, Option<JoinAnswer>)> = others.iter().copied().zip(answers).collect();
-        let founded = answers.iter().find(|(_, answer)| *answer == Some(JoinAnswer::Founded));
-        let empty = 1 + answers.iter().filter(|(_, answer)| *answer == Some(JoinAnswer::Unfounded)).count();
-        if let Some((member, Some(JoinAnswer::Refused { reason }))) =
-            answers.iter().find(|(_, answer)| matches!(answer, Some(JoinAnswer::Refused { .. })))
-        {
-            return Err(JoinError::Refused { region: member.name.clone(), reason: reason.clone() });
-        }
-        if empty > founders.len() / 2 {
-            majority_since.get_or_insert_with(Instant::now);
-        }
-        let grace_is_over = majority_since.is_some_and(|since: Instant| since.elapsed() >= MAJORITY_GRACE);
-        match judge(founders.len(), empty, founded.is_some(), grace_is_over) {
-            Verdict::Found => {
-                let member = as_member(node, disk, 0, (region.0, region.1.to_owned()));
-                return Ok((NodeIdentity { founder: true, ..member }, founders.to_vec()));
-            }
-            Verdict::AskForAdmission => {
-                let Some((member, _)) = founded else { continue };
-                let question = JoinQuestion::Admit { region: region.1.to_owned(), node, disk };
-                // If that member has failed meanwhile, the next round finds another one that knows the region.
-                match ask(enquiry, &member.addresses.peers, &question).await {
-                    Ok(JoinAnswer::Welcome { world, region, members, .. }) => {
-                        return Ok((as_member(node, disk, world, region), members));
-                    }
-                    Ok(JoinAnswer::Refused { reason }) => {
-                        return Err(JoinError::Refused { region: format!("region {:?}", region.1), reason });
-                    }
-                    Ok(_) | Err(_) => {}
-                }
-            }
-            Verdict::Wait => {}
-        }
-        if !told {
-            told = true;
-            tracing::info!(founders = founders.len(), empty, "waiting for a majority of the founders");
-        }
-        tokio::time::sleep(ASK_AGAIN_EVERY).await;
-    }
+    world: u128,
+    (region, region_name): (RegionId, String),
+) -> NodeIdentity {
+    NodeIdentity { world, region, region_name, node, disk, founder: false }
 }
 
 /// Answers questions to a node that is not in the region yet.
@@ -385,21 +302,5 @@ impl Inner {
         };
         let members = region.members.values().cloned().collect();
         JoinAnswer::Welcome { node, world: region.world, region: (region.region, region.name.clone()), members }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_empty_founder_founds_only_with_a_majority_of_empty_ones() {
-        assert_eq!(judge(1, 1, false, false), Verdict::Found);
-        assert_eq!(judge(3, 3, false, false), Verdict::Found);
-        assert_eq!(judge(3, 2, false, false), Verdict::Wait, "the third may know more");
-        assert_eq!(judge(3, 2, false, true), Verdict::Found, "the third is down");
-        assert_eq!(judge(3, 1, false, true), Verdict::Wait);
-        assert_eq!(judge(4, 2, false, true), Verdict::Wait);
-        assert_eq!(judge(3, 2, true, true), Verdict::AskForAdmission);
     }
 }

@@ -1,7 +1,7 @@
 //! The members of a region, and which replicas and leaderships each of them has.
 
-pub(crate) mod bootstrap;
 pub(crate) mod clocks;
+pub mod founding;
 pub mod identity;
 pub mod join;
 pub(crate) mod leader_balance;

@@ -1,7 +1,7 @@
 //! Following the change feed of a shard, as other regions do.
 
 use super::*;
-use crate::region::failover::catch_up_pages::CopiedUpTo;
+use crate::region::failover::unsettled_pages::CopiedUpTo;
 use sojourn_consensus::shard::Sessions;
 use sojourn_core::{
     Record,

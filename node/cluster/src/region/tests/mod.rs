@@ -22,6 +22,7 @@ use super::{
     admin::AdminError,
     backend::Backend,
     membership::{
+        founding::enter_as_founder,
         identity::{DataDirectory, Expected, IdentityError, NodeIdentity},
         join::{self, JoinError, JoinQuestion, NotJoinedYet},
     },
@@ -270,7 +271,7 @@ async fn enter(
             let rpc = call_as(&network, &env, NodeId(id));
             let asking = network.node(NodeId(id));
             let region = (RegionId(0), "na");
-            let (identity, _) = join::enter_as_founder(&asking, &founders, region, NodeId(id), disk).await?;
+            let (identity, _) = enter_as_founder(&asking, &founders, region, NodeId(id), disk).await?;
             (identity, rpc)
         }
     };

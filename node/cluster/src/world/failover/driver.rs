@@ -10,7 +10,7 @@ use crate::{
     region::{
         RegionNode,
         backend::Backend,
-        failover::{catch_up_pages::CatchUpPage, shard_report::ShardReport},
+        failover::{shard_report::ShardReport, unsettled_pages::CatchUpPage},
     },
     world::{
         control::{Control, NotAgreed},

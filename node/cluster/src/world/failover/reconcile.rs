@@ -10,7 +10,7 @@ use super::driver::Driver;
 use crate::{
     region::{
         backend::Backend,
-        failover::{catch_up_pages::CopiedUpTo, shard_report::ShardReport},
+        failover::{shard_report::ShardReport, unsettled_pages::CopiedUpTo},
     },
     world::undone::Undone,
 };
