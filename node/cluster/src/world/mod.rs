@@ -3,7 +3,8 @@
 //! - `directory`: every node knows the nodes of the other regions and which of them lead shards; `contacts` asks for that.
 //! - `streams`: the leader of a shard follows the change streams of shards in other regions, whose leaders send what
 //!   changes.
-//! - `remote_sessions`: requests for sessions whose writes another region orders go to that region.
+//! - `remote_sessions`: requests for sessions whose writes another region orders go to that region, unless it is among the
+//!   `silent_regions`.
 //! - `control`: one Raft group across all regions keeps the state that they agree on.
 //! - `failover` and `namespaces`: apply that agreed state to the shards and to the namespaces of this region.
 //! - `revocations`: brings revocations to shards and regions that missed them.
@@ -20,6 +21,7 @@ pub mod revocations;
 pub mod routing;
 pub mod rpc_messages;
 pub(crate) mod rpc_server;
+mod silent_regions;
 pub mod streams;
 pub(crate) mod tombstone_collection;
 pub(crate) mod undone;

@@ -4,6 +4,7 @@
 use super::{
     directory::RegionDirectory,
     rpc_messages::{self, WireResult},
+    silent_regions::SilentRegions,
 };
 use crate::{
     edge::KeyMark,
@@ -20,7 +21,6 @@ use crate::{
 };
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
-use parking_lot::Mutex;
 use sojourn_consensus::peers::{CallError, Lane, Rpc};
 use sojourn_core::{
     Answer, Command, Key, Outcome, Projection, RegionId, Slot,
@@ -28,7 +28,7 @@ use sojourn_core::{
 };
 use sojourn_proto::wire::{Wire, WrittenFormat, decode_in, encode, encode_in};
 use sojourn_storage::env::Env;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
 /// The delay that callers are advised to wait when a region does not answer.
@@ -49,11 +49,8 @@ const REOPENED_WITHIN: Duration = Duration::from_secs(1);
 /// The pause before all nodes are asked again.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
 
-/// How often one request may test whether a silent region answers again.
-const FIND_OUT_EVERY: Duration = Duration::from_millis(250);
-
 /// From which format on regions answer [`rpc_messages::SESSION_TRACE`].
-const TRACE_FORMAT_MIN: u8 = 7;
+const TRACE_SINCE: u8 = 7;
 
 /// The client for sessions in other regions.
 #[derive(Clone)]
@@ -200,7 +197,7 @@ impl RemoteRegions for RemoteClient {
     }
 
     fn trace(&self, region: RegionId, key: Key) -> Asked<RegionTrace> {
-        if self.written.now() < TRACE_FORMAT_MIN {
+        if self.written.now() < TRACE_SINCE {
             let reason = "other regions can be asked after `sojourn cluster upgrade finalize`";
             return Box::pin(std::future::ready(Err(Unavailable::Refused(reason.to_owned()))));
         }
@@ -221,77 +218,5 @@ impl RemoteRegions for RemoteClient {
 
     fn regions(&self) -> Vec<RegionId> {
         self.directory.others()
-    }
-}
-
-/// The regions that currently answer nobody. Requests to them fail at once, except for one per [`FIND_OUT_EVERY`]
-/// that tests the region.
-#[derive(Default)]
-struct SilentRegions(Mutex<BTreeMap<RegionId, RegionHealth>>);
-
-/// What is known about whether a region answers.
-#[derive(Clone, Copy, Default)]
-struct RegionHealth {
-    /// When it last answered.
-    answered: Option<Instant>,
-    /// When the region was found silent, or when a request last tested it since then. None while the region counts as
-    /// reachable.
-    awaited: Option<Instant>,
-}
-
-impl SilentRegions {
-    /// Lets a request that comes at `now` call the region and wait, or not. Returns whether it may.
-    fn admit(&self, region: RegionId, now: Instant) -> bool {
-        match self.0.lock().get_mut(&region).and_then(|heard| heard.awaited.as_mut()) {
-            Some(awaited) if now.duration_since(*awaited) < FIND_OUT_EVERY => false,
-            Some(awaited) => {
-                *awaited = now;
-                true
-            }
-            None => true,
-        }
-    }
-
-    /// Whether a region was found silent, and has not answered since.
-    fn has(&self, region: RegionId) -> bool {
-        self.0.lock().get(&region).is_some_and(|heard| heard.awaited.is_some())
-    }
-
-    /// A request has called all nodes of a region since `began` and has no answer at `now`. The region counts as
-    /// silent unless it has answered another request meanwhile.
-    fn note(&self, region: RegionId, began: Instant, now: Instant) {
-        let mut regions = self.0.lock();
-        let heard = regions.entry(region).or_default();
-        if heard.answered.is_none_or(|answered| answered < began) {
-            heard.awaited.get_or_insert(now);
-        }
-    }
-
-    /// A node of the region has answered at `now`.
-    fn end(&self, region: RegionId, now: Instant) {
-        self.0.lock().insert(region, RegionHealth { answered: Some(now), awaited: None });
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const EU: RegionId = RegionId(1);
-
-    #[test]
-    fn who_comes_while_a_region_answers_nobody_is_told_at_once_but_for_one_now_and_then() {
-        let (silence, zero) = (SilentRegions::default(), Instant::now());
-        let at = |ms: u64| zero + Duration::from_millis(ms);
-        assert!(silence.admit(EU, at(0)));
-        silence.note(EU, at(0), at(2_000));
-        assert!(!silence.admit(EU, at(2_100)));
-        assert!(silence.admit(RegionId(2), at(2_100)), "another region");
-        assert!(silence.admit(EU, at(3_000)), "one finds out");
-        assert!(!silence.admit(EU, at(3_001)), "the next does not");
-        silence.end(EU, at(3_200));
-        assert!(silence.admit(EU, at(3_201)) && silence.admit(EU, at(3_202)));
-        silence.note(EU, at(2_500), at(4_500));
-        assert!(silence.admit(EU, at(4_501)), "it has answered somebody since");
     }
 }

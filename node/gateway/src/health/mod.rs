@@ -3,15 +3,15 @@
 //! Nothing is judged here. The program has one [`Judge`]: `sojourn doctor` gives it what the nodes tell, and each node what it sees
 //! of its region.
 
-mod alerts;
+mod alert_history;
 mod callers;
 mod figures;
 mod finding;
 mod seen;
 mod symptoms;
 
-pub use alerts::Alert;
-pub(crate) use alerts::Alerts;
+pub use alert_history::Alert;
+pub(crate) use alert_history::Alerts;
 pub use callers::CallerLoad;
 pub(crate) use callers::{Callers, Tally};
 pub use figures::{Figure, Figures};

@@ -1,5 +1,5 @@
-//! Pages of sessions with their contents, in the order of the slots, whichever shards hold them. So a cursor is valid on
-//! every node, and after slots have moved.
+//! Pages of sessions with their contents, for exports and backups, as this region's own shards have them. They are in the order of
+//! the slots, whichever shards hold them. So a cursor is valid on every node, and after slots have moved.
 
 use super::in_pieces;
 use crate::http::{

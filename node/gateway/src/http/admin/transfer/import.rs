@@ -4,7 +4,7 @@
 //! may be sent twice.
 
 use super::{
-    arrivals::{Arrival, Destination, Reason},
+    import_checks::{Arrival, Destination, Reason},
     in_pieces,
 };
 use crate::http::{

@@ -1,11 +1,11 @@
 //! Moves sessions out of this world and into it, page by page: exports, imports, backups and restores.
 
-mod arrivals;
-mod backup;
+mod backup_metadata;
 mod export;
 mod import;
+mod import_checks;
 
-pub use backup::{head, revocations};
+pub use backup_metadata::{head, revocations};
 pub use export::export;
 pub use import::{BODY_BYTES_MAX, import};
 
