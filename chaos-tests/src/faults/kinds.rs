@@ -130,7 +130,12 @@ fn transfer(stage: &Stage, at: Place) -> anyhow::Result<()> {
 fn move_sessions(stage: &Stage, at: Place) -> anyhow::Result<()> {
     let (region, to) = (&stage.world.regions()[at.region], stage.world.regions()[at.other].name());
     for id in stage.visitors[2 * at.region..][..2].iter().flat_map(super::Visitors::sessions) {
-        let json = serde_json::to_string(&MoveSession { namespace: "default".to_owned(), id, to: to.to_owned() })?;
+        let json = serde_json::to_string(&MoveSession {
+            namespace: "default".to_owned(),
+            id,
+            to: to.to_owned(),
+            leave_area: false,
+        })?;
         let request = Request { method: "POST", json: &json, timeout: AGREED_MAX, ..Request::get("/v1/sessions/move") };
         let answer = request.send(region.nodes()[at.node].http)?;
         // Its user may have logged out.

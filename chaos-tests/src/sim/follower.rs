@@ -5,7 +5,7 @@ use super::world::{self, Running, World};
 use rand::{Rng, rngs::StdRng};
 use sojourn_consensus::shard::Sessions;
 use sojourn_core::{
-    Key, Record, ShardId,
+    Key, Record, RegionId, ShardId,
     change_feed::{FeedAnswer, FeedBounds, FeedCursor},
     change_stream::{CopyPage, Span},
     merge::merge,
@@ -18,6 +18,9 @@ use tokio::sync::watch;
 pub struct Copies {
     shards: BTreeMap<ShardId, Copy>,
 }
+
+/// The region for which it copies.
+const TO: RegionId = RegionId(1);
 
 /// A copy of one shard.
 #[derive(Default)]
@@ -93,10 +96,10 @@ impl Copies {
                 Stage::Following(cursor) => Pulled::Changes(sessions.follow(cursor, bounds).await),
                 Stage::Begin => {
                     let since = sessions.feed_end();
-                    Pulled::Page(sessions.copy_page(&Span::all_after(None), bounds).await, since)
+                    Pulled::Page(sessions.copy_page(TO, &Span::all_after(None), bounds).await, since)
                 }
                 Stage::Copying { after, since, .. } => {
-                    Pulled::Page(sessions.copy_page(&Span::all_after(after), bounds).await, since)
+                    Pulled::Page(sessions.copy_page(TO, &Span::all_after(after), bounds).await, since)
                 }
             }
         });

@@ -32,7 +32,7 @@ pub fn run(args: &SimArgs) -> anyhow::Result<()> {
             while let Some((plant, stage, pinned, _)) = BUGS.get(next.fetch_add(1, Ordering::Relaxed)) {
                 // How long faults go on is in seconds of virtual time.
                 let (regions, seconds) = if *stage == Stage::Region { (1, 6) } else { (3, 3) };
-                let args = args.of_world(regions, *stage == Stage::Losses, seconds);
+                let args = args.of_world(regions, *stage == Stage::Losses, *stage == Stage::Areas, seconds);
                 let mut noticed = None;
                 for seed in *pinned..pinned + TRIES {
                     if is_noticed(plant, &one(&args, args.plan(seed, Some(plant), Some(plant)))?) {

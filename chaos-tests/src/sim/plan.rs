@@ -18,6 +18,17 @@ pub enum Losses {
     Person,
 }
 
+/// When sessions stay in their area.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Staying {
+    /// There are no areas.
+    Never,
+    /// From before the first session is made.
+    FromTheStart,
+    /// Somebody turns it on and off while all goes on.
+    OnAndOff,
+}
+
 /// One run of the simulation. The same plan gives the same trace.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -31,6 +42,8 @@ pub struct Plan {
     pub faults: Duration,
     /// Whether whole regions are lost for so long that others act for them, in some of the runs.
     pub losses: bool,
+    /// Whether the regions are in areas, in which sessions stay.
+    pub areas: bool,
     /// The planted bug, by name.
     pub plant: Option<&'static str>,
     /// The bug whose circumstances are looked for, by name, whether it is planted or not.
@@ -54,7 +67,7 @@ impl Plan {
 
     /// What is played beside the usual faults.
     pub fn scene(&self) -> Option<Scene> {
-        let stage = Stage::of(self.regions, self.losses);
+        let stage = Stage::of(self.regions, self.losses, self.areas);
         match self.stress {
             Some(fault) => scene::of(fault).filter(|(_, of)| *of == stage).map(|(scene, _)| scene),
             // Then regions are lost at random.
@@ -115,7 +128,33 @@ impl Plan {
     pub fn waits_for_others(&self) -> bool {
         let preferred = self.stress == Some("geo-opens-without-quorum");
         let sometimes = self.seed.is_multiple_of(2) && self.stress.is_none() && self.scene().is_none();
-        self.losses() == Losses::Automatic && (preferred || sometimes)
+        // A region that is alone in its area has nobody to wait for.
+        let has_others = !self.areas || self.regions.is_multiple_of(2);
+        self.losses() == Losses::Automatic && has_others && (preferred || sometimes)
+    }
+
+    /// When sessions stay in their area.
+    pub fn staying(&self) -> Staying {
+        match self.areas {
+            false => Staying::Never,
+            true if self.seed % 8 < 4 || self.stress.is_some() => Staying::FromTheStart,
+            true => Staying::OnAndOff,
+        }
+    }
+
+    /// Whether some of those who move sessions say that these may leave their area.
+    pub fn leaves_areas(&self) -> bool {
+        self.areas && self.seed % 7 < 4
+    }
+
+    /// Whether requests for sessions that stay in another area are refused.
+    pub fn refuses_abroad(&self) -> bool {
+        self.seed % 11 == 10
+    }
+
+    /// Whether the rule is turned once more when all is quiet.
+    pub fn turns_in_the_end(&self) -> bool {
+        self.areas && self.stress.is_none() && (self.staying() == Staying::OnAndOff || self.seed % 16 >= 8)
     }
 
     /// Whether whole regions are lost for so long that others act for them, and who sees to it.
@@ -127,6 +166,8 @@ impl Plan {
             Some(bug) if bugs::needs_losses(bug) => Losses::Automatic,
             Some(_) => Losses::Unmet,
             None if !self.losses => Losses::Unmet,
+            None if self.areas && self.regions > 2 && self.seed % 3 < 2 => Losses::Automatic,
+            None if self.areas => Losses::Person,
             None if self.regions > 2 && self.seed % 3 == 1 => Losses::Automatic,
             None if self.seed % 6 == 5 => Losses::Person,
             None => Losses::Unmet,
@@ -135,8 +176,8 @@ impl Plan {
 
     /// Whether a region is lost while the world is being founded, and clients do not wait until it is.
     pub fn loses_early(&self) -> bool {
-        // That writes wait for others is agreed on by a world that was founded.
-        let may_begin = self.losses() == Losses::Automatic && !self.waits_for_others();
+        // That writes wait for others, and areas, are agreed on by a world that was founded.
+        let may_begin = self.losses() == Losses::Automatic && !self.waits_for_others() && !self.areas;
         may_begin && self.stress.is_none() && self.scene().is_none() && self.seed % 4 == 3
     }
 
@@ -154,13 +195,14 @@ impl Plan {
 impl fmt::Display for Plan {
     /// The command that repeats the run.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, nodes, regions, faults, losses, plant, stress, print: _ } = self;
+        let Self { seed, nodes, regions, faults, losses, areas, plant, stress, print: _ } = self;
         write!(f, "cargo sim --seed {seed} ")?;
         match regions {
             1 => write!(f, "--nodes {nodes}")?,
             _ => write!(f, "--regions {regions}")?,
         }
         write!(f, " --seconds {}{}", faults.as_secs(), if *losses { " --losses" } else { "" })?;
+        write!(f, "{}", if *areas { " --areas" } else { "" })?;
         plant.map_or(Ok(()), |plant| write!(f, " --plant {plant}"))?;
         let stress = stress.filter(|_| plant.is_none());
         stress.map_or(Ok(()), |stress| write!(f, " --stress {stress}"))

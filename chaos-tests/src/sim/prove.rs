@@ -15,7 +15,7 @@ const SEEDS_MAX: u64 = 60;
 
 /// Bugs that make replicas look different, which some oracles see at once, and the oracles that see what they do to clients:
 /// one of these has to notice.
-const HARM: [(&str, &[&str]); 18] = [
+const HARM: [(&str, &[&str]); 19] = [
     ("forget-requests-at-snapshot", &["retries", "search"]),
     ("acknowledge-before-sync", &["acknowledged"]),
     ("cursor-apart-from-data", &["converged"]),
@@ -34,6 +34,7 @@ const HARM: [(&str, &[&str]); 18] = [
     ("time-jumps-ahead", &["jumps"]),
     ("tombstones-by-deadline", &["destroyed"]),
     ("missed-failbacks-unnoticed", &["seen"]),
+    ("copies-go-abroad", &["residency"]),
 ];
 
 /// Plants each bug in turn and prints which oracles noticed it, and after how many seeds.
@@ -46,7 +47,7 @@ pub fn run(args: &SimArgs) -> anyhow::Result<()> {
     let mut wrong = Vec::new();
     println!("{:<30}{:>6}  noticed by", "planted bug", "seeds");
     let is_wanted = |plant: &str| args.plant.as_deref().is_none_or(|wanted| wanted == plant);
-    let here = Stage::of(args.regions, args.losses);
+    let here = Stage::of(args.regions, args.losses, args.areas);
     for (plant, ..) in BUGS.into_iter().filter(|(plant, stage, ..)| *stage == here && is_wanted(plant)) {
         if !args.has_time(started) {
             println!("{plant:<30}        left out: the time was over");

@@ -70,6 +70,9 @@ pub struct SimArgs {
     /// Loses whole regions of a world for so long that others act for them, in half of the runs.
     #[arg(long)]
     pub(super) losses: bool,
+    /// Puts the regions into areas of two, in which sessions stay: from the start, or now and then.
+    #[arg(long, requires = "regions")]
+    pub(super) areas: bool,
     /// How long faults go on in each run, in seconds of virtual time.
     #[arg(long, default_value_t = 8)]
     pub(super) seconds: u64,
@@ -104,7 +107,8 @@ impl SimArgs {
         let faults = Duration::from_secs(self.seconds);
         let several = if plan::needs_five(stress) { REGIONS_MAX } else { self.regions };
         let regions = if self.regions > 1 { several } else { 1 };
-        let plan = Plan { seed, nodes, regions, faults, losses: self.losses, plant, stress, print: self.trace };
+        let (losses, areas) = (self.losses, self.areas && regions > 1);
+        let plan = Plan { seed, nodes, regions, faults, losses, areas, plant, stress, print: self.trace };
         let regions = if plan.scene() == Some(Scene::TwoRegions) { 2 } else { regions };
         Plan { regions, ..plan }
     }
@@ -120,9 +124,10 @@ impl SimArgs {
         self.threads.max(1)
     }
 
-    /// The same for worlds of so many regions, some of which are lost if `losses`, and faults that go on for `seconds`.
-    pub(super) fn of_world(&self, regions: u16, losses: bool, seconds: u64) -> Self {
-        Self { regions, losses, seconds, ..self.clone() }
+    /// The same for worlds of so many regions, some of which are lost if `losses`, in `areas` or not, and faults that go on for
+    /// `seconds`.
+    pub(super) fn of_world(&self, regions: u16, losses: bool, areas: bool, seconds: u64) -> Self {
+        Self { regions, losses, areas, seconds, ..self.clone() }
     }
 
     /// Whether anything new may begin in a run that began at `started`.
@@ -348,6 +353,18 @@ const DEMANDED_OF_LOSSES: [(&str, u64); 19] = [
     ("orphans in the journal", 1),
 ];
 
+/// The same where sessions stay in areas.
+const DEMANDED_OF_AREAS: [(&str, u64); 8] = [
+    ("stay set to Area", 80),
+    ("stay set to Anywhere", 40),
+    ("searches of all disks", 200),
+    ("values found in their area", 2_000),
+    ("sessions moved to another area", 30),
+    ("sessions kept in their area", 30),
+    ("writes ordered in another region", 500),
+    ("revocations acknowledged everywhere", 30),
+];
+
 /// Runs of which so much is demanded; fewer need not reach it.
 const RUNS_DEMANDED: u64 = 100;
 
@@ -356,9 +373,10 @@ const RUNS_OF_LOSSES_DEMANDED: u64 = 50;
 
 /// Fails where the seeds did not reach what they are for; a few seeds need not.
 fn demand(args: &SimArgs, coverage: &Coverage, runs: u64) -> anyhow::Result<()> {
-    let (demanded, on_one, runs_min) = match Stage::of(args.regions, args.losses) {
+    let (demanded, on_one, runs_min) = match Stage::of(args.regions, args.losses, args.areas) {
         Stage::Region => (&DEMANDED[..], &faults::ON_ONE[..], RUNS_DEMANDED),
         Stage::Losses => (&DEMANDED_OF_LOSSES[..], &[][..], RUNS_OF_LOSSES_DEMANDED),
+        Stage::Areas => (&DEMANDED_OF_AREAS[..], &[][..], RUNS_OF_LOSSES_DEMANDED),
         Stage::World => (&DEMANDED_OF_WORLDS[..], &[][..], RUNS_DEMANDED),
     };
     if runs < runs_min {

@@ -58,13 +58,16 @@ pub enum Stage {
     World,
     /// Several regions that are lost for so long that others act for them.
     Losses,
+    /// Several regions in areas, whether some are lost or not.
+    Areas,
 }
 
 impl Stage {
-    /// That of so many regions, some of which are lost for long if `losses`.
-    pub fn of(regions: u16, losses: bool) -> Self {
+    /// That of so many regions, some of which are lost for long if `losses`, and which are in areas if `areas`.
+    pub fn of(regions: u16, losses: bool, areas: bool) -> Self {
         match regions {
             1 => Self::Region,
+            _several if areas => Self::Areas,
             _several if losses => Self::Losses,
             _several => Self::World,
         }

@@ -192,7 +192,7 @@ impl Region {
 
     /// Has a node of this region move the session under `id` of the default namespace to another home.
     pub async fn move_session(&self, id: &[u8], to: RegionId) -> Result<Moved, NotMoved> {
-        self.any().move_session(key(id), to).await
+        self.any().move_session(key(id), to, false).await
     }
 
     /// What becomes of a revocation that another region asks for with this epoch.

@@ -108,7 +108,7 @@ fn preferred(plan: &Plan) -> &'static [Fault] {
     match plan.stress {
         Some("cursor-apart-from-data") => &[Kill, Kill, Restart],
         Some("pieces-in-any-order") => &[Kill, Restart, Storm],
-        Some("page-drops-beyond-its-span") => &[Restart, Lose],
+        Some("page-drops-beyond-its-span" | "copies-go-abroad") => &[Restart, Lose],
         Some("stale-copies-answer") => &[Part, OneWay, Isolate],
         // Nothing that keeps others from taking over, or those who are dazed from acting.
         Some("lease-from-receipt") => &[ClockJump],

@@ -1,6 +1,9 @@
 //! Changes of hands: who acted for which home and when, by what the control group logged, replayed as its rules have it.
 
-use super::Regions;
+use super::{
+    Regions,
+    areas::{self, area},
+};
 use crate::sim::ledger::Book;
 use sojourn_core::{
     RegionId, ShardId, Slot, Stamp,
@@ -30,12 +33,20 @@ pub struct Opening {
     pub answered: BTreeSet<RegionId>,
     /// What may be missing of each shard that wrote for the home since it last served, as it is reported.
     pub cut: BTreeMap<(RegionId, ShardId), Gap>,
+    /// Whether sessions stayed in their area then.
+    pub stays: bool,
 }
 
 impl Opening {
+    /// Whether the sessions stay in another area than that of who acts, or acted before. Then nobody but their own region writes them,
+    /// and nothing of them is lost.
+    pub fn is_closed(&self) -> bool {
+        self.stays && self.acting.union(&self.former).any(|region| area(*region) != area(self.home))
+    }
+
     /// Whether what was ordered before may be missing since.
     pub fn may_lack(&self, by: &By) -> bool {
-        !self.answered.contains(&by.region) && by.is_beyond(&self.cut)
+        !self.is_closed() && !self.answered.contains(&by.region) && by.is_beyond(&self.cut)
     }
 }
 
@@ -67,6 +78,8 @@ pub struct Hands {
     pub reconciled: Vec<Reconciled>,
     /// How often each fence was agreed on.
     pub fences: BTreeMap<&'static str, u64>,
+    /// From when to when, in virtual time, a region did not write its own sessions while these stayed.
+    pub absences: Vec<(RegionId, Duration, Option<Duration>)>,
     /// By home and epoch.
     reigns: BTreeMap<(RegionId, u32), Region>,
 }
@@ -119,12 +132,18 @@ impl Hands {
             _other => {}
         }
         for (home, now) in &self.world.regions {
+            let open = self.absences.iter_mut().find(|(of, _, until)| of == home && until.is_none());
+            match (open, now.phase == Phase::Serving) {
+                (Some((.., until)), true) => *until = Some(at),
+                (None, false) if areas::stays(&self.world) => self.absences.push((*home, at, None)),
+                _ => {}
+            }
             if now.handover().is_some() {
                 continue;
             }
             if let Some(Region { phase: Phase::CatchingUp { handover, .. }, cut, .. }) = before.regions.get(home) {
                 let mut cut = cut.clone();
-                cut.extend(handover.gaps());
+                cut.extend(handover.gaps(|_| true));
                 self.openings.push(Opening {
                     home: *home,
                     epoch: now.epoch,
@@ -132,6 +151,7 @@ impl Hands {
                     former: handover.holders.clone(),
                     answered: handover.reports.keys().copied().collect(),
                     cut,
+                    stays: areas::stays(&self.world),
                 });
             }
             self.reigns.entry((*home, now.epoch)).or_insert_with(|| now.clone());

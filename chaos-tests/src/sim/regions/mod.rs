@@ -3,10 +3,11 @@
 //! Each region is a [`World`](super::world::World) of its own with real nodes; their streams, contacts and calls between regions are
 //! the real ones too. `workload` says which sessions there are, `client` asks for them in every region, `faults` part regions and
 //! lose them whole, `losses` does so until others act for them, `person` decides over regions, `travels` gives sessions other homes,
-//! `shifts` gives slots other shards, `scenes` plays what everyday faults do not bring about, `history` writes down what clients were
-//! told and `contacts` who could reach whom, `settling` waits until all copies are equal, `reference` replays what every region
-//! ordered, `oracles` judge, and `story` is what a failing run is read by. Start at [`play`].
+//! `shifts` gives slots other shards, `areas` has sessions stay, `scenes` plays what everyday faults do not bring about, `history` writes
+//! down what clients were told and `contacts` who could reach whom, `settling` waits until all copies are equal, `reference` replays
+//! what every region ordered, `oracles` judge, and `story` is what a failing run is read by. Start at [`play`].
 
+mod areas;
 mod client;
 pub mod contacts;
 mod faults;
@@ -27,11 +28,12 @@ use super::{
     Report,
     clock::Suspended,
     faults as region_faults,
-    plan::{Losses, Plan},
+    plan::{Losses, Plan, Staying},
     scene::Scene,
     seat::{Abroad, Seat},
     world::{End, World},
 };
+use areas::Audit;
 use client::Client;
 use contacts::Contacts;
 use history::History;
@@ -70,6 +72,8 @@ pub struct Regions {
     pub history: History,
     /// The sessions.
     pub catalog: Catalog,
+    /// What was found where, if there are areas.
+    pub audit: Audit,
     /// How long leases last, in ms, where there are some.
     pub lease_ms: u64,
     /// Whether a scene keeps the person from deciding.
@@ -120,7 +124,17 @@ impl Regions {
         let catalog = Catalog::new(plan.regions, mint_key, plan.logs_in_slowly());
         let history = History::new(plan.print);
         let (lease_ms, person_waits) = (founding.lease_ms, AtomicBool::new(false));
-        Self { plan: plan.clone(), all, wan, contacts, history, catalog, lease_ms, person_waits }
+        Self {
+            plan: plan.clone(),
+            all,
+            wan,
+            contacts,
+            history,
+            catalog,
+            audit: Audit::default(),
+            lease_ms,
+            person_waits,
+        }
     }
 
     /// Keeps the person from deciding, or lets them again.
@@ -215,6 +229,12 @@ pub async fn play(plan: &Plan) -> Report {
     }
     let over = regions.history.ledger.now() + faults::lasting(plan);
     let (decided, deciding) = watch::channel(false);
+    if plan.areas {
+        drop(tasks::spawn(areas::audit(regions.clone(), deciding.clone())));
+    }
+    if begun && plan.staying() == Staying::OnAndOff {
+        drop(tasks::spawn(areas::change(regions.clone(), own(5), over)));
+    }
     let scene = plan.scene().filter(|_| begun);
     let playing = scene.map(|scene| tasks::spawn(scenes::play(scene, regions.clone(), over)));
     if plan.losses() != Losses::Unmet {
@@ -242,6 +262,10 @@ pub async fn play(plan: &Plan) -> Report {
         let _panicked = client.await;
     }
     settling::converge(&regions).await;
+    if plan.turns_in_the_end() {
+        areas::turn(&regions).await;
+        settling::converge(&regions).await;
+    }
     // What was decided before the heal may be agreed on after it: somebody sees to that to the end.
     decided.send_replace(true);
     let report = report(&regions, healed);

@@ -1,7 +1,10 @@
 //! The quiet before and after the faults: sessions are made and copied everywhere, and later all copies have to be equal again.
+//! While sessions stay, that holds for the regions of each area, and no others have them.
 
 use super::{
-    Records, Regions, faults,
+    Records, Regions,
+    areas::{self, area},
+    faults,
     oracles::revocations,
     person,
     workload::{Nature, Session, rules},
@@ -14,10 +17,8 @@ use rand::rngs::StdRng;
 use sojourn_cluster::region::backend::Backend;
 use sojourn_consensus::shard::Sessions;
 use sojourn_core::{
-    Command, Condition, Expiry, Life, NamespaceId, Op, Record, ShardId, Stamp,
-    control::{ControlCommand, Residency, WorldPolicy},
-    policy::Policy,
-    region::RegionState,
+    Command, Condition, Expiry, Life, NamespaceId, Op, Record, RegionId, ShardId, Stamp, control::ControlCommand,
+    policy::Policy, region::RegionState,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,6 +31,9 @@ const BEGIN_WITHIN: Duration = Duration::from_secs(40);
 
 /// How long after the heal and the last write copies may differ, in virtual time.
 const CONVERGED_WITHIN: Duration = Duration::from_secs(30);
+
+/// How much longer an area may keep a session that has left it.
+const DROPPED_WITHIN: Duration = Duration::from_secs(30);
 
 /// How long the world may agree on nothing while others act for a region, in virtual time. All steps together may take longer: pages
 /// have as few as two sessions here, and each takes a round trip.
@@ -48,6 +52,9 @@ pub async fn begin(regions: &Arc<Regions>) -> bool {
         until(50, || !waits || person::unmet(regions).is_none()).await;
         while regions.plan.waits_for_others() && !wait_for_others(regions).await {
             tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        if regions.plan.areas {
+            areas::begin(regions).await;
         }
         for session in regions.catalog.all() {
             if let Some(home) = session.home {
@@ -78,8 +85,7 @@ async fn wait_for_others(regions: &Regions) -> bool {
     }
     let Some(running) = regions.all[0].running(0) else { return false };
     let Some(known) = running.node.region().namespaces.get(&NamespaceId(0)).cloned() else { return false };
-    let policy = Policy { ack_regions: ACK_REGIONS, ..known.policy };
-    let policy = Box::new(WorldPolicy { policy, residency: Residency::Anywhere });
+    let policy = Box::new(Policy { ack_regions: ACK_REGIONS, ..known.policy });
     let command = ControlCommand::SetNamespace { name: known.name, over: None, policy };
     // What was not agreed on is tried again.
     let _agreed = running.propose(command).await;
@@ -133,22 +139,50 @@ pub async fn settle_homes(regions: &Arc<Regions>) {
 
 /// Waits until all replicas of every region are level and all regions have the same.
 pub async fn converge(regions: &Arc<Regions>) {
+    let mut within = CONVERGED_WITHIN;
+    if regions.plan.areas {
+        areas::until_done(regions).await;
+        within += DROPPED_WITHIN;
+    }
     let are_level = || regions.all.iter().all(|world| world.is_level());
     let converging = until(LOOK_EVERY_MS, || are_level() && differing(regions).is_none());
-    if tokio::time::timeout(CONVERGED_WITHIN, converging).await.is_err() {
+    if tokio::time::timeout(within, converging).await.is_err() {
         let what = match regions.all.iter().find(|world| !world.is_level()) {
             Some(world) => format!("the replicas of {} are not level", world.seat.name),
             None => differing(regions).unwrap_or_else(|| "restless".to_owned()),
         };
-        let text = format!("copies are not equal {CONVERGED_WITHIN:?} after the heal: {what}");
+        let text = format!("copies are not equal {within:?} after the heal: {what}");
         regions.history.ledger.violation("converged", text);
+    }
+    if regions.plan.areas {
+        regions.audit.look(regions, true);
     }
 }
 
 /// What regions do not have alike, or do not know that they have, or still move, in words.
 fn differing(regions: &Regions) -> Option<String> {
     let restless = || regions.all.iter().find_map(|world| behind(world).or_else(|| moving(world)));
-    difference(regions).or_else(restless).or_else(|| unrevoked(regions))
+    difference(regions).or_else(restless).or_else(|| unrevoked(regions)).or_else(|| astray(regions))
+}
+
+/// A session that a region has although it stays in another area, in words.
+fn astray(regions: &Regions) -> Option<String> {
+    regions.all.iter().filter(|_| regions.audit.stays()).find_map(|world| {
+        let find = (0..world.machines.len()).flat_map(|node| areas::of_other_areas(world, node)).next()?;
+        Some(format!("{} keeps {find:?} of another area", world.seat.name))
+    })
+}
+
+/// The regions that have the same in the end, by their numbers.
+pub fn alike_regions(regions: &Regions) -> Vec<Vec<usize>> {
+    let (all, stays) = (Vec::from_iter(0..regions.all.len()), regions.audit.stays());
+    let area_of = |number: &usize| area(regions.all[*number].seat.region);
+    all.chunk_by(|one, next| !stays || area_of(one) == area_of(next)).map(<[_]>::to_vec).collect()
+}
+
+/// Whether a session at home in `home` is one that `region` has to have in the end.
+pub fn is_held(regions: &Regions, region: usize, home: RegionId) -> bool {
+    !regions.audit.stays() || area(regions.all[region].seat.region) == area(home)
 }
 
 /// A session that lives in a region which has not heard of its user's revocation, in words.
@@ -190,13 +224,20 @@ fn latest(world: &World, shard: ShardId) -> Option<Arc<Sessions>> {
 pub fn difference(regions: &Regions) -> Option<String> {
     let pictures: Option<Vec<(Records, Stamp)>> = regions.all.iter().map(|world| picture(world)).collect();
     let Some(pictures) = pictures else { return Some("a region does not serve".to_owned()) };
-    let (first, first_now) = pictures.first()?;
-    for (number, (other, other_now)) in pictures.iter().enumerate().skip(1) {
+    let pairs = alike_regions(regions)
+        .into_iter()
+        .flat_map(|same| Vec::from_iter(same[1..].iter().map(|other| (same[0], *other))));
+    for (one, number) in pairs {
+        let ((first, first_now), (other, other_now)) = (&pictures[one], &pictures[number]);
         let now = *first_now.max(other_now);
         for key in first.keys().chain(other.keys()) {
             let (ours, theirs) = (first.get(key), other.get(key));
-            if !alike(ours, theirs, now) {
-                return Some(format!("{key:?}: {ours:?} in region 0, {theirs:?} in region {number}"));
+            // A region keeps what it hears of another area only if it has a use for it.
+            let both = || ours.into_iter().chain(theirs);
+            let is_ours = |record: &Record| is_held(regions, one, record.home);
+            let is_foreign = !both().all(is_ours) && !both().any(|record| is_ours(record) && record.life == Life::Live);
+            if !is_foreign && !alike(ours, theirs, now) {
+                return Some(format!("{key:?}: {ours:?} in region {one}, {theirs:?} in region {number}"));
             }
         }
     }

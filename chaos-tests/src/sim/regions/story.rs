@@ -63,7 +63,9 @@ fn about(command: &Command) -> Option<String> {
             let orphans: Vec<_> = orphans.iter().map(|one| format!("{:?} {}", one.key, line(&one.mine))).collect();
             Some(format!("settles for {} what {} wrote before {epoch}: {}", home.0, by.0, orphans.join(", ")))
         }
-        op @ (Op::Promise { .. } | Op::Assume { .. } | Op::CaughtUp { .. }) => Some(format!("{op:?}")),
+        op @ (Op::Promise { .. } | Op::Assume { .. } | Op::CaughtUp { .. } | Op::Confine { .. }) => {
+            Some(format!("{op:?}"))
+        }
         _other => None,
     }
 }

@@ -3,7 +3,7 @@
 use super::Regions;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use sojourn_cluster::region::relocation::session_move::{Moved, NotMoved};
-use sojourn_core::RegionId;
+use sojourn_core::{Refusal, RegionId};
 use sojourn_storage::env::tasks;
 use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
@@ -36,11 +36,13 @@ async fn keep_moving(regions: Arc<Regions>, mut rng: StdRng, end: watch::Receive
         let (asked, to) = (rng.random_range(0..regions.all.len()), rng.random_range(0..regions.plan.regions));
         let Some(running) = regions.all[asked].any(&mut rng) else { continue };
         regions.history.ledger.note(format_args!("region {asked} is asked to move {key:?} to region {to}"));
-        let moved = running.spawn(|node| async move { node.move_session(key, RegionId(to)).await });
+        let leaves_area = regions.plan.leaves_areas() && rng.random();
+        let moved = running.spawn(|node| async move { node.move_session(key, RegionId(to), leaves_area).await });
         regions.history.ledger.count(match moved.await {
             Ok(Ok(Moved::Arrived)) => "sessions moved",
             Ok(Ok(Moved::AtHome)) => "sessions at home already",
             Ok(Err(NotMoved::Busy)) => "sessions too busy to move",
+            Ok(Err(NotMoved::Refused(Refusal::Stays))) => "sessions kept in their area",
             Ok(Err(NotMoved::Gone)) => {
                 last = None;
                 "no session to move"

@@ -1,5 +1,6 @@
 //! The sessions of a world under simulation, and what clients do with them.
 
+use super::areas;
 use crate::sim::asking::{self, create};
 use parking_lot::Mutex;
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
@@ -146,12 +147,14 @@ pub fn rules(nature: Nature) -> Rules {
 pub struct Taste {
     client: u64,
     asked: u64,
+    /// Whether its values have marks, by which they are found on disks.
+    marks: bool,
 }
 
 impl Taste {
     /// The taste of `client`.
-    pub fn new(client: u64) -> Self {
-        Self { client, asked: 0 }
+    pub fn new(client: u64, marks: bool) -> Self {
+        Self { client, asked: 0, marks }
     }
 
     /// What the client writes next. `seen` are versions that it saw; `now_ms` is about the time.
@@ -209,7 +212,8 @@ impl Taste {
     }
 
     fn value(&self, rng: &mut StdRng) -> Box<[u8]> {
-        asking::value(self.client, self.asked, 2_000, rng)
+        let value = asking::value(self.client, self.asked, 2_000, rng);
+        if self.marks { [&areas::mark(self.client, self.asked)[..], &value].concat().into() } else { value }
     }
 
     fn fields(&self, rng: &mut StdRng) -> Fields {

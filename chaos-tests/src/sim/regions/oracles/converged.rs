@@ -1,9 +1,10 @@
 //! After the heal all regions have the same records, fields and versions included: what each says its home ordered last.
 //!
 //! Of a session that has ended, regions may have different tombstones or none: each drops them by itself, and a later one may go before
-//! an earlier one arrives.
+//! an earlier one arrives. While sessions stay, each area is judged by itself, and by the sessions that are at home there.
 
 use super::{Evidence, Findings, reference::Change};
+use crate::sim::regions::settling::{alike_regions, is_held};
 use sojourn_core::{Key, Life, Record};
 use std::collections::BTreeMap;
 
@@ -14,10 +15,16 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     for ((region, _), state) in &evidence.reference.shards {
         all[*region].extend(state.records(None).map(|(key, record)| (key, &**record)));
     }
-    for session in evidence.sessions.values() {
-        let records: Vec<Option<&Record>> = all.iter().map(|records| records.get(&session.key).copied()).collect();
+    let groups = alike_regions(evidence.regions);
+    for (same, session) in groups.iter().flat_map(|same| evidence.sessions.values().map(move |session| (same, session)))
+    {
+        let is_ours = |record: &Record| is_held(evidence.regions, same[0], record.home);
+        let of_region = |region: &usize| all[*region].get(&session.key).copied().filter(|record| is_ours(record));
+        let records: Vec<Option<&Record>> = same.iter().map(of_region).collect();
         let Some(first) = records.first().copied().flatten() else { continue };
-        let last = evidence.reference.history(&session.key).last();
+        // Two areas that have created one id each keep their own.
+        let is_known = |change: &&Change| is_ours(&change.record) || change.record.incarnation == first.incarnation;
+        let last = evidence.reference.history(&session.key).iter().rfind(is_known);
         let is_dropped = |last: &Change| {
             let mut regions = evidence.regions.all.iter().map(|world| world.seat.region);
             regions.any(|region| evidence.reference.collected.contains(&(region, session.key.clone(), last.rank())))
@@ -28,8 +35,8 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let other = records.iter().position(|record| record.is_some_and(|record| record != first));
         if let Some(region) = other {
             findings.report(format!(
-                "{:?} is {first:?} in region 0 and {:?} in region {region}",
-                session.key, records[region]
+                "{:?} is {first:?} in region {} and {:?} in region {}",
+                session.key, same[0], records[region], same[region]
             ));
         }
         findings.coverage.count("sessions equal in all regions");

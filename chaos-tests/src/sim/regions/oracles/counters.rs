@@ -13,7 +13,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     let mut unknown: BTreeMap<&Key, i64> = BTreeMap::new();
     for (number, call) in evidence.calls.iter().enumerate() {
         let Asked::Write { command, told: answer } = &call.asked else { continue };
-        if evidence.nature(&command.key) != Some(Nature::Counter) {
+        if evidence.nature(&command.key) != Some(Nature::Counter) || evidence.is_contested(&command.key) {
             continue;
         }
         let again = evidence.reference.times_done(command).saturating_sub(1);
@@ -31,7 +31,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         }
     }
     let counters = evidence.sessions.values().filter(|session| session.nature == Nature::Counter);
-    for session in counters {
+    for session in counters.filter(|session| !evidence.is_contested(&session.key)) {
         let acknowledged = told.get(&session.key).map_or(0, |sums| sums.len() as i64);
         let at_most = acknowledged + unknown.get(&session.key).copied().unwrap_or(0);
         for ((region, shard), state) in &evidence.reference.shards {

@@ -3,10 +3,11 @@
 //!
 //! A session that has changed its home may also be missing by the cut of the other home: a region that acted for both may have answered
 //! for one of them only. And it may come later if what is held of it has a home that another region acts for: requests go there, and
-//! that region says where the session has gone.
+//! that region says where the session has gone. Nor is what stays in another area than that of whoever acts.
 
 use super::{Evidence, Findings};
 use crate::sim::regions::{
+    areas::area,
     hands::Opening,
     reference::{Assumed, Change},
 };
@@ -15,7 +16,7 @@ use std::collections::BTreeMap;
 
 /// Compares what whoever began to act held with what had been ordered before.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
-    for opening in &evidence.reference.hands.openings {
+    for opening in evidence.reference.hands.openings.iter().filter(|opening| !opening.is_closed()) {
         let assumed = evidence.reference.assumed.iter();
         let assumed = assumed.filter(|assumed| (assumed.by.home, assumed.by.epoch) == (opening.home, opening.epoch));
         for assumed in assumed {
@@ -46,9 +47,14 @@ fn check_shard(evidence: &Evidence<'_>, findings: &mut Findings, opening: &Openi
                 reported.insert(change.by.region, change);
             }
         }
-        let lacking = reported
-            .values()
-            .find(|change| lacks(assumed, key, change) && !may_be_gone(assumed, (key, history), change));
+        let has_left = |change: &Change| {
+            let mut later =
+                history.iter().filter(|later| later.rank() >= change.rank() && later.by.at <= assumed.by.at);
+            opening.stays && later.any(|later| area(later.record.home) != area(opening.home))
+        };
+        let lacking = reported.values().find(|change| {
+            lacks(assumed, key, change) && !has_left(change) && !may_be_gone(assumed, (key, history), change)
+        });
         if let Some(change) = lacking {
             findings.report(format!(
                 "{key:?}: {:?} began to act with {:?} and without {:?} ({:?}) of {:?}, which is no more than the cut {:?}",

@@ -1,7 +1,7 @@
 //! Every write that was acknowledged is current, or replaced by a later one whose region knew of it, or was settled when its region
 //! came back, which the journal shows where both sides had written.
 
-use super::{Evidence, Findings, Nature};
+use super::{Evidence, Findings};
 use crate::sim::{
     ledger::Told,
     regions::{history::Asked, reference::Rank},
@@ -20,7 +20,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let is_content = matches!(command.op, Op::Create { .. } | Op::Patch { .. } | Op::Set { .. });
         let is_written = matches!(outcomes.first(), Some(Outcome::Written { .. } | Outcome::Done));
         // What several regions create at once is merged.
-        let is_merged = matches!(evidence.nature(&command.key), Some(Nature::Contested | Nature::Brief) | None);
+        let is_merged = evidence.is_contested(&command.key) || evidence.nature(&command.key).is_none();
         if !is_content || !is_written || is_merged {
             continue;
         }

@@ -17,6 +17,7 @@ mod missing;
 mod orphans;
 mod owners;
 mod replicas;
+mod residency;
 pub mod revocations;
 mod revoked;
 mod seen;
@@ -25,18 +26,22 @@ mod told;
 
 use super::{
     Records, Regions,
+    areas::area,
     history::Call,
-    reference::{self, Reference},
+    reference::{self, Change, Reference},
     settling, story,
     workload::{Nature, Session},
 };
 use crate::sim::oracles::Findings;
 use sojourn_cluster::region::remote::staleness::STALE_MAX;
-use sojourn_core::{Command, Key};
+use sojourn_core::{Command, Key, RegionId};
 use std::{collections::BTreeMap, time::Duration};
 
 /// How old a copy may be that answers. Clocks of nodes drift while it ages.
 const COPY_AGE_MAX: Duration = STALE_MAX.saturating_add(Duration::from_millis(5));
+
+/// How long a region may go on taking another one for lost that is back.
+const NEWS_WITHIN: Duration = Duration::from_secs(2);
 
 /// What the oracles look at when all is over.
 pub struct Evidence<'a> {
@@ -61,11 +66,43 @@ impl Evidence<'_> {
 
     /// Whether a read of an id that a client chose was answered while a region that ordered the session could not be asked.
     pub fn is_out_of_reach(&self, call: &Call, key: &Key) -> bool {
-        let (Some(answered), Some(Nature::Fresh) | None) = (call.ended, self.nature(key)) else { return false };
-        let here = self.regions.all[call.region].seat.region;
+        let (Some(answered), here) = (call.ended, self.regions.all[call.region].seat.region) else { return false };
+        if self.is_hidden(key, here, call.invoked.at, answered.at) {
+            return true;
+        }
+        let (Some(Nature::Fresh) | None) = self.nature(key) else { return false };
         let changes = self.reference.history(key).iter();
         let mut regions = changes.flat_map(|change| [change.by.region, change.record.home]);
         regions.any(|there| there != here && self.regions.contacts.were_apart(here, there, answered.at))
+    }
+
+    /// Whether a session under an id that a client chose was at home in another area than that of `here`, in a region that could not
+    /// be asked at some time from `from` to `to`. No copy shows then that the id is in use.
+    fn is_hidden(&self, key: &Key, here: RegionId, from: Duration, to: Duration) -> bool {
+        if !self.regions.plan.areas || matches!(self.nature(key), Some(Nature::Minted | Nature::Owned)) {
+            return false;
+        }
+        let is_closed = |home: RegionId| {
+            let is_alone = self.regions.all.iter().filter(|world| area(world.seat.region) == area(home)).count() == 1;
+            let mut absences =
+                self.reference.hands.absences.iter().filter(|(of, since, _)| *of == home && *since <= to);
+            is_alone && absences.any(|(.., until)| until.is_none_or(|until| from < until + NEWS_WITHIN))
+        };
+        let homes =
+            self.reference.history(key).iter().filter(|change| change.by.at <= to).map(|change| change.record.home);
+        let mut abroad = homes.filter(|home| area(*home) != area(here));
+        abroad.any(|home| is_closed(home) || self.regions.contacts.were_apart(here, home, to))
+    }
+
+    /// Whether several sessions may live under an id at once: regions create it at the same time, or one did so while the session
+    /// that there was could not be found in its area.
+    pub fn is_contested(&self, key: &Key) -> bool {
+        let histories =
+            self.reference.history(key).chunk_by(|one, next| one.record.incarnation == next.record.incarnation);
+        let is_blind =
+            |Change { by, .. }: &Change| self.is_hidden(key, by.region, by.at.saturating_sub(NEWS_WITHIN), by.at);
+        matches!(self.nature(key), Some(Nature::Contested | Nature::Brief))
+            || histories.skip(1).any(|of_one| is_blind(&of_one[0]))
     }
 
     /// What happens to a session.
@@ -76,7 +113,7 @@ impl Evidence<'_> {
 
 type Oracle = fn(&Evidence<'_>, &mut Findings);
 
-const ALL: [(&str, Oracle); 19] = [
+const ALL: [(&str, Oracle); 20] = [
     ("converged", converged::check),
     ("replicas", replicas::check),
     ("acknowledged", acknowledged::check),
@@ -91,6 +128,7 @@ const ALL: [(&str, Oracle); 19] = [
     ("missing", missing::check),
     ("orphans", orphans::check),
     ("owners", owners::check),
+    ("residency", residency::check),
     ("revocations", revocations::check),
     ("revoked", revoked::check),
     ("seen", seen::check),

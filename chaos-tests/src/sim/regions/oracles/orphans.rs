@@ -5,7 +5,7 @@
 //! The cut is a bound, so not all that lies beyond it has to be settled. Not a tombstone that the region has dropped, which all regions
 //! had. Nor a write that another region had after all when it began to act. Nor a session that it gave away, if another region went on
 //! from there, or if it was settled for its new home. And a region that has not heard yet that its report was agreed on settles once
-//! more; what has come to it meanwhile is not in the report.
+//! more; what has come to it meanwhile is not in the report. Nothing is settled of sessions that nobody else may hold.
 
 use super::{Evidence, Findings};
 use crate::sim::regions::{
@@ -108,6 +108,10 @@ fn written_after<'a>(evidence: &'a Evidence<'_>, reconciled: &Reconciled) -> BTr
     let mut last: BTreeMap<&Key, &Change> = BTreeMap::new();
     let Reconciled { by, home, epoch, .. } = *reconciled;
     let acted = evidence.reference.hands.last_acted(by, home, epoch);
+    let mut openings = evidence.reference.hands.openings.iter();
+    if openings.any(|opening| (opening.home, opening.epoch) == (home, epoch) && opening.is_closed()) {
+        return last;
+    }
     let is_orphan =
         |of: &By| (of.region, of.home, Some(of.epoch)) == (by, home, acted) && of.is_beyond(&reconciled.cut);
     // Until it had heard of its loss, it merged what several regions had created at once, as ever.

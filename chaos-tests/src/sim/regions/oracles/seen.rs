@@ -46,7 +46,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             _ => continue,
         };
         // What several regions create at once is merged later: who lost sees another session.
-        if matches!(evidence.nature(key), Some(Nature::Contested | Nature::Brief)) {
+        if evidence.is_contested(key) {
             continue;
         }
         if let Some(rank) = rank {

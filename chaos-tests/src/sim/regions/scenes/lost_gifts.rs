@@ -62,5 +62,5 @@ fn give(player: &mut Player, home: usize, key: Key, to: usize) {
     let Some(running) = player.node(home) else { return };
     let to = player.regions.all[to].seat.region;
     player.regions.history.ledger.note(format_args!("region {home} is asked to give {key:?} to {to:?}"));
-    drop(running.spawn(|node| async move { node.move_session(key, to).await }));
+    drop(running.spawn(|node| async move { node.move_session(key, to, false).await }));
 }

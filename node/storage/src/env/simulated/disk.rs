@@ -167,6 +167,11 @@ impl SimulatedDisk {
         self.machine.lock().counts
     }
 
+    /// All files that programs see.
+    pub fn paths(&self) -> Vec<PathBuf> {
+        self.machine.lock().names.keys().cloned().collect()
+    }
+
     /// The whole content of a file as programs see it, whether or not it is durable.
     ///
     /// # Errors
