@@ -185,6 +185,24 @@ groups:
         annotations:
           summary: "{{ $labels.about }} is back and waits for its failback"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/regions.md
+      - alert: SojournAreaLost
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="area_lost"})
+        for: 30s
+        annotations:
+          summary: "nobody writes the sessions of {{ $labels.about }} until a region of its area is back"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/areas.md
+      - alert: SojournAreaLost
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="area_closed"})
+        for: 0s
+        annotations:
+          summary: "nobody serves the {{ $labels.about }} that stay in its area"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/areas.md
+      - alert: SojournAreaChangeStuck
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="area_change"})
+        for: 15m
+        annotations:
+          summary: "the {{ $labels.about }} are not yet where they may be, and only there"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/areas.md
       - alert: SojournSlow
         expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="slow"})
         for: 10m

@@ -255,6 +255,7 @@ impl Running {
             ControlOptions { failover: config.other_regions.failover, lease_ms: config.other_regions.lease_ms };
         let control = gate.as_ref().zip(region_directory.as_ref());
         let control = control.map(|(gate, region_directory)| gate.control(node.clone(), region_directory, founding));
+        let control = control.map(|control| control.with_areas(config.other_regions.areas(&config.region)));
         if let (Some(gate), Some(region_directory), Some(control)) = (gate, region_directory.clone(), control.clone()) {
             tokio::spawn(world::join(gate, node.clone(), region_directory, control, Arc::new(TcpEnquiry(calling))));
         }

@@ -48,6 +48,9 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(300);
 
 impl FollowArgs {
+    /// Waits also if nobody watches.
+    pub const WAITING: Self = Self { wait: true, no_wait: false };
+
     /// Looks again and again until it is over, if somebody watches or waits. If a node does not answer, another one is asked.
     ///
     /// # Errors

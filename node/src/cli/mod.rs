@@ -23,6 +23,7 @@ mod password;
 mod profile;
 mod rebalance;
 mod region;
+mod residency;
 mod serve;
 mod session;
 mod sizing;

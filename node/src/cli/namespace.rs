@@ -1,23 +1,29 @@
 //! `sojourn namespace`: applications and the settings of their sessions.
 
+mod stay;
+mod whereabouts;
+
 use super::{
     client::{Client, NodeArgs, encoded},
     consent::{ConsentArgs, or_why_not},
     flags::{Flags, Table},
     output::{self, table},
     password,
+    residency::WaitArgs,
     watch::Shown,
 };
 use clap::{Arg, Args, Subcommand};
 use sojourn_gateway::{
-    http::api::{Change, Counted, Create, Created, Done, Namespace, Namespaces, Which},
+    http::api::{Areas, Change, Counted, Create, Created, Done, Namespace, Namespaces, Which},
     notation::{SETTINGS, about_bytes},
 };
+use std::collections::BTreeMap;
 
 const EXAMPLES: &str = "\
 Examples:
   sojourn namespace create shop --idle-timeout 30m --password
   sojourn namespace set shop --fields json --user-path passport.user --label-paths role=user.role
+  sojourn namespace set shop --stay area
   sojourn namespace show shop -o json";
 
 /// Create, change and list namespaces: one for each application, with its own lifetimes, limits and password.
@@ -45,8 +51,13 @@ enum Act {
         settings: Flags<Settings>,
         #[command(flatten)]
         password: password::PasswordArgs,
+        #[command(flatten)]
+        wait: WaitArgs,
     },
     /// Change settings of a namespace; what is not named stays
+    ///
+    /// With --stay it waits until all regions hold what they may and nothing else. Ctrl-C ends only the waiting, and the same
+    /// command waits again.
     Set {
         /// Its name
         name: String,
@@ -57,9 +68,20 @@ enum Act {
         /// Remove the password: then only clients on the nodes' own machines are accepted
         #[arg(long, conflicts_with = "password")]
         no_password: bool,
+        #[command(flatten)]
+        consent: ConsentArgs,
+        #[command(flatten)]
+        wait: WaitArgs,
     },
     /// Show all settings of a namespace
     Show {
+        /// Its name
+        name: String,
+        #[command(flatten)]
+        shown: Shown,
+    },
+    /// Show what each region keeps of a namespace and why, and what goes between areas
+    Where {
         /// Its name
         name: String,
         #[command(flatten)]
@@ -101,7 +123,14 @@ impl Table for Settings {
 pub async fn run(args: NamespaceArgs) -> anyhow::Result<()> {
     let client = Client::new(&args.node);
     match args.act {
-        Act::Create { name, settings: Flags { given: settings, .. }, password } => {
+        Act::Create { name, settings: Flags { given: settings, .. }, password, wait } => {
+            let stays = stay::wanted(&settings) == Some(true);
+            if stays
+                && let Ok(areas) = client.get(AREAS).await
+                && let Some(text) = stay::tightening(&name, &areas)
+            {
+                output::say(&text);
+            }
             let body = Create { namespace: name.clone(), settings, password_hash: password.hash()? };
             let open = body.password_hash.is_none();
             let Created { id } = client.post("/v1/namespaces", &body).await?;
@@ -110,17 +139,30 @@ pub async fn run(args: NamespaceArgs) -> anyhow::Result<()> {
             } else {
                 ""
             };
-            output::print(&format!("Namespace {name} is created, with number {id}.{note}\n"))
+            output::print(&format!("Namespace {name} is created, with number {id}.{note}\n"))?;
+            if stays { stay::wait(&client, wait, &name, true).await } else { Ok(()) }
         }
-        Act::Set { name, settings: Flags { given: settings, .. }, password, no_password } => {
+        Act::Set { name, settings: Flags { given: settings, .. }, password, no_password, consent, wait } => {
             let password_hash = if no_password { Some(String::new()) } else { password.hash()? };
             anyhow::ensure!(
                 !settings.is_empty() || password_hash.is_some(),
                 "nothing to change: name a setting; `sojourn namespace set --help` lists them"
             );
+            let stays = stay::wanted(&settings);
+            if let Some(stays) = stays
+                && let Some(text) = foreseen(&client, &name, stays, &settings).await?
+            {
+                consent.ask(&text)?;
+            }
             let body = Change { settings, password_hash };
             let changed: Namespace = client.patch(&path(&name), &body).await?;
-            output::print(&details(&changed))
+            output::print(&details(&changed))?;
+            let Some(stays) = stays else { return Ok(()) };
+            stay::wait(&client, wait, &name, stays).await
+        }
+        Act::Where { name, shown } => {
+            let path = path(&name) + "/where";
+            shown.run(&client, async |client: &Client| client.get(&path).await, whereabouts::page).await
         }
         Act::Show { name, shown } => {
             let path = path(&name);
@@ -141,6 +183,26 @@ pub async fn run(args: NamespaceArgs) -> anyhow::Result<()> {
             output::print(&format!("Namespace {name} is dropped.\n"))
         }
     }
+}
+
+const AREAS: &str = "/v1/regions/areas";
+
+/// What a change of `stay` means; `None` if it is none.
+async fn foreseen(
+    client: &Client,
+    name: &str,
+    stays: bool,
+    given: &BTreeMap<String, String>,
+) -> anyhow::Result<Option<String>> {
+    let Namespace { settings, .. } = client.get(&path(name)).await?;
+    // A node of an earlier build does not know the setting, and says so.
+    if stay::wanted(&settings).is_none_or(|now| now == stays) {
+        return Ok(None);
+    }
+    Ok(match stays {
+        true => stay::tightening(name, &client.get::<Areas>(AREAS).await?),
+        false => Some(stay::loosening(name, given.get("ack").or(settings.get("ack")))),
+    })
 }
 
 /// What it means to drop a namespace.

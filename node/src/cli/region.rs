@@ -1,5 +1,6 @@
 //! `sojourn region`: the regions of the world, and the choice of a home region for clients.
 
+mod areas;
 mod conflicts;
 mod drain;
 mod failover;
@@ -28,6 +29,8 @@ enum Act {
     /// Show each region: who writes to its sessions, under which epoch, what may be missing
     #[command(alias = "list")]
     Status(Shown),
+    /// Show the areas, within which the sessions of some namespaces stay, or name them
+    Areas(areas::AreasArgs),
     /// Take the right to write from a region and give it to others
     ///
     /// Its leases must expire first, and a region without leases must give up the right by itself. With --force
@@ -81,6 +84,7 @@ pub async fn run(args: RegionArgs) -> anyhow::Result<()> {
         Act::Status(shown) => {
             shown.run(&client, async |client: &Client| client.get("/v1/regions").await, status::regions).await
         }
+        Act::Areas(args) => areas::run(&client, args).await,
         Act::Failover(args) => failover::fail_over(&client, args).await,
         Act::Failback(args) => failover::fail_back(&client, args).await,
         Act::Drain(args) => drain::run(&client, args).await,

@@ -129,6 +129,9 @@ enum Act {
         /// The region's name
         #[arg(long, value_name = "REGION")]
         to: String,
+        /// Move it also if it leaves the area in which the namespace's sessions stay; the audit log says so
+        #[arg(long)]
+        leave_area: bool,
     },
     /// Show in how long a session ends, or set that
     Ttl {
@@ -240,8 +243,8 @@ pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
             let doubt = if is_in_vain { knows_no_users(client, &namespace).await } else { None };
             output.print(&revoked, |revoked| doubt.unwrap_or_else(|| revocation(revoked)))
         }
-        Act::Move { id, to } => {
-            let body = MoveSession { namespace, id, to: to.clone() };
+        Act::Move { id, to, leave_area } => {
+            let body = MoveSession { namespace, id, to: to.clone(), leave_area };
             let MovedSession { moved } = client.post("/v1/sessions/move", &body).await?;
             output::print(&match moved {
                 true => format!("The session is at home in {to} now.\n"),

@@ -18,7 +18,7 @@ Examples:
 ///
 /// It asks nobody. The figures behind it were measured on one kind of machine: docs/sizing.md says how, and what they
 /// leave out.
-#[derive(Clone, Copy, Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct SizingArgs {
     /// How many sessions there are in the whole world, such as 20M
@@ -33,9 +33,13 @@ pub struct SizingArgs {
     /// How many are read in a second, in the whole world [default: ten for each write]
     #[arg(long, value_name = "COUNT", value_parser = count)]
     reads: Option<u64>,
-    /// How many regions there are; each has all sessions
+    /// How many regions there are; each has all sessions, unless --areas is given
     #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = value_parser!(u64).range(1..=100))]
     regions: u64,
+    /// In place of --regions, if sessions stay in their area: how many regions each area has, such as 2,1
+    #[arg(long, value_name = "COUNT,...", value_delimiter = ',', conflicts_with = "regions",
+          value_parser = value_parser!(u64).range(1..=100))]
+    areas: Vec<u64>,
     /// How many processors a node has
     #[arg(long, value_name = "COUNT", default_value_t = 4, value_parser = value_parser!(u64).range(1..=1_024))]
     cores: u64,
@@ -49,6 +53,17 @@ pub struct SizingArgs {
     /// How to print it
     #[arg(short, long, value_enum, default_value_t)]
     output: Format,
+}
+
+impl SizingArgs {
+    fn regions(&self) -> u64 {
+        if self.areas.is_empty() { self.regions } else { self.areas.iter().sum() }
+    }
+
+    /// How many regions the largest area has.
+    fn area_regions(&self) -> u64 {
+        self.areas.iter().copied().max().unwrap_or(self.regions)
+    }
 }
 
 /// The units of counts.
@@ -84,9 +99,10 @@ pub fn run(args: &SizingArgs) -> anyhow::Result<()> {
 }
 
 fn reckon(args: &SizingArgs) -> anyhow::Result<Sizing> {
-    let SizingArgs { sessions, bytes, writes, reads, regions, cores, memory, nodes, output: _ } = *args;
+    let SizingArgs { sessions, bytes, writes, reads, cores, memory, nodes, .. } = *args;
+    let (regions, area_regions) = (args.regions(), args.area_regions());
     let reads_per_s = reads.unwrap_or(10 * writes);
-    let demand = Demand { sessions, session_bytes: bytes, writes_per_s: writes, reads_per_s, regions };
+    let demand = Demand { sessions, session_bytes: bytes, writes_per_s: writes, reads_per_s, regions, area_regions };
     match nodes {
         Some(nodes) => Ok(with_nodes(&demand, cores, nodes)),
         None => smallest(&demand, Machine { cores, memory_bytes: memory }).with_context(|| {
@@ -108,7 +124,8 @@ fn page(args: &SizingArgs, sizing: &Sizing) -> String {
             format!("{nodes} with {} processors, as you say{risk}", args.cores)
         }
     };
-    let regions = if args.regions == 1 { "The region".to_owned() } else { format!("Each of {} regions", args.regions) };
+    let regions =
+        if args.regions() == 1 { "The region".to_owned() } else { format!("Each of {} regions", args.regions()) };
     let of_node = [
         ("sessions", about_count(node.sessions)),
         ("memory, at least", about_bytes(node.memory_bytes_min)),
@@ -123,20 +140,41 @@ fn page(args: &SizingArgs, sizing: &Sizing) -> String {
         ("to each other region", per_s(sizing.to_each_region_bytes_per_s)),
         ("between its nodes", per_s(sizing.between_nodes_bytes_per_s)),
     ];
-    let all = nodes * args.regions;
+    let all = nodes * args.regions();
     let limit = if all > WORLD_NODES_MAX {
         format!(
             "\n{all} nodes are more than a world can have, which is {WORLD_NODES_MAX}: take fewer and larger ones.\n"
         )
     } else {
-        let region = if args.regions == 1 { "It" } else { "Each region" };
+        let region = if args.regions() == 1 { "It" } else { "Each region" };
         let because = match limited_by {
             Limit::Shards => format!("its {shards} shards are on {REPLICAS} nodes each"),
             Limit::Connections => format!("a world can have {WORLD_NODES_MAX}"),
         };
         format!("\n{region} can grow to {nodes_max} nodes: {because}.\n")
     };
-    format!("{regions}: {why}.\n\n{}\n{}{limit}", facts("EACH NODE", of_node), facts("EACH REGION", of_region))
+    format!(
+        "{regions}: {why}.\n\n{}\n{}{limit}{}",
+        facts("EACH NODE", of_node),
+        facts("EACH REGION", of_region),
+        areas(args)
+    )
+}
+
+/// What it means that sessions stay in their area.
+fn areas(args: &SizingArgs) -> String {
+    if args.areas.len() < 2 {
+        return String::new();
+    }
+    let (most, all) = (args.area_regions(), args.regions());
+    let mut text = format!(
+        "\nA region needs room for the sessions of its own area only, and sends writes only to the regions there.\n\
+         This is reckoned for the largest area, with {most} of {all} equal parts of all sessions and writes.\n"
+    );
+    if args.areas.contains(&1) {
+        text += "An area of one region has nobody to take over: while that is lost, its sessions are closed.\n";
+    }
+    text
 }
 
 fn per_s(bytes: u64) -> String {
@@ -180,6 +218,13 @@ mod tests {
                 .contains(": 1 node with 4 processors, as you say, too few to")
         );
         assert!(!said("sojourn sizing --sessions 1M --nodes 3").contains("too few"));
+    }
+
+    #[test]
+    fn a_region_holds_the_sessions_of_its_area() {
+        let text = said("sojourn sizing --sessions 9M --areas 2,1");
+        assert!(text.contains(" 6.0M\n") && text.contains("nobody to take over"), "{text}");
+        assert!(!said("sojourn sizing --sessions 9M --areas 2,2").contains("nobody"));
     }
 
     #[test]

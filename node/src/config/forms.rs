@@ -45,6 +45,8 @@ pub enum Form {
     Members,
     /// Regions with addresses of some of their nodes.
     Regions,
+    /// Areas with their regions.
+    Areas,
     /// A place on the globe.
     Coordinates,
     /// Countries with their regions.
@@ -102,6 +104,7 @@ impl Form {
             Self::Addresses => places::addresses(text).is_some(),
             Self::Members => return places::members(text).map(drop),
             Self::Regions => return world::regions(text).map(drop),
+            Self::Areas => return world::areas(text).map(drop),
             Self::Coordinates => return text.parse::<Coordinates>().map(drop).map_err(|error| error.to_string()),
             Self::Countries => return text.parse::<Countries>().map(drop).map_err(|error| error.to_string()),
         };
@@ -113,7 +116,7 @@ impl Form {
         let typed = match self {
             Self::Switch => [text.parse().map(Value::Boolean).ok(), None],
             Self::Number(..) | Self::Size | Self::Word(_) => [text.parse().map(Value::Integer).ok(), None],
-            Self::Members | Self::Regions | Self::Countries => [tables::rows(text), tables::items(text)],
+            Self::Members | Self::Regions | Self::Areas | Self::Countries => [tables::rows(text), tables::items(text)],
             Self::Names => [tables::items(text), None],
             Self::Text | Self::File | Self::Secret(_) | Self::Duration(..) | Self::World | Self::Place(_) => {
                 [None, None]
@@ -157,6 +160,7 @@ impl fmt::Display for Form {
             Self::Addresses => "an address, such as 10.0.0.1, or several as peers/resp/grpc/http",
             Self::Members => "a table of names and addresses, such as `na-1 = \"10.0.0.1\"`",
             Self::Regions => "a table of names and addresses, such as `eu = [\"10.1.0.1\", \"10.1.0.2\"]`",
+            Self::Areas => "a table of areas and their regions, such as `europe = [\"eu-west\", \"eu-north\"]`",
             Self::Coordinates => "degrees north and east, such as 50.11,8.68",
             Self::Countries => "a table of countries and regions, such as `US = \"na\"`",
         };

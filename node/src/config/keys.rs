@@ -166,6 +166,13 @@ pub const KEYS: &[Key] = &[
         "how long a region may write without hearing of the others, where leases decide, at least five round trips; likewise",
     ),
     typed(
+        "world.areas",
+        Form::Areas,
+        None,
+        "the area of every region, if the world never had areas: `europe = [\"eu-west\", \"eu-north\"]`; `sojourn region areas set` \
+         changes them later",
+    ),
+    typed(
         "world.digest_interval",
         Form::Duration(INTERVAL_MS_MIN, u64::MAX),
         Some("1m"),

@@ -24,7 +24,9 @@ pub(super) struct BadRow {
 pub(super) fn text_of(form: Form, value: &DeValue<'_>) -> Result<String, Vec<BadRow>> {
     let text = match (form, value) {
         (Form::World, DeValue::Integer(digits)) => Some(digits.as_str().to_owned()),
-        (Form::Members | Form::Regions | Form::Countries, DeValue::Table(table)) => return text_of_rows(form, table),
+        (Form::Members | Form::Regions | Form::Areas | Form::Countries, DeValue::Table(table)) => {
+            return text_of_rows(form, table);
+        }
         (_, DeValue::Array(items)) => joined(items, ","),
         (_, value) => plain(value),
     };
@@ -47,7 +49,9 @@ fn row(form: Form, name: &str, value: &DeValue<'_>) -> Result<String, String> {
     let text = match (form, value) {
         (Form::Members, DeValue::Table(parts)) => member(name, parts),
         (Form::Regions, DeValue::Table(parts)) => region(name, parts),
-        (Form::Regions, DeValue::Array(nodes)) => joined(nodes, "/").map(|nodes| format!("{name}={nodes}")),
+        (Form::Regions | Form::Areas, DeValue::Array(items)) => {
+            joined(items, "/").map(|items| format!("{name}={items}"))
+        }
         (_, value) => plain(value).map(|value| format!("{name}={value}")),
     };
     let text = text.ok_or_else(|| match form {

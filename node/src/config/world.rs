@@ -12,6 +12,7 @@ use sojourn_core::{
     RegionId,
     control::{AUTOMATIC_REGIONS_MIN, FailoverMode},
     minted_ids::MintKey,
+    policy::is_namespace_name,
     region::SaidKeys,
 };
 use std::{collections::BTreeMap, time::Duration};
@@ -59,6 +60,8 @@ pub struct WorldConfig {
     pub digest_interval: Duration,
     /// How often to check which tombstones all regions have, so that they can be deleted.
     pub sweep_interval: Duration,
+    /// The area of each region by its name, for a world that never had areas.
+    areas: BTreeMap<String, String>,
     /// All configured regions, which may include this one.
     listed: BTreeMap<RegionId, Neighbour>,
 }
@@ -99,6 +102,7 @@ impl Source<'_> {
             lease_ms: self.duration("world.lease"),
             digest_interval: Duration::from_millis(self.duration("world.digest_interval")),
             sweep_interval: Duration::from_millis(self.duration("world.sweep_interval")),
+            areas: self.read("world.areas", |text| areas(text).ok()).unwrap_or_default(),
             listed,
         })
     }
@@ -159,7 +163,45 @@ fn region(text: &str) -> Option<(Option<RegionId>, Neighbour)> {
     (!name.is_empty()).then(|| (id, Neighbour { name: name.to_owned(), entrances }))
 }
 
+/// Parses `area=region/region`, separated by commas, into the area of each region.
+///
+/// # Errors
+/// What to write instead.
+pub(super) fn areas(text: &str) -> Result<BTreeMap<String, String>, String> {
+    let mut areas = BTreeMap::new();
+    for one in text.split(',').map(str::trim).filter(|one| !one.is_empty()) {
+        let parts = one.split_once('=').filter(|(area, regions)| is_namespace_name(area.trim()) && !regions.is_empty());
+        let (area, regions) = parts.ok_or_else(|| {
+            format!("{one:?} is no area: write a name of letters, digits, `_` or `-` and its regions, such as europe=eu-west/eu-north")
+        })?;
+        for region in regions.split('/').map(str::trim) {
+            if areas.insert(region.to_owned(), area.trim().to_owned()).is_some() {
+                return Err(format!("name {region} in one area only"));
+            }
+        }
+    }
+    Ok(areas)
+}
+
 impl WorldConfig {
+    /// The configured area of each region, by its number. `here` is this region.
+    pub fn areas(&self, here: &(RegionId, String)) -> BTreeMap<RegionId, String> {
+        self.all(here).filter_map(|(id, name)| Some((id, self.areas.get(name)?.clone()))).collect()
+    }
+
+    fn all<'a>(&'a self, (id, name): &'a (RegionId, String)) -> impl Iterator<Item = (RegionId, &'a String)> {
+        self.neighbours.iter().map(|(id, other)| (*id, &other.name)).chain([(*id, name)])
+    }
+
+    /// Checks that the areas have all regions and no others, if there are any.
+    fn area_fault(&self, here: &(RegionId, String)) -> Option<Fault> {
+        let names: Vec<&String> = self.all(here).map(|(_, name)| name).collect();
+        let unknown = self.areas.keys().find(|name| !names.contains(name)).map(|name| format!("with {name}"));
+        let missing = names.iter().find(|name| !self.areas.is_empty() && !self.areas.contains_key(**name));
+        let wrong = unknown.or(missing.map(|name| format!("without {name}")))?;
+        Some(Fault::bad_value("world.areas", &wrong, "name each region of `world.regions` in one area, and no others"))
+    }
+
     /// The keys for minted ids, if a secret is configured.
     pub fn mint_keys(&self) -> Option<SaidKeys> {
         let key = self.secret.as_ref()?.mint_key();
@@ -168,7 +210,7 @@ impl WorldConfig {
 
     /// Checks that settings which several regions need are present, and that no two regions have the same name or
     /// number.
-    pub(super) fn faults(&self, world: Option<u128>, (id, name): &(RegionId, String)) -> Vec<Fault> {
+    pub(super) fn faults(&self, world: Option<u128>, region @ (id, name): &(RegionId, String)) -> Vec<Fault> {
         let here = self.listed.get(id);
         let same_name = self.neighbours.values().any(|neighbour| neighbour.name == *name);
         if here.is_some_and(|listed| listed.name != *name) || same_name {
@@ -184,6 +226,7 @@ impl WorldConfig {
         let (has_others, has_former) = (!self.neighbours.is_empty(), self.secret_before.is_some());
         let is_same = has_former && self.secret == self.secret_before;
         let found = [
+            self.area_fault(region),
             (world.is_none() && has_others).then(|| missing("region.world", "openssl rand -hex 16")),
             (self.secret.is_none() && (has_others || has_former))
                 .then(|| missing("world.secret", "openssl rand -hex 32")),
@@ -267,6 +310,13 @@ mod tests {
     }
 
     #[test]
+    fn areas_are_given_by_the_names_of_regions() {
+        let config = with(&[REGIONS, SECRET, WORLD, ("world.areas", "west=na/eu")]).expect("a good configuration");
+        let areas = config.other_regions.areas(&config.region);
+        assert_eq!(areas.iter().map(|(id, area)| (id.0, &**area)).collect::<Vec<_>>(), [(0, "west"), (1, "west")]);
+    }
+
+    #[test]
     fn what_is_wrong_with_a_world_is_named_with_the_mend() {
         for (pairs, key, mend) in [
             (vec![REGIONS, SECRET], "region.world", "openssl rand"),
@@ -283,6 +333,10 @@ mod tests {
             (vec![("world.regions", "0:eu=a:1"), SECRET, WORLD], "region.name", "world.regions"),
             (vec![REGIONS, SECRET, WORLD, ("world.failover", "automatic")], "world.failover", "three regions"),
             (vec![("world.failover", "never")], "world.failover", "use automatic or operator"),
+            (vec![REGIONS, SECRET, WORLD, ("world.areas", "west=na")], "world.areas", "without eu"),
+            (vec![REGIONS, SECRET, WORLD, ("world.areas", "west=na/eu/sa")], "world.areas", "with sa"),
+            (vec![("world.areas", "west=na,east=na")], "world.areas", "in one area only"),
+            (vec![("world.areas", "na")], "world.areas", "is no area"),
             (vec![("world.lease", "10ms")], "world.lease", "from 1s to 10m"),
             (vec![("world.digest_interval", "10ms")], "world.digest_interval", "at least 1s"),
             (vec![("world.sweep_interval", "soon")], "world.sweep_interval", "at least 1s"),

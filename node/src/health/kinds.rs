@@ -44,6 +44,10 @@ kinds! {
     REGION_AWAY: "region_away", "regions", "SojournRegionAway", "0s", "@ is lost; others write its sessions";
     REGION_SETTLES: "region_settles", "regions", "SojournRegionBack", "15m", "@ is back and still settles its last writes";
     REGION_BACK: "region_back", "regions", "SojournRegionBack", "15m", "@ is back and waits for its failback";
+    AREA_LOST: "area_lost", "areas", "SojournAreaLost", "30s", "nobody writes the sessions of @ until a region of its area is back";
+    AREA_CLOSED: "area_closed", "areas", "SojournAreaLost", "0s", "nobody serves the @ that stay in its area";
+    AREA_CHANGE: "area_change", "areas", "SojournAreaChangeStuck", "15m", "the @ are not yet where they may be, and only there";
+    AREA_ALONE: "area_alone", "areas";
     SLOW: "slow", "latency", "SojournSlow", "10m", "@ are slow";
     BUSY: "busy", "latency", "SojournBusy", "15m", "@ needs more nodes";
     NAMESPACE_FULL: "namespace_full", "flood", "SojournNamespaceFull", "0s", "@ is full, or nearly";

@@ -3,6 +3,7 @@
 //! `sojourn doctor` and `top` have it judge a world. Each node has it judge its region, for the dashboard, `cluster status`, its log and
 //! its metrics.
 
+mod areas;
 mod backups;
 mod certificates;
 mod clocks;

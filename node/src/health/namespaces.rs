@@ -1,7 +1,7 @@
 //! Namespaces at their limits: too many sessions, or too large ones.
 
 use super::{kinds, remedy, thresholds::Thresholds, topic::by_stats};
-use sojourn_core::policy::Policy;
+use sojourn_core::policy::{Policy, Stay};
 use sojourn_gateway::{
     health::{Finding, RefusedSave, Seen, SeenRegion, Severity},
     http::api::{
@@ -36,7 +36,8 @@ pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
         }
         findings
     })?;
-    // All regions hold all sessions, so they find the same.
+    // Regions find the same, unless sessions stay in their area. Then the worst counts.
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     let mut said = std::collections::BTreeSet::new();
     findings.retain(|finding| said.insert((finding.kind.clone(), finding.about.clone())));
     Some(findings)
@@ -69,7 +70,13 @@ fn full(region: &SeenRegion, name: &str, policy: &Policy, held: NamespaceStats) 
     let (is_full, has, more) = limits.into_iter().flatten().max_by_key(|(is_full, ..)| *is_full)?;
     let remedy = remedy::sojourn(&format!("namespace set {name} {more}"), region);
     let (severity, nobody) = if is_full { (Severity::Critical, "Nobody") } else { (Severity::Warning, "Soon nobody") };
-    Some(kinds::NAMESPACE_FULL.found(severity, name, format!("{nobody} can log in to {name}: it has {has}."), remedy))
+    let place = if policy.stay == Stay::Area { format!(" in {}", region.name()) } else { String::new() };
+    Some(kinds::NAMESPACE_FULL.found(
+        severity,
+        name,
+        format!("{nobody} can log in to {name}{place}: it has {has}."),
+        remedy,
+    ))
 }
 
 fn refused(

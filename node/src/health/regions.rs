@@ -1,6 +1,6 @@
 //! Regions that are lost or may not write, and whether another one could be lost.
 
-use super::{kinds, remedy, thresholds::Thresholds};
+use super::{areas, kinds, remedy, thresholds::Thresholds};
 use sojourn_gateway::{
     health::{Finding, Seen, SeenNode, SeenRegion, Severity},
     http::api::{RegionStatus, Regions},
@@ -19,7 +19,9 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
     findings.extend(view.agreement());
     // Without a control group, what is known of the regions is old, and nobody could act on it.
     let known = world.regions.iter().filter(|_| world.version == 0 || world.control.is_some());
-    findings.extend(known.filter_map(|region| view.of_region(region, thresholds.silence)));
+    findings.extend(known.clone().filter_map(|region| view.of_region(region, thresholds.silence)));
+    findings
+        .extend(known.filter_map(|region| areas::finding((seen, asked, world), region, |name| view.bring_back(name))));
     findings.extend(seen.regions.iter().filter_map(|region| view.unleased(region)));
     Some(findings)
 }
@@ -89,6 +91,8 @@ impl View<'_> {
                 let problem = format!("{name} does not write under leases yet, so nobody would take over for it.");
                 has_none.then(|| kinds::UNGUARDED.warning(name, problem, self.look()))
             }),
+            // That is said with its area.
+            "gathering" if region.residency.heirless => None,
             "fenced" | "gathering" | "catching_up" => {
                 let problem = format!("Nobody writes the sessions of {name} until another region has taken over.");
                 Some(kinds::REGION_CHANGES.critical(name, problem, self.look()))

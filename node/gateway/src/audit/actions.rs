@@ -41,6 +41,7 @@ const ACTIONS: &[Action] = &[
     changes("POST", "/regions/failover", "region.failover"),
     changes("POST", "/regions/failback", "region.failback"),
     changes("POST", "/regions/forget", "region.forget"),
+    changes("POST", "/regions/areas", "region.areas"),
     changes("POST", "/regions/drain", "region.drain"),
     changes("POST", "/regions/policy", "region.policy"),
     changes("POST", "/migrations", "migration.begin"),

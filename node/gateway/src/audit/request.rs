@@ -21,6 +21,7 @@ const TOLD: &[&str] = &[
     "group",
     "last",
     "lease_ms",
+    "leave_area",
     "name",
     "namespace",
     "node",
@@ -117,6 +118,11 @@ impl<'de> Visitor<'de> for Known<'_> {
                 "which" => object.next_value_seed(Known(self.0))?,
                 "settings" => told.extend(pairs(&object.next_value()?, ("=", " ")).map(|text| (name, text))),
                 "grants" => told.extend(pairs(&object.next_value()?, (":", ",")).map(|text| (name, text))),
+                "areas" => {
+                    let areas: BTreeMap<String, Vec<String>> = object.next_value()?;
+                    let areas = areas.into_iter().map(|(area, regions)| (area, regions.join(","))).collect();
+                    told.insert(name, pairs(&areas, ("=", " ")).unwrap_or_else(|| "none".to_owned()));
+                }
                 // Its hash is not told.
                 "token" => match object.next_value()? {
                     Value::Object(token) => {
@@ -178,6 +184,13 @@ mod tests {
         let user = r#"{"grants":{"blog":"none","shop":"write"},"drop_old_passwords":false,"token":{"name":"ci","hash":"secret","ends_at":5}}"#;
         assert_eq!(told(user, None), "grants=blog:none,shop:write;token=ci;");
         assert_eq!(told(r#"{"grants":{},"drop_old_passwords":true,"token":null}"#, None), "old_passwords=dropped;");
+    }
+
+    #[test]
+    fn areas_and_who_leaves_one_are_told() {
+        let areas = r#"{"areas":{"europe":["eu","uk"],"americas":["na"]},"leave_area":true}"#;
+        assert_eq!(told(areas, None), "areas=americas=na europe=eu,uk;leave_area=true;");
+        assert_eq!(told(r#"{"areas":{}}"#, None), "areas=none;");
     }
 
     #[test]

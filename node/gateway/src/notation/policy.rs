@@ -82,6 +82,8 @@ mod tests {
             ("reads", "home"),
             ("wait_fresh", "20ms"),
             ("travel", "true"),
+            ("stay", "area"),
+            ("abroad", "refuse"),
             ("concurrent_saves", "merge"),
             ("compress", "true"),
             ("seal", "true"),

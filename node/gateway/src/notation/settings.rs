@@ -1,7 +1,7 @@
 //! The table of all settings of a namespace. Flags, help texts, JSON and tables are generated from it.
 
 use super::{Setting, parse_duration, parse_size, show_duration, show_size};
-use sojourn_core::policy::{AfterDestroy, ConcurrentSaves, FieldsFormat, Reads};
+use sojourn_core::policy::{Abroad, AfterDestroy, ConcurrentSaves, FieldsFormat, Reads, Stay};
 use std::collections::BTreeMap;
 
 const DURATION: &str = "a duration such as 30m or 14d";
@@ -9,10 +9,12 @@ const DURATION_OR_NONE: &str = "a duration such as 30m or 14d, or none";
 const SIZE: &str = "a size such as 100KiB";
 
 /// The words for the settings that are a choice.
+const ABROAD: [(&str, Abroad); 2] = [("forward", Abroad::Forward), ("refuse", Abroad::Refuse)];
 const AFTER_DESTROY: [(&str, AfterDestroy); 2] = [("create", AfterDestroy::Create), ("refuse", AfterDestroy::Refuse)];
 const FIELDS: [(&str, FieldsFormat); 2] = [("opaque", FieldsFormat::Opaque), ("json", FieldsFormat::Json)];
 const READS: [(&str, Reads); 2] = [("anywhere", Reads::Anywhere), ("home", Reads::Home)];
 const SAVES: [(&str, ConcurrentSaves); 2] = [("last", ConcurrentSaves::LastWins), ("merge", ConcurrentSaves::Merge)];
+const STAY: [(&str, Stay); 2] = [("anywhere", Stay::Anywhere), ("area", Stay::Area)];
 
 /// The longest `wait_fresh`. Asking the home region takes less time than this from anywhere.
 const WAIT_FRESH_MS_MAX: u64 = 1_000;
@@ -216,6 +218,22 @@ pub const SETTINGS: &[Setting] = &[
         form: "true or false",
         show: |policy| policy.travel.to_string(),
         set: |policy, text| put(&mut policy.travel, text.parse().ok()),
+    },
+    Setting {
+        name: "stay",
+        value: "anywhere|area",
+        help: "Where sessions are kept: in every region, or only in the area of their home region (see `sojourn region areas`)",
+        form: "anywhere or area",
+        show: |policy| word(&STAY, policy.stay),
+        set: |policy, text| put(&mut policy.stay, meaning(&STAY, text)),
+    },
+    Setting {
+        name: "abroad",
+        value: "forward|refuse",
+        help: "What becomes of a request for a session that stays in another area: it is passed on, or refused with the region to ask",
+        form: "forward or refuse",
+        show: |policy| word(&ABROAD, policy.abroad),
+        set: |policy, text| put(&mut policy.abroad, meaning(&ABROAD, text)),
     },
     Setting {
         name: "concurrent_saves",

@@ -75,6 +75,7 @@ fn progress(status: &Regions, name: &str, all: u64) -> Progress {
 /// The progress of draining a region: how many sessions are left, and where they go.
 pub fn left(name: &str, draining: &Draining) -> String {
     let homes = match draining.sessions() {
+        0 if !draining.uncounted.is_empty() => return staying(name, draining, ["stays", "stay"]),
         0 => return format!("{name}: no homes are left\n"),
         1 => "1 home is".to_owned(),
         count => format!("{count} homes are"),
@@ -109,7 +110,11 @@ fn staying(name: &str, draining: &Draining, [stays, stay]: [&str; 2]) -> String 
         };
         format!("{name}: {sessions} of namespace {namespace} {verb}: {why}\n")
     };
-    draining.stays.iter().map(line).collect()
+    let uncounted = (!draining.uncounted.is_empty()).then(|| {
+        let namespaces = draining.uncounted.join(", ");
+        format!("{name}: its sessions of {namespaces} stay in its area and are not counted here: ask a node there, with --node\n")
+    });
+    draining.stays.iter().map(line).chain(uncounted).collect()
 }
 
 #[cfg(test)]
@@ -123,12 +128,14 @@ mod tests {
             sessions: *sessions,
             why: (*why).to_owned(),
         });
-        Draining { goes: goes.collect(), stays: stays.collect() }
+        Draining { goes: goes.collect(), stays: stays.collect(), uncounted: Vec::new() }
     }
 
     #[test]
     fn what_is_left_is_said_with_where_it_goes_and_why_it_stays() {
         assert_eq!(left("na", &Draining::default()), "na: no homes are left\n");
+        let abroad = left("na", &Draining { uncounted: vec!["bank".to_owned()], ..Draining::default() });
+        assert!(abroad.contains("not counted here") && !abroad.contains("no homes"), "{abroad}");
         let mixed = draining(&[("eu", 5), ("apac", 1)], &[("bank", 2, "residency"), ("shop", 1, "no_region")]);
         let expected = "\
 na: 9 homes are left: 5 go to eu, 1 goes to apac

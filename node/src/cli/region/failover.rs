@@ -90,12 +90,26 @@ pub async fn fail_back(client: &Client, args: FailBackArgs) -> anyhow::Result<()
 /// # Errors
 /// The region is not gone, or somebody who was asked says no.
 pub async fn forget(client: &Client, ForgetArgs { name, consent }: ForgetArgs) -> anyhow::Result<()> {
-    let foreseen = format!("{name} can never come back with its data, and what only it had written is lost.\n");
+    let mut foreseen = format!("{name} can never come back with its data, and what only it had written is lost.\n");
+    foreseen += &or_why_not(client.get("/v1/regions").await.map(|status| lost_with(&status, &name)))?;
     consent.ask_for_name(&name, &foreseen)?;
     let Done { .. } = client.post("/v1/regions/forget", &ForgetRegion { region: name.clone() }).await?;
     output::print(&format!(
         "{name} is forgotten. Remove it from `world.regions` of every node when you next change the configuration.\n"
     ))
+}
+
+/// What is lost with a region because it stays in its area.
+fn lost_with(status: &Regions, name: &str) -> String {
+    let is_alone =
+        |region: &RegionStatus| region.region == name && (region.residency.only_holder || region.residency.closed);
+    if !status.regions.iter().any(is_alone) {
+        return String::new();
+    }
+    let staying = status.staying.join(", ");
+    format!(
+        "No other region has its sessions of {staying}, which stay in its area: all are lost, and their users logged out.\n"
+    )
 }
 
 /// What a failover does, in sentences.
@@ -104,11 +118,20 @@ fn foreseen(name: &str, force: bool, plan: &FailOverPlan) -> String {
     if homes.is_empty() {
         return format!("{name} writes no sessions at present.\n");
     }
-    let line = |HandedOver { region, to, sessions }: &HandedOver| {
+    let line = |HandedOver { region, to, sessions, closed, waits_for_area }: &HandedOver| {
         let sessions = sessions.map_or_else(String::new, |count| format!(" ({count})"));
-        match to {
-            Some(to) => format!("{to} will write the sessions of {region}{sessions}.\n"),
-            None => format!(
+        match (to, waits_for_area) {
+            (Some(to), _) if closed.is_empty() => format!("{to} will write the sessions of {region}{sessions}.\n"),
+            (Some(to), _) => format!(
+                "{to} will write the sessions of {region}, except those of {}: they stay in its area, and nobody serves them \
+                 until it is back.\n",
+                closed.join(", ")
+            ),
+            (None, Some(area)) => format!(
+                "Only a region of the area {area} may take the sessions of {region}{sessions}, and none can: nobody will write \
+                 them until one is back.\n"
+            ),
+            (None, None) => format!(
                 "No region can take the sessions of {region}{sessions}: nobody will write them until one can.\n"
             ),
         }
@@ -154,13 +177,17 @@ fn handover(status: &Regions, name: &str) -> Progress {
     let Some(region) = status.regions.iter().find(|region| region.region == name) else {
         return Progress::Over(format!("no region {name} is known here any more"));
     };
-    let RegionStatus { phase, acting, .. } = region;
+    let RegionStatus { phase, acting, residency, .. } = region;
+    if residency.heirless {
+        return Progress::Over(format!("nobody writes the sessions of {name} until a region of its area is back"));
+    }
     if let Some(at) = STEPS.iter().position(|(step, _)| step == phase) {
         let what = format!("the sessions of {name} change hands: {}", STEPS[at].1);
         return Progress::Going { done: at as u64, of: STEPS.len() as u64, what };
     }
     let writers: Vec<&str> = acting.iter().map(|acts| acts.region.as_str()).collect();
-    Progress::Over(format!("{} writes the sessions of {name}", writers.join(" and ")))
+    let except = if residency.closed { ", except those that stay in its area" } else { "" };
+    Progress::Over(format!("{} writes the sessions of {name}{except}", writers.join(" and ")))
 }
 
 #[cfg(test)]
@@ -191,7 +218,12 @@ mod tests {
 
     #[test]
     fn who_takes_over_and_when_is_said_before() {
-        let homes = vec![HandedOver { region: "na".to_owned(), to: Some("eu".to_owned()), sessions: Some(42) }];
+        let homes = vec![HandedOver {
+            region: "na".to_owned(),
+            to: Some("eu".to_owned()),
+            sessions: Some(42),
+            ..HandedOver::default()
+        }];
         let plan = FailOverPlan { homes, lease_ms: Some(10_000), silent_ms: Some(60_000) };
         let expected = "\
 eu will write the sessions of na (42).
@@ -202,6 +234,21 @@ What na wrote in its last moments may be missing until it is back.
         assert_eq!(foreseen("na", false, &plan), expected);
         assert!(foreseen("na", true, &plan).contains("na is not waited for."));
         assert_eq!(foreseen("na", false, &FailOverPlan::default()), "na writes no sessions at present.\n");
+    }
+
+    #[test]
+    fn where_sessions_stay_the_area_decides_who_takes_over() {
+        let view = crate::cli::residency::tests::staying();
+        let state = view.state.as_deref().expect("a world");
+        let said = |name, lost, figures| {
+            foreseen(name, false, &FailOverPlan::of(state, RegionId(lost), view.here, figures, None))
+        };
+        assert!(said("eu", 1, None).starts_with("uk will write the sessions of eu.\n"));
+        assert!(said("na", 0, None).contains("of na, except those of shop"));
+        let without_uk = Figures { silent_ms: [(RegionId(2), 60_000)].into(), ..Figures::default() };
+        assert!(said("eu", 1, Some(&without_uk)).starts_with("Only a region of the area europe may"));
+        let status = Regions::new("eu", view.here, Some(&view));
+        assert!(lost_with(&status, "na").contains("sessions of shop") && lost_with(&status, "uk").is_empty());
     }
 
     #[test]

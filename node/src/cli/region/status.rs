@@ -3,17 +3,30 @@
 use super::drain;
 use crate::cli::output::{or_dash, table};
 use sojourn_gateway::{
-    http::api::{Acts, Cut, Orphans, RegionStatus, Regions, Stray, Voter},
+    http::api::{Acts, Cut, Orphans, RegionStatus, Regions, Stage, Stray, Voter},
     notation::{about, show_duration},
 };
 use std::collections::BTreeMap;
 
 /// A table with one line per region, followed by details about some of them.
 pub fn regions(status: &Regions) -> String {
-    let columns = ["REGION", "PHASE", ">EPOCH", "WRITTEN BY", "LEASES", "HEARD", "VOTER", "NOTES"];
-    let rows = status.regions.iter().map(|region| row(status, region));
+    let mut columns = vec!["REGION", "PHASE", ">EPOCH", "WRITTEN BY", "LEASES", "HEARD", "VOTER", "NOTES"];
+    let mut rows: Vec<Vec<String>> = status.regions.iter().map(|region| row(status, region)).collect();
+    if status.regions.iter().any(|region| region.residency.area.is_some()) {
+        // Before the notes, so that the other columns keep their places.
+        let at = columns.len() - 1;
+        columns.insert(at, "AREA");
+        rows.iter_mut()
+            .zip(&status.regions)
+            .for_each(|(row, region)| row.insert(at, or_dash(region.residency.area.as_ref())));
+    }
     let contradictions = status.contradictions.iter().map(|it| format!("{}: {it}\n", status.here));
-    let details: String = status.regions.iter().map(details).chain(contradictions).collect();
+    let details: String = status
+        .regions
+        .iter()
+        .map(|region| details(region) + &residency(status, region))
+        .chain(contradictions)
+        .collect();
     let details = details + &conflicts(status.conflicts);
     let details = if details.is_empty() { details } else { format!("\n{details}") };
     format!("{}\n{}{details}", headline(status), table(&columns, rows))
@@ -132,6 +145,26 @@ fn details(region: &RegionStatus) -> String {
     }
     let drained: String = region.drain.iter().map(|draining| drain::left(name, draining)).collect();
     lines.iter().map(|line| format!("{line}\n")).chain([drained]).collect()
+}
+
+/// What it means for a region that sessions stay in their area.
+fn residency(status: &Regions, RegionStatus { region: name, residency, .. }: &RegionStatus) -> String {
+    let staying = status.staying.join(", ");
+    let loss = if residency.heirless {
+        Some("nobody writes its sessions until a region of its area is back: no other may take over".to_owned())
+    } else if residency.closed {
+        Some(format!("its sessions of {staying} stay in its area, and are closed until it writes again"))
+    } else {
+        residency
+            .only_holder
+            .then(|| format!("alone in its area: if it is lost, nobody takes over its sessions of {staying}"))
+    };
+    let change = match residency.stage {
+        Stage::Sorting => Some("where sessions stay has changed: it copies what it may hold, and drops the rest"),
+        Stage::Erasing => Some("where sessions stay has changed: its nodes erase from their files what it has dropped"),
+        Stage::Done => None,
+    };
+    loss.as_deref().into_iter().chain(change).map(|line| format!("{name}: {line}\n")).collect()
 }
 
 /// Says how a region comes back, if not with its own data.
@@ -263,6 +296,13 @@ na: who writes is decided anew, because a person gave it up; answered: nobody
         assert!(regions(&with(&[])).ends_with("na: no homes are left\n"));
         let homes: Vec<Option<u64>> = with(&[(0, 1)]).regions.iter().map(|region| region.homes).collect();
         assert_eq!(homes, [Some(1), Some(7), Some(0)]);
+    }
+
+    #[test]
+    fn areas_are_shown_with_who_has_nobody() {
+        let text = regions(&Regions::new("eu", RegionId(1), Some(&crate::cli::residency::tests::staying())));
+        assert!(text.contains("VOTER  AREA      NOTES") && text.contains("europe    answers"), "{text}");
+        assert!(text.contains("\nna: alone in its area") && !text.contains("eu: alone"), "{text}");
     }
 
     #[test]

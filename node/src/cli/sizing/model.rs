@@ -70,6 +70,8 @@ pub struct Demand {
     pub reads_per_s: u64,
     /// How many regions there are.
     pub regions: u64,
+    /// How many of them hold each other's sessions: all, or those of the largest area if sessions stay.
+    pub area_regions: u64,
 }
 
 /// The machine that a node has for itself.
@@ -81,7 +83,7 @@ pub struct Machine {
     pub memory_bytes: u64,
 }
 
-/// What one region needs; all of them need the same.
+/// What one region needs; all of them need the same, except those of smaller areas.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Sizing {
     /// How many nodes.
@@ -163,14 +165,16 @@ pub fn smallest(demand: &Demand, machine: Machine) -> Option<Sizing> {
 
 /// What a region of so many nodes needs to meet the demand.
 pub fn with_nodes(demand: &Demand, cores: u64, nodes: u64) -> Sizing {
-    let Demand { sessions, session_bytes, writes_per_s, reads_per_s, regions } = *demand;
-    let (contents, writes, regions) = (session_bytes as f64, writes_per_s as f64, regions.max(1) as f64);
+    let Demand { sessions, session_bytes, writes_per_s, reads_per_s, regions, area_regions } = *demand;
+    let (contents, regions, area_regions) = (session_bytes as f64, regions.max(1) as f64, area_regions.max(1) as f64);
+    // Each region is taken to be the home of as many sessions as any other.
+    let [sessions, writes] = [sessions, writes_per_s].map(|all| all as f64 * area_regions / regions);
     let (nodes, cores) = (nodes.max(1), cores.max(1));
     let replicas = REPLICAS.min(nodes);
     // As many as nodes have threads to work on them, like `region.spread`.
     let busy_shards = (cores * nodes / replicas).clamp(1, SHARDS_MAX);
     let most_replicas = (busy_shards * replicas).div_ceil(nodes);
-    let held = sessions as f64 * most_replicas as f64 / busy_shards as f64;
+    let held = sessions * most_replicas as f64 / busy_shards as f64;
     let busy_cores = (writes * WRITE_US + reads_per_s as f64 / regions * READ_US) / 1e6;
     let shards = (GROWTH * busy_shards).next_power_of_two().clamp(SHARDS_MIN, SHARDS_MAX);
     let (with_shards, with_connections) = (shards * REPLICAS, WORLD_NODES_MAX / demand.regions.max(1));
@@ -189,8 +193,8 @@ pub fn with_nodes(demand: &Demand, cores: u64, nodes: u64) -> Sizing {
             busy_percent: 100.0 * busy_cores / (nodes * cores) as f64,
             start_s: held * START_S,
         },
-        to_each_region_bytes_per_s: if regions > 1.0 {
-            (writes / regions * (contents + STREAM_BYTES)) as u64
+        to_each_region_bytes_per_s: if area_regions > 1.0 {
+            (writes / area_regions * (contents + STREAM_BYTES)) as u64
         } else {
             0
         },
@@ -207,7 +211,14 @@ mod tests {
     const MACHINE: Machine = Machine { cores: 8, memory_bytes: 64 << 30 };
 
     fn demand(sessions: u64, writes_per_s: u64) -> Demand {
-        Demand { sessions, session_bytes: 800, writes_per_s, reads_per_s: 10 * writes_per_s, regions: 3 }
+        Demand {
+            sessions,
+            session_bytes: 800,
+            writes_per_s,
+            reads_per_s: 10 * writes_per_s,
+            regions: 3,
+            area_regions: 3,
+        }
     }
 
     #[test]

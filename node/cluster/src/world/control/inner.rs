@@ -62,6 +62,8 @@ pub(crate) struct Inner {
     pub rpc: Rpc,
     pub directory: Weak<RegionDirectory>,
     pub options: ControlOptions,
+    /// The areas that the world gets if it never had any.
+    pub first_areas: Mutex<BTreeMap<RegionId, String>>,
     pub known: CachedState,
     pub inbox: RaftServer,
     /// This node's replica of the group, if it has one.
@@ -114,6 +116,7 @@ impl Inner {
             known: CachedState::new(here),
             directory: Arc::downgrade(directory),
             inbox: RaftServer::default(),
+            first_areas: Mutex::default(),
             group: Mutex::default(),
             leader: Mutex::default(),
             led: Mutex::default(),

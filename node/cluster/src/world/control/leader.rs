@@ -102,6 +102,7 @@ impl Inner {
         }
         self.see_to_voters(&group, &state);
         self.count_back(&group, &state, term).await;
+        self.name_first_areas(&group, &state).await;
         let observed = self.observed(&group, &state, term, now_ms);
         let silence_ms_max = millis(self.patience(SILENCE_MAX, ROUND_TRIPS_TO_ASK));
         let patience = FailoverTimeouts { silence_ms_max, asking_ms: lease_ms / ASKING_PER_LEASE };
@@ -131,6 +132,16 @@ impl Inner {
         }
     }
 
+    /// Names the configured areas. That cannot be done with the founding, as regions join after it.
+    async fn name_first_areas(&self, group: &Group, state: &ControlState) {
+        let areas = self.first_areas.lock().clone();
+        let have_joined = !areas.is_empty() && state.members().map(|region| &region.id).eq(areas.keys());
+        if have_joined && state.residency.key == 0 {
+            let key = (u128::from(self.node.random_u64()) << 64 | u128::from(self.node.random_u64())).max(1);
+            self.propose_change(group, ControlCommand::SetAreas { areas, key, leaves_area: false }).await;
+        }
+    }
+
     /// Proposes the first entry of a group that this node has founded anew: the state from which it goes on.
     async fn go_on(&self, group: &Group, founding: Founding) {
         let Some(state) = self.known.latest().filter(|known| known.founding() == founding) else { return };
@@ -142,6 +153,8 @@ impl Inner {
         let text = match &command {
             // It contains the hashes of passwords.
             ControlCommand::GoOnFrom { state } => format!("GoOnFrom {{ version: {} }}", state.version),
+            // Its key is secret.
+            ControlCommand::SetAreas { areas, .. } => format!("SetAreas {{ areas: {areas:?} }}"),
             other => format!("{other:?}"),
         };
         let Ok(change) = encode_change(self.node.written().now(), &command) else {

@@ -77,6 +77,13 @@ impl Control {
         Self { inner: Arc::new(Inner::new(node, rpc, directory, options)) }
     }
 
+    /// Has the world begin with these areas, once exactly these regions have joined. Areas that were ever named stay as they are.
+    #[must_use]
+    pub fn with_areas(self, areas: std::collections::BTreeMap<RegionId, String>) -> Self {
+        *self.inner.first_areas.lock() = areas;
+        self
+    }
+
     /// Starts taking part in the control group of `world`, once the region is founded.
     pub(crate) async fn start(&self, world: u128) {
         let inner = &self.inner;

@@ -6,9 +6,12 @@ use crate::http::api::{
     LossPolicy, Regions, Route, RouteOf,
 };
 use axum::{Json, http::StatusCode};
-use sojourn_cluster::world::{
-    control::{Control, NotAgreed},
-    routing::client_address::parse_address,
+use sojourn_cluster::{
+    region::failover::shard_report::SessionsByHome,
+    world::{
+        control::{Control, NotAgreed},
+        routing::client_address::parse_address,
+    },
 };
 use sojourn_core::{
     NodeId, RegionId,
@@ -43,26 +46,43 @@ pub async fn regions(node: &Node, with_counts: bool) -> Regions {
     if !with_counts {
         return regions;
     }
-    let (conflicts, homes) =
-        tokio::join!(conflicts::count(node, COUNT_TIMEOUT), timeout(COUNT_TIMEOUT, node.admin.homes()));
-    let homes = homes.ok().and_then(Result::ok);
+    let (conflicts, homes) = tokio::join!(conflicts::count(node, COUNT_TIMEOUT), homes(node));
     Regions { conflicts, ..regions.with_homes(view.as_ref(), homes.as_ref()) }
+}
+
+/// The sessions that this region has, if its shards tell in time.
+pub(super) async fn homes(node: &Node) -> Option<SessionsByHome> {
+    timeout(COUNT_TIMEOUT, node.admin.homes()).await.ok()?.ok()
 }
 
 pub async fn fail_over(node: Node, Body(FailOver { region, force }): Body<FailOver>) -> Answer<Done> {
     tracing::info!(target: "audit", region, force, "a region is failed over");
     let (control, state) = world(&node)?;
-    control.fail_over(named(&state, &region)?.id, force, node.backend.now_ms()).await?;
+    let lost = named(&state, &region)?.id;
+    // With force it is also how the rest of the world goes on without a whole area.
+    if !force && state.is_confined() {
+        let view = control.view().await;
+        check_heirs(&FailOverPlan::of(&state, lost, view.here, view.figures.as_ref(), None))?;
+    }
+    control.fail_over(lost, force, node.backend.now_ms()).await?;
     control.wait_applied(state.version + 1).await;
     Ok(DONE)
+}
+
+/// Refuses a failover after which sessions would wait for a region of their area.
+fn check_heirs(plan: &FailOverPlan) -> Result<(), HttpError> {
+    let waiting = plan.homes.iter().find_map(|home| Some((&home.region, home.waits_for_area.as_ref()?)));
+    let Some((region, area)) = waiting else { return Ok(()) };
+    let error = format!("only a region of the area {area} may take over the sessions of {region}, and none can now");
+    let mend = "bring one of them back first; with --force nobody writes these sessions until then";
+    Err(HttpError::new(StatusCode::CONFLICT, &error, mend))
 }
 
 pub async fn plan_failover(node: Node, Body(FailOverWhatIf { region }): Body<FailOverWhatIf>) -> Answer<FailOverPlan> {
     let (control, state) = world(&node)?;
     let lost = named(&state, &region)?.id;
-    let (view, homes) = tokio::join!(control.view(), timeout(COUNT_TIMEOUT, node.admin.homes()));
-    let homes = homes.ok().and_then(Result::ok);
-    Ok(Json(FailOverPlan::of(&state, lost, view.figures.as_ref(), homes.as_ref())))
+    let (view, homes) = tokio::join!(control.view(), homes(&node));
+    Ok(Json(FailOverPlan::of(&state, lost, view.here, view.figures.as_ref(), homes.as_ref())))
 }
 
 pub async fn fail_back(node: Node, Body(FailBack { region }): Body<FailBack>) -> Answer<Done> {
@@ -99,7 +119,7 @@ pub async fn plan_drain(node: Node, Body(DrainWhatIf { region }): Body<DrainWhat
     let (_, state) = world(&node)?;
     let from = named(&state, &region)?.id;
     let homes = node.admin.homes().await?;
-    Ok(Json(Draining::of(&state, from, homes.get(&from).unwrap_or(&BTreeMap::new()))))
+    Ok(Json(Draining::of(&state, from, node.backend.region().region, homes.get(&from).unwrap_or(&BTreeMap::new()))))
 }
 
 pub async fn forget(node: Node, Body(ForgetRegion { region }): Body<ForgetRegion>) -> Answer<Done> {
@@ -152,7 +172,7 @@ pub(super) fn named<'a>(state: &'a ControlState, name: &str) -> Result<&'a Regio
     })
 }
 
-async fn propose(control: &Control, known: &ControlState, command: ControlCommand) -> Answer<Done> {
+pub(super) async fn propose(control: &Control, known: &ControlState, command: ControlCommand) -> Answer<Done> {
     control.propose(command).await?;
     // So that the operator's next request to this node already sees the change.
     control.wait_applied(known.version + 1).await;

@@ -1,6 +1,7 @@
 //! The administration API in JSON under `/v1`. Each handler decodes the request, calls the region, and encodes the
 //! answer.
 
+mod areas;
 mod audit;
 mod cluster;
 mod conflicts;
@@ -61,6 +62,7 @@ fn for_viewers() -> Router<Node> {
         .route("/me", get(login::me))
         .route("/status", get(cluster::status))
         .route("/regions", get(control::status))
+        .route("/regions/areas", get(areas::show))
         .route("/regions/drain/plan", post(control::plan_drain))
         .route("/regions/failover/plan", post(control::plan_failover))
         .route("/regions/route", post(control::explain_route))
@@ -75,6 +77,7 @@ fn for_viewers() -> Router<Node> {
         .route("/keys", get(keys::show))
         .route("/namespaces", get(namespaces::list))
         .route("/namespaces/{name}", get(namespaces::show))
+        .route("/namespaces/{name}/where", get(areas::whereabouts))
         .merge(live::routes())
         .merge(slow::routes())
         .merge(stats::routes())
@@ -120,6 +123,7 @@ fn for_admins() -> Router<Node> {
     Router::new()
         .route("/users", get(users::list).post(users::create))
         .route("/users/{name}", patch(users::set).delete(users::forget))
+        .route("/regions/areas", post(areas::set))
         .route("/regions/forget", post(control::forget))
         .route("/migrations", post(migrations::begin))
         .route("/migrations/check", post(migrations::check))

@@ -12,34 +12,29 @@ use crate::{
 use axum::{Json, http::StatusCode};
 use sojourn_cluster::region::relocation::session_move::{Moved, NotMoved};
 use sojourn_core::{
-    Key, Slot,
+    Key, Refusal, Slot,
     control::{ControlState, Region},
-    policy::Namespace,
 };
 
 pub async fn move_session(node: Node, Body(body): Body<MoveSession>) -> Answer<MovedSession> {
-    let MoveSession { namespace, id, to } = body;
+    let MoveSession { namespace, id, to, leave_area } = body;
     let (id, namespace) = (unescape(&id), node.namespace(&namespace)?);
     let key = Key::new(namespace.id, &id)?;
     let (_, state) = world(&node)?;
     let to = named(&state, &to)?;
-    check(&state, to, &namespace, key.slot())?;
-    audit(&node, &namespace, &id, &format!("moved to region {}", to.name));
-    match node.admin.move_session(key, to.id).await {
+    check(&state, to, key.slot())?;
+    let leaving = if leave_area { ", also if that is in another area" } else { "" };
+    audit(&node, &namespace, &id, &format!("moved to region {}{leaving}", to.name));
+    match node.admin.move_session(key, to.id, leave_area).await {
         Ok(moved) => Ok(Json(MovedSession { moved: moved == Moved::Arrived })),
         Err(error) => Err(refused(&to.name, error)),
     }
 }
 
-/// Checks whether a region accepts sessions of the namespace.
-fn check(state: &ControlState, to: &Region, namespace: &Namespace, slot: Slot) -> Result<(), HttpError> {
+/// Checks whether a region accepts sessions.
+fn check(state: &ControlState, to: &Region, slot: Slot) -> Result<(), HttpError> {
     let name = &to.name;
     let refuse = |error: String, mend: &str| Err(HttpError::new(StatusCode::CONFLICT, &error, mend));
-    let residency = state.namespaces.get(&namespace.id).map(|known| &known.policy.residency);
-    if residency.is_some_and(|residency| !residency.allows(to.id)) {
-        let error = format!("sessions of namespace {} may not be held in region {name}", namespace.name);
-        return refuse(error, "name a region that its residency allows");
-    }
     if to.draining {
         let mend = format!("name another region, or end that with `sojourn region drain {name} --undo`");
         return refuse(format!("region {name} is being drained: homes move away from it"), &mend);
@@ -66,6 +61,14 @@ fn refused(to: &str, error: NotMoved) -> HttpError {
             let mend = "it arrives once the regions hear of each other: `sojourn region status`; asking again is safe";
             HttpError::new(StatusCode::SERVICE_UNAVAILABLE, &error, mend)
         }
+        NotMoved::Refused(Refusal::Stays) => {
+            let error = format!("sessions of this namespace stay in their area, and region {to} is in another");
+            HttpError::new(
+                StatusCode::CONFLICT,
+                &error,
+                "name a region of its area, or add --leave-area if it is to leave",
+            )
+        }
         NotMoved::Refused(refusal) => refusal.into(),
         NotMoved::Unavailable(error) => error.into(),
     }
@@ -76,15 +79,12 @@ mod tests {
     use super::*;
     use sojourn_core::{
         NodeId, RegionId,
-        control::{Cause, ControlCommand, Residency, WorldPolicy, sample_world},
-        region::{DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_NAME},
+        control::{Cause, ControlCommand, sample_world},
     };
 
     fn says(state: &ControlState, to: &str) -> Result<(), String> {
-        let policy = sojourn_core::policy::Policy::default();
-        let namespace = Namespace { id: DEFAULT_NAMESPACE, name: DEFAULT_NAMESPACE_NAME.to_owned(), policy };
         let to = named(state, to).map_err(|refused| format!("{refused:?}"))?;
-        check(state, to, &namespace, Slot::default()).map_err(|refused| format!("{refused:?}"))
+        check(state, to, Slot::default()).map_err(|refused| format!("{refused:?}"))
     }
 
     #[test]
@@ -98,10 +98,11 @@ mod tests {
         let cause = Cause::Operator { force: true };
         state.apply(ControlCommand::Fence { region: RegionId(0), cause, at: 5 });
         assert!(has(says(&state, "na"), "does not write its own sessions"));
-        let residency = Residency::Only([RegionId(0)].into());
-        let policy = WorldPolicy { residency, ..WorldPolicy::default() };
-        let name = DEFAULT_NAMESPACE_NAME.to_owned();
-        state.apply(ControlCommand::SetNamespace { name, over: None, policy: Box::new(policy) });
-        assert!(has(says(&state, "apac"), "may not be held in region apac"));
+    }
+
+    #[test]
+    fn who_would_take_a_session_out_of_its_area_is_told_the_flag() {
+        let said = format!("{:?}", refused("na", NotMoved::Refused(Refusal::Stays)));
+        assert!(said.contains("region na is in another") && said.contains("--leave-area"), "{said}");
     }
 }

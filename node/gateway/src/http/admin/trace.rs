@@ -27,10 +27,23 @@ pub async fn show(node: Node, Body(TraceSession { namespace, id }): Body<TraceSe
     let (region, now) = (node.backend.region(), node.backend.now_ms());
     let origin = region.provenance(namespace.id, &id);
     let name = |region| node.region_name(region);
-    let known: Vec<(String, &RegionTrace)> =
+    let mut known: Vec<(String, &RegionTrace)> =
         traces.iter().filter_map(|(region, trace)| Some((name(*region), trace.as_ref().ok()?))).collect();
     let story = Story::of(&known);
+    // A region that may not hold the session is not behind with it.
+    let world = node.world().zip(story.home());
+    let may_hold =
+        |region| world.as_ref().is_none_or(|(world, home)| world.residency.allows(region, namespace.id, *home));
+    let abroad: Vec<String> =
+        traces.iter().filter(|(region, _)| !may_hold(*region)).map(|(region, _)| name(*region)).collect();
+    known.retain(|(region, _)| !abroad.contains(region));
     let (answer, mut notes) = (story.answer(origin, now), trace_answer::notes(&story, &known, name));
+    if !abroad.is_empty() {
+        notes.push(format!(
+            "Sessions of its namespace stay in their area, so it is not copied to {}.",
+            abroad.join(", ")
+        ));
+    }
     let silent = traces.iter().filter_map(|(region, trace)| Some((name(*region), trace.as_ref().err()?)));
     notes.extend(silent.map(|(region, error)| format!("What region {region} knows is missing: {error}.")));
     notes.extend(namespace.policy.moving.migration.as_ref().map(|migration| {
@@ -48,11 +61,16 @@ pub async fn show(node: Node, Body(TraceSession { namespace, id }): Body<TraceSe
     let (session, user_hash) =
         (region.mint_key.pseudonym(namespace.id, &id), user.map(|user| region.mint_key.pseudonym(namespace.id, user)));
     let (user, created_at) = (user.map(escape), story.created());
-    let regions = traces.iter().map(|(region, trace)| shown(name(*region), trace, &name)).collect();
+    let regions = traces.iter().map(|(region, trace)| shown(name(*region), trace, may_hold(*region), &name)).collect();
     Ok(Json(SessionTrace { answer, notes, session, user, user_hash, created_at, regions, conflicts, now }))
 }
 
-fn shown(region: String, trace: &Result<RegionTrace, Unavailable>, name: &impl Fn(RegionId) -> String) -> TracedRegion {
+fn shown(
+    region: String,
+    trace: &Result<RegionTrace, Unavailable>,
+    may_hold: bool,
+    name: &impl Fn(RegionId) -> String,
+) -> TracedRegion {
     let RegionTrace { shard, moves_to: _, replicas, silent } = match trace {
         Ok(trace) => trace,
         Err(error) => {
@@ -64,7 +82,7 @@ fn shown(region: String, trace: &Result<RegionTrace, Unavailable>, name: &impl F
     let lacks = |replica: &ReplicaTrace| leader.map(|leader| leader.applied.saturating_sub(replica.applied));
     let answering = replicas.iter().map(|(node, replica)| TracedReplica {
         leads: replica.leads,
-        behind_entries: lacks(replica),
+        behind_entries: lacks(replica).filter(|_| may_hold),
         ..replica_of(node, replica.known.as_ref(), name)
     });
     let silent = silent.iter().map(|node| TracedReplica { state: "silent".to_owned(), ..replica_of(node, None, name) });
@@ -72,7 +90,7 @@ fn shown(region: String, trace: &Result<RegionTrace, Unavailable>, name: &impl F
         region,
         error: None,
         shard: Some(shard.0),
-        copied_ms: leader.and_then(|leader| leader.copied_ms),
+        copied_ms: leader.and_then(|leader| leader.copied_ms).filter(|_| may_hold),
         replicas: answering.chain(silent).collect(),
     }
 }

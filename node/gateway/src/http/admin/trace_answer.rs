@@ -51,6 +51,11 @@ impl<'a> Story<'a> {
         ended.or(owner.map(|owner| &*owner.user)).filter(|user| !user.is_empty())
     }
 
+    /// Its home region.
+    pub fn home(&self) -> Option<RegionId> {
+        self.known.map(|known| known.view.home)
+    }
+
     /// When it was created.
     pub fn created(&self) -> Option<Stamp> {
         let lives = self.known.filter(|known| known.life == Life::Live);

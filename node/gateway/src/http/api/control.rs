@@ -1,6 +1,6 @@
 //! What the regions of a world have agreed on, in JSON.
 
-use super::{region_drain::Draining, region_status::RegionStatus};
+use super::{areas::staying, region_drain::Draining, region_status::RegionStatus};
 use serde::{Deserialize, Serialize};
 use sojourn_cluster::{
     region::failover::shard_report::SessionsByHome,
@@ -37,6 +37,9 @@ pub struct Regions {
     pub contradictions: Vec<String>,
     /// How many conflicts the journal has; `None` if not all shards answer in time.
     pub conflicts: Option<u64>,
+    /// The namespaces whose sessions stay in their area.
+    #[serde(default)]
+    pub staying: Vec<String>,
     /// The regions, by number.
     pub regions: Vec<RegionStatus>,
 }
@@ -82,7 +85,7 @@ impl Regions {
         let nothing = ControlState::default();
         let state = view.and_then(|view| view.state.as_deref()).unwrap_or(&nothing);
         let figures = view.and_then(|view| view.figures.as_ref());
-        let regions = state.regions.values().map(|region| RegionStatus::new(state, region, figures));
+        let regions = state.regions.values().map(|region| RegionStatus::new(state, region, id, figures));
         let alone = view.is_none().then(|| RegionStatus::alone(here, id));
         Self {
             here: here.to_owned(),
@@ -94,6 +97,7 @@ impl Regions {
             problem: view.and_then(|view| view.complaint.clone()),
             contradictions: Vec::new(),
             conflicts: None,
+            staying: staying(state),
             regions: alone.into_iter().chain(regions).collect(),
         }
     }
@@ -102,7 +106,7 @@ impl Regions {
     #[must_use]
     pub fn at(mut self, view: Option<&View>, now: Stamp) -> Self {
         let Some(state) = view.and_then(|view| view.state.as_deref()) else { return self };
-        let foreign_ms = state.namespaces.values().map(|known| known.policy.policy.foreign_absolute_ms);
+        let foreign_ms = state.namespaces.values().map(|known| known.policy.foreign_absolute_ms);
         let foreign_ms_min = foreign_ms.min().unwrap_or(u64::MAX);
         for region in &mut self.regions {
             let known = state.regions.get(&RegionId(region.id)).filter(|known| known.diverged);
@@ -118,8 +122,8 @@ impl Regions {
         for region in &mut self.regions {
             let sessions = homes.get(&RegionId(region.id)).unwrap_or(&none);
             region.homes = Some(sessions.values().sum());
-            let state = view.and_then(|view| view.state.as_deref()).filter(|_| region.draining);
-            region.drain = state.map(|state| Draining::of(state, RegionId(region.id), sessions));
+            let drained = view.and_then(|view| Some((view.state.as_deref()?, view.here))).filter(|_| region.draining);
+            region.drain = drained.map(|(state, here)| Draining::of(state, RegionId(region.id), here, sessions));
         }
         self
     }

@@ -1,6 +1,9 @@
 //! Failovers in JSON: who decides on them, requests for them, and who would write a region's sessions after one.
 
-use super::control::name_of;
+use super::{
+    areas::{staying, uncounted},
+    control::name_of,
+};
 use serde::{Deserialize, Serialize};
 use sojourn_cluster::{region::failover::shard_report::SessionsByHome, world::control::Figures};
 use sojourn_core::{RegionId, control::ControlState, failover::heir_among};
@@ -65,34 +68,49 @@ pub struct FailOverPlan {
 }
 
 /// A home region that would get another writer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HandedOver {
     /// The home region.
     pub region: String,
     /// Who would write its sessions; `None` if no region could.
     pub to: Option<String>,
-    /// How many sessions it has; `None` if not all shards answer in time.
+    /// How many sessions it has; `None` if not all shards answer in time, or if some stay in another area.
     pub sessions: Option<u64>,
+    /// The namespaces whose sessions nobody would serve until it is back, because they stay in its area and `to` is in another.
+    #[serde(default)]
+    pub closed: Vec<String>,
+    /// Its area, if only a region of that may take over and none can.
+    #[serde(default)]
+    pub waits_for_area: Option<String>,
 }
 
 /// A region that was silent for longer than this is not counted on.
 const SILENT_MS_MAX: u64 = 15_000;
 
 impl FailOverPlan {
-    /// The plan for the region `lost`, if those take part that answer now.
+    /// The plan for the region `lost`, if those take part that answer now. `sessions` are those that `here` counts.
     pub fn of(
         state: &ControlState,
         lost: RegionId,
+        here: RegionId,
         figures: Option<&Figures>,
         sessions: Option<&SessionsByHome>,
     ) -> Self {
         let silent_ms = |region: RegionId| figures.and_then(|figures| figures.silent_ms.get(&region).copied());
         let answers = |region: RegionId| region != lost && silent_ms(region).is_none_or(|ms| ms <= SILENT_MS_MAX);
         let written = state.regions.values().filter(|home| home.holders().contains(&lost));
-        let homes = written.map(|home| HandedOver {
-            region: home.name.clone(),
-            to: heir_among(state, home, answers).map(|heir| name_of(state, heir)),
-            sessions: sessions.map(|all| all.get(&home.id).map_or(0, |of_home| of_home.values().sum())),
+        let homes = written.map(|home| {
+            let heir = heir_among(state, home, answers);
+            let is_closed = heir.is_some_and(|heir| !state.residency.is_same_area(home.id, heir));
+            let waits = heir.is_none() && state.is_confined() && !state.is_only_holder(home.id);
+            let sessions = sessions.filter(|_| uncounted(state, home.id, here).is_empty());
+            HandedOver {
+                region: home.name.clone(),
+                to: heir.map(|heir| name_of(state, heir)),
+                sessions: sessions.map(|all| all.get(&home.id).map_or(0, |of_home| of_home.values().sum())),
+                closed: if is_closed { staying(state) } else { Vec::new() },
+                waits_for_area: state.residency.areas.get(&home.id).filter(|_| waits).cloned(),
+            }
         });
         Self {
             homes: homes.collect(),
@@ -118,8 +136,14 @@ mod tests {
             ..Figures::default()
         };
         let sessions = BTreeMap::from([(RegionId(0), BTreeMap::from([(NamespaceId(0), 40)]))]);
-        let plan = |figures: Option<&Figures>| FailOverPlan::of(&state, RegionId(0), figures, Some(&sessions));
-        let home = |to: &str| HandedOver { region: "na".to_owned(), to: Some(to.to_owned()), sessions: Some(40) };
+        let plan =
+            |figures: Option<&Figures>| FailOverPlan::of(&state, RegionId(0), RegionId(1), figures, Some(&sessions));
+        let home = |to: &str| HandedOver {
+            region: "na".to_owned(),
+            to: Some(to.to_owned()),
+            sessions: Some(40),
+            ..HandedOver::default()
+        };
         assert_eq!(plan(Some(&figures(&[(0, 70_000)]))).homes, [home("eu")]);
         let without = plan(Some(&figures(&[(0, 70_000), (1, 60_000)])));
         assert_eq!((without.homes, without.silent_ms), (vec![home("apac")], Some(70_000)));

@@ -27,7 +27,7 @@ pub struct Route {
     pub table_region: Option<String>,
     /// The home region; `None` if no region accepts new sessions.
     pub region: Option<String>,
-    /// The rule that decided: `country`, `nearest`, `default`, `placeless`, `residency`, `chosen`, or `none`.
+    /// The rule that decided: `country`, `nearest`, `default`, `placeless`, `chosen`, or `none`.
     pub why: String,
     /// The region that would have been chosen if it accepted new sessions.
     pub instead_of: Option<String>,
@@ -103,7 +103,6 @@ impl From<Explanation> for Route {
 
 fn why(why: Why) -> &'static str {
     match why {
-        Why::Residency => "residency",
         Why::Chosen => "chosen",
         Why::Country(_) => "country",
         Why::Nearest { .. } => "nearest",

@@ -3,6 +3,7 @@
 //! Names are stable; new fields may be added. Times are in ms since the Unix epoch; durations end in `_ms`, sizes in
 //! `_bytes`. Ids and values that are not printable text are escaped by [`crate::notation::escape`].
 
+mod areas;
 pub mod audit;
 mod cluster;
 mod conflict;
@@ -23,7 +24,9 @@ mod trace;
 mod transfer;
 mod upgrade;
 mod user;
+mod whereabouts;
 
+pub use areas::{Areas, RegionResidency, SetAreas, Stage};
 pub use cluster::{AddMember, Added, Addresses, Drain, Group, Log, Member, Remove, Replica, Status, Transfer};
 pub use conflict::{Conflict, Conflicts, ListConflicts, Side};
 pub use control::{ControlGroup, Regions, Voter};
@@ -47,11 +50,13 @@ pub use slots::{MoveSlots, ShardSlots, SlotMove, SlotsPlan, SlotsWanted, SpreadS
 pub use slow::{SlowOperation, SlowOperations, Wait};
 pub use trace::{SessionTrace, TraceSession, TracedRegion, TracedReplica};
 pub use transfer::{
-    BackupHead, ExportSessions, ExportedSessions, ImportSessions, Imported, Lifetime, ListRevocations, Pairs,
-    PortableSession, Rejected, Revocations, Revoked, Text, Time, Unreadable,
+    AreaOfNode, BackupHead, ExportSessions, ExportedSessions, ImportSessions, Imported, Lifetime, ListRevocations,
+    Pairs, PortableSession, Rejected, Revocations, Revoked, Text, Time, Unreadable,
 };
 
 pub use user::{Login, Me, NewToken, SetUser, User, UserList};
+
+pub use whereabouts::{Keeper, Whereabouts};
 
 pub use upgrade::{FinalizeUpgrade, RegionUpgrade, Upgrade};
 

@@ -1,6 +1,6 @@
 //! Moving the sessions of a region to others, in JSON.
 
-use super::control::name_of;
+use super::{areas::uncounted, control::name_of};
 use serde::{Deserialize, Serialize};
 use sojourn_core::{
     NamespaceId, RegionId,
@@ -36,6 +36,9 @@ pub struct Draining {
     pub goes: Vec<Goes>,
     /// How many stay, and why.
     pub stays: Vec<Stays>,
+    /// The namespaces whose sessions are missing here, because they stay in another area than that of the answering region.
+    #[serde(default)]
+    pub uncounted: Vec<String>,
 }
 
 /// Sessions that go to another region.
@@ -60,8 +63,8 @@ pub struct Stays {
 }
 
 impl Draining {
-    /// Forecasts where the sessions of region `from` go. `sessions` has the number of sessions per namespace.
-    pub fn of(state: &ControlState, from: RegionId, sessions: &BTreeMap<NamespaceId, u64>) -> Self {
+    /// Forecasts where the sessions of region `from` go. `sessions` has how many `here` counts in each namespace.
+    pub fn of(state: &ControlState, from: RegionId, here: RegionId, sessions: &BTreeMap<NamespaceId, u64>) -> Self {
         let Forecast { goes, stays } = Forecast::of(state, from, sessions);
         let goes = goes.into_iter().map(|(to, sessions)| Goes { region: name_of(state, to), sessions });
         let stays = stays.into_iter().map(|((why, namespace), sessions)| Stays {
@@ -74,7 +77,7 @@ impl Draining {
             }
             .to_owned(),
         });
-        Self { goes: goes.collect(), stays: stays.collect() }
+        Self { goes: goes.collect(), stays: stays.collect(), uncounted: uncounted(state, from, here) }
     }
 
     /// The number of sessions, moving and staying.

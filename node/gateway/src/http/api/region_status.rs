@@ -1,6 +1,6 @@
 //! Who writes a region's sessions, and what became of the writes that others may lack, in JSON.
 
-use super::{control::name_of, region_drain::Draining};
+use super::{RegionResidency, control::name_of, region_drain::Draining};
 use serde::{Deserialize, Serialize};
 use sojourn_cluster::world::control::Figures;
 use sojourn_core::{
@@ -66,11 +66,14 @@ pub struct RegionStatus {
     /// Regions that were writing its sessions when they were lost themselves, and what happened to their last writes.
     #[serde(default)]
     pub strays: Vec<Stray>,
-    /// How many sessions have it as their home region, as counted in the answering region. `None` if not all shards
-    /// answer in time.
+    /// How many sessions have it as their home region, as counted in the answering region: without those that stay in another area.
+    /// `None` if not all shards answer in time.
     pub homes: Option<u64>,
     /// Where its sessions will go, if it is being drained and they could be counted.
     pub drain: Option<Draining>,
+    /// What areas mean for it.
+    #[serde(default)]
+    pub residency: RegionResidency,
 }
 
 /// A range of slots and the region that writes its sessions.
@@ -140,8 +143,8 @@ impl RegionStatus {
         }
     }
 
-    /// The status of a region of a world.
-    pub(super) fn new(state: &ControlState, region: &Region, figures: Option<&Figures>) -> Self {
+    /// The status of a region of a world, as a node of region `here` tells it.
+    pub(super) fn new(state: &ControlState, region: &Region, here: RegionId, figures: Option<&Figures>) -> Self {
         let name = |region: RegionId| name_of(state, region);
         let handover = region.handover();
         let cut = region.cut.iter().map(|((of, shard), gap)| Cut {
@@ -186,6 +189,7 @@ impl RegionStatus {
                 .collect(),
             homes: None,
             drain: None,
+            residency: RegionResidency::new(state, region, here),
         }
     }
 }

@@ -45,6 +45,9 @@ pub struct MoveSession {
     pub id: String,
     /// The name of the new home region.
     pub to: String,
+    /// Whether it may be in another area, although the namespace's sessions stay in theirs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub leave_area: bool,
 }
 
 /// The answer to `move`.

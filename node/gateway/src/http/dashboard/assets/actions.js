@@ -62,10 +62,15 @@ export const failOver = (region) =>
     of: region,
     title: `Fail over ${region}?`,
     verb: `Fail over ${region}`,
-    explain: async () => [
-      `Other regions write the sessions of ${region} from then on, and ${region} may not.`,
-      `What it wrote in its last moments may be missing until it is back; nothing of it is lost for good.`,
-    ],
+    async explain() {
+      const { homes } = await ask("regions/failover/plan", { region }).catch(() => ({ homes: [] }));
+      const closed = homes.filter(({ closed }) => closed.length > 0);
+      return [
+        `Other regions write the sessions of ${region} from then on, and ${region} may not.`,
+        ...closed.map((home) => `The sessions of ${list(home.closed)} stay in the area of ${home.region}: nobody serves them until it is back.`),
+        `What it wrote in its last moments may be missing until it is back; nothing of it is lost for good.`,
+      ];
+    },
     act: () => ask("regions/failover", { region, force: false }).then(() => `Others take over for ${region}.`),
   });
 
@@ -84,11 +89,12 @@ export const drainRegion = (region) =>
     title: `Drain ${region}?`,
     verb: `Drain ${region}`,
     async explain() {
-      const { goes, stays } = await ask("regions/drain/plan", { region });
+      const { goes, stays, uncounted } = await ask("regions/drain/plan", { region });
       const staying = stays.reduce((sum, { sessions }) => sum + sessions, 0);
       return [
         goes.length ? `${list(goes.map(({ region, sessions }) => `${many(sessions, "session")} to ${region}`))} will move.` : "There is nothing to move.",
         staying > 0 && `${many(staying, "session")} will stay, because no other region may or can take them.`,
+        uncounted.length > 0 && `The sessions of ${list(uncounted)} stay in the area of ${region}, and are not counted here.`,
         `New sessions begin in other regions. Nobody is logged out.`,
       ].filter(Boolean);
     },

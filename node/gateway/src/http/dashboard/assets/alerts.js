@@ -3,7 +3,7 @@
 import { failBack, failOver, pauseMigration, pauseRebalancing, removeNode } from "./actions.js";
 import { say } from "./dialog.js";
 import { h } from "./dom.js";
-import { count, many, named, span, time } from "./format.js";
+import { count, list, many, named, span, time } from "./format.js";
 import { overview } from "./overview.js";
 import { Table } from "./table.js";
 
@@ -83,6 +83,7 @@ export function now(picture) {
     ` in ${many(shards, "shard")}`,
     regions > 1 && `, with ${many(regions - 1, "other region")}`,
     ".",
+    picture.world?.staying?.length > 0 && ` Of ${list(picture.world.staying)}, they keep only those of their own area.`,
   ];
   const silent = silentElsewhere(picture);
   return [

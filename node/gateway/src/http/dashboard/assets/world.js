@@ -56,6 +56,12 @@ const writers = ({ region, acting }) => {
   return names.length === 0 ? "nobody" : names[0] === region && names.length === 1 ? "itself" : names.join(", ");
 };
 
+/** A region's area, and what is unusual about it. */
+function areaOf({ residency: { area, stage = "done", only_holder, closed, heirless } = {} }) {
+  const loss = closed ? "its sessions that stay are closed" : heirless ? "waits for a region of it" : only_holder && "alone in it";
+  return [area, loss, stage !== "done" && stage].filter(Boolean).join(", ") || null;
+}
+
 const lease = ({ phase, leased, silent_ms }, { failover, control }) =>
   failover !== "automatic" ? "not needed" : !control ? "unknown" : phase !== "serving" ? "ended" : !leased ? "not yet" : !(silent_ms >= 2000) ? "valid" : `renewed ${span(silent_ms)} ago`;
 
@@ -75,12 +81,13 @@ function acts({ row: region, picture }) {
 
 const regions = new Table("Regions", [
   ["Region", ({ row }) => row.region],
+  ["Area", ({ row }) => areaOf(row)],
   ["State", ({ row, picture }) => stateOf(row, picture.world) || (row.draining && "draining")],
   ["Written by", ({ row }) => writers(row)],
   ["Epoch", ({ row }) => count(row.epoch), true],
   ["Lease", ({ row, picture }) => lease(row, picture.world)],
   ["Copies here are", ({ row, picture }) => (lag(row, picture) === null ? "the originals" : lag(row, picture) === undefined ? "–" : `${old(lag(row, picture))} old`)],
-  ["Sessions at home", ({ row }) => count(row.homes), true],
+  ["Sessions at home", ({ row }) => `${count(row.homes)}${row.residency?.uncounted ? ", and those that stay" : ""}`, true],
   ["Ops/s", ({ row, picture }) => rate(load(row, picture).per_s), true],
   ["p99", ({ row, picture }) => latency(load(row, picture).p99_ms), true],
   ["No answer from", ({ row, picture }) => named(load(row, picture).silent ?? []) || null],

@@ -1,0 +1,141 @@
+//! What each region keeps of a namespace, for an auditor.
+
+use super::{Stage, control::name_of};
+use serde::{Deserialize, Serialize};
+use sojourn_cluster::{region::failover::shard_report::SessionsByHome, world::control::View};
+use sojourn_core::{
+    control::{ControlState, Region},
+    policy::Namespace,
+};
+use std::collections::BTreeMap;
+
+/// `GET /v1/namespaces/{name}/where`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Whereabouts {
+    /// The namespace's name.
+    pub namespace: String,
+    /// Whether its sessions are to stay in their area. They do once `stage` is `done`.
+    pub stays: bool,
+    /// How far the slowest region is with the latest change.
+    pub stage: Stage,
+    /// The region of the answering node.
+    pub here: String,
+    /// Whether the leader of the control group answers. If not, this is what `here` has last heard.
+    pub is_current: bool,
+    /// How many of its sessions `here` has, by the area of their home, or by that region if it is in none. `None` if not all shards
+    /// answer in time.
+    pub held_here: Option<BTreeMap<String, u64>>,
+    /// The regions, by number.
+    pub regions: Vec<Keeper>,
+    /// What goes from one area to another, each in a sentence.
+    pub crosses: Vec<String>,
+}
+
+/// What a region keeps of a namespace.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Keeper {
+    /// The region.
+    pub region: String,
+    /// Its area.
+    pub area: Option<String>,
+    /// How far it is with the latest change; `None` if it was forgotten.
+    pub stage: Option<Stage>,
+    /// The home regions whose sessions it may hold.
+    pub may_hold: Vec<String>,
+    /// The regions that may take over the namespace's sessions if it is lost.
+    pub successors: Vec<String>,
+    /// What it keeps and why, in words.
+    pub keeps: String,
+}
+
+const CROSSES: [&str; 4] = [
+    "Ids of sessions: a region asks the others for an id that it does not have, and tells them of sessions that have ended.",
+    "Revocations of users, under a keyed hash in place of the name.",
+    "Sessions that are moved with `--leave-area`, or by the application. Their bytes may remain in the files of the old area until \
+     these are overwritten.",
+    "While a link between two regions is cut, what they send each other may pass through the memory of a third, in any area.",
+];
+
+const FORWARDED: &str = "Requests from other areas and their answers: contents pass through the memory of the nodes that were asked, and \
+                         are not kept there. `--abroad refuse` ends that.";
+const REFUSED: &str = "Requests from other areas are refused. What a client has sent with one was in the memory of the node that it asked.";
+
+impl Whereabouts {
+    /// The answer of a node of region `here`. Without a `view`, the region is the only one of its world.
+    pub fn new(namespace: &Namespace, here: &str, view: Option<&View>, homes: Option<&SessionsByHome>) -> Self {
+        let state = view.and_then(|view| view.state.as_deref());
+        let stays = state.is_some_and(|state| state.residency.stays(namespace.id));
+        let place = |home| {
+            let Some(state) = state else { return here.to_owned() };
+            state.residency.areas.get(&home).cloned().unwrap_or_else(|| name_of(state, home))
+        };
+        let held_here = homes.map(|homes| {
+            let mut held = BTreeMap::new();
+            for (home, count) in homes.iter().filter_map(|(home, all)| Some((*home, all.get(&namespace.id)?))) {
+                *held.entry(place(home)).or_default() += count;
+            }
+            held
+        });
+        let regions = match state {
+            Some(state) => state.regions.values().map(|region| Keeper::new(state, region, namespace)).collect(),
+            None => vec![Keeper::alone(here)],
+        };
+        let requests = if namespace.policy.refuses_abroad() { REFUSED } else { FORWARDED };
+        let crosses = [requests].into_iter().chain(CROSSES).filter(|_| stays);
+        Self {
+            namespace: namespace.name.clone(),
+            stays,
+            stage: state.map_or(Stage::Done, |state| state.world_stage().into()),
+            here: here.to_owned(),
+            is_current: view.is_none_or(|view| view.figures.is_some()),
+            held_here,
+            regions,
+            crosses: crosses.map(str::to_owned).collect(),
+        }
+    }
+}
+
+impl Keeper {
+    fn alone(name: &str) -> Self {
+        Self {
+            region: name.to_owned(),
+            area: None,
+            stage: Some(Stage::Done),
+            may_hold: vec![name.to_owned()],
+            successors: Vec::new(),
+            keeps: "all sessions, as it knows of no other region".to_owned(),
+        }
+    }
+
+    fn new(state: &ControlState, region: &Region, namespace: &Namespace) -> Self {
+        let residency = &state.residency;
+        let stage = (!region.is_forgotten()).then(|| Stage::from(state.stage(region)));
+        let held =
+            state.regions.values().filter(|home| stage.is_some() && residency.allows(region.id, namespace.id, home.id));
+        let may_hold: Vec<String> = held.map(|home| home.name.clone()).collect();
+        let may_succeed = |other: &&Region| {
+            other.id != region.id
+                && state.may_succeed(region.id, other.id)
+                && residency.allows(other.id, namespace.id, region.id)
+        };
+        let own = format!("the sessions at home in {}, as that is its area", may_hold.join(", "));
+        let keeps = match (stage, residency.stays(namespace.id)) {
+            (None, _) => "whatever its disks had when it was forgotten: nobody erases them".to_owned(),
+            (Some(Stage::Sorting), true) => format!("{own}; it may still have others, and lack some of these"),
+            (Some(Stage::Erasing), true) => format!("{own}; its files may still have others"),
+            (Some(Stage::Done), true) => own,
+            (Some(Stage::Sorting), false) if residency.pseudonymous.contains(&namespace.id) => {
+                "all sessions, as they need not stay; it may still lack some of other areas".to_owned()
+            }
+            (Some(_), false) => "all sessions, as they need not stay".to_owned(),
+        };
+        Self {
+            region: region.name.clone(),
+            area: residency.areas.get(&region.id).cloned(),
+            stage,
+            may_hold,
+            successors: state.members().filter(may_succeed).map(|other| other.name.clone()).collect(),
+            keeps,
+        }
+    }
+}

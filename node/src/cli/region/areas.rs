@@ -1,0 +1,137 @@
+//! `sojourn region areas`: which regions may hold each other's sessions, where these stay.
+
+use crate::cli::{
+    client::Client,
+    consent::{ConsentArgs, or_why_not},
+    output::{self, table},
+    residency::{WaitArgs, lone_areas},
+    watch::Shown,
+};
+use clap::{Args, Subcommand};
+use sojourn_gateway::http::api::{Areas, Done, Regions, SetAreas, Stage};
+use std::collections::BTreeMap;
+
+/// The arguments of `areas`.
+#[derive(Debug, Args)]
+pub struct AreasArgs {
+    #[command(flatten)]
+    shown: Shown,
+    #[command(subcommand)]
+    act: Option<Act>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Act {
+    /// Name the areas of all regions
+    Set {
+        /// An area and its regions, such as europe=eu-west,eu-north
+        #[arg(required = true, value_name = "AREA=REGION,...", value_parser = area)]
+        areas: Vec<(String, Vec<String>)>,
+        /// Let a region change its area although it takes sessions along that stay
+        #[arg(long)]
+        leave_area: bool,
+        #[command(flatten)]
+        consent: ConsentArgs,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
+    /// Take all regions out of their areas; refused while a namespace stays
+    Clear,
+}
+
+fn area(text: &str) -> Result<(String, Vec<String>), String> {
+    let parts = text.split_once('=').filter(|(_, regions)| !regions.split(',').any(str::is_empty));
+    let (area, regions) = parts.ok_or("write an area and its regions, such as europe=eu-west,eu-north")?;
+    Ok((area.to_owned(), regions.split(',').map(str::to_owned).collect()))
+}
+
+/// Shows the areas, or names them.
+///
+/// # Errors
+/// What went wrong, and what to do about it.
+pub async fn run(client: &Client, AreasArgs { shown, act }: AreasArgs) -> anyhow::Result<()> {
+    match act {
+        None => shown.run(client, async |client: &Client| client.get(PATH).await, page).await,
+        Some(Act::Clear) => {
+            let Done { .. } = client.post(PATH, &SetAreas { areas: BTreeMap::new(), leave_area: false }).await?;
+            output::print("No region is in an area any more.\n")
+        }
+        Some(Act::Set { areas: given, leave_area, consent, wait }) => {
+            let mut areas = BTreeMap::<_, Vec<_>>::new();
+            given.into_iter().for_each(|(area, regions)| areas.entry(area).or_default().extend(regions));
+            let wanted = SetAreas { areas, leave_area };
+            let now: anyhow::Result<Areas> = client.get(PATH).await;
+            let is_idle = now.as_ref().is_ok_and(|now| now.staying.is_empty());
+            if !is_idle {
+                consent.ask(&or_why_not(now.map(|now| foreseen(&now, &wanted)))?)?;
+            }
+            let Done { .. } = client.post(PATH, &wanted).await?;
+            if is_idle {
+                return output::print(&page(&client.get(PATH).await?));
+            }
+            let done = "The areas are named, and each region has only the sessions that it may hold.";
+            wait.run(client, |status| is_named(status, &wanted), done).await
+        }
+    }
+}
+
+const PATH: &str = "/v1/regions/areas";
+
+fn is_named(status: &Regions, wanted: &SetAreas) -> bool {
+    let mut members = status.regions.iter().filter(|region| region.phase != "forgotten");
+    members.all(|region| {
+        let area = region.residency.area.as_ref().and_then(|area| wanted.areas.get(area));
+        area.is_some_and(|regions| regions.contains(&region.region))
+    })
+}
+
+/// What the change means while sessions stay.
+fn foreseen(now: &Areas, wanted: &SetAreas) -> String {
+    let staying = now.staying.join(", ");
+    let mut text =
+        format!("Regions will copy the sessions of {staying} that are at home in their area, and erase the others.\n");
+    for (area, regions) in &wanted.areas {
+        for (before, members) in now.areas.iter().filter(|(before, _)| *before != area) {
+            let leaving = regions.iter().filter(|region| members.contains(region));
+            text.extend(leaving.map(|region| format!("{region} would take its sessions from {before} to {area}.\n")));
+        }
+    }
+    text + &lone_areas(&wanted.areas)
+}
+
+fn page(Areas { areas, others, staying, stage }: &Areas) -> String {
+    if areas.is_empty() {
+        return "No areas are named: every region keeps all sessions. `sojourn region areas set` names them.\n"
+            .to_owned();
+    }
+    let others = (!others.is_empty()).then(|| vec!["-".to_owned(), others.join(", ")]);
+    let rows = areas.iter().map(|(area, regions)| vec![area.clone(), regions.join(", ")]).chain(others);
+    let staying = match (staying.join(", "), stage) {
+        (none, _) if none.is_empty() => {
+            "No namespace stays in its area: `sojourn namespace set NAME --stay area` has one do so.".to_owned()
+        }
+        (names, Stage::Done) => format!("Sessions of {names} stay in their area."),
+        (names, _) => {
+            format!("Sessions of {names} are to stay in their area; `sojourn region status` shows who is not done.")
+        }
+    };
+    format!("{}\n{staying}\n{}", table(&["AREA", "REGIONS"], rows), lone_areas(areas))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::residency::tests::staying;
+
+    #[test]
+    fn who_changes_its_area_is_said_before() {
+        let now = Areas::of(&staying().state.expect("a world"));
+        let areas = ["americas=na,uk", "europe=eu"].map(|text| area(text).expect("an area")).into();
+        let text = foreseen(&now, &SetAreas { areas, leave_area: true });
+        assert!(
+            text.contains("\nuk would take its sessions from europe to americas.\nThe area europe has only eu"),
+            "{text}"
+        );
+        assert!(["europe", "europe=", "europe=eu,"].iter().all(|text| area(text).is_err()));
+    }
+}
