@@ -86,6 +86,7 @@ ask!(touch, TouchRequest => WriteResponse, Touch => Write);
 ask!(rename, RenameRequest => RenameResponse, Rename => Rename);
 ask!(destroy, DestroyRequest => DestroyResponse, Destroy => Destroy);
 ask!(read_user, ReadUserRequest => ReadUserResponse, ReadUser => ReadUser);
+ask!(move_session, MoveSessionRequest => MoveSessionResponse);
 ask!(revoke, RevokeRequest => RevokeResponse);
 ask!(count, CountRequest => CountResponse);
 ask!(clear, ClearRequest => ClearResponse);

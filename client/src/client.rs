@@ -368,7 +368,7 @@ impl Client {
         Changes::new(self.clone(), ids.into_iter().map(SessionId::to_wire).collect())
     }
 
-    fn near_cache(&self) -> Option<&Cache> {
+    pub(crate) fn near_cache(&self) -> Option<&Cache> {
         self.near.as_deref().map(|near| &*near.cache)
     }
 

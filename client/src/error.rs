@@ -128,6 +128,8 @@ pub(crate) enum Meaning {
     Plain,
     /// The current record in a conflict lacks its fields, because they did not fit into the error status.
     CurrentIsCut,
+    /// The session may move later, if that is asked under a new request id.
+    Busy,
     /// The client's estimate of the node's clock is off; this is the node's time.
     ClockIs(u64),
 }
@@ -150,6 +152,7 @@ impl From<Status> for Tried {
         let reason = detail.reason();
         let meaning = match reason {
             v1::Reason::Conflict if detail.current_is_cut => Meaning::CurrentIsCut,
+            v1::Reason::Busy => Meaning::Busy,
             v1::Reason::ClocksApart => Meaning::ClockIs(detail.now_ms),
             _ => Meaning::Plain,
         };
@@ -175,6 +178,7 @@ impl From<Status> for Tried {
             v1::Reason::Unspecified
             | v1::Reason::ClocksApart
             | v1::Reason::RequestReused
+            | v1::Reason::Busy
             | v1::Reason::NoLeader
             | v1::Reason::NotCopied
             | v1::Reason::DiskFull

@@ -34,6 +34,7 @@ mod listing;
 mod login;
 mod map;
 mod memory;
+mod moves;
 mod near;
 mod nodes;
 mod observe;

@@ -4,6 +4,8 @@
 //! way. If the nodes fall silent, the cache answers nothing. And because a node may be cut off from its region and
 //! still be heard, nothing is answered that was read too long ago.
 //!
+//! A session that stays in an area is kept only if it was read in that area, and in the region that tells of changes.
+//!
 //! The application's own patches leave a session in the cache, if the nodes' answer shows that nobody else has written in between. Its
 //! age still counts from when it was read.
 
@@ -48,6 +50,8 @@ pub(crate) struct Cache {
 struct State {
     /// When the nodes last gave a sign of life, by [`boot_time`].
     heard_at: Option<Duration>,
+    /// The region of the node that tells of changes.
+    region: Option<String>,
     young: Generation,
     /// The previous generation. It is dropped as a whole once `young` is full again.
     old: Generation,
@@ -186,6 +190,16 @@ impl Cache {
     /// Notes that the nodes have told all that has changed so far.
     pub fn on_sign_of_life(&self) {
         self.state.lock().heard_at = Some(boot_time());
+    }
+
+    /// Notes which region tells of changes from now on.
+    pub fn listen_to(&self, region: Option<&String>) {
+        self.state.lock().region = region.cloned();
+    }
+
+    /// Whether the region with this name tells of changes.
+    pub fn hears(&self, region: &str) -> bool {
+        self.state.lock().region.as_deref() == Some(region)
     }
 
     /// Forgets everything: changes may have been missed.

@@ -21,7 +21,7 @@ pub enum Read {
 }
 
 impl Client {
-    /// Reads a session from the nodes, whole or `only` some of its fields. Also returns what it shows.
+    /// Reads a session from the nodes, whole or `only` some of its fields. Also returns what it shows, if a near cache may keep it.
     pub(crate) async fn read(
         &self,
         id: &SessionId,
@@ -30,10 +30,12 @@ impl Client {
         let (summary, fields) = (only.as_ref().is_some_and(Vec::is_empty), only.unwrap_or_default());
         let token = self.token(id).map_or_else(String::new, |token| token.to_string());
         let message = v1::GetRequest { id: id.to_wire(), fields, summary, token, stale_ms: self.stale.map(millis) };
-        let v1::GetResponse { session, token, age_ms } = self.call(Some(id.slot()), message).await?;
-        self.inner.tokens.hear(id, &token);
+        let v1::GetResponse { session, token, age_ms, token_abroad, watched_in } =
+            self.call(Some(id.slot()), message).await?;
+        self.inner.tokens.hear(id, if token_abroad.is_empty() { &token } else { &token_abroad });
+        let is_watched = watched_in.is_empty() || self.near_cache().is_some_and(|cache| cache.hears(&watched_in));
         let session = session.map(|session| self.opened(Session { age_ms, ..Session::from(session) })).transpose()?;
-        Ok((session, token.parse().ok()))
+        Ok((session, token.parse().ok().filter(|_| is_watched)))
     }
 
     /// Reads a session from whichever region answers first, with a copy that is not older than `max_age`.

@@ -147,6 +147,7 @@ impl Changes {
                 tokio::time::sleep(if is_refused { REFUSED_PAUSE } else { WATCH_AGAIN_AFTER }).await;
                 continue;
             }
+            cache.listen_to(self.region.as_ref());
             for (event, shown_by) in self.events.drain(..) {
                 match event {
                     Event::Changed(change) => cache.on_change(&change.id, shown_by),

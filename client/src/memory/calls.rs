@@ -15,8 +15,13 @@ use sojourn_core::{
 use sojourn_proto::{
     sessions::{
         Failure,
-        answers::{Change, Cleared, Destroyed, Got, Named, Page, Patched, Renamed, Revoked, Total, UserEpoch, Written},
-        calls::{Changes, Create, Get, List, Nothing, One, OwnerGiven, Patch, Put, Rename, Revoke, Update, User},
+        answers::{
+            Change, Cleared, Destroyed, Got, Moved, Named, Page, Patched, Renamed, Revoked, Total, UserEpoch, Watched,
+            Written,
+        },
+        calls::{
+            Changes, Create, Get, List, MoveSession, Nothing, One, OwnerGiven, Patch, Put, Rename, Revoke, Update, User,
+        },
         v1,
     },
     wire::{decode_all, encode},
@@ -98,7 +103,12 @@ impl<'a> Shard<'a> {
         else {
             return Err(Failure::Loading);
         };
-        Ok(Got { id, view, token, age_ms })
+        Ok(Got { id, view, token, age_ms, watched: Watched::Everywhere })
+    }
+
+    /// Every session is at home in the one region, whatever tests call it.
+    pub fn move_session(&self, MoveSession { id, .. }: MoveSession) -> Result<Moved, Failure> {
+        self.seen(&self.key(&id)?).map(|_lives| Moved(None)).ok_or(Refusal::Gone.into())
     }
 
     pub fn put(&mut self, Put { update, fields }: Put) -> Result<Written, Failure> {

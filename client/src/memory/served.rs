@@ -73,6 +73,10 @@ impl Sessions for Served {
         told(self.ask(request, |shard, call| shard.destroy(call)))
     }
 
+    async fn move_session(&self, request: Request<v1::MoveSessionRequest>) -> Answer<v1::MoveSessionResponse> {
+        told(self.ask(request, |shard, call| shard.move_session(call)))
+    }
+
     async fn read_user(&self, request: Request<v1::ReadUserRequest>) -> Answer<v1::ReadUserResponse> {
         told(self.ask(request, |shard, call| Ok(shard.read_user(&call))))
     }

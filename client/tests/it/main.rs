@@ -1,5 +1,6 @@
 //! The client crate against regions of three nodes, in this process and as processes of their own.
 
+mod areas;
 mod bounds;
 mod browser;
 mod calls;

@@ -84,3 +84,12 @@ async fn a_test_has_time_and_the_store_in_its_hands() {
         (Ok(None), Ok(0))
     );
 }
+
+#[tokio::test]
+async fn a_session_in_memory_is_at_home_in_whatever_region() {
+    let client = sojourn_client::Client::in_memory();
+    let id = client.create(NewSession::new()).await.expect("created").id;
+    assert_eq!(client.move_out_of_area(&id, "eu").await, Ok(false));
+    client.destroy(&id).await.expect("destroyed");
+    assert_eq!(client.move_session(&id, "eu").await, Err(Error::Gone));
+}

@@ -288,6 +288,9 @@ impl Migrations {
             let returning = to.or_else(|| Phase::of(phase - 1)).and_then(|target| migration.returning(target));
             let no_such = || MigrationError::Phase(format!("the migration is in phase {phase}: name an earlier one"));
             let returning = returning.ok_or_else(no_such)?;
+            if migration.phase == Phase::Alone && returning.returns() {
+                self.check_way_back(&namespace)?;
+            }
             if migration.phase == Phase::Switched && !migration.returns() {
                 // It was given everything, but nobody has looked whether it has kept it.
                 return Ok(self.0.begin_round(&namespace, returning, false).await?);

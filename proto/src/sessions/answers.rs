@@ -59,7 +59,24 @@ pub struct Got {
     pub token: Option<Token>,
     /// The maximum age of the replica's data; 0 for answers of the home region.
     pub age_ms: u64,
+    /// Where watchers are told of its changes.
+    pub watched: Watched,
 }
+
+/// Where watchers are told of the changes of a session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Watched {
+    /// In all regions.
+    Everywhere,
+    /// In the region that answers, which has this name, and not in all others.
+    Here(String),
+    /// Not in the region that answers.
+    Abroad,
+}
+
+/// The answer to moving a session: what the caller has now seen, unless it was at home there already.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Moved(pub Option<Token>);
 
 /// The answer to a destroy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,8 +174,20 @@ impl From<Patched> for v1::WriteResponse {
 }
 
 impl From<Got> for v1::GetResponse {
-    fn from(Got { id, view, token, age_ms }: Got) -> Self {
-        Self { session: view.map(|view| session(shared(id), *view)), token: text(token), age_ms }
+    fn from(Got { id, view, token, age_ms, watched }: Got) -> Self {
+        let got = Self { session: view.map(|view| session(shared(id), *view)), age_ms, ..Self::default() };
+        match watched {
+            Watched::Everywhere => Self { token: text(token), ..got },
+            Watched::Here(region) => Self { token: text(token), watched_in: region, ..got },
+            // No release of the client has a near cache that keeps a session without a token.
+            Watched::Abroad => Self { token_abroad: text(token), ..got },
+        }
+    }
+}
+
+impl From<Moved> for v1::MoveSessionResponse {
+    fn from(Moved(token): Moved) -> Self {
+        Self { moved: token.is_some(), token: text(token) }
     }
 }
 

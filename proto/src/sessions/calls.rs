@@ -103,6 +103,19 @@ pub struct One {
     pub id: Box<[u8]>,
 }
 
+/// Gives a session another home region.
+#[derive(Clone, PartialEq, Eq)]
+pub struct MoveSession {
+    /// The request id.
+    pub request: Option<Request>,
+    /// The session.
+    pub id: Box<[u8]>,
+    /// The name of its new home region.
+    pub region: String,
+    /// Whether it may leave the area in which it stays.
+    pub leaves_area: bool,
+}
+
 /// What changes in the same step as a session's id.
 #[derive(Clone, PartialEq)]
 pub struct Changes {
@@ -263,6 +276,15 @@ impl TryFrom<v1::DestroyRequest> for One {
 
     fn try_from(v1::DestroyRequest { request: name, id }: v1::DestroyRequest) -> Result<Self, Malformed> {
         Ok(Self { request: request(name)?, id: boxed(&id) })
+    }
+}
+
+impl TryFrom<v1::MoveSessionRequest> for MoveSession {
+    type Error = Malformed;
+
+    fn try_from(message: v1::MoveSessionRequest) -> Result<Self, Malformed> {
+        let v1::MoveSessionRequest { request: name, id, region, leave_area } = message;
+        Ok(Self { request: request(name)?, id: boxed(&id), region, leaves_area: leave_area })
     }
 }
 

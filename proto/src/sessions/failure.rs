@@ -138,6 +138,12 @@ pub enum Failure {
     /// The caller's deadline passed before the answer came.
     #[error("the deadline came before the answer; the write may have happened: repeat it with the same request id")]
     Deadline,
+    /// Only the session's present home remembers the answer to a write that may be repeated.
+    #[error(
+        "the session stays where it is, as somebody may still ask again what became of a write in its slot; ask again later, with \
+         a new request id"
+    )]
+    Busy,
     /// The answer remembered for this request id belongs to another operation.
     #[error("this request id was used for another operation; use a new sequence for each write")]
     RequestReused,
@@ -173,6 +179,7 @@ impl Failure {
             Self::Overloaded { .. } => later(Reason::Overloaded, OVERLOADED_RETRY_MS),
             Self::Loading | Self::Stopping => later(Reason::NotServing, LOADING_RETRY_MS),
             Self::Deadline => later(Reason::Deadline, 0),
+            Self::Busy => plain(Reason::Busy),
             Self::RequestReused => plain(Reason::RequestReused),
             Self::Refused(refusal) => match refusal {
                 Refusal::Exists | Refusal::Busy => plain(Reason::Exists),
@@ -194,7 +201,9 @@ impl Failure {
                 Refusal::Revoked { epoch } => v1::ErrorDetail { revocation_epoch: *epoch, ..plain(Reason::Revoked) },
                 Refusal::Destroyed => plain(Reason::Destroyed),
                 Refusal::CrossSlot => plain(Reason::CrossSlot),
-                Refusal::AnswerForgotten | Refusal::AnswersTooLarge => plain(Reason::Unspecified),
+                Refusal::AnswerForgotten | Refusal::AnswersTooLarge | Refusal::Stays | Refusal::Abroad { .. } => {
+                    plain(Reason::Unspecified)
+                }
                 Refusal::NotHere
                 | Refusal::Unprepared
                 | Refusal::UsedBefore { .. }
@@ -215,7 +224,7 @@ fn code(reason: Reason) -> Code {
         Reason::Locked => Code::Unauthenticated,
         Reason::Exists => Code::AlreadyExists,
         Reason::Gone => Code::NotFound,
-        Reason::Conflict => Code::Aborted,
+        Reason::Conflict | Reason::Busy => Code::Aborted,
         Reason::NamespaceFull | Reason::DiskFull | Reason::Overloaded | Reason::TooLarge => Code::ResourceExhausted,
         Reason::NoLeader | Reason::NotCopied | Reason::NotServing => Code::Unavailable,
         Reason::Deadline => Code::DeadlineExceeded,

@@ -5,8 +5,10 @@
 //! on which shards a user is revoked, and how a listing goes through all shards.
 
 pub(crate) mod bulk;
+mod horizon;
 pub mod json;
 pub(crate) mod listings;
+mod moves;
 pub(crate) mod namespace_scope;
 pub mod passwords;
 pub(crate) mod recent_changes;
@@ -18,6 +20,7 @@ pub mod user_secrets;
 pub(crate) mod watch;
 pub(crate) mod writes;
 
+pub use horizon::Horizon;
 pub use listings::Pages;
 pub use namespace_scope::{Caller, NamespaceScope};
 pub use watch::Watcher;
@@ -31,8 +34,12 @@ use crate::{
 };
 use passwords::Passwords;
 use size_limits::Sizes;
-use sojourn_core::{Answer, Query, Token, region::RegionState};
-use sojourn_proto::sessions::{Failure, Malformed, answers::Got, calls};
+use sojourn_core::{Answer, Query, Token, View, region::RegionState};
+use sojourn_proto::sessions::{
+    Failure, Malformed,
+    answers::{Got, Watched},
+    calls,
+};
 use std::sync::Arc;
 use watch::Watches;
 
@@ -83,7 +90,9 @@ impl Api {
             }
         }
         match self.backend.read_one(None, Query::GetSince { key, projection, token }).await? {
-            Answer::Seen { view, token, age_ms } => Ok(Got { id, view, token, age_ms }),
+            Answer::Seen { view, token, age_ms } => {
+                Ok(Got { watched: self.watched(scope, view.as_deref()), id, view, token, age_ms })
+            }
             _other => Err(Failure::Loading),
         }
     }
@@ -103,7 +112,17 @@ impl Api {
             return None;
         };
         let shows_all = seen.is_none_or(|seen| token.joined(seen) == token);
-        (age_ms <= stale_ms && shows_all).then(|| Got { id: id.into(), view, token: Some(token), age_ms })
+        let watched = self.watched(scope, view.as_deref());
+        (age_ms <= stale_ms && shows_all).then(|| Got { id: id.into(), view, token: Some(token), age_ms, watched })
+    }
+
+    /// Where the changes of a session are told. Nobody keeps a copy of one that has ended.
+    fn watched(&self, scope: &NamespaceScope<'_>, view: Option<&View>) -> Watched {
+        match view.zip(Horizon::of(&*self.backend, scope.id())) {
+            None => Watched::Everywhere,
+            Some((view, horizon)) if horizon.includes(view.home) => Watched::Here(self.region().name.clone()),
+            Some(_) => Watched::Abroad,
+        }
     }
 
     /// Whether the region logs and understands what came with a format. Sessions that move from another store are served by

@@ -2,7 +2,7 @@
 
 use super::{NamespaceScope, redaction};
 use parking_lot::Mutex;
-use sojourn_core::Fields;
+use sojourn_core::{Fields, policy::Stay};
 use std::time::{Duration, Instant};
 
 /// The shortest time between two reports.
@@ -48,7 +48,8 @@ impl Sizes {
             .map(|(name, value)| (String::from_utf8_lossy(name).into_owned(), name.len() + value.len()))
             .collect();
         largest.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
-        largest.truncate(LARGEST_NAMED_MAX);
+        // The session may be at home in another area.
+        largest.truncate(if policy.stay == Stay::Area { 0 } else { LARGEST_NAMED_MAX });
         let namespace = scope.name();
         if bytes > policy.size_bytes_max {
             tracing::error!(namespace, bytes, ?largest, "a session is too large and is refused, unless it was larger");

@@ -3,7 +3,7 @@
 //! watchers can come back.
 
 use super::{
-    Api, NamespaceScope,
+    Api, Horizon, NamespaceScope,
     recent_changes::{Position, RecentChanges, RecordedChange, RingLimits, ShardPositions},
 };
 use crate::region::backend::Backend;
@@ -78,6 +78,8 @@ pub struct Watcher {
     /// passed.
     greets: bool,
     lagged: bool,
+    /// What [`Horizon::version`] was at the last message.
+    horizon: u64,
     /// When the next message may come.
     next_at: Instant,
 }
@@ -103,7 +105,8 @@ impl Watches {
         let (watches, stirred) = (Arc::clone(self), self.stirred.subscribe());
         let (next, places, lagged) = self.begin(resumed);
         let (ids, next_at) = (ids.into_iter().collect(), Instant::now());
-        Ok(Watcher { watches, stirred, namespace, ids, keep_alive, next, places, greets: true, lagged, next_at })
+        let (greets, horizon) = (true, Horizon::version(&*self.backend));
+        Ok(Watcher { watches, stirred, namespace, ids, keep_alive, next, places, greets, lagged, horizon, next_at })
     }
 
     /// Adds a watcher. Returns the number of its next change, the positions up to which it has received changes, and
@@ -208,6 +211,8 @@ impl Watcher {
             // Reset this before reading, so that no change is missed.
             self.stirred.mark_unchanged();
             let changes = self.take();
+            let horizon = Horizon::version(&*self.watches.backend);
+            self.lagged |= std::mem::replace(&mut self.horizon, horizon) != horizon;
             let (greets, lagged) = (std::mem::take(&mut self.greets), std::mem::take(&mut self.lagged));
             if greets || lagged || !changes.is_empty() {
                 // What did not fit follows at once.

@@ -27,6 +27,7 @@ use sojourn_consensus::shard::Notice;
 use sojourn_core::{
     Answer, Command, Fields, Key, Kind, NamespaceId, Op, Outcome, Projection, Query, Refusal, RegionId, Slot, Stamp,
     View,
+    control::ControlState,
     region::{RegionCommand, RegionOutcome, RegionState},
 };
 use sojourn_storage::env::{Random, spawn};
@@ -353,6 +354,10 @@ impl Backend for Edge {
 
     fn log_out_elsewhere(&self, namespace: NamespaceId, user: &[u8]) -> BoxFuture<'static, Result<u64, Unavailable>> {
         Backend::log_out_elsewhere(&self.node, namespace, user)
+    }
+
+    fn world(&self) -> Option<Arc<ControlState>> {
+        self.node.world()
     }
 
     fn silent_within_ms(&self, regions: &[RegionId]) -> Option<u64> {

@@ -191,6 +191,7 @@ impl<'a> Forms<'a> {
             | Answer::Epoch(_)
             | Answer::Revocations(_)
             | Answer::SlotMoved { .. }
+            | Answer::Withheld(_)
             | Answer::Slots(_) => Ok(answer),
         }
     }

@@ -23,6 +23,8 @@ pub(super) struct Plan {
     outcomes: usize,
     answers: Vec<Answered>,
     is_exec: bool,
+    /// The home region of one of its sessions. A copy names it, and so stays in the same area.
+    home: RegionId,
     has_changed: bool,
     /// Whether a client may repeat the request, which of all these operations happens to renames only. The region remembers
     /// the outcome then.
@@ -61,6 +63,7 @@ impl Plan {
             outcomes: 0,
             answers: Vec::new(),
             is_exec: false,
+            home: sessions.iter().find_map(|(_, view)| Some(view.as_ref()?.home)).unwrap_or(region),
             has_changed: false,
             is_repeatable: command.request != Request::default(),
         };
@@ -146,7 +149,8 @@ impl Plan {
             }
             Op::Copy { to, replace } => {
                 is_computed = false;
-                if let Some(view) = copied(before) {
+                if let Some(mut view) = copied(before) {
+                    view.home = self.home;
                     self.push(forms, to, Op::CopyIn { view, replace })?;
                 }
             }

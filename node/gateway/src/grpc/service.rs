@@ -49,6 +49,14 @@ impl SessionsService {
         self.ending(request, "session.impersonate", &[by, ("user", other)])
     }
 
+    /// The same for a session that may leave its area.
+    fn leaving(&self, request: &Request<v1::MoveSessionRequest>) -> Option<Ending> {
+        let v1::MoveSessionRequest { id, region, leave_area: true, .. } = request.get_ref() else { return None };
+        let mut entry = request.extensions().get::<Authenticated>()?.entry("session.move", &[("session", id)]);
+        entry.target.extend([("to".to_owned(), region.clone()), ("leave_area".to_owned(), "true".to_owned())]);
+        Some(Ending::new(self.audit.clone(), entry))
+    }
+
     /// Handles a unary call: decodes it, passes it to the API within the caller's deadline, encodes the answer.
     async fn answer<Q, C, A, R>(
         &self,
@@ -120,6 +128,11 @@ impl Sessions for SessionsService {
 
     async fn destroy(&self, request: Request<v1::DestroyRequest>) -> Answer<v1::DestroyResponse> {
         self.answer(request, |api, scope, call| Box::pin(api.destroy(scope, call))).await
+    }
+
+    async fn move_session(&self, request: Request<v1::MoveSessionRequest>) -> Answer<v1::MoveSessionResponse> {
+        let ending = self.leaving(&request);
+        noted(ending, self.answer(request, |api, scope, call| Box::pin(api.move_session(scope, call))).await)
     }
 
     async fn read_user(&self, request: Request<v1::ReadUserRequest>) -> Answer<v1::ReadUserResponse> {

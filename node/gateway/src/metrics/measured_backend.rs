@@ -12,6 +12,8 @@ use sojourn_cluster::region::{
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{
     Answer, Command, Fields, Key, Kind, NamespaceId, Outcome, Projection, Refusal, RegionId, Slot, Stamp,
+    control::ControlState,
+    policy::Stay,
     region::{RegionCommand, RegionOutcome, RegionState},
 };
 use std::{
@@ -83,8 +85,14 @@ impl Backend for Measured {
                 if let Ok(Outcome::Refused(Refusal::TooLarge { bytes, largest, .. })) = outcome
                     && waiting.symptoms.wants_refused_save()
                 {
-                    let (namespace, user) = (key.namespace(), user_of(&*backend, key).await);
-                    waiting.symptoms.note_refused_save(namespace, &user, *bytes, largest);
+                    let namespace = key.namespace();
+                    // The session may be at home in another area.
+                    if backend.region().namespaces.get(&namespace).is_some_and(|known| known.policy.stay == Stay::Area)
+                    {
+                        waiting.symptoms.note_refused_save(namespace, &[], *bytes, &[]);
+                    } else {
+                        waiting.symptoms.note_refused_save(namespace, &user_of(&*backend, key).await, *bytes, largest);
+                    }
                 }
             }
             outcomes
@@ -125,6 +133,10 @@ impl Backend for Measured {
 
     fn opened(&self, key: &Key, kind: Kind, fields: Fields) -> Result<Fields, Unavailable> {
         self.backend.opened(key, kind, fields)
+    }
+
+    fn world(&self) -> Option<Arc<ControlState>> {
+        self.backend.world()
     }
 
     fn silent_within_ms(&self, regions: &[RegionId]) -> Option<u64> {

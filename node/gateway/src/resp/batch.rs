@@ -19,7 +19,7 @@ use super::{
 };
 use futures::future::{BoxFuture, join_all};
 use sojourn_cluster::region::backend::Read;
-use sojourn_core::{Command, Key};
+use sojourn_core::{Answer, Command, Key};
 use std::{collections::BTreeSet, time::Instant};
 
 /// The most commands in one batch.
@@ -182,17 +182,23 @@ impl Batch {
     }
 
     /// Sends the commands to the region and writes all replies in order.
-    pub async fn flush(&mut self, server: &Server, session: &Session, reply: &mut Reply) {
+    pub async fn flush(&mut self, server: &Server, session: &mut Session, reply: &mut Reply) {
         if self.entries.is_empty() {
             return;
         }
         let started = Instant::now();
         let tasks = std::mem::take(&mut self.tasks);
         self.task_keys.clear();
+        let read = if session.unheard.is_empty() { Vec::new() } else { self.waves.read_keys() };
         let (mut waves, replies) = match tasks.is_empty() {
             true => (self.waves.carry_out(server).await, Vec::new()),
             false => tokio::join!(self.waves.carry_out(server), join_all(tasks)),
         };
+        for (key, answer) in read.iter().zip(waves.iter().flat_map(|wave| wave.answers.as_slice())) {
+            if let (Some(key), Ok(Answer::Record(Some(view)))) = (key, answer) {
+                session.unheard.found(&*server.backend, key, view.home);
+            }
+        }
         let mut replies = replies.into_iter();
         let took = started.elapsed();
         for alike in self.entries.chunk_by(|one, next| one.about.spec.index == next.about.spec.index) {

@@ -248,6 +248,9 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
 
     /// Tells those who keep copies of what the client may have changed. Must be called before it has the replies.
     fn tell_changed(&mut self) {
+        if !self.session.unheard.is_empty() {
+            self.session.unheard.tell(&self.session.client);
+        }
         if self.session.changed.is_empty() {
             return;
         }

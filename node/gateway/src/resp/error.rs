@@ -138,6 +138,8 @@ impl From<Refusal> for Error {
             Refusal::Conflict { .. }
             | Refusal::Revoked { .. }
             | Refusal::Destroyed
+            | Refusal::Stays
+            | Refusal::Abroad { .. }
             | Refusal::AnswerForgotten
             | Refusal::AnswersTooLarge => format!("ERR {refusal}").into(),
         }

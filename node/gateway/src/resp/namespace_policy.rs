@@ -126,14 +126,14 @@ fn check_size(
     if bytes > policy.size_bytes_max {
         server.stats.size_refusals.add(1);
         let largest = largest();
-        server.gate.symptoms().note_refused_save(namespace.id, user, bytes, &largest);
+        note_refused(server, (namespace, user), bytes, &largest);
         return Err(error::too_large(bytes, policy.size_bytes_max, &largest));
     }
     let is_error = bytes > policy.size_error_bytes;
     let counter = if is_error { &server.stats.size_errors } else { &server.stats.size_warnings };
     counter.add(1);
     if server.stats.may_log_size() {
-        let (namespace, largest) = (&namespace.name, largest());
+        let (namespace, largest) = (&namespace.name, if namespace.stays() { Vec::new() } else { largest() });
         let names: Vec<_> = largest.iter().map(|(name, bytes)| (String::from_utf8_lossy(name), bytes)).collect();
         match is_error {
             true => tracing::error!(namespace, bytes, largest = ?names, "a session is far too large, but kept"),
@@ -145,14 +145,23 @@ fn check_size(
 
 /// Notes a request with an argument of `bytes`, which is more than any namespace takes. `args` are there if they were kept.
 pub fn note_overlong(server: &Server, namespace: &SelectedNamespace, bytes: usize, args: Option<Args<'_>>) {
-    let symptoms = server.gate.symptoms();
-    if !symptoms.wants_refused_save() {
+    if !server.gate.symptoms().wants_refused_save() {
         return;
     }
     let value = args.and_then(|args| args.iter().find(|argument| argument.len() == bytes));
     let document = value.and_then(json::read).unwrap_or_default();
     let user = json::owner(&namespace.policy, &document).user;
-    symptoms.note_refused_save(namespace.id, &user, bytes as u64, &json::largest(&document));
+    note_refused(server, (namespace, &user), bytes as u64, &json::largest(&document));
+}
+
+fn note_refused(
+    server: &Server,
+    (namespace, user): (&SelectedNamespace, &[u8]),
+    bytes: u64,
+    largest: &[(Box<[u8]>, u64)],
+) {
+    let (user, largest) = if namespace.stays() { Default::default() } else { (user, largest) };
+    server.gate.symptoms().note_refused_save(namespace.id, user, bytes, largest);
 }
 
 /// The sessions that writes may add although the namespace is full; none if it has room. A full namespace allows

@@ -19,6 +19,7 @@ use super::{
     tracking::{Choice, Modes},
     transaction,
 };
+use sojourn_cluster::api::Horizon;
 use sojourn_core::Key;
 use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
@@ -113,6 +114,9 @@ impl Run<'_> {
         let is_tracked = |modes: &Modes| modes.prefixes.is_none() && modes.excepted == (modes.choice == Choice::Chosen);
         if session.tracking.as_deref().is_some_and(is_tracked) {
             tracking.add_reader(&session.client, &self.server.topology(), keys());
+            if Horizon::of(&*self.server.backend, namespace).is_some() {
+                session.unheard.add(keys());
+            }
         }
     }
 

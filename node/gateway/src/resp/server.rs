@@ -193,8 +193,10 @@ impl Server {
 ///
 /// Redis clients do not send revocation epochs, so their writes carry the one that the node knows. If it is too low,
 /// the region refuses the write, and the refusal contains the current epoch.
+///
+/// Users are known by a hash only, since their sessions may stay in another area.
 #[derive(Debug, Default)]
-pub struct Epochs(Mutex<BTreeMap<(u32, Box<[u8]>), u64>>);
+pub struct Epochs(Mutex<BTreeMap<u64, u64>>, RandomState);
 
 impl Epochs {
     /// The most users to remember.
@@ -206,7 +208,7 @@ impl Epochs {
         if epochs.is_empty() {
             return 0;
         }
-        epochs.get(&(namespace, user.into())).copied().unwrap_or(0)
+        epochs.get(&self.1.hash_one((namespace, user))).copied().unwrap_or(0)
     }
 
     /// Remembers the revocation epoch of `user`.
@@ -215,6 +217,6 @@ impl Epochs {
         if epochs.len() >= Self::USERS_MAX {
             epochs.clear();
         }
-        epochs.insert((namespace, user.into()), epoch);
+        epochs.insert(self.1.hash_one((namespace, user)), epoch);
     }
 }

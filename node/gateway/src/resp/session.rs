@@ -6,7 +6,7 @@ use super::{
     error::{self, Error},
     reply::Protocol,
     subscriptions::{Hub, Topic},
-    tracking::Modes,
+    tracking::{Modes, Unheard},
 };
 use crate::{
     access::{Login, OpenConnections, UserPlace},
@@ -17,7 +17,7 @@ use sojourn_consensus::certificates;
 use sojourn_core::{
     Key, NamespaceId, Rules, Version,
     access::{Right, Role},
-    policy::{ConcurrentSaves, FieldsFormat, Namespace, Policy},
+    policy::{ConcurrentSaves, FieldsFormat, Namespace, Policy, Stay},
     region::{DEFAULT_NAMESPACE, RegionState},
 };
 use std::{collections::BTreeSet, sync::Arc};
@@ -55,6 +55,11 @@ pub struct SelectedNamespace {
 }
 
 impl SelectedNamespace {
+    /// Whether its sessions stay in their area. Then nothing of them is logged, as they may be at home in another one.
+    pub fn stays(&self) -> bool {
+        self.policy.stay == Stay::Area
+    }
+
     /// Prepares a namespace of `region`.
     pub fn new(namespace: &Namespace, region: &Arc<RegionState>) -> Self {
         let json = namespace.policy.fields == FieldsFormat::Json;
@@ -124,6 +129,8 @@ pub struct Session {
     pub tracking: Option<Box<Modes>>,
     /// What its commands may have changed since their replies were last sent, if anybody keeps copies.
     pub changed: Vec<Key>,
+    /// What it has read since then and may keep copies of, in namespaces of which this node does not hear all.
+    pub unheard: Unheard,
     /// Whether `READONLY` was sent: reads of sessions that other nodes lead are served instead of answered with
     /// `-MOVED`.
     pub reads_anywhere: bool,
@@ -183,6 +190,7 @@ impl Session {
             monitors: false,
             tracking: None,
             changed: Vec::new(),
+            unheard: Unheard::default(),
             reads_anywhere: false,
             closing: false,
             is_trusted,

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use sojourn_cluster::region::backend::{Backend, Topology};
 use sojourn_consensus::shard::Notice;
-use sojourn_core::{NamespaceId, glob, region::RegionState};
+use sojourn_core::{NamespaceId, glob};
 use std::{
     collections::{BTreeMap, HashMap, btree_map::Entry},
     sync::{
@@ -187,16 +187,19 @@ impl Hub {
         }
     }
 
-    fn handle(&self, notice: &Notice, region: &RegionState) {
+    fn handle(&self, notice: &Notice, backend: &dyn Backend) {
         match notice {
             Notice::Skipped { shard } => {
-                tracing::warn!(shard = shard.0, "subscribers of this node missed messages: it took over a snapshot");
+                tracing::warn!(
+                    shard = shard.0,
+                    "subscribers of this node may have missed messages: it took over a snapshot, or sessions stay elsewhere now"
+                );
                 self.tracking.drop_everything();
             }
             Notice::Published { namespace, channel, message } => self.deliver(*namespace, channel, message),
             Notice::Changed { key, event, record, created, .. } => {
-                self.tracking.tell(key, *event, record);
-                let namespace = key.namespace();
+                self.tracking.tell(backend, key, *event, record);
+                let (namespace, region) = (key.namespace(), backend.region());
                 let database = region.namespaces.get(&namespace).and_then(|known| known.policy.database);
                 for (name, class) in events::names_and_classes(*event, record.kind, *created) {
                     self.tell_event(namespace, database.unwrap_or(0), key.id(), name, class);
@@ -243,13 +246,13 @@ async fn listen(hub: Arc<Hub>, backend: Arc<dyn Backend>, mut notices: broadcast
         let notice = tokio::select! {
             biased;
             _ = looks.tick() => {
-                hub.tracking.check(&backend.topology());
+                hub.tracking.check(&*backend);
                 continue;
             }
             notice = notices.recv() => notice,
         };
         match notice {
-            Ok(notice) => hub.handle(&notice, &backend.region()),
+            Ok(notice) => hub.handle(&notice, &*backend),
             Err(RecvError::Lagged(missed)) => {
                 tracing::warn!(missed, "subscribers of this node missed messages: more changed than it could tell");
                 hub.tracking.drop_everything();

@@ -4,6 +4,9 @@
 //! session was noted here, since that happens before the session is read. Where it may miss changes, clients are told to
 //! drop everything; and what it could never hear of is invalid as soon as it was read.
 //!
+//! It never hears of sessions that stay in other areas, nor that one is created there. In such a namespace all that was read is
+//! therefore invalid at once, unless the answer shows that it is at home in this area: see [`Unheard`].
+//!
 //! A replica may apply a change after whoever made it has the reply. So a client that writes through this node gets its reply once
 //! the others here are told. Otherwise an application could read its own session as it was before.
 //!
@@ -16,8 +19,11 @@
 use super::clients::{Client, Push};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use sojourn_cluster::region::backend::Topology;
-use sojourn_core::{Body, Command, Event, Fields, Key, Life, NamespaceId, Op, Record, ShardId};
+use sojourn_cluster::{
+    api::Horizon,
+    region::backend::{Backend, Topology},
+};
+use sojourn_core::{Body, Command, Event, Fields, Key, Life, NamespaceId, Op, Record, RegionId, ShardId};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     hash::{BuildHasher, RandomState},
@@ -62,6 +68,38 @@ pub struct Modes {
     pub is_redirect_broken: bool,
 }
 
+/// The sessions that a connection reads and that this node may never hear of, each with how many reads have not shown otherwise.
+#[derive(Default)]
+pub struct Unheard(BTreeMap<Key, usize>);
+
+impl Unheard {
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Notes that these are about to be read.
+    pub fn add(&mut self, keys: impl Iterator<Item = Key>) {
+        keys.for_each(|key| *self.0.entry(key).or_default() += 1);
+    }
+
+    /// Notes where a read has found a session.
+    pub fn found(&mut self, backend: &dyn Backend, key: &Key, home: RegionId) {
+        if let Some(reads) = self.0.get_mut(key)
+            && Horizon::of(backend, key.namespace()).is_none_or(|horizon| horizon.includes(home))
+        {
+            *reads = reads.saturating_sub(1);
+        }
+    }
+
+    /// Tells the client that the others are invalid. Its connection sends that after the replies.
+    pub fn tell(&mut self, client: &Client) {
+        for (key, _) in std::mem::take(&mut self.0).iter().filter(|(_, reads)| **reads > 0) {
+            client.push(&invalid(Some(key)));
+        }
+    }
+}
+
 /// The clients that keep copies, and of what.
 #[derive(Default)]
 pub struct Tracking {
@@ -78,6 +116,8 @@ struct Table {
     own: HashMap<Key, Vec<(u64, Option<u64>)>>,
     /// The shards that have to be heard of.
     shards: BTreeSet<ShardId>,
+    /// What [`Horizon::version`] was when it was last looked at.
+    horizon: Option<u64>,
 }
 
 struct Tracked {
@@ -187,11 +227,16 @@ impl Tracking {
     }
 
     /// Tells clients that a session has changed.
-    pub fn tell(&self, key: &Key, event: Event, record: &Record) {
-        let mut table = self.table.lock();
-        if event == Event::Touched || table.clients.is_empty() {
+    pub fn tell(&self, backend: &dyn Backend, key: &Key, event: Event, record: &Record) {
+        // That it was touched is the last that is heard of a session that leaves the area.
+        let has_left = || {
+            record.version.home_epoch > 0
+                && Horizon::of(backend, key.namespace()).is_some_and(|horizon| !horizon.includes(record.home))
+        };
+        if !self.is_used() || event == Event::Touched && !has_left() {
             return;
         }
+        let mut table = self.table.lock();
         let own = match table.own.remove(key) {
             None => Vec::new(),
             Some(own) => {
@@ -228,11 +273,19 @@ impl Tracking {
         self.table.lock().drop_everything();
     }
 
-    /// Does that if a shard is not heard of any more.
-    pub fn check(&self, topology: &Topology) {
+    /// Does that if a shard or an area is not heard of any more.
+    pub fn check(&self, backend: &dyn Backend) {
+        let (topology, horizon) = (backend.topology(), Horizon::version(backend));
         let mut table = self.table.lock();
-        if table.shards.iter().any(|shard| !is_heard(topology, *shard)) {
-            table.drop_everything();
+        let has_shrunk = table.horizon.replace(horizon).is_some_and(|before| before != horizon);
+        if has_shrunk || table.shards.iter().any(|shard| !is_heard(&topology, *shard)) {
+            return table.drop_everything();
+        }
+        // They have begun before their namespace had to stay.
+        for Tracked { client, broadcast, .. } in table.clients.values() {
+            if broadcast.as_ref().is_some_and(|(namespace, _)| Horizon::of(backend, *namespace).is_some()) {
+                client.push(&invalid(None));
+            }
         }
     }
 

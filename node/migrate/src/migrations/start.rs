@@ -8,7 +8,7 @@ use crate::{
     survey::{READ_FOR, StoreStatus, Survey},
 };
 use futures::future::{join, join_all};
-use sojourn_cluster::region::backend::Backend;
+use sojourn_cluster::{api::Horizon, region::backend::Backend};
 use sojourn_core::{
     migration::{Migration, Phase},
     policy::Namespace,
@@ -73,6 +73,16 @@ impl Migrations {
         Ok(found)
     }
 
+    /// Checks that the old store can be given all sessions once regions have created their own.
+    pub(super) fn check_way_back(&self, namespace: &Namespace) -> Result<(), MigrationError> {
+        let Some(_partial) = Horizon::of(&self.0.node, namespace.id) else { return Ok(()) };
+        Err(MigrationError::Phase(format!(
+            "sessions of {0} stay in their areas, so the other store would get those of one area only, and the others would be lost; \
+             if all may go there, run `sojourn namespace set {0} --stay anywhere`, and wait until it is done",
+            namespace.name
+        )))
+    }
+
     /// A namespace in which a migration can begin in this phase.
     async fn ready(&self, name: &str, phase: Phase) -> Result<Namespace, MigrationError> {
         let namespace = self.namespace(name)?;
@@ -83,6 +93,15 @@ impl Migrations {
             return Err(MigrationError::Phase(
                 "a migration begins in phase 1, or in phase 5 to leave Sojourn".to_owned(),
             ));
+        }
+        if phase == Phase::Alone {
+            self.check_way_back(&namespace)?;
+        }
+        if namespace.policy.refuses_abroad() {
+            return Err(MigrationError::Phase(format!(
+                "requests of other areas have to reach this region until the migration has ended: run `sojourn namespace set {name} \
+                 --abroad forward` first"
+            )));
         }
         // Whether they are on now is checked where the change is agreed on.
         if namespace.policy.envelope.is_used && !self.0.node.is_resealed().await {

@@ -286,6 +286,8 @@ pub enum Reason {
     /// The write is on the disks of its region, and fewer other regions have it yet than its namespace wants (`ack`): repeat it
     /// with the same request id, which is answered once they have it.
     NotCopied = 23,
+    /// The session has not moved, as a write in its slot may still be repeated: ask again later, with a new request id.
+    Busy = 24,
 }
 impl Reason {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -318,6 +320,7 @@ impl Reason {
             Self::Deadline => "REASON_DEADLINE",
             Self::RequestReused => "REASON_REQUEST_REUSED",
             Self::NotCopied => "REASON_NOT_COPIED",
+            Self::Busy => "REASON_BUSY",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -347,6 +350,7 @@ impl Reason {
             "REASON_DEADLINE" => Some(Self::Deadline),
             "REASON_REQUEST_REUSED" => Some(Self::RequestReused),
             "REASON_NOT_COPIED" => Some(Self::NotCopied),
+            "REASON_BUSY" => Some(Self::Busy),
             _ => None,
         }
     }
@@ -409,12 +413,19 @@ pub struct GetResponse {
     /// Absent if none lives.
     #[prost(message, optional, tag = "1")]
     pub session: ::core::option::Option<Session>,
-    /// What to pass next time; empty of a session that nobody knows.
+    /// What to pass next time; empty of a session that nobody knows, and where there is `token_abroad`.
     #[prost(string, tag = "2")]
     pub token: ::prost::alloc::string::String,
     /// How old the copy may be that answered; 0 of what the session's home has answered.
     #[prost(uint64, tag = "3")]
     pub age_ms: u64,
+    /// In place of `token` if the session stays in another area than that of the node. Keep no copy of it: `Watch` does not tell of its
+    /// changes here.
+    #[prost(string, tag = "4")]
+    pub token_abroad: ::prost::alloc::string::String,
+    /// The region of the node, if the session stays in its area: `Watch` may not tell of its changes in other regions.
+    #[prost(string, tag = "5")]
+    pub watched_in: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PutRequest {
@@ -527,6 +538,29 @@ pub struct DestroyResponse {
     #[prost(bool, tag = "1")]
     pub destroyed: bool,
     /// What the caller has seen by now: see `GetRequest`. Empty if nothing lived.
+    #[prost(string, tag = "2")]
+    pub token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveSessionRequest {
+    /// The session moves only when no write in its slot may be repeated any more. `settled` says that of the caller's own.
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<RequestId>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub id: ::prost::bytes::Bytes,
+    /// The name of its new home region.
+    #[prost(string, tag = "3")]
+    pub region: ::prost::alloc::string::String,
+    /// Whether it may leave the area in which it stays. The audit log has such calls.
+    #[prost(bool, tag = "4")]
+    pub leave_area: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveSessionResponse {
+    /// False if it was at home there already.
+    #[prost(bool, tag = "1")]
+    pub moved: bool,
+    /// What the caller has seen by now: see `GetRequest`. Empty if it has not moved.
     #[prost(string, tag = "2")]
     pub token: ::prost::alloc::string::String,
 }
@@ -1106,6 +1140,31 @@ pub mod sessions_client {
                 .insert(GrpcMethod::new("sojourn.sessions.v1.Sessions", "Destroy"));
             self.inner.unary(req, path, codec).await
         }
+        /// Gives a session another home region. It goes by itself from the answer on, and requests find it there.
+        pub async fn move_session(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MoveSessionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MoveSessionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::sessions::codec::SmallBuffers::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/sojourn.sessions.v1.Sessions/MoveSession",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("sojourn.sessions.v1.Sessions", "MoveSession"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Reads what a login needs, above all the user's revocation epoch: best before the password is checked.
         pub async fn read_user(
             &mut self,
@@ -1349,6 +1408,14 @@ pub mod sessions_server {
             &self,
             request: tonic::Request<super::DestroyRequest>,
         ) -> std::result::Result<tonic::Response<super::DestroyResponse>, tonic::Status>;
+        /// Gives a session another home region. It goes by itself from the answer on, and requests find it there.
+        async fn move_session(
+            &self,
+            request: tonic::Request<super::MoveSessionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MoveSessionResponse>,
+            tonic::Status,
+        >;
         /// Reads what a login needs, above all the user's revocation epoch: best before the password is checked.
         async fn read_user(
             &self,
@@ -1781,6 +1848,51 @@ pub mod sessions_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DestroySvc(inner);
+                        let codec = crate::sessions::codec::SmallBuffers::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/sojourn.sessions.v1.Sessions/MoveSession" => {
+                    #[allow(non_camel_case_types)]
+                    struct MoveSessionSvc<T: Sessions>(pub Arc<T>);
+                    impl<
+                        T: Sessions,
+                    > tonic::server::UnaryService<super::MoveSessionRequest>
+                    for MoveSessionSvc<T> {
+                        type Response = super::MoveSessionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MoveSessionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Sessions>::move_session(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MoveSessionSvc(inner);
                         let codec = crate::sessions::codec::SmallBuffers::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

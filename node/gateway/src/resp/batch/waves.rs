@@ -83,6 +83,11 @@ impl Waves {
         self.0.iter().map(|wave| wave.reads.len()).sum()
     }
 
+    /// The sessions that are read, in the order of the answers.
+    pub fn read_keys(&self) -> Vec<Option<Key>> {
+        self.0.iter().flat_map(|wave| &wave.reads).map(|read| read.query.key().cloned()).collect()
+    }
+
     /// Whether any read or write concerns the session under `key`.
     pub fn uses(&self, key: &Key) -> bool {
         let names = |command: &Command| {

@@ -3,7 +3,7 @@
 //! That is another namespace, which takes the copy by its own rules, as if a client had restored the value there. A copy has the
 //! session's state at the time it was read.
 
-use super::{databases, dump::restored, expire::deadline};
+use super::{cross_shard::check_one_area, databases, dump::restored, expire::deadline};
 use crate::resp::{
     call::Call,
     command_plan::{Plan, Planned, replying},
@@ -11,9 +11,13 @@ use crate::resp::{
     error::Error,
     writer::Writer,
 };
-use sojourn_cluster::drafting::Changes;
+use sojourn_cluster::{api::Horizon, drafting::Changes};
 use sojourn_core::{Expiry, Key, Projection};
 use std::sync::Arc;
+
+const WOULD_LEAVE: Error = Error::new(
+    "ERR the session stays in its area: copy it through a region there, to a database whose sessions stay in their area, too",
+);
 
 /// Plans to copy the session whose id is the first argument to the id that is the second one, in database `number`.
 ///
@@ -39,6 +43,12 @@ pub fn plan(call: &Call<'_>, number: u32, replace: bool) -> Planned {
             Some(view) => {
                 let expiry = deadline(&view).map_or(Expiry::Default, |ms| Expiry::At { ms });
                 let (to, fields) = (Key::new(namespace.id, &to)?, view.fields);
+                if let Some(horizon) = Horizon::of(&*server.backend, from.namespace()) {
+                    if !namespace.stays() || !horizon.includes(view.home) {
+                        return Err(WOULD_LEAVE);
+                    }
+                    check_one_area(&server, &from, &to).await?;
+                }
                 // Nothing is written if there is a session that may not be replaced.
                 let read = if replace { Vec::new() } else { vec![(to.clone(), None)] };
                 let steps = vec![(to, restored(&server, &namespace, view.kind, fields, expiry, true)?)];

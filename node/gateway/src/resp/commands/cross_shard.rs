@@ -10,12 +10,18 @@ use crate::resp::{
     server::Server,
     writer::Writer,
 };
-use sojourn_cluster::region::{backend::COPY_IN_SINCE, relocation::rename};
+use sojourn_cluster::{
+    api::Horizon,
+    region::{backend::COPY_IN_SINCE, relocation::rename},
+};
 use sojourn_core::{Expiry, Key, Op, Outcome, Projection, Refusal, Rules, View};
 use std::sync::Arc;
 
 /// Renames a session whose new id is in another shard.
 pub async fn rename(server: Arc<Server>, rules: Rules, from: Key, to: Key, replace: bool) -> Result<Finish, Error> {
+    if replace {
+        check_one_area(&server, &from, &to).await?;
+    }
     let renamed = match rename::rename(&server.backend, rules, from, to, replace).await? {
         Outcome::Count(count) => count > 0,
         Outcome::Refused(Refusal::Missing) => return Err(error::NO_KEY),
@@ -26,6 +32,16 @@ pub async fn rename(server: Arc<Server>, rules: Rules, from: Key, to: Key, repla
         _ => return command_plan::unexpected(),
     };
     replying(move |reply| if replace { reply.ok() } else { reply.flag(renamed) })
+}
+
+/// Checks that a session which stays in its area would not replace one in another area, and so be written there.
+pub async fn check_one_area(server: &Server, from: &Key, to: &Key) -> Result<(), Error> {
+    let Some(horizon) = Horizon::of(&*server.backend, from.namespace()) else { return Ok(()) };
+    let views: Result<Vec<_>, Error> = server.views([from, to], &Projection::Summary).await.into_iter().collect();
+    match &views?[..] {
+        [Some(from), Some(to)] if !horizon.is_same_area(from.home, to.home) => Err(Refusal::Stays.into()),
+        _ => Ok(()),
+    }
 }
 
 /// As the first release copies, while its nodes may still take part.
@@ -39,6 +55,9 @@ fn released_copy(view: View, to: &Key, replace: bool) -> Op {
 
 /// Copies a session to an id in another shard.
 pub async fn copy(writer: Writer, from: Key, to: Key, replace: bool) -> Result<Finish, Error> {
+    if replace {
+        check_one_area(&writer.server, &from, &to).await?;
+    }
     let copied = match writer.read(&from, Projection::Whole).await? {
         Some(view) if writer.server.backend.written_format() < COPY_IN_SINCE => {
             writer.write(&to, released_copy(*view, &to, replace)).await?

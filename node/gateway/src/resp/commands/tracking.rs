@@ -10,6 +10,7 @@ use crate::resp::{
     tracking::{Choice, Modes, Tracking},
 };
 use bytes::Bytes;
+use sojourn_cluster::api::Horizon;
 
 pub const TRACKING: Spec = CONNECTION.command("client|tracking", -3, tracking).flags(ALWAYS | BARRIER).docs(
     "6.0.0",
@@ -66,6 +67,11 @@ fn tracking(call: &mut Call<'_>) -> Planned {
         ));
     }
     let namespace = call.namespace()?.id;
+    if modes.prefixes.is_some() && Horizon::of(&*call.server.backend, namespace).is_some() {
+        return Err(Error::new(
+            "ERR sessions of this namespace stay in their areas, so BCAST would miss the changes in others; track without it",
+        ));
+    }
     call.server.hub.track(&call.server.backend, &call.session.client, namespace, &modes, &topology);
     call.session.tracking = Some(Box::new(modes));
     call.ok()

@@ -102,6 +102,8 @@ impl Interpreter {
             Err(error) => return Ok(Err(error)),
         };
         let ended = self.call(function, script, commands, watch);
+        // Arguments are often the contents of sessions. Clearing what is there needs no memory, and so does not fail.
+        let _cleared = self.globals.raw_set("ARGV", Value::Nil);
         // A script may have caught the error that was to end it.
         if let Some(reason) = watch.reason() {
             return Err(reason);
@@ -118,6 +120,7 @@ impl Interpreter {
         globals.raw_set("KEYS", strings(&script.keys)?)?;
         globals.raw_set("ARGV", strings(&script.arguments)?)?;
         look_after(lua, watch, LOOK_AFTER)?;
+        let stays = commands.session.namespace.as_ref().is_some_and(|namespace| namespace.stays());
         let (commands, protocol) = (RefCell::new(commands), Cell::new(Protocol::Resp2));
         let failure: RefCell<Option<String>> = RefCell::default();
         lua.scope(|scope| {
@@ -134,6 +137,8 @@ impl Interpreter {
             };
             redis.raw_set("call", scope.create_function(called)?)?;
             redis.raw_set("pcall", scope.create_function(tried)?)?;
+            let log = move |_: &Lua, words: MultiValue| library::log(&words, stays);
+            redis.raw_set("log", scope.create_function(log)?)?;
             let set_protocol = |_: &Lua, version: MultiValue| library::set_protocol(&protocol, &version);
             redis.raw_set("setresp", scope.create_function(set_protocol)?)?;
             let fail = |lua: &Lua, problem: Value| {

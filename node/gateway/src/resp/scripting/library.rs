@@ -20,7 +20,7 @@ struct ReplyError(String);
 /// [`table::REDIS_VERSION`] as a number with a byte for each of its parts.
 const VERSION_NUMBER: u32 = 0x0007_0400;
 
-/// The library, with room for `call`, `pcall` and `setresp`.
+/// The library, with room for `call`, `pcall`, `log` and `setresp`.
 pub fn redis(lua: &Lua) -> Result<Table> {
     let redis = lua.create_table()?;
     redis.raw_set("REDIS_VERSION", table::REDIS_VERSION)?;
@@ -34,7 +34,6 @@ pub fn redis(lua: &Lua) -> Result<Table> {
     redis.raw_set("sha1hex", lua.create_function(|_, words: MultiValue| sha1hex(&words))?)?;
     redis.raw_set("error_reply", lua.create_function(|lua, text: Value| error_reply(lua, &text))?)?;
     redis.raw_set("status_reply", lua.create_function(|lua, text: Value| status_reply(lua, text))?)?;
-    redis.raw_set("log", lua.create_function(|_, words: MultiValue| log(&words))?)?;
     redis.raw_set("acl_check_cmd", lua.create_function(|_, words: MultiValue| may_call(&words))?)?;
     // Effects are always what is replicated, and there is no debugger.
     redis.raw_set("replicate_commands", lua.create_function(|_, ()| Ok(true))?)?;
@@ -70,13 +69,15 @@ fn wrong_text(lua: &Lua) -> Result<Table> {
     error_table(lua, "ERR wrong number or type of arguments")
 }
 
-fn log(words: &MultiValue) -> Result<()> {
+/// `redis.log`. What a script says may be made of sessions, so it is left out if these stay in their area.
+pub fn log(words: &MultiValue, stays: bool) -> Result<()> {
     let mut words = words.iter();
     let (Some(level), true) = (words.next(), words.len() > 0) else {
         return Err(reply_error(Error::new("ERR redis.log() requires two arguments or more.")));
     };
     match level.as_integer() {
         None => Err(reply_error(Error::new("ERR First argument must be a number (log level)."))),
+        Some(0..=3) if stays => Ok(()),
         Some(0..=3) => {
             let text: Vec<Vec<u8>> = words.filter_map(word).collect();
             tracing::debug!(text = %String::from_utf8_lossy(&text.join(&b' ')), "a script logs");

@@ -1,0 +1,55 @@
+//! Gives a session another home region.
+
+use crate::{Client, Error, SessionId, calls::unavailable, clock::boot_time, error::Meaning};
+use sojourn_proto::sessions::v1;
+use std::time::Duration;
+
+/// The pause before a session is asked again to move.
+const BUSY_PAUSE: Duration = Duration::from_millis(200);
+
+impl Client {
+    /// Makes the region with this name the home of a session. Returns `false` if it was already. A session that stays in its area
+    /// moves only within that: see [`Client::move_out_of_area`].
+    ///
+    /// # Errors
+    /// [`Error::Gone`]. [`Error::Refused`] if there is no such region, or it may not have the session. [`Error::Unavailable`] also
+    /// as long as another client may repeat a write in the session's slot: until it writes again, or for five minutes.
+    pub async fn move_session(&self, id: &SessionId, region: &str) -> Result<bool, Error> {
+        self.moved(id, region, false).await
+    }
+
+    /// The same, also to a region of another area. The audit log of the node that is asked has it.
+    ///
+    /// # Errors
+    /// As [`Client::move_session`].
+    pub async fn move_out_of_area(&self, id: &SessionId, region: &str) -> Result<bool, Error> {
+        self.moved(id, region, true).await
+    }
+
+    async fn moved(&self, id: &SessionId, region: &str, leave_area: bool) -> Result<bool, Error> {
+        let (_writing, began, mut tries) = (self.writing(id), boot_time(), 0);
+        loop {
+            tries += 1;
+            let ticket = self.inner.requests.begin();
+            let (request, region) = (Some(ticket.id), region.to_owned());
+            let message = v1::MoveSessionRequest { request, id: id.to_wire(), region, leave_area };
+            match self.write(&ticket, id.slot(), message).await {
+                Ok(answer) => {
+                    self.inner.tokens.hear(id, &answer.token);
+                    return Ok(answer.moved);
+                }
+                Err((_, Meaning::Busy)) => drop(ticket),
+                Err((error, _)) => return Err(error),
+            }
+            let waited = boot_time().saturating_sub(began);
+            if waited + BUSY_PAUSE >= self.deadline() {
+                return Err(unavailable(
+                    waited,
+                    tries,
+                    "another client may still repeat a write in the session's slot",
+                ));
+            }
+            tokio::time::sleep(BUSY_PAUSE).await;
+        }
+    }
+}
