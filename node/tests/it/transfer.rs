@@ -51,6 +51,58 @@ async fn sessions_go_into_files_and_come_back() {
     another_world_gets_the_same(&world, &Process::start().await, &backup);
 }
 
+#[tokio::test]
+async fn sessions_that_stay_come_back_in_their_area() {
+    let files = tempfile::tempdir().expect("a directory");
+    let world = World::start(300, &["--regions", "na,eu", "--nodes", "1"]);
+    let file = |name: &str| files.path().join(name).display().to_string();
+    let (lines, backup, eu) = (file("europe.jsonl"), file("europe.backup"), world.at(EU_HTTP));
+    let version = || fs::read(&backup).expect("written")[7];
+    world.run(&["backup", &backup, "--area", "europe"]).reports(1, &["has no areas"]);
+    world.done(&["region", "areas", "set", "americas=na", "europe=eu"]);
+    world.done(&["backup", &backup]);
+    assert_eq!(version(), 1, "earlier programs read it");
+
+    world.set_default(&[("stay", "area"), ("fields", "json"), ("user_path", "user")]);
+    until("all regions keep to it", || world.get("/v1/regions/areas")["stage"] == "done");
+    assert_eq!([world.answer_at(1, "SET american v"), world.answer_at(101, "SET european v")], ["+OK", "+OK"]);
+    world.done(&["session", "revoke", "7"]);
+    for command in [&["export"][..], &["backup", &backup]] {
+        world.run(&[command, &["--area", "europe"]].concat()).reports(1, &["in the area americas", "region eu"]);
+        world.run(&[command, &["-q"]].concat()).reports(0, &["Those of europe are missing", "--area europe"]);
+    }
+    assert_eq!(world.done(&["export", "-q", "--to", &lines, "--area", "europe", "--node", &eu]).err, "");
+    let exported: Value = serde_json::from_str(&fs::read_to_string(&lines).expect("written")).expect("one line");
+    assert_eq!([&exported["id"], &exported["area"]], ["european", "europe"]);
+    world.done(&["backup", &backup, "--area", "europe", "--node", &eu]);
+    assert_eq!(version(), 3, "earlier programs would restore it anywhere");
+    let verified = world.done(&["backup", "verify", &backup]).out;
+    assert!(verified.contains("1 sessions, 0 revoked users") && verified.contains("area europe"), "{verified}");
+
+    world.done(&["namespace", "create", "everywhere"]);
+    let restore = ["restore", &backup, "--accept-revived"];
+    world.run(&restore).reports(1, &["nothing was restored", "region eu", "--leave-area"]);
+    world.run(&["import", &lines]).reports(1, &["stay in the area europe", "region eu", "--leave-area"]);
+    until("the other region knows the namespace", || {
+        world.run(&["namespace", "show", "everywhere", "--node", &eu]).code == 0
+    });
+    world.run(&["import", &lines, "-n", "everywhere", "--node", &eu]).reports(1, &["--stay area", "--leave-area"]);
+    world.run(&["import", &lines, "-n", "everywhere", "--leave-area"]).reports(0, &["Imported 1 sessions"]);
+    until("the audit log has it", || world.done(&["audit", "show"]).out.contains("leave_area"));
+    drop(world);
+    a_new_world_needs_its_areas_first(&backup);
+}
+
+fn a_new_world_needs_its_areas_first(backup: &str) {
+    let world = World::start(300, &["--regions", "na,eu", "--nodes", "1"]);
+    let restore = || world.run(&["restore", backup, "--accept-revived", "--node", &world.at(EU_HTTP)]);
+    restore().reports(1, &["nothing was restored", "has no areas", "sojourn region areas set europe="]);
+    world.done_at(EU_HTTP, &["region", "areas", "set", "americas=na", "europe=eu"]);
+    restore().reports(0, &["Restored 1 sessions"]);
+    assert_eq!(world.get("/v1/regions/areas")["stage"], "done", "nothing was written before");
+    assert_eq!([world.answer_at(1, "GET european"), world.answer_at(1, "DBSIZE")], ["v", ":0"]);
+}
+
 /// What must be equal of a session, wherever it is.
 fn shown(world: &World, node: &str, namespace: &str, id: &str) -> Value {
     let session = world.json(&["session", "get", id, "--values", "-n", namespace, "--node", node]);

@@ -19,6 +19,9 @@ const MAGIC: &[u8; 8] = b"SOJOURN\x01";
 /// The version of backups with encrypted sessions, which earlier programs would restore as they are.
 const SEALED_VERSION: u8 = 2;
 
+/// The version of backups with sessions that stay in their area, which earlier programs would restore anywhere.
+const STAYING_VERSION: u8 = 3;
+
 const HEADER_BYTES: usize = 12;
 
 /// The longest contents of a block, in bytes. A page of an export is shorter.
@@ -76,6 +79,11 @@ pub fn is_sealed(namespace: &Create) -> bool {
     namespace.settings.get("seal").is_some_and(|seal| seal == "true")
 }
 
+/// Whether the sessions of a namespace stay in their area.
+pub fn stays(namespace: &Create) -> bool {
+    namespace.settings.get("stay").is_some_and(|stay| stay == "area")
+}
+
 /// Writes a backup.
 #[derive(Debug)]
 pub struct Writer<W> {
@@ -90,7 +98,9 @@ impl<W: Write> Writer<W> {
     /// It cannot be written.
     pub fn new(mut out: W, head: BackupHead) -> anyhow::Result<Self> {
         let mut magic = *MAGIC;
-        if head.namespaces.iter().any(is_sealed) {
+        if head.namespaces.iter().any(stays) {
+            magic[MAGIC.len() - 1] = STAYING_VERSION;
+        } else if head.namespaces.iter().any(is_sealed) {
             magic[MAGIC.len() - 1] = SEALED_VERSION;
         }
         out.write_all(&magic)?;
@@ -156,7 +166,7 @@ impl<R: Read> Reader<R> {
         let read = input.read_exact(&mut magic);
         ensure!(read.is_ok() && magic[..7] == MAGIC[..7], "it is no backup of Sojourn");
         ensure!(
-            magic[7] == MAGIC[7] || magic[7] == SEALED_VERSION,
+            [MAGIC[7], SEALED_VERSION, STAYING_VERSION].contains(&magic[7]),
             "its format is of another version: use the `sojourn` that wrote it"
         );
         let mut reader = Self { input, totals: Totals::default(), is_over: false };
@@ -221,7 +231,7 @@ mod tests {
     use super::*;
 
     fn head() -> BackupHead {
-        BackupHead { world: "7".to_owned(), region: "na".to_owned(), at: 5, namespaces: Vec::new() }
+        BackupHead { world: "7".to_owned(), region: "na".to_owned(), at: 5, namespaces: Vec::new(), area: None }
     }
 
     fn blocks() -> Vec<Block> {

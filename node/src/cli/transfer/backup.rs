@@ -2,11 +2,11 @@
 
 use super::{
     QuietArgs,
-    archive::{Block, Reader, Totals, Writer, is_sealed},
+    archive::{Block, Reader, Totals, Writer, is_sealed, stays},
     count, export_all,
     private_file::PrivateFile,
     progress::Progress,
-    repeated,
+    repeated, tell_of_areas,
 };
 use crate::cli::{
     client::{Client, NodeArgs},
@@ -15,7 +15,7 @@ use crate::cli::{
 };
 use clap::{Args, Subcommand};
 use sojourn_gateway::{
-    http::api::{BackupHead, ListRevocations, Revocations},
+    http::api::{AreaOfNode, BackupHead, ListRevocations, Revocations},
     notation::{about, about_bytes},
 };
 use std::path::{Path, PathBuf};
@@ -32,6 +32,9 @@ pub struct BackupArgs {
     /// The file; `-` for the standard output
     #[arg(required = true)]
     file: Option<PathBuf>,
+    /// The area whose sessions are meant, of those that stay in theirs; the node has to be there
+    #[arg(long, value_name = "NAME")]
+    area: Option<String>,
     #[command(flatten)]
     quiet: QuietArgs,
     #[command(subcommand)]
@@ -52,16 +55,19 @@ enum Act {
 /// # Errors
 /// What went wrong, and what to do about it.
 pub async fn run(args: BackupArgs) -> anyhow::Result<()> {
-    let BackupArgs { node, file, quiet, act } = args;
+    let BackupArgs { node, file, area, quiet, act } = args;
     match (act, file) {
         (Some(Act::Verify { file }), _) => verify(&file),
-        (None, Some(file)) => back_up(&Client::new(&node), &file, quiet).await,
+        (None, Some(file)) => back_up(&Client::new(&node), &file, area, quiet).await,
         (None, None) => Ok(()),
     }
 }
 
-async fn back_up(client: &Client, path: &Path, quiet: QuietArgs) -> anyhow::Result<()> {
+async fn back_up(client: &Client, path: &Path, area: Option<String>, quiet: QuietArgs) -> anyhow::Result<()> {
     let head: BackupHead = client.get("/v1/backup").await?;
+    if let Some(mismatch) = area.as_ref().and_then(|wanted| AreaOfNode::mismatch(head.area.as_ref(), wanted)) {
+        anyhow::bail!("{mismatch}");
+    }
     let names: Vec<(String, bool)> =
         head.namespaces.iter().map(|namespace| (namespace.namespace.clone(), is_sealed(namespace))).collect();
     let mut expected = 0;
@@ -71,8 +77,9 @@ async fn back_up(client: &Client, path: &Path, quiet: QuietArgs) -> anyhow::Resu
     super::tell_of_moves(client, |_| true).await;
     let mut archive = Writer::new(PrivateFile::create(path)?, head)?;
     let (mut progress, mut done) = (Progress::new(quiet), 0);
+    let (mut staying, mut own) = (Vec::new(), None);
     for (name, sealed) in &names {
-        export_all(client, name, *sealed, |sessions| {
+        let of_area = export_all(client, name, (*sealed, area.clone()), |sessions| {
             let number = sessions.len() as u64;
             if number > 0 {
                 archive.write(&Block::Sessions { namespace: name.clone(), sealed: *sealed, sessions })?;
@@ -82,6 +89,10 @@ async fn back_up(client: &Client, path: &Path, quiet: QuietArgs) -> anyhow::Resu
             Ok(())
         })
         .await?;
+        if of_area.is_some() {
+            staying.push(name.as_str());
+            own = of_area;
+        }
     }
     // Read last, so that they end the sessions that were read before their users were revoked.
     let mut request = Some(ListRevocations::default());
@@ -100,6 +111,9 @@ async fn back_up(client: &Client, path: &Path, quiet: QuietArgs) -> anyhow::Resu
         names.len(),
         path.display()
     ));
+    if let (Some(own), None) = (&own, area) {
+        tell_of_areas(&staying.join(", "), own, "backup FILE");
+    }
     Ok(())
 }
 
@@ -110,11 +124,16 @@ fn verify(path: &Path) -> anyhow::Result<()> {
     }
     let Totals { sessions, revocations, .. } = archive.totals();
     let names: Vec<&str> = head.namespaces.iter().map(|namespace| &*namespace.namespace).collect();
+    let staying = Vec::from_iter(head.namespaces.iter().filter(|known| stays(known)).map(|known| &*known.namespace));
+    let area = head.area.as_ref().filter(|_| !staying.is_empty());
+    let only =
+        area.map(|area| format!(" Of {} it has only the sessions of the area {}.", staying.join(", "), area.name));
     output::print(&format!(
-        "{} is complete: {}, {sessions} sessions, {revocations} revoked users, namespaces {}.\n",
+        "{} is complete: {}, {sessions} sessions, {revocations} revoked users, namespaces {}.{}\n",
         path.display(),
         origin(&head),
-        names.join(", ")
+        names.join(", "),
+        only.unwrap_or_default()
     ))
 }
 

@@ -1,6 +1,8 @@
 //! `sojourn export`: writes the sessions of a namespace as lines of JSON.
 
-use super::{QuietArgs, count, export_all, private_file::PrivateFile, progress::Progress, tell_of_moves};
+use super::{
+    QuietArgs, count, export_all, private_file::PrivateFile, progress::Progress, tell_of_areas, tell_of_moves,
+};
 use crate::cli::{
     client::{Client, NodeArgs},
     output,
@@ -23,6 +25,9 @@ pub struct ExportArgs {
     /// The file, which only its owner may read
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
+    /// The area whose sessions are meant, if they stay in it; the node has to be there
+    #[arg(long, value_name = "NAME")]
+    area: Option<String>,
     #[command(flatten)]
     quiet: QuietArgs,
 }
@@ -32,13 +37,13 @@ pub struct ExportArgs {
 /// # Errors
 /// What went wrong, and what to do about it.
 pub async fn run(args: ExportArgs) -> anyhow::Result<()> {
-    let ExportArgs { node, namespace, to, quiet } = args;
+    let ExportArgs { node, namespace, to, area, quiet } = args;
     let client = Client::new(&node);
     let total = count(&client, &namespace).await?;
     tell_of_moves(&client, |name| name == namespace).await;
     let mut file = to.as_deref().map(PrivateFile::create).transpose()?;
     let (mut progress, mut exported) = (Progress::new(quiet), 0);
-    export_all(&client, &namespace, false, |sessions| {
+    let staying = export_all(&client, &namespace, (false, area.clone()), |sessions| {
         let lines = lines(&sessions)?;
         match &mut file {
             Some(file) => file.write_all(&lines)?,
@@ -50,7 +55,11 @@ pub async fn run(args: ExportArgs) -> anyhow::Result<()> {
     })
     .await?;
     file.map(PrivateFile::finish).transpose()?;
-    quiet.say(&format!("Exported {exported} sessions of {namespace} {}.\n", progress.finish()));
+    let of_area = staying.as_ref().map(|area| format!(" in {}", area.name)).unwrap_or_default();
+    quiet.say(&format!("Exported {exported} sessions of {namespace}{of_area} {}.\n", progress.finish()));
+    if let (Some(staying), None) = (&staying, area) {
+        tell_of_areas(&namespace, staying, &format!("export -n {namespace}"));
+    }
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! `sojourn import`: creates sessions from lines of JSON.
 
 use super::{
-    PAGES_AT_ONCE, QuietArgs, count, import_all,
+    PAGES_AT_ONCE, QuietArgs, check_importing, count, import_all,
     lines::{Origin, Pages, other_form, without_column},
     private_file,
     progress::Progress,
@@ -10,7 +10,7 @@ use super::{
 use crate::cli::client::{Client, NodeArgs};
 use anyhow::{Context, bail};
 use clap::Args;
-use sojourn_gateway::http::api::Imported;
+use sojourn_gateway::http::api::{ImportSessions, Imported};
 use std::{
     fs::File,
     io::{BufRead, BufReader, Write},
@@ -38,6 +38,9 @@ pub struct ImportArgs {
     /// Overwrite live sessions, also those that have changed since the export
     #[arg(long)]
     replace: bool,
+    /// Import sessions that stay in an area although they would leave it; the audit log has that
+    #[arg(long)]
+    leave_area: bool,
     /// Where to list the lines that are not accepted, with the reasons [FILE.rejected]
     #[arg(long, value_name = "FILE")]
     rejects: Option<PathBuf>,
@@ -50,7 +53,7 @@ pub struct ImportArgs {
 /// # Errors
 /// What went wrong, and what to do about it.
 pub async fn run(args: ImportArgs) -> anyhow::Result<()> {
-    let ImportArgs { node, file, namespace, replace, rejects, quiet } = args;
+    let ImportArgs { node, file, namespace, replace, leave_area, rejects, quiet } = args;
     let client = Client::new(&node);
     count(&client, &namespace).await?;
     let (mut input, total) = open(&file)?;
@@ -63,6 +66,8 @@ pub async fn run(args: ImportArgs) -> anyhow::Result<()> {
     // If an id comes twice, the later line counts: so pages that overwrite each other are written in order.
     let at_once = if replace { 1 } else { PAGES_AT_ONCE };
     let pages = Pages::new(input, &namespace, replace);
+    let pages = pages.map(|page| page.map(|(request, origin)| (ImportSessions { leave_area, ..request }, origin)));
+    check_importing(&client).await?;
     import_all(&client, at_once, pages, |origin, imported| {
         tally.add(imported);
         origin.unreadable.iter().for_each(|(_, reason)| tally.reject(without_column(reason)));

@@ -56,7 +56,7 @@ impl<R: BufRead> Pages<R> {
         }
         origin.read_bytes = self.read_bytes;
         let (namespace, replace) = (self.namespace.clone(), self.replace);
-        Ok((ImportSessions { namespace, replace, sealed: false, sessions }, origin))
+        Ok((ImportSessions { namespace, replace, sessions, ..ImportSessions::default() }, origin))
     }
 
     /// The next line, or why it is not read; `None` at the end.

@@ -19,7 +19,8 @@ use super::{
 };
 use futures::{StreamExt, TryStreamExt, stream};
 use sojourn_gateway::http::api::{
-    Counted, ExportSessions, ExportedSessions, ImportSessions, Imported, MigrationList, PortableSession, Which,
+    AreaOfNode, Counted, ExportSessions, ExportedSessions, ImportSessions, Imported, MigrationList, PortableSession,
+    Which,
 };
 use std::time::{Duration, Instant};
 
@@ -47,6 +48,17 @@ impl QuietArgs {
         if !self.quiet {
             output::say(text);
         }
+    }
+}
+
+/// Says, however quiet the command is, which areas a file lacks. `command` makes one for another area.
+fn tell_of_areas(namespaces: &str, AreaOfNode { name, others }: &AreaOfNode, command: &str) {
+    for (other, regions) in others {
+        let regions = regions.join(" or ");
+        output::say(&format!(
+            "Mind: the sessions of {namespaces} stay in their areas, and this has only those of {name}. Those of {other} are missing: \
+             run `sojourn {command} --area {other}` with a node of region {regions}.\n"
+        ));
     }
 }
 
@@ -87,22 +99,33 @@ async fn count(client: &Client, namespace: &str) -> anyhow::Result<u64> {
     Ok(client.post::<Counted>("/v1/sessions/count", &which).await?.sessions)
 }
 
-/// Hands over all sessions of a namespace, page by page, with `sealed` as they are stored.
+/// Hands over all sessions of a namespace, page by page, with `sealed` as they are stored. The node has to be in `area`, if one is
+/// given. Returns the area of the sessions if they stay in it.
 async fn export_all(
     client: &Client,
     namespace: &str,
-    sealed: bool,
+    (sealed, area): (bool, Option<String>),
     mut take: impl FnMut(Vec<PortableSession>) -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
-    let mut request = ExportSessions { namespace: namespace.to_owned(), limit: None, from: None, sealed };
+) -> anyhow::Result<Option<AreaOfNode>> {
+    let mut request = ExportSessions { namespace: namespace.to_owned(), limit: None, from: None, sealed, area };
+    let mut staying = None;
     loop {
-        let page: ExportedSessions = repeated(async || client.post("/v1/sessions/export", &request).await).await?;
-        take(page.sessions)?;
-        match page.next {
+        let ExportedSessions { mut sessions, next, area } =
+            repeated(async || client.post("/v1/sessions/export", &request).await).await?;
+        sessions.iter_mut().for_each(|session| session.area = area.as_ref().map(|area| area.name.clone()));
+        staying = area.or(staying);
+        take(sessions)?;
+        match next {
             Some(next) => request.from = Some(next),
-            None => return Ok(()),
+            None => return Ok(staying),
         }
     }
+}
+
+/// Says at once what would not pass by itself, such as an upgrade that has not ended. Returns the area of the node.
+async fn check_importing(client: &Client) -> anyhow::Result<Option<AreaOfNode>> {
+    let nothing = ImportSessions { namespace: "default".to_owned(), ..ImportSessions::default() };
+    Ok(client.post::<Imported>("/v1/sessions/import", &nothing).await?.area)
 }
 
 /// Writes pages of sessions, `at_once` at a time, and hands over what became of each, in order, with what belongs to it.
@@ -112,10 +135,6 @@ async fn import_all<T>(
     pages: impl Iterator<Item = anyhow::Result<(ImportSessions, T)>>,
     mut done: impl FnMut(T, &Imported) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    // Says at once what would not pass by itself, such as an upgrade that has not ended.
-    let namespace = "default".to_owned();
-    let nothing = ImportSessions { namespace, replace: false, sealed: false, sessions: Vec::new() };
-    client.post::<Imported>("/v1/sessions/import", &nothing).await?;
     let answers = stream::iter(pages).map(async |page| {
         let (request, about) = page?;
         let imported = match request.sessions.is_empty() {

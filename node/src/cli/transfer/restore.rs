@@ -2,9 +2,9 @@
 
 use super::{
     PAGES_AT_ONCE, QuietArgs,
-    archive::{Block, Reader, Totals},
+    archive::{Block, Reader, Totals, stays},
     backup::origin,
-    import_all,
+    check_importing, import_all,
     progress::Progress,
     tally::Tally,
 };
@@ -16,7 +16,9 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use sojourn_core::policy::Policy;
 use sojourn_gateway::{
-    http::api::{BackupHead, Change, Create, Created, ImportSessions, Namespace, Namespaces, PortableSession, Text},
+    http::api::{
+        AreaOfNode, BackupHead, Change, Create, Created, ImportSessions, Namespace, Namespaces, PortableSession, Text,
+    },
     notation::{SETTINGS, Setting},
 };
 use std::{
@@ -41,6 +43,9 @@ pub struct RestoreArgs {
     /// Do not ask: accept that sessions live again that were ended after the backup, if this world does not know that
     #[arg(long)]
     accept_revived: bool,
+    /// Restore sessions that stay in an area although they would leave it; the audit log has that
+    #[arg(long)]
+    leave_area: bool,
     #[command(flatten)]
     quiet: QuietArgs,
 }
@@ -53,13 +58,26 @@ type Epochs = BTreeMap<(String, Text), u64>;
 /// # Errors
 /// What went wrong, and what to do about it.
 pub async fn run(args: RestoreArgs) -> anyhow::Result<()> {
-    let RestoreArgs { node, file, namespace, accept_revived, quiet } = args;
+    let RestoreArgs { node, file, namespace, accept_revived, leave_area, quiet } = args;
     let client = Client::new(&node);
     // The whole file is checked first: a damaged one must not be restored by half.
     let (head, epochs, totals) = check(&file)?;
     let wanted = |name: &str| namespace.as_deref().is_none_or(|only| only == name);
-    let namespaces: Vec<Create> = head.namespaces.iter().filter(|known| wanted(&known.namespace)).cloned().collect();
+    let mut namespaces: Vec<Create> =
+        head.namespaces.iter().filter(|known| wanted(&known.namespace)).cloned().collect();
     ensure!(!namespaces.is_empty(), "the backup has no such namespace; `sojourn backup verify` shows those it has");
+    let here = check_importing(&client).await?;
+    if !leave_area {
+        check_area(&head, &namespaces, here.as_ref())?;
+    } else if here.is_none() {
+        for namespace in namespaces.iter_mut().filter(|namespace| stays(namespace)) {
+            namespace.settings.retain(|name, _| !["stay", "abroad"].contains(&name.as_str()));
+            output::say(&format!(
+                "Mind: this world has no areas, so {} is kept in every region.\n",
+                namespace.namespace
+            ));
+        }
+    }
     if !accept_revived {
         confirm(&origin(&head))?;
     }
@@ -73,7 +91,7 @@ pub async fn run(args: RestoreArgs) -> anyhow::Result<()> {
             let number = sessions.len() as u64;
             let sessions = not_revoked(&epochs, &namespace, sessions);
             left_out += number - sessions.len() as u64;
-            Some(Ok((ImportSessions { namespace, replace: false, sealed, sessions }, number)))
+            Some(Ok((ImportSessions { namespace, replace: false, sealed, leave_area, sessions }, number)))
         }
         Ok(_other) => None,
         Err(error) => Some(Err(error)),
@@ -111,6 +129,17 @@ fn check(path: &Path) -> anyhow::Result<(BackupHead, Epochs, Totals)> {
         }
     }
     Ok((head, epochs, archive.totals()))
+}
+
+/// Checks that sessions which stay in the area of the backup would not leave it through a node in the area `here`.
+fn check_area(head: &BackupHead, namespaces: &[Create], here: Option<&AreaOfNode>) -> anyhow::Result<()> {
+    let staying = Vec::from_iter(namespaces.iter().filter(|known| stays(known)).map(|known| &*known.namespace));
+    let Some(AreaOfNode { name, .. }) = head.area.as_ref().filter(|_| !staying.is_empty()) else { return Ok(()) };
+    let Some(why) = AreaOfNode::mismatch(here, name) else { return Ok(()) };
+    bail!(
+        "nothing was restored: the sessions of {} stay in the area {name}, but {why}\n  if they may leave it, add --leave-area",
+        staying.join(", ")
+    )
 }
 
 /// The sessions whose users were not revoked after they had been read.
@@ -166,7 +195,12 @@ async fn create_missing(client: &Client, namespaces: Vec<Create>) -> anyhow::Res
 }
 
 fn differs(known: &Namespace, wanted: &Create) -> bool {
-    known.settings != wanted.settings || known.has_password != wanted.password_hash.is_some()
+    // A backup leaves out some settings that are as usual, and an earlier one knew fewer.
+    let is_same = |setting: &Setting| {
+        let stated = wanted.settings.get(setting.name).cloned().unwrap_or_else(|| (setting.show)(&Policy::default()));
+        known.settings.get(setting.name).is_none_or(|value| *value == stated)
+    };
+    !SETTINGS.iter().all(is_same) || known.has_password != wanted.password_hash.is_some()
 }
 
 /// Whether nobody has changed a namespace since it was created, as `default` in a world that was just founded.

@@ -24,7 +24,7 @@ pub struct Tally {
 impl Tally {
     /// Adds what became of a page.
     pub fn add(&mut self, imported: &Imported) {
-        let Imported { written, present, ended, rejected } = imported;
+        let Imported { written, present, ended, rejected, area: _ } = imported;
         self.written += written;
         self.present += present;
         self.ended += ended;
@@ -78,7 +78,7 @@ mod tests {
         let rejected = |number: usize, is_over| Rejected { at: 0, reason: format!("{number:02} bytes"), is_over };
         let mut tally = Tally::default();
         let rejected = (0..12).map(|number| rejected(number, false)).chain([rejected(5, false), rejected(7, true)]);
-        tally.add(&Imported { written: 3, present: 2, ended: 0, rejected: rejected.collect() });
+        tally.add(&Imported { written: 3, present: 2, ended: 0, rejected: rejected.collect(), area: None });
         let summary = tally.summary();
         assert!(
             summary.starts_with("  2 were there already and stay as they are\n  1 stay ended: 07 bytes\n"),

@@ -6,7 +6,7 @@ use crate::http::{
     api::{BackupHead, Create, ListRevocations, Namespace, Revocations, Revoked},
 };
 use axum::Json;
-use sojourn_core::{Answer, Query, query::RevocationsOf, state::UserRevocation};
+use sojourn_core::{Answer, Query, policy::Stay, query::RevocationsOf, residency::is_pseudonym, state::UserRevocation};
 
 /// How many of the 256 parts of all revocations a page has.
 const PARTS_PER_PAGE: u8 = 16;
@@ -15,7 +15,11 @@ pub async fn head(node: Node) -> Json<BackupHead> {
     tracing::info!(target: "audit", "a backup begins, with the hashes of all passwords");
     let region = node.backend.region();
     let namespaces = region.namespaces.values().map(|known| {
-        let Namespace { namespace, settings, .. } = Namespace::from(known);
+        let Namespace { namespace, mut settings, .. } = Namespace::from(known);
+        if known.policy.stay == Stay::Anywhere {
+            // These mean nothing then, and earlier versions would refuse them.
+            settings.retain(|name, _| !["stay", "abroad"].contains(&name.as_str()));
+        }
         let password_hash = Some(known.policy.password_hash.clone()).filter(|hash| !hash.is_empty());
         Create { namespace, settings, password_hash }
     });
@@ -24,6 +28,7 @@ pub async fn head(node: Node) -> Json<BackupHead> {
         region: region.name.clone(),
         at: node.backend.now_ms(),
         namespaces: namespaces.collect(),
+        area: super::areas::of_node(&node),
     })
 }
 
@@ -38,7 +43,9 @@ pub async fn revocations(node: Node, Body(body): Body<ListRevocations>) -> Resul
     };
     let region = node.backend.region();
     let shown = |UserRevocation { namespace, user, revocation }: UserRevocation| {
-        let namespace = region.namespaces.get(&namespace).filter(|_| !user.is_empty())?.name.clone();
+        // A pseudonym fits no session in the file, and its key must not be there.
+        let namespace =
+            region.namespaces.get(&namespace).filter(|_| !user.is_empty() && !is_pseudonym(&user))?.name.clone();
         Some(Revoked { namespace, user: (&*user).into(), revocation_epoch: revocation.epoch() })
     };
     let revocations = page.known.into_iter().filter_map(shown).collect();

@@ -1,16 +1,19 @@
 //! Pages of sessions with their contents, for exports and backups, as this region's own shards have them. They are in the order of
 //! the slots, whichever shards hold them. So a cursor is valid on every node, and after slots have moved.
 
-use super::in_pieces;
+use super::{areas, in_pieces};
 use crate::http::{
     Node,
     admin::{Body, HttpError, error::other_version},
     api::{ExportSessions, ExportedSessions, PortableSession},
 };
 use axum::{Json, http::StatusCode};
-use sojourn_cluster::region::{
-    asking,
-    backend::{Backend, Read},
+use sojourn_cluster::{
+    api::Horizon,
+    region::{
+        asking,
+        backend::{Backend, Read},
+    },
 };
 use sojourn_core::{
     Answer, Key, NamespaceId, Projection, Query,
@@ -27,8 +30,9 @@ const PAGE_BYTES: u64 = 1 << 20;
 const LOOKED_MAX: u64 = 50_000;
 
 pub async fn export(node: Node, Body(body): Body<ExportSessions>) -> Result<Json<ExportedSessions>, HttpError> {
-    let ExportSessions { namespace, limit, from, sealed } = body;
+    let ExportSessions { namespace, limit, from, sealed, area } = body;
     let namespace = node.namespace(&namespace)?;
+    let area = areas::of_export(&node, &namespace, area.as_deref())?;
     let limit = limit.unwrap_or(LIMIT_MAX).clamp(1, LIMIT_MAX);
     let mut next = Some(match from {
         None => Cursor::default(),
@@ -55,7 +59,7 @@ pub async fn export(node: Node, Body(body): Body<ExportSessions>) -> Result<Json
         sessions = read(&node, backend, namespace.id, lines).await?;
         looked += limit;
     }
-    Ok(Json(ExportedSessions { sessions, next: next.map(Cursor::to_number) }))
+    Ok(Json(ExportedSessions { sessions, next: next.map(Cursor::to_number), area }))
 }
 
 /// How many of these sessions fit on a page: at least one. Those at one position stay together, so that the next page starts
@@ -78,7 +82,7 @@ fn position(namespace: NamespaceId, line: &Line) -> Option<Cursor> {
     Some(Cursor { deadline: 0, slot: key.slot().number(), hash: key.hash() })
 }
 
-/// Reads these sessions as a whole. Those that have ended meanwhile are left out.
+/// Reads these sessions as a whole. Those that have ended or left the area meanwhile are left out.
 async fn read(
     node: &Node,
     backend: &dyn Backend,
@@ -93,8 +97,10 @@ async fn read(
     }
     let answers = in_pieces(node, reads, |piece| backend.read(piece)).await;
     let mut sessions = Vec::with_capacity(lines.len());
+    let horizon = Horizon::of(&*node.backend, namespace);
     for (line, answer) in lines.iter().zip(answers) {
         let Answer::Record(view) = answer? else { return Err(other_version()) };
+        let view = view.filter(|view| horizon.as_ref().is_none_or(|horizon| horizon.includes(view.home)));
         sessions.extend(view.map(|view| PortableSession::of(&line.id, &view, world)));
     }
     Ok(sessions)

@@ -4,6 +4,7 @@
 //! may be sent twice.
 
 use super::{
+    areas,
     import_checks::{Arrival, Destination, Reason},
     in_pieces,
 };
@@ -13,7 +14,10 @@ use crate::http::{
     api::{ImportSessions, Imported},
 };
 use axum::{Json, http::StatusCode};
-use sojourn_cluster::region::backend::{COPY_IN_SINCE, LISTS_SINCE, Read};
+use sojourn_cluster::{
+    api::Horizon,
+    region::backend::{COPY_IN_SINCE, LISTS_SINCE, Read, Unavailable},
+};
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
     Answer, Command, Key, Kind, NamespaceId, Op, Outcome, Projection, Query, Refusal, Rules, Slot,
@@ -29,20 +33,27 @@ use std::collections::BTreeMap;
 pub const BODY_BYTES_MAX: usize = 128 << 20;
 
 pub async fn import(node: Node, Body(body): Body<ImportSessions>) -> Result<Json<Imported>, HttpError> {
-    let ImportSessions { namespace, replace, sealed, sessions } = body;
+    let ImportSessions { namespace, replace, sealed, leave_area, sessions } = body;
     let namespace = node.namespace(&namespace)?;
     if node.backend.written_format() < COPY_IN_SINCE {
         // Not as something that passes by itself, which would be tried again.
         return Err(HttpError::new(StatusCode::CONFLICT, &WriteError::NotYet.to_string(), ""));
     }
-    tracing::info!(target: "audit", namespace = namespace.name, count = sessions.len(), replace, "sessions are imported");
+    if !leave_area {
+        areas::check_staying(&node, &namespace, &sessions)?;
+    }
+    if !sessions.is_empty() {
+        areas::check_settled(&node, &namespace)?;
+    }
+    let count = sessions.len();
+    tracing::info!(target: "audit", namespace = namespace.name, count, replace, leave_area, "sessions are imported");
     let region = node.backend.region();
     let world = node.world();
     let now = node.backend.now_ms();
     let keys = sealed.then_some(&*node.backend);
     let destination = Destination { region: &region, namespace: &namespace, world: world.as_deref(), now, keys };
     let has_lists = node.backend.written_format() >= LISTS_SINCE;
-    let (mut imported, mut arrivals) = (Imported::default(), Vec::new());
+    let (mut imported, mut arrivals) = (Imported { area: areas::of_node(&node), ..Imported::default() }, Vec::new());
     for (at, session) in sessions.iter().enumerate() {
         match destination.check(at, session) {
             Ok(arrival) if arrival.view.kind == Kind::List && !has_lists => {
@@ -54,6 +65,8 @@ pub async fn import(node: Node, Body(body): Body<ImportSessions>) -> Result<Json
         }
     }
     let arrivals = without_revoked(&node, namespace.id, arrivals, &mut imported).await?;
+    let arrivals =
+        if replace && !leave_area { not_abroad(&node, namespace.id, arrivals, &mut imported).await? } else { arrivals };
     let arrivals = with_room(&node, &namespace, replace, arrivals, &mut imported).await?;
     write(&node, &namespace.policy, replace, arrivals, &mut imported).await?;
     imported.rejected.sort_by_key(|rejected| rejected.at);
@@ -104,6 +117,29 @@ fn epoch_here(stated: Option<u64>, known: &Revocation) -> Option<u64> {
     }
 }
 
+/// Leaves out sessions that would replace one in another area, and so be written there.
+async fn not_abroad(
+    node: &Node,
+    namespace: NamespaceId,
+    arrivals: Vec<Arrival>,
+    imported: &mut Imported,
+) -> Result<Vec<Arrival>, HttpError> {
+    let Some(horizon) = Horizon::of(&*node.backend, namespace) else { return Ok(arrivals) };
+    let answers = summaries(node, arrivals.iter().map(|arrival| arrival.key.clone())).await;
+    let mut left = Vec::new();
+    for (arrival, answer) in arrivals.into_iter().zip(answers) {
+        match answer {
+            Ok(Answer::Record(Some(view))) if !horizon.includes(view.home) => {
+                imported.rejected.push(Reason::Abroad.at(arrival.at));
+            }
+            Ok(_) => left.push(arrival),
+            Err(Unavailable::Refused(reason)) => imported.rejected.push(Reason::Refused(reason).at(arrival.at)),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(left)
+}
+
 /// Leaves out sessions whose ids are in use, unless they are to be replaced, and those for which the namespace has no room.
 async fn with_room(
     node: &Node,
@@ -130,10 +166,17 @@ async fn with_room(
 
 /// Whether there is a live session under each of these keys.
 async fn live(node: &Node, keys: impl Iterator<Item = Key>) -> Result<Vec<bool>, HttpError> {
+    let lives = |answer| match answer {
+        // Another area has it, and does not show it here.
+        Err(Unavailable::Refused(_)) => Ok(true),
+        answer => Ok(!matches!(answer?, Answer::Record(None))),
+    };
+    summaries(node, keys).await.into_iter().map(lives).collect()
+}
+
+async fn summaries(node: &Node, keys: impl Iterator<Item = Key>) -> Vec<Result<Answer, Unavailable>> {
     let read = |key| Read { shard: None, query: Query::Get { key, projection: Projection::Summary } };
-    let answers = in_pieces(node, keys.map(read).collect(), |piece| node.backend.read(piece)).await;
-    let lives = answers.into_iter().map(|answer| Ok(!matches!(answer?, Answer::Record(None))));
-    lives.collect()
+    in_pieces(node, keys.map(read).collect(), |piece| node.backend.read(piece)).await
 }
 
 async fn write(

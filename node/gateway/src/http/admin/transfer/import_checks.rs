@@ -61,6 +61,8 @@ pub enum Reason {
     Revoked,
     #[error("the id was destroyed or has expired in this world")]
     Destroyed,
+    #[error("a session with this id stays in another area; with --leave-area this one replaces it there")]
+    Abroad,
     #[error("{0}")]
     Refused(String),
 }

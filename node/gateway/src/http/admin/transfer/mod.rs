@@ -1,5 +1,6 @@
 //! Moves sessions out of this world and into it, page by page: exports, imports, backups and restores.
 
+mod areas;
 mod backup_metadata;
 mod export;
 mod import;

@@ -10,6 +10,7 @@ pub use time::{Lifetime, Time};
 
 use super::{namespace::Create, session::default_namespace};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// `POST /v1/sessions/export`: some sessions with their contents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +27,40 @@ pub struct ExportSessions {
     // Left out if it is false, so that nodes of earlier versions understand the request.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sealed: bool,
+    /// The area that the node has to be in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub area: Option<String>,
+}
+
+/// The area of the node that answers. Of sessions that stay, it has only those of this one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AreaOfNode {
+    /// Its name; that of the region if this is in none.
+    pub name: String,
+    /// The other areas, with the names of their regions.
+    pub others: BTreeMap<String, Vec<String>>,
+}
+
+impl AreaOfNode {
+    /// Why a node that is in `own` is not in the `wanted` area, and where to turn; `None` if it is.
+    pub fn mismatch(own: Option<&Self>, wanted: &str) -> Option<String> {
+        let Some(Self { name, others }) = own else {
+            return Some(format!(
+                "this world has no areas: name them, as in `sojourn region areas set {wanted}=REGION,REGION OTHER=REGION`"
+            ));
+        };
+        (name != wanted).then(|| match others.get(wanted) {
+            Some(regions) => {
+                format!(
+                    "this node is in the area {name}: for {wanted}, ask one of region {} (--node)",
+                    regions.join(" or ")
+                )
+            }
+            None => format!(
+                "this node is in the area {name}, and the world has no area {wanted}: see `sojourn region areas`"
+            ),
+        })
+    }
 }
 
 /// A page of an export.
@@ -35,10 +70,13 @@ pub struct ExportedSessions {
     pub sessions: Vec<PortableSession>,
     /// Where the next page starts; `None` after the last one.
     pub next: Option<u64>,
+    /// The area that they stay in, if they do. Those of other areas are on no page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub area: Option<AreaOfNode>,
 }
 
 /// `POST /v1/sessions/import`: creates sessions whose ids are not in use. Repeating it is safe.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ImportSessions {
     /// The namespace's name.
@@ -50,6 +88,9 @@ pub struct ImportSessions {
     /// Whether values may be as they were stored under this namespace's name: see [`ExportSessions::sealed`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sealed: bool,
+    /// Whether sessions may leave the area that they name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub leave_area: bool,
     /// The sessions.
     pub sessions: Vec<PortableSession>,
 }
@@ -65,6 +106,9 @@ pub struct Imported {
     pub ended: u64,
     /// The others.
     pub rejected: Vec<Rejected>,
+    /// The area of the node, if the world has areas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub area: Option<AreaOfNode>,
 }
 
 /// A session that was not imported.
@@ -89,6 +133,9 @@ pub struct BackupHead {
     pub at: u64,
     /// All namespaces, by number, with the hashes of their passwords.
     pub namespaces: Vec<Create>,
+    /// The area of the region, if the world has areas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub area: Option<AreaOfNode>,
 }
 
 /// `POST /v1/revocations/list`: some of the users who were logged out everywhere.

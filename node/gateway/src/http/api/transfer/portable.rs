@@ -54,6 +54,9 @@ pub struct PortableSession {
     /// The world that counted this epoch, in hexadecimal; by default the one that imports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub world: Option<String>,
+    /// The area in which it stays. Nodes tell that once for a page, since earlier programs do not know this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub area: Option<String>,
 }
 
 /// Why a session cannot be understood. Says nothing of its contents.
@@ -96,6 +99,7 @@ impl PortableSession {
             labels: owner.iter().flat_map(|owner| &owner.labels).map(|(name, value)| (&**name, &**value)).collect(),
             revocation_epoch: user.map(|owner| owner.revocation_epoch),
             world: user.map(|_| format!("{world:x}")),
+            area: None,
         }
     }
 
