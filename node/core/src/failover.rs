@@ -6,7 +6,7 @@
 //! takes nothing away from anybody, and the wait for the old lease is over as soon as the fence is applied.
 //!
 //! A region that is lost right after it took over again is replaced like any other. No damping is needed, because
-//! home regions get the right to act back only when an operator says so.
+//! home regions get the right to act back only when an operator says so, or when nobody else may serve some of their sessions.
 
 use crate::{
     control::{Cause, ControlCommand, ControlState, Handover, Phase, Region, Step, Successors},
@@ -115,6 +115,11 @@ pub fn plan(state: &ControlState, observed: &Observed, patience: &FailoverTimeou
     if let Some((home, step)) = steps.next() {
         return Some(ControlCommand::Handover { home: home.id, epoch: home.epoch, step });
     }
+    let waits =
+        |home: &&Region| matches!(home.phase, Phase::Returning(_)) && home.may_act_again() && state.is_closed(home);
+    if let Some(home) = state.regions.values().filter(waits).find(|home| observed.is_there(home.id, patience)) {
+        return Some(ControlCommand::Failback { region: home.id, at: observed.wall });
+    }
     let lost = state.regions.values().find(|region| is_lost(state, region, observed, patience))?;
     Some(ControlCommand::Fence { region: lost.id, cause: Cause::Lost, at: observed.wall })
 }
@@ -167,18 +172,20 @@ fn plan_step(state: &ControlState, home: &Region, observed: &Observed, patience:
     }
 }
 
-/// The region that should act for `home`, out of the other regions for which `answers` holds: a preferred one, else the
-/// nearest. Regions that are being drained or have writes to settle come last.
+/// The region that should act for `home`, out of the other regions for which `answers` holds: one of its area first, a
+/// preferred one, else the nearest. Regions that are being drained or have writes to settle come last.
 pub fn heir_among(state: &ControlState, home: &Region, answers: impl Fn(RegionId) -> bool) -> Option<RegionId> {
     let able = state
         .regions
         .values()
-        .filter(|other| other.id != home.id && other.phase == Phase::Serving && answers(other.id));
+        .filter(|other| other.id != home.id && other.phase == Phase::Serving && answers(other.id))
+        .filter(|other| state.may_succeed(home.id, other.id));
     let rank = |other: &Region| {
         let preferred = home.heirs.iter().position(|heir| *heir == other.id).unwrap_or(usize::MAX);
+        let is_abroad = !state.residency.is_same_area(home.id, other.id);
         // If a region acted that has unsettled writes for this home region, there would be no other region to settle
         // them with.
-        (home.is_unsettled(other.id), other.draining, preferred, home.distance_km(other), other.id)
+        (home.is_unsettled(other.id), other.draining, is_abroad, preferred, home.distance_km(other), other.id)
     };
     able.min_by_key(|other| rank(other)).map(|other| other.id)
 }

@@ -33,6 +33,7 @@ pub mod rebalancing;
 pub mod reconciliation;
 pub mod region;
 pub mod region_drain;
+pub mod residency;
 pub mod routing;
 mod rules;
 #[cfg(test)]

@@ -8,6 +8,7 @@ use crate::{
     ids::{Key, NamespaceId, RegionId, Slot, Stamp},
     query::{Projection, View},
     reconciliation::Orphaned,
+    residency::Residency,
     session::{Fields, Kind, Owner, Version},
     slot_move::SlotStep,
     state::{SlotPage, UserRevocation},
@@ -518,7 +519,25 @@ operations! {
     Release {
         /// The new home region.
         to: RegionId,
+        /// Whether the session may leave an area in which it stays. Otherwise that is [`Refusal::Stays`].
+        leaves_area: bool,
     } = Own, "rights", [];
+    /// Records where sessions may be held from now on. Answers `Done`.
+    Confine {
+        /// The version of the world's state that says so. Nothing happens if a later one was logged.
+        as_of: u64,
+        /// The rule.
+        residency: Box<Residency>,
+    } = Own, "rights", [OF_SHARD NO_SESSION];
+    /// Drops sessions that this shard may not hold, if their home region is known to have them ([`Op::Swept`]). Answers `Count` of
+    /// those that it found, including the ones that have to be kept a little longer.
+    DropStrays {
+        /// The maximum number of sessions; never more than [`crate::state::ENDED_PER_APPLY_MAX`].
+        count_max: u64,
+    } = Own, "rights", [OF_SHARD NO_SESSION];
+    /// Leaves a tombstone under an id that is unknown here, because an area that does not answer may have its session. Answers
+    /// `Done`.
+    Bury = Own, "destroy", [];
     /// Records that every region has these tombstones and that no older copy of their sessions can arrive any more:
     /// see [`crate::tombstones::TombstoneCollection`]. Ignored if the shard has recorded more already. Answers
     /// `Done`.
@@ -639,6 +658,16 @@ impl Op {
     /// concern the shard itself.
     pub(crate) fn concerns_no_session(&self) -> bool {
         self.has(NO_SESSION)
+    }
+
+    /// Calls `visit` with each step and its key: the operation itself under `key`, unless it has steps.
+    pub fn each_step<'a>(&'a self, key: &'a Key, visit: &mut impl FnMut(&'a Key, &'a Self)) {
+        match self {
+            Self::Exec { steps, .. } | Self::Prepared { steps, .. } => {
+                steps.iter().for_each(|(key, op)| op.each_step(key, visit));
+            }
+            op => visit(key, op),
+        }
     }
 
     /// Adds the keys that the operation names besides its own.

@@ -151,4 +151,15 @@ pub enum Refusal {
         /// The ids.
         keys: Vec<Key>,
     },
+    /// The session must stay in its area, and the request would take it, or something that is written with it, to another one.
+    #[error(
+        "sessions of this namespace stay in their area, and the request would take one to another area or joins two areas"
+    )]
+    Stays,
+    /// The session stays in another area, and its namespace refuses requests from elsewhere.
+    #[error("the session stays in another area: ask region {}", region.0)]
+    Abroad {
+        /// The region that orders its writes.
+        region: RegionId,
+    },
 }

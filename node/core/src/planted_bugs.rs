@@ -124,4 +124,6 @@ pub enum Bug {
     NoDetours,
     /// Requests are refused while a region gets its sessions back.
     FailbacksRefuse,
+    /// The pages of a copy have sessions that must stay in another area, and are taken in.
+    CopiesGoAbroad,
 }

@@ -47,6 +47,26 @@ pub enum ConcurrentSaves {
     Merge,
 }
 
+/// Where the sessions of a namespace are held: see [`crate::residency`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Stay {
+    /// In every region.
+    #[default]
+    Anywhere,
+    /// Only in the area of their home region.
+    Area,
+}
+
+/// What becomes of a request for a session that stays in another area.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Abroad {
+    /// It is passed on.
+    #[default]
+    Forward,
+    /// It is refused, with the region to ask.
+    Refuse,
+}
+
 /// In which form the values of sessions leave the gateway that takes them: see the module `edge` of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Envelope {
@@ -104,7 +124,7 @@ pub(crate) fn default_namespace() -> Namespace {
 }
 
 /// Whether this is a valid namespace name: 1 to 64 of `a-z A-Z 0-9 _ -`.
-pub(crate) fn is_namespace_name(name: &str) -> bool {
+pub fn is_namespace_name(name: &str) -> bool {
     let letters = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'-');
     (1..=64).contains(&name.len()) && letters
 }
@@ -166,6 +186,10 @@ pub struct Policy {
     pub envelope: Envelope,
     /// What becomes of saves that cross.
     pub concurrent_saves: ConcurrentSaves,
+    /// Where sessions are held.
+    pub stay: Stay,
+    /// What becomes of requests from other areas, if sessions stay.
+    pub abroad: Abroad,
 }
 
 const MINUTE_MS: u64 = 60_000;
@@ -206,6 +230,8 @@ impl Default for Policy {
             moving: Moving::default(),
             envelope: Envelope::default(),
             concurrent_saves: ConcurrentSaves::default(),
+            stay: Stay::default(),
+            abroad: Abroad::default(),
         }
     }
 }
@@ -227,6 +253,11 @@ impl Policy {
             tombstone_ms: if refuse { absolute_ms } else { TOMBSTONE_MS_MIN },
             minted_ids: if minted { MintedIds::New } else { MintedIds::UsedOnce { absolute_ms: self.absolute_ms } },
         }
+    }
+
+    /// Whether requests for sessions of other areas are refused.
+    pub fn refuses_abroad(&self) -> bool {
+        (self.stay, self.abroad) == (Stay::Area, Abroad::Refuse)
     }
 
     /// For a session with this idle timeout: how much later than the logged deadline a touch must be to be logged.

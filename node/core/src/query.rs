@@ -316,6 +316,8 @@ pub enum Answer {
     /// The same, and the session has ended. So it is not on its way to that region, which may have dropped its tombstone
     /// already.
     EndedElsewhere(RegionId),
+    /// This region orders the session, and shows it to no other area: see [`crate::policy::Abroad::Refuse`].
+    Withheld(RegionId),
     /// A page of a listing.
     Page {
         /// Sessions that match the filter.

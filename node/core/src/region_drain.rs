@@ -6,7 +6,7 @@
 //! and where. Sessions that have moved do not return when draining ends.
 
 use crate::{
-    control::{ControlState, Phase, Region, Residency},
+    control::{ControlState, Phase, Region},
     ids::{NamespaceId, RegionId},
 };
 use std::collections::BTreeMap;
@@ -23,10 +23,11 @@ pub enum Stays {
 }
 
 /// Whether a region accepts sessions of a namespace from other home regions: it acts for itself, is not being drained
-/// and may store them.
-pub fn takes_in(world: &ControlState, to: RegionId, namespace: NamespaceId) -> bool {
+/// and may store those of `from`.
+pub fn takes_in(world: &ControlState, (from, to): (RegionId, RegionId), namespace: NamespaceId) -> bool {
     let region = world.regions.get(&to);
-    region.is_some_and(|region| !region.draining && region.phase == Phase::Serving) && may_hold(world, to, namespace)
+    region.is_some_and(|region| !region.draining && region.phase == Phase::Serving)
+        && world.residency.allows(to, namespace, from)
 }
 
 /// The new home region of a session whose home region is `from`; `used_from` is the region from which it is used, if
@@ -41,19 +42,15 @@ pub fn destination(
     used_from: Option<RegionId>,
 ) -> Result<RegionId, Stays> {
     let home = world.regions.get(&from).filter(|home| home.phase == Phase::Serving).ok_or(Stays::NotActing)?;
-    let mut others = world.regions.values().filter(|other| other.id != from && may_hold(world, other.id, namespace));
+    let mut others =
+        world.regions.values().filter(|other| other.id != from && world.residency.allows(other.id, namespace, from));
     let rank = |other: &&Region| (Some(other.id) != used_from, home.distance_km(other), other.id);
-    let taking = others.clone().filter(|other| takes_in(world, other.id, namespace));
+    let taking = others.clone().filter(|other| takes_in(world, (from, other.id), namespace));
     match taking.min_by_key(rank) {
         Some(other) => Ok(other.id),
         None if others.next().is_none() && world.regions.len() > 1 => Err(Stays::Pinned),
         None => Err(Stays::NoRegion),
     }
-}
-
-fn may_hold(world: &ControlState, region: RegionId, namespace: NamespaceId) -> bool {
-    let residency = world.namespaces.get(&namespace).map_or(&Residency::Anywhere, |known| &known.policy.residency);
-    residency.allows(region)
 }
 
 /// What draining will do with a region's sessions.

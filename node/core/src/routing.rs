@@ -1,6 +1,6 @@
 //! Chooses the home region of a new session: by the client's location, unless a rule or the caller decides.
 //!
-//! [`Atlas::decide`] tries the most reliable criteria first: the namespace's residency, the caller's choice, the
+//! [`Atlas::decide`] tries the most reliable criteria first: the caller's choice, the
 //! table of countries, the nearest region, the default. A client without a usable address (loopback, a private
 //! network) gets the region whose node it asked. Only regions that take new sessions are chosen. If the region that a
 //! criterion selects takes none, the nearest one that does replaces it, and the decision says so.
@@ -19,7 +19,7 @@ pub use coordinates::{BadCoordinates, Coordinates};
 pub use country::{BadCountry, Country};
 pub use table::{BadCountries, Countries, coordinates_of_region};
 
-use crate::ids::RegionId;
+use crate::{ids::RegionId, residency::Residency};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
@@ -68,8 +68,6 @@ pub struct Newcomer {
     pub asked: RegionId,
     /// The location of the client.
     pub origin: Origin,
-    /// The only region that may store the namespace's sessions, if it is limited to one.
-    pub residency: Option<RegionId>,
     /// The region that the caller asked for.
     pub chosen: Option<RegionId>,
 }
@@ -110,8 +108,6 @@ pub struct Decision {
 /// The criterion that decided on a home region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Why {
-    /// The namespace's sessions may only be stored in this region.
-    Residency,
     /// The caller asked for it.
     Chosen,
     /// The table of countries has the client's country.
@@ -132,30 +128,36 @@ pub enum Why {
 /// Why no home region can be chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Homeless {
-    /// Only this region may store the session, and it takes no new ones.
+    /// The session belongs to the area of this region, and no region there takes new ones.
     #[error(
-        "region {} takes no new sessions at the moment, and the namespace's sessions must not leave it: try again later; \
-         `sojourn region status` shows what it waits for", .0.0
+        "no region in the area of region {} takes new sessions at the moment, and the namespace's sessions must not leave it: try \
+         again later; `sojourn region status` shows what it waits for", .0.0
     )]
-    Residency(RegionId),
+    Area(RegionId),
     /// No region takes new sessions.
     #[error("no region takes new sessions at the moment: try again later; `sojourn region status` shows why")]
     AllClosed,
 }
 
 impl Atlas {
-    /// Chooses the home region of a new session. Residency has priority over the caller's choice, because the
-    /// namespace guarantees it.
+    /// Chooses the home region of a new session that stays in its area: the one that it would belong to if all regions took new
+    /// sessions. So no region of another area stands in.
+    ///
+    /// # Errors
+    /// No region of that area may take the session.
+    pub fn decide_within(&self, residency: &Residency, newcomer: &Newcomer) -> Result<Decision, Homeless> {
+        let all = self.open.iter().chain(self.sites.keys()).chain(residency.areas.keys()).copied().collect();
+        let usual = Self { open: all, ..self.clone() }.decide(newcomer)?;
+        let open = self.open.iter().copied().filter(|region| residency.is_same_area(*region, usual.region)).collect();
+        Self { open, ..self.clone() }.there(usual.region, usual.why, None).map_err(|_| Homeless::Area(usual.region))
+    }
+
+    /// Chooses the home region of a new session.
     ///
     /// # Errors
     /// No region may take the session.
     pub fn decide(&self, newcomer: &Newcomer) -> Result<Decision, Homeless> {
-        let Newcomer { asked, origin, residency, chosen } = *newcomer;
-        if let Some(region) = residency {
-            let open = self.open.contains(&region);
-            let decision = Decision { region, why: Why::Residency, instead_of: None };
-            return if open { Ok(decision) } else { Err(Homeless::Residency(region)) };
-        }
+        let Newcomer { asked, origin, chosen } = *newcomer;
         if let Some(chosen) = chosen {
             return self.there(chosen, Why::Chosen, None);
         }

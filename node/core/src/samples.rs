@@ -79,7 +79,7 @@ pub fn received(page: CopyPage, begin: FeedCursor, span: Span, replaces: bool) -
 /// A copy of a shard in one page.
 pub fn whole_copy(state: &State, begin: FeedCursor, replaces: bool) -> Piece {
     let span = Span::all_after(None);
-    received(state.copy_page(&span, ALL), begin, span, replaces)
+    received(state.copy_page(RegionId(9), &span, ALL), begin, span, replaces)
 }
 
 /// All entries of the journal.

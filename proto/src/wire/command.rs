@@ -79,7 +79,7 @@ wire_enum!(Op {
     41 => CaughtUp { home, epoch },
     42 => Adopt { mode_version },
     43 => Settle { by, home, epoch, how, orphans },
-    44 => Release { to },
+    44 => Release { to, @11 leaves_area },
     45 => Swept { known },
     46 => Slot { slot, step },
     47 => TakeSlots { number, page },
@@ -98,6 +98,9 @@ wire_enum!(Op {
     @7 60 => Prepared { seen, steps },
     @7 61 => Edit { kind, set, remove },
     @7 62 => Recast { fields },
+    @11 63 => Confine { as_of, residency },
+    @11 64 => DropStrays { count_max },
+    @11 65 => Bury,
 });
 
 wire_struct!(Orphaned { key, mine, base });
@@ -153,4 +156,6 @@ wire_enum!(Refusal {
     @7 22 => Unprepared,
     @7 23 => UsedBefore { keys },
     @7 24 => AnswersTooLarge,
+    @11 25 => Stays,
+    @11 26 => Abroad { region },
 });

@@ -5,11 +5,12 @@ use crate::{wire_enum, wire_struct};
 use sojourn_core::{
     RegionId, Slot,
     control::{
-        Acting, Cause, ControlCommand, ControlOutcome, ControlRefusal, ControlState, FailoverMode, FailoverPolicy,
-        FeedPosition, Gap, Grant, Handover, Phase, Region, Residency, Routing, Step, Successors, WayBack,
-        WorldNamespace, WorldPolicy,
+        Acting, AreaRefusal, Cause, Compliance, ControlCommand, ControlOutcome, ControlRefusal, ControlState,
+        FailoverMode, FailoverPolicy, FeedPosition, Gap, Grant, Handover, Phase, Region, Routing, Stage, Step,
+        Successors, WayBack, WorldNamespace,
     },
     reconciliation::Tally,
+    residency::Residency,
     routing::Coordinates,
 };
 
@@ -69,14 +70,24 @@ wire_struct!(Region {
     lost_successors,
     @4 way_back,
     @7 clients,
+    @11 compliance,
 });
 wire_enum!(WayBack { 0 => Merge, 1 => Copy { tombstones, since }, 2 => Copying, 3 => Never { since } });
 wire_enum!(FailoverMode { 0 => Automatic, 1 => Operator });
 wire_struct!(FailoverPolicy { mode, mode_version, lease_ms, @4 tombstones_max });
 wire_struct!(Routing { version, countries, fallback });
-wire_enum!(Residency { 0 => Anywhere, 1 => Only[regions] });
-wire_struct!(WorldPolicy { policy, residency });
-wire_struct!(WorldNamespace { id, name, policy, version });
+wire_struct!(Residency { version, tightened, areas, staying, pseudonymous, key }, may_be_left_out: |residency| *residency == Residency::default());
+wire_struct!(Compliance { sorted, erased });
+wire_enum!(Stage { 0 => Sorting, 1 => Erasing, 2 => Done });
+wire_enum!(AreaRefusal {
+    0 => Missing[region],
+    1 => BadName[name],
+    2 => NotAtRest[region],
+    3 => WouldLeave[region],
+    4 => TooFewForAck { namespace, area },
+    5 => OnlyHolder[region],
+});
+wire_struct!(WorldNamespace { id, name, policy + 0, version });
 wire_struct!(ControlState {
     world,
     version,
@@ -89,6 +100,7 @@ wire_struct!(ControlState {
     dropped_namespaces,
     routing,
     @6 users,
+    @11 residency,
 });
 wire_struct!(Acting { region, epoch });
 wire_enum!(Grant { 0 => Lease { ms }, 1 => NoneNeeded });
@@ -101,8 +113,8 @@ wire_enum!(ControlCommand {
     4 => SetFailover { mode, lease_ms },
     5 => Adopt { region, mode_version },
     6 => SetRouting { over, countries, fallback },
-    7 => CreateNamespace { name, policy },
-    8 => SetNamespace { name, over, policy },
+    7 => CreateNamespace { name, policy + 0 },
+    8 => SetNamespace { name, over, policy + 0 },
     9 => DropNamespace { name },
     10 => Fence { region, cause, at },
     11 => Failback { region, at },
@@ -115,6 +127,8 @@ wire_enum!(ControlCommand {
     @6 19 => PutUser { name, over, user },
     @6 20 => DropUser { name },
     @7 21 => TellClients { region, clients },
+    @11 22 => SetAreas { areas, key, leaves_area },
+    @11 23 => Comply { region, version, stage },
 });
 
 wire_enum!(Step {
@@ -146,7 +160,6 @@ wire_enum!(ControlRefusal {
     9 => BadNamespaceName[name],
     10 => DatabaseTaken { database, owner },
     11 => DefaultNamespace,
-    12 => AckBeyondResidency { more, others },
     13 => NotActing { home, epoch },
     14 => Phase[home],
     15 => NotAutomatic[region],
@@ -162,4 +175,5 @@ wire_enum!(ControlRefusal {
     @4 28 => HasAwaitedWrites[region],
     @4 25 => LeaseBelowDistance { lease_ms, round_trip_ms },
     @6 29 => User[refusal],
+    @11 30 => Area[refusal],
 });

@@ -29,7 +29,7 @@ pub use written_format::WrittenFormat;
 use std::ops::{Deref, DerefMut};
 
 /// The version of the formats defined in this module.
-pub const FORMAT_VERSION: u8 = 10;
+pub const FORMAT_VERSION: u8 = 11;
 
 /// The oldest version that is still read: that of the first release.
 pub const FORMAT_VERSION_MIN: u8 = 3;
@@ -345,16 +345,17 @@ pub fn decode_container<T: Wire>(bytes: &[u8]) -> Result<T, WireError> {
 ///
 /// A field that came with a later version says so. It is left out where an earlier version is written, and gets its default
 /// where one is read: `wire_struct!(Meta { region, rights, @4 departed });`. A function may follow for [`Wire::may_be_left_out`].
+/// `policy + 0` says that a byte follows the field which once meant something, and was always 0.
 #[macro_export]
 macro_rules! wire_struct {
-    ($name:ty { $($(@$since:literal)? $field:ident),* $(,)? } $(, may_be_left_out: $may_be_left_out:expr)?) => {
+    ($name:ty { $($(@$since:literal)? $field:ident $(+ $unused:literal)?),* $(,)? } $(, may_be_left_out: $may_be_left_out:expr)?) => {
         impl $crate::wire::Wire for $name {
             fn put(&self, out: &mut $crate::wire::Writer) {
                 let Self { $($field),* } = self;
-                $($crate::put_field!(out, $field $(, $since)?);)*
+                $($crate::put_field!(out, $field $(, $since)? $(; $unused)?);)*
             }
             fn take(input: &mut $crate::wire::Reader<'_>) -> Result<Self, $crate::wire::WireError> {
-                Ok(Self { $($field: $crate::take_field!(input $(, $since)?)),* })
+                Ok(Self { $($field: $crate::take_field!(input $(, $since)? $(; $unused)?)),* })
             }
             $(fn may_be_left_out(&self) -> bool {
                 let test: fn(&Self) -> bool = $may_be_left_out;
@@ -374,7 +375,7 @@ macro_rules! wire_enum {
     ($name:ty {
         $(
             $(@$since:literal)? $tag:literal => $variant:ident
-            $({ $($(@$field_since:literal)? $field:ident),* $(,)? })? $([ $($inner:ident),* ])?
+            $({ $($(@$field_since:literal)? $field:ident $(+ $unused:literal)?),* $(,)? })? $([ $($inner:ident),* ])?
         ),* $(,)?
     }) => {
         impl $crate::wire::Wire for $name {
@@ -383,7 +384,7 @@ macro_rules! wire_enum {
                     $(Self::$variant $({ $($field),* })? $(( $($inner),* ))? => {
                         $(out.need($since);)?
                         $crate::wire::put_varint($tag, out);
-                        $($($crate::put_field!(out, $field $(, $field_since)?);)*)?
+                        $($($crate::put_field!(out, $field $(, $field_since)? $(; $unused)?);)*)?
                         $($($crate::wire::Wire::put($inner, out);)*)?
                     })*
                 }
@@ -391,7 +392,7 @@ macro_rules! wire_enum {
             fn take(input: &mut $crate::wire::Reader<'_>) -> Result<Self, $crate::wire::WireError> {
                 match input.varint()? {
                     $($tag => {
-                        $($(let $field = $crate::take_field!(input $(, $field_since)?);)*)?
+                        $($(let $field = $crate::take_field!(input $(, $field_since)? $(; $unused)?);)*)?
                         $($(let $inner = $crate::wire::Wire::take(input)?;)*)?
                         Ok(Self::$variant $({ $($field),* })? $(( $($inner),* ))?)
                     })*
@@ -409,6 +410,10 @@ macro_rules! put_field {
     ($out:ident, $field:ident) => {
         $crate::wire::Wire::put($field, $out)
     };
+    ($out:ident, $field:ident; $unused:literal) => {{
+        $crate::wire::Wire::put($field, $out);
+        $out.push($unused);
+    }};
     ($out:ident, $field:ident, $since:literal) => {
         if $out.has($since) {
             $crate::wire::Wire::put($field, $out);
@@ -424,6 +429,12 @@ macro_rules! put_field {
 macro_rules! take_field {
     ($input:ident) => {
         $crate::wire::Wire::take($input)?
+    };
+    ($input:ident; $unused:literal) => {
+        match ($crate::wire::Wire::take($input)?, $input.bytes(1)?) {
+            (field, [$unused]) => field,
+            _ => return Err($crate::wire::WireError::Invalid("an unused byte")),
+        }
     };
     ($input:ident, $since:literal) => {
         if $input.has($since) { $crate::wire::Wire::take($input)? } else { Default::default() }

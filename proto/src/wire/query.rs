@@ -55,4 +55,5 @@ wire_enum!(Answer {
     7 => Slots[page],
     @4 8 => EndedElsewhere[home],
     @4 9 => Revocations[page],
+    @11 10 => Withheld[region],
 });

@@ -9,13 +9,30 @@ use sojourn_core::{
     minted_ids::MintKey,
     node_count::{Advice, Reason, Situation},
     placement::GroupName,
-    policy::{AfterDestroy, ConcurrentSaves, Envelope, FieldsFormat, Namespace, Policy, Reads},
+    policy::{Abroad, AfterDestroy, ConcurrentSaves, Envelope, FieldsFormat, Namespace, Policy, Reads, Stay},
     rebalancing::Rebalancing,
     region::{
         Addresses, Adopted, Delegate, Member, OtherKey, RegionCommand, RegionOutcome, RegionRefusal, RegionState,
         SlotMoves, WantedMove,
     },
 };
+
+/// A setting with two values, of which versions without it mean the first.
+macro_rules! wire_switch {
+    ($name:ident: $off:ident, $on:ident) => {
+        impl Wire for $name {
+            fn put(&self, out: &mut Writer) {
+                (*self == Self::$on).put(out);
+            }
+            fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
+                Ok(if bool::take(input)? { Self::$on } else { Self::$off })
+            }
+            fn may_be_left_out(&self) -> bool {
+                *self == Self::$off
+            }
+        }
+    };
+}
 
 impl Wire for SlotTable {
     fn put(&self, out: &mut Writer) {
@@ -109,22 +126,17 @@ wire_struct!(Policy {
     @5 moving,
     @7 envelope,
     @7 concurrent_saves,
+    @11 stay,
+    @11 abroad,
 });
+
+// Nodes that know nothing of areas would copy everything everywhere.
+wire_switch!(Stay: Anywhere, Area);
+wire_switch!(Abroad: Forward, Refuse);
+wire_switch!(ConcurrentSaves: LastWins, Merge);
 
 // Nodes that know nothing of it would store and answer values as they are.
 wire_struct!(Envelope { compress, seal, key, is_used }, may_be_left_out: |envelope| *envelope == Envelope::default());
-
-impl Wire for ConcurrentSaves {
-    fn put(&self, out: &mut Writer) {
-        (*self == Self::Merge).put(out);
-    }
-    fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
-        Ok(if bool::take(input)? { Self::Merge } else { Self::LastWins })
-    }
-    fn may_be_left_out(&self) -> bool {
-        *self == Self::LastWins
-    }
-}
 
 // Nodes that know nothing of a migration would answer without the other store.
 wire_struct!(Moving { epoch, migration }, may_be_left_out: |moving| moving.migration.is_none());

@@ -61,4 +61,6 @@ wire_struct!(Meta {
     holds,
     belongings,
     @4 given,
+    @11 residency,
+    @11 residency_as_of,
 });

@@ -50,6 +50,7 @@ pub async fn revoke(
     let (here, deadline) = (backend.region().region, Instant::now() + wait);
     let until = backend.now_ms().saturating_add(Revocation::remembered_ms(&rules));
     let mut destroyed = backend.log_out_elsewhere(namespace, user).await?;
+    let user = &*backend.world().map_or(user.into(), |world| world.residency.revoked_as(namespace, user));
     // Nodes of the first release know only the sum of all counts.
     let is_released = backend.written_format() < COUNTS_SINCE;
     let mut revocation =

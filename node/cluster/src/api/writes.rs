@@ -1,13 +1,15 @@
 //! Calls that write one session.
 
 use super::{Api, NamespaceScope};
-use crate::{region::backend::LOGIN_SINCE, world::routing::home_choice::HomeRequest};
+use crate::{region::backend::LOGIN_SINCE};
 use sojourn_core::{
     Command, Expiry, Fields, Key, Kind, Op, Outcome, Owner, Projection, Refusal, Request, Rules, Slot, Stamp, Token,
     Version,
     command::MintedIds,
     ids::SLOTS,
     minted_ids::{MintKey, Minted},
+    policy::Stay,
+    routing::{Decision, Homeless},
     state::ANSWER_MS_MAX,
 };
 use sojourn_proto::sessions::{
@@ -174,11 +176,12 @@ impl Api {
         let signer = scope.signer_at(made_at);
         let random = self.randomness((scope, signer), request, made_at);
         let slot = slot.or_else(|| Slot::new((random % u128::from(SLOTS)) as u16)).unwrap_or_default();
-        // If no region takes new sessions, this one does.
-        let home = self
-            .home_chooser
-            .home(scope.address(), HomeRequest::default())
-            .map_or(scope.here(), |decision| decision.region);
+        let world = (scope.policy().stay == Stay::Area).then(|| self.backend.world()).flatten();
+        // If no region takes new sessions, the usual one is tried all the same.
+        let home = match self.home_chooser.home(scope.address(), world.as_ref().map(|world| &world.residency)) {
+            Ok(Decision { region, .. }) | Err(Homeless::Area(region)) => region,
+            Err(Homeless::AllClosed) => scope.here(),
+        };
         let absolute_deadline = made_at.saturating_add(scope.policy().absolute_ms);
         scope.mint(signer, Minted { region: home, absolute_deadline }, random, slot)
     }

@@ -262,6 +262,11 @@ pub trait Backend: Send + Sync + 'static {
     /// `None` if there is no bound: they need no leases, or too few regions know.
     fn silent_within_ms(&self, regions: &[RegionId]) -> Option<u64>;
 
+    /// What all regions have agreed on, as far as this node knows; `None` in a world of one region.
+    fn world(&self) -> Option<Arc<sojourn_core::control::ControlState>> {
+        None
+    }
+
     /// How many sessions a deadline has ended since this node started, in the shards of which it has a replica.
     fn expired_sessions(&self) -> u64 {
         0

@@ -88,6 +88,7 @@ impl RegionNode {
             resealing: Default::default(),
             said_keys: Mutex::default(),
             leases: Arc::new(Leases::new(env.clock.clone())),
+            erased: Default::default(),
             departures: Arc::new(Semaphore::new(LEAVING_MAX)),
             repaired: Arc::default(),
             collections: Arc::default(),

@@ -6,6 +6,7 @@ pub mod admin;
 pub mod asking;
 pub mod backend;
 pub(crate) mod coordinator;
+pub mod erasure;
 pub(crate) mod expiry;
 pub mod failover;
 pub(crate) mod lifecycle;

@@ -192,6 +192,8 @@ pub(crate) struct Inner {
     pub repaired: Arc<AtomicU64>,
     /// How often this node checked which tombstones every region has, by result.
     pub collections: Arc<CollectionCounts>,
+    /// The last erasure of files.
+    pub erased: super::erasure::Erased,
     pub stopping: AtomicBool,
     pub ended: watch::Sender<Option<Ended>>,
 }

@@ -65,6 +65,9 @@ pub const TURN: u8 = 31;
 /// Says that the turn with this number ends, or is not waited for any more.
 pub const TURN_ENDS: u8 = 32;
 
+/// Has a node erase from its files what its shards have dropped, see `Erasure`.
+pub const ERASE: u8 = 33;
+
 /// How the refusal of a call ends that a node does not know, in all builds.
 pub const UNKNOWN_CALL: &str = "is unknown to this version";
 

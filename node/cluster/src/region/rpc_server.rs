@@ -91,6 +91,14 @@ impl Service for RpcServer {
                     inner.turns.end(from, number);
                 }
             }
+            rpc_messages::ERASE => take(FORMAT_VERSION, &body, reply, |erasure, reply| {
+                drop(spawn(async move {
+                    match inner.erase(&erasure).await {
+                        Ok(()) => reply.send(&[]),
+                        Err(error) => reply.refuse(&error.to_string()),
+                    }
+                }));
+            }),
             rpc_messages::MOVING => inner.handle_moving(version, body, reply),
             rpc_messages::MOVER => inner.handle_mover(body, reply),
             rpc_messages::CONTROL => inner.answer_control_question(body, reply),

@@ -57,7 +57,8 @@ impl Shard {
         batch: WriteBatch,
     ) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
         let acks = self.geo_acks.clone();
-        let wanted = RequiredAcks::by(region, &batch).map(|wanted| (wanted, acks.begin()));
+        let wanted = RequiredAcks::by(region, &batch)
+            .map(|wanted| (wanted.within(&self.group.machine().residency(), region.region, &batch), acks.begin()));
         let (written, group) = (self.proposer.enqueue_at(batch), self.group.clone());
         async move {
             let began = trace::now();

@@ -7,6 +7,7 @@
 //!   `silent_regions`.
 //! - `control`: one Raft group across all regions keeps the state that they agree on.
 //! - `failover` and `namespaces`: apply that agreed state to the shards and to the namespaces of this region.
+//! - `residency`: drops and erases sessions that stay in another area.
 //! - `revocations`: brings revocations to shards and regions that missed them.
 //! - `tombstone_collection`: finds out which tombstones every region has, so that they can be deleted.
 //! - `routing`: chooses the home region of a new session.
@@ -17,6 +18,7 @@ pub(crate) mod directory;
 pub(crate) mod failover;
 pub(crate) mod namespaces;
 pub(crate) mod remote_sessions;
+pub(crate) mod residency;
 pub mod revocations;
 pub mod routing;
 pub mod rpc_messages;
@@ -197,6 +199,7 @@ pub fn join(
             control: control.clone(),
             every: sweep_every,
         };
+        env.spawn("world-residency", residency::run_residency(collector.clone()));
         env.spawn("world-tombs", collector.run());
         let known = directory.clone();
         env.spawn("world-revocations", run_revocations(node.clone(), move || known.strong_count() > 0));

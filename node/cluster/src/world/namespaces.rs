@@ -81,6 +81,11 @@ async fn round(
         control.propose(command).await?;
         return Ok(true);
     }
+    // Otherwise the first sessions of a namespace that stays would be copied everywhere.
+    let version = world.residency.version;
+    if version > 0 && node.shard_reports().await?.values().any(|shard| shard.residency != version) {
+        return Err(Undone::NotYet(region.region));
+    }
     let mut any = false;
     for (command, what) in [(region.next_adoption(world), "namespaces"), (region.next_users_to_adopt(world), "users")] {
         let Some(command) = command else { continue };

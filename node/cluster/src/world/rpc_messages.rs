@@ -91,6 +91,8 @@ pub struct Follow {
     pub cursor_slots: SlotSet,
     /// How many bytes may be sent before the follower confirms that it has logged them.
     pub window_bytes: u64,
+    /// The version of the rule of residency that the follower has logged. Refused unless the source has logged the same.
+    pub residency: u64,
 }
 
 /// The answer to [`Follow`].
@@ -164,6 +166,8 @@ pub struct CopyRequest {
     pub begin: FeedCursor,
     /// The part of the shard that is wanted.
     pub span: Span,
+    /// See [`Follow::residency`].
+    pub residency: u64,
 }
 
 /// The answer to [`CopyRequest`].
@@ -206,6 +210,8 @@ pub struct CatchUpRequest {
     pub since: Stamp,
     /// The part of the shard that is wanted.
     pub span: Span,
+    /// See [`Follow::residency`].
+    pub residency: u64,
 }
 
 /// The answer to [`CatchUpRequest`].
@@ -218,13 +224,13 @@ pub enum CatchUpReply {
         /// See [`Span::until`].
         until: Option<Key>,
     },
-    /// The shard has not promised the epoch yet, or does not serve all of the slots.
+    /// The shard has not promised the epoch yet, has another rule of residency, or does not serve all of the slots.
     NotYet,
     /// Another node leads the shard.
     NotLeader,
 }
 
-wire_struct!(CatchUpRequest { shard, home, epoch, since, span });
+wire_struct!(CatchUpRequest { shard, home, epoch, since, span, @11 residency });
 wire_enum!(CatchUpReply { 0 => Page { records, until }, 1 => NotYet, 2 => NotLeader });
 
 /// Asks for digests of the sessions that a shard orders, to compare them with replicas.
@@ -259,11 +265,11 @@ pub struct Survey {
 wire_struct!(Survey { slots, shards });
 wire_struct!(DigestRequest { shard, slots });
 wire_struct!(Digests { index, homes, slots });
-wire_struct!(Follow { stream, shard, slots, cursor, cursor_slots, window_bytes });
+wire_struct!(Follow { stream, shard, slots, cursor, cursor_slots, window_bytes, @11 residency });
 wire_enum!(FollowReply { 0 => Streaming, 1 => CopyFirst { begin, slots }, 2 => NotLeader { leader }, 3 => Bounded { slots } });
 wire_struct!(Tick { stream, taken_bytes, logged_index, ping_ms });
 wire_struct!(Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, turned });
-wire_struct!(CopyRequest { shard, begin, span });
+wire_struct!(CopyRequest { shard, begin, span, @11 residency });
 wire_enum!(CopyReply { 0 => Page { as_of, slots, until, homes, records, elsewhere, held }, 1 => BeginAnew, 2 => NotLeader });
 
 #[cfg(test)]

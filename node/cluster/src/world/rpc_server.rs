@@ -31,16 +31,14 @@ pub(crate) struct RpcServer {
 }
 
 impl RpcServer {
-    fn write(&self, from: NodeId, commands: Vec<Command>, reply: Reply) {
+    fn write(&self, region: RegionId, commands: Vec<Command>, reply: Reply) {
         if reply.is_late() {
             // Nothing was written, and the sender tries again at once if the write is not too old for it.
             let refused = Unavailable::Overloaded { requests_max: COMMANDS_UNDER_WAY_MAX.into() };
             let told: Vec<_> = commands.iter().map(|_| WireResult::<Outcome>(Err(refused.clone()))).collect();
             return reply.answer(self.node.written(), &told);
         }
-        if let Some(region) = RemoteRoster::region_of(from) {
-            self.node.note_writes(region, &commands);
-        }
+        self.node.note_writes(region, &commands);
         let written = self.node.write_wherever(ForwardScope::Region, commands);
         let (format, served) = (self.node.written().clone(), reply.served("write"));
         drop(spawn(served.run(async move {
@@ -53,18 +51,16 @@ impl RpcServer {
         })));
     }
 
-    fn read(&self, from: NodeId, (key, projection): (Key, Projection), reply: Reply) {
-        if let Some(region) = RemoteRoster::region_of(from) {
-            self.node.note_use(region, &key);
-        }
-        let read = self.node.read(vec![Read { shard: None, query: Query::GetAtHome { key, projection } }]);
-        let (format, served) = (self.node.written().clone(), reply.served("read"));
+    fn read(&self, region: RegionId, (key, projection): (Key, Projection), reply: Reply) {
+        self.node.note_use(region, &key);
+        let read = self.node.read(vec![Read { shard: None, query: Query::GetAtHome { key: key.clone(), projection } }]);
+        let (node, served) = (self.node.clone(), reply.served("read"));
         drop(spawn(served.run(async move {
-            let answer = only(read.await);
+            let answer = only(read.await).map(|answer| node.inner.shown_to(region, &key, answer));
             if is_for_another_node(&answer) {
                 return reply.refuse(STARTS_OR_STOPS);
             }
-            reply.answer(&format, &WireResult(answer));
+            reply.answer(node.written(), &WireResult(answer));
         })));
     }
 
@@ -100,9 +96,10 @@ impl Service for RpcServer {
     fn handle(&self, from: NodeId, number: u8, body: Bytes, reply: Reply) {
         let Some((body, reply)) = self.control.handle(from, number, body, reply) else { return };
         let version = reply.version().unwrap_or(self.node.written().now());
+        let Some(region) = RemoteRoster::region_of(from) else { return reply.refuse("only other regions call here") };
         match number {
-            rpc_messages::WRITE => take(version, &body, reply, |commands, reply| self.write(from, commands, reply)),
-            rpc_messages::READ => take(version, &body, reply, |asked, reply| self.read(from, asked, reply)),
+            rpc_messages::WRITE => take(version, &body, reply, |commands, reply| self.write(region, commands, reply)),
+            rpc_messages::READ => take(version, &body, reply, |asked, reply| self.read(region, asked, reply)),
             rpc_messages::BULK => take(version, &body, reply, |operation, reply| {
                 self.later(reply, |node| async move { WireResult(node.run_bulk(operation).await) });
             }),
@@ -134,10 +131,14 @@ impl Service for RpcServer {
             rpc_messages::FOLLOW if self.control.is_barred(from) => {
                 reply.refuse("its region has to drop what it has before it may follow others")
             }
-            rpc_messages::FOLLOW => take(version, &body, reply, |of, reply| self.sources.follow(from, of, reply)),
-            rpc_messages::COPY => take(version, &body, reply, |copy, reply| self.sources.copy(copy, reply)),
-            rpc_messages::CATCH_UP => take(version, &body, reply, |of, reply| self.sources.catch_up_page(of, reply)),
-            rpc_messages::DIGESTS => take(version, &body, reply, |of, reply| self.sources.digests(of, reply)),
+            rpc_messages::FOLLOW => {
+                take(version, &body, reply, |of, reply| self.sources.follow((region, from), of, reply))
+            }
+            rpc_messages::COPY => take(version, &body, reply, |copy, reply| self.sources.copy(region, copy, reply)),
+            rpc_messages::CATCH_UP => {
+                take(version, &body, reply, |of, reply| self.sources.catch_up_page(region, of, reply))
+            }
+            rpc_messages::DIGESTS => take(version, &body, reply, |of, reply| self.sources.digests(region, of, reply)),
             rpc_messages::SURVEY => take(version, &body, reply, |past, reply| self.survey(past, reply)),
             rpc_messages::TICK => take(version, &body, reply, |tick, _| self.sources.tick(from, &tick)),
             rpc_messages::BATCH => self.followers.take(from, body, false),

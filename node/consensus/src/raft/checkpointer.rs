@@ -24,7 +24,7 @@ use openraft::{EntryPayload, alias::SnapshotOf};
 use parking_lot::Mutex;
 use sojourn_core::{Bug, NodeId};
 use sojourn_storage::{
-    engine::{Engine, blocking},
+    engine::{Engine, KEY_FIRST_BYTE_MAX, blocking},
     env::{Env, tasks::halt},
     log::{GroupId, GroupLog},
 };
@@ -219,6 +219,23 @@ impl<M: Machine> Checkpointer<M> {
             replacement.commit().await
         };
         blocking(&self.env, "engine-erase", erased).await
+    }
+
+    /// Writes the group's rows to new files, so that nothing is left of rows that were removed.
+    pub async fn rewrite(&self) -> io::Result<()> {
+        let _writing = self.writing.lock().await;
+        let (engine, group) = (self.engine.clone(), self.group);
+        let rewritten = async move {
+            let mut replacement = engine.replace(group)?;
+            engine.view(group)?.scan(&[], &[KEY_FIRST_BYTE_MAX], &mut |key, value| replacement.put(key, value))?;
+            replacement.commit().await
+        };
+        blocking(&self.env, "engine-rewrite", rewritten).await
+    }
+
+    /// Deletes the snapshot that was made for another replica, unless it is being sent. Returns whether none is left.
+    pub async fn drop_snapshot(&self) -> io::Result<bool> {
+        self.outgoing.drop_file().await
     }
 
     /// Writes all changes since the last write. Returns whether there were any, so that the log may now be purged

@@ -15,6 +15,7 @@ use super::{
     vote_history::VoteHistory,
 };
 use crate::peers::Rpc;
+use futures::future::select;
 use openraft::{
     EmptyNode, EntryPayload,
     alias::WatchReceiverOf,
@@ -30,6 +31,7 @@ use sojourn_storage::{
     env::{halt, spawn},
     log::{GroupId, Log},
 };
+use std::pin::pin;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io, mem,
@@ -42,6 +44,9 @@ use tokio::sync::{Mutex, watch::Ref};
 
 type Metrics = WatchReceiverOf<Types, RaftMetrics<Types>>;
 type ServerMetrics = WatchReceiverOf<Types, RaftServerMetrics<Types>>;
+
+/// How often a group looks whether it can let go of more while the log gets rid of its files.
+const RENEWAL_PAUSE: std::time::Duration = std::time::Duration::from_millis(250);
 
 /// A running replica of a Raft group, with its state machine.
 pub struct RunningGroup<M: Machine> {
@@ -211,6 +216,20 @@ impl<M: Machine> RunningGroup<M> {
         Ok(())
     }
 
+    /// Stores the state in new files and deletes snapshots, so that only the log has anything that was removed from the state.
+    ///
+    /// # Errors
+    /// The error of the disk.
+    pub async fn rewrite(&self) -> io::Result<()> {
+        self.save().await?;
+        self.checkpointer.rewrite().await?;
+        self.incoming.lock().await.give_up()?;
+        while !self.checkpointer.drop_snapshot().await? {
+            tokio::time::sleep(RENEWAL_PAUSE).await;
+        }
+        Ok(())
+    }
+
     /// Triggers a write to the engine soon, so that the log can be purged.
     pub fn save_soon(&self) {
         self.checkpointer.wake.notify_one();
@@ -221,7 +240,8 @@ impl<M: Machine> RunningGroup<M> {
         // A group that keeps old entries also keeps every later segment of the shared log. So when the log is large
         // or the disk is full, no group keeps any.
         let tight = self.log.used_bytes() > self.options.keep_log_bytes_max.min(self.log.bytes_max() / 2);
-        let kept = if tight || self.log.is_out_of_space() { 0 } else { self.options.keep_entries };
+        let kept =
+            if tight || self.log.is_out_of_space() || self.log.is_renewing() { 0 } else { self.options.keep_entries };
         let purgeable = self.checkpointer.purgeable().and_then(|index| index.checked_sub(kept));
         if let Some(index) = purgeable {
             let _stopping = self.raft.trigger().purge_log(index).await;
@@ -282,8 +302,10 @@ async fn run_keeper<M: Machine>(group: Weak<RunningGroup<M>>) {
     loop {
         let Some(running) = group.upgrade() else { return };
         let (wake, age_max) = (running.checkpointer.wake.clone(), running.checkpointer.age_max());
+        let age_max = if running.log.is_renewing() { RENEWAL_PAUSE } else { age_max };
+        let renewal = running.log.next_renewal();
         drop(running);
-        let _old_enough = tokio::time::timeout(age_max, wake.notified()).await;
+        let _old_enough = tokio::time::timeout(age_max, select(pin!(wake.notified()), pin!(renewal))).await;
         let Some(running) = group.upgrade() else { return };
         match running.save().await {
             Ok(()) => is_full = false,

@@ -76,10 +76,16 @@ impl SnapshotReceiver {
         self.complete(partial, head.length).await.map(Ok)
     }
 
+    /// Deletes what was received so far. A transfer that goes on begins anew.
+    ///
+    /// # Errors
+    /// The error of the disk.
+    pub fn give_up(&mut self) -> io::Result<()> {
+        self.partial.take().map_or(Ok(()), |given_up| self.env.disk.remove(&given_up.path))
+    }
+
     fn begin(&mut self, name: &str) -> io::Result<Partial> {
-        if let Some(given_up) = self.partial.take() {
-            self.env.disk.remove(&given_up.path)?;
-        }
+        self.give_up()?;
         let path = self.directory.join(format!("{name}.partial"));
         let file = self.env.disk.open(&path, true)?.into();
         let partial = Partial { name: name.to_owned(), path, file, received: 0, synced: 0 };

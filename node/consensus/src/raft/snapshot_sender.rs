@@ -130,10 +130,15 @@ impl SnapshotSender {
     /// Removes the file after a complete transfer, unless another transfer is in progress.
     pub async fn finish(&self, sending: Sending<'_>) -> io::Result<()> {
         drop(sending);
+        self.drop_file().await.map(drop)
+    }
+
+    /// Removes the file unless a transfer is in progress. Returns whether it is gone.
+    pub async fn drop_file(&self) -> io::Result<bool> {
         if self.is_sending() {
-            return Ok(());
+            return Ok(false);
         }
-        self.remove(&mut *self.file.lock().await).await
+        self.remove(&mut *self.file.lock().await).await.map(|()| true)
     }
 
     /// Removes the file if it can no longer be used.

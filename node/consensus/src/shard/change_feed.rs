@@ -118,8 +118,8 @@ impl Sessions {
     ///
     /// # Errors
     /// The engine does not return fields that it should have.
-    pub async fn copy_page(&self, span: &Span, bounds: FeedBounds) -> io::Result<CopyPage> {
-        let page = self.state.read().copy_page(span, bounds);
+    pub async fn copy_page(&self, to: RegionId, span: &Span, bounds: FeedBounds) -> io::Result<CopyPage> {
+        let page = self.state.read().copy_page(to, span, bounds);
         Ok(CopyPage { records: self.with_fields(page.records).await?, ..page })
     }
 
@@ -130,12 +130,12 @@ impl Sessions {
     /// The engine does not return fields that it should have.
     pub async fn held_page(
         &self,
-        home: RegionId,
+        home_and_to: (RegionId, RegionId),
         since: Stamp,
         span: &Span,
         bounds: FeedBounds,
     ) -> io::Result<HeldPage> {
-        let page = self.state.read().held_page(home, since, span, bounds);
+        let page = self.state.read().held_page(home_and_to, since, span, bounds);
         Ok(HeldPage { records: self.with_fields(page.records).await?, ..page })
     }
 
@@ -171,13 +171,13 @@ impl Sessions {
     }
 
     /// See [`State::digests`](sojourn_core::State::digests).
-    pub fn digests(&self, first: Slot, last: Slot) -> Vec<SlotDigest> {
-        self.state.read().digests(first, last)
+    pub fn digests(&self, to: RegionId, first: Slot, last: Slot) -> Vec<SlotDigest> {
+        self.state.read().digests(to, first, last)
     }
 
     /// See [`State::differing`](sojourn_core::State::differing).
-    pub fn differing(&self, homes: &HomeEpochs, digests: &[SlotDigest]) -> Vec<Slot> {
-        self.state.read().differing(homes, digests)
+    pub fn differing(&self, source: (RegionId, &HomeEpochs), digests: &[SlotDigest]) -> Vec<Slot> {
+        self.state.read().differing(source, digests)
     }
 
     /// See [`State::copy_reach`](sojourn_core::State::copy_reach).

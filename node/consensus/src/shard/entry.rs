@@ -154,7 +154,8 @@ impl Entry {
             7 => Edition::Format7,
             8 => Edition::Format8,
             9 => Edition::Format9,
-            _ => Edition::Format10,
+            10 => Edition::Format10,
+            _ => Edition::Format11,
         }
     }
 }

@@ -17,6 +17,7 @@ use sojourn_core::{
     Bug, Command, Effect, Key, NamespaceId, Op, PlantedBugs, Record, RegionId, ShardId, Slot, Stamp, State,
     change_feed::{Feed, FeedId},
     change_stream::{Progress, Source},
+    residency::Residency,
     slot_move::SlotStep,
     state::{Answers, Departure, Usage},
 };
@@ -145,6 +146,11 @@ impl Sessions {
         self.state.read().acts_for(home).is_some()
     }
 
+    /// Where sessions may be held, according to the entries it has applied.
+    pub fn residency(&self) -> Arc<Residency> {
+        self.state.read().residency().clone()
+    }
+
     /// Whether this shard serves a slot, according to the entries it has applied.
     pub fn serves(&self, slot: Slot) -> bool {
         self.state.read().serves(slot)
@@ -250,8 +256,9 @@ impl Machine for Sessions {
         let inherited: Vec<Inherited> = commands.iter().filter_map(inherited).collect();
         let turned: Vec<Slot> = commands.iter().filter_map(turns).collect();
         let starts_over = commands.iter().any(|command| matches!(command.op, Op::StartOver));
-        let outcomes = {
+        let (outcomes, is_confined) = {
             let mut state = self.state.write();
+            let residency = state.residency().version;
             if !state.cold_for_commands(&commands).is_empty() {
                 return Err(Entry { version, stamp, commands });
             }
@@ -268,19 +275,25 @@ impl Machine for Sessions {
             let outcomes = commands.into_iter().map(apply).collect();
             // Recorded under the state's lock: whoever sees that the served slots have changed also sees from which
             // entry on.
-            if !turned.is_empty() {
+            let is_confined = state.residency().version != residency;
+            // Another rule of residency changes what streams cover, as other slots do.
+            if !turned.is_empty() || is_confined {
                 self.feed.lock().note_slot_change(index, turned);
             }
             state.unpin_fields();
             self.leased.store(is_leased(&state), Ordering::SeqCst);
             self.cold_fields.make_room(&mut state);
-            outcomes
+            (outcomes, is_confined)
         };
         let gives_no_grace = self.plants.has(Bug::HeirsGiveNoGrace);
         for from in inherited.into_iter().filter(|from| !(gives_no_grace && matches!(from, Inherited::Home(_)))) {
             self.touches.inherit(self.last_stamp(), from);
         }
         self.publish_changes(index, stamp, effects);
+        if is_confined {
+            // Whoever keeps copies of sessions may not be told of their changes any more. There may be no receivers.
+            let _listeners = self.notices.send(Arc::new(Notice::Skipped { shard: self.shard }));
+        }
         if starts_over {
             // What this shard told before does not count any more: followers have to start with a copy.
             self.feed.lock().skip(index);

@@ -115,7 +115,7 @@ impl Touches {
                 return None;
             }
             // A session that has just moved to another region is touched there.
-            let record = state.record(&command.key).filter(|record| state.orders(record))?;
+            let record = state.record(&command.key).filter(|record| state.orders(&command.key, record))?;
             let known = |key: &Key, record: &Record| held.known(now, key, record, &self.intervals);
             if !state.is_alive(now, &known, &command.key, record) {
                 return None;

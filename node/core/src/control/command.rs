@@ -1,11 +1,11 @@
 //! The commands of the control group and their answers.
 
-use super::{Cause, ControlState, FailoverMode, Report, Successors, WorldPolicy};
+use super::{AreaRefusal, Cause, ControlState, FailoverMode, Report, Stage, Successors};
 use crate::{
     access::{User, UserRefusal},
     ids::{NamespaceId, NodeId, RegionId, Stamp},
     lease::{LEASE_MS_MAX, LEASE_MS_MIN, shortest_ms},
-    policy::Namespace,
+    policy::{Namespace, Policy},
     reconciliation::Tally,
     routing::Coordinates,
 };
@@ -93,7 +93,7 @@ pub enum ControlCommand {
         /// Its name: 1 to 64 of `a-z A-Z 0-9 _ -`.
         name: String,
         /// Its settings.
-        policy: Box<WorldPolicy>,
+        policy: Box<Policy>,
     },
     /// Adds a namespace that a region had before it joined, keeping its number. Answers `Namespace`.
     BringNamespace {
@@ -107,7 +107,7 @@ pub enum ControlCommand {
         /// The version that is replaced; `None` for any.
         over: Option<u64>,
         /// The new policy.
-        policy: Box<WorldPolicy>,
+        policy: Box<Policy>,
     },
     /// Drops a namespace; the default one cannot be dropped. Answers `Namespace`.
     DropNamespace {
@@ -177,6 +177,24 @@ pub enum ControlCommand {
     KeepTombstones {
         /// See [`super::FailoverPolicy::tombstones_max`].
         count_max: u64,
+    },
+    /// Names the area of every region, or of none.
+    SetAreas {
+        /// The area of each region.
+        areas: BTreeMap<RegionId, String>,
+        /// Drawn at random: see [`crate::residency::Residency::key`]. Only the first one counts.
+        key: u128,
+        /// Whether a region may take sessions that stay to another area.
+        leaves_area: bool,
+    },
+    /// Reports how far a region has followed a change of where sessions may be held.
+    Comply {
+        /// The region.
+        region: RegionId,
+        /// See [`crate::residency::Residency::version`]. Refused unless it is the latest.
+        version: u64,
+        /// The stage that it has reached.
+        stage: Stage,
     },
     /// The first entry of a control group that was founded anew: see [`super::Founding`].
     GoOnFrom {
@@ -335,14 +353,6 @@ pub enum ControlRefusal {
     /// The default namespace cannot be dropped.
     #[error("the default namespace cannot be dropped")]
     DefaultNamespace,
-    /// Writes that wait for more regions than may store them would never be acknowledged.
-    #[error("writes would wait for {more} more regions, but {others} others may hold them; name more in `residency`")]
-    AckBeyondResidency {
-        /// The number of other regions that writes would wait for.
-        more: u16,
-        /// The number of other regions that may store them.
-        others: u64,
-    },
     /// The caller does not act for the home region, or not under its current epoch.
     #[error("region {} is written under epoch {epoch}, and not by who asked", home.0)]
     NotActing {
@@ -401,4 +411,7 @@ pub enum ControlRefusal {
     /// A change of users.
     #[error(transparent)]
     User(#[from] UserRefusal),
+    /// Something that concerns areas.
+    #[error(transparent)]
+    Area(#[from] AreaRefusal),
 }

@@ -20,7 +20,7 @@
 //! ([`Step::Emptied`](super::Step::Emptied)). From there on it has nothing that could bring anything back, and is
 //! waited for like any other region while it copies. Before that, no other region follows it or lets itself be followed.
 
-use super::{ControlRefusal, ControlState, Phase, Region};
+use super::{AreaRefusal, ControlRefusal, ControlState, Phase, Region};
 use crate::{
     ids::{RegionId, Stamp},
     tombstones::Return,
@@ -94,9 +94,14 @@ impl ControlState {
 
     /// Whether every region acts for itself, or others for one that is forgotten, and all writes are settled.
     pub fn is_settled(&self) -> bool {
-        self.regions.values().all(|region| {
+        self.unsettled().is_none()
+    }
+
+    /// The first region of which that is not so.
+    pub(super) fn unsettled(&self) -> Option<&Region> {
+        self.regions.values().find(|region| {
             let is_settled = region.lost_successors.values().all(Option::is_some);
-            region.is_at_rest() || region.is_forgotten() && region.handover().is_none() && is_settled
+            !(region.is_at_rest() || region.is_forgotten() && region.handover().is_none() && is_settled)
         })
     }
 
@@ -109,10 +114,12 @@ impl ControlState {
         if !region.is_replaced() && !is_unsettled {
             return Err(ControlRefusal::Phase(id));
         }
+        if self.is_only_holder(id) {
+            return Err(AreaRefusal::OnlyHolder(region.name.clone()).into());
+        }
         // Somebody may be waiting for a write that only this region has.
         let is_awaited = |home: &Region| {
-            home.unheard.contains(&id)
-                && !self.namespaces.values().all(|namespace| namespace.policy.is_covered(&home.unheard))
+            home.unheard.contains(&id) && !self.namespaces.keys().all(|namespace| self.is_covered(*namespace, home))
         };
         if self.regions.values().any(is_awaited) {
             return Err(ControlRefusal::HasAwaitedWrites(id));

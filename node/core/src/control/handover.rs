@@ -177,7 +177,7 @@ impl ControlState {
             let able = if *heir == home {
                 region.may_act_again() && named.len() == 1
             } else {
-                self.region(*heir)?.phase == Phase::Serving
+                self.region(*heir)?.phase == Phase::Serving && self.may_succeed(home, *heir)
             };
             if !able || !handover.reports.contains_key(heir) {
                 return Err(ControlRefusal::NotAble(*heir));
@@ -193,6 +193,8 @@ impl ControlState {
         let world: Vec<RegionId> =
             self.regions.values().filter(|region| region.is_waited_for()).map(|region| region.id).collect();
         let lease_ms = self.failover.granted_ms();
+        // How far other areas have followed says nothing of the sessions that stay.
+        let told: Vec<RegionId> = self.regions.keys().copied().filter(|other| self.may_succeed(home, *other)).collect();
         let region = self.region_mut(home)?;
         let Phase::CatchingUp { handover, successors, ready } = &mut region.phase else {
             return Err(ControlRefusal::Phase(home));
@@ -206,7 +208,7 @@ impl ControlState {
             let (handover, successors) = (handover.clone(), successors.clone());
             region.lease_ms_max = lease_ms;
             region.unheard.extend(handover.unheard(world.into_iter()));
-            region.cut.extend(handover.gaps());
+            region.cut.extend(handover.gaps(|other| told.contains(&other)));
             region.leave_strays(&handover, &successors);
             region.open(successors);
             self.last_change_of_hands = self.version + 1;

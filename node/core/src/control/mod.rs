@@ -8,6 +8,7 @@
 //! region ever acts, and a region that has lost the right is recognised by its old epoch. `handover` is the state
 //! machine that moves the right to act without two regions ever having it.
 
+mod areas;
 mod command;
 mod distance;
 mod forget;
@@ -23,11 +24,12 @@ mod successors;
 #[cfg(test)]
 mod tests;
 
+pub use areas::{AreaRefusal, Compliance, Stage};
 pub use command::{ControlCommand, ControlOutcome, ControlRefusal, Step};
 pub use distance::{GroupTiming, RoundTrips};
 pub use forget::WayBack;
 pub use founding::Founding;
-pub use namespaces::{Residency, WorldNamespace, WorldPolicy};
+pub use namespaces::WorldNamespace;
 pub use region::{Cause, FeedPosition, Gap, Handover, Phase, Region, Report};
 pub use sample_world::sample_world;
 pub use successors::Successors;
@@ -37,6 +39,7 @@ use crate::{
     ids::{NamespaceId, RegionId, Slot},
     lease::LEASE_MS_DEFAULT,
     policy::{Namespace, default_namespace},
+    residency::Residency,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -141,6 +144,8 @@ pub struct ControlState {
     pub routing: Routing,
     /// Who may use the world.
     pub users: Users,
+    /// Where sessions may be held.
+    pub residency: Residency,
 }
 
 /// The region that orders writes, and its epoch.
@@ -168,7 +173,7 @@ impl Default for ControlState {
     /// A world that has not been founded.
     fn default() -> Self {
         let Namespace { id, name, policy } = default_namespace();
-        let default = WorldNamespace { id, name, policy: WorldPolicy::anywhere(policy), version: 0 };
+        let default = WorldNamespace { id, name, policy, version: 0 };
         Self {
             world: 0,
             version: 0,
@@ -181,6 +186,7 @@ impl Default for ControlState {
             dropped_namespaces: BTreeSet::new(),
             routing: Routing::default(),
             users: Users::new(),
+            residency: Residency::default(),
         }
     }
 }
@@ -228,6 +234,8 @@ impl ControlState {
             ControlCommand::KeepTombstones { count_max } => self.failover.tombstones_max = Some(count_max),
             ControlCommand::PutUser { name, over, user } => access::put_user(&mut self.users, name, over, *user)?,
             ControlCommand::DropUser { name } => access::drop_user(&mut self.users, &name)?,
+            ControlCommand::SetAreas { areas, key, leaves_area } => self.set_areas(areas, key, leaves_area)?,
+            ControlCommand::Comply { region, version, stage } => self.comply(region, version, stage)?,
             ControlCommand::GoOnFrom { state } => self.go_on_from(*state)?,
         }
         Ok(ControlOutcome::Done)

@@ -1,55 +1,10 @@
-//! Namespaces of the whole world, with the parts of their policies that concern more than one region.
+//! Namespaces of the whole world.
 
 use super::{ControlOutcome, ControlRefusal, ControlState};
 use crate::{
-    ids::{NamespaceId, RegionId},
+    ids::NamespaceId,
     policy::{self, DEFAULT_NAMESPACE, Namespace, Policy},
 };
-use std::collections::BTreeSet;
-
-/// The regions that may store the contents of sessions. The others get only existence, deadline and revocation.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Residency {
-    /// All regions.
-    #[default]
-    Anywhere,
-    /// Only these regions.
-    Only(BTreeSet<RegionId>),
-}
-
-impl Residency {
-    /// Whether `region` may store the contents.
-    pub fn allows(&self, region: RegionId) -> bool {
-        match self {
-            Self::Anywhere => true,
-            Self::Only(regions) => regions.contains(&region),
-        }
-    }
-}
-
-/// A namespace's policy in the whole world.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct WorldPolicy {
-    /// The settings that apply within a region.
-    pub policy: Policy,
-    /// The regions that may store the contents of its sessions.
-    pub residency: Residency,
-}
-
-impl WorldPolicy {
-    /// These settings, for sessions that every region may store.
-    pub fn anywhere(policy: Policy) -> Self {
-        Self { policy, residency: Residency::Anywhere }
-    }
-
-    /// Whether every acknowledged write must be known to at least one region that answered; `unheard` are the regions
-    /// that did not.
-    pub fn is_covered(&self, unheard: &BTreeSet<RegionId>) -> bool {
-        let may_hold = unheard.iter().filter(|region| self.residency.allows(**region)).count();
-        let ack_regions = self.policy.ack_regions;
-        ack_regions == 0 || may_hold < usize::from(ack_regions)
-    }
-}
 
 /// A namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,7 +14,7 @@ pub struct WorldNamespace {
     /// Its name, as in `AUTH name password`.
     pub name: String,
     /// Its settings.
-    pub policy: WorldPolicy,
+    pub policy: Policy,
     /// Raised with each change of the policy.
     pub version: u64,
 }
@@ -67,7 +22,7 @@ pub struct WorldNamespace {
 impl WorldNamespace {
     /// The namespace as the shards of a region see it.
     pub fn local(&self) -> Namespace {
-        Namespace { id: self.id, name: self.name.clone(), policy: self.policy.policy.clone() }
+        Namespace { id: self.id, name: self.name.clone(), policy: self.policy.clone() }
     }
 }
 
@@ -77,7 +32,7 @@ impl ControlState {
         &mut self,
         id: NamespaceId,
         name: String,
-        policy: WorldPolicy,
+        policy: Policy,
     ) -> Result<ControlOutcome, ControlRefusal> {
         if !policy::is_namespace_name(&name) {
             return Err(ControlRefusal::BadNamespaceName(name));
@@ -86,6 +41,7 @@ impl ControlState {
             return Err(ControlRefusal::NamespaceExists(name));
         }
         self.check_policy(id, &policy)?;
+        self.set_stay(id, &name, &policy)?;
         self.next_namespace = self.next_namespace.max(id.0.saturating_add(1));
         self.namespaces.insert(id, WorldNamespace { id, name, policy, version: 1 });
         Ok(ControlOutcome::Namespace(id))
@@ -95,14 +51,15 @@ impl ControlState {
         &mut self,
         name: String,
         over: Option<u64>,
-        policy: WorldPolicy,
+        policy: Policy,
     ) -> Result<ControlOutcome, ControlRefusal> {
         let known = self.namespace(&name)?;
         let (id, version) = (known.id, known.version);
-        if over.is_some_and(|over| over != version) || !known.policy.policy.moving.accepts(&policy.policy.moving) {
+        if over.is_some_and(|over| over != version) || !known.policy.moving.accepts(&policy.moving) {
             return Err(ControlRefusal::Changed { now: version });
         }
         self.check_policy(id, &policy)?;
+        self.set_stay(id, &name, &policy)?;
         self.namespaces.insert(id, WorldNamespace { id, name, policy, version: version + 1 });
         Ok(ControlOutcome::Namespace(id))
     }
@@ -110,13 +67,13 @@ impl ControlState {
     /// Adds a namespace that a region had before it joined, under the number that its sessions use there.
     pub(super) fn bring_namespace(&mut self, namespace: Namespace) -> Result<ControlOutcome, ControlRefusal> {
         let Namespace { id, name, policy } = namespace;
-        if self.namespaces.get(&id).is_some_and(|known| known.name == name && known.policy.policy == policy) {
+        if self.namespaces.get(&id).is_some_and(|known| known.name == name && known.policy == policy) {
             return Ok(ControlOutcome::Namespace(id));
         }
         if self.namespaces.contains_key(&id) || self.dropped_namespaces.contains(&id) {
             return Err(ControlRefusal::NamespaceNumberUsed(id));
         }
-        self.add_namespace(id, name, WorldPolicy::anywhere(policy))
+        self.add_namespace(id, name, policy)
     }
 
     pub(super) fn drop_namespace(&mut self, name: &str) -> Result<ControlOutcome, ControlRefusal> {
@@ -138,17 +95,10 @@ impl ControlState {
         found.ok_or_else(|| ControlRefusal::UnknownNamespace(name.to_owned()))
     }
 
-    fn check_policy(&self, id: NamespaceId, policy: &WorldPolicy) -> Result<(), ControlRefusal> {
-        if let Residency::Only(regions) = &policy.residency {
-            regions.iter().try_for_each(|region| self.region(*region).map(|_| ()))?;
-            let (more, others) = (policy.policy.ack_regions, (regions.len() as u64).saturating_sub(1));
-            if u64::from(more) > others {
-                return Err(ControlRefusal::AckBeyondResidency { more, others });
-            }
-        }
-        let Some(database) = policy.policy.database else { return Ok(()) };
+    fn check_policy(&self, id: NamespaceId, policy: &Policy) -> Result<(), ControlRefusal> {
+        let Some(database) = policy.database else { return Ok(()) };
         let mut others = self.namespaces.values().filter(|other| other.id != id);
-        let taken = others.find(|other| other.policy.policy.database == Some(database));
+        let taken = others.find(|other| other.policy.database == Some(database));
         taken.map_or(Ok(()), |owner| Err(ControlRefusal::DatabaseTaken { database, owner: owner.name.clone() }))
     }
 }

@@ -3,7 +3,7 @@
 //! Regions are numbered by configuration. Each region draws a random mark when it is founded; the mark distinguishes
 //! a region that was founded anew from the one that had its number before.
 
-use super::{Successors, WayBack};
+use super::{Compliance, Successors, WayBack};
 use crate::{
     ids::{NodeId, RegionId, ShardId, Slot, Stamp},
     reconciliation::Tally,
@@ -58,6 +58,8 @@ pub struct Region {
     pub way_back: WayBack,
     /// The addresses at which its nodes take gRPC clients. Clients of other regions learn them there.
     pub clients: BTreeSet<String>,
+    /// How far it has followed the changes of where sessions may be held.
+    pub compliance: Compliance,
 }
 
 /// Which regions act for a home region, and how a handover proceeds.
@@ -245,11 +247,14 @@ impl Handover {
         world.filter(|region| Some(region) != writer && !self.reports.contains_key(region)).collect()
     }
 
-    /// For each shard, the most advanced position of all regions that answered, and the region that has it. The named
-    /// regions have to receive all of it.
-    pub fn furthest(&self) -> BTreeMap<(RegionId, ShardId), (RegionId, FeedPosition)> {
+    /// For each shard, the most advanced position of the regions that answered and are `among` those that count, and the
+    /// region that has it. The named regions have to receive all of it.
+    pub fn furthest(
+        &self,
+        among: impl Fn(RegionId) -> bool,
+    ) -> BTreeMap<(RegionId, ShardId), (RegionId, FeedPosition)> {
         let mut furthest: BTreeMap<(RegionId, ShardId), (RegionId, FeedPosition)> = BTreeMap::new();
-        for (at, report) in &self.reports {
+        for (at, report) in self.reports.iter().filter(|(at, _)| among(**at)) {
             for (shard, reach) in report {
                 let (best, most) = furthest.entry(*shard).or_insert((*at, *reach));
                 let head = most.head.max(reach.head).max(reach.index);
@@ -266,8 +271,9 @@ impl Handover {
     }
 
     /// For each shard of the regions that acted: what may be missing of its changes, and which region has the rest.
-    pub fn gaps(&self) -> BTreeMap<(RegionId, ShardId), Gap> {
-        let acted = self.furthest().into_iter().filter(|((region, _), _)| self.holders.contains(region));
+    /// Only regions `among` those that are told of all these changes count.
+    pub fn gaps(&self, among: impl Fn(RegionId) -> bool) -> BTreeMap<(RegionId, ShardId), Gap> {
+        let acted = self.furthest(among).into_iter().filter(|((region, _), _)| self.holders.contains(region));
         let gaps = acted.map(|(shard, (at, FeedPosition { stamp, index, head, age_ms }))| {
             let whole = self.reports.contains_key(&shard.0);
             let known = if index == 0 && stamp > 0 { 0 } else { head.saturating_sub(index) };

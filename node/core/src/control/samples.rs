@@ -2,9 +2,14 @@
 
 use super::{
     Acting, Cause, ControlCommand, ControlOutcome, ControlRefusal, ControlState, FailoverMode, Phase, Report, Step,
-    Successors, WorldPolicy,
+    Successors,
 };
-use crate::{NamespaceId, RegionId, Slot, Stamp, reconciliation::Tally, routing::Coordinates};
+use crate::{
+    NamespaceId, RegionId, Slot, Stamp,
+    policy::{Policy, Stay},
+    reconciliation::Tally,
+    routing::Coordinates,
+};
 use std::collections::BTreeSet;
 
 pub const NA: RegionId = RegionId(0);
@@ -64,8 +69,18 @@ pub fn namespace_done(state: &mut ControlState, command: ControlCommand) -> Name
     id
 }
 
-pub fn create_namespace(state: &mut ControlState, name: &str, policy: WorldPolicy) -> NamespaceId {
+pub fn create_namespace(state: &mut ControlState, name: &str, policy: Policy) -> NamespaceId {
     namespace_done(state, ControlCommand::CreateNamespace { name: name.into(), policy: Box::new(policy) })
+}
+
+/// The regions are in these areas, in the order of their numbers.
+pub fn areas(names: &[&str]) -> ControlCommand {
+    let areas = (0..).map(RegionId).zip(names.iter().map(|name| (*name).to_owned())).collect();
+    ControlCommand::SetAreas { areas, key: 7, leaves_area: false }
+}
+
+pub fn staying() -> Policy {
+    Policy { stay: Stay::Area, ..Policy::default() }
 }
 
 pub fn drop_namespace(state: &mut ControlState, name: &str) -> NamespaceId {
@@ -85,7 +100,7 @@ pub fn changing_hands(state: &ControlState) -> Vec<RegionId> {
 /// The region that a node sends the writes of a namespace to. There is none while a write that waited for other regions may be
 /// known only to regions that have not answered.
 pub fn serving(state: &ControlState, home: RegionId, namespace: NamespaceId) -> Option<Acting> {
-    let is_covered = state.namespaces[&namespace].policy.is_covered(&state.regions[&home].unheard);
+    let is_covered = state.is_covered(namespace, &state.regions[&home]);
     state.acting(home, Slot::of(b"s")).filter(|_| is_covered)
 }
 

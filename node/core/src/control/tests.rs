@@ -200,9 +200,9 @@ fn regions_are_told_apart_by_their_mark_and_no_number_or_name_is_used_twice() {
     assert_eq!(state.apply(join(40, "r40", None)), ControlOutcome::Region(RegionId(40)), "numbers need not be close");
     assert!(matches!(state.apply(join(9, "R 9", None)), ControlOutcome::Refused(ControlRefusal::BadRegionName(_))));
     assert_eq!(refused(&mut state, ControlCommand::Found { world: 8 }), ControlRefusal::World(7));
-    assert_eq!(create_namespace(&mut state, "shop", WorldPolicy::default()), NamespaceId(1));
+    assert_eq!(create_namespace(&mut state, "shop", Policy::default()), NamespaceId(1));
     assert_eq!(drop_namespace(&mut state, "shop"), NamespaceId(1));
-    assert_eq!(create_namespace(&mut state, "shop", WorldPolicy::default()), NamespaceId(2));
+    assert_eq!(create_namespace(&mut state, "shop", Policy::default()), NamespaceId(2));
 }
 
 #[test]
@@ -225,7 +225,7 @@ fn a_namespace_is_brought_under_its_number_unless_that_was_given_out() {
     ] {
         assert_eq!(refused(&mut state, command), refusal);
     }
-    assert_eq!(create_namespace(&mut state, "wiki", WorldPolicy::default()), NamespaceId(4));
+    assert_eq!(create_namespace(&mut state, "wiki", Policy::default()), NamespaceId(4));
     drop_namespace(&mut state, "shop");
     let used = ControlRefusal::NamespaceNumberUsed(NamespaceId(3));
     assert_eq!(refused(&mut state, bring(3, "shop", &policy)), used, "it was dropped");
@@ -242,7 +242,7 @@ fn what_somebody_else_changed_meanwhile_is_not_overwritten() {
     assert_eq!(state.apply(routing(0, 1)), ControlOutcome::Done);
     assert_eq!(state.apply(routing(0, 0)), ControlOutcome::Refused(ControlRefusal::Changed { now: 1 }));
     assert_eq!(state.apply(routing(1, 9)), ControlOutcome::Refused(ControlRefusal::UnknownRegion(RegionId(9))));
-    let policy = WorldPolicy::anywhere(Policy { ack_regions: 1, ..Policy::default() });
+    let policy = Policy { ack_regions: 1, ..Policy::default() };
     let set = |over| ControlCommand::SetNamespace { name: "default".into(), over, policy: Box::new(policy.clone()) };
     assert_eq!(state.apply(set(Some(0))), ControlOutcome::Namespace(NamespaceId(0)));
     assert_eq!(state.apply(set(Some(0))), ControlOutcome::Refused(ControlRefusal::Changed { now: 1 }));

@@ -9,7 +9,7 @@ mod tests;
 
 use super::{RegionCommand, RegionOutcome, RegionRefusal, RegionState};
 use crate::{
-    control::{ControlCommand, ControlOutcome, ControlState, WorldNamespace, WorldPolicy},
+    control::{ControlCommand, ControlOutcome, ControlState, WorldNamespace},
     ids::NamespaceId,
     policy::{self, DEFAULT_NAMESPACE, Namespace, Policy, default_namespace},
 };
@@ -134,7 +134,7 @@ impl RegionState {
 
     /// The region's own namespace that conflicts with this one of the world.
     fn in_the_way(&self, theirs: &WorldNamespace) -> Option<&Namespace> {
-        let database = theirs.policy.policy.database;
+        let database = theirs.policy.database;
         self.own_namespaces().find(|own| match (own.id == theirs.id, own.name == theirs.name) {
             (true, true) => false,
             (true, false) | (false, true) => true,
@@ -162,8 +162,8 @@ impl RegionState {
         let bring = |own: &Namespace| match world.namespaces.get(&own.id) {
             None => Some(ControlCommand::BringNamespace { namespace: Box::new(own.clone()) }),
             // The default namespace, if nobody in the world has changed it yet.
-            Some(theirs) if theirs.version == 0 && theirs.policy.policy != own.policy => {
-                let policy = WorldPolicy::anywhere(own.policy.clone());
+            Some(theirs) if theirs.version == 0 && theirs.policy != own.policy => {
+                let policy = own.policy.clone();
                 let (name, over) = (own.name.clone(), Some(theirs.version));
                 Some(ControlCommand::SetNamespace { name, over, policy: Box::new(policy) })
             }
@@ -194,7 +194,7 @@ impl RegionState {
         let used = self.own_namespaces().filter(|own| world.dropped_namespaces.contains(&own.id));
         let differs = |theirs: &&WorldNamespace| {
             let is_known = self.adopted.versions.get(&theirs.id) == Some(&theirs.version);
-            is_known && self.namespaces.get(&theirs.id).is_some_and(|ours| ours.policy != theirs.policy.policy)
+            is_known && self.namespaces.get(&theirs.id).is_some_and(|ours| ours.policy != theirs.policy)
         };
         let policies = world.namespaces.values().filter(differs);
         in_the_way

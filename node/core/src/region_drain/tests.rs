@@ -3,8 +3,8 @@
 use super::*;
 use crate::{
     control::{
-        ControlCommand, WorldPolicy,
-        samples::{APAC, EU, NA, create_namespace, done, give_up, world_at},
+        ControlCommand,
+        samples::{APAC, EU, NA, areas, create_namespace, done, give_up, staying, world_at},
     },
     region::DEFAULT_NAMESPACE,
     routing::Coordinates,
@@ -20,10 +20,9 @@ fn drain(world: &mut ControlState, region: RegionId) {
     done(world, ControlCommand::Drain { region, draining: true });
 }
 
-fn pin(world: &mut ControlState, regions: &[RegionId]) -> NamespaceId {
-    let residency = Residency::Only(regions.iter().copied().collect());
-    let name = format!("n{}", world.namespaces.len());
-    create_namespace(world, &name, WorldPolicy { residency, ..WorldPolicy::default() })
+fn pin(world: &mut ControlState, names: &[&str]) -> NamespaceId {
+    done(world, areas(names));
+    create_namespace(world, "stays", staying())
 }
 
 #[test]
@@ -46,13 +45,12 @@ fn a_session_goes_to_where_it_is_used_from_or_else_to_the_nearest() {
 fn what_is_pinned_stays_where_it_may_be_held() {
     let mut world = world(&[Some(0), Some(10), Some(20)]);
     drain(&mut world, NA);
-    let (here, there) = (pin(&mut world, &[NA]), pin(&mut world, &[NA, APAC]));
-    assert_eq!(destination(&world, NA, here, Some(EU)), Err(Stays::Pinned));
+    let there = pin(&mut world, &["a", "b", "a"]);
+    assert_eq!(destination(&world, EU, there, Some(NA)), Err(Stays::Pinned));
     assert_eq!(destination(&world, NA, there, Some(EU)), Ok(APAC));
-    let sessions = BTreeMap::from([(DEFAULT_NAMESPACE, 7), (here, 3), (there, 2), (NamespaceId(99), 0)]);
-    let forecast = Forecast::of(&world, NA, &sessions);
-    assert_eq!(forecast.goes, BTreeMap::from([(EU, 7), (APAC, 2)]));
-    assert_eq!(forecast.stays, BTreeMap::from([((Stays::Pinned, here), 3)]));
+    let sessions = BTreeMap::from([(DEFAULT_NAMESPACE, 7), (there, 2), (NamespaceId(99), 0)]);
+    assert_eq!(Forecast::of(&world, NA, &sessions).goes, BTreeMap::from([(EU, 7), (APAC, 2)]));
+    assert_eq!(Forecast::of(&world, EU, &sessions).stays, BTreeMap::from([((Stays::Pinned, there), 2)]));
     world.apply(give_up(APAC));
     assert_eq!(destination(&world, NA, there, None), Err(Stays::NoRegion), "it comes back");
     world.apply(give_up(NA));
@@ -92,12 +90,10 @@ fn any_change() -> impl Strategy<Value = Change> {
 fn any_world() -> impl Strategy<Value = ControlState> {
     let east = proptest::option::of(-180_i32..180);
     let places = proptest::collection::vec(east, usize::from(REGIONS));
-    let pins = proptest::collection::vec(proptest::collection::btree_set(any_region(), 1..4), 0..4);
-    (places, pins).prop_map(|(places, pins)| {
+    let names = proptest::collection::vec(proptest::sample::select(&["a", "b", "c"]), usize::from(REGIONS));
+    (places, names).prop_map(|(places, names)| {
         let mut world = world(&places);
-        for regions in pins {
-            pin(&mut world, &regions.into_iter().collect::<Vec<_>>());
-        }
+        pin(&mut world, &names);
         world
     })
 }
@@ -123,19 +119,19 @@ proptest! {
                     }
                     match destination(&world, *home, namespace, *used_from) {
                         Ok(to) => {
-                            prop_assert!(to != *home && takes_in(&world, to, namespace));
-                            if used_from.is_some_and(|from| from != *home && takes_in(&world, from, namespace)) {
+                            prop_assert!(to != *home && takes_in(&world, (*home, to), namespace));
+                            if used_from.is_some_and(|from| from != *home && takes_in(&world, (*home, from), namespace)) {
                                 prop_assert_eq!(Some(to), *used_from);
                             }
                             *home = to;
                             prop_assert!(!world.regions[&to].draining, "it does not go on at once");
                         }
                         Err(why) => {
-                            let taking = world.regions.keys().any(|to| to != home && takes_in(&world, *to, namespace));
+                            let taking = world.regions.keys().any(|to| to != home && takes_in(&world, (*home, *to), namespace));
                             let acts = world.regions[&*home].phase == Phase::Serving;
                             prop_assert!(!acts || !taking);
                             prop_assert_eq!(why == Stays::NotActing, !acts);
-                            let pinned = world.regions.keys().all(|to| to == home || !may_hold(&world, *to, namespace));
+                            let pinned = world.regions.keys().all(|to| to == home || !world.residency.allows(*to, namespace, *home));
                             prop_assert_eq!(why == Stays::Pinned, acts && pinned);
                         }
                     }

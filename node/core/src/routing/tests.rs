@@ -33,7 +33,7 @@ fn from_country(letters: &str) -> Newcomer {
 }
 
 fn newcomer(origin: Origin) -> Newcomer {
-    Newcomer { asked: EU, origin, residency: None, chosen: None }
+    Newcomer { asked: EU, origin, chosen: None }
 }
 
 #[test]
@@ -93,11 +93,14 @@ fn a_region_that_is_out_is_stood_in_for_by_the_nearest_to_the_client() {
 }
 
 #[test]
-fn residency_holds_whatever_the_caller_says_and_is_never_stood_in_for() {
-    let bound = Newcomer { residency: Some(EU), chosen: Some(NA), ..from_country("US") };
-    let expected = Decision { region: EU, why: Why::Residency, instead_of: None };
-    assert_eq!(all().decide(&bound), Ok(expected));
-    assert_eq!(atlas(&[NA, APAC]).decide(&bound), Err(Homeless::Residency(EU)));
+fn only_its_area_stands_in_for_the_region_of_a_session_that_stays() {
+    let areas = [(NA, "west"), (EU, "east"), (APAC, "east")].map(|(region, area)| (region, area.to_owned())).into();
+    let residency = Residency { areas, ..Residency::default() };
+    let home = |open, letters| atlas(open).decide_within(&residency, &from_country(letters)).map(|home| home.region);
+    assert_eq!(atlas(&[NA, APAC]).decide(&from_country("GB")).map(|home| home.region), Ok(NA));
+    assert_eq!(home(&[NA, APAC], "GB"), Ok(APAC));
+    assert_eq!(home(&[NA, APAC], "US"), Ok(NA));
+    assert_eq!(home(&[EU, APAC], "US"), Err(Homeless::Area(NA)));
 }
 
 #[test]

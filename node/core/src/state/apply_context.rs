@@ -65,7 +65,7 @@ impl ApplyContext<'_> {
             Op::Recast { fields } => self.recast(key, &fields),
             Op::Revoke { user, epoch, count_max } => Ok(self.revoke(key.namespace(), &user, epoch, count_max)),
             Op::Move { step } => self.move_op(key, step),
-            Op::LearnRevocations { known, count_max } => Ok(self.learn_revocations(&known, count_max)),
+            Op::LearnRevocations { known, count_max } => self.learn_revocations(&known, count_max),
             Op::ForgetRevocations { digest, count_max } => Ok(self.forget_revocations(digest, count_max)),
             Op::Clear { namespace, before, count_max } => {
                 self.clear_departed(namespace, before);
@@ -76,7 +76,10 @@ impl ApplyContext<'_> {
             Op::Assume { home, epoch } => self.assume(home, epoch),
             Op::CaughtUp { home, epoch } => Ok(self.caught_up(home, epoch)),
             Op::Settle { by: _, home, epoch, how, orphans } => self.settle_orphans(home, epoch, how, &orphans),
-            Op::Release { to } => self.release(key, to),
+            Op::Release { to, leaves_area } => self.release(key, to, leaves_area),
+            Op::Confine { as_of, residency } => Ok(self.confine(as_of, *residency)),
+            Op::DropStrays { count_max } => Ok(self.drop_strays(count_max)),
+            Op::Bury => self.bury(key),
             Op::Swept { known } => Ok(self.swept(known)),
             Op::StartOver => self.start_over(),
             Op::Adopt { mode_version } => Ok(self.adopt(mode_version)),
@@ -254,7 +257,7 @@ impl ApplyContext<'_> {
     pub fn place(&mut self, key: &Key, record: Record, event: Event) -> Arc<Record> {
         let record = Arc::new(record);
         record.used.set();
-        let told = self.state.orders(&record);
+        let told = self.state.orders(key, &record);
         let State { records, given, index, unsaved, warmth, .. } = &mut *self.state;
         given.remove(key);
         warmth.enter(&record);

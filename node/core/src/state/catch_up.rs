@@ -14,21 +14,34 @@ use crate::{
     change_stream::{HeldPage, Span},
     command::{Outcome, Refusal},
     ids::{Key, RegionId, Stamp},
+    residency::outline,
     session::Record,
 };
+use std::sync::Arc;
 
 /// The maximum number of records looked at for one page, so that a page with few matches does not take long.
-const LOOKS_MAX: usize = 65_536;
+pub(super) const LOOKS_MAX: usize = 65_536;
 
 impl State {
     /// A page of the records written at `since` or later, tombstones included, that belong to `home` or may show that
     /// one of its sessions ended: those that have changed their home region, and those created at `since` or later,
     /// possibly under an id that was used before. Records are in key order and within `bounds`. Fields that are on
-    /// disk only are not loaded.
-    pub fn held_page(&self, home: RegionId, since: Stamp, span: &Span, bounds: FeedBounds) -> HeldPage {
-        self.page_since(since, span, bounds, |_, record| {
-            record.home == home || record.version.home_epoch > 0 || record.incarnation.stamp >= since
-        })
+    /// disk only are not loaded. Of sessions that region `to` is not told of, it learns only where they have moved.
+    pub fn held_page(
+        &self,
+        (home, to): (RegionId, RegionId),
+        since: Stamp,
+        span: &Span,
+        bounds: FeedBounds,
+    ) -> HeldPage {
+        let mut page = self.page_since(since, span, bounds, |key, record| {
+            let is_wanted = record.home == home || record.incarnation.stamp >= since;
+            record.version.home_epoch > 0 || is_wanted && self.tells(to, key, record)
+        });
+        for (_, record) in page.records.iter_mut().filter(|(key, record)| !self.tells(to, key, record)) {
+            *record = Arc::new(outline(record));
+        }
+        page
     }
 
     /// A page of the records that this shard may have written itself for a home region at `since` or later, before

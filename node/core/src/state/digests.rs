@@ -3,18 +3,18 @@
 use super::{HomeEpochs, State};
 use crate::{
     digest::{self, SlotDigest},
-    ids::{Key, NamespaceId, Slot, position},
+    ids::{Key, NamespaceId, RegionId, Slot, position},
     session::{Life, Record},
 };
 use std::{collections::BTreeMap, sync::Arc};
 
 impl State {
     /// Digests of the sessions whose writes this shard orders, for the slots from `first` to `last`. Slots that never
-    /// had a session are left out.
-    pub fn digests(&self, first: Slot, last: Slot) -> Vec<SlotDigest> {
+    /// had a session are left out, and so are sessions that region `to` may not hold.
+    pub fn digests(&self, to: RegionId, first: Slot, last: Slot) -> Vec<SlotDigest> {
         let known = self.sequences.range(first.number()..=last.number());
         let mut digests: BTreeMap<Slot, (u64, u64)> = known.map(|(slot, sequence)| (slot, (sequence, 0))).collect();
-        for (key, record) in self.in_slots(first, last).filter(|(_, record)| self.orders(record)) {
+        for (key, record) in self.shared_in((first, last), to).filter(|(key, record)| self.orders(key, record)) {
             let (sequence, sum) = digests.entry(key.slot()).or_default();
             *sequence = record.version.sequence.max(*sequence);
             if record.life == Life::Live {
@@ -27,7 +27,7 @@ impl State {
     /// The slots of `digests` in which the copies here differ from the source, which acts for `homes`. Call this once
     /// everything that the source had changed by then has been applied. Slots with later changes are skipped, because
     /// they cannot be compared; if another region may act for one of the home regions, nothing is compared.
-    pub fn differing(&self, homes: &HomeEpochs, digests: &[SlotDigest]) -> Vec<Slot> {
+    pub fn differing(&self, (source, homes): (RegionId, &HomeEpochs), digests: &[SlotDigest]) -> Vec<Slot> {
         let spoken_for = self.authoritative_homes(homes, false);
         if spoken_for.len() < homes.len() {
             return Vec::new();
@@ -35,7 +35,9 @@ impl State {
         let differs = |digest: &&SlotDigest| {
             let SlotDigest { slot, sequence, sum } = **digest;
             let mut here: u64 = 0;
-            for (key, record) in self.in_slots(slot, slot).filter(|(_, record)| spoken_for.contains(&record.home)) {
+            for (key, record) in
+                self.shared_in((slot, slot), source).filter(|(_, record)| spoken_for.contains(&record.home))
+            {
                 if record.version.sequence > sequence {
                     return false;
                 }
@@ -48,8 +50,10 @@ impl State {
         digests.iter().filter(differs).map(|digest| digest.slot).collect()
     }
 
-    fn in_slots(&self, first: Slot, last: Slot) -> impl Iterator<Item = (&Key, &Arc<Record>)> {
+    /// The records in these slots that this region and another one both hold.
+    fn shared_in(&self, (first, last): (Slot, Slot), other: RegionId) -> impl Iterator<Item = (&Key, &Arc<Record>)> {
         let from = Key::lowest(position(first, NamespaceId(0), 0));
-        self.records.range(from..).take_while(move |(key, _)| key.slot() <= last)
+        let here = self.records.range(from..).take_while(move |(key, _)| key.slot() <= last);
+        here.filter(move |(key, record)| self.residency.is_shared((self.region, other), key, record))
     }
 }

@@ -9,6 +9,7 @@ use super::{
     tombstone_collection::refused_at,
 };
 use crate::{
+    digest,
     ids::{Key, NEVER, NamespaceId, RegionId, Stamp},
     query::Expiring,
     session::{Life, Owner, Record},
@@ -35,7 +36,8 @@ pub(super) struct Index {
     dead: Deadlines,
     /// Tombstones by the time from which they may be dropped in any case.
     refused: Deadlines,
-    users: BTreeSet<(NamespaceId, Box<[u8]>, Key)>,
+    /// By a hash of the user, which a pseudonym has too.
+    users: BTreeSet<(NamespaceId, u64, Key)>,
     labels: BTreeSet<(NamespaceId, Box<[u8]>, Box<[u8]>, Key)>,
 }
 
@@ -206,7 +208,7 @@ impl Index {
         let Some(owner) = owner else { return };
         let namespace = key.namespace();
         if !owner.user.is_empty() {
-            self.users.insert((namespace, owner.user.clone(), key.clone()));
+            self.users.insert((namespace, digest::bytes(&owner.user), key.clone()));
         }
         let labels = owner.labels.iter().map(|(name, value)| (namespace, name.clone(), value.clone(), key.clone()));
         self.labels.extend(labels);
@@ -215,7 +217,7 @@ impl Index {
     fn remove_owner(&mut self, key: &Key, owner: Option<&Owner>) {
         let Some(owner) = owner else { return };
         let namespace = key.namespace();
-        self.users.remove(&(namespace, owner.user.clone(), key.clone()));
+        self.users.remove(&(namespace, digest::bytes(&owner.user), key.clone()));
         for (name, value) in &owner.labels {
             self.labels.remove(&(namespace, name.clone(), value.clone(), key.clone()));
         }
@@ -226,10 +228,9 @@ impl Index {
         if list == List::Refused { &self.refused } else { &self.dead }
     }
 
-    /// The sessions of a user in key order, from `from` on.
-    pub(super) fn user(&self, namespace: NamespaceId, user: &[u8], from: Key) -> impl Iterator<Item = &Key> + use<'_> {
-        let user: Box<[u8]> = user.into();
-        let entries = self.users.range((namespace, user.clone(), from)..);
+    /// The sessions of the users with this hash in key order, from `from` on.
+    pub(super) fn user(&self, namespace: NamespaceId, user: u64, from: Key) -> impl Iterator<Item = &Key> + use<'_> {
+        let entries = self.users.range((namespace, user, from)..);
         entries.take_while(move |entry| entry.0 == namespace && entry.1 == user).map(|(_, _, key)| key)
     }
 

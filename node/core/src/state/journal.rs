@@ -6,7 +6,7 @@
 //! is recorded once.
 
 use super::{
-    Event, State,
+    Edition, Event, State,
     apply_context::{ApplyContext, Contents},
 };
 use crate::{
@@ -141,6 +141,12 @@ impl Conflict {
     }
 }
 
+/// The namespace of the session that an entry is about. Entries from before format 11 say that only in their fields.
+pub fn journaled_namespace(entry: &Record) -> Option<NamespaceId> {
+    let number = entry.owner.as_ref()?.labels.get(NAMESPACE)?;
+    Some(NamespaceId(u32::from_be_bytes((**number).try_into().ok()?)))
+}
+
 const ENTRY_HASH_BYTES: usize = 15;
 
 impl Side {
@@ -220,7 +226,10 @@ impl ApplyContext<'_> {
         let Some(key) = conflict.entry().filter(|key| !self.state.records.contains_key(key)) else { return };
         let incarnation = Incarnation { stamp: self.stamp, region: self.state.region };
         let version = self.next_version(&key, home, Version::default());
-        let contents = Contents { kind: Kind::Hash, fields: conflict.fields(), owner: None };
+        // Where the entry may be held has to be known without its fields.
+        let labels = [(NAMESPACE.into(), conflict.key.namespace().0.to_be_bytes().into())].into();
+        let owner = (self.state.edition >= Edition::Format11).then(|| Box::new(Owner { labels, ..Owner::default() }));
+        let contents = Contents { kind: Kind::Hash, fields: conflict.fields(), owner };
         let absolute_deadline = self.stamp.saturating_add(CONFLICT_MS);
         let times = Times { idle_timeout_ms: 0, idle_deadline: NEVER, absolute_deadline };
         self.place(&key, self.live_record(incarnation, version, home, contents, times), Event::Changed("hset"));

@@ -2,7 +2,7 @@
 
 use super::{State, Usage, read::Touched};
 use crate::{
-    glob,
+    digest, glob,
     ids::{Key, NEVER, NamespaceId, SLOTS, Slot, Stamp, position},
     query::{Answer, Cursor, Filter, Line, PAGE_COUNT_MAX, Projection, View},
     session::Record,
@@ -98,7 +98,7 @@ impl State {
         let step = |key: &'a Key| self.records.get(key).map(|record| (by_key(key), key, record));
         match filter {
             Filter { user: Some(user), .. } => {
-                Box::new(self.index.user(namespace, user, Key::lowest(position)).filter_map(step))
+                Box::new(self.index.user(namespace, digest::bytes(user), Key::lowest(position)).filter_map(step))
             }
             Filter { label: Some((name, value)), .. } => {
                 Box::new(self.index.label(namespace, (name, value), Key::lowest(position)).filter_map(step))

@@ -27,6 +27,7 @@ mod number;
 mod prepared;
 mod read;
 mod region_return;
+mod residency;
 pub mod revocations;
 mod session_move;
 mod sessions;
@@ -54,7 +55,7 @@ pub use deduplication::{
 pub use dirty_records::{Change, Changes};
 pub use home_listing::HomePlace;
 pub use index::Usage;
-pub use journal::{CONFLICT_MS, Conflict, JOURNAL, Side};
+pub use journal::{CONFLICT_MS, Conflict, JOURNAL, Side, journaled_namespace};
 pub use lists::{list_of, list_place};
 pub use region_return::{ORPHANS_BYTES_PER_APPLY_MAX, ORPHANS_PER_APPLY_MAX};
 pub use revocations::{Revocation, RevocationChanges, UserRevocation, UserRevocations};
@@ -72,6 +73,7 @@ use crate::{
     ids::{Key, NamespaceId, RegionId, Slot, Stamp},
     migration::{NOTES, PROGRESS},
     query::{Projection, View},
+    residency::Residency,
     session::{Life, Record},
     tombstones::Collectable,
 };
@@ -160,9 +162,11 @@ pub enum Edition {
     Format8,
     /// Those of format 9.
     Format9,
+    /// Those of format 10.
+    Format10,
     /// Those of this build.
     #[default]
-    Format10,
+    Format11,
 }
 
 /// How long tombstones are kept if [`Bug::TombstonesByWindow`] is planted, in ms.
@@ -179,6 +183,10 @@ pub struct State {
     rights: BTreeMap<RegionId, Right>,
     /// The version of the failover mode that the shard follows.
     adopted: Option<u64>,
+    /// Where sessions may be held.
+    residency: Arc<Residency>,
+    /// The version of the world's state that this is from.
+    residency_as_of: u64,
     /// The tombstones that are known everywhere.
     swept: Collectable,
     /// The stamp of the entry that recorded this. Pages that were requested earlier may be older than these
@@ -347,7 +355,10 @@ impl State {
         let homes = self.rights.iter().filter(|(_, right)| right.acts).map(|(home, _)| *home);
         let entries = homes.flat_map(|home| self.index.due(home, now).map(move |entry| (home, entry)));
         let due = entries.flat_map(|(home, entry)| self.at(entry, List::Living(home)));
-        due.take(max).map(|(key, record)| (key.clone(), record.clone())).collect()
+        due.filter(|(key, record)| self.may_hold(key, record))
+            .take(max)
+            .map(|(key, record)| (key.clone(), record.clone()))
+            .collect()
     }
 
     /// Removes a record completely.

@@ -120,7 +120,7 @@ impl State {
             return (Answer::Record(None), None);
         };
         if is_overdue(now, touched, key, record) {
-            return (Answer::Record(None), self.orders(record).then(|| key.clone()));
+            return (Answer::Record(None), self.orders(key, record).then(|| key.clone()));
         }
         if self.is_revoked(key, record) {
             return (Answer::Record(None), None);
@@ -172,9 +172,10 @@ impl State {
         }
     }
 
-    /// Whether a read at `now` may return the record.
+    /// Whether a listing at `now` may show the record.
     pub fn is_alive(&self, now: Stamp, touched: Touched<'_>, key: &Key, record: &Record) -> bool {
-        record.life == Life::Live && !is_overdue(now, touched, key, record) && !self.is_revoked(key, record)
+        let is_over = is_overdue(now, touched, key, record) || self.is_revoked(key, record);
+        record.life == Life::Live && !is_over && self.may_hold(key, record)
     }
 }
 

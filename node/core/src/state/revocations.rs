@@ -26,6 +26,7 @@ use crate::{
     digest,
     ids::{Key, NEVER, NamespaceId, RegionId, Stamp},
     query::{RevocationPage, RevocationsOf},
+    residency::is_pseudonym,
     session::{Life, Owner, Record},
 };
 use std::{
@@ -268,7 +269,27 @@ impl Revocations {
 impl State {
     /// A user's revocation epoch, 0 at first. Sessions whose login read a lower one are over.
     pub fn revocation_epoch(&self, namespace: NamespaceId, user: &[u8]) -> u64 {
-        self.revocations.get(namespace, user).map_or(0, Revocation::epoch)
+        if self.revocations.known.is_empty() {
+            return 0;
+        }
+        self.revocations.get(namespace, &self.residency.revoked_as(namespace, user)).map_or(0, Revocation::epoch)
+    }
+
+    /// Replaces the names of revoked users by pseudonyms, in namespaces that have these from now on.
+    pub(super) fn hide_revoked_users(&mut self) {
+        let is_named = |(namespace, user): &(NamespaceId, &[u8])| {
+            self.residency.pseudonymous.contains(namespace) && *user != NOBODY && !is_pseudonym(user)
+        };
+        let named = self.revocations.users().filter(is_named);
+        for (namespace, user) in Vec::from_iter(named.map(|(namespace, user)| (namespace, Box::<[u8]>::from(user)))) {
+            let known = self.revocations.get(namespace, &user).cloned().unwrap_or_default();
+            let pseudonym = self.residency.revoked_as(namespace, &user);
+            self.revocations.put(namespace, &user, None);
+            self.revocations.learn(namespace, &pseudonym, &known);
+            if self.leftovers.remove(&(namespace, user.clone())) {
+                self.leftovers.insert((namespace, pseudonym.into()));
+            }
+        }
     }
 
     /// The epoch that a login of the user reads now: the user's, or the highest that was forgotten in the namespace
@@ -305,6 +326,7 @@ impl State {
                 RevocationPage { known: known.collect(), ..RevocationPage::default() }
             }
             RevocationsOf::User { namespace, user } => {
+                let user = &*self.residency.revoked_as(*namespace, user);
                 let known = self.revocations.get(*namespace, user).cloned().unwrap_or_default();
                 let known = known.raised_to(self.login_epoch(*namespace, user));
                 RevocationPage { known: vec![one(*namespace, user, known)], ..RevocationPage::default() }
@@ -353,14 +375,14 @@ impl State {
 
     /// The user's sessions that are revoked but not ended, whichever region orders them.
     fn hidden(&self, namespace: NamespaceId, user: &[u8]) -> impl Iterator<Item = (&Key, &Record)> {
-        let theirs = self.index.user(namespace, user, Key::lowest(0));
+        let theirs = self.index.user(namespace, self.residency.user_hash(user), Key::lowest(0));
         let theirs = theirs.filter_map(|key| self.records.get(key).map(|record| (key, &**record)));
         theirs.filter(|(key, record)| record.life == Life::Live && self.is_revoked(key, record))
     }
 
     /// Those of them that this shard has to destroy.
     fn revoked(&self, namespace: NamespaceId, user: &[u8]) -> impl Iterator<Item = &Key> {
-        self.hidden(namespace, user).filter(|(_, record)| self.orders(record)).map(|(key, _)| key)
+        self.hidden(namespace, user).filter(|(key, record)| self.orders(key, record)).map(|(key, _)| key)
     }
 
     /// The result of [`State::leftovers`], computed from the records.
@@ -376,6 +398,7 @@ impl ApplyContext<'_> {
         if user.is_empty() {
             return Outcome::Count(0);
         }
+        let user = &*self.state.residency.revoked_as(namespace, user);
         if epoch > self.state.revocation_epoch(namespace, user) {
             let known = self.state.revocations.get(namespace, user).cloned().unwrap_or_default();
             self.state.revocations.put(namespace, user, Some(Revocation { until: 0, ..known.raised_to(epoch) }));
@@ -387,9 +410,15 @@ impl ApplyContext<'_> {
     }
 
     /// Adds what another shard knows of these users, and ends the sessions that this revokes.
-    pub(super) fn learn_revocations(&mut self, known: &[UserRevocation], count_max: u64) -> Outcome {
+    pub(super) fn learn_revocations(&mut self, known: &[UserRevocation], count_max: u64) -> Result<Outcome, Refusal> {
+        let hides = |namespace| self.state.residency.pseudonymous.contains(namespace);
+        if known.iter().any(|one| is_pseudonym(&one.user) && !hides(&one.namespace)) {
+            // It could not tell whose sessions to end before it has logged the key.
+            return Err(Refusal::Unprepared);
+        }
         let (mut ended, bound) = (0, bounded(count_max));
         for UserRevocation { namespace, user, revocation } in known {
+            let user = &*self.state.residency.revoked_as(*namespace, user);
             let before = self.state.revocation_epoch(*namespace, user);
             self.state.revocations.learn(*namespace, user, revocation);
             if user.is_empty() {
@@ -400,7 +429,7 @@ impl ApplyContext<'_> {
             }
             ended += self.end_revoked(*namespace, user, bound - ended);
         }
-        count(ended)
+        Ok(count(ended))
     }
 
     fn plant_revocation(&mut self, namespace: NamespaceId, user: &[u8]) {

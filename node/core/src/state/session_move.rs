@@ -48,13 +48,16 @@ impl State {
     /// The local record that `record` would take away from this shard, if this shard orders the session until then.
     pub(super) fn taken_away(&self, key: &Key, record: &Record) -> Option<&Arc<Record>> {
         let known = self.records.get(key).filter(|known| known.home != record.home)?;
-        (self.orders(known) && !self.orders(record)).then_some(known)
+        (self.orders(key, known) && !self.orders(key, record)).then_some(known)
     }
 }
 
 impl ApplyContext<'_> {
-    pub(super) fn release(&mut self, key: &Key, to: RegionId) -> Result<Outcome, Refusal> {
+    pub(super) fn release(&mut self, key: &Key, to: RegionId, leaves_area: bool) -> Result<Outcome, Refusal> {
         let record = self.live(key).ok_or(Refusal::Gone)?;
+        if !leaves_area && self.state.residency.is_abroad(to, key, &record) {
+            return Err(Refusal::Stays);
+        }
         // A retry would not find the session here, and the new home region does not have the remembered answer.
         if self.state.answers.may_be_asked(key.slot()) {
             return Err(Refusal::Busy);
@@ -82,7 +85,7 @@ impl ApplyContext<'_> {
     /// Stores a record that this shard sends to followers, whichever region orders the session from now on. `from` is
     /// the home region for which it was written here.
     pub(super) fn place_given(&mut self, key: &Key, record: Record, event: Event, from: RegionId) {
-        let goes = !self.state.orders(&record);
+        let goes = !self.state.orders(key, &record);
         self.place(key, record, event);
         self.tell_last();
         if goes && self.state.edition >= Edition::Format4 {

@@ -11,6 +11,7 @@ use super::{
 use crate::{
     change_stream::{Progress, Source},
     ids::{Key, RegionId, SLOTS, Slot, Stamp},
+    residency::Residency,
     session::Record,
     slot_move::SlotState,
     tombstones::Collectable,
@@ -50,6 +51,10 @@ pub struct Meta {
     pub belongings: BTreeMap<Slot, SlotMetadata>,
     /// Sessions that were given to other home regions, with the home region that each of them left.
     pub given: BTreeMap<Key, RegionId>,
+    /// Where sessions may be held.
+    pub residency: Residency,
+    /// The version of the world's state that this is from.
+    pub residency_as_of: u64,
 }
 
 impl State {
@@ -77,6 +82,8 @@ impl State {
             holds: self.slots.holds.clone(),
             belongings: self.slots.belongings.clone(),
             given: self.given.clone(),
+            residency: (*self.residency).clone(),
+            residency_as_of: self.residency_as_of,
         }
     }
 
@@ -98,6 +105,8 @@ impl State {
             holds,
             belongings,
             given,
+            residency,
+            residency_as_of,
         } = meta;
         let mut records: BTreeMap<Key, Arc<Record>> =
             records.into_iter().map(|(key, record)| (key, Arc::new(record))).collect();
@@ -110,6 +119,8 @@ impl State {
             region,
             rights,
             adopted,
+            residency: Arc::new(residency),
+            residency_as_of,
             swept,
             swept_at,
             last_stamp,

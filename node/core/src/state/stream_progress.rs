@@ -104,6 +104,20 @@ impl State {
         }
     }
 
+    /// Records that the cursors of these regions cover nothing: they have passed over sessions that this shard may hold from now on.
+    pub(super) fn copy_again(&mut self, is_among: impl Fn(RegionId) -> bool) {
+        let theirs = self.followed.iter_mut().filter(|(source, _)| is_among(source.region));
+        let uncover = |(source, progress): (&Source, &mut Progress)| {
+            progress.copying = None;
+            (source.region, std::mem::take(&mut progress.slots))
+        };
+        for (region, slots) in Vec::from_iter(theirs.map(uncover)) {
+            if !slots.is_empty() || self.unfollowed.contains_key(&region) {
+                self.lack(region, &slots, 0);
+            }
+        }
+    }
+
     fn lack(&mut self, region: RegionId, slots: &SlotSet, held: Stamp) {
         let lacking = self.unfollowed.entry(region).or_insert(Lacking { slots: SlotSet::default(), held });
         lacking.slots = lacking.slots.joined(slots);

@@ -1,7 +1,8 @@
 //! Following the shards of other regions, and deciding which region orders a session's writes.
 
 use super::{
-    Conflict, Edition, Event, HomeEpochs, State, apply_context::ApplyContext, journal::Side, write_rights::RecordSender,
+    Conflict, Edition, Event, HomeEpochs, State, apply_context::ApplyContext, catch_up::LOOKS_MAX, journal::Side,
+    write_rights::RecordSender,
 };
 use crate::{
     Bug,
@@ -22,9 +23,9 @@ use std::{
 };
 
 impl State {
-    /// Whether this shard orders the session's writes, that is, acts for its home region.
-    pub fn orders(&self, record: &Record) -> bool {
-        self.acts_for(record.home).is_some()
+    /// Whether this shard orders the session's writes, that is, acts for its home region and may hold it.
+    pub fn orders(&self, key: &Key, record: &Record) -> bool {
+        self.acts_for(record.home).is_some() && self.may_hold(key, record)
     }
 
     /// Why this shard may not carry out an operation: another region orders the writes of a session that the
@@ -45,8 +46,9 @@ impl State {
     }
 
     fn not_ordered(&self, key: &Key) -> Option<Refusal> {
-        let home = self.records.get(key).map_or(self.region, |record| record.home);
-        match self.acts_for(home) {
+        let known = self.records.get(key);
+        let home = known.map_or(self.region, |record| record.home);
+        match self.acts_for(home).filter(|_| known.is_none_or(|record| self.may_hold(key, record))) {
             Some(_) => None,
             None if home == self.region => Some(Refusal::Fenced { home, epoch: self.promised(home) }),
             None => Some(Refusal::Elsewhere { home }),
@@ -55,7 +57,7 @@ impl State {
 
     /// The home region of the session under `key`, if this shard does not act for it.
     pub fn home_elsewhere(&self, key: &Key) -> Option<RegionId> {
-        self.records.get(key).filter(|record| !self.orders(record)).map(|record| record.home)
+        self.records.get(key).filter(|record| !self.orders(key, record)).map(|record| record.home)
     }
 
     /// A piece as it is worth logging, or why it would be refused if it were applied now.
@@ -67,6 +69,7 @@ impl State {
         let teller = RecordSender { region: source.region, believed };
         match piece {
             Piece::Changes { records, .. } | Piece::Page { records, .. } => {
+                records.retain(|(key, record)| self.takes(key, record));
                 if self.check(self.last_stamp, records, teller).is_err() {
                     let is_due = |record: &Record| may_collect(record, true, self.last_stamp);
                     records.retain(|(key, record)| !is_due(record) || self.records.contains_key(key));
@@ -95,7 +98,8 @@ impl State {
     fn result_of_applying(&self, now: Stamp, key: &Key, record: &Record) -> Option<(Record, Event)> {
         let known = self.records.get(key);
         // An overdue session is ended by the region that acts for its home region; all others ignore the record.
-        if !self.orders(record) && !is_admissible(record, known.map(|known| &**known), now) {
+        let is_overdue = !self.orders(key, record) && !is_admissible(record, known.map(|known| &**known), now);
+        if is_overdue || !self.takes(key, record) {
             return None;
         }
         let Some(known) = known else { return Some((record.clone(), told_as(record))) };
@@ -131,22 +135,25 @@ impl State {
     }
 
     /// A page of the sessions whose writes this shard orders, has ordered, or may have given away, in key order and
-    /// within `bounds`. Fields that are on disk only are not loaded.
-    pub fn copy_page(&self, span: &Span, bounds: FeedBounds) -> CopyPage {
+    /// within `bounds`, as far as region `to` is told of them. Fields that are on disk only are not loaded.
+    pub fn copy_page(&self, to: RegionId, span: &Span, bounds: FeedBounds) -> CopyPage {
         let FeedBounds { entries_max, bytes_max } = bounds;
         let (homes, held, until) = (self.acts(), self.held_in(&span.slots), span.until.clone());
         let mut page = CopyPage { homes, records: Vec::new(), elsewhere: Vec::new(), held, until };
         let (mut last, mut bytes) = (None, 0);
-        for (key, record) in self.in_span(span) {
-            if page.records.len() + page.elsewhere.len() == entries_max || bytes >= bytes_max {
+        for (looks, (key, record)) in self.in_span(span).enumerate() {
+            if looks == LOOKS_MAX || page.records.len() + page.elsewhere.len() == entries_max || bytes >= bytes_max {
                 page.until = last;
                 break;
             }
             last = Some(key.clone());
+            if !self.tells(to, key, record) && !self.plants.has(Bug::CopiesGoAbroad) {
+                continue;
+            }
             // A session that has changed its home region may be unknown there, because the change may no longer be in
             // the feed. And a follower that has this page counts as having everything that this shard ever logged, so
             // the page also contains what the shard wrote while it acted for other home regions.
-            if self.orders(record) || record.version.home_epoch > 0 || self.may_have_written(record) {
+            if self.orders(key, record) || record.version.home_epoch > 0 || self.may_have_written(record) {
                 bytes += record.body_bytes();
                 page.records.push((key.clone(), record.clone()));
             } else {
@@ -180,7 +187,7 @@ impl State {
     /// The key of the `count`-th record of a span whose writes another region orders, if there are that many. Limits
     /// how far a page reaches, so that the entry which applies it does not take long.
     pub fn copy_reach(&self, span: &Span, count: usize) -> Option<Key> {
-        let theirs = self.in_span(span).filter(|(_, record)| !self.orders(record));
+        let theirs = self.in_span(span).filter(|(key, record)| !self.orders(key, record));
         theirs.map(|(key, _)| key).nth(count).cloned()
     }
 }
@@ -263,7 +270,7 @@ impl ApplyContext<'_> {
         // which covers all sessions created before.
         let is_destroyed = matches!(winner.life.get(), Life::Dead { expired: false, .. });
         let lost = record.incarnation < winner.incarnation && record.home != winner.home && !is_destroyed;
-        if lost && record.is_live(self.stamp) && self.state.orders(winner) {
+        if lost && record.is_live(self.stamp) && self.state.orders(key, winner) && self.state.takes(key, record) {
             // The winner's fields are in the session itself.
             let theirs = Side { fields: None, ..Side::of(winner) };
             let (home, mine) = (winner.home, Side::of(record));
@@ -301,6 +308,7 @@ impl ApplyContext<'_> {
         let unknown = |key: &Key, record: &Record| {
             theirs.homes.contains(&record.home)
                 && !there.contains(key)
+                && self.state.residency.is_shared((theirs.region, self.state.region), key, record)
                 && !theirs.is_older_than(record)
                 && !self.state.may_be_on_its_way(self.stamp, theirs, record)
         };

@@ -9,6 +9,7 @@ mod lists;
 mod logins;
 mod merging;
 mod moves;
+mod residency;
 mod reuse;
 mod revocations;
 mod rights;
@@ -89,7 +90,7 @@ fn bare_page(asked: u64, begin: usize, homes: HomeEpochs, records: Vec<(Key, Rec
 /// A copy of some slots in one page.
 fn copy_of_slots(source: &State, begin: FeedCursor, slots: SlotSet) -> Piece {
     let span = Span { after: None, until: None, slots };
-    received(source.copy_page(&span, ALL), begin, span, false)
+    received(source.copy_page(RegionId(9), &span, ALL), begin, span, false)
 }
 
 fn absorbing(source: Source, as_of: u64, believed: HomeEpochs, piece: Piece) -> Op {

@@ -178,7 +178,7 @@ impl State {
         }
         if let Some(known) = left {
             let promised = self.promised(known.home);
-            let ours = self.orders(known) || self.may_have_to_settle(known);
+            let ours = self.orders(key, known) || self.may_have_to_settle(known);
             let was_given_away = record.version.home_epoch > known.version.home_epoch && record.version > known.version;
             // If this region orders the session's writes, only it can move the session. A region that has moved it
             // acts after this one, whose last writes must be settled before the record is applied. It will then come
@@ -220,7 +220,9 @@ impl State {
             let flags = u64::from(*acts) | u64::from(missing_since.is_some()) << 1;
             digest::mixed([u64::from(home.0), u64::from(*epoch), former, flags])
         });
-        rights.fold(self.adopted.map_or(0, |version| version + 1), |sum, right| digest::mixed([sum, right, 0, 0]))
+        let residency = Some(self.residency.version).filter(|version| *version > 0);
+        let first = self.adopted.map_or(0, |version| version + 1);
+        rights.chain(residency).fold(first, |sum, right| digest::mixed([sum, right, 0, 0]))
     }
 
     /// The stamp up to which this shard has all changes from the given regions, or from all that it follows if none
@@ -242,7 +244,15 @@ fn is_outdone(known: &Record, record: &Record) -> bool {
 
 /// Whether an operation changes the shard's rights or promises, or drops what it has under them.
 pub(super) fn changes_rights(op: &Op) -> bool {
-    matches!(op, Op::Promise { .. } | Op::Assume { .. } | Op::CaughtUp { .. } | Op::Adopt { .. } | Op::StartOver)
+    matches!(
+        op,
+        Op::Promise { .. }
+            | Op::Assume { .. }
+            | Op::CaughtUp { .. }
+            | Op::Adopt { .. }
+            | Op::StartOver
+            | Op::Confine { .. }
+    )
 }
 
 impl ApplyContext<'_> {

@@ -35,6 +35,8 @@ pub struct FjallEngine {
 struct Inner {
     directory: PathBuf,
     state: Mutex<Files>,
+    /// The directories of generations that were replaced. fjall removes each once nothing uses it.
+    replaced: Mutex<Vec<PathBuf>>,
 }
 
 enum Files {
@@ -120,7 +122,7 @@ impl FjallEngine {
     /// fjall's error: another process uses the database, or it is damaged.
     pub fn open(directory: &Path) -> io::Result<Self> {
         let state = Mutex::new(Files::Open(Open::at(directory)?));
-        Ok(Self { inner: Arc::new(Inner { directory: directory.to_owned(), state }) })
+        Ok(Self { inner: Arc::new(Inner { directory: directory.to_owned(), state, replaced: Mutex::default() }) })
     }
 }
 
@@ -278,6 +280,12 @@ impl Engine for FjallEngine {
         Ok(Box::new(FjallReplacement { inner, used, group, generation, rows: Vec::new(), bytes: 0 }))
     }
 
+    fn has_remains(&self) -> bool {
+        let mut replaced = self.inner.replaced.lock();
+        replaced.retain(|directory| directory.exists());
+        !replaced.is_empty()
+    }
+
     fn close(&self) {
         *self.inner.state.lock() = Files::Closed;
     }
@@ -321,6 +329,7 @@ impl FjallReplacement {
         self.flush()?;
         let Some(generation) = self.generation.take() else { return Ok(()) };
         let old = self.inner.take_over(self.group, generation);
+        self.inner.replaced.lock().extend(old.iter().map(|old| old.keyspace.path().to_owned()));
         old.map_or(Ok(()), |old| delete(&self.used.database, old.keyspace))
     }
 }

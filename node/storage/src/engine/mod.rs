@@ -67,6 +67,11 @@ pub trait Engine: Send + Sync + 'static {
     /// The error of the disk.
     fn replace(&self, group: GroupId) -> io::Result<Box<dyn Replacement>>;
 
+    /// Whether files with replaced rows may be left, because a view or a compaction still uses them.
+    fn has_remains(&self) -> bool {
+        false
+    }
+
     /// Closes the files so that another process can open them; later calls fail.
     fn close(&self) {}
 }

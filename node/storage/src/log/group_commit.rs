@@ -7,7 +7,11 @@ use super::{
     state::{Batch, Plan},
 };
 use sojourn_core::Bug;
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 pub(super) async fn run(shared: Arc<Shared>) {
     let guard = TaskGuard { shared: &shared, name: "write" };
@@ -33,7 +37,8 @@ fn next(shared: &Shared) -> Next {
     if state.failure.is_some() {
         return Next::End;
     }
-    match state.plan(shared.options.batch_bytes_max as u64) {
+    let promised = shared.options.reserve_bytes() + shared.promised_bytes.load(Ordering::Relaxed);
+    match state.plan(shared.options.batch_bytes_max as u64, promised) {
         Plan::Batch(batch) => {
             // The segment pool prepares more space as the writer advances.
             if batch.offset == SEGMENT_HEADER_BYTES || batch.offset / PIECE_BYTES != state.offset / PIECE_BYTES {

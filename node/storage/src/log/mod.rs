@@ -42,7 +42,7 @@ pub use reservation::Reservation;
 
 use crate::env::{DiskLock, Env};
 use parking_lot::Mutex;
-use state::State;
+use state::{Renewal, State};
 use std::{
     io,
     sync::{
@@ -87,6 +87,7 @@ struct Shared {
     promised_lost_bytes: AtomicU64,
     writer_wake: Notify,
     steward_wake: Notify,
+    renewal_begun: Notify,
     /// How many of the [`TASKS`] have ended.
     ended: watch::Sender<usize>,
     on_fatal: Arc<dyn Fn(LogFailure) + Send + Sync>,
@@ -129,6 +130,7 @@ impl Log {
             promised_lost_bytes: AtomicU64::new(0),
             writer_wake: Notify::new(),
             steward_wake: Notify::new(),
+            renewal_begun: Notify::new(),
             ended: watch::Sender::new(0),
             on_fatal,
             lock: Mutex::new(Some(opened.lock)),
@@ -196,6 +198,26 @@ impl Log {
         shared.writer_wake.notify_one();
         shared.space_refused.store(false, Ordering::Relaxed);
         shared.steward_wake.notify_one();
+    }
+
+    /// Begins to get rid of all files that the log has now, and with them of the bytes of all entries so far. The writer goes on in a
+    /// new file. The others are deleted once the groups have purged their entries, which is up to them.
+    pub fn renew(&self) {
+        let shared = &self.handle.shared;
+        shared.state.lock().renewal = Renewal::Wanted;
+        shared.steward_wake.notify_one();
+        shared.renewal_begun.notify_waiters();
+    }
+
+    /// Completes at the next [`Log::renew`]. It does not keep the log open.
+    pub fn next_renewal(&self) -> impl Future<Output = ()> + Send + use<> {
+        let shared = self.handle.shared.clone();
+        async move { shared.renewal_begun.notified().await }
+    }
+
+    /// Whether some of the files are left that the log had at the last [`Log::renew`].
+    pub fn is_renewing(&self) -> bool {
+        self.handle.shared.state.lock().renewal != Renewal::None
     }
 
     /// Current figures, and counters since the log was opened.

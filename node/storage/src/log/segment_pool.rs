@@ -3,7 +3,11 @@
 //! A segment gets its final name only after its header is durable, and segments are removed oldest first, one durable
 //! step at a time. So recovery only ever has to accept a sequence of names without a gap.
 
-use super::{LogFailure, LogOptions, OpenError, Shared, TaskGuard, format::SegmentHeader, state::Segment};
+use super::{
+    LogFailure, LogOptions, OpenError, Shared, TaskGuard,
+    format::SegmentHeader,
+    state::{Renewal, Segment},
+};
 use crate::env::{Disk, DiskFile, Env};
 use std::{
     io, mem,
@@ -59,6 +63,12 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 }
                 shared.space_refused.store(false, Relaxed);
             }
+            Job::Remove(spare) => {
+                let disk = &*shared.env.disk;
+                if let Err(error) = disk.remove(&spare).and_then(|()| disk.sync_directory(&shared.options.directory)) {
+                    shared.poison(LogFailure::new("remove", &spare, &error));
+                }
+            }
             Job::Grow(bytes) => {
                 if let Err(error) = spares.grow(&shared, bytes) {
                     if !mem::replace(&mut is_full, true) {
@@ -88,6 +98,8 @@ enum Job {
     /// Say that the log may not become larger.
     Full,
     Recycle(Box<Segment>),
+    /// Delete a spare file.
+    Remove(PathBuf),
     /// Extend the new file by this many bytes.
     Grow(u64),
     /// Turn a spare file into the segment with this sequence number.
@@ -102,6 +114,16 @@ fn next(shared: &Shared, spares: &mut Spares) -> Job {
     }
     if let Some(segment) = state.retired.pop_front() {
         return Job::Recycle(Box::new(segment));
+    }
+    if state.renewal == Renewal::Wanted {
+        if let Some(spare) = spares.whole.pop() {
+            return Job::Remove(spare);
+        }
+        state.renewal = Renewal::Through(state.ahead.back().map_or(state.current, |last| last.header.sequence));
+        shared.writer_wake.notify_one();
+    }
+    if state.segments.keys().next().is_some_and(|oldest| state.renewal != Renewal::None && !state.is_old(*oldest)) {
+        state.renewal = Renewal::None;
     }
     if state.ahead.len() >= options.segments_ahead || shared.space_refused.load(Relaxed) {
         return Job::Wait;
@@ -122,6 +144,9 @@ fn next(shared: &Shared, spares: &mut Spares) -> Job {
     let behind = (wanted - beyond_one + beyond_one / (PACE - 1)).saturating_sub(ready);
     if behind >= PIECE_BYTES {
         return Job::Grow(behind);
+    }
+    if state.is_old(state.current) {
+        return Job::Grow(FIRST_PIECE_BYTES);
     }
     // One whole segment is ready. The next one grows as the writer advances, and the writer wakes this task for it.
     if !state.ahead.is_empty() {
@@ -237,7 +262,8 @@ fn recycle(shared: &Shared, segment: Segment, spares: &mut Vec<PathBuf>) -> Resu
     let disk = &*shared.env.disk;
     let directory = &shared.options.directory;
     let Segment { header, path, file, .. } = segment;
-    let reusable = Arc::strong_count(&file) == 1 && header.capacity_bytes == shared.options.segment_bytes;
+    let fits = header.capacity_bytes == shared.options.segment_bytes && !shared.state.lock().is_old(header.sequence);
+    let reusable = Arc::strong_count(&file) == 1 && fits;
     drop(file);
     if reusable && spares.len() < SPARES_MAX {
         let spare = directory.join(format!("{SPARE_PREFIX}{:016x}", header.sequence));

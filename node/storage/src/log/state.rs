@@ -57,6 +57,17 @@ pub(super) enum Plan {
     Stuck,
 }
 
+/// Reused files keep the bytes of earlier entries behind their last frame. A renewal gets rid of all files that exist when it begins.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Renewal {
+    #[default]
+    None,
+    /// The steward has yet to remove its spare files.
+    Wanted,
+    /// The segments up to this sequence number are left as soon as possible, and not reused.
+    Through(u64),
+}
+
 #[derive(Default)]
 pub(super) struct State {
     pub groups: BTreeMap<GroupId, GroupIndex>,
@@ -86,6 +97,8 @@ pub(super) struct State {
     /// Segments that are no longer needed and wait for the steward to recycle them, oldest first.
     pub retired: VecDeque<Segment>,
     pub next_batch: u64,
+    /// How far the log is with getting rid of its files: see [`super::Log::renew`].
+    pub renewal: Renewal,
     pub failure: Option<LogFailure>,
     pub closing: bool,
     /// The counters among the statistics.
@@ -116,6 +129,11 @@ impl State {
         let lost = SEGMENT_HEADER_BYTES + groups * STATE_RECORD_BYTES_MAX + FRAME_COST_BYTES + largest;
         let ahead: u64 = self.ahead.iter().map(|segment| segment.header.capacity_bytes.saturating_sub(lost)).sum();
         (self.tail_bytes() + ahead).saturating_sub(self.queue_charge)
+    }
+
+    /// Whether a renewal gets rid of the segment with this sequence number.
+    pub fn is_old(&self, sequence: u64) -> bool {
+        matches!(self.renewal, Renewal::Through(last) if sequence <= last)
     }
 
     fn tail_bytes(&self) -> u64 {
@@ -158,11 +176,15 @@ impl State {
     }
 
     /// Takes as many queued records as fit into one frame. Moves on to the next segment if the first record does not
-    /// fit into the current one.
-    pub fn plan(&mut self, batch_bytes_max: u64) -> Plan {
-        let Some(first) = self.queue.front().filter(|_| self.urgent > 0 || self.closing) else { return Plan::Nothing };
+    /// fit into the current one, or if that is to be renewed and more than `room_bytes_min` are left without it.
+    pub fn plan(&mut self, batch_bytes_max: u64, room_bytes_min: u64) -> Plan {
+        let first = self.queue.front().filter(|_| self.urgent > 0 || self.closing);
+        let leaves = self.is_old(self.current) && self.room(0) > self.tail_bytes() + room_bytes_min;
+        if first.is_none() && !leaves {
+            return Plan::Nothing;
+        }
         let mut states = Vec::new();
-        if FRAME_HEADER_BYTES + first.record.encoded_bytes() > self.tail_bytes() {
+        if leaves || first.is_some_and(|first| FRAME_HEADER_BYTES + first.record.encoded_bytes() > self.tail_bytes()) {
             let Some(next) = self.ahead.pop_front() else { return Plan::Stuck };
             self.current = next.header.sequence;
             self.offset = SEGMENT_HEADER_BYTES;
@@ -170,7 +192,8 @@ impl State {
             states = self.written.iter().map(|(group, written)| state_record(*group, written)).collect();
         }
         let states_bytes: u64 = states.iter().map(Record::encoded_bytes).sum();
-        let Some((items, items_bytes)) = self.take_items(states_bytes, batch_bytes_max) else { return Plan::Stuck };
+        let taken = self.take_items(states_bytes, batch_bytes_max).or_else(|| leaves.then(Default::default));
+        let Some((items, items_bytes)) = taken else { return Plan::Stuck };
         let Some(segment) = self.segments.get(&self.current) else { return Plan::Stuck };
         let batch = Batch {
             segment: segment.header,

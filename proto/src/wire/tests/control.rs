@@ -4,8 +4,8 @@ use super::*;
 use sojourn_core::{
     ShardId, Slot,
     control::{
-        Cause, ControlCommand, ControlOutcome, ControlRefusal, ControlState, FailoverMode, FeedPosition, Phase,
-        Residency, Step, Successors, WorldPolicy,
+        Cause, ControlCommand, ControlOutcome, ControlRefusal, ControlState, FailoverMode, FeedPosition, Phase, Step,
+        Successors,
     },
     policy::Namespace,
     reconciliation::Tally,
@@ -22,10 +22,7 @@ fn founding() -> Vec<ControlCommand> {
         place: Coordinates::new(-33_869, 151_209),
         voter: Some(NodeId(1)),
     };
-    let policy = WorldPolicy {
-        policy: Policy { ack_regions: 1, ..Policy::default() },
-        residency: Residency::Only([0, 1].map(RegionId).into()),
-    };
+    let policy = Policy { ack_regions: 1, ..Policy::default() };
     let brought = Namespace { id: NamespaceId(7), name: "blog".into(), policy: Policy::default() };
     let mut commands = vec![ControlCommand::Found { world: u128::MAX }, join(0, "na"), join(1, "eu"), join(2, "apac")];
     commands.extend([
@@ -106,7 +103,7 @@ fn the_world_survives_at_every_step_of_a_failover_and_cuts_are_noticed() {
         ControlRefusal::RegionNumberTaken { region: RegionId(1), name: "eu".into() },
         ControlRefusal::NoQuorum { answered: 1, regions: 3 },
         ControlRefusal::NotActing { home: RegionId(1), epoch: 9 },
-        ControlRefusal::AckBeyondResidency { more: 2, others: 1 },
+        ControlRefusal::Area(sojourn_core::control::AreaRefusal::Missing("eu".into())),
         ControlRefusal::NamespaceNumberUsed(NamespaceId(7)),
         ControlRefusal::LeaseBelowDistance { lease_ms: 1_000, round_trip_ms: 300 },
     ] {

@@ -45,7 +45,7 @@ fn rights() -> Vec<Op> {
         Op::Assume { home: HOME, epoch: 300 },
         Op::CaughtUp { home: HOME, epoch: 300 },
         Op::Adopt { mode_version: 4 },
-        Op::Release { to: HOME },
+        Op::Release { to: HOME, leaves_area: false },
         Op::Swept { known: Collectable { epoch: 300, through: 9 } },
         Op::StartOver,
         Op::Settle { by: RegionId(5), home: HOME, epoch: 300, how: Return::Copy, orphans: Vec::new() },

@@ -4,6 +4,7 @@
 use crate::region::{
     asking,
     backend::{Backend, Unavailable, holding},
+    requests::forward::RETRY_AFTER_MS,
 };
 use futures::future::BoxFuture;
 use sojourn_core::{
@@ -84,6 +85,7 @@ impl BulkOperation {
                 return Err(Unavailable::Refused("only a revocation and a clearing go to every shard".to_owned()));
             }
         };
+        self.check_open(backend)?;
         let command = |key: &Key| Command::new(key.clone(), self.rules, self.op.clone());
         let mut written = BulkWritten::default();
         loop {
@@ -108,6 +110,19 @@ impl BulkOperation {
                 return Ok(written);
             }
         }
+    }
+}
+
+impl BulkOperation {
+    /// Shards clear only what they act for. A region that alone has its sessions has to wait until it acts for them again.
+    fn check_open(&self, backend: &dyn Backend) -> Result<(), Unavailable> {
+        let (Op::Clear { namespace, .. }, Some(world)) = (&self.op, backend.world()) else { return Ok(()) };
+        let here = backend.region().region;
+        let acts = world.regions.get(&here).is_none_or(|own| own.holders().contains(&here));
+        if acts || !world.residency.stays(*namespace) || world.neighbours(here).next().is_some() {
+            return Ok(());
+        }
+        Err(Unavailable::NotActing { region: here.0, retry_after_ms: RETRY_AFTER_MS })
     }
 }
 

@@ -5,17 +5,23 @@
 use super::wait_applied::{HEAR_TIMEOUT, HEAR_WORLD_TIMEOUT};
 use crate::region::{backend::Unavailable, node::Inner};
 use sojourn_core::{
-    control::{ControlCommand, ControlOutcome, ControlRefusal, Residency, WorldPolicy},
-    policy::Policy,
+    control::{ControlCommand, ControlOutcome, ControlRefusal},
+    policy::Stay,
     region::{RegionCommand, RegionOutcome, RegionRefusal},
 };
+use sojourn_proto::wire::encode_in;
 use std::sync::Weak;
 
-/// The other store of a namespace that moves knows values only as clients send them.
+/// The other store of a namespace that moves knows values only as clients send them, and one region talks to it for all.
 fn check_moving(command: &RegionCommand) -> Result<(), Unavailable> {
     let (RegionCommand::CreateNamespace { policy, .. } | RegionCommand::SetNamespace { policy, .. }) = command else {
         return Ok(());
     };
+    if policy.moving.migration.is_some() && policy.refuses_abroad() {
+        let reason = "a namespace that moves between two stores passes requests on to the region that talks to the other store: set \
+                      `--abroad refuse` when the migration has ended";
+        return Err(Unavailable::Refused(reason.to_owned()));
+    }
     if policy.moving.migration.is_none() || !policy.envelope.is_on() {
         return Ok(());
     }
@@ -24,13 +30,29 @@ fn check_moving(command: &RegionCommand) -> Result<(), Unavailable> {
     Err(Unavailable::Refused(reason.to_owned()))
 }
 
+/// Only a world has areas, and only if all its nodes know of them.
+fn check_stay(command: &RegionCommand, is_worlds: bool, written: u8) -> Result<(), Unavailable> {
+    let (RegionCommand::CreateNamespace { policy, .. } | RegionCommand::SetNamespace { policy, .. }) = command else {
+        return Ok(());
+    };
+    encode_in(written, policy).map_err(|error| Unavailable::Refused(error.to_string()))?;
+    if policy.stay == Stay::Area && !is_worlds {
+        let reason = "only this region has the namespace, so its sessions stay here anyway: set `stay` once it is shared by a world \
+                      of several regions that has areas";
+        return Err(Unavailable::Refused(reason.to_owned()));
+    }
+    Ok(())
+}
+
 impl Inner {
     /// Makes a change that an operator requested, through the control group if it concerns all regions. Then waits a
     /// moment until this node has applied it.
     pub(crate) async fn change_for_operator(&self, command: RegionCommand) -> Result<RegionOutcome, Unavailable> {
         self.agreed().ok_or(Unavailable::Loading)?;
         check_moving(&command)?;
-        let (outcome, patience) = match self.control_command(&command) {
+        let wish = self.control_command(&command);
+        check_stay(&command, wish.is_some(), self.written().now())?;
+        let (outcome, patience) = match wish {
             Some(wish) => (self.have_agreed(wish).await?, HEAR_WORLD_TIMEOUT),
             None => (self.change(command.clone()).await?, HEAR_TIMEOUT),
         };
@@ -51,15 +73,13 @@ impl Inner {
         let is_worlds = |name: &str| !region.is_own_namespace(name);
         match command {
             RegionCommand::CreateNamespace { name, policy } if is_worlds(name) => {
-                let policy = self.in_world(name, policy);
-                Some(ControlCommand::CreateNamespace { name: name.clone(), policy })
+                Some(ControlCommand::CreateNamespace { name: name.clone(), policy: policy.clone().into() })
             }
             RegionCommand::SetNamespace { name, policy } if is_worlds(name) => {
                 // The version that the operator has seen here. The control group refuses the change if it has a newer
                 // one.
                 let over = region.namespace(name).ok().and_then(|id| region.adopted.versions.get(&id).copied());
-                let policy = self.in_world(name, policy);
-                Some(ControlCommand::SetNamespace { name: name.clone(), over, policy })
+                Some(ControlCommand::SetNamespace { name: name.clone(), over, policy: policy.clone().into() })
             }
             RegionCommand::DropNamespace { name } if is_worlds(name) => {
                 Some(ControlCommand::DropNamespace { name: name.clone() })
@@ -70,15 +90,6 @@ impl Inner {
             RegionCommand::DropUser { name } => Some(ControlCommand::DropUser { name: name.clone() }),
             _ => None,
         }
-    }
-
-    /// Adds to a policy what only the control group knows of the namespace: in which regions its sessions may be
-    /// held.
-    fn in_world(&self, name: &str, policy: &Policy) -> Box<WorldPolicy> {
-        let world = self.world();
-        let known = world.as_ref().and_then(|world| world.namespace(name).ok());
-        let residency = known.map_or(Residency::Anywhere, |known| known.policy.residency.clone());
-        Box::new(WorldPolicy { policy: policy.clone(), residency })
     }
 
     async fn have_agreed(&self, wish: ControlCommand) -> Result<RegionOutcome, Unavailable> {

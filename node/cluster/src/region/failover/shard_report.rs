@@ -56,6 +56,10 @@ pub struct ShardReport {
     pub tombs: Tombs,
     /// How many live sessions are at home in each region, by namespace.
     pub homes: SessionsByHome,
+    /// The version of the rule of residency that it has logged.
+    pub residency: u64,
+    /// How many live sessions it has that it may not hold by that rule.
+    pub strays: u64,
 }
 
 /// The number of sessions at home in each region, by namespace.
@@ -76,7 +80,9 @@ wire_struct!(ShardReport {
     logged_up_to,
     ages_ms,
     tombs,
-    homes
+    homes,
+    @11 residency,
+    @11 strays,
 });
 
 impl Shard {
@@ -106,6 +112,8 @@ impl Shard {
             ages_ms,
             tombs: state.tombs(now),
             homes: state.homes(),
+            residency: state.residency().version,
+            strays: state.stray_count(),
         })
     }
 }

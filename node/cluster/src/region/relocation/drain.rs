@@ -93,8 +93,9 @@ impl Inner {
     }
 
     async fn write_release(&self, held: &Shard, leaving: &[LeavingSession]) -> Result<Vec<Outcome>, WriteError> {
-        let release =
-            |LeavingSession { key, to, .. }: &LeavingSession| Command::internal(key.clone(), Op::Release { to: *to });
+        let release = |LeavingSession { key, to, .. }: &LeavingSession| {
+            Command::internal(key.clone(), Op::Release { to: *to, leaves_area: false })
+        };
         let commands: Vec<Command> = leaving.iter().map(release).collect();
         held.write(&self.region(), WriteBatch::new(&commands)).await
     }

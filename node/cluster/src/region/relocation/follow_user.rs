@@ -79,7 +79,7 @@ async fn send_off(node: Weak<Inner>, key: Key, to: RegionId) {
     for _try in 0..TRIES_MAX {
         tokio::time::sleep(TRY_PAUSE).await;
         let Some(inner) = node.upgrade() else { return };
-        match (RegionNode { inner }).release(ForwardScope::Region, &key, to).await {
+        match (RegionNode { inner }).release(ForwardScope::Region, &key, to, false).await {
             Ok(Outcome::Refused(Refusal::Busy)) | Err(_) => {}
             Ok(_done_or_elsewhere) => return,
         }

@@ -49,14 +49,15 @@ pub enum NotMoved {
 }
 
 impl RegionNode {
-    /// Moves a session to another home region, and waits until that orders its writes.
+    /// Moves a session to another home region, and waits until that orders its writes. One that stays in its area leaves that
+    /// only with `leaves_area`.
     ///
     /// # Errors
     /// See [`NotMoved`]; whatever it is, asking again is safe.
-    pub async fn move_session(&self, key: Key, to: RegionId) -> Result<Moved, NotMoved> {
+    pub async fn move_session(&self, key: Key, to: RegionId, leaves_area: bool) -> Result<Moved, NotMoved> {
         let deadline = Instant::now() + MOVE_TIMEOUT;
         loop {
-            let why_not = match self.release(ForwardScope::World, &key, to).await {
+            let why_not = match self.release(ForwardScope::World, &key, to, leaves_area).await {
                 Ok(Outcome::Written { .. }) => break,
                 Ok(Outcome::Nothing) => return Ok(Moved::AtHome),
                 Ok(Outcome::Refused(Refusal::Gone | Refusal::Missing)) => return Err(NotMoved::Gone),
@@ -84,8 +85,14 @@ impl RegionNode {
     }
 
     /// Has the region that orders a session give it to another one.
-    pub(super) async fn release(&self, scope: ForwardScope, key: &Key, to: RegionId) -> Result<Outcome, Unavailable> {
-        only(self.write_within(scope, vec![Command::internal(key.clone(), Op::Release { to })]).await)
+    pub(super) async fn release(
+        &self,
+        scope: ForwardScope,
+        key: &Key,
+        to: RegionId,
+        leaves_area: bool,
+    ) -> Result<Outcome, Unavailable> {
+        only(self.write_within(scope, vec![Command::internal(key.clone(), Op::Release { to, leaves_area })]).await)
     }
 
     async fn is_ordered_by(&self, region: RegionId, key: &Key) -> bool {
@@ -98,6 +105,6 @@ impl RegionNode {
             }
         };
         // A session that has ended since has arrived, too.
-        matches!(answer, Ok(Answer::Seen { token: Some(_), .. }))
+        matches!(answer, Ok(Answer::Seen { token: Some(_), .. } | Answer::Withheld(_)))
     }
 }

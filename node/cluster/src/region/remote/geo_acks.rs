@@ -7,7 +7,7 @@
 
 use parking_lot::Mutex;
 use sojourn_consensus::shard::{WriteBatch, WriteError};
-use sojourn_core::{NodeId, Outcome, RegionId, Slot, region::RegionState};
+use sojourn_core::{NodeId, Outcome, RegionId, Slot, region::RegionState, residency::Residency};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
@@ -34,9 +34,12 @@ pub struct GeoAcks {
 }
 
 /// How many other regions have to log a batch, and which slots it concerns.
+#[derive(Clone)]
 pub(crate) struct RequiredAcks {
     slots: BTreeSet<Slot>,
     regions: u16,
+    /// The regions that count; `None` for all.
+    among: Option<BTreeSet<RegionId>>,
 }
 
 impl RequiredAcks {
@@ -51,7 +54,7 @@ impl RequiredAcks {
             return None;
         }
         let regions_of = |namespace| region.namespaces.get(&namespace).map_or(0, |found| found.policy.ack_regions);
-        let mut wanted = Self { slots: BTreeSet::new(), regions: 0 };
+        let mut wanted = Self { slots: BTreeSet::new(), regions: 0, among: None };
         for key in batch.keys() {
             let regions = regions_of(key.namespace());
             if regions > 0 {
@@ -60,6 +63,13 @@ impl RequiredAcks {
             }
         }
         (wanted.regions > 0).then_some(wanted)
+    }
+
+    /// The same for region `here`. Other areas confirm the entry of a session that stays, but do not have it.
+    pub fn within(self, residency: &Residency, here: RegionId, batch: &WriteBatch) -> Self {
+        let stays = batch.keys().iter().any(|key| residency.stays(key.namespace()));
+        let area = || residency.areas.keys().copied().filter(|other| residency.is_same_area(here, *other)).collect();
+        Self { among: stays.then(area), ..self }
     }
 }
 
@@ -92,9 +102,8 @@ impl GeoAcks {
             Some(logged) => logged.index = index,
             None => drop(streams.insert(stream, StreamProgress { region, slots: slots.to_vec(), index })),
         }
-        let logged = waiting.extract_if(..=(index, u64::MAX), |(at, _), (wanted, _)| {
-            reached(streams, &wanted.slots, *at) >= wanted.regions
-        });
+        let logged = waiting
+            .extract_if(..=(index, u64::MAX), |(at, _), (wanted, _)| reached(streams, wanted, *at) >= wanted.regions);
         for (_, (_, told)) in logged {
             // Nobody receives this if the write has given up meanwhile.
             let _gone = told.send(());
@@ -111,22 +120,21 @@ impl GeoAcks {
     /// # Errors
     /// [`WriteError::NotCopied`] if that takes too long.
     pub(crate) async fn wait(&self, wanted: RequiredAcks, index: u64) -> Result<(), WriteError> {
-        let slots = wanted.slots.clone();
         let (_waiting, logged) = {
             let mut known = self.known.lock();
-            if reached(&known.streams, &slots, index) >= wanted.regions {
+            if reached(&known.streams, &wanted, index) >= wanted.regions {
                 return Ok(());
             }
             known.last_number += 1;
             let place = (index, known.last_number);
             let (told, logged) = oneshot::channel();
-            known.waiting.insert(place, (wanted, told));
+            known.waiting.insert(place, (wanted.clone(), told));
             (Waiting { acks: self, place }, logged)
         };
         if timeout(WAIT_MAX, logged).await.is_ok() {
             return Ok(());
         }
-        let reached = reached(&self.known.lock().streams, &slots, index);
+        let reached = reached(&self.known.lock().streams, &wanted, index);
         Err(WriteError::NotCopied { reached })
     }
 }
@@ -158,12 +166,14 @@ struct StreamProgress {
     index: u64,
 }
 
-/// How many regions have logged the entry at `index`, in all of these slots.
-fn reached(streams: &BTreeMap<StreamId, StreamProgress>, slots: &BTreeSet<Slot>, index: u64) -> u16 {
+/// How many of the regions that count have logged the entry at `index`, in all slots that are wanted.
+fn reached(streams: &BTreeMap<StreamId, StreamProgress>, wanted: &RequiredAcks, index: u64) -> u16 {
+    let RequiredAcks { slots, among, .. } = wanted;
+    let counts = |region: &RegionId| among.as_ref().is_none_or(|among| among.contains(region));
     let covers = |logged: &&StreamProgress, slot: &Slot| logged.slots.iter().any(|(a, b)| (*a..=*b).contains(slot));
     let regions = |slot: &Slot| {
         let logged = streams.values().filter(|logged| logged.index >= index && covers(logged, slot));
-        logged.map(|logged| logged.region).collect::<BTreeSet<_>>().len()
+        logged.map(|logged| logged.region).filter(counts).collect::<BTreeSet<_>>().len()
     };
     let fewest = slots.iter().map(regions).min().unwrap_or_default();
     u16::try_from(fewest).unwrap_or(u16::MAX)
@@ -192,7 +202,7 @@ mod tests {
     }
 
     fn wanted(slots: &[u16], regions: u16) -> RequiredAcks {
-        RequiredAcks { slots: slots.iter().map(|number| slot(*number)).collect(), regions }
+        RequiredAcks { slots: slots.iter().map(|number| slot(*number)).collect(), regions, among: None }
     }
 
     fn hear(acks: &GeoAcks, stream: u64, region: RegionId, (first, last): (u16, u16), index: u64) {

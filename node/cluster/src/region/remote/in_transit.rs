@@ -4,7 +4,7 @@
 //! Nobody orders them meanwhile. Requests for them wait until the new region says that it orders them. Before that it
 //! may not even know them, and a write there would create another session.
 
-use super::SessionRouter;
+use super::{ARRIVE_TIMEOUT, SessionRouter};
 use crate::region::shards::Shard;
 use parking_lot::Mutex;
 use sojourn_consensus::shard::WriteError;
@@ -56,6 +56,12 @@ impl SessionRouter {
         (travelled > 0 && lives && !self.in_transit.has(key, travelled)).then_some(record.home)
     }
 
+    /// The region that orders a session which the local copy places at `region`: once it has arrived, if it is moving.
+    pub(super) async fn once_arrived(&self, held: &Shard, key: &Key, region: RegionId) -> Result<RegionId, WriteError> {
+        let Some(home) = self.on_its_way(held, key) else { return Ok(region) };
+        self.wait_for_arrival(held, home, key, Instant::now() + ARRIVE_TIMEOUT).await
+    }
+
     /// The home region that a session is still moving to, if the answer of the region that should order it points to
     /// that.
     pub(crate) fn still_to_come(&self, held: &Shard, key: &Key, answer: &Answer) -> Option<RegionId> {
@@ -100,13 +106,13 @@ impl SessionRouter {
         if region == self.here {
             let sessions = held.group.machine();
             return match sessions.record(key) {
-                Some(record) if sessions.acts_for(record.home) => HomeClaim::Mine,
+                Some(record) if sessions.audit(|state| state.orders(key, &record)) => HomeClaim::Mine,
                 Some(record) => HomeClaim::Of(record.home),
                 None => HomeClaim::Nothing,
             };
         }
         match self.regions.read(region, key.clone(), Projection::Summary).await {
-            Ok(Answer::Seen { token: Some(_), .. }) => HomeClaim::Mine,
+            Ok(Answer::Seen { token: Some(_), .. } | Answer::Withheld(_)) => HomeClaim::Mine,
             Ok(Answer::Elsewhere(other) | Answer::EndedElsewhere(other)) => HomeClaim::Of(other),
             Ok(_) | Err(_) => HomeClaim::Nothing,
         }

@@ -5,6 +5,7 @@
 //! fresh enough. A session that is unknown here counts as missing only after the other regions were asked, because it
 //! may be so new that its copy has not arrived yet.
 
+mod areas;
 mod failbacks;
 pub mod geo_acks;
 pub(crate) mod in_transit;
@@ -33,7 +34,6 @@ use sojourn_core::{
     Answer, Bug, Command, Key, Outcome, Projection, RegionId, ShardId, Slot,
     control::ControlState,
     minted_ids::Provenance,
-    policy::Reads,
     query::{RevocationPage, RevocationsOf},
     region::RegionState,
     region_drain::takes_in,
@@ -159,12 +159,14 @@ pub struct SessionRouter {
 impl SessionRouter {
     fn place(&self, held: &Shard, key: &Key) -> OrderedBy {
         let known = held.group.machine().audit(|state| match state.serves(key.slot()) {
-            true => Ok(state.record(key).map(|record| record.home)),
+            true => Ok(state.record(key).map(|record| record.home).ok_or_else(|| state.is_partial(key.namespace()))),
             false => Err(state.served_by(key.slot())),
         });
         match known {
-            Ok(Some(home)) => return self.place_of(held, home, key),
-            Ok(None) => {}
+            Ok(Ok(home)) => return self.place_of(held, home, key),
+            // Even a minted id does not say whether its session has left the area.
+            Ok(Err(is_partial)) if is_partial => return OrderedBy::Unknown,
+            Ok(Err(_)) => {}
             Err(shard) => return OrderedBy::Astray(shard),
         }
         match self.agreed.machine().now().provenance(key.namespace(), key.id()) {
@@ -190,15 +192,16 @@ impl SessionRouter {
     /// The region that acts for a session's home region, as far as this node knows. A home region that the control
     /// group does not know acts for itself. `None` while nobody acts, and while an acknowledged write that waited for
     /// other regions (`ack`) may be known only to a region that has not answered since the home region changed hands.
+    /// Also if the session stays in an area of which no region is left.
     pub(crate) fn acting(&self, home: RegionId, key: &Key) -> Option<RegionId> {
         let world = self.world.borrow();
         let Some((world, known)) = world.as_ref().and_then(|world| Some((world, world.regions.get(&home)?))) else {
             return Some(home);
         };
-        let policy = world.namespaces.get(&key.namespace()).map(|namespace| &namespace.policy);
-        let is_open = self.plants.has(Bug::GeoOpensWithoutQuorum)
-            || policy.is_none_or(|policy| policy.is_covered(&known.unheard));
-        world.acting(home, key.slot()).filter(|_| is_open).map(|acting| acting.region)
+        let is_open = self.plants.has(Bug::GeoOpensWithoutQuorum) || world.is_covered(key.namespace(), known);
+        let may_hold =
+            |region: &RegionId| world.residency.allows(*region, key.namespace(), home) || known.is_forgotten();
+        world.acting(home, key.slot()).filter(|_| is_open).map(|acting| acting.region).filter(may_hold)
     }
 
     /// The home region of the first of these sessions that this region must not order now, though the shard acts for
@@ -229,7 +232,7 @@ impl SessionRouter {
     /// Whether a session may move to a region: that region acts for itself, is not being drained, and may hold
     /// sessions of the namespace.
     pub(crate) fn takes_in(&self, to: RegionId, key: &Key) -> bool {
-        self.world.borrow().as_ref().is_some_and(|world| takes_in(world, to, key.namespace()))
+        self.world.borrow().as_ref().is_some_and(|world| takes_in(world, (self.here, to), key.namespace()))
     }
 
     /// The control group's state, if this region is being drained according to it.
@@ -250,14 +253,10 @@ impl SessionRouter {
             })
     }
 
-    /// Whether an id may count as missing although a region has not said so. Otherwise no new visitor could get a session
-    /// anywhere while one region is down and nobody takes over. But the region has to be lost and answer nothing at all, and
-    /// the namespace has to allow reads from copies.
+    /// Whether an id may count as missing although a region has not said so. It has to be lost and answer nothing at all.
     fn goes_without(&self, copies: &Staleness, region: RegionId, key: &Key) -> bool {
-        let agreed = self.agreed.machine().now();
-        let reads_copies =
-            agreed.namespaces.get(&key.namespace()).is_some_and(|known| known.policy.reads != Reads::Home);
-        reads_copies && self.is_lost(copies, region, key.slot()) && self.regions.unanswered_for(region) > LOST_AFTER
+        let is_lost = self.is_lost(copies, region, key.slot()) && self.regions.unanswered_for(region) > LOST_AFTER;
+        is_lost && self.may_miss(key, region)
     }
 
     /// The other regions that act for some home region. One that acts for none orders no sessions.
@@ -282,10 +281,14 @@ impl SessionRouter {
         if leads && keys.iter().all(serves) { Ok(()) } else { Err(WriteError::NotLeader) }
     }
 
-    /// A home region for which nobody acts in this slot: a session that no region knows may belong to it.
-    fn orphaned(&self, slot: Slot) -> Option<RegionId> {
+    /// The home regions whose sessions nobody serves, so that one which no region knows may belong to them. With each, whether that
+    /// lasts until a region of its area is back.
+    fn orphaned(&self, key: &Key) -> Vec<(RegionId, bool)> {
         let world = self.world.borrow();
-        world.as_ref()?.regions.values().find(|home| home.acting(slot).is_none()).map(|home| home.id)
+        let Some(world) = world.as_ref() else { return Vec::new() };
+        let homes = world.regions.values().map(|home| (home, areas::is_out_of_reach(world, home, key)));
+        let orphaned = homes.filter(|(home, lasts)| *lasts || home.acting(key.slot()).is_none());
+        orphaned.map(|(home, lasts)| (home.id, lasts)).collect()
     }
 }
 

@@ -1,9 +1,12 @@
 //! Reads of sessions that another region may order. The local copy answers if it is fresh enough, otherwise the
 //! region that orders the session does.
 
-use super::{ARRIVE_TIMEOUT, OrderedBy, SessionRouter, not_proposed};
+use super::{ARRIVE_TIMEOUT, OrderedBy, SessionRouter, areas::is_partial, not_proposed};
 use crate::region::{backend::Unavailable, node::Inner, shards::Shard};
-use futures::future::join_all;
+use futures::{
+    future::{FutureExt, join_all},
+    stream::{FuturesUnordered, StreamExt},
+};
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
     Answer, Bug, Key, Life, Projection, Query, Record, RegionId, Stamp, Token,
@@ -26,6 +29,14 @@ pub enum AnswerSource {
 
 /// In this region, which orders the session.
 const HERE: AnswerSource = AnswerSource::Here { age: Duration::ZERO };
+
+/// What the other regions know of an id.
+pub(super) struct Searched {
+    /// The region that orders its latest session, and its answer.
+    pub found: Option<(RegionId, Answer)>,
+    /// Whether the id counts as missing although a region that may have it could not be asked.
+    pub is_partial: bool,
+}
 
 /// Whether the local copy of a session may answer.
 enum CopyFreshness {
@@ -52,43 +63,84 @@ impl SessionRouter {
         projection: &Projection,
         has_seen: bool,
     ) -> Result<Option<(RegionId, Answer)>, WriteError> {
-        let regions = self.acting_regions();
-        let asked = regions.iter().map(|region| self.regions.read(*region, key.clone(), projection.clone()));
+        Ok(self.search(held, key, projection, has_seen).await?.found)
+    }
+
+    /// As [`Self::find`], and says whether all who may have the session were asked.
+    pub(super) async fn search(
+        &self,
+        held: &Shard,
+        key: &Key,
+        projection: &Projection,
+        has_seen: bool,
+    ) -> Result<Searched, WriteError> {
+        let at = |region, answer| Ok(Searched { found: Some((region, answer)), is_partial: false });
         let (mut latest, mut silent, mut sent_to, copies) = (None, None, None, held.updated_staleness());
-        for (region, answer) in regions.iter().zip(join_all(asked).await) {
+        // A region that comes back meanwhile is not among those that are asked, and no copy stands in for it.
+        let mut orphaned = if is_partial(held, key) { self.orphaned(key) } else { Vec::new() };
+        let mut is_partial = false;
+        for (region, answer) in self.ask_all(held, key, projection).await {
             match answer {
+                Ok(answer @ Answer::Withheld(_)) => return at(region, answer),
                 Ok(Answer::Elsewhere(home)) => sent_to = Some(home),
                 // The region that orders the id is asked, too, and knows better.
                 Ok(Answer::EndedElsewhere(_)) => {}
                 Ok(answer) => {
-                    let found = token_of(&answer).map(|token| (token.incarnation, *region, answer));
+                    let found = token_of(&answer).map(|token| (token.incarnation, region, answer));
                     latest = latest.into_iter().chain(found).max_by_key(|(incarnation, ..)| *incarnation);
                 }
-                Err(_)
-                    if !has_seen && copies.as_ref().is_some_and(|copies| self.goes_without(copies, *region, key)) => {}
-                Err(error) => silent = Some(not_proposed(*region, &error)),
+                Err(_) if !has_seen && copies.as_ref().is_some_and(|copies| self.goes_without(copies, region, key)) => {
+                    is_partial = true
+                }
+                Err(error) => silent = Some(not_proposed(region, &error)),
             }
         }
         if let Some((_, region, answer)) = latest {
             copies.iter().for_each(|copies| copies.note_remote_session(key, region));
-            return Ok(Some((region, answer)));
+            return at(region, answer);
         }
         if let (None, Some(home)) = (silent, sent_to) {
             // A region knows the session but does not order it: the session is moving to a region that has not
             // received it yet.
             let region = self.wait_for_arrival(held, home, key, Instant::now() + ARRIVE_TIMEOUT).await?;
             if region == self.here {
-                return Ok(Some((region, Answer::Elsewhere(region))));
+                return at(region, Answer::Elsewhere(region));
             }
             let answer = self.regions.read(region, key.clone(), projection.clone()).await;
             let answer = answer.map_err(|error| not_proposed(region, &error))?;
             copies.iter().for_each(|copies| copies.note_remote_session(key, region));
-            return Ok(Some((region, answer)));
+            return at(region, answer);
         }
-        match silent.or_else(|| self.orphaned(key.slot()).map(WriteError::NotActing)) {
+        orphaned.extend(self.orphaned(key));
+        let awaited = orphaned.iter().find(|(home, lasts)| !lasts || has_seen || !self.may_miss(key, *home));
+        match silent.or(awaited.map(|(home, _)| WriteError::NotActing(*home))) {
             Some(silent) => Err(silent),
-            None => Ok(None),
+            None => Ok(Searched { found: None, is_partial: is_partial || !orphaned.is_empty() }),
         }
+    }
+
+    /// What the regions that act answer about a session. Where asking all is the usual way to a session, one that has it alive ends the
+    /// wait for those that are further away.
+    async fn ask_all(
+        &self,
+        held: &Shard,
+        key: &Key,
+        projection: &Projection,
+    ) -> Vec<(RegionId, Result<Answer, Unavailable>)> {
+        let ask =
+            |region| self.regions.read(region, key.clone(), projection.clone()).map(move |answer| (region, answer));
+        let asked = self.acting_regions().into_iter().map(ask);
+        if !is_partial(held, key) {
+            return join_all(asked).await;
+        }
+        let (mut asked, mut answers) = (FuturesUnordered::from_iter(asked), Vec::new());
+        while let Some(answer) = asked.next().await {
+            if matches!(answer.1, Ok(Answer::Seen { view: Some(_), .. } | Answer::Withheld(_))) {
+                return vec![answer];
+            }
+            answers.push(answer);
+        }
+        answers
     }
 
     /// Finds out where a read is answered: elsewhere only if the local copy may not answer.
@@ -212,7 +264,7 @@ impl SessionRouter {
         let agreed = self.agreed.machine().now();
         let policy = agreed.namespaces.get(&key.namespace()).map(|namespace| &namespace.policy);
         let Policy { reads, wait_fresh_ms, .. } = policy?;
-        if *reads == Reads::Home {
+        if *reads == Reads::Home || is_unfollowed(held, key) {
             return None;
         }
         let deadline = Instant::now() + Duration::from_millis(*wait_fresh_ms);
@@ -239,7 +291,7 @@ impl SessionRouter {
         // Another region acts for the home region by now, and may have writes from before that are missing here.
         let is_behind = self.acting(record.home, key).is_some() && sessions.lacks(record.home);
         // A region that is cut off must not go on with sessions that the others have ended since.
-        if may_live_on || is_behind || !sessions.vouches(&self.leases) {
+        if may_live_on || is_behind || is_unfollowed(held, key) || !sessions.vouches(&self.leases) {
             return None;
         }
         held.updated_staleness()?.age_of_home(record.home, key.slot())
@@ -286,6 +338,14 @@ impl Inner {
         }
         Ok(found)
     }
+}
+
+/// Whether the local record is of another area, so that it is not told of later changes.
+fn is_unfollowed(held: &Shard, key: &Key) -> bool {
+    held.group.machine().audit(|state| {
+        let is_abroad = |record: &Record| state.residency().is_abroad(state.region(), key, record);
+        state.record(key).is_some_and(|record| is_abroad(record) || !state.may_hold(key, record))
+    })
 }
 
 /// Whether the local copy includes what the region that orders the session has answered.

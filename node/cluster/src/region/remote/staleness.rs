@@ -179,6 +179,11 @@ impl Staleness {
         self.known.lock().touched.get(key).map(|(home, _)| *home)
     }
 
+    /// The same, if that was within the last second. No copy comes of a session in another area, so nothing says when it has moved.
+    pub(crate) fn found_lately(&self, key: &Key) -> Option<RegionId> {
+        self.known.lock().touched.get(key).filter(|(_, at)| self.is_fresh(*at)).map(|(home, _)| *home)
+    }
+
     /// Whether the local copy of a session, or the fact that there is none, may stand for the answer of region
     /// `home`.
     pub(crate) fn answers_for(&self, home: RegionId, key: &Key) -> bool {

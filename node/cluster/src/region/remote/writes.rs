@@ -1,6 +1,6 @@
 //! Writes of sessions that another region may order.
 
-use super::{ARRIVE_TIMEOUT, ForwardScope, OrderedBy, SessionRouter, not_proposed};
+use super::{ARRIVE_TIMEOUT, ForwardScope, OrderedBy, SessionRouter, areas::is_partial, not_proposed};
 use crate::region::{node::Inner, requests::request_age::RequestAge, shards::Shard};
 use futures::future::{Either, ready};
 use sojourn_consensus::shard::{WriteBatch, WriteError};
@@ -18,9 +18,12 @@ impl SessionRouter {
     /// Writes commands, in order, at the regions that order their sessions.
     async fn write(&self, held: &Shard, commands: Vec<Command>, age: &RequestAge) -> Result<Vec<Outcome>, WriteError> {
         let targets = || async {
+            if commands.iter().any(|command| is_partial(held, &command.key)) {
+                return self.targets_in_areas(held, &commands).await;
+            }
             let mut homes = Vec::with_capacity(commands.len());
             for command in &commands {
-                homes.push(self.target_of(held, command).await?);
+                homes.push(Ok(self.target_of(held, command).await?));
             }
             Ok(homes)
         };
@@ -29,9 +32,11 @@ impl SessionRouter {
         let mut left = commands.into_iter();
         for run in homes.chunk_by(|one, next| one == next) {
             let run_commands: Vec<Command> = left.by_ref().take(run.len()).collect();
-            for (written, command) in
-                self.write_at(held, run[0], &run_commands, age).await?.into_iter().zip(run_commands)
-            {
+            let written = match &run[0] {
+                Ok(home) => self.write_at(held, *home, &run_commands, age).await?,
+                Err(refusal) => vec![Outcome::Refused(refusal.clone()); run.len()],
+            };
+            for (written, command) in written.into_iter().zip(run_commands) {
                 outcomes.push(match written {
                     Outcome::Refused(refusal) => self.follow_up(held, refusal, command, age).await?,
                     outcome => outcome,
@@ -76,7 +81,7 @@ impl SessionRouter {
     }
 
     /// The region that orders the sessions of a command.
-    async fn target_of(&self, held: &Shard, command: &Command) -> Result<RegionId, WriteError> {
+    pub(super) async fn target_of(&self, held: &Shard, command: &Command) -> Result<RegionId, WriteError> {
         if matches!(command.op, Op::Revoke { .. } | Op::Clear { .. }) {
             return Ok(self.here);
         }
@@ -86,16 +91,10 @@ impl SessionRouter {
             match self.place(held, key) {
                 OrderedBy::Here => {}
                 OrderedBy::Astray(_) => return Err(WriteError::NotLeader),
-                OrderedBy::Away(region) => match self.on_its_way(held, key) {
-                    None => return Ok(region),
-                    // Waits for the session to arrive. If the command names other sessions that are ordered
-                    // elsewhere, that shows afterwards.
-                    Some(home) => {
-                        match self.wait_for_arrival(held, home, key, Instant::now() + ARRIVE_TIMEOUT).await? {
-                            region if region == self.here => {}
-                            region => return Ok(region),
-                        }
-                    }
+                // If the session arrives here and the command names others that are ordered elsewhere, that shows afterwards.
+                OrderedBy::Away(region) => match self.once_arrived(held, key, region).await? {
+                    region if region == self.here => {}
+                    region => return Ok(region),
                 },
                 OrderedBy::Nobody(home) => return Err(WriteError::NotActing(home)),
                 OrderedBy::Unknown if begins_anew(command) => {

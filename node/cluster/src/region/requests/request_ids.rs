@@ -96,7 +96,7 @@ mod tests {
         let shard = ShardId(2);
         let mut first = [command(Op::Touch)];
         let open = requests.name(shard, &mut first);
-        let mut second = [command(Op::Touch), command(Op::Release { to: RegionId(1) })];
+        let mut second = [command(Op::Touch), command(Op::Release { to: RegionId(1), leaves_area: false })];
         drop(requests.name(shard, &mut second));
         assert_eq!((second[0].request.sequence, second[1].request), (2, Request::default()));
         assert_eq!(requests.settled(&[9, 12]), [(9, 1)]);

@@ -2,7 +2,7 @@
 
 use super::{forward::scatter, slot_redirect::slot_of, turns::Turn};
 use crate::region::{
-    admin::bulk::{BulkOperation, BulkOutcome, revocation_of, shard_keys},
+    admin::bulk::{BulkOperation, BulkOutcome, BulkWritten, revocation_of, shard_keys},
     asking,
     backend::{Backend, Read, SPREAD_MS_MAX, ShardPlace, Topology, Unavailable, holding},
     node::{Inner, RegionNode},
@@ -13,7 +13,8 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use sojourn_consensus::{peers::Lane, shard::Notice};
 use sojourn_core::{
-    Answer, Command, Key, NamespaceId, NodeId, Op, Outcome, RegionId, ShardId, Slot, Stamp,
+    Answer, Command, Key, NamespaceId, NodeId, Op, Outcome, Refusal, RegionId, ShardId, Slot, Stamp,
+    control::ControlState,
     placement::GroupName,
     region::{RegionCommand, RegionOutcome, RegionState},
 };
@@ -37,7 +38,13 @@ impl RegionNode {
         Box::pin(async move {
             let Some(region) = inner.agreed() else { return vec![Err(Unavailable::Loading); commands.len()] };
             let items = commands.into_iter().map(|command| (region.slots.shard(command.key.slot()), command)).collect();
-            scatter(items, |shard, commands| inner.write_shard(shard, scope, commands).boxed()).await
+            let mut written = scatter(items, |shard, commands| inner.write_shard(shard, scope, commands).boxed()).await;
+            for outcome in &mut written {
+                if let Ok(Outcome::Refused(Refusal::Abroad { region })) = outcome {
+                    *outcome = Err(inner.refused_abroad(*region));
+                }
+            }
+            written
         })
     }
 
@@ -50,7 +57,13 @@ impl RegionNode {
                 let shard = shard.or_else(|| slot_of(&query).map(|slot| region.slots.shard(slot)));
                 (shard.unwrap_or(ShardId(0)), query)
             });
-            scatter(items.collect(), |shard, queries| inner.read_served(shard, queries).boxed()).await
+            let mut read = scatter(items.collect(), |shard, queries| inner.read_served(shard, queries).boxed()).await;
+            for answer in &mut read {
+                if let Ok(Answer::Withheld(region)) = answer {
+                    *answer = Err(inner.refused_abroad(*region));
+                }
+            }
+            read
         })
     }
 
@@ -83,10 +96,12 @@ impl RegionNode {
     /// Has every shard log an operation for the sessions whose writes this region orders. Returns how many it ended.
     ///
     /// # Errors
-    /// A shard does not answer; the others may have logged it.
+    /// A shard does not answer or refuses; the others may have logged it.
     pub(crate) async fn write_to_all_shards(&self, operation: &BulkOperation) -> Result<u64, Unavailable> {
         let write = |commands| self.write_within(ForwardScope::Region, commands);
-        Ok(operation.write_by(self, write).await?.ended)
+        let BulkWritten { ended, refusal } = operation.write_by(self, write).await?;
+        refusal
+            .map_or(Ok(ended), |refusal| Err(Unavailable::Undecided(format!("a shard has not logged it: {refusal}"))))
     }
 
     /// One key in each shard, for commands that concern the shard itself.
@@ -143,6 +158,10 @@ impl Backend for RegionNode {
 
     fn log_out_elsewhere(&self, namespace: NamespaceId, user: &[u8]) -> BoxFuture<'static, Result<u64, Unavailable>> {
         Box::pin(self.clone().log_out_elsewhere(namespace, user.into()))
+    }
+
+    fn world(&self) -> Option<Arc<ControlState>> {
+        self.inner.world()
     }
 
     fn silent_within_ms(&self, regions: &[RegionId]) -> Option<u64> {

@@ -31,7 +31,8 @@ async fn copy(sessions: &Sessions) -> BTreeMap<Key, Record> {
     let (mut records, mut after) = (BTreeMap::new(), None);
     loop {
         let span = Span::all_after(after);
-        let CopyPage { records: page, until, .. } = sessions.copy_page(&span, BOUNDS).await.expect("a page");
+        let CopyPage { records: page, until, .. } =
+            sessions.copy_page(RegionId(9), &span, BOUNDS).await.expect("a page");
         assert!(page.len() <= 2);
         records.extend(page.into_iter().map(|(key, record)| (key, Record::clone(&record))));
         after = until;

@@ -29,9 +29,10 @@ use sojourn_core::{
     Bug, Command, NamespaceId, Op, RegionId, ShardId, SlotSet, Stamp,
     change_stream::{Absorbed, Piece, Source, Span},
     control::{ControlCommand, ControlRefusal, ControlState, FailoverMode, Handover, Region, Step, WayBack},
+    residency::Residency,
     state::HomeEpochs,
 };
-use sojourn_proto::wire::encode;
+use sojourn_proto::wire::encode_in;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Weak},
@@ -166,6 +167,9 @@ impl Driver {
     ) -> Result<(), Undone> {
         let here = self.node.here();
         match duty {
+            Duty::Confine => {
+                self.log(Op::Confine { as_of: world.version, residency: Box::new(world.residency.clone()) }).await
+            }
             Duty::Adopt { mode_version } => {
                 // Once the mode is logged, shards answer only under a lease. So wait until all their leaders have one:
                 // each node asks for its own.
@@ -186,7 +190,7 @@ impl Driver {
             }
             Duty::CatchUp { home, epoch } => {
                 let handover = world.regions.get(home).and_then(|home| home.handover());
-                self.catch_up((*home, *epoch), handover.ok_or(Undone::Overtaken)?, shards).await?;
+                self.catch_up((*home, *epoch), (handover.ok_or(Undone::Overtaken)?, &world.residency), shards).await?;
                 self.step(*home, *epoch, Step::Ready { region: here }).await
             }
             Duty::Assume { home, epoch } => {
@@ -203,7 +207,7 @@ impl Driver {
                 for (shard, standing) in shards.iter().filter(|_| *from != here) {
                     // From stamp 0 on, because it may hold writes that are older than all that the other regions
                     // reported.
-                    self.pull((*home, *epoch), *from, (*shard, standing.stamp), 0, &HomeEpochs::new()).await?;
+                    self.pull((*home, *epoch), *from, (*shard, standing), 0, &HomeEpochs::new()).await?;
                 }
                 tracing::info!(home = home.0, from = from.0, "what a region held that had not been heard is here");
                 self.step(*home, *epoch, Step::Absorbed { from: *from }).await
@@ -214,7 +218,7 @@ impl Driver {
             Duty::Return { epoch } => self.step(here, *epoch, Step::Return).await,
             Duty::Settle { home, acting } => {
                 let (home, own) = world.regions.get(home).zip(world.regions.get(&here)).ok_or(Undone::Overtaken)?;
-                self.settle(home, *acting, own.returns_by(), shards).await
+                self.settle((world, home), *acting, own.returns_by(), shards).await
             }
             Duty::Reconcile { acting, .. } => {
                 let own = world.regions.get(&here).ok_or(Undone::Overtaken)?;
@@ -231,13 +235,13 @@ impl Driver {
     async fn catch_up(
         &self,
         home: (RegionId, u32),
-        handover: &Handover,
+        handover: (&Handover, &Residency),
         shards: &BTreeMap<ShardId, ShardReport>,
     ) -> Result<(), Undone> {
         let here = self.node.here();
         for_each(shards, |shard, standing| async move {
             for (from, since) in missing(here, standing, handover) {
-                self.pull(home, from, (shard, standing.stamp), since, &HomeEpochs::new()).await?;
+                self.pull(home, from, (shard, standing), since, &HomeEpochs::new()).await?;
             }
             Ok(())
         })
@@ -254,30 +258,31 @@ impl Driver {
     ) -> Result<(), Undone> {
         for_each(shards, |shard, standing| async move {
             let Some(since) = standing.rights.get(&home).and_then(|right| right.missing_since) else { return Ok(()) };
-            self.pull((home, epoch), acting, (shard, standing.stamp), since, believed).await?;
+            self.pull((home, epoch), acting, (shard, standing), since, believed).await?;
             self.write(shard, Op::CaughtUp { home, epoch }, 1).await.map(drop)
         })
         .await
     }
 
     /// Copies what region `from` holds for a home region, as far as it was written at `since` or later, into one of
-    /// this region's shards. `asked` is a stamp that the shard's log has passed already. Records that concern the
+    /// this region's shards. It has made this report before. Records that concern the
     /// home regions in `believed` are accepted as well.
     pub(crate) async fn pull(
         &self,
         (home, epoch): (RegionId, u32),
         from: RegionId,
-        (shard, asked): (ShardId, Stamp),
+        (shard, standing): (ShardId, &ShardReport),
         since: Stamp,
         believed: &HomeEpochs,
     ) -> Result<(), Undone> {
         let directory = self.directory.upgrade().ok_or(Undone::Unknown(from))?;
+        let ShardReport { stamp: asked, residency, .. } = *standing;
         let location = directory.location(from).ok_or(Undone::Unknown(from))?;
         for (source, slots) in sources(&self.node.region().slots, shard, &location) {
             let mut after = None;
             loop {
                 let span = Span { after: after.take(), until: None, slots: SlotSet::of(slots.iter().copied()) };
-                let wanted = CatchUpRequest { shard: source.shard, home, epoch, since, span };
+                let wanted = CatchUpRequest { shard: source.shard, home, epoch, since, span, residency };
                 let (records, until) = self.page(&directory, source, wanted).await?;
                 let piece = Piece::Held { asked, home, epoch, records };
                 let absorbed = Absorbed { source, as_of: 0, believed: believed.clone(), piece };
@@ -296,10 +301,11 @@ impl Driver {
         wanted: CatchUpRequest,
     ) -> Result<CatchUpPage, Undone> {
         let first = wanted.span.slots.first().map(|(first, _)| *first).unwrap_or_default();
-        let body = encode(&wanted);
+        let version = self.node.written().now();
+        let (rpc, body) = (self.rpc.writing(version), encode_in(version, &wanted)?);
         let mut last = Undone::Unknown(source.region);
         for node in directory.nodes_for(source.region, first) {
-            match self.rpc.call(node, Lane::Bulk, rpc_messages::CATCH_UP, &[&body], PAGE_TIMEOUT).await {
+            match rpc.call(node, Lane::Bulk, rpc_messages::CATCH_UP, &[&body], PAGE_TIMEOUT).await {
                 Ok(bytes) => match compression::unpack(&bytes)? {
                     CatchUpReply::Page { records, until } => return Ok((records, until)),
                     CatchUpReply::NotYet => return Err(Undone::NotYet(source.region)),

@@ -9,13 +9,21 @@ use crate::region::failover::shard_report::ShardReport;
 use sojourn_core::{
     RegionId, Stamp,
     control::{FeedPosition, Handover},
+    residency::Residency,
 };
 use std::collections::BTreeMap;
 
 /// The regions from which one of this region's shards has to copy what it lacks, each with the stamp to begin at.
-pub(crate) fn missing(here: RegionId, standing: &ShardReport, handover: &Handover) -> BTreeMap<RegionId, Stamp> {
+pub(crate) fn missing(
+    here: RegionId,
+    standing: &ShardReport,
+    (handover, residency): (&Handover, &Residency),
+) -> BTreeMap<RegionId, Stamp> {
     let mut missing = BTreeMap::new();
-    for ((region, shard), (at, furthest)) in handover.furthest() {
+    // A region that is further may lack the sessions that stay in another area.
+    let areas = handover.reports.keys().filter(|_| !residency.staying.is_empty());
+    let in_areas = areas.flat_map(|one| handover.furthest(|other| residency.is_same_area(*one, other)));
+    for ((region, shard), (at, furthest)) in handover.furthest(|_| true).into_iter().chain(in_areas) {
         if region == here {
             continue;
         }
@@ -78,7 +86,7 @@ mod tests {
             given_up: BTreeSet::new(),
             reports,
         };
-        missing(NA, &standing, &handover)
+        missing(NA, &standing, (&handover, &Residency::default()))
     }
 
     #[test]

@@ -14,6 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// One thing to do. The duties of one home region are done one after the other, each with a new plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Duty {
+    /// Log in all shards where sessions may be held.
+    Confine,
     /// Log the failover mode in all shards, then report that.
     Adopt { mode_version: u64 },
     /// Log in all shards the promise to order and accept no more writes for the home region under earlier epochs.
@@ -50,7 +52,8 @@ impl Duty {
             | Self::Absorb { .. }
             | Self::Settle { .. }
             | Self::Reconcile { .. } => true,
-            Self::Adopt { .. }
+            Self::Confine
+            | Self::Adopt { .. }
             | Self::Promise { .. }
             | Self::Report { .. }
             | Self::Assume { .. }
@@ -64,6 +67,10 @@ impl Duty {
 pub(crate) fn plan(world: &ControlState, here: RegionId, shards: &BTreeMap<ShardId, ShardReport>) -> Vec<Duty> {
     if shards.is_empty() || !world.regions.contains_key(&here) {
         return Vec::new();
+    }
+    // Before anything else: it decides what the shards have to report, and which sessions they may act for.
+    if shards.values().any(|shard| shard.residency != world.residency.version) {
+        return vec![Duty::Confine];
     }
     let mut of_homes: Vec<Duty> = world.regions.values().filter_map(|home| next(world, home, here, shards)).collect();
     // Unsettled writes here must not be overwritten by what others hold for another home region.

@@ -18,8 +18,9 @@ use sha2::{Digest, Sha256};
 use sojourn_core::{
     Bug, Command, Key, Op, Outcome, Record, RegionId, Request, ShardId,
     change_stream::Span,
-    control::{ControlCommand, Founding, Region, Step},
+    control::{ControlCommand, ControlState, Founding, Region, Step},
     reconciliation::{Orphaned, Tally},
+    residency::Residency,
     state::HomeEpochs,
     tombstones::{CLOCK_SLACK_MS, Return},
 };
@@ -36,7 +37,7 @@ impl Driver {
     /// system group finds the same sessions until then.
     pub(crate) async fn settle(
         &self,
-        home: &Region,
+        (world, home): (&ControlState, &Region),
         acting: RegionId,
         how: Return,
         shards: &BTreeMap<ShardId, ShardReport>,
@@ -44,7 +45,8 @@ impl Driver {
         let here = self.node.here();
         let policies =
             self.node.region().namespaces.values().map(|namespace| namespace.policy.foreign_absolute_ms).min();
-        let is_outlasted = home.is_outlasted(self.node.now_ms(), policies.unwrap_or(0));
+        let is_outlasted =
+            home.is_outlasted(self.node.now_ms(), policies.unwrap_or(0)) && !world.is_only_holder(home.id);
         if is_outlasted && how == Return::Merge && home.id == here {
             // The others may have dropped tombstones that this region lacks, so it returns by copy.
             let (region, at) = (here, self.node.now_ms());
@@ -57,7 +59,8 @@ impl Driver {
         let drops = self.node.env().planted_bugs.has(Bug::DropsOrphans);
         for (shard, standing) in shards.iter().filter(|_| !drops) {
             let told = received_up_to(home, here, (*shard, standing));
-            self.settle_shard((home.id, home.epoch), (acting, how), (*shard, told), &mut orphans).await?;
+            self.settle_shard((home.id, home.epoch), (acting, how), (*shard, told), &world.residency, &mut orphans)
+                .await?;
         }
         tracing::info!(home = home.id.0, ?orphans, "what only this region had written is settled");
         self.step(home.id, home.epoch, Step::Settled { by: here, orphans }).await
@@ -74,7 +77,7 @@ impl Driver {
         for (shard, standing) in shards {
             // The acting region stamps its writes by its own clock.
             let since = received_up_to(own, own.id, (*shard, standing)).stamp.saturating_sub(CLOCK_SLACK_MS);
-            self.pull((own.id, own.epoch), acting, (*shard, standing.stamp), since, &HomeEpochs::new()).await?;
+            self.pull((own.id, own.epoch), acting, (*shard, standing), since, &HomeEpochs::new()).await?;
             self.write(*shard, Op::CaughtUp { home: own.id, epoch: own.epoch }, 1).await?;
         }
         self.step(own.id, own.epoch, Step::Reconciled).await
@@ -85,11 +88,14 @@ impl Driver {
         home: (RegionId, u32),
         (acting, how): (RegionId, Return),
         (shard, told): (ShardId, CopiedUpTo),
+        residency: &Residency,
         orphans: &mut Tally,
     ) -> Result<(), Undone> {
         let mut span = Span::all_after(None);
         loop {
             let (mut left, until) = self.node.catch_up_page(shard, home, told, span).await?;
+            // Nobody else has written to the others.
+            left.retain(|(key, record)| residency.tells((self.node.here(), acting), key, record));
             for _attempt in 0..ATTEMPTS_MAX {
                 if !left.is_empty() {
                     left = self.settle_page(home, (acting, how), left, orphans).await?;

@@ -72,6 +72,7 @@ impl World {
 
     fn fulfil(&mut self, here: RegionId, duty: Duty) {
         match duty.clone() {
+            Duty::Confine => unreachable!("this world has no areas"),
             Duty::Adopt { mode_version } => {
                 let shards = self.shards.get_mut(&here).expect("a region");
                 shards.values_mut().for_each(|shard| shard.adopted = Some(mode_version));

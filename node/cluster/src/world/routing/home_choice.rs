@@ -11,6 +11,7 @@ use super::geo_ip::Geo;
 use parking_lot::Mutex;
 use sojourn_core::{
     RegionId,
+    residency::Residency,
     routing::{
         Atlas, Coordinates, Countries, Country, Decision, Fallback, Homeless, Newcomer, Origin, Placeless, locatable,
     },
@@ -80,15 +81,6 @@ pub struct HomeOptions {
     pub default: DefaultRegion,
 }
 
-/// What decides besides the client's location.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HomeRequest {
-    /// The region that the namespace's sessions must not leave.
-    pub residency: Option<RegionId>,
-    /// The region that the caller named.
-    pub chosen: Option<RegionId>,
-}
-
 /// Chooses the home region of new sessions.
 pub struct HomeChooser {
     geo: Arc<Geo>,
@@ -107,17 +99,17 @@ impl HomeChooser {
         Self { geo, regions, options, latest: Mutex::new((all, atlas)) }
     }
 
-    /// The home region of a new session whose client has this address.
+    /// The home region of a new session whose client has this address; `within` if the session stays in its area.
     ///
     /// # Errors
     /// No region may take it.
-    pub fn home(&self, address: Option<IpAddr>, wish: HomeRequest) -> Result<Decision, Homeless> {
+    pub fn home(&self, address: Option<IpAddr>, within: Option<&Residency>) -> Result<Decision, Homeless> {
         let origin = match address.ok_or(Placeless::Unsaid).and_then(locatable) {
             Ok(address) => Origin::At(self.geo.place(address)),
             Err(placeless) => Origin::Nowhere(placeless),
         };
-        let HomeRequest { residency, chosen } = wish;
-        self.atlas().decide(&Newcomer { asked: self.regions.own(), origin, residency, chosen })
+        let (atlas, newcomer) = (self.atlas(), Newcomer { asked: self.regions.own(), origin, chosen: None });
+        within.map_or_else(|| atlas.decide(&newcomer), |residency| atlas.decide_within(residency, &newcomer))
     }
 
     /// The country in which an address is, if that is known.

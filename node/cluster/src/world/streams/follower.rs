@@ -13,6 +13,7 @@ use crate::{
         rpc_messages::{self, Batch, CopyReply, CopyRequest, Digests, Follow, FollowReply, Tick},
     },
 };
+use bytes::Bytes;
 use futures::{
     future::BoxFuture,
     stream::{FuturesOrdered, FuturesUnordered, StreamExt},
@@ -27,7 +28,7 @@ use sojourn_core::{
     change_stream::{Absorbed, Copying, Piece, Progress, Source, Span},
     state::HomeEpochs,
 };
-use sojourn_proto::wire::{decode_all, encode};
+use sojourn_proto::wire::{Wire, decode_all, encode, encode_in};
 use std::{
     collections::BTreeSet,
     sync::{Arc, Weak},
@@ -153,17 +154,17 @@ impl Follower {
         }
         loop {
             let (slots, turned) = self.led.sessions().served(&self.node.region().slots);
-            let Progress { cursor, slots: stands, .. } = self.led.sessions().progress(self.source);
+            let (Progress { cursor, slots: stands, .. }, residency) =
+                self.led.sessions().audit(|state| (state.progress(self.source), state.residency().version));
             self.stream = self.stream.wrapping_add(1);
             // Register the stream before asking for it: its first batch may arrive before the answer.
             let (events, mut arrivals) = mpsc::unbounded_channel();
             self.followers.streams.lock().insert((node, self.stream), events);
             let _listening = Listening { followers: self.followers.clone(), key: (node, self.stream) };
             let (stream, shard) = (self.stream, self.source.shard);
-            let follow =
-                Follow { stream, shard, slots, cursor, cursor_slots: stands.clone(), window_bytes: WINDOW_BYTES };
-            let reply =
-                self.rpc.call(node, Lane::Bulk, rpc_messages::FOLLOW, &[&encode(&follow)], CALL_TIMEOUT).await?;
+            let cursor_slots = stands.clone();
+            let follow = Follow { stream, shard, slots, cursor, cursor_slots, window_bytes: WINDOW_BYTES, residency };
+            let reply = self.call(node, rpc_messages::FOLLOW, &follow).await?;
             match decode_all(&reply)? {
                 FollowReply::CopyFirst { begin, slots } => drop(self.copy(node, begin, (None, &slots)).await?),
                 FollowReply::Bounded { slots } => {
@@ -179,6 +180,12 @@ impl Follower {
                 }
             }
         }
+    }
+
+    async fn call(&self, node: NodeId, service: u8, request: &impl Wire) -> Result<Bytes, Ended> {
+        let version = self.node.written().now();
+        let body = encode_in(version, request)?;
+        Ok(self.rpc.writing(version).call(node, Lane::Bulk, service, &[&body], CALL_TIMEOUT).await?)
     }
 
     /// Continues from a cursor although the source now shares other slots with this shard: drops the slots that it no
@@ -226,9 +233,9 @@ impl Follower {
         loop {
             let mut span = Span { after: after.clone(), until: None, slots: slots.clone() };
             span.until = self.led.sessions().copy_reach(&span, self.page_reach);
-            let copy = CopyRequest { shard: self.source.shard, begin, span };
-            let asked = self.led.sessions().last_stamp();
-            let bytes = self.rpc.call(node, Lane::Bulk, rpc_messages::COPY, &[&encode(&copy)], CALL_TIMEOUT).await?;
+            let (asked, residency) = self.led.sessions().audit(|state| (state.last_stamp(), state.residency().version));
+            let copy = CopyRequest { shard: self.source.shard, begin, span, residency };
+            let bytes = self.call(node, rpc_messages::COPY, &copy).await?;
             let reply = compression::unpack(&bytes)?;
             let CopyReply::Page { as_of, slots, until, homes, records, elsewhere, held } = reply else {
                 // The next stream starts another copy.

@@ -36,7 +36,7 @@ impl Follower {
         let mut differing = BTreeSet::new();
         let (sessions, held) = (self.led.sessions(), self.node.region().slots.count(self.led.shard));
         for some in digests.chunks(slots_at_once(sessions.audit(State::record_count), held).into()) {
-            differing.extend(sessions.differing(homes, some));
+            differing.extend(sessions.differing((self.source.region, homes), some));
             tokio::task::yield_now().await;
         }
         differing

@@ -17,7 +17,7 @@ use crate::{
 };
 use parking_lot::Mutex;
 use sojourn_consensus::{
-    peers::{Lane, RemoteRoster, Reply, Rpc},
+    peers::{Lane, Reply, Rpc},
     shard::Leases,
 };
 use sojourn_core::{
@@ -117,7 +117,7 @@ impl StreamSender {
     }
 
     /// Starts a stream, if this node leads the shard and the shard's feed reaches back to the follower's cursor.
-    pub fn follow(self: &Arc<Self>, from: NodeId, follow: Follow, reply: Reply) {
+    pub fn follow(self: &Arc<Self>, (to, from): (RegionId, NodeId), follow: Follow, reply: Reply) {
         let Some(led) = self.led(follow.shard) else {
             return reply.send(&[&encode(&FollowReply::NotLeader { leader: self.node.inner.leader(follow.shard) })]);
         };
@@ -125,6 +125,9 @@ impl StreamSender {
         drop(spawn(async move {
             if !led.confirm().await {
                 return reply.send(&[&encode(&FollowReply::NotLeader { leader: None })]);
+            }
+            if led.sessions().residency().version != follow.residency {
+                return reply.refuse("the two shards have logged different rules of residency");
             }
             // Read the end of the feed before the slots: a copy is read later still, and each page names the slots
             // that it covers.
@@ -141,9 +144,7 @@ impl StreamSender {
             if cursor.index >= turned && slots != follow.cursor_slots {
                 return reply.send(&[&encode(&FollowReply::Bounded { slots })]);
             }
-            let (Some(to), acks) = (RemoteRoster::region_of(from), led.acks().clone()) else {
-                return reply.refuse("only other regions follow");
-            };
+            let acks = led.acks().clone();
             let Ok(packer) = Packer::new() else { return reply.refuse("no memory for another stream") };
             let slots = follow.cursor_slots.clone();
             led.sessions().keep_changes_for(follow.stream, cursor.index, backlog_bytes_max);
@@ -183,14 +184,14 @@ impl StreamSender {
     }
 
     /// Answers a request for a page of a full copy.
-    pub fn copy(self: &Arc<Self>, copy: CopyRequest, reply: Reply) {
+    pub fn copy(self: &Arc<Self>, to: RegionId, copy: CopyRequest, reply: Reply) {
         let (led, bounds, node) = (self.led(copy.shard), self.bounds.page, self.node.clone());
         if let Some(led) = &led {
             led.sessions().keep_changes_for(copy.begin.index, copy.begin.index, self.backlog_bytes_max());
         }
         drop(spawn(async move {
             let copied = match led {
-                Some(led) if led.confirm().await => page(&node, &led, copy, bounds).await,
+                Some(led) if led.confirm().await => page(&node, &led, (to, copy), bounds).await,
                 Some(_) | None => CopyReply::NotLeader,
             };
             reply.send(&[&compression::pack(&copied)]);
@@ -198,11 +199,11 @@ impl StreamSender {
     }
 
     /// Answers a request for what a shard holds of a home region's sessions.
-    pub fn catch_up_page(self: &Arc<Self>, wanted: CatchUpRequest, reply: Reply) {
+    pub fn catch_up_page(self: &Arc<Self>, to: RegionId, wanted: CatchUpRequest, reply: Reply) {
         let (led, bounds) = (self.led(wanted.shard), self.bounds.page);
         drop(spawn(async move {
             let held = match led {
-                Some(led) if led.confirm().await => held_page(&led, &wanted, bounds).await,
+                Some(led) if led.confirm().await => held_page(&led, to, &wanted, bounds).await,
                 Some(_) | None => CatchUpReply::NotLeader,
             };
             reply.send(&[&compression::pack(&held)]);
@@ -210,11 +211,11 @@ impl StreamSender {
     }
 
     /// Answers a request for digests.
-    pub fn digests(&self, of: DigestRequest, reply: Reply) {
+    pub fn digests(&self, to: RegionId, of: DigestRequest, reply: Reply) {
         let (led, held) = (self.led(of.shard), self.node.region().slots.count(of.shard));
         drop(spawn(async move {
             let digests = match led {
-                Some(led) => digests(&led, &of.slots, held).await,
+                Some(led) => digests(&led, to, &of.slots, held).await,
                 None => None,
             };
             reply.send(&[&compression::pack(&digests)]);
@@ -249,7 +250,8 @@ impl StreamSender {
 
 async fn held_page(
     led: &LeaderShard,
-    CatchUpRequest { shard: _, home, epoch, since, span }: &CatchUpRequest,
+    to: RegionId,
+    CatchUpRequest { shard: _, home, epoch, since, span, residency }: &CatchUpRequest,
     bounds: FeedBounds,
 ) -> CatchUpReply {
     let sessions = led.sessions();
@@ -257,7 +259,12 @@ async fn held_page(
     if sessions.audit(|state| state.promised(*home) < *epoch || !serves(state)) {
         return CatchUpReply::NotYet;
     }
-    match sessions.held_page(*home, *since, span, bounds).await {
+    let is_alike = || sessions.residency().version == *residency;
+    if !is_alike() {
+        return CatchUpReply::NotYet;
+    }
+    match sessions.held_page((*home, to), *since, span, bounds).await {
+        Ok(_) if !is_alike() => CatchUpReply::NotYet,
         Ok(page) => CatchUpReply::Page {
             records: page.records.into_iter().map(|(key, record)| (key, (*record).clone())).collect(),
             until: page.until,
@@ -272,7 +279,7 @@ async fn held_page(
 async fn page(
     node: &RegionNode,
     led: &LeaderShard,
-    CopyRequest { shard: _, begin, span }: CopyRequest,
+    (to, CopyRequest { shard: _, begin, span, residency }): (RegionId, CopyRequest),
     bounds: FeedBounds,
 ) -> CopyReply {
     let sessions = led.sessions();
@@ -282,7 +289,11 @@ async fn page(
     let as_of = sessions.last_stamp();
     let (served, turned) = sessions.served(&node.region().slots);
     let slots = served.common(&span.slots);
-    let copied = sessions.copy_page(&Span { slots: slots.clone(), ..span }, bounds).await;
+    // Looked at after `turned`, which moves with every other rule.
+    if sessions.residency().version != residency {
+        return CopyReply::NotLeader;
+    }
+    let copied = sessions.copy_page(to, &Span { slots: slots.clone(), ..span }, bounds).await;
     // A slot that the shard released meanwhile would look empty.
     if sessions.turned() != turned {
         return CopyReply::BeginAnew;
@@ -306,10 +317,10 @@ async fn page(
 
 /// Digests of these slots of a shard that has `held` slots, a few at a time, so that other requests to the shard do not
 /// wait long.
-async fn digests(led: &LeaderShard, slots: &[(Slot, Slot)], held: u32) -> Option<Digests> {
+async fn digests(led: &LeaderShard, to: RegionId, slots: &[(Slot, Slot)], held: u32) -> Option<Digests> {
     let mut digests = Vec::new();
     for run in runs(slots, slots_at_once(led.sessions().audit(State::record_count), held)) {
-        digests.extend(led.sessions().digests(run.0, run.1));
+        digests.extend(led.sessions().digests(to, run.0, run.1));
         yield_now().await;
     }
     // The feed may not contain the last applied entry yet. `confirm` waits until it contains everything that was
@@ -424,7 +435,7 @@ impl Sending {
             // The follower starts another stream, for the slots that the shard serves now.
             return None;
         }
-        let (mut as_of, acts) = (0, sessions.audit(State::acts));
+        let (mut as_of, (here, acts)) = (0, sessions.audit(|state| (state.region(), state.acts())));
         let mut records = BTreeMap::new();
         if window_bytes > 0 {
             let FeedBounds { bytes_max, entries_max } = self.bounds;
@@ -433,7 +444,11 @@ impl Sending {
                 Ok(Fed::Changes { entries, next }) => {
                     self.cursor = next;
                     as_of = entries.last().map_or(0, |entry| entry.stamp);
-                    records = latest(entries, &self.stream.slots);
+                    let (residency, between) = (sessions.residency(), (here, self.stream.to));
+                    if residency.version != self.follow.residency {
+                        return None;
+                    }
+                    records = latest(entries, &self.stream.slots, |key, record| residency.tells(between, key, record));
                 }
                 Ok(Fed::CursorTooOld) => return None,
                 Err(error) => {
@@ -457,9 +472,14 @@ impl Sending {
     }
 }
 
-/// The latest record of each session in these slots.
-fn latest(entries: Vec<EntryChanges>, slots: &[(Slot, Slot)]) -> BTreeMap<Key, Record> {
-    let effects = entries.into_iter().flat_map(|entry| entry.effects);
+/// The latest record of each session in these slots, of those that are told.
+fn latest(
+    entries: Vec<EntryChanges>,
+    slots: &[(Slot, Slot)],
+    is_told: impl Fn(&Key, &Record) -> bool,
+) -> BTreeMap<Key, Record> {
+    let effects =
+        entries.into_iter().flat_map(|entry| entry.effects).filter(|effect| is_told(&effect.key, &effect.record));
     let ours = effects.filter(|effect| slots.iter().any(|(first, last)| (*first..=*last).contains(&effect.key.slot())));
     let latest: BTreeMap<Key, Arc<Record>> = ours.map(|effect| (effect.key, effect.record)).collect();
     latest.into_iter().map(|(key, record)| (key, Arc::unwrap_or_clone(record))).collect()

@@ -60,6 +60,7 @@ const COLLECTING_MAX: u64 = 64;
 const COLLECTED_MAX: usize = 64;
 
 /// What a node needs to collect the tombstones of its region.
+#[derive(Clone)]
 pub(crate) struct TombstoneCollector {
     pub node: RegionNode,
     pub directory: Weak<RegionDirectory>,
@@ -144,6 +145,24 @@ impl TombstoneCollector {
         Ok(known)
     }
 
+    /// Waits until every region has received all that any had logged before the call, under the rule of residency in `world`.
+    pub(super) async fn find_all_known(&self, world: &ControlState) -> Result<Collectable, Undone> {
+        let gone: BTreeSet<RegionId> =
+            world.regions.values().filter(|one| one.is_forgotten()).map(|one| one.id).collect();
+        let surveys = self.survey_all(&world.members().map(|region| region.id).collect(), 0).await?;
+        begin(world, &gone, &surveys)?;
+        let latest =
+            surveys.values().flat_map(|survey| survey.shards.values()).map(|shard| shard.stamp).max().unwrap_or(0);
+        loop {
+            let known = self.find_collectable(world, &gone, latest + 1).await?;
+            // Otherwise some clock is behind.
+            if known.through >= latest {
+                return Ok(known);
+            }
+            sleep(ASK_AGAIN_AFTER).await;
+        }
+    }
+
     /// Has the world agree not to wait any more for regions that are away and for which others act.
     ///
     /// # Errors
@@ -155,8 +174,8 @@ impl TombstoneCollector {
         latest: Stamp,
         kept: u64,
     ) -> Result<(), Undone> {
-        let away: Vec<&Region> =
-            world.regions.values().filter(|region| region.is_waited_for() && region.is_replaced()).collect();
+        let away = world.regions.values().filter(|region| region.is_waited_for() && region.is_replaced());
+        let away: Vec<&Region> = away.filter(|region| !world.is_only_holder(region.id)).collect();
         if away.is_empty() {
             return Ok(());
         }

@@ -54,7 +54,8 @@ pub(crate) fn begin(
             if let Some(source) = standing.logged_up_to.keys().find(|source| is_barred(source)) {
                 return Err(Unfit::Follows(region.id, source.region));
             }
-            if standing.is_parted || lags_behind || !world.regions.values().all(is_right) {
+            let is_confined = standing.residency == world.residency.version;
+            if standing.is_parted || lags_behind || !is_confined || !world.regions.values().all(is_right) {
                 return Err(Unfit::Unsettled(region.id, *shard));
             }
         }

@@ -167,7 +167,7 @@ fn sessions_that_come_from_another_leader_do_not_end_early() {
 #[test]
 fn a_session_that_has_moved_to_another_region_is_not_touched_here() {
     let led = Led::new();
-    led.apply(T + 1, &command(Op::Release { to: RegionId(1) }));
+    led.apply(T + 1, &command(Op::Release { to: RegionId(1), leaves_area: false }));
     assert_eq!(led.touch(T + 30_000), None);
 }
 

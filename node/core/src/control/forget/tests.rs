@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    control::{ControlCommand, Report, Step, WorldPolicy, samples::*},
+    control::{ControlCommand, Report, Step, samples::*},
     ids::{NamespaceId, NodeId, Slot},
     policy::Policy,
     reconciliation::Tally,
@@ -59,7 +59,7 @@ fn what_a_region_has_that_returns_by_copy_does_not_count() {
 #[test]
 fn a_region_is_waited_for_while_only_it_may_have_a_write() {
     let mut state = world(3);
-    let policy = WorldPolicy::anywhere(Policy { ack_regions: 1, ..Policy::default() });
+    let policy = Policy { ack_regions: 1, ..Policy::default() };
     assert_eq!(create_namespace(&mut state, "bank", policy), NamespaceId(1));
     replace(&mut state, APAC, NA, &[]);
     replace(&mut state, EU, NA, &[APAC]);

@@ -48,7 +48,7 @@ fn of_two_sides_that_go_on_alone_one_wins_in_everything_that_is_drawn() {
     assert!(other.regions[&NA].epoch > one.last_epoch);
     assert!(other.founding().is_beside(one.founding()) && !other.founding().is_beside(before.founding()));
     assert_eq!(Founding::of_epoch(other.regions[&NA].epoch), other.founding());
-    let shop = |mut state: ControlState| create_namespace(&mut state, "shop", WorldPolicy::default());
+    let shop = |mut state: ControlState| create_namespace(&mut state, "shop", Policy::default());
     assert_ne!(shop(one.clone()), shop(other.clone()), "no number means two namespaces");
     // Nobody counts as leased who may hold leases of the old group.
     assert_eq!(FailoverMode::of_version(other.failover.mode_version), FailoverMode::Automatic);

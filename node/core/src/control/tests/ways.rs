@@ -221,11 +221,14 @@ fn a_lease_that_was_made_shorter_is_still_waited_for_as_it_was_granted() {
 #[test]
 fn writes_that_waited_for_another_region_are_opened_only_when_one_that_answered_must_have_them() {
     let mut state = automatic(5);
-    let (anywhere, pinned) = (Residency::Anywhere, Residency::Only([NA, EU, APAC].into()));
-    for (name, ack_regions, residency) in [("one", 1, anywhere.clone()), ("two", 2, anywhere), ("pinned", 1, pinned)] {
-        let policy = Policy { ack_regions, ..Policy::default() };
-        create_namespace(&mut state, name, WorldPolicy { policy, residency });
+    done(&mut state, areas(&["a", "a", "a", "b", "b"]));
+    for (name, ack_regions, policy) in
+        [("one", 1, Policy::default()), ("two", 2, Policy::default()), ("stays", 1, staying())]
+    {
+        create_namespace(&mut state, name, Policy { ack_regions, ..policy });
     }
+    let comply = ControlCommand::Comply { region: RegionId(4), version: state.residency.version, stage: Stage::Done };
+    done(&mut state, comply);
     done(&mut state, fence(NA, Cause::Lost));
     all_answer(&mut state, NA, NA, [EU, APAC, RegionId(3)]);
     take(&mut state, NA, Step::Name { successors: Successors::one(EU) });
@@ -239,16 +242,6 @@ fn writes_that_waited_for_another_region_are_opened_only_when_one_that_answered_
     assert_eq!(opened(&by_person), [true; 4]);
     take(&mut state, NA, Step::Absorbed { from: RegionId(4) });
     assert_eq!(opened(&state), [true; 4]);
-}
-
-#[test]
-fn the_residency_tells_whether_who_acts_may_hold_a_pinned_namespace() {
-    let mut state = lost();
-    let residency = Residency::Only([NA, APAC].into());
-    let pinned = create_namespace(&mut state, "pinned", WorldPolicy { residency, ..WorldPolicy::default() });
-    let residency = &state.namespaces[&pinned].policy.residency;
-    let may_hold = |home| serving(&state, home, pinned).map(|acting| residency.allows(acting.region));
-    assert_eq!([NA, APAC].map(may_hold), [Some(false), Some(true)]);
 }
 
 #[test]
@@ -277,5 +270,5 @@ fn gap(reports: &[(RegionId, FeedPosition)]) -> Gap {
     let (released, given_up) = Default::default();
     let holders = [NA].into();
     let handover = Handover { cause: Cause::Lost, since: AT, holders, released, given_up, reports: reports.collect() };
-    handover.gaps()[&(NA, ShardId(0))]
+    handover.gaps(|_| true)[&(NA, ShardId(0))]
 }

@@ -8,7 +8,7 @@
 use super::*;
 use crate::{
     control::{
-        Acting, FeedPosition, WorldPolicy,
+        Acting, FeedPosition,
         samples::{give_up, serving},
     },
     ids::{NamespaceId, ShardId, Slot},
@@ -141,7 +141,7 @@ impl World {
         if !leased {
             state.apply(ControlCommand::SetFailover { mode: FailoverMode::Operator, lease_ms: SHORT_MS });
         }
-        let policy = Box::new(WorldPolicy::anywhere(Policy { ack_regions: 1, ..Policy::default() }));
+        let policy = Box::new(Policy { ack_regions: 1, ..Policy::default() });
         state.apply(ControlCommand::SetNamespace { name: "default".into(), over: None, policy });
         let grants = Grants::new(0);
         let (heard_ms, changed_ms) = (BTreeMap::new(), BTreeMap::new());
@@ -417,7 +417,7 @@ impl World {
                 self.apply(tell(Step::Report { region, report }))?;
             }
             Phase::CatchingUp { handover, successors, .. } if successors.regions().contains(&region) => {
-                let furthest = handover.furthest();
+                let furthest = handover.furthest(|_| true);
                 if !furthest.values().all(|(at, _)| self.is_up(*at)) {
                     return Ok(());
                 }

@@ -47,7 +47,7 @@ fn parted(before: &[(u8, Deed)], alone: &[(u8, Deed)], elsewhere: &[(u8, Deed)])
 fn orphans(home: &State, cut: Stamp, count: usize) -> Vec<Vec<Orphaned>> {
     let (mut pages, mut span) = (Vec::new(), Span::all_after(None));
     loop {
-        let page = home.held_page(HOME, cut, &span, FeedBounds { entries_max: count, ..ALL });
+        let page = home.held_page((HOME, RegionId(9)), cut, &span, FeedBounds { entries_max: count, ..ALL });
         pages.push(orphaned(page.records));
         let Some(after) = page.until else { return pages };
         span = Span::all_after(Some(after));

@@ -6,12 +6,12 @@ fn policy(idle_timeout_ms: u64) -> Policy {
     Policy { idle_timeout_ms, ..Policy::default() }
 }
 
-fn in_world(policy: Policy) -> Box<WorldPolicy> {
-    Box::new(WorldPolicy::anywhere(policy))
+fn in_world(policy: Policy) -> Box<Policy> {
+    Box::new(policy)
 }
 
 fn create(world: &mut ControlState, name: &str, policy: Policy) {
-    create_namespace(world, name, WorldPolicy::anywhere(policy));
+    create_namespace(world, name, policy);
 }
 
 fn set(world: &mut ControlState, name: &str, policy: Policy) {

@@ -26,10 +26,9 @@ prop_compose! {
     fn some_newcomer()(
         asked in some_region(),
         origin in some_origin(),
-        residency in option::weighted(0.2, some_region()),
         chosen in option::weighted(0.2, some_region()),
     ) -> Newcomer {
-        Newcomer { asked, origin, residency, chosen }
+        Newcomer { asked, origin, chosen }
     }
 }
 
@@ -51,13 +50,8 @@ proptest! {
             Ok(decision) => {
                 prop_assert!(atlas.open.contains(&decision.region));
                 prop_assert!(decision.instead_of.is_none_or(|closed| !atlas.open.contains(&closed)));
-                prop_assert!(newcomer.residency.is_none_or(|bound| bound == decision.region));
             }
-            Err(Homeless::Residency(bound)) => {
-                prop_assert_eq!(Some(bound), newcomer.residency);
-                prop_assert!(!atlas.open.contains(&bound));
-            }
-            Err(Homeless::AllClosed) => prop_assert!(atlas.open.is_empty()),
+            Err(homeless) => prop_assert!(homeless == Homeless::AllClosed && atlas.open.is_empty()),
         }
     }
 
@@ -65,10 +59,9 @@ proptest! {
     fn the_first_reason_that_applies_decides(atlas in some_atlas(), newcomer in some_newcomer()) {
         let Ok(Decision { region, why, instead_of }) = atlas.decide(&newcomer) else { return Ok(()) };
         let named = instead_of.unwrap_or(region);
-        let unbound = newcomer.residency.is_none() && newcomer.chosen.is_none();
+        let unbound = newcomer.chosen.is_none();
         match (why, newcomer.origin) {
-            (Why::Residency, _) => prop_assert_eq!(Some(named), newcomer.residency),
-            (Why::Chosen, _) => prop_assert_eq!((newcomer.residency, Some(named)), (None, newcomer.chosen)),
+            (Why::Chosen, _) => prop_assert_eq!(Some(named), newcomer.chosen),
             (Why::Placeless(why), Origin::Nowhere(is)) => {
                 prop_assert_eq!((why, named), (is, newcomer.asked));
                 prop_assert!(unbound);

@@ -5,12 +5,12 @@ use crate::{Body, Record, Slot, digest::SlotDigest, ids::SLOTS, samples::slot};
 use std::collections::BTreeSet;
 
 fn digests(source: &State) -> Vec<SlotDigest> {
-    source.digests(slot(0), slot(SLOTS - 1))
+    source.digests(RegionId(1), slot(0), slot(SLOTS - 1))
 }
 
 /// The slots in which the follower differs from the source.
 fn differing(source: &State, follower: &State) -> Vec<Slot> {
-    follower.differing(&source.acts(), &digests(source))
+    follower.differing((source.region(), &source.acts()), &digests(source))
 }
 
 /// The follower with one record changed, or removed if `change` returns `None`.
@@ -49,7 +49,7 @@ proptest! {
         prop_assert_eq!(differing(&source, &follower), []);
         // An earlier digest says nothing about later changes.
         let changed: BTreeSet<Slot> = effects[begin..].iter().map(|effect| effect.key.slot()).collect();
-        let differing = follower.differing(&source.acts(), &before);
+        let differing = follower.differing((source.region(), &source.acts()), &before);
         prop_assert!(differing.iter().all(|slot| !changed.contains(slot)) && differing.is_empty());
     }
 }

@@ -31,7 +31,7 @@ fn happen(state: &mut State, stamp: u64, (namespace, number, happens): (u32, u8,
     let op = match happens {
         Happens::Written(days) => set("v", Expiry::After { ms: days * 24 * 60 * 60_000 }),
         Happens::Destroyed => Op::Destroy,
-        Happens::Leaves => Op::Release { to: RegionId(1) },
+        Happens::Leaves => Op::Release { to: RegionId(1), leaves_area: false },
     };
     // Some operations are on sessions that do not exist, or have moved to another region.
     drop(apply(state, stamp, Command { key: key_of(namespace, number), ..command("any", op) }));

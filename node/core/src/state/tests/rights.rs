@@ -60,7 +60,7 @@ pub(super) fn fenced(home: RegionId, epoch: u32) -> Outcome {
 }
 
 pub(super) fn held(from: &State, home: RegionId, epoch: u32, since: u64) -> Piece {
-    let page = from.held_page(home, since, &Span::all_after(None), ALL);
+    let page = from.held_page((home, RegionId(9)), since, &Span::all_after(None), ALL);
     assert_eq!(page.until, None);
     Piece::Held { asked: u64::MAX, home, epoch, records: sent(page.records) }
 }
@@ -263,7 +263,7 @@ fn a_home_that_takes_over_again_hears_of_an_id_that_others_have_given_to_another
     run(&mut na, T + 8, "any", promise(NA, 5));
     assert_eq!(tell(&mut na, EU, HomeEpochs::new(), held(&eu, NA, 5, T + 6)), Outcome::Count(1));
     assert_eq!(value(&na, T + 9, "s"), Some("another".to_owned()));
-    assert!(!na.orders(na.record(&key("s")).expect("it lives")));
+    assert!(!na.orders(&key("s"), na.record(&key("s")).expect("it lives")));
 }
 
 #[test]

@@ -318,7 +318,7 @@ fn a_page_ends_where_it_is_full_and_what_is_gone_goes_with_it() {
 fn a_session_that_was_given_away_is_known_as_such_where_its_slot_goes() {
     let mut shards = Shards::new();
     run(&mut shards.both[0], T, "{a}1", set("v", Expiry::Default));
-    let given = run(&mut shards.both[0], T, "{a}1", Op::Release { to: RegionId(1) });
+    let given = run(&mut shards.both[0], T, "{a}1", Op::Release { to: RegionId(1), leaves_area: false });
     assert!(matches!(given, Outcome::Written { .. }), "{given:?}");
     while !shards.drive() {}
     let notes = shards.both.each_ref().map(|state| state.meta().given);

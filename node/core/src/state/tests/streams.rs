@@ -15,7 +15,7 @@ pub(super) fn copy(from: &State, to: &mut State, stamp: u64, begin: usize, count
     loop {
         let until = to.copy_reach(&Span::all_after(after.clone()), count);
         let span = Span { until, ..Span::all_after(after.clone()) };
-        let page = from.copy_page(&span, FeedBounds { entries_max: count, bytes_max: u64::MAX });
+        let page = from.copy_page(RegionId(9), &span, FeedBounds { entries_max: count, bytes_max: u64::MAX });
         after = page.until.clone();
         assert!(matches!(absorb(to, stamp, received(page, cursor(begin), span, false)), Outcome::Count(_)));
         if after.is_none() {

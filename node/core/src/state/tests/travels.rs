@@ -73,7 +73,7 @@ impl World {
     }
 
     fn orderers(&self) -> Vec<usize> {
-        let orders = |state: &State| state.record(&key("s")).is_some_and(|record| state.orders(record));
+        let orders = |state: &State| state.record(&key("s")).is_some_and(|record| state.orders(&key("s"), record));
         (0..3).filter(|region| orders(&self.states[*region])).collect()
     }
 }
@@ -93,7 +93,7 @@ proptest! {
                 0 if one != other => world.pull(one, other, count),
                 1 => {
                     let to = RegionId(other as u16);
-                    let outcome = world.does(one, "s", Op::Release { to });
+                    let outcome = world.does(one, "s", Op::Release { to, leaves_area: false });
                     let refused = matches!(outcome, Outcome::Refused(_) | Outcome::Nothing);
                     prop_assert!(refused || world.states[one].home_elsewhere(&key("s")) == Some(to));
                 }
@@ -129,7 +129,7 @@ proptest! {
 fn a_session_that_went_before_anybody_followed_comes_with_the_copy() {
     let (mut from, mut to) = (State::new(RegionId(0), 1), State::new(RegionId(1), 2));
     run(&mut from, T, "s", set("v", Expiry::Default));
-    run(&mut from, T + 1, "s", Op::Release { to: RegionId(1) });
+    run(&mut from, T + 1, "s", Op::Release { to: RegionId(1), leaves_area: false });
     let piece = whole_copy(&from, cursor(1), false);
     let source = Source { region: RegionId(0), shard: ShardId(0) };
     assert_eq!(run(&mut to, T, "any", absorbing(source, T, from.acts(), piece)), Outcome::Count(1));
@@ -142,7 +142,7 @@ fn a_copy_from_before_a_session_came_to_its_new_home_does_not_end_it() {
     let mut world = World::new([1, 2, 3]);
     let before = world.read_copy(1);
     world.does(0, "s", set("v", Expiry::Default));
-    world.does(0, "s", Op::Release { to: RegionId(1) });
+    world.does(0, "s", Op::Release { to: RegionId(1), leaves_area: false });
     world.take_copy(0, 1, before);
     assert_eq!(world.states[0].home_elsewhere(&key("s")), Some(RegionId(1)));
     world.copy(0, 1);
@@ -173,7 +173,7 @@ fn a_request_that_came_before_its_session_is_done_when_it_is_asked_again() {
     world.pull(1, 0, 1);
     let ask = |state: &mut State| asks(state, 1, 1, Op::Increment { by: 1 });
     assert_eq!(ask(&mut world.states[1]), Outcome::Refused(Refusal::Elsewhere { home: RegionId(0) }));
-    world.does(0, "s", Op::Release { to: RegionId(1) });
+    world.does(0, "s", Op::Release { to: RegionId(1), leaves_area: false });
     world.pull(1, 0, 1);
     assert_eq!([ask(&mut world.states[1]), ask(&mut world.states[1])], [Outcome::Count(1), Outcome::Count(1)]);
     assert_eq!(value(&world.states[1], T, "s").as_deref(), Some("1"), "and once");
@@ -185,7 +185,7 @@ fn a_session_whose_time_is_up_on_the_way_ends_at_its_new_home() {
         let mut world = World::new([1, 2, 3]);
         world.does(0, "s", create(Expiry::Default));
         world.pull(1, 0, heard_of_it);
-        world.does(0, "s", Op::Release { to: RegionId(1) });
+        world.does(0, "s", Op::Release { to: RegionId(1), leaves_area: false });
         world.stamp = world.states[0].record(&key("s")).expect("it lives").absolute_deadline;
         world.pull_all();
         let due: Vec<_> = (0..3).flat_map(|region| world.states[region].due(world.stamp, 9)).collect();
@@ -202,7 +202,7 @@ fn a_session_whose_time_is_up_on_the_way_ends_at_its_new_home() {
 fn a_session_does_not_go_while_an_answer_may_be_asked_for_again() {
     let mut state = State::new(RegionId(0), 1);
     assert_eq!(asks(&mut state, 1, 1, Op::Increment { by: 1 }), Outcome::Count(1));
-    let release = || Op::Release { to: RegionId(1) };
+    let release = || Op::Release { to: RegionId(1), leaves_area: false };
     assert_eq!(run(&mut state, T, "s", release()), Outcome::Refused(Refusal::Busy));
     let mut again = restored(&state);
     assert_eq!(run(&mut again, T, "s", release()), Outcome::Refused(Refusal::Busy));
@@ -212,7 +212,11 @@ fn a_session_does_not_go_while_an_answer_may_be_asked_for_again() {
     assert_eq!(asks(&mut state, 0, 2, Op::Destroy), Outcome::Refused(Refusal::Gone));
     assert_eq!(value(&state, T, "s").as_deref(), Some("1"));
     assert!(state.askers(key("s").slot()).is_empty());
-    assert_eq!(run(&mut state, T, "s", Op::Release { to: RegionId(0) }), Outcome::Nothing, "it is there");
+    assert_eq!(
+        run(&mut state, T, "s", Op::Release { to: RegionId(0), leaves_area: false }),
+        Outcome::Nothing,
+        "it is there"
+    );
     let Outcome::Written { version, .. } = run(&mut state, T, "s", release()) else { panic!("it goes") };
     assert_eq!((version.epoch, version.home_epoch), (1, 1));
     assert_eq!(run(&mut state, T, "s", release()), Outcome::Refused(Refusal::Elsewhere { home: RegionId(1) }));

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 fn what_is_to_be_settled_yet_gives_way_to_nobody_to_whom_others_have_given_the_session() {
     let (mut na, mut eu, mut ap, _) = parted();
     run(&mut eu, T + 5, "any", Op::Assume { home: NA, epoch: 5 });
-    let told = does(&mut eu, T + 6, "s", Op::Release { to: AP });
+    let told = does(&mut eu, T + 6, "s", Op::Release { to: AP, leaves_area: false });
     copy(&State::new(EU, 2), &mut ap, false);
     assert_eq!(tell(&mut ap, EU, eu.acts(), changes(0, &told)), Outcome::Count(1));
     let written = does(&mut ap, T + 7, "s", set("ap", Expiry::Default));
@@ -70,7 +70,7 @@ fn outlived(end: Op) -> (State, State, Vec<Effect>) {
 
 #[test]
 fn what_was_written_for_another_home_gives_way_to_no_other_session_before_it_is_settled() {
-    for end in [Op::Destroy, Op::Release { to: AP }] {
+    for end in [Op::Destroy, Op::Release { to: AP, leaves_area: false }] {
         let (mut eu, ap, another) = outlived(end);
         let mine = records(&eu);
         assert_eq!(tell(&mut eu, AP, HomeEpochs::from([(AP, 3)]), changes(0, &another)), fenced(NA, 7));
@@ -126,7 +126,7 @@ fn what_a_region_wrote_is_settled_once_somebody_acts_however_often_it_asked_befo
 /// The first region gives its session to the third one, which writes to it. The second one hears of neither.
 fn taken_in_beyond_the_cut() -> (State, State, Vec<Effect>) {
     let [mut na, eu, mut ap] = together();
-    let told = does(&mut na, T + 5, "s", Op::Release { to: AP });
+    let told = does(&mut na, T + 5, "s", Op::Release { to: AP, leaves_area: false });
     assert_eq!(tell(&mut ap, NA, na.acts(), changes(0, &told)), Outcome::Count(1));
     let written = does(&mut ap, T + 6, "s", set("ap", Expiry::Default));
     (eu, ap, written)
@@ -144,7 +144,7 @@ fn a_session_that_was_taken_in_beyond_the_cut_is_settled_by_the_heir() {
             does(&mut eu, T + 10, "s", set("eu", Expiry::Default));
         }
         run(&mut ap, T + 9, "any", promise(NA, 5));
-        let orphans = orphaned(ap.held_page(NA, T + 5, &Span::all_after(None), ALL).records);
+        let orphans = orphaned(ap.held_page((NA, RegionId(9)), T + 5, &Span::all_after(None), ALL).records);
         assert_eq!(orphans.len(), 1);
         let (tally, effects) = settles(&mut eu, T + 11, NA, orphans);
         assert_eq!((tally.fast_forwarded, tally.journaled), if heir_writes { (0, 1) } else { (1, 0) });
@@ -155,7 +155,7 @@ fn a_session_that_was_taken_in_beyond_the_cut_is_settled_by_the_heir() {
             assert!(effects.iter().all(|effect| effect.told));
             assert_eq!(tell(&mut ap, EU, eu.acts(), changes(0, &effects)), Outcome::Count(0), "it has it");
         }
-        let orders = |state: &State| state.orders(state.record(&key("s")).expect("it lives"));
+        let orders = |state: &State| state.orders(&key("s"), state.record(&key("s")).expect("it lives"));
         assert_eq!((orders(&eu), orders(&ap)), (heir_writes, !heir_writes));
         let last = if heir_writes { "eu" } else { "ap" };
         assert_eq!([&eu, &ap].map(|state| value(state, T + 12, "s")), [Some(last.to_owned()), Some(last.to_owned())]);
@@ -189,7 +189,7 @@ fn what_was_written_before_a_session_was_given_away_beyond_the_cut_is_settled_to
         let (mut na, mut eu, mut ap, _) = parted();
         run(&mut eu, T + 5, "any", Op::Assume { home: NA, epoch: 5 });
         does(&mut na, T + 6, "s", set("alone", Expiry::Default));
-        does(&mut na, T + 7, "s", Op::Release { to });
+        does(&mut na, T + 7, "s", Op::Release { to, leaves_area: false });
         if heir_writes {
             does(&mut eu, T + 8, "s", set("since", Expiry::Default));
         }
@@ -210,7 +210,7 @@ fn what_was_written_before_a_session_was_given_away_beyond_the_cut_is_settled_to
         run(&mut na, T + 11, "any", Op::CaughtUp { home: NA, epoch: 5 });
         let last = Some(if heir_writes { "since" } else { "alone" }.to_owned());
         assert_eq!([&na, &eu, &ap].map(|state| value(state, T + 12, "s")), [last.clone(), last.clone(), last]);
-        let orderers = [&na, &eu, &ap].map(|state| state.orders(state.record(&key("s")).expect("it lives")));
+        let orderers = [&na, &eu, &ap].map(|state| state.orders(&key("s"), state.record(&key("s")).expect("it lives")));
         assert_eq!(orderers, [false, heir_writes || to == EU, !heir_writes && to == AP]);
         assert!(na.meta().given.is_empty(), "everything is known");
         assert!(orphans(&na, NA, 5, T + 5).is_empty(), "what others wrote is not settled once more");
@@ -221,10 +221,10 @@ fn what_was_written_before_a_session_was_given_away_beyond_the_cut_is_settled_to
 fn what_was_given_away_is_not_replaced_before_it_is_settled() {
     let (mut na, mut eu, mut ap, _) = parted();
     does(&mut na, T + 6, "s", set("alone", Expiry::Default));
-    does(&mut na, T + 7, "s", Op::Release { to: AP });
+    does(&mut na, T + 7, "s", Op::Release { to: AP, leaves_area: false });
     // Whoever acts gives the session away, too, and the new home region writes to it.
     run(&mut eu, T + 5, "any", Op::Assume { home: NA, epoch: 5 });
-    let told = does(&mut eu, T + 8, "s", Op::Release { to: AP });
+    let told = does(&mut eu, T + 8, "s", Op::Release { to: AP, leaves_area: false });
     copy(&State::new(EU, 2), &mut ap, false);
     assert_eq!(tell(&mut ap, EU, eu.acts(), changes(0, &told)), Outcome::Count(1));
     let written = does(&mut ap, T + 9, "s", set("ap", Expiry::Default));
@@ -241,7 +241,7 @@ fn what_was_given_away_is_not_replaced_before_it_is_settled() {
 #[test]
 fn a_region_that_goes_on_writing_to_what_it_was_given_keeps_no_other_waiting() {
     let (mut na, _, mut ap, _) = parted();
-    let told = does(&mut na, T + 6, "t", Op::Release { to: AP });
+    let told = does(&mut na, T + 6, "t", Op::Release { to: AP, leaves_area: false });
     let mut late = State::new(AP, 3);
     copy(&State::new(NA, 1), &mut late, false);
     assert_eq!(tell(&mut late, NA, na.acts(), changes(0, &told)), Outcome::Count(1));
@@ -271,7 +271,7 @@ fn two_regions_that_both_order_a_session_agree_when_they_hear_of_each_other() {
         let last = if heir_writes { "eu" } else { "ap" };
         assert_eq!([&eu, &ap].map(|state| value(state, T + 12, "s")), [Some(last.to_owned()), Some(last.to_owned())]);
         assert_eq!(lost(&ap), if heir_writes { vec!["ap"] } else { Vec::new() });
-        let orders = |state: &State| state.orders(state.record(&key("s")).expect("it lives"));
+        let orders = |state: &State| state.orders(&key("s"), state.record(&key("s")).expect("it lives"));
         assert_eq!((orders(&eu), orders(&ap)), (heir_writes, !heir_writes));
     }
 }

@@ -1,6 +1,7 @@
 //! Segments coming and going, and disks without room.
 
 use super::*;
+use crate::env::Disk;
 
 #[tokio::test]
 async fn purged_segments_are_recycled() {
@@ -42,6 +43,35 @@ async fn a_group_that_does_not_purge_keeps_its_segments_and_its_removal_frees_th
     log.group(2).removing().await.unwrap().unwrap();
     settle().await;
     assert_eq!(log.statistics().segments, 1);
+}
+
+#[tokio::test]
+async fn a_renewal_leaves_no_byte_of_purged_entries_in_any_file() {
+    const MARK: &[u8] = b"what must be gone";
+    let mut machine = Machine::new(1);
+    let has_mark = |disk: &SimulatedDisk| {
+        let files = disk.list(DIRECTORY.as_ref()).unwrap().into_iter().filter(|name| name != "LOCK");
+        let mut files = files.map(|name| disk.read(&PathBuf::from(DIRECTORY).join(name), u64::MAX).unwrap());
+        files.any(|bytes| bytes.windows(MARK.len()).any(|window| window == MARK))
+    };
+    let log = machine.open().await;
+    let group = log.group(1);
+    for index in 1..=500 {
+        group.appending(vec![LogEntry { index, bytes: MARK.repeat(50).into() }]).await.unwrap().unwrap();
+        group.purge(index - 1, Bytes::from_static(b"id"));
+        settle().await;
+    }
+    log.renew();
+    settle().await;
+    group.appending(entries(501..=501, 10)).await.unwrap().unwrap();
+    settle().await;
+    assert!(log.is_renewing() && has_mark(&machine.disk), "entry 500 is still needed");
+    group.purge(500, Bytes::from_static(b"id"));
+    settle().await;
+    assert!(!log.is_renewing() && !has_mark(&machine.disk));
+    machine.crash();
+    assert_eq!(machine.open().await.group(1).all(), entries(501..=501, 10));
+    assert!(!has_mark(&machine.disk));
 }
 
 async fn fill(log: &Log, group: u32, size: usize) -> (u64, io::Error) {

@@ -1,6 +1,6 @@
 //! Explains to operators how a home region is chosen.
 
-use super::{HomeChooser, HomeRequest, Region};
+use super::{HomeChooser, Region};
 use crate::world::routing::geo_ip::About;
 use sojourn_core::{
     RegionId,
@@ -42,7 +42,7 @@ impl HomeChooser {
             looked_up,
             place,
             listed: place.country.and_then(|country| self.options.countries.region(country)).map(str::to_owned),
-            decision: self.home(Some(address), HomeRequest::default()),
+            decision: self.home(Some(address), None),
             regions: regions.iter().map(|region| (region.clone(), distance(region))).collect(),
             file: self.geo.file().map(Into::into),
             about: database.about(),
@@ -65,7 +65,6 @@ impl Explanation {
         };
         let (name, named) = (self.name_of(region), self.name_of(instead_of.unwrap_or(region)));
         let reason = match why {
-            Why::Residency => format!("the namespace's sessions must not leave {named}"),
             Why::Chosen => format!("the caller named {named}"),
             Why::Country(country) => format!("the table sends {country} to {named}"),
             Why::Nearest { distance_km, precision } => self.nearest(&named, distance_km, precision),

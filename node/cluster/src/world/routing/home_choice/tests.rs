@@ -82,7 +82,7 @@ fn a_region_alone_has_all_sessions() {
         assert_eq!(explain(&guide, address).0, "home");
     }
     assert_eq!(explain(&guide, "200.160.2.3").1, "no open region says where it is, and home is what is left");
-    let said = guide.home(None, HomeRequest::default()).expect("a home");
+    let said = guide.home(None, None).expect("a home");
     assert_eq!((said.region, said.why), (RegionId(4), Why::Placeless(Placeless::Unsaid)));
 }
 
@@ -95,14 +95,4 @@ fn a_table_for_regions_that_there_are_not_is_said_to_be_one() {
         reason.starts_with("the table sends GB to eu, which this world does not have; na is the nearest"),
         "{reason}"
     );
-}
-
-#[test]
-fn wishes_come_before_places() {
-    let wish = |residency, chosen| {
-        let decided = three().home("81.2.69.142".parse().ok(), HomeRequest { residency, chosen }).expect("a home");
-        (decided.region, decided.why)
-    };
-    assert_eq!(wish(None, Some(RegionId(2))), (RegionId(2), Why::Chosen));
-    assert_eq!(wish(Some(RegionId(0)), Some(RegionId(2))), (RegionId(0), Why::Residency));
 }

@@ -15,8 +15,10 @@ fn leader(world: &World, shard: ShardId) -> (RegionNode, LeaderShard) {
 /// The slots that a page covers, and the sessions on it.
 async fn page_of(world: &World, shard: ShardId) -> (SlotSet, Vec<Key>) {
     let (node, led) = leader(world, shard);
-    let copy = CopyRequest { shard, begin: led.sessions().feed_end(), span: Span::all_after(None) };
-    let CopyReply::Page { slots, records, .. } = page(&node, &led, copy, BOUNDS).await else { panic!("no page") };
+    let copy = CopyRequest { shard, begin: led.sessions().feed_end(), span: Span::all_after(None), residency: 0 };
+    let CopyReply::Page { slots, records, .. } = page(&node, &led, (RegionId(1), copy), BOUNDS).await else {
+        panic!("no page")
+    };
     (slots, records.into_iter().map(|(key, _)| key).collect())
 }
 
@@ -48,6 +50,7 @@ fn sending(world: &World, shard: ShardId, slots: SlotSet, bounds: FeedBounds) ->
     });
     let cursor = led.sessions().feed_end();
     let follow = Follow {
+        residency: 0,
         stream: 1,
         shard,
         slots: slots.clone(),

@@ -1,0 +1,164 @@
+//! Requests for sessions that stay in their area: see [`sojourn_core::residency`].
+//!
+//! No copy says that another area has a session, so every unknown id is looked for in all regions before anything is written. Only
+//! the id is sent for that. A command goes to one region as a whole, so its sessions have to be in one area.
+
+use super::{OrderedBy, SessionRouter};
+use crate::region::{backend::Unavailable, node::Inner, shards::Shard};
+use futures::future::try_join_all;
+use sojourn_consensus::shard::{WriteBatch, WriteError};
+use sojourn_core::{
+    Answer, Command, Key, Op, Outcome, Projection, Refusal, RegionId,
+    command::{MintedIds, MoveStep},
+    control::{ControlState, Region},
+    minted_ids::Provenance,
+    policy::Reads,
+};
+use std::collections::BTreeSet;
+
+/// Where a command is written, or why nowhere.
+pub(super) type Target = Result<RegionId, Refusal>;
+
+impl SessionRouter {
+    /// The regions at which commands are written. All are looked for at once, as each may take a round trip.
+    pub(super) async fn targets_in_areas(&self, held: &Shard, commands: &[Command]) -> Result<Vec<Target>, WriteError> {
+        try_join_all(commands.iter().map(|command| self.target_in_area(held, command))).await
+    }
+
+    async fn target_in_area(&self, held: &Shard, command: &Command) -> Result<Target, WriteError> {
+        let namespace = command.key.namespace();
+        if !is_partial(held, &command.key) || matches!(command.op, Op::Revoke { .. } | Op::Clear { .. }) {
+            return self.target_of(held, command).await.map(Ok);
+        }
+        let mut keys = Vec::new();
+        command.push_keys(&mut keys);
+        let keys: BTreeSet<&Key> = keys.into_iter().filter(|key| key.namespace() == namespace).collect();
+        let found = try_join_all(keys.into_iter().map(|key| self.region_for(held, command, key))).await?;
+        let found: Vec<RegionId> = found.into_iter().flatten().collect();
+        let region = match found.iter().find(|region| **region != self.here).or(found.first()) {
+            Some(region) => *region,
+            None => self.target(held, self.here, &command.key)?,
+        };
+        let residency = held.group.machine().residency();
+        let mut homes = found;
+        command.op.each_step(&command.key, &mut |_, op| homes.extend(comes_from(op)));
+        if !homes.iter().all(|home| residency.allows(region, namespace, *home)) {
+            return Ok(Err(Refusal::Stays));
+        }
+        let is_refused = self.refuses(&command.key, region) && !matches!(command.op, Op::Release { .. });
+        Ok(if is_refused { Err(Refusal::Abroad { region }) } else { Ok(region) })
+    }
+
+    /// The region that orders one of a command's sessions, or in which the command would create it. `None` if that is wherever its
+    /// other sessions are.
+    async fn region_for(&self, held: &Shard, command: &Command, key: &Key) -> Result<Option<RegionId>, WriteError> {
+        match self.place(held, key) {
+            OrderedBy::Here => return Ok(Some(self.here)),
+            OrderedBy::Astray(_) => return Err(WriteError::NotLeader),
+            OrderedBy::Away(region) => return self.once_arrived(held, key, region).await.map(Some),
+            OrderedBy::Nobody(home) => return Err(WriteError::NotActing(home)),
+            OrderedBy::Unknown => {}
+        }
+        match self.minted_in(key).filter(|_| command.rules.minted_ids == MintedIds::New) {
+            Some(_) if *key != command.key => return Ok(None),
+            Some(home) if matches!(command.op, Op::Create { .. }) => return self.target(held, home, key).map(Some),
+            Some(_) | None => {}
+        }
+        let lately = held.updated_staleness().and_then(|copies| copies.found_lately(key));
+        if let Some(region) = lately.filter(|region| self.acting_regions().contains(region)) {
+            return Ok(Some(region));
+        }
+        let searched = self.search(held, key, &Projection::Summary, false).await?;
+        if let Some((region, _)) = searched.found {
+            return Ok(Some(region));
+        }
+        let (mut ends, mut home) = (false, None);
+        command.op.each_step(&command.key, &mut |of, op| match op {
+            _ if of != key => {}
+            Op::Destroy | Op::GetDelete => ends = true,
+            op if comes_from(op).is_some() => home = comes_from(op),
+            op if op.may_create() || matches!(op, Op::Edit { .. }) => home = Some(self.here),
+            _ => {}
+        });
+        if ends && searched.is_partial {
+            self.bury(held, command, key).await?;
+            return Ok(Some(self.here));
+        }
+        let residency = held.group.machine().residency();
+        let home = home.map(|home| if residency.allows(self.here, key.namespace(), home) { self.here } else { home });
+        home.map(|home| self.target(held, home, key)).transpose()
+    }
+
+    /// Ends a session that an area may have which cannot be asked. It takes the tombstone in when it is back.
+    async fn bury(&self, held: &Shard, command: &Command, key: &Key) -> Result<(), WriteError> {
+        let batch = WriteBatch::new(&[Command::new(key.clone(), command.rules, Op::Bury)]);
+        match held.write(&self.agreed.machine().now(), batch).await?[..] {
+            [Outcome::Done] => Ok(()),
+            [Outcome::Refused(Refusal::SlotMoved { .. })] => Err(WriteError::NotLeader),
+            _ => Err(WriteError::NotActing(self.here)),
+        }
+    }
+
+    /// The home region that an id states, if it was minted.
+    fn minted_in(&self, key: &Key) -> Option<RegionId> {
+        match self.agreed.machine().now().provenance(key.namespace(), key.id()) {
+            Provenance::Minted(minted) => Some(minted.region),
+            Provenance::Foreign | Provenance::Forged => None,
+        }
+    }
+
+    /// Whether an id may count as missing although a region that may have it cannot be asked. Otherwise no new visitor could get a
+    /// session anywhere for as long. Not if the id was minted in that area, or the namespace prefers errors.
+    pub(super) fn may_miss(&self, key: &Key, region: RegionId) -> bool {
+        let agreed = self.agreed.machine().now();
+        let policy = agreed.namespaces.get(&key.namespace()).map(|namespace| &namespace.policy);
+        let is_there =
+            |home| self.world.borrow().as_ref().is_some_and(|world| world.residency.is_same_area(home, region));
+        policy.is_some_and(|policy| policy.reads != Reads::Home) && !self.minted_in(key).is_some_and(is_there)
+    }
+
+    /// Whether a session's namespace refuses requests between this region and another one.
+    pub(crate) fn refuses(&self, key: &Key, other: RegionId) -> bool {
+        self.world.borrow().as_ref().is_some_and(|world| {
+            let refuses = world.namespaces.get(&key.namespace()).is_some_and(|known| known.policy.refuses_abroad());
+            refuses && !world.residency.is_same_area(self.here, other)
+        })
+    }
+}
+
+/// The home region of the session that an operation brings under another id. It keeps its area there.
+fn comes_from(op: &Op) -> Option<RegionId> {
+    match op {
+        Op::CopyIn { view, .. } | Op::Move { step: MoveStep::Arrive { view, .. } } => Some(view.home),
+        _other => None,
+    }
+}
+
+/// Whether sessions like this one may exist of which the shard has no copy and expects none soon.
+pub(super) fn is_partial(held: &Shard, key: &Key) -> bool {
+    held.group.machine().audit(|state| state.is_partial(key.namespace()))
+}
+
+/// Whether nobody serves sessions of a home region like this one until a region of its area is back.
+pub(super) fn is_out_of_reach(world: &ControlState, home: &Region, key: &Key) -> bool {
+    world.is_heirless(home) || world.residency.stays(key.namespace()) && world.is_closed(home)
+}
+
+impl Inner {
+    /// An answer as region `to` may see it.
+    pub(crate) fn shown_to(&self, to: RegionId, key: &Key, answer: Answer) -> Answer {
+        let is_live = matches!(answer, Answer::Seen { view: Some(_), .. });
+        let is_withheld = is_live && self.router.get().is_some_and(|router| router.refuses(key, to));
+        if is_withheld { Answer::Withheld(self.options.region) } else { answer }
+    }
+
+    /// Tells a client where to ask for a session of another area.
+    pub(crate) fn refused_abroad(&self, region: RegionId) -> Unavailable {
+        let world = self.world();
+        let name = world.as_ref().and_then(|world| Some(world.regions.get(&region)?.name.clone()));
+        let name = name.unwrap_or_else(|| region.0.to_string());
+        Unavailable::Refused(format!(
+            "the session belongs to another area, and its namespace refuses requests from here: ask region {name}"
+        ))
+    }
+}

@@ -1,0 +1,109 @@
+//! Brings this region in line with where sessions may be held, and tells the world how far it is: see [`Stage`].
+//!
+//! The shards have logged the rule by then, as the first of the duties in `failover`. The leader of the region's system group does the
+//! rest. It has the shards drop their strays, but only once every region has received all that any had sent: a stray may be the only
+//! copy of a session that is on its way. When all regions have done so, nobody can send such a copy any more, and the nodes erase
+//! their files.
+
+use super::{
+    tombstone_collection::TombstoneCollector,
+    undone::{Undone, log_all},
+};
+use crate::region::{backend::Backend, erasure::Erasure};
+use sojourn_core::{
+    Command, NamespaceId, Op,
+    control::{ControlCommand, ControlState, Stage},
+    state::ENDED_PER_APPLY_MAX,
+};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// How often a region looks for sessions that have left its area.
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+
+/// The pause before something is tried again.
+const RETRY_AFTER: Duration = Duration::from_millis(500);
+
+/// Does what is due whenever this node leads its region's system group, until the node is gone.
+pub(crate) async fn run_residency(collector: TombstoneCollector) {
+    let mut world = collector.control.watch();
+    while collector.directory.strong_count() > 0 {
+        let known = world.borrow_and_update().clone().filter(|known| known.residency.version > 0);
+        let Some(known) = known else {
+            if world.changed().await.is_err() {
+                return;
+            }
+            continue;
+        };
+        if collector.node.is_coordinator()
+            && let Err(error) = collector.comply(&known).await
+        {
+            tracing::debug!(reason = %error, "sessions of other areas are dropped and erased later");
+            sleep(RETRY_AFTER).await;
+        } else if let Ok(Err(_gone)) = timeout(LOOK_EVERY, world.changed()).await {
+            return;
+        }
+    }
+}
+
+impl TombstoneCollector {
+    async fn comply(&self, world: &ControlState) -> Result<(), Undone> {
+        let (region, version) = (self.node.here(), world.residency.version);
+        let own = world.regions.get(&region).ok_or(Undone::NotInWorld(region))?;
+        let stage = match world.stage(own) {
+            Stage::Sorting => {
+                self.drop_strays(world).await?;
+                if own.compliance.erased < world.residency.tightened { Stage::Erasing } else { Stage::Done }
+            }
+            Stage::Erasing if world.world_stage() == Stage::Erasing => {
+                self.erase(world.residency.tightened).await?;
+                Stage::Done
+            }
+            Stage::Erasing | Stage::Done => {
+                let has_strays = self.node.shard_reports().await?.values().any(|shard| shard.strays > 0);
+                return if has_strays { self.drop_strays(world).await } else { Ok(()) };
+            }
+        };
+        self.control.propose(ControlCommand::Comply { region, version, stage }).await?;
+        Ok(())
+    }
+
+    /// Drops all strays that were written before the call.
+    async fn drop_strays(&self, world: &ControlState) -> Result<(), Undone> {
+        // Whoever acts for a region that is away may not hold what is on its way there.
+        if !world.is_settled() {
+            return Err(Undone::NotSpread);
+        }
+        let moves = self.node.region().slot_moves.clone();
+        let known = self.find_all_known(world).await?;
+        self.log(Op::Swept { known }).await?;
+        loop {
+            match self.log(Op::DropStrays { count_max: ENDED_PER_APPLY_MAX }).await?.unsigned_abs() {
+                0 => break,
+                1..ENDED_PER_APPLY_MAX => sleep(RETRY_AFTER).await,
+                _ => {}
+            }
+        }
+        // A slot may have taken strays to a shard that was done.
+        let is_parted = self.node.shard_reports().await?.values().any(|shard| shard.is_parted);
+        if is_parted || self.node.region().slot_moves != moves { Err(Undone::Overtaken) } else { Ok(()) }
+    }
+
+    async fn log(&self, op: Op) -> Result<i64, Undone> {
+        let keys = self.node.shard_keys(NamespaceId(0)).into_values();
+        log_all(&self.node, keys.map(|key| Command::internal(key, op.clone())).collect()).await
+    }
+
+    async fn erase(&self, version: u64) -> Result<(), Undone> {
+        let before = self.node.region();
+        let indexes = self.node.shard_reports().await?.into_iter().map(|(id, shard)| (id, shard.index)).collect();
+        let erasure = Erasure { version, indexes };
+        for node in before.members.keys() {
+            self.node.erase_at(*node, &erasure).await?;
+        }
+        // A node may have been given a replica by one that had not erased its files yet.
+        let now = self.node.region();
+        let is_same = now.placement == before.placement && now.members.keys().eq(before.members.keys());
+        if is_same { Ok(()) } else { Err(Undone::Overtaken) }
+    }
+}

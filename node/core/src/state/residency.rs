@@ -1,0 +1,145 @@
+//! What a shard does about [`crate::residency`]: it logs the rule, takes in only what it has a use for, and drops its strays.
+
+use super::{
+    State,
+    apply_context::ApplyContext,
+    bulk::{bounded, count},
+    index::List,
+};
+use crate::{
+    Bug,
+    command::{Outcome, Refusal},
+    ids::{Key, NamespaceId, RegionId},
+    residency::{Residency, is_outline},
+    session::{Body, Fields, Kind, Life, Record, Used, Version},
+    state::{Event, JOURNAL},
+};
+use std::sync::Arc;
+
+/// For how long a session that has left is kept at least. Others may have found it here a moment before, and a write that they
+/// send would create another session if nothing pointed to its new home. No write is on its way for longer.
+const POINTS_MS_MIN: u64 = 2 * super::ON_THE_WAY_MS_MAX;
+
+impl State {
+    /// The rule that the shard has logged.
+    pub fn residency(&self) -> &Arc<Residency> {
+        &self.residency
+    }
+
+    /// Whether this shard may hold a record. If not, it is a stray: it only says where to ask.
+    pub fn may_hold(&self, key: &Key, record: &Record) -> bool {
+        self.residency.may_hold(self.region, key, record)
+    }
+
+    /// Whether sessions of a namespace may exist of which this shard has no copy and expects none soon.
+    pub fn is_partial(&self, namespace: NamespaceId) -> bool {
+        let Residency { staying, pseudonymous, .. } = &*self.residency;
+        staying.contains(&namespace) || pseudonymous.contains(&namespace) && !self.unfollowed.is_empty()
+    }
+
+    /// Whether this shard sends a record to a region.
+    pub fn tells(&self, to: RegionId, key: &Key, record: &Record) -> bool {
+        self.residency.tells((self.region, to), key, record)
+    }
+
+    /// Whether this shard has a use for a record that another region sends.
+    pub(super) fn takes(&self, key: &Key, record: &Record) -> bool {
+        if self.residency.version == 0 || self.plants.has(Bug::CopiesGoAbroad) {
+            return true;
+        }
+        if !self.residency.is_abroad(self.region, key, record) {
+            return !is_outline(record);
+        }
+        let (known, has_travelled) = (self.records.get(key), record.version.home_epoch > 0);
+        if record.life != Life::Live {
+            // The news that a session has left this area may still be on its way here.
+            return has_travelled || known.is_some();
+        }
+        let is_same = |known: &Arc<Record>| known.life == Life::Live && known.incarnation == record.incarnation;
+        let has_left = known.is_some_and(|known| is_same(known) && self.may_hold(key, known));
+        // An earlier copy may still come from a third region of this area, unless all have told what they had by then.
+        has_travelled && (has_left || !is_outline(record) && record.written > self.swept.through)
+    }
+
+    /// How many live records this shard has that it may not hold.
+    pub fn stray_count(&self) -> u64 {
+        let of_list = |(home, namespace, all)| match namespace {
+            JOURNAL => self.strays_of(home, namespace).count() as u64,
+            _sessions => all,
+        };
+        self.lists_abroad().map(of_list).sum()
+    }
+
+    fn lists_abroad(&self) -> impl Iterator<Item = (RegionId, NamespaceId, u64)> {
+        self.index.homes().filter(|(home, namespace, _)| !self.residency.allows(self.region, *namespace, *home))
+    }
+
+    fn strays_of(&self, home: RegionId, namespace: NamespaceId) -> impl Iterator<Item = (&Key, &Arc<Record>)> {
+        let theirs = self.index.living_at_home(namespace, home).flat_map(move |at| self.at(at, List::Living(home)));
+        theirs.filter(move |(key, record)| key.namespace() == namespace && !self.may_hold(key, record))
+    }
+}
+
+impl ApplyContext<'_> {
+    pub(super) fn confine(&mut self, as_of: u64, next: Residency) -> Outcome {
+        let state = &mut *self.state;
+        if as_of <= state.residency_as_of || next.version == state.residency.version {
+            return Outcome::Done;
+        }
+        if state.residency.is_loosened_by(&next) {
+            let before = state.residency.clone();
+            let (here, is_rearranged) = (state.region, before.areas != next.areas);
+            let was_abroad = |region| region != here && (is_rearranged || !before.is_same_area(here, region));
+            state.copy_again(was_abroad);
+            // What former holders wrote is taken only from the region that acts, and their pages are refused until it is here.
+            for (_, right) in state.rights.iter_mut().filter(|(home, right)| was_abroad(**home) && !right.acts) {
+                if right.former.as_ref().is_none_or(|former| !former.is_empty()) {
+                    right.missing_since = Some(0);
+                }
+            }
+        }
+        // A page that was asked for before lacks what may be held from now on.
+        state.swept_at = self.stamp;
+        (state.residency, state.residency_as_of) = (Arc::new(next), as_of);
+        state.hide_revoked_users();
+        Outcome::Done
+    }
+
+    /// Nobody is told: the sessions go on where they are at home.
+    pub(super) fn drop_strays(&mut self, count_max: u64) -> Outcome {
+        let state = &*self.state;
+        let strays = state.lists_abroad().flat_map(|(home, namespace, _)| state.strays_of(home, namespace));
+        let at_home = strays.filter(|(_, record)| record.written <= state.swept.through);
+        let found: Vec<_> = at_home.take(bounded(count_max)).map(|(key, stray)| (key.clone(), stray.clone())).collect();
+        for (key, stray) in &found {
+            if stray.version.home_epoch == 0 || stray.written.saturating_add(POINTS_MS_MIN) <= self.stamp {
+                self.state.forget(key);
+            }
+        }
+        count(found.len())
+    }
+
+    pub(super) fn bury(&mut self, key: &Key) -> Result<Outcome, Refusal> {
+        if self.state.records.contains_key(key) {
+            return Ok(Outcome::Done);
+        }
+        let (home, at) = (self.home()?, self.stamp);
+        let collect_at = at.saturating_add(self.rules.tombstone_ms);
+        let tombstone = Record {
+            incarnation: self.next_incarnation(key),
+            version: self.next_version(key, home, Version::default()),
+            home,
+            kind: Kind::default(),
+            life: Life::Dead { at, collect_at, expired: false }.into(),
+            written: at,
+            idle_timeout_ms: 0,
+            idle_deadline: at,
+            absolute_deadline: at.saturating_add(self.rules.absolute_ms),
+            owner: None,
+            body: Body::Hot(Fields::new()),
+            used: Used::default(),
+        };
+        self.place(key, tombstone, Event::Del);
+        Ok(Outcome::Done)
+    }
+}

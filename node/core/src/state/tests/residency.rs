@@ -1,0 +1,162 @@
+//! Sessions that stay in their area: regions 0 and 1 are one area, region 2 is another.
+
+use crate::{
+    Expiry, Key, NamespaceId, Op, Outcome, Owner, Record, Refusal, RegionId, State,
+    change_feed::FeedCursor,
+    change_stream::{Absorbed, Piece, Source, Span},
+    residency::{Residency, is_pseudonym},
+    samples::{ALL, command, key, received, sent, set},
+    state::{Revocation, UserRevocation},
+    tombstones::Collectable,
+};
+
+const T: u64 = 1_000_000;
+const WEST: RegionId = RegionId(0);
+const NORTH: RegionId = RegionId(1);
+const NA: RegionId = RegionId(2);
+
+fn run(state: &mut State, stamp: u64, id: &str, op: Op) -> Outcome {
+    state.apply(stamp, command(id, op), &mut Vec::new())
+}
+
+fn confine(state: &mut State, version: u64, stays: bool) {
+    let areas = [(WEST, "europe"), (NORTH, "europe"), (NA, "americas")].map(|(id, area)| (id, area.to_owned())).into();
+    let (staying, pseudonymous) = (stays.then_some(NamespaceId(0)).into_iter().collect(), [NamespaceId(0)].into());
+    let residency = Box::new(Residency { version, tightened: 0, areas, staying, pseudonymous, key: 7 });
+    assert_eq!(run(state, T, "any", Op::Confine { as_of: version, residency }), Outcome::Done);
+}
+
+fn confined() -> [State; 3] {
+    [WEST, NORTH, NA].map(|region| {
+        let mut state = State::new(region, 1);
+        confine(&mut state, 1, true);
+        state
+    })
+}
+
+/// Has `to` copy what `from` tells it; returns the keys that it was told of.
+fn copy(from: &State, to: &mut State) -> Vec<Key> {
+    let span = Span::all_after(None);
+    let page = from.copy_page(to.region(), &span, ALL);
+    let told = page.records.iter().map(|(key, _)| key).chain(&page.elsewhere).cloned().collect();
+    let mut piece = received(page, FeedCursor::default(), span, false);
+    if let Piece::Page { asked, .. } = &mut piece {
+        *asked = to.last_stamp() + 1;
+    }
+    let source = Source { region: from.region(), ..Source::default() };
+    let absorbed =
+        to.admit(Absorbed { source, as_of: from.last_stamp(), believed: from.acts(), piece }).expect("admitted");
+    assert!(matches!(run(to, T + 5, "any", Op::Absorb { absorbed: Box::new(absorbed) }), Outcome::Count(_)));
+    told
+}
+
+fn lives(state: &State, id: &str) -> bool {
+    state.record(&key(id)).is_some_and(|record| record.is_live(T + 10))
+}
+
+#[test]
+fn another_area_is_told_only_of_the_end_and_keeps_that_only_if_it_has_the_id() {
+    let [mut west, mut north, mut na] = confined();
+    for id in ["one", "both"] {
+        run(&mut west, T + 1, id, set("west", Expiry::Default));
+    }
+    run(&mut na, T + 2, "both", set("na", Expiry::Default));
+    assert_eq!((copy(&west, &mut north).len(), copy(&west, &mut na).len()), (2, 0));
+    assert!(lives(&north, "one") && lives(&na, "both"));
+    for id in ["one", "both"] {
+        run(&mut west, T + 3, id, Op::Destroy);
+    }
+    copy(&west, &mut na);
+    assert!(na.record(&key("one")).is_none() && !lives(&na, "both"));
+}
+
+#[test]
+fn copies_from_before_go_once_their_home_is_known_to_have_them_and_are_taken_again_when_they_may() {
+    let (mut west, mut na) = (State::new(WEST, 1), State::new(NA, 1));
+    run(&mut west, T, "s", set("v", Expiry::Default));
+    copy(&west, &mut na);
+    confine(&mut west, 1, true);
+    confine(&mut na, 1, true);
+    copy(&west, &mut na);
+    assert_eq!(run(&mut na, T + 6, "any", Op::DropStrays { count_max: 9 }), Outcome::Count(0));
+    assert_eq!(na.stray_count(), 1, "neither a page nor the order drops it before");
+    run(&mut na, T + 6, "any", Op::Swept { known: Collectable { epoch: 1, through: T } });
+    let mut effects = Vec::new();
+    assert_eq!(na.apply(T + 7, command("any", Op::DropStrays { count_max: 9 }), &mut effects), Outcome::Count(1));
+    assert!(effects.is_empty() && na.record_count() == 0, "it has not ended");
+    confine(&mut west, 2, false);
+    confine(&mut na, 2, false);
+    assert!(na.is_partial(NamespaceId(0)) && na.incomplete_regions().eq([(WEST, 0)]));
+    copy(&west, &mut na);
+    assert!(lives(&na, "s") && !na.is_partial(NamespaceId(0)));
+}
+
+#[test]
+fn a_session_leaves_only_if_that_is_meant_and_its_old_area_learns_where_it_went() {
+    let [mut west, mut north, mut na] = confined();
+    run(&mut west, T + 1, "s", set("v", Expiry::Default));
+    copy(&west, &mut north);
+    assert_eq!(
+        run(&mut west, T + 2, "s", Op::Release { to: NA, leaves_area: false }),
+        Outcome::Refused(Refusal::Stays)
+    );
+    run(&mut west, T + 2, "s", Op::Release { to: NA, leaves_area: true });
+    copy(&west, &mut na);
+    run(&mut na, T + 6, "s", set("written in na", Expiry::Default));
+    // West is lost before north has heard of the move, and north asks the others before it takes over.
+    run(&mut north, T + 7, "any", Op::Promise { home: WEST, epoch: 5, holders: [WEST].into() });
+    let records = sent(na.held_page((WEST, NORTH), 0, &Span::all_after(None), ALL).records);
+    assert_eq!(records.iter().map(|(_, record)| record.body_bytes()).collect::<Vec<_>>(), [0]);
+    let take = |state: &mut State, records: Vec<(Key, Record)>, epoch| {
+        let piece = Piece::Held { asked: T + 7, home: WEST, epoch, records };
+        let absorbed = Box::new(Absorbed { source: Source::default(), as_of: 0, believed: [].into(), piece });
+        run(state, T + 8, "any", Op::Absorb { absorbed })
+    };
+    assert_eq!(take(&mut north, records.clone(), 5), Outcome::Count(1));
+    run(&mut north, T + 9, "any", Op::Assume { home: WEST, epoch: 5 });
+    assert_eq!(run(&mut north, T + 9, "s", Op::Touch), Outcome::Refused(Refusal::Elsewhere { home: NA }));
+    assert_eq!(take(&mut na, records, 0), Outcome::Count(0), "an outline never replaces the session");
+}
+
+#[test]
+fn a_region_that_acts_for_another_area_neither_writes_nor_expires_its_old_copies() {
+    let (mut west, mut na) = (State::new(WEST, 1), State::new(NA, 1));
+    run(&mut west, T, "s", set("v", Expiry::After { ms: 100 }));
+    copy(&west, &mut na);
+    confine(&mut na, 1, true);
+    run(&mut na, T + 6, "any", Op::Assume { home: WEST, epoch: 5 });
+    assert!(na.due(T + 200, 9).is_empty());
+    assert_eq!(run(&mut na, T + 7, "s", Op::Touch), Outcome::Refused(Refusal::Elsewhere { home: WEST }));
+}
+
+#[test]
+fn a_destroy_that_could_not_ask_ends_the_session_later() {
+    let [mut west, _, mut na] = confined();
+    run(&mut na, T + 1, "s", set("v", Expiry::Default));
+    assert_eq!(run(&mut west, T + 2, "s", Op::Bury), Outcome::Done);
+    copy(&west, &mut na);
+    assert!(!lives(&na, "s"));
+}
+
+#[test]
+fn users_are_revoked_under_pseudonyms_and_earlier_revocations_hold() {
+    let (mut state, namespace) = (State::new(WEST, 1), NamespaceId(0));
+    let login = |state: &mut State, id, revocation_epoch| {
+        let owner = Some(Box::new(Owner { user: (*b"alice").into(), revocation_epoch, ..Owner::default() }));
+        let (value, expiry, condition) = ((*b"v").into(), Expiry::Default, Default::default());
+        run(state, T, id, Op::Set { value, expiry, condition, get: false, owner })
+    };
+    let revoke = |state: &mut State, user: &[u8], revocation: &Revocation| {
+        let known = vec![UserRevocation { namespace, user: user.into(), revocation: revocation.clone() }];
+        run(state, T, "any", Op::LearnRevocations { known, count_max: 9 })
+    };
+    let once = Revocation::default().revoked_by(NA, T);
+    revoke(&mut state, b"alice", &once);
+    let pseudonym = confined()[2].residency().revoked_as(namespace, b"alice").into_owned();
+    assert_eq!(revoke(&mut state, &pseudonym, &once), Outcome::Refused(Refusal::Unprepared));
+    confine(&mut state, 1, true);
+    assert!(state.meta().revocations[&namespace].keys().all(|user| is_pseudonym(user)));
+    assert_eq!(login(&mut state, "late", 0), Outcome::Refused(Refusal::Revoked { epoch: 1 }));
+    assert_eq!(login(&mut state, "s", 1), Outcome::Done);
+    assert_eq!(revoke(&mut state, &pseudonym, &once.revoked_by(NA, T)), Outcome::Count(1));
+}
