@@ -142,6 +142,11 @@ impl Plan {
         }
     }
 
+    /// Whether they stay when the first one is made. Amid faults a rule is seldom done, and only then have regions all to copy anew.
+    pub fn stays_at_first(&self) -> bool {
+        self.staying() == Staying::FromTheStart || self.seed % 32 < 16
+    }
+
     /// Whether some of those who move sessions say that these may leave their area.
     pub fn leaves_areas(&self) -> bool {
         self.areas && self.seed % 7 < 4

@@ -4,7 +4,7 @@
 //! Two regions with neighbouring numbers make an area, so the last one of an odd number is alone in its own.
 
 use super::Regions;
-use crate::sim::{clock::until, plan::Staying, world::World};
+use crate::sim::{clock::until, world::World};
 use parking_lot::Mutex;
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 use sojourn_cluster::world::control::NotAgreed;
@@ -162,14 +162,14 @@ pub async fn audit(regions: Arc<Regions>, end: watch::Receiver<bool>) {
     }
 }
 
-/// Names the areas, and has the sessions stay if they do so from the start.
+/// Names the areas, and has the sessions stay if they do so at first.
 pub async fn begin(regions: &Regions) {
     let areas = regions.all.iter().map(|world| (world.seat.region, format!("area-{}", area(world.seat.region))));
     let command = ControlCommand::SetAreas { areas: areas.collect(), key: 7, leaves_area: false };
     while !propose(regions, 0, command.clone()).await {
         sleep(Duration::from_millis(LOOK_EVERY_MS)).await;
     }
-    if regions.plan.staying() == Staying::FromTheStart {
+    if regions.plan.stays_at_first() {
         insist(regions, Stay::Area).await;
         until_done(regions).await;
     }

@@ -1,7 +1,8 @@
 //! Sessions stay: once the world says so, no replica has a living session of another area, and no file has a value of one.
 //!
 //! Excused is what was at home in the area at some time since the rule was made. That its replicas drop it, too, is demanded where the
-//! run settles. And a session leaves its area only if somebody has asked for that.
+//! run settles. An entry of the journal stays where the conflict was, wherever its session goes. And
+//! a session leaves its area only if somebody has asked for that.
 
 use super::{Evidence, Findings};
 use crate::sim::{
@@ -12,7 +13,10 @@ use crate::sim::{
     },
 };
 use sojourn_core::{Body, Key, RegionId, state::JOURNAL};
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// Compares what the auditor has found with where the sessions were at home.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
@@ -21,17 +25,20 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         return;
     }
     let sessions = sessions_by_mark(evidence);
+    let journaled = journaled(evidence);
     let mut broken = BTreeMap::new();
     for ((since, region, find), Place { at, node, file }) in evidence.regions.audit.found() {
-        let key = match &find {
-            Find::Session(key, _) => key,
+        let (key, until) = match &find {
+            Find::Session(key, _) => (key, at),
+            Find::Mark(mark) if journaled.contains(&(area(region), mark.clone())) => continue,
             Find::Mark(mark) => match sessions.get(mark) {
-                Some(key) => *key,
+                // A write is in the log before it is applied.
+                Some((key, applied)) => (*key, at.max(*applied)),
                 // The write was refused, so no session has this value.
                 None => continue,
             },
         };
-        if was_at_home(evidence.reference.history(key), region, since, at) {
+        if was_at_home(evidence.reference.history(key), region, since, until) {
             findings.coverage.count(if file.is_some() {
                 "values found in their area"
             } else {
@@ -46,23 +53,36 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     for (key, history) in &evidence.reference.histories {
         for change in history.iter().filter(|change| area(change.record.home) != area(change.by.home)) {
             findings.coverage.count("sessions moved to another area");
-            if plan.staying() == Staying::FromTheStart && !plan.leaves_areas() {
+            if plan.staying() == Staying::FromTheStart && !plan.turns_in_the_end() && !plan.leaves_areas() {
                 findings.report(format!("{key:?} has left its area unasked, by {:?}", change.by));
             }
         }
     }
 }
 
-/// The session that each marked value was written to.
-fn sessions_by_mark<'a>(evidence: &'a Evidence<'_>) -> BTreeMap<String, &'a Key> {
+/// The session that each marked value was written to, and when.
+fn sessions_by_mark<'a>(evidence: &'a Evidence<'_>) -> BTreeMap<String, (&'a Key, Duration)> {
     let mut sessions = BTreeMap::new();
     for (key, history) in evidence.reference.histories.iter().filter(|(key, _)| key.namespace() != JOURNAL) {
         for change in history {
             let Body::Hot(fields) = &change.record.body else { continue };
-            sessions.extend(fields.iter().flat_map(|(_, value)| marks(value)).map(|mark| (mark, key)));
+            for mark in fields.iter().flat_map(|(_, value)| marks(value)) {
+                sessions.entry(mark).or_insert((key, change.by.at));
+            }
         }
     }
     sessions
+}
+
+/// The marks in entries of the journal, each with the area that the entry is at home in.
+fn journaled(evidence: &Evidence<'_>) -> BTreeSet<(u16, String)> {
+    let mut journaled = BTreeSet::new();
+    let entries = evidence.reference.histories.iter().filter(|(key, _)| key.namespace() == JOURNAL);
+    for Change { record, .. } in entries.flat_map(|(_, history)| history) {
+        let Body::Hot(fields) = &record.body else { continue };
+        journaled.extend(fields.iter().flat_map(|(_, value)| marks(value)).map(|mark| (area(record.home), mark)));
+    }
+    journaled
 }
 
 /// Whether a session under the id was at home in the area of `region` at some time from `since` to `until`.
