@@ -1,7 +1,7 @@
 //! Calls that write one session.
 
 use super::{Api, NamespaceScope};
-use crate::{region::backend::LOGIN_SINCE};
+use crate::region::backend::LOGIN_SINCE;
 use sojourn_core::{
     Command, Expiry, Fields, Key, Kind, Op, Outcome, Owner, Projection, Refusal, Request, Rules, Slot, Stamp, Token,
     Version,

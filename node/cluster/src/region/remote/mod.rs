@@ -20,6 +20,7 @@ use super::{
         reports::{RegionFormats, RegionTrace},
     },
     backend::Unavailable,
+    requests::moving_sessions::migration,
     shards::Shard,
 };
 use crate::edge::KeyMark;
@@ -267,6 +268,17 @@ impl SessionRouter {
             regions.retain(|region| !world.regions.contains_key(region) || acts(region));
         }
         regions
+    }
+
+    /// Those of them that may order a session which is unknown here. While a namespace moves from another store, one region orders
+    /// all its sessions, and the others only point there.
+    fn may_order(&self, key: &Key) -> Vec<RegionId> {
+        match migration(&self.agreed.machine().now(), Some(key)) {
+            Some(migration) => {
+                self.acting(migration.region, key).filter(|region| *region != self.here).into_iter().collect()
+            }
+            None => self.acting_regions(),
+        }
     }
 
     /// Checks that an answer from another region may still be passed on: this node has to lead the shard, and the

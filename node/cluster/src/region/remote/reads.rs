@@ -129,7 +129,7 @@ impl SessionRouter {
     ) -> Vec<(RegionId, Result<Answer, Unavailable>)> {
         let ask =
             |region| self.regions.read(region, key.clone(), projection.clone()).map(move |answer| (region, answer));
-        let asked = self.acting_regions().into_iter().map(ask);
+        let asked = self.may_order(key).into_iter().map(ask);
         if !is_partial(held, key) {
             return join_all(asked).await;
         }

@@ -267,7 +267,7 @@ fn migration_of<'a>(region: &'a RegionState, key: &Key) -> Option<&'a Migration>
 }
 
 /// The same, if the old store still has a say in what is answered.
-fn migration<'a>(region: &'a RegionState, key: Option<&Key>) -> Option<&'a Migration> {
+pub(crate) fn migration<'a>(region: &'a RegionState, key: Option<&Key>) -> Option<&'a Migration> {
     migration_of(region, key?).filter(|migration| migration.phase != Phase::Alone)
 }
 
