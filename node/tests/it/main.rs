@@ -22,6 +22,7 @@ mod packages;
 mod process;
 mod refuse;
 mod released;
+mod residency;
 mod resp;
 mod scripts;
 mod sealing;

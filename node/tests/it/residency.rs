@@ -1,0 +1,295 @@
+//! Sessions stay in their area, in a world of real processes with three areas. In the end all bytes on all disks are searched.
+
+use super::dev::{World, entry, eu, na};
+use sha2::{Digest, Sha256};
+use sojourn_client::{Client, NewSession, Owner, Patch};
+use sojourn_test_kit::{said, until, until_found};
+use std::{cell::RefCell, collections::BTreeSet, fs, process::Command};
+
+/// The Redis ports of the regions. One node each is enough here: the simulation erases regions of three.
+const NA: u16 = na(0);
+const EU: u16 = eu(0);
+const APAC: u16 = 200 + NA;
+const NORTH: u16 = 300 + NA;
+
+const EUROPE: &[&str] = &["eu", "north"];
+const AMERICAS: &[&str] = &["na"];
+const ASIA: &[&str] = &["apac"];
+const ALL: &[&str] = &["apac", "eu", "na", "north"];
+
+struct Story {
+    world: World,
+    /// Texts that were stored, each with the regions that may have it.
+    marks: RefCell<Vec<(String, &'static [&'static str])>>,
+}
+
+#[test]
+fn no_byte_of_a_session_is_on_a_disk_outside_its_area() {
+    let world = World::start(400, &["--regions", "na,eu,apac,north", "--nodes", "1"]);
+    let story = Story { world, marks: RefCell::default() };
+    story.what_was_everywhere_is_erased();
+    story.sessions_come_in_by_every_way();
+    story.marks_are_only_in_their_areas();
+    story.requests_from_elsewhere_can_be_refused();
+    story.only_its_area_takes_over_for_a_region();
+    story.a_region_that_is_alone_is_waited_for();
+    story.marks_are_only_in_their_areas();
+    story.sessions_leave_their_area_only_if_that_is_meant();
+    story.the_setting_is_changed_there_and_back();
+    story.marks_are_only_in_their_areas();
+}
+
+impl Story {
+    /// A text for a session of this area. It looks random, so that no compression hides it.
+    fn mark(&self, area: &'static [&'static str]) -> String {
+        let mut marks = self.marks.borrow_mut();
+        let mark: String =
+            Sha256::digest(marks.len().to_be_bytes())[..16].iter().map(|byte| format!("{byte:02x}")).collect();
+        marks.push((mark.clone(), area));
+        mark
+    }
+
+    /// For each mark, the regions in whose directories it is: logs, engines, snapshots, audit logs and the nodes' own lines.
+    fn search(&self) -> Vec<(String, &'static [&'static str], BTreeSet<String>)> {
+        let marks = self.marks.borrow();
+        let mut grep = Command::new("grep");
+        grep.env("LC_ALL", "C")
+            .args(["-raoFs", "--devices=skip"])
+            .args(marks.iter().flat_map(|(mark, _)| ["-e", mark]));
+        let found = said(grep.arg(".").current_dir(&self.world.data_dir)).out;
+        let regions_with = |mark: &String| {
+            let files = found.lines().filter(|line| line.ends_with(mark));
+            files.filter_map(|line| Some(line.strip_prefix("./")?.split_once('-')?.0.to_owned())).collect()
+        };
+        marks.iter().map(|(mark, area)| (mark.clone(), *area, regions_with(mark))).collect()
+    }
+
+    fn marks_are_only_in_their_areas(&self) {
+        for (at, (mark, area, regions)) in self.search().into_iter().enumerate() {
+            assert!(
+                regions.iter().all(|region| area.contains(&region.as_str())),
+                "mark {at}, {mark} of {area:?}, is in {regions:?}"
+            );
+        }
+    }
+
+    fn is_found_in(&self, mark: &str, regions: &[&str]) {
+        let holders = || self.search().into_iter().find(|(other, ..)| other == mark).map(|(.., regions)| regions);
+        until_found(&format!("{mark} is found in {regions:?}"), holders, |found| found.iter().flatten().eq(regions));
+    }
+
+    fn set(&self, port: u16, id: &str, value: &str) {
+        assert_eq!(self.world.answer_at(port, &format!("SET {id} {value} EX 3600")), "+OK");
+    }
+
+    fn is_read_everywhere(&self, id: &str, value: &str) {
+        for port in [EU, NORTH, NA, APAC] {
+            until_found(
+                &format!("{id} is read at {port}"),
+                || self.world.answer_at(port, &format!("GET {id}")),
+                |read| read == value,
+            );
+        }
+    }
+
+    fn phase(&self, port: u16, region: &str) -> String {
+        let status = self.world.shown_at(port + 1, &["region", "status"]);
+        entry(&status["regions"], "region", region)["phase"].as_str().unwrap_or_default().to_owned()
+    }
+
+    fn what_was_everywhere_is_erased(&self) {
+        let world = &self.world;
+        until("the regions agree", || ALL.iter().all(|region| self.phase(EU, region) == "serving"));
+        let (early, ended) = (self.mark(EUROPE), self.mark(EUROPE));
+        self.set(EU, "early", &early);
+        self.set(EU, "ended", &ended);
+        self.is_found_in(&ended, ALL);
+        world.change_at(EU, "DEL ended", ":1", ":0");
+        world.run(&["namespace", "set", "default", "--stay", "area"]).reports(1, &["is in no area"]);
+        world.done(&["region", "areas", "set", "europe=eu,north", "americas=na", "asia=apac"]);
+        world.done(&["namespace", "set", "default", "--stay", "area"]);
+        self.marks_are_only_in_their_areas();
+        self.is_read_everywhere("early", &early);
+        assert_eq!([NA, NORTH].map(|port| world.answer_at(port, "DBSIZE")), [":0", ":1"]);
+    }
+
+    fn sessions_come_in_by_every_way(&self) {
+        let world = &self.world;
+        for (port, id, area) in [(EU, "sess:eu", EUROPE), (NA, "sess:na", AMERICAS), (APAC, "sess:apac", ASIA)] {
+            self.set(port, id, &self.mark(area));
+            // Whoever writes it next, it stays where it is.
+            for port in [NA, APAC, NORTH] {
+                let value = self.mark(area);
+                self.set(port, id, &value);
+                self.is_read_everywhere(id, &value);
+            }
+        }
+        for command in ["HSET cart", "RPUSH list", "SADD set"] {
+            for port in [EU, NA] {
+                let answer = world.answer_at(port, &format!("{command} {} {}", self.mark(EUROPE), self.mark(EUROPE)));
+                assert!(answer.starts_with(':'), "{command}: {answer}");
+            }
+        }
+        for port in [EU, APAC] {
+            let value = self.mark(EUROPE);
+            let script = format!(
+                "EVAL \"redis.call('GET',KEYS[1]) return redis.call('SET',KEYS[1],ARGV[1])\" 1 scripted {value}"
+            );
+            assert_eq!(world.answer_at(port, &script), "+OK");
+            self.is_read_everywhere("scripted", &value);
+        }
+        self.a_session_keeps_its_area_under_another_id();
+        self.sessions_come_in_by_grpc();
+        self.sessions_come_in_by_migration();
+        self.sessions_come_in_by_restore();
+    }
+
+    fn a_session_keeps_its_area_under_another_id(&self) {
+        let value = self.mark(EUROPE);
+        self.set(EU, "name:0", &value);
+        // Some of these ids are in one shard, others in two.
+        for step in 0..6 {
+            self.world.change_at(NA, &format!("RENAME name:{step} name:{}", step + 1), "+OK", "-ERR no such key");
+        }
+        self.is_read_everywhere("name:6", &value);
+        self.set(EU, "{one}eu", &self.mark(EUROPE));
+        self.set(NA, "{one}na", &self.mark(AMERICAS));
+        let joined = self.world.answer_at(NA, "RENAME {one}eu {one}na");
+        assert!(joined.starts_with('-') && joined.contains("area"), "{joined}");
+    }
+
+    fn sessions_come_in_by_grpc(&self) {
+        let [cart, theme, user] = [(); 3].map(|()| self.mark(EUROPE));
+        tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+            // An application in America serves a user in England.
+            let client = Client::connect([self.world.at(NA - 1)]).await.expect("connected");
+            let client = client.on_behalf_of([81, 2, 69, 142].into());
+            let visitor = client.create(NewSession::new().field("cart", cart.clone())).await.expect("created");
+            let owner = Owner::from(client.begin_login(&user).await.expect("begun"));
+            let session =
+                client.log_in(&visitor.id, Patch::new().set("theme", theme).owner(owner)).await.expect("logged in");
+            let read = client.get(&session.id).await.expect("read").expect("it lives");
+            assert_eq!(read.text("cart"), Some(cart.as_str()));
+            let revoked = client.revoke_everywhere(&user, sojourn_test_kit::PATIENCE).await.expect("revoked");
+            assert_eq!(client.get(&session.id).await.expect("read"), None, "{revoked:?}");
+        });
+        self.is_found_in(&cart, EUROPE);
+    }
+
+    fn sessions_come_in_by_migration(&self) {
+        let (world, files, value) = (&self.world, tempfile::tempdir().expect("a directory"), self.mark(EUROPE));
+        let session = format!(r#"{{"cookie":{{"originalMaxAge":null,"path":"/"}},"cart":"{value}"}}"#);
+        fs::write(files.path().join("old.json"), session).expect("written");
+        let at_eu = |arguments: &[&str]| world.done_at(EU + 1, arguments);
+        at_eu(&["namespace", "create", "moved", "--db", "2", "--stay", "area"]);
+        at_eu(&["migrate", "start", "moved", "--url", &format!("file:{}", files.path().display())]);
+        for _ in 2..=3 {
+            until("the next phase begins", || world.run_at(EU + 1, &["migrate", "advance", "moved"]).code == 0);
+        }
+        self.is_found_in(&value, EUROPE);
+        let read = || world.send(NA, "SELECT 2\r\nGET sess:old\r\nQUIT\r\n").collect::<String>();
+        until_found("it is read from elsewhere", read, |read| read.contains(&value));
+        until("Sojourn answers", || world.run_at(EU + 1, &["migrate", "advance", "moved"]).code == 0);
+        let newcomer = format!(
+            "SELECT 2\r\nGET sess:new\r\nSET sess:new '{{\"cart\":\"{}\"}}' EX 3600\r\nQUIT\r\n",
+            self.mark(EUROPE)
+        );
+        let answers = || world.send(APAC, &newcomer).collect::<String>();
+        until_found("a new visitor is served elsewhere", answers, |answers| {
+            answers.ends_with("+OK+OK") && !answers.contains("-CLUSTERDOWN")
+        });
+    }
+
+    fn sessions_come_in_by_restore(&self) {
+        let (world, files, value) = (&self.world, tempfile::tempdir().expect("a directory"), self.mark(EUROPE));
+        let backup = files.path().join("europe").display().to_string();
+        let in_saved =
+            |port, command: &str| world.send(port, &format!("SELECT 3\r\n{command}\r\nQUIT\r\n")).collect::<String>();
+        world.done(&["namespace", "create", "saved", "--db", "3", "--stay", "area"]);
+        until("it is written", || in_saved(EU, &format!("SET kept {value} EX 3600")) == "+OK+OK+OK");
+        world.run(&["backup", &backup, "--area", "europe"]).reports(1, &["europe"]);
+        world.done_at(EU + 1, &["backup", &backup, "--area", "europe"]);
+        world.done(&["namespace", "drop", "saved"]);
+        until("it is dropped", || {
+            [NA, NORTH].iter().all(|port| world.run_at(port + 1, &["namespace", "show", "saved"]).code == 1)
+        });
+        let restore = ["restore", &backup, "--namespace", "saved", "--accept-revived"];
+        world.run(&restore).reports(1, &["--leave-area"]);
+        world.done_at(NORTH + 1, &restore);
+        until_found("it is read from elsewhere", || in_saved(APAC, "GET kept"), |read| read.contains(&value));
+    }
+
+    fn requests_from_elsewhere_can_be_refused(&self) {
+        let world = &self.world;
+        world.set_default(&[("abroad", "refuse")]);
+        for command in ["GET sess:eu".to_owned(), format!("SET sess:eu {}", self.mark(&[]))] {
+            until_found("it is refused", || world.answer_at(NA, &command), |answer| answer.ends_with("ask region eu"));
+        }
+        assert!(!world.answer_at(NORTH, "GET sess:eu").starts_with('-'));
+        self.set(NA, "newcomer", &self.mark(AMERICAS));
+        world.set_default(&[("abroad", "forward")]);
+    }
+
+    fn only_its_area_takes_over_for_a_region(&self) {
+        let (world, before, meanwhile) = (&self.world, self.mark(EUROPE), self.mark(EUROPE));
+        self.set(EU, "lost", &before);
+        self.is_found_in(&before, EUROPE);
+        world.dev(&["kill", "eu"]).done();
+        until_found("north has taken over", || world.redis_at(NA, "GET lost"), |read| *read == before);
+        self.set(APAC, "lost", &meanwhile);
+        world.dev(&["start", "eu"]).done();
+        until("eu has its sessions back", || {
+            world.run(&["region", "failback", "eu", "--yes"]);
+            self.phase(EU, "eu") == "serving" && self.phase(NA, "eu") == "serving"
+        });
+        self.is_read_everywhere("lost", &meanwhile);
+    }
+
+    fn a_region_that_is_alone_is_waited_for(&self) {
+        let (world, kept) = (&self.world, self.mark(ASIA));
+        self.set(APAC, "closed", &kept);
+        self.set(APAC, "logged-out", &self.mark(ASIA));
+        let anywhere =
+            |port, command: &str| world.send(port, &format!("SELECT 4\r\n{command}\r\nQUIT\r\n")).collect::<String>();
+        world.done(&["namespace", "create", "anywhere", "--db", "4"]);
+        until("it is written", || anywhere(APAC, "SET free v EX 3600") == "+OK+OK+OK");
+        until("it is copied", || [NA, EU, NORTH].iter().all(|port| anywhere(*port, "DBSIZE") == "+OK:1+OK"));
+        world.dev(&["kill", "apac"]).done();
+        until("what need not stay goes on", || anywhere(NA, "APPEND free w").contains(":"));
+        self.set(NA, "visitor", &self.mark(AMERICAS));
+        assert_eq!(world.answer_at(EU, "DEL logged-out"), ":0");
+        world.dev(&["start", "apac"]).done();
+        until("it takes over again by itself", || {
+            ALL.len() == [NA, EU, APAC, NORTH].iter().filter(|port| self.phase(**port, "apac") == "serving").count()
+        });
+        self.is_read_everywhere("closed", &kept);
+        self.is_read_everywhere("logged-out", "$-1");
+    }
+
+    fn sessions_leave_their_area_only_if_that_is_meant(&self) {
+        let (world, inside, leaving) = (&self.world, self.mark(EUROPE), self.mark(AMERICAS));
+        self.set(EU, "inside", &inside);
+        self.set(EU, "leaving", &leaving);
+        world.done(&["session", "move", "inside", "--to", "north"]);
+        world.run(&["session", "move", "inside", "--to", "na"]).reports(1, &["--leave-area"]);
+        world.done(&["session", "move", "leaving", "--to", "na", "--leave-area"]);
+        self.is_read_everywhere("inside", &inside);
+        self.is_read_everywhere("leaving", &leaving);
+        let later = self.mark(AMERICAS);
+        self.set(NORTH, "leaving", &later);
+        self.is_read_everywhere("leaving", &later);
+        self.is_found_in(&later, AMERICAS);
+    }
+
+    fn the_setting_is_changed_there_and_back(&self) {
+        let (world, value) = (&self.world, self.mark(EUROPE));
+        self.set(EU, "last", &value);
+        world.done(&["namespace", "set", "default", "--stay", "anywhere"]);
+        let counts = || [NA, EU, APAC, NORTH].map(|port| world.answer_at(port, "DBSIZE"));
+        until_found("every region has all", counts, |counts| counts.iter().all(|count| *count == counts[0]));
+        self.is_found_in(&value, ALL);
+        world.done(&["namespace", "set", "default", "--stay", "area"]);
+        self.is_read_everywhere("last", &value);
+        self.is_found_in(&value, EUROPE);
+    }
+}
