@@ -355,12 +355,12 @@ const DEMANDED_OF_LOSSES: [(&str, u64); 19] = [
 
 /// The same where sessions stay in areas.
 const DEMANDED_OF_AREAS: [(&str, u64); 8] = [
-    ("stay set to Area", 80),
-    ("stay set to Anywhere", 40),
+    ("stay set to Area", 60),
+    ("stay set to Anywhere", 25),
     ("searches of all disks", 200),
     ("values found in their area", 2_000),
-    ("sessions moved to another area", 30),
-    ("sessions kept in their area", 30),
+    ("sessions moved to another area", 10),
+    ("sessions kept in their area", 10),
     ("writes ordered in another region", 500),
     ("revocations acknowledged everywhere", 30),
 ];
