@@ -26,8 +26,8 @@ const BASE_PORT: u16 = 11_400;
 
 const REGIONS: [&str; 3] = ["na", "eu", "apac"];
 
-/// 2026-12-27, 0:00 UTC, soon after the latest data was written: its sessions end 400 days later.
-const THAT_DAY_MS: u64 = 1_798_329_600_000;
+/// 2026-12-27, 6:00 UTC, soon after the latest data was written: its sessions end 400 days later.
+const THAT_DAY_MS: u64 = 1_798_351_200_000;
 
 /// How long a world may take to answer one question before that is asked again.
 const TRY_MAX: Duration = Duration::from_secs(20);
@@ -205,7 +205,7 @@ async fn look(connection: &mut MultiplexedConnection, kind: &str, key: &str) -> 
 async fn worlds_of_earlier_builds_open_whole() {
     opens("bc39559-stopped").await;
     opens("bc39559-killed").await;
-    for format in 4..=10 {
+    for format in 4..=11 {
         opens(&format!("format-{format}-stopped")).await;
     }
 }
