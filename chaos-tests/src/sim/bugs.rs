@@ -34,7 +34,7 @@ pub const BUGS: [(&str, Stage, u64, Bug); 49] = [
     ("forwarded-writes-forgotten", World, 2, Bug::ForwardedWritesForgotten),
     ("epoch-lowered-by-travel", World, 1, Bug::EpochLoweredByTravel),
     ("revokes-by-wall-clock", World, 2, Bug::RevokesByWallClock),
-    ("lease-from-receipt", Losses, 10, Bug::LeaseFromReceipt),
+    ("lease-from-receipt", Losses, 13, Bug::LeaseFromReceipt),
     ("skips-old-lease", Losses, 5, Bug::SkipsOldLease),
     ("fences-by-term-alone", Losses, 2, Bug::FencesByTermAlone),
     ("drops-orphans", Losses, 4, Bug::DropsOrphans),
