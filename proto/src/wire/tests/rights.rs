@@ -1,7 +1,7 @@
 //! Rights and promises, as logged by shards and stored in snapshots.
 
 use super::{command, holds, key};
-use crate::wire::encode;
+use crate::wire::{encode, encode_in};
 use sojourn_core::{
     Body, Fields, Incarnation, Kind, Life, Op, Outcome, Record, Refusal, RegionId, ShardId, SlotSet, State, Used,
     Version,
@@ -103,11 +103,12 @@ fn tags_of_rights_are_pinned() {
         &[40, 3, 172, 2],
         &[41, 3, 172, 2],
         &[42, 4],
-        &[44, 3],
+        &[44, 3, 0],
         &[45, 172, 2, 9],
         &[50],
         &[43, 5, 3, 172, 2, 1, 0],
     ];
     assert_eq!(encoded, expected);
+    assert_eq!(encode_in(10, &Op::Release { to: HOME, leaves_area: false }), Ok(vec![44, 3]));
     assert_eq!(encode(&Refusal::Fenced { home: HOME, epoch: 7 }), [18, 3, 7]);
 }
