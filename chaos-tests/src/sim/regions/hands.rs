@@ -143,7 +143,7 @@ impl Hands {
             }
             if let Some(Region { phase: Phase::CatchingUp { handover, .. }, cut, .. }) = before.regions.get(home) {
                 let mut cut = cut.clone();
-                cut.extend(handover.gaps(|_| true));
+                cut.extend(handover.gaps(|other| before.may_succeed(*home, other)));
                 self.openings.push(Opening {
                     home: *home,
                     epoch: now.epoch,
