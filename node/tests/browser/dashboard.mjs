@@ -27,6 +27,12 @@ const browser = await chromium.launch({
 
 const troubles = [];
 
+/** How full this machine's disk is, is not the question here. Runs in the page. */
+function overlookTheDisk() {
+  const parse = JSON.parse;
+  JSON.parse = (text) => parse(text, (name, value) => (name === "alerts" && Array.isArray(value) ? value.filter(({ kind }) => kind !== "disk_fills") : value));
+}
+
 /** A new page for somebody new. Whatever it logs as an error, or asks of others, fails the test. */
 async function open(options = {}, prepare = () => {}, waitUntil = "load") {
   const context = await browser.newContext({ viewport: SIZES.desktop, ...options });
@@ -37,6 +43,7 @@ async function open(options = {}, prepare = () => {}, waitUntil = "load") {
   const isExpected = (text) => /^(Failed to load resource|WebSocket connection)/.test(text);
   page.on("console", (line) => line.type() === "error" && !isExpected(line.text()) && troubles.push(line.text()));
   page.on("request", (request) => new URL(request.url()).origin === PAGE || troubles.push(`asks ${request.url()}`));
+  await page.addInitScript(overlookTheDisk);
   await prepare(page);
   // The node sends browsers from its root to the dashboard.
   await page.goto(PAGE, { waitUntil });
@@ -45,7 +52,9 @@ async function open(options = {}, prepare = () => {}, waitUntil = "load") {
 }
 
 const dev = (...act) => execFileSync(SOJOURN, ["dev", ...act, "--data-dir", DATA_DIR]);
-const headline = (page, text) => page.getByRole("heading", { level: 1, name: text }).waitFor();
+const headline = (page, text) =>
+  page.getByRole("heading", { level: 1, name: text }).waitFor().catch(async () =>
+    assert.fail(`not "${text}" but:\n${await page.locator("#now").innerText()}\n${troubles.join("\n")}`));
 const press = (page, name) => page.getByRole("button", { name }).first().click();
 const row = (page, name) => page.getByRole("row", { name: new RegExp(`^${name}\\b`) });
 
