@@ -80,13 +80,17 @@ impl Driver {
     /// Carries out the duties whenever this node leads its region's system group, until the node is gone.
     pub async fn run(self) {
         let mut world = self.control.watch();
-        let (mut due, mut background) = (None, BackgroundDuties::default());
+        let (mut due, mut background, mut rule) = (None, BackgroundDuties::default(), 0);
         while self.directory.strong_count() > 0 {
             let coordinates = self.node.is_coordinator();
             let is_due = due.is_none_or(|at| at <= Instant::now());
             let known = world.borrow_and_update().clone();
             match known {
                 Some(known) if coordinates && is_due => {
+                    // A copy that began under another rule of residency may lack sessions, and must not end after the new one is logged.
+                    if std::mem::replace(&mut rule, known.residency.version) != rule {
+                        background = BackgroundDuties::default();
+                    }
                     let (round, ended) = background.beside(self.round(&known)).await;
                     let pause = match round {
                         // The plan may contain duties that have ended since: plan again before starting them.
