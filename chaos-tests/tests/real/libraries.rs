@@ -1,10 +1,13 @@
-//! The usual Redis clients connect by `rediss://` as a user, with their defaults.
+//! The usual Redis clients work with their defaults: by `rediss://` as a user, and as clients of a cluster.
 //!
 //! Those of Java are missing: Debian has no package of Jedis or Lettuce.
 
 use crate::app::{copy_from, install_npm, install_pip, required};
-use anyhow::ensure;
-use sojourn_chaos_tests::process::{PASSWORD, RegionOptions, SecuredRegion, USER, run};
+use anyhow::{Context, ensure};
+use sojourn_chaos_tests::{
+    process::{PASSWORD, Region, RegionOptions, SecuredRegion, USER, run},
+    resp::text,
+};
 use std::process::Command;
 
 /// How long a client may take to connect, write and read.
@@ -39,4 +42,48 @@ fn the_usual_libraries_connect_over_tls_as_a_user() -> anyhow::Result<()> {
         ensure!(said.trim() == "apples", "{arguments:?} says {said}");
     }
     Ok(())
+}
+
+#[test]
+fn clients_of_a_cluster_ask_the_leaders_themselves() -> anyhow::Result<()> {
+    const KEYS: u64 = 500;
+    let programs = (required("node"), required("npm"), required("python3"), required("php"));
+    let (Some(node), Some(npm), Some(python), Some(php)) = programs else { return Ok(()) };
+    let directory = copy_from("chaos-tests/tests/real", "libraries")?;
+    install_npm(&npm, &directory)?;
+    let python = install_pip(&python, &directory)?;
+
+    let _alone = crate::alone();
+    let settings = vec![("resp.cluster", "true".to_owned()), ("region.spread", "4".to_owned())];
+    let region = Region::start(&RegionOptions { settings, ..RegionOptions::default() })?;
+    let refused = region.nodes().iter().filter(|node| node.connect().is_ok_and(|mut one| one.say("GET a").is_err()));
+    ensure!(refused.count() >= 2 && redirections(&region)? >= 1, "nodes that do not lead send clients on");
+
+    let clients: [(_, &[&str]); 4] = [
+        (&node, &["cluster.js", "node-redis"]),
+        (&node, &["cluster.js", "ioredis"]),
+        (&python, &["cluster.py"]),
+        (&php, &["cluster.php"]),
+    ];
+    for (program, arguments) in clients {
+        let before = redirections(&region)?;
+        let mut client = Command::new("timeout");
+        client.arg(TIMEOUT_S).arg(program).args(arguments).current_dir(&directory);
+        let said = run(client.env("PORT", region.first().resp.port().to_string()).env("KEYS", KEYS.to_string()))?;
+        ensure!(said.trim() == KEYS.to_string(), "{arguments:?} says {said}");
+        // A few if a lead changes hands meanwhile. A client that asked any node would be sent on two times in three.
+        let redirected = redirections(&region)? - before;
+        ensure!(redirected < KEYS / 5, "{arguments:?} was sent on {redirected} times");
+    }
+    Ok(())
+}
+
+/// How often the nodes have answered `-MOVED`.
+fn redirections(region: &Region) -> anyhow::Result<u64> {
+    let mut all = 0;
+    for node in region.nodes() {
+        let errors = text(&node.connect()?.say("INFO errorstats")?).context("INFO answers a text")?;
+        all += errors.lines().find_map(|line| line.strip_prefix("errorstat_MOVED:count=")).map_or(Ok(0), str::parse)?;
+    }
+    Ok(all)
 }
