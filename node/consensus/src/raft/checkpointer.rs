@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use sojourn_core::{Bug, NodeId};
 use sojourn_storage::{
     engine::{Engine, KEY_FIRST_BYTE_MAX, blocking},
-    env::{Env, tasks::halt},
+    env::{Env, GivingWay, tasks::halt},
     log::{GroupId, GroupLog},
 };
 use std::{
@@ -328,7 +328,8 @@ impl<M: Machine> Checkpointer<M> {
         if let Some(error) = installed.as_ref().err().filter(is_of_disk) {
             self.fail("install a snapshot beside", error);
         }
-        blocking(&self.env, "snapshot-remove", async move { file.remove() }).await?;
+        let giving_way = GivingWay::new(&self.env);
+        blocking(&self.env, "snapshot-remove", async move { file.remove(giving_way) }).await?;
         installed
     }
 
@@ -340,6 +341,7 @@ impl<M: Machine> Checkpointer<M> {
         if self.stopping.load(Relaxed) {
             return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the replica has stopped"));
         }
+        let mut giving_way = GivingWay::new(&self.env);
         let read = blocking(&self.env, "engine-install", async move {
             let mut rows = SnapshotReader::open(&source)?;
             let meta = rows.meta().clone();
@@ -347,6 +349,7 @@ impl<M: Machine> Checkpointer<M> {
             replacement.put(POSITION_KEY, &encode_position(&meta)?)?;
             replacement.put(PAST_KEY, &past)?;
             rows.each(&mut |key, value| {
+                giving_way.step();
                 replacement.put(key, value)?;
                 if key < M::Loading::KEY_END { loading.take(key, value) } else { Ok(()) }
             })?;

@@ -77,6 +77,8 @@ pub(super) async fn send(
             match send_piece(link, outgoing, &vote, &meta, &file, offset).await.map_err(StreamingError::from)? {
                 PieceAnswer::Continue(next) => offset = Some(next),
                 PieceAnswer::Finished(vote) => {
+                    // Whoever closes it last frees its space, and this thread has requests to serve.
+                    drop(file);
                     outgoing.finish(sending).await.map_err(failed)?;
                     return Ok(SnapshotResponse::new(vote));
                 }

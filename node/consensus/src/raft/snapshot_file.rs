@@ -9,7 +9,7 @@ use super::{
 use bytes::Buf;
 use sojourn_storage::{
     engine::Visit,
-    env::{Disk, DiskFile},
+    env::{Disk, DiskFile, GivingWay},
 };
 use std::{
     io,
@@ -55,8 +55,16 @@ impl SnapshotFile {
     ///
     /// # Errors
     /// The error of the disk.
-    pub fn remove(&self) -> io::Result<()> {
-        self.disk.remove(&self.path)
+    pub fn remove(self, mut giving_way: GivingWay) -> io::Result<()> {
+        self.disk.remove(&self.path)?;
+        // A file system that frees a large file at once holds up all syncs meanwhile: 0.2 s for 256 MiB on ext4 with `discard`.
+        if Arc::strong_count(&self.file) == 1 {
+            for steps in (1..self.length / SYNC_BYTES).rev() {
+                self.file.set_length(steps * SYNC_BYTES)?;
+                giving_way.step();
+            }
+        }
+        Ok(())
     }
 
     /// The file's name, which is the same on sender and receiver.
@@ -232,4 +240,28 @@ fn gather(left: u64) -> usize {
 fn damaged(file: &SnapshotFile, what: &str) -> io::Error {
     let text = format!("the snapshot {} that arrived is {what}; it will be asked for again", file.name());
     io::Error::new(io::ErrorKind::InvalidData, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sojourn_storage::env::RealEnv;
+
+    #[tokio::test]
+    async fn a_file_is_freed_in_steps_unless_somebody_still_reads_it() {
+        let (env, directory) = (RealEnv::current(), tempfile::tempdir().expect("a directory"));
+        let path = directory.path().join("snapshot");
+        let create = || {
+            let outside = env.disk.open(&path, true).expect("created");
+            outside.set_length(5 * SYNC_BYTES).expect("room");
+            (SnapshotFile::open(&env.disk, &path).expect("there"), outside)
+        };
+        let (file, outside) = create();
+        file.remove(GivingWay::new(&env)).expect("removed");
+        assert_eq!((path.exists(), outside.length().expect("open")), (false, SYNC_BYTES));
+
+        let (file, _) = create();
+        file.clone().remove(GivingWay::new(&env)).expect("removed");
+        assert_eq!((path.exists(), file.read(4 * SYNC_BYTES, 10).expect("open").len()), (false, 10));
+    }
 }

@@ -9,7 +9,7 @@ use super::{
 use bytes::Bytes;
 use sojourn_storage::{
     engine::blocking,
-    env::{DiskFile, Env},
+    env::{DiskFile, Env, GivingWay},
 };
 use std::{io, path::PathBuf, sync::Arc};
 
@@ -27,10 +27,12 @@ struct Partial {
     file: Arc<dyn DiskFile>,
     received: u64,
     synced: u64,
+    giving_way: GivingWay,
 }
 
 impl Partial {
     async fn add(&mut self, piece: &[u8]) -> io::Result<()> {
+        self.giving_way.resume();
         self.file.write_at(self.received, piece)?;
         self.received += piece.len() as u64;
         // Synced in small steps, because syncing much at once would delay the syncs of the log.
@@ -38,6 +40,7 @@ impl Partial {
             self.file.sync().await?;
             self.synced = self.received;
         }
+        self.giving_way.step();
         Ok(())
     }
 }
@@ -88,7 +91,8 @@ impl SnapshotReceiver {
         self.give_up()?;
         let path = self.directory.join(format!("{name}.partial"));
         let file = self.env.disk.open(&path, true)?.into();
-        let partial = Partial { name: name.to_owned(), path, file, received: 0, synced: 0 };
+        let giving_way = GivingWay::new(&self.env);
+        let partial = Partial { name: name.to_owned(), path, file, received: 0, synced: 0, giving_way };
         self.partial = Some(partial.clone());
         Ok(partial)
     }

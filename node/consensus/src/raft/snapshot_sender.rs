@@ -14,7 +14,7 @@ use super::{
 use parking_lot::Mutex;
 use sojourn_storage::{
     engine::{Engine, View, blocking},
-    env::{Disk, Env},
+    env::{Env, GivingWay},
     log::{GroupId, GroupLog},
 };
 use std::{
@@ -115,7 +115,7 @@ impl SnapshotSender {
         // differ.
         let name = format!("{}{index:020}-{:016x}.snapshot", prefix(self.group), self.env.random.next_u64());
         let path = self.directory.join(name);
-        let written = write(self.env.disk.clone(), path, meta.clone(), view);
+        let written = write(self.env.clone(), path, meta.clone(), view);
         let made = blocking(&self.env, "snapshot-write", written).await.inspect_err(|_| *self.pinned.lock() = None)?;
         *file = Some(made.clone());
         Ok((meta, made))
@@ -154,23 +154,25 @@ impl SnapshotSender {
         *self.pinned.lock() = None;
         let Some(file) = file.take() else { return Ok(()) };
         // Deleting a large file takes time.
-        blocking(&self.env, "snapshot-remove", async move { file.remove() }).await
+        let giving_way = GivingWay::new(&self.env);
+        blocking(&self.env, "snapshot-remove", async move { file.remove(giving_way) }).await
     }
 }
 
-async fn write(disk: Arc<dyn Disk>, path: PathBuf, meta: Position, view: Box<dyn View>) -> io::Result<SnapshotFile> {
-    write_rows(&*disk, &path, &meta, &*view).await.inspect_err(|_| {
+async fn write(env: Env, path: PathBuf, meta: Position, view: Box<dyn View>) -> io::Result<SnapshotFile> {
+    write_rows(&env, &path, &meta, &*view).await.inspect_err(|_| {
         // A partial file is useless, and the disk may be full because of it.
-        let _gone = disk.remove(&path);
+        let _gone = env.disk.remove(&path);
     })?;
-    SnapshotFile::open(&disk, &path)
+    SnapshotFile::open(&env.disk, &path)
 }
 
-async fn write_rows(disk: &dyn Disk, path: &Path, meta: &Position, view: &dyn View) -> io::Result<()> {
-    let file = disk.open(path, true)?;
+async fn write_rows(env: &Env, path: &Path, meta: &Position, view: &dyn View) -> io::Result<()> {
+    let file = env.disk.open(path, true)?;
     let mut writer = SnapshotWriter::begin(&*file, meta)?;
     // The position is in the head of the file, so its row is skipped.
     let mut from = vec![POSITION_KEY[0] + 1];
+    let mut giving_way = GivingWay::new(env);
     loop {
         let mut stopped_at = None;
         let scanned = view.scan(&from, ALL, &mut |key, value| {
@@ -178,6 +180,7 @@ async fn write_rows(disk: &dyn Disk, path: &Path, meta: &Position, view: &dyn Vi
                 stopped_at = Some(key.to_vec());
                 return Err(io::ErrorKind::Interrupted.into());
             }
+            giving_way.step();
             writer.put(key, value)
         });
         match stopped_at {

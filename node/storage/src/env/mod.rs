@@ -6,6 +6,7 @@
 
 mod clock;
 mod disk;
+mod giving_way;
 mod machine;
 mod real;
 pub mod simulated;
@@ -15,6 +16,7 @@ mod watched_files;
 
 pub use clock::{Clock, SlewedClock, millis};
 pub use disk::{Disk, DiskFile, DiskLock, FileMark, SyncFuture};
+pub use giving_way::GivingWay;
 pub use machine::{copies_on_write, machine_memory_bytes, memory_bytes, raise_open_files};
 pub use real::{RealClock, RealDisk, RealEnv};
 pub use sojourn_core::PlantedBugs;
@@ -40,6 +42,9 @@ pub trait Spawn: Send + Sync + 'static {
     fn rest(&self, time: Duration) -> Work {
         Box::pin(tokio::time::sleep(time))
     }
+
+    /// As [`Spawn::rest`], where nothing can be awaited. It takes no time unless real.
+    fn pause(&self, _time: Duration) {}
 
     /// Drops a value that takes long to drop, such as a hundred thousand sessions, without delaying the caller: on a
     /// new thread, if real.

@@ -90,6 +90,10 @@ impl Spawn for TokioSpawn {
         Box::pin(async move { std::thread::sleep(time) })
     }
 
+    fn pause(&self, time: Duration) {
+        std::thread::sleep(time);
+    }
+
     fn discard(&self, what: Box<dyn Send>) {
         self.spawn_blocking("discard", Box::pin(async move { drop(what) }));
     }
