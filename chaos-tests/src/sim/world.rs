@@ -529,6 +529,10 @@ impl World {
                 ..ProposerOptions::default()
             },
         };
+        if self.plan.seed.is_multiple_of(9) {
+            // There are too few clients for a second entry otherwise.
+            options.proposer.commands_second_min = 2;
+        }
         if self.plan.scene() == Some(Scene::Rush) {
             // Every write is logged at once and by itself.
             let proposer = &mut options.proposer;

@@ -1,7 +1,8 @@
 //! Combines the writes of a shard into few log entries.
 //!
 //! While earlier entries are being replicated, new writes wait, and the next entry takes all of them. So the busier
-//! the shard, the more writes share one disk sync.
+//! the shard, the more writes share one disk sync. Once enough of them wait, their entry is written, sent and synced
+//! beside the one before, so that the processors have work while the disks have.
 //!
 //! Clients that are answered together send their next writes together, a moment later. If there are many, the next
 //! entry waits that moment for them. Otherwise they would split into two groups that take turns, and every entry
@@ -107,7 +108,8 @@ impl Proposals {
         let is_large = held.commands >= commands_pipelined_min || held.bytes >= bytes_pipelined_min;
         let is_complete = gathering.is_none_or(|gathering| held.commands >= gathering.commands);
         let is_awaited = held.may_wait_until().is_none_or(|due| due <= Instant::now());
-        let is_due = is_large || in_flight == 0 && is_complete && is_awaited;
+        let is_second = in_flight < 2 && held.commands >= self.options.commands_second_min;
+        let is_due = is_large || is_awaited && (is_second || in_flight == 0 && is_complete);
         !held.batches.is_empty() && is_due && in_flight < entries_in_flight_max
     }
 

@@ -30,9 +30,11 @@ use tokio::sync::{mpsc, oneshot};
 pub struct ProposerOptions {
     /// How many entries may be proposed but not yet applied.
     pub entries_in_flight_max: usize,
-    /// With at least this many waiting commands, an entry is proposed although another one is in flight; fewer wait
-    /// for it. An entry costs every replica a disk sync and a dozen messages, which is more expensive than letting a
-    /// few commands wait.
+    /// With at least this many waiting commands, a second entry is proposed while one is in flight; fewer wait for
+    /// that. An entry costs every replica a disk sync and a dozen messages, which is more expensive than letting a few
+    /// commands wait.
+    pub commands_second_min: usize,
+    /// With at least this many, an entry is proposed also while several are in flight.
     pub commands_pipelined_min: usize,
     /// The same limit in bytes.
     pub bytes_pipelined_min: usize,
@@ -59,6 +61,7 @@ impl Default for ProposerOptions {
     fn default() -> Self {
         Self {
             entries_in_flight_max: 4,
+            commands_second_min: 24,
             commands_pipelined_min: 256,
             bytes_pipelined_min: 128 << 10,
             gather: Duration::from_micros(100),
@@ -130,7 +133,7 @@ impl Proposer {
         async move {
             let answered = match queued {
                 Queued::Now(answered) => answered,
-                Queued::Later(proposer, batch, touches) => match proposer.touch(&batch, &touches).await? {
+                Queued::Later(proposer, batch, touches) => match Box::pin(proposer.touch(&batch, &touches)).await? {
                     Some(outcomes) => return Ok((None, outcomes)),
                     None => proposer.push(batch),
                 },
