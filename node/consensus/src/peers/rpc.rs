@@ -209,6 +209,10 @@ impl Rpc {
             return false;
         }
         let was_empty = outbox.frame.is_empty();
+        if was_empty {
+            let expected = outbox.expected_bytes;
+            outbox.frame.reserve(expected);
+        }
         if was_empty && lane == Lane::Fast {
             let [own, theirs] = self.inner.clocks.head(to);
             frame::put(&mut outbox.frame, Kind::Notice, 0, peer_clocks::HEAD, &[&own, &theirs]);

@@ -5,6 +5,9 @@ use parking_lot::Mutex;
 use std::sync::Weak;
 use tokio::sync::{Notify, mpsc};
 
+/// The most room that a frame gets before its messages come.
+const EXPECTED_BYTES_MAX: usize = 64 << 10;
+
 /// Messages that wait to be sent to one peer on one lane.
 #[derive(Default)]
 pub struct SendQueue {
@@ -21,6 +24,17 @@ pub struct Outbox {
     pub frame: BytesMut,
     /// The version that the frame named last.
     pub version: Option<u8>,
+    /// How large it will be, going by the one before: a frame that has to grow is copied.
+    pub expected_bytes: usize,
+}
+
+impl Outbox {
+    /// The frame, if anything waits.
+    fn take(&mut self) -> Option<Bytes> {
+        let expected_bytes = EXPECTED_BYTES_MAX.min(2 * self.frame.len());
+        (!self.frame.is_empty())
+            .then(|| std::mem::replace(self, Self { expected_bytes, ..Self::default() }).frame.freeze())
+    }
 }
 
 /// Waits until the network can take a frame and only then empties the outbox, so that messages posted meanwhile share
@@ -30,9 +44,8 @@ pub async fn send_frames(way: Weak<SendQueue>, frames: mpsc::Sender<Bytes>) {
         let Ok(room) = frames.reserve().await else { return };
         let frame = loop {
             let Some(way) = way.upgrade() else { return };
-            let waiting = std::mem::take(&mut *way.outbox.lock());
-            if !waiting.frame.is_empty() {
-                break waiting.frame.freeze();
+            if let Some(frame) = way.outbox.lock().take() {
+                break frame;
             }
             // A message that has come since has left a permit.
             way.filled.notified().await;

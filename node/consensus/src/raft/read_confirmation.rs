@@ -107,8 +107,8 @@ impl<M: Machine> RunningGroup<M> {
         if shown == 0 || has_applied() {
             return true;
         }
-        let applied = self.raft().wait(Some(CONFIRM_PATIENCE)).applied_index_at_least(Some(shown), "a read").await;
-        applied.is_ok()
+        // Boxed, as each read would carry the room for it.
+        Box::pin(self.raft().wait(Some(CONFIRM_PATIENCE)).applied_index_at_least(Some(shown), "a read")).await.is_ok()
     }
 
     /// This node's own confirmation counts in its [`VoteHistory`](super::vote_history::VoteHistory) too.

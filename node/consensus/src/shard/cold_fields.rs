@@ -47,10 +47,10 @@ impl Sessions {
         if let Query::Count { namespace, filter } = query
             && *filter != Filter::default()
         {
-            return Ok((self.count(now, *namespace, filter).await, None));
+            return Ok((Box::pin(self.count(now, *namespace, filter)).await, None));
         }
         if let Query::Slots { .. } = query {
-            return Ok((self.slots(now, query).await?, None));
+            return Ok((Box::pin(self.slots(now, query)).await?, None));
         }
         loop {
             let cold = {
@@ -63,7 +63,7 @@ impl Sessions {
                 cold
             };
             let _as_it_is = self.cold_fields.replaced.read().await;
-            let fetched = self.fetch(&cold).await?;
+            let fetched = Box::pin(self.fetch(&cold)).await?;
             let known = self.touches.known();
             let mut state = self.state.write();
             warm(&mut state, &cold, fetched)?;

@@ -331,10 +331,12 @@ impl Inner {
     /// Finds out where a read is answered; here if there are no other regions.
     pub(crate) async fn route_read(&self, held: &Shard, now: Stamp, query: &Query) -> Result<AnswerSource, WriteError> {
         let Some(router) = self.router()? else { return Ok(HERE) };
-        let found = router.read(held, now, query).await?;
+        let found = Box::pin(router.read(held, now, query)).await?;
         match (&found, query.key()) {
             (AnswerSource::Here { .. } | AnswerSource::Elsewhere(Answer::SlotMoved { .. }), _) | (_, None) => {}
-            (AnswerSource::Elsewhere(_), Some(key)) => router.still_answers(held, std::slice::from_ref(key)).await?,
+            (AnswerSource::Elsewhere(_), Some(key)) => {
+                Box::pin(router.still_answers(held, std::slice::from_ref(key))).await?
+            }
         }
         Ok(found)
     }

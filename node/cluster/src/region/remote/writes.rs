@@ -212,10 +212,10 @@ impl Inner {
             }));
         };
         let (router, held) = (router.clone(), held.clone());
-        Either::Right(async move {
+        Either::Right(Box::pin(async move {
             let written = router.write(&held, batch.commands(), &age).await?;
             router.still_answers(&held, batch.keys()).await.map(|()| written)
-        })
+        }))
     }
 
     /// Completes writes that were proposed here. If a session had moved to another region by then, its command is
@@ -232,8 +232,8 @@ impl Inner {
         if let [Outcome::Refused(Refusal::Busy)] = outcomes[..]
             && let [Command { key, op: Op::Release { .. }, .. }] = &batch.commands()[..]
         {
-            self.settle(held, std::slice::from_ref(key)).await?;
-            outcomes = held.write(&self.region(), batch.clone()).await?;
+            Box::pin(self.settle(held, std::slice::from_ref(key))).await?;
+            outcomes = Box::pin(held.write(&self.region(), batch.clone())).await?;
         }
         let Some(router) = self.router.get().filter(|_| scope == ForwardScope::World) else { return Ok(outcomes) };
         let is_elsewhere =
@@ -243,10 +243,10 @@ impl Inner {
         }
         for (outcome, command) in outcomes.iter_mut().zip(batch.commands()) {
             if let Outcome::Refused(refusal @ (Refusal::Elsewhere { .. } | Refusal::Fenced { .. })) = outcome {
-                *outcome = router.follow_up(held, refusal.clone(), command, age).await?;
+                *outcome = Box::pin(router.follow_up(held, refusal.clone(), command, age)).await?;
             }
         }
-        router.still_answers(held, batch.keys()).await.map(|()| outcomes)
+        Box::pin(router.still_answers(held, batch.keys())).await.map(|()| outcomes)
     }
 }
 

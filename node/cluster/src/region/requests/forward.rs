@@ -1,4 +1,6 @@
 //! Sends requests to the leader of their shard, on this node or on another one, and retries until a leader answers.
+//!
+//! What few requests need is boxed. A future has room for all that it may wait for, and each request would allocate and copy that.
 
 use super::{
     backpressure::{COMMANDS_UNDER_WAY_MAX, ShardBackpressure},
@@ -83,9 +85,13 @@ impl Inner {
 
     /// Who leads a shard. If this node does not know, it asks the nodes that hold the shard.
     pub async fn find_leader(&self, shard: ShardId) -> Option<KnownLeader> {
-        if let Some(lead) = self.lead(shard) {
-            return Some(lead);
+        match self.lead(shard) {
+            Some(lead) => Some(lead),
+            None => Box::pin(self.ask_for_leader(shard)).await,
         }
+    }
+
+    async fn ask_for_leader(&self, shard: ShardId) -> Option<KnownLeader> {
         let region = self.region();
         let question = encode(&shard);
         let holders = region.placement.get(&GroupName::Shard(shard))?.iter();
@@ -188,7 +194,7 @@ impl Inner {
             })?;
             match hidden {
                 // A write has extended the deadline or ended the session meanwhile, so read again.
-                Some(key) if !self.log_expiry(shard, now, &key).await? => now = shard.proposer.lead()?,
+                Some(key) if !Box::pin(self.log_expiry(shard, now, &key)).await? => now = shard.proposer.lead()?,
                 Some(_) | None => return Ok(answer),
             }
         }
@@ -338,7 +344,7 @@ impl Inner {
     ) -> Result<Vec<Answer>, Unavailable> {
         let mut answers = self.read_shard(shard, &queries).await?;
         if answers.iter().any(|answer| matches!(answer, Answer::SlotMoved { .. })) {
-            self.redirect_read(shard, &queries, &mut answers).await?;
+            Box::pin(self.redirect_read(shard, &queries, &mut answers)).await?;
         }
         Ok(answers)
     }
@@ -354,7 +360,7 @@ impl Inner {
         let age = RequestAge::new(&self.env);
         let mut outcomes = self.write_whole(shard, scope, &commands, &age).await?;
         if outcomes.iter().any(|outcome| matches!(outcome, Outcome::Refused(Refusal::SlotMoved { .. }))) {
-            self.redirect_write((shard, scope), &commands, &age, &mut outcomes).await?;
+            Box::pin(self.redirect_write((shard, scope), &commands, &age, &mut outcomes)).await?;
         }
         Ok(outcomes)
     }
