@@ -46,9 +46,9 @@ pub(super) async fn open(env: &Env, options: &LogOptions) -> Result<Opened, Open
     }
     let first_path = segments.first().map(|segment| segment.path.clone()).unwrap_or_default();
     let replay = scan.replay.finish().map_err(|what| damaged(&first_path, SEGMENT_HEADER_BYTES, what))?;
-    for (group, sequence) in &replay.removed {
+    for (group, kept, sequence) in &replay.cuts {
         let before = segments.iter_mut().take_while(|segment| segment.header.sequence < *sequence);
-        before.for_each(|segment| segment.forget_group(*group));
+        before.for_each(|segment| segment.note_cut(*group, *kept));
     }
     let tail = scan.tail;
     let position = segments.iter().position(|segment| segment.header.sequence == tail.segment).unwrap_or(0);

@@ -12,8 +12,9 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub(super) struct Replay {
     pub groups: BTreeMap<GroupId, GroupIndex>,
-    /// The removed groups, each with the segment that holds the removal. Older segments need not be kept for them.
-    pub removed: Vec<(GroupId, u64)>,
+    /// Truncations and removals: the group, its last entry that is kept, and the segment that says so. Older segments need not be
+    /// kept for later entries.
+    pub cuts: Vec<(GroupId, Option<u64>, u64)>,
 }
 
 impl Replay {
@@ -35,10 +36,13 @@ impl Replay {
         if kind == Kind::State {
             return self.apply_state(id, payload, opening);
         }
+        if matches!(kind, Kind::TruncateAfter | Kind::TruncateAll | Kind::Remove) {
+            let kept = (kind == Kind::TruncateAfter).then_some(index);
+            self.cuts.push((id, kept, segment.header.sequence));
+            segment.note_cut(id, kept);
+        }
         if kind == Kind::Remove {
             self.groups.remove(&id);
-            self.removed.push((id, segment.header.sequence));
-            segment.forget_group(id);
             return Ok(());
         }
         let group = self.groups.entry(id).or_default();

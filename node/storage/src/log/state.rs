@@ -270,11 +270,14 @@ impl State {
             Kind::Purge => {
                 self.durable_purged.insert(record.group, record.index);
             }
-            Kind::Remove => {
-                self.durable_purged.remove(&record.group);
-                self.segments.values_mut().for_each(|segment| segment.forget_group(record.group));
+            Kind::TruncateAfter | Kind::TruncateAll | Kind::Remove => {
+                if record.kind == Kind::Remove {
+                    self.durable_purged.remove(&record.group);
+                }
+                let kept = (record.kind == Kind::TruncateAfter).then_some(record.index);
+                self.segments.values_mut().for_each(|segment| segment.note_cut(record.group, kept));
             }
-            Kind::Vote | Kind::Committed | Kind::TruncateAfter | Kind::TruncateAll | Kind::State => {}
+            Kind::Vote | Kind::Committed | Kind::State => {}
         }
     }
 
@@ -313,15 +316,18 @@ impl State {
 }
 
 impl Segment {
-    /// Keeps the highest index even if it is truncated later: the file is needed until that index is purged.
+    /// The file is needed until this entry is purged or cut off.
     pub fn note_entry(&mut self, group: GroupId, index: u64) {
         let highest = self.highest.entry(group).or_insert(index);
         *highest = index.max(*highest);
     }
 
-    /// A removed group no longer keeps this segment from being recycled.
-    pub fn forget_group(&mut self, group: GroupId) {
-        self.highest.remove(&group);
+    /// A group's entries after `kept`, or all of them, are cut off. A quiet group may never get that far again, and would keep this
+    /// segment and all later ones.
+    pub fn note_cut(&mut self, group: GroupId, kept: Option<u64>) {
+        if let (Some(highest), Some(kept)) = (self.highest.remove(&group), kept) {
+            self.highest.insert(group, highest.min(kept));
+        }
     }
 }
 

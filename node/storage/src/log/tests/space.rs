@@ -74,6 +74,32 @@ async fn a_renewal_leaves_no_byte_of_purged_entries_in_any_file() {
     assert!(!has_mark(&machine.disk));
 }
 
+#[tokio::test]
+async fn entries_that_were_cut_off_keep_no_segment_although_their_group_stays_quiet() {
+    for restarts in [false, true] {
+        let mut machine = Machine::new(1);
+        let mut log = machine.open().await;
+        log.group(1).appending(entries(1..=9, 10)).await.unwrap().unwrap();
+        for index in 1..=100 {
+            log.group(2).appending(entries(index..=index, 1_000)).await.unwrap().unwrap();
+            settle().await;
+        }
+        log.group(1).truncating(Some(3)).await.unwrap().unwrap();
+        if restarts {
+            machine.crash();
+            log = machine.open().await;
+        }
+        log.group(2).purge(100, Bytes::from_static(b"id"));
+        settle().await;
+        assert!(log.statistics().segments > 1, "three entries are still needed");
+        log.group(1).purge(3, Bytes::from_static(b"id"));
+        settle().await;
+        assert_eq!(log.statistics().segments, 1);
+        machine.crash();
+        assert_eq!(machine.open().await.group(1).all(), []);
+    }
+}
+
 async fn fill(log: &Log, group: u32, size: usize) -> (u64, io::Error) {
     let mut index = log.group(group).state().last_index.unwrap_or(0);
     loop {
