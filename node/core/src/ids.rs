@@ -30,6 +30,16 @@ pub struct ShardId(pub u32);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NamespaceId(pub u32);
 
+impl NamespaceId {
+    /// The numbers from here on belong to no application.
+    pub(crate) const FIRST_RESERVED: u32 = 1 << 30;
+
+    /// Whether Sojourn keeps records of its own under this number, such as the journal.
+    pub const fn is_reserved(self) -> bool {
+        self.0 >= Self::FIRST_RESERVED
+    }
+}
+
 /// `crc16(id) mod 16384`: the unit that is assigned to shards and moved between them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot(u16);
@@ -124,6 +134,12 @@ impl Key {
         name[..NAMESPACE_BYTES].copy_from_slice(&namespace.0.to_be_bytes());
         name[NAMESPACE_BYTES..].copy_from_slice(id);
         Ok(Self { position, name: Arc::from(&*name) })
+    }
+
+    /// The key of the same id in another namespace. It has the same slot.
+    pub(crate) fn in_namespace(&self, namespace: NamespaceId) -> Self {
+        let name = [&namespace.0.to_be_bytes(), self.id()].concat().into();
+        Self { position: position(self.slot(), namespace, self.hash()), name }
     }
 
     /// The lower bound of all keys at this position. No session has this key.

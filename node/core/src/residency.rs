@@ -7,7 +7,8 @@
 //! Three things cross the border of an area all the same:
 //!
 //! - Tombstones, which have no contents. Two areas may have created the same id without knowing of each other, and a destroy ends
-//!   both. A region keeps such a tombstone only if it has a use for it: see `State::takes`.
+//!   both. A region keeps such a tombstone only if it has a use for it: see `State::takes`. A session that is created
+//!   under the id afterwards does not cross, so the tombstone is *set aside* under another key until all regions have it.
 //! - A session that is given to another area. Its old area keeps it as a *stray* until the new one has it, and sends requests on.
 //!   Copies from before a namespace began to stay are strays, too.
 //! - Revocations, under a pseudonym of the user.
@@ -74,6 +75,12 @@ impl Residency {
         self.may_hold(to, key, record) || record.version.home_epoch > 0 && self.is_same_area(from, to)
     }
 
+    /// The key under which region `to` is told of a record. For another area, a tombstone that was set aside is the id's own.
+    pub fn told_under(&self, to: RegionId, key: &Key, record: &Record) -> Key {
+        let own = key.namespace().0.checked_sub(ASIDE).filter(|own| *own < ASIDE).map(NamespaceId);
+        own.filter(|own| !self.allows(to, *own, record.home)).map_or_else(|| key.clone(), |own| key.in_namespace(own))
+    }
+
     /// Whether both regions hold a record, so that their copies can be compared.
     pub fn is_shared(&self, (one, other): (RegionId, RegionId), key: &Key, record: &Record) -> bool {
         self.may_hold(one, key, record) && self.may_hold(other, key, record)
@@ -114,6 +121,14 @@ impl Residency {
         parts.iter().for_each(|part| mac.update(part));
         mac.finalize().into_bytes().into()
     }
+}
+
+/// What is added to the number of a namespace for its tombstones that are set aside.
+const ASIDE: u32 = NamespaceId::FIRST_RESERVED;
+
+/// Where the tombstone under `key` is set aside.
+pub(crate) fn aside(key: &Key) -> Key {
+    key.in_namespace(NamespaceId(key.namespace().0 | ASIDE))
 }
 
 /// How a pseudonym begins. No text does.

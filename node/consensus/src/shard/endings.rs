@@ -4,12 +4,7 @@
 //! that held the shard then, and only until they stop.
 
 use parking_lot::Mutex;
-use sojourn_core::{
-    Effect, Event, Key, Stamp,
-    ids::NEVER,
-    migration::{NOTES, PROGRESS},
-    state::{Ended, JOURNAL},
-};
+use sojourn_core::{Effect, Event, Key, Stamp, ids::NEVER, state::Ended};
 use sojourn_proto::{wire_enum, wire_struct};
 use std::collections::VecDeque;
 
@@ -67,7 +62,7 @@ impl Endings {
         let renamed: Vec<&Key> =
             effects.iter().filter(|effect| effect.event == Event::RenameFrom).map(|effect| &effect.key).collect();
         let mut latest = self.0.lock();
-        for one in ended.iter().filter(|one| ![JOURNAL, NOTES, PROGRESS].contains(&one.key.namespace())) {
+        for one in ended.iter().filter(|one| !one.key.namespace().is_reserved()) {
             let how = if renamed.contains(&&one.key) {
                 End::Renamed
             } else if clears {

@@ -2,11 +2,7 @@
 //! holds, whoever leads them.
 
 use parking_lot::Mutex;
-use sojourn_core::{
-    Effect, Event, Life, NamespaceId, Stamp,
-    migration::{NOTES, PROGRESS},
-    state::JOURNAL,
-};
+use sojourn_core::{Effect, Event, Life, NamespaceId, Stamp};
 use std::{
     collections::BTreeMap,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
@@ -36,7 +32,7 @@ impl TurnoverCounts {
         let (mut new, mut last, mut created_in) = (Turnover::default(), None, Vec::new());
         for Effect { key, event, record, told, .. } in effects {
             let is_renamed = matches!(event, Event::RenameFrom | Event::RenameTo);
-            if !told || is_renamed || [JOURNAL, NOTES, PROGRESS].contains(&key.namespace()) {
+            if !told || is_renamed || key.namespace().is_reserved() {
                 continue;
             }
             match record.life.get() {

@@ -255,6 +255,9 @@ impl ApplyContext<'_> {
 
     /// Stores a record under `key`, replacing any other.
     pub fn place(&mut self, key: &Key, record: Record, event: Event) -> Arc<Record> {
+        if record.life == Life::Live && self.state.residency.staying.contains(&key.namespace()) {
+            self.set_aside(key);
+        }
         let record = Arc::new(record);
         record.used.set();
         let told = self.state.orders(key, &record);

@@ -38,8 +38,11 @@ impl State {
             let is_wanted = record.home == home || record.incarnation.stamp >= since;
             record.version.home_epoch > 0 || is_wanted && self.tells(to, key, record)
         });
-        for (_, record) in page.records.iter_mut().filter(|(key, record)| !self.tells(to, key, record)) {
-            *record = Arc::new(outline(record));
+        for (key, record) in &mut page.records {
+            if !self.tells(to, key, record) {
+                *record = Arc::new(outline(record));
+            }
+            *key = self.residency.told_under(to, key, record);
         }
         page
     }

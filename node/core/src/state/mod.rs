@@ -71,7 +71,6 @@ use crate::{
     change_stream::{Progress, Source},
     command::{Command, MintedIds, Op, Outcome, Refusal, Rules},
     ids::{Key, NamespaceId, RegionId, Slot, Stamp},
-    migration::{NOTES, PROGRESS},
     query::{Projection, View},
     residency::Residency,
     session::{Life, Record},
@@ -346,7 +345,7 @@ impl State {
 
     /// The namespaces with live sessions.
     pub fn namespaces(&self) -> impl Iterator<Item = (NamespaceId, Usage)> {
-        self.index.usages().filter(|(namespace, _)| ![JOURNAL, NOTES, PROGRESS].contains(namespace))
+        self.index.usages().filter(|(namespace, _)| !namespace.is_reserved())
     }
 
     /// Live records whose logged deadline is at or before `now`, in home regions that this shard acts for; at most

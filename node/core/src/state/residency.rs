@@ -10,7 +10,8 @@ use crate::{
     Bug,
     command::{Outcome, Refusal},
     ids::{Key, NamespaceId, RegionId},
-    residency::{Residency, is_outline},
+    merge::merge,
+    residency::{Residency, aside, is_outline},
     session::{Body, Fields, Kind, Life, Record, Used, Version},
     state::{Event, JOURNAL},
 };
@@ -117,6 +118,20 @@ impl ApplyContext<'_> {
             }
         }
         count(found.len())
+    }
+
+    /// Keeps the tombstone of a destroy that a session is about to replace, if another area may not have it yet.
+    pub(super) fn set_aside(&mut self, key: &Key) {
+        let state = &*self.state;
+        let is_news = |known: &&Arc<Record>| {
+            let is_destroyed = matches!(known.life.get(), Life::Dead { expired: false, .. });
+            is_destroyed && !state.swept.covers(known) && !state.residency.is_abroad(state.region, key, known)
+        };
+        if let Some(tombstone) = state.records.get(key).filter(is_news) {
+            let key = aside(key);
+            let latest = merge(state.records.get(&key).unwrap_or(tombstone), tombstone);
+            self.place(&key, latest, Event::Del);
+        }
     }
 
     pub(super) fn bury(&mut self, key: &Key) -> Result<Outcome, Refusal> {

@@ -155,7 +155,7 @@ impl State {
             // the page also contains what the shard wrote while it acted for other home regions.
             if self.orders(key, record) || record.version.home_epoch > 0 || self.may_have_written(record) {
                 bytes += record.body_bytes();
-                page.records.push((key.clone(), record.clone()));
+                page.records.push((self.residency.told_under(to, key, record), record.clone()));
             } else {
                 page.elsewhere.push(key.clone());
             }
@@ -285,7 +285,8 @@ impl ApplyContext<'_> {
         let mut changed = 0;
         for (key, record) in records {
             let gives_way = |known: &&Arc<Record>| {
-                theirs.replaces && theirs.homes.contains(&known.home) && !theirs.is_older_than(known)
+                let is_shared = || self.state.residency.is_shared((theirs.region, self.state.region), &key, known);
+                theirs.replaces && theirs.homes.contains(&known.home) && !theirs.is_older_than(known) && is_shared()
             };
             changed += i64::from(match self.state.records.get(&key).filter(gives_way) {
                 Some(known) if is_same(known, &record) => false,

@@ -96,6 +96,7 @@ impl Driver {
             let (mut left, until) = self.node.catch_up_page(shard, home, told, span).await?;
             // Nobody else has written to the others.
             left.retain(|(key, record)| residency.tells((self.node.here(), acting), key, record));
+            left.iter_mut().for_each(|(key, record)| *key = residency.told_under(acting, key, record));
             for _attempt in 0..ATTEMPTS_MAX {
                 if !left.is_empty() {
                     left = self.settle_page(home, (acting, how), left, orphans).await?;

@@ -436,7 +436,7 @@ impl Sending {
             return None;
         }
         let (mut as_of, (here, acts)) = (0, sessions.audit(|state| (state.region(), state.acts())));
-        let mut records = BTreeMap::new();
+        let mut records = Vec::new();
         if window_bytes > 0 {
             let FeedBounds { bytes_max, entries_max } = self.bounds;
             let bounds = FeedBounds { bytes_max: window_bytes.min(bytes_max), entries_max };
@@ -448,7 +448,9 @@ impl Sending {
                     if residency.version != self.follow.residency {
                         return None;
                     }
-                    records = latest(entries, &self.stream.slots, |key, record| residency.tells(between, key, record));
+                    let told = latest(entries, &self.stream.slots, |key, record| residency.tells(between, key, record));
+                    let under = |(key, record)| (residency.told_under(self.stream.to, &key, &record), record);
+                    records.extend(told.into_iter().map(under));
                 }
                 Ok(Fed::CursorTooOld) => return None,
                 Err(error) => {
@@ -467,7 +469,6 @@ impl Sending {
         self.told = next;
         let turned = sessions.turns(after.index, next.index).common(&self.follow.slots);
         let end_index = sessions.feed_end().index;
-        let records = records.into_iter().collect();
         Some(Some(Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, turned }))
     }
 }

@@ -139,6 +139,27 @@ fn a_destroy_that_could_not_ask_ends_the_session_later() {
 }
 
 #[test]
+fn a_destroy_reaches_another_area_although_the_id_is_used_again() {
+    let [mut west, mut north, mut na] = confined();
+    run(&mut na, T + 1, "old", set("na", Expiry::Default));
+    for (stamp, op) in [(T + 2, Op::Bury), (T + 4, set("west", Expiry::Default))] {
+        for id in ["old", "new", "only west"] {
+            run(&mut west, stamp, id, op.clone());
+        }
+    }
+    run(&mut na, T + 3, "new", set("na", Expiry::Default));
+    copy(&west, &mut na);
+    assert!(!lives(&na, "old") && lives(&na, "new") && na.record_count() == 2);
+    // Whoever takes over from west can tell it, too.
+    copy(&west, &mut north);
+    let held = north.held_page((WEST, NA), 0, &Span::all_after(None), ALL).records;
+    assert!(lives(&north, "old") && held.iter().any(|(told, record)| *told == key("old") && !record.is_live(T)));
+    run(&mut west, T + 6, "any", Op::Swept { known: Collectable { epoch: 1, through: T + 5 } });
+    run(&mut west, 9_000 * T, "any", Op::Touch);
+    assert_eq!(west.record_count(), 3, "what was set aside goes like other tombstones");
+}
+
+#[test]
 fn users_are_revoked_under_pseudonyms_and_earlier_revocations_hold() {
     let (mut state, namespace) = (State::new(WEST, 1), NamespaceId(0));
     let login = |state: &mut State, id, revocation_epoch| {
