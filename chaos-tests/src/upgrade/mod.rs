@@ -113,6 +113,7 @@ pub fn upgrade_world(from: Option<&Path>, users: usize, tell: &mut dyn FnMut(&st
             note(step);
         }
     }
+    has_no_areas_yet(&world.regions()[0])?;
     tell("the upgrade is finalized");
     for region in world.regions() {
         finalize(world.regions()[0].nodes(), region.nodes())?;
@@ -196,6 +197,22 @@ fn is_finalized(node: &Node) -> anyhow::Result<bool> {
         let upgrade: Upgrade = admin::get(node.http, "/v1/upgrade")?;
         ensure!(upgrade.blocked_by.is_empty(), "{upgrade:?}");
         Ok(upgrade.finalized)
+    })
+}
+
+/// The first format with areas.
+const AREAS_SINCE: u64 = 11;
+
+/// A node that goes back to the earlier build would keep the sessions of all areas.
+fn has_no_areas_yet(region: &Region) -> anyhow::Result<()> {
+    let http = region.nodes()[0].http;
+    if admin::get::<Upgrade>(http, "/v1/upgrade")?.regions.iter().all(|region| region.written_format >= AREAS_SINCE) {
+        return Ok(());
+    }
+    until_done("areas to be refused", AGREED_MAX, || {
+        let named = admin::post(http, "/v1/regions/areas", &serde_json::json!({ "areas": { "one": [region.name()] } }));
+        ensure!(named.as_ref().is_err_and(|error| error.to_string().contains("upgrade finalize")), "{named:?}");
+        Ok(())
     })
 }
 

@@ -36,6 +36,7 @@ fn no_byte_of_a_session_is_on_a_disk_outside_its_area() {
     story.marks_are_only_in_their_areas();
     story.sessions_leave_their_area_only_if_that_is_meant();
     story.the_setting_is_changed_there_and_back();
+    story.sealed_sessions_are_used_from_elsewhere();
     story.marks_are_only_in_their_areas();
 }
 
@@ -249,6 +250,7 @@ impl Story {
         let (world, kept) = (&self.world, self.mark(ASIA));
         self.set(APAC, "closed", &kept);
         self.set(APAC, "logged-out", &self.mark(ASIA));
+        self.set(APAC, "again", &self.mark(ASIA));
         let anywhere =
             |port, command: &str| world.send(port, &format!("SELECT 4\r\n{command}\r\nQUIT\r\n")).collect::<String>();
         world.done(&["namespace", "create", "anywhere", "--db", "4"]);
@@ -258,12 +260,16 @@ impl Story {
         until("what need not stay goes on", || anywhere(NA, "APPEND free w").contains(":"));
         self.set(NA, "visitor", &self.mark(AMERICAS));
         assert_eq!(world.answer_at(EU, "DEL logged-out"), ":0");
+        assert_eq!(world.answer_at(EU, "DEL again"), ":0");
+        let again = self.mark(EUROPE);
+        self.set(EU, "again", &again);
         world.dev(&["start", "apac"]).done();
         until("it takes over again by itself", || {
             ALL.len() == [NA, EU, APAC, NORTH].iter().filter(|port| self.phase(**port, "apac") == "serving").count()
         });
         self.is_read_everywhere("closed", &kept);
         self.is_read_everywhere("logged-out", "$-1");
+        self.is_read_everywhere("again", &again);
     }
 
     fn sessions_leave_their_area_only_if_that_is_meant(&self) {
@@ -291,5 +297,14 @@ impl Story {
         world.done(&["namespace", "set", "default", "--stay", "area"]);
         self.is_read_everywhere("last", &value);
         self.is_found_in(&value, EUROPE);
+    }
+
+    fn sealed_sessions_are_used_from_elsewhere(&self) {
+        let (first, second) = (self.mark(&[]), self.mark(&[]));
+        self.world.set_default(&[("seal", "true")]);
+        self.set(EU, "sealed", &first);
+        self.is_read_everywhere("sealed", &first);
+        self.set(NA, "sealed", &second);
+        self.is_read_everywhere("sealed", &second);
     }
 }

@@ -10,7 +10,12 @@ use super::{
     workload::{Nature, Session, rules},
 };
 use crate::sim::{
-    asking::set, clock::until, faults as region_faults, ledger::group, oracles::replicas::head, plan::Losses,
+    asking::set,
+    clock::{EPOCH_MS, until},
+    faults as region_faults,
+    ledger::group,
+    oracles::replicas::head,
+    plan::Losses,
     world::World,
 };
 use rand::rngs::StdRng;
@@ -142,7 +147,7 @@ pub async fn converge(regions: &Arc<Regions>) {
     let mut within = CONVERGED_WITHIN;
     if regions.plan.areas {
         areas::until_done(regions).await;
-        within += DROPPED_WITHIN;
+        within += DROPPED_WITHIN + furthest_ahead(regions);
     }
     let are_level = || regions.all.iter().all(|world| world.is_level());
     let converging = until(LOOK_EVERY_MS, || are_level() && differing(regions).is_none());
@@ -157,6 +162,13 @@ pub async fn converge(regions: &Arc<Regions>) {
     if regions.plan.areas {
         regions.audit.look(regions, true);
     }
+}
+
+/// How far the time of any log is ahead. A session that has left an area is dropped there once all other logs have come as far.
+fn furthest_ahead(regions: &Regions) -> Duration {
+    let shards = regions.all.iter().flat_map(|world| world.shards().filter_map(|shard| latest(world, shard)));
+    let stamp = shards.map(|shard| shard.last_stamp()).max().unwrap_or(0);
+    Duration::from_millis(stamp.saturating_sub(EPOCH_MS)).saturating_sub(regions.history.ledger.now())
 }
 
 /// What regions do not have alike, or do not know that they have, or still move, in words.

@@ -224,7 +224,10 @@ impl ApplyContext<'_> {
     /// Records a conflict in the journal, with `home` as the entry's home region, unless it is recorded already.
     pub(super) fn journal(&mut self, home: RegionId, conflict: &Conflict) {
         let Some(key) = conflict.entry().filter(|key| !self.state.records.contains_key(key)) else { return };
-        let incarnation = Incarnation { stamp: self.stamp, region: self.state.region };
+        // It may have a value that was written in this area, so it stays here.
+        let here = self.state.region;
+        let home = if self.state.residency.allows(here, conflict.key.namespace(), home) { home } else { here };
+        let incarnation = Incarnation { stamp: self.stamp, region: here };
         let version = self.next_version(&key, home, Version::default());
         // Where the entry may be held has to be known without its fields.
         let labels = [(NAMESPACE.into(), conflict.key.namespace().0.to_be_bytes().into())].into();

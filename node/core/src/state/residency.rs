@@ -10,7 +10,6 @@ use crate::{
     Bug,
     command::{Outcome, Refusal},
     ids::{Key, NamespaceId, RegionId},
-    merge::merge,
     residency::{Residency, aside, is_outline},
     session::{Body, Fields, Kind, Life, Record, Used, Version},
     state::{Event, JOURNAL},
@@ -120,17 +119,18 @@ impl ApplyContext<'_> {
         count(found.len())
     }
 
-    /// Keeps the tombstone of a destroy that a session is about to replace, if another area may not have it yet.
+    /// Keeps the tombstone of a destroy that a session is about to replace, if another area may not have it yet. That is a write like
+    /// any other, so that it is found when the right to act changes hands.
     pub(super) fn set_aside(&mut self, key: &Key) {
         let state = &*self.state;
-        let is_news = |known: &&Arc<Record>| {
-            let is_destroyed = matches!(known.life.get(), Life::Dead { expired: false, .. });
-            is_destroyed && !state.swept.covers(known) && !state.residency.is_abroad(state.region, key, known)
-        };
-        if let Some(tombstone) = state.records.get(key).filter(is_news) {
-            let key = aside(key);
-            let latest = merge(state.records.get(&key).unwrap_or(tombstone), tombstone);
-            self.place(&key, latest, Event::Del);
+        let is_news = |known: &&Arc<Record>| state.orders(key, known) && !state.swept.covers(known);
+        let Some(old) = state.records.get(key).filter(is_news).cloned() else { return };
+        let Life::Dead { collect_at, expired: false, .. } = old.life.get() else { return };
+        let (key, at) = (aside(key), self.stamp);
+        if state.records.get(&key).is_none_or(|before| before.incarnation < old.incarnation) {
+            let version = self.next_version(&key, old.home, old.version);
+            let life = Life::Dead { at, collect_at, expired: false }.into();
+            self.place(&key, Record { version, life, written: at, ..(*old).clone() }, Event::Del);
         }
     }
 

@@ -4,10 +4,11 @@ use crate::{
     Expiry, Key, NamespaceId, Op, Outcome, Owner, Record, Refusal, RegionId, State,
     change_feed::FeedCursor,
     change_stream::{Absorbed, Piece, Source, Span},
+    reconciliation::Orphaned,
     residency::{Residency, is_pseudonym},
     samples::{ALL, command, key, received, sent, set},
-    state::{Revocation, UserRevocation},
-    tombstones::Collectable,
+    state::{JOURNAL, Revocation, UserRevocation},
+    tombstones::{Collectable, Return},
 };
 
 const T: u64 = 1_000_000;
@@ -157,6 +158,21 @@ fn a_destroy_reaches_another_area_although_the_id_is_used_again() {
     run(&mut west, T + 6, "any", Op::Swept { known: Collectable { epoch: 1, through: T + 5 } });
     run(&mut west, 9_000 * T, "any", Op::Touch);
     assert_eq!(west.record_count(), 3, "what was set aside goes like other tombstones");
+}
+
+#[test]
+fn a_conflict_with_a_region_of_another_area_is_kept_where_it_is_settled() {
+    let [mut west, _, mut na] = confined();
+    run(&mut na, T + 1, "s", set("na", Expiry::Default));
+    run(&mut na, T + 2, "s", Op::Release { to: WEST, leaves_area: true });
+    // Na is lost before west has heard of that.
+    run(&mut west, T + 3, "any", Op::Assume { home: NA, epoch: 5 });
+    run(&mut west, T + 4, "s", set("west", Expiry::Default));
+    let mine = (**na.record(&key("s")).expect("it points to west")).clone();
+    let orphans = vec![Orphaned { key: key("s"), mine, base: None }];
+    run(&mut west, T + 5, "s", Op::Settle { by: NA, home: NA, epoch: 1, how: Return::Merge, orphans });
+    assert_eq!((west.conflicts(None, 9).len(), west.stray_count()), (1, 0));
+    assert!(copy(&west, &mut na).iter().all(|told| told.namespace() != JOURNAL));
 }
 
 #[test]
