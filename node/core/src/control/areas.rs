@@ -91,6 +91,13 @@ impl ControlState {
         !self.is_confined() || self.residency.is_same_area(home, heir) || self.is_only_holder(home)
     }
 
+    /// Whether the report of `other` shows what is missing of `home`. How far other areas have followed says nothing of the sessions
+    /// that stay, or did until a moment ago: a report may have been on its way when the rule was lifted.
+    pub(super) fn tells_the_cut(&self, home: RegionId, other: &Region) -> bool {
+        let has_all = !self.is_confined() && self.stage(other) != Stage::Sorting;
+        has_all || self.residency.is_same_area(home, other.id) || self.neighbours(home).next().is_none()
+    }
+
     /// Whether a region of another area acts for `home`, so that nobody serves its sessions that stay.
     pub fn is_closed(&self, home: &Region) -> bool {
         let is_abroad = |holder: &RegionId| !self.residency.is_same_area(home.id, *holder);

@@ -193,8 +193,8 @@ impl ControlState {
         let world: Vec<RegionId> =
             self.regions.values().filter(|region| region.is_waited_for()).map(|region| region.id).collect();
         let lease_ms = self.failover.granted_ms();
-        // How far other areas have followed says nothing of the sessions that stay.
-        let told: Vec<RegionId> = self.regions.keys().copied().filter(|other| self.may_succeed(home, *other)).collect();
+        let told: Vec<RegionId> =
+            self.regions.values().filter(|other| self.tells_the_cut(home, other)).map(|other| other.id).collect();
         let region = self.region_mut(home)?;
         let Phase::CatchingUp { handover, successors, ready } = &mut region.phase else {
             return Err(ControlRefusal::Phase(home));

@@ -105,6 +105,8 @@ fn an_area_that_is_lost_as_a_whole_can_be_given_up() {
     assert!(world.is_heirless(&world.regions[&WEST]));
     samples::namespace_done(&mut world, set(Policy::default()));
     assert_eq!(refuse(&mut world, WEST, Step::Name { successors: Successors::one(NA) }), ControlRefusal::NotAble(NA));
-    take(&mut world, WEST, Step::Report { region: NA, report: Report::new() });
+    let late = Report::from([((WEST, ShardId(0)), FeedPosition { stamp: 100, index: 100, head: 100, age_ms: None })]);
+    take(&mut world, WEST, Step::Report { region: NA, report: late });
     hand_to(&mut world, WEST, NA);
+    assert!(world.regions[&WEST].cut.is_empty(), "all that it has written is settled when it is back");
 }
