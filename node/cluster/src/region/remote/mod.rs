@@ -170,13 +170,15 @@ impl SessionRouter {
             Ok(Err(_)) => {}
             Err(shard) => return OrderedBy::Astray(shard),
         }
-        match self.agreed.machine().now().provenance(key.namespace(), key.id()) {
+        let by_id = match self.agreed.machine().now().provenance(key.namespace(), key.id()) {
             Provenance::Minted(minted) => self.place_of(held, minted.region, key),
-            Provenance::Foreign | Provenance::Forged => held
-                .updated_staleness()
-                .and_then(|copies| copies.found(key))
-                .map_or(OrderedBy::Unknown, OrderedBy::Away),
+            Provenance::Foreign | Provenance::Forged => OrderedBy::Unknown,
+        };
+        if !matches!(by_id, OrderedBy::Here | OrderedBy::Unknown) {
+            return by_id;
         }
+        // Also an id that was minted for this region may have been created elsewhere, by a write that was on its way at a failback.
+        held.updated_staleness().and_then(|copies| copies.found(key)).map_or(by_id, OrderedBy::Away)
     }
 
     /// Which region orders a session of the given home region.
