@@ -176,6 +176,8 @@ impl State {
         if left.is_some_and(|known| self.leaves_late(known, record)) && self.accepts_for(believed, record.home) {
             return None;
         }
+        // A stray only says where to ask. This shard is not told where the session goes on to, so it cannot judge what is too late.
+        let [known, left] = [known, left].map(|record| record.filter(|record| self.may_hold(key, record)));
         if let Some(known) = left {
             let promised = self.promised(known.home);
             let ours = self.orders(key, known) || self.may_have_to_settle(known);

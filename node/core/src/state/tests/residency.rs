@@ -120,6 +120,21 @@ fn a_session_leaves_only_if_that_is_meant_and_its_old_area_learns_where_it_went(
 }
 
 #[test]
+fn a_session_comes_back_by_a_way_of_which_its_old_area_was_not_told() {
+    let [mut west, mut north, mut na] = confined();
+    run(&mut west, T + 1, "s", set("v", Expiry::Default));
+    run(&mut west, T + 2, "s", Op::Release { to: NA, leaves_area: true });
+    copy(&west, &mut north);
+    copy(&west, &mut na);
+    run(&mut na, T + 6, "s", Op::Release { to: WEST, leaves_area: true });
+    copy(&na, &mut west);
+    // Na is lost while north still points there.
+    run(&mut north, T + 7, "any", Op::Promise { home: NA, epoch: 5, holders: [NA].into() });
+    copy(&west, &mut north);
+    assert_eq!(north.record(&key("s")).map(|record| record.home), Some(WEST));
+}
+
+#[test]
 fn a_region_that_acts_for_another_area_neither_writes_nor_expires_its_old_copies() {
     let (mut west, mut na) = (State::new(WEST, 1), State::new(NA, 1));
     run(&mut west, T, "s", set("v", Expiry::After { ms: 100 }));
