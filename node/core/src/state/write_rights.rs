@@ -13,7 +13,7 @@
 //! The right to act for a home region belongs to one region as a whole: a shard acts for it in all of its slots or in
 //! none.
 
-use super::{State, apply_context::ApplyContext};
+use super::{Edition, State, apply_context::ApplyContext};
 use crate::{
     Bug,
     command::{Op, Outcome, Refusal},
@@ -189,10 +189,13 @@ impl State {
                 return Some(Refusal::Fenced { home: known.home, epoch: promised });
             }
         }
-        let awaits = known.filter(|known| known.home != record.home && self.may_have_to_settle(known));
+        let replaces = |known: &Record| {
+            known.home != record.home || self.edition >= Edition::Format11 && is_outdone(known, record)
+        };
+        let awaits = known.filter(|known| replaces(known) && self.may_have_to_settle(known));
         if let Some(known) = awaits.filter(|known| !self.accepts_for(believed, known.home)) {
-            // The id belongs to another session by now, in another home region. What this region wrote to the earlier
-            // session must be settled before it is replaced.
+            // The id belongs to another session by now, in another home region, or a region that acted later has written to it.
+            // What this region wrote must be settled before it is replaced.
             return Some(Refusal::Fenced { home: known.home, epoch: self.promised(known.home) });
         }
         let Record { home, version, .. } = *record;

@@ -81,6 +81,22 @@ fn what_was_written_for_another_home_gives_way_to_no_other_session_before_it_is_
 }
 
 #[test]
+fn what_was_written_for_another_home_gives_way_to_no_region_that_acted_next_and_has_stopped() {
+    let (_, mut eu, mut ap, _) = parted_acting();
+    does(&mut eu, T + 4, "s", set("alone", Expiry::Default));
+    run(&mut ap, T + 5, "any", promise(NA, 7));
+    run(&mut ap, T + 5, "any", Op::Assume { home: NA, epoch: 7 });
+    let later = does(&mut ap, T + 6, "s", set("later", Expiry::Default));
+    // A failback has begun, of which the second region has not heard yet.
+    run(&mut ap, T + 7, "any", promise(NA, 8));
+    run(&mut eu, T + 8, "any", Op::Promise { home: NA, epoch: 7, holders: BTreeSet::new() });
+    copy(&State::new(AP, 3), &mut eu, false);
+    assert_eq!(tell(&mut eu, AP, ap.acts(), changes(0, &later)), fenced(NA, 7));
+    eu.follow(Edition::Format10);
+    assert_eq!(tell(&mut eu, AP, ap.acts(), changes(0, &later)), Outcome::Count(1), "as it was logged then");
+}
+
+#[test]
 fn what_nobody_has_to_settle_any_more_gives_way_although_it_may_have_been_written_here() {
     let (mut eu, _, another) = outlived(Op::Destroy);
     run(&mut eu, T + 8, "any", Op::CaughtUp { home: NA, epoch: 7 });
