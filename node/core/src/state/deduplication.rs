@@ -223,6 +223,14 @@ impl AnswerStore {
         }
     }
 
+    /// Keeps of all answers only that they were given.
+    pub(super) fn forget_contents(&mut self) {
+        let mut known = std::mem::take(&mut self.known);
+        let answers = known.origins.values_mut().flat_map(|origin| origin.answers.values_mut());
+        answers.for_each(|answer| forget_contents(&mut answer.outcome));
+        *self = Self::of(known);
+    }
+
     /// Frees room at the expense of the sender that takes the most. Many clients of a node share one sender. So the
     /// contents of large answers go first: that such a request was applied is still known, and it is not applied twice.
     /// Only a sender without large answers loses whole ones.
@@ -253,12 +261,27 @@ impl AnswerStore {
     }
 }
 
+/// Takes values, members and users out of an answer. Numbers stay.
+pub(super) fn forget_contents(outcome: &mut Outcome) {
+    if has_contents(outcome) {
+        *outcome = without_contents(outcome);
+    }
+}
+
+fn has_contents(outcome: &Outcome) -> bool {
+    match outcome {
+        Outcome::Many(outcomes) => outcomes.iter().any(has_contents),
+        Outcome::Refused(refusal) => matches!(refusal, Refusal::Conflict { .. }),
+        other => weight(other) > 0,
+    }
+}
+
 /// What is left of a large answer. A conflict keeps its version, and [`needs_record`] tells that the rest of the record
 /// has to be read again.
 fn without_contents(outcome: &Outcome) -> Outcome {
     match outcome {
         Outcome::Refused(Refusal::Conflict { current }) => {
-            let current = Box::new(View { fields: Fields::new(), ..View::clone(current) });
+            let current = Box::new(View { fields: Fields::new(), owner: None, ..View::clone(current) });
             Outcome::Refused(Refusal::Conflict { current })
         }
         _ => Outcome::Refused(Refusal::AnswerForgotten),

@@ -4,6 +4,7 @@ use super::{
     State,
     apply_context::ApplyContext,
     bulk::{bounded, count},
+    deduplication::forget_contents,
     index::List,
 };
 use crate::{
@@ -97,6 +98,13 @@ impl ApplyContext<'_> {
                     right.missing_since = Some(0);
                 }
             }
+        }
+        let acted_abroad = |home: &RegionId| state.may_have_acted(*home) && !next.is_same_area(state.region, *home);
+        if next.tightened > state.residency.tightened && state.rights.keys().any(acted_abroad) {
+            // What it answered for another area would outlast the erasure, and an answer does not say whose session it is of.
+            state.answers.forget_contents();
+            let aside = state.slots.belongings.values_mut().flat_map(|slot| &mut slot.answers);
+            aside.for_each(|answer| forget_contents(&mut answer.outcome));
         }
         // A page that was asked for before lacks what may be held from now on.
         state.swept_at = self.stamp;

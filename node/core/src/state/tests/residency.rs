@@ -1,9 +1,10 @@
 //! Sessions that stay in their area: regions 0 and 1 are one area, region 2 is another.
 
 use crate::{
-    Expiry, Key, NamespaceId, Op, Outcome, Owner, Record, Refusal, RegionId, State,
+    Command, Expiry, Key, NamespaceId, Op, Outcome, Owner, Record, Refusal, RegionId, State,
     change_feed::FeedCursor,
     change_stream::{Absorbed, Piece, Source, Span},
+    command::Request,
     reconciliation::Orphaned,
     residency::{Residency, is_pseudonym},
     samples::{ALL, command, key, received, sent, set},
@@ -23,7 +24,14 @@ fn run(state: &mut State, stamp: u64, id: &str, op: Op) -> Outcome {
 fn confine(state: &mut State, version: u64, stays: bool) {
     let areas = [(WEST, "europe"), (NORTH, "europe"), (NA, "americas")].map(|(id, area)| (id, area.to_owned())).into();
     let (staying, pseudonymous) = (stays.then_some(NamespaceId(0)).into_iter().collect(), [NamespaceId(0)].into());
-    let residency = Box::new(Residency { version, tightened: 0, areas, staying, pseudonymous, key: 7 });
+    let residency = Box::new(Residency {
+        version,
+        tightened: if stays { version } else { 0 },
+        areas,
+        staying,
+        pseudonymous,
+        key: 7,
+    });
     assert_eq!(run(state, T, "any", Op::Confine { as_of: version, residency }), Outcome::Done);
 }
 
@@ -143,6 +151,24 @@ fn a_region_that_acts_for_another_area_neither_writes_nor_expires_its_old_copies
     run(&mut na, T + 6, "any", Op::Assume { home: WEST, epoch: 5 });
     assert!(na.due(T + 200, 9).is_empty());
     assert_eq!(run(&mut na, T + 7, "s", Op::Touch), Outcome::Refused(Refusal::Elsewhere { home: WEST }));
+}
+
+#[test]
+fn what_was_answered_for_another_area_is_forgotten_with_its_sessions() {
+    let named = |sequence, id, op| Command { request: Request { origin: 9, sequence, settled: 1 }, ..command(id, op) };
+    let requests = [named(1, "s", Op::GetDelete), named(2, "n", Op::Increment { by: 1 })];
+    let repeated_after_acting_for = |home| {
+        let mut west = State::new(WEST, 1);
+        run(&mut west, T, "any", Op::Assume { home, epoch: 5 });
+        run(&mut west, T, "s", set("v", Expiry::Default));
+        let ask = |west: &mut State| requests.clone().map(|request| west.apply(T, request, &mut Vec::new()));
+        ask(&mut west);
+        run(&mut west, T, "any", Op::Promise { home, epoch: 6, holders: [WEST].into() });
+        confine(&mut west, 1, true);
+        ask(&mut west)
+    };
+    assert_eq!(repeated_after_acting_for(NA), [Outcome::Refused(Refusal::AnswerForgotten), Outcome::Count(1)]);
+    assert_eq!(repeated_after_acting_for(NORTH), [Outcome::Bytes((*b"v").into()), Outcome::Count(1)]);
 }
 
 #[test]
