@@ -7,7 +7,9 @@ use super::{
 use crate::sim::ledger::Book;
 use sojourn_core::{
     RegionId, ShardId, Slot, Stamp,
-    control::{Cause, ControlCommand, ControlOutcome, ControlState, EPOCH_ALONE, Founding, Gap, Phase, Region, Step},
+    control::{
+        Cause, ControlCommand, ControlOutcome, ControlState, EPOCH_ALONE, Founding, Gap, Phase, Region, Stage, Step,
+    },
     reconciliation::Tally,
 };
 use sojourn_proto::wire::decode_all;
@@ -35,6 +37,8 @@ pub struct Opening {
     pub cut: BTreeMap<(RegionId, ShardId), Gap>,
     /// Whether sessions stayed in their area then.
     pub stays: bool,
+    /// Whether they had stayed until a moment before, and who acts had not copied those of this other area yet.
+    pub is_given_up: bool,
 }
 
 impl Opening {
@@ -46,7 +50,7 @@ impl Opening {
 
     /// Whether what was ordered before may be missing since.
     pub fn may_lack(&self, by: &By) -> bool {
-        !self.is_closed() && !self.answered.contains(&by.region) && by.is_beyond(&self.cut)
+        !self.is_closed() && !self.answered.contains(&by.region) && (self.is_given_up || by.is_beyond(&self.cut))
     }
 }
 
@@ -144,6 +148,9 @@ impl Hands {
             if let Some(Region { phase: Phase::CatchingUp { handover, .. }, cut, .. }) = before.regions.get(home) {
                 let mut cut = cut.clone();
                 cut.extend(handover.gaps(|other| before.may_succeed(*home, other)));
+                let is_copying =
+                    |region: &Region| area(region.id) != area(*home) && self.world.stage(region) == Stage::Sorting;
+                let is_given_up = now.holders().iter().filter_map(|id| self.world.regions.get(id)).any(is_copying);
                 self.openings.push(Opening {
                     home: *home,
                     epoch: now.epoch,
@@ -152,6 +159,7 @@ impl Hands {
                     answered: handover.reports.keys().copied().collect(),
                     cut,
                     stays: areas::stays(&self.world),
+                    is_given_up,
                 });
             }
             self.reigns.entry((*home, now.epoch)).or_insert_with(|| now.clone());

@@ -82,14 +82,17 @@ impl Evidence<'_> {
         if !self.regions.plan.areas || matches!(self.nature(key), Some(Nature::Minted | Nature::Owned)) {
             return false;
         }
-        let is_closed = |home: RegionId| {
-            let is_alone = self.regions.all.iter().filter(|world| area(world.seat.region) == area(home)).count() == 1;
+        let is_absent = |region: RegionId| {
             let mut absences =
-                self.reference.hands.absences.iter().filter(|(of, since, _)| *of == home && *since <= to);
-            is_alone && absences.any(|(.., until)| until.is_none_or(|until| from < until + NEWS_WITHIN))
+                self.reference.hands.absences.iter().filter(|(of, since, _)| *of == region && *since <= to);
+            absences.any(|(.., until)| until.is_none_or(|until| from < until + NEWS_WITHIN))
         };
-        let homes =
-            self.reference.history(key).iter().filter(|change| change.by.at <= to).map(|change| change.record.home);
+        let is_closed = |home: RegionId| {
+            let regions = self.regions.all.iter().map(|world| world.seat.region);
+            regions.filter(|region| area(*region) == area(home)).all(is_absent)
+        };
+        let changes = self.reference.history(key).iter().filter(|change| change.by.at <= to);
+        let homes = changes.flat_map(|change| [change.record.home, change.by.region]);
         let mut abroad = homes.filter(|home| area(*home) != area(here));
         abroad.any(|home| is_closed(home) || self.regions.contacts.were_apart(here, home, to))
     }
