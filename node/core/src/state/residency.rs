@@ -13,7 +13,7 @@ use crate::{
     ids::{Key, NamespaceId, RegionId},
     residency::{Residency, aside, is_outline},
     session::{Body, Fields, Kind, Life, Record, Used, Version},
-    state::{Event, JOURNAL},
+    state::{Event, JOURNAL, Right},
 };
 use std::sync::Arc;
 
@@ -94,14 +94,14 @@ impl ApplyContext<'_> {
             state.copy_again(was_abroad);
             // What former holders wrote is taken only from the region that acts, and their pages are refused until it is here.
             for (_, right) in state.rights.iter_mut().filter(|(home, right)| was_abroad(**home) && !right.acts) {
-                if right.former.as_ref().is_none_or(|former| !former.is_empty()) {
+                if right.has_changed_hands() {
                     right.missing_since = Some(0);
                 }
             }
         }
-        let acted_abroad = |home: &RegionId| state.may_have_acted(*home) && !next.is_same_area(state.region, *home);
-        if next.tightened > state.residency.tightened && state.rights.keys().any(acted_abroad) {
-            // What it answered for another area would outlast the erasure, and an answer does not say whose session it is of.
+        if next.tightened > state.residency.tightened && state.rights.values().any(Right::has_changed_hands) {
+            // Only a failover leaves answers here about sessions of another area. They would outlast the erasure, and an answer does not
+            // say which session it is about.
             state.answers.forget_contents();
             let aside = state.slots.belongings.values_mut().flat_map(|slot| &mut slot.answers);
             aside.for_each(|answer| forget_contents(&mut answer.outcome));

@@ -53,6 +53,11 @@ impl Right {
         Self { epoch, acts: true, ..Self::default() }
     }
 
+    /// Whether others than the home region may ever have acted for it.
+    pub(super) fn has_changed_hands(&self) -> bool {
+        self.former.as_ref().is_none_or(|former| !former.is_empty())
+    }
+
     fn may_have_been(&self, region: RegionId) -> bool {
         self.former.as_ref().is_none_or(|former| former.contains(&region))
     }

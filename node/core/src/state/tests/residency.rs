@@ -154,21 +154,22 @@ fn a_region_that_acts_for_another_area_neither_writes_nor_expires_its_old_copies
 }
 
 #[test]
-fn what_was_answered_for_another_area_is_forgotten_with_its_sessions() {
+fn answers_lose_their_contents_before_an_erasure_if_they_may_be_of_another_area() {
     let named = |sequence, id, op| Command { request: Request { origin: 9, sequence, settled: 1 }, ..command(id, op) };
     let requests = [named(1, "s", Op::GetDelete), named(2, "n", Op::Increment { by: 1 })];
-    let repeated_after_acting_for = |home| {
+    let repeated = |has_failed_over| {
         let mut west = State::new(WEST, 1);
-        run(&mut west, T, "any", Op::Assume { home, epoch: 5 });
         run(&mut west, T, "s", set("v", Expiry::Default));
         let ask = |west: &mut State| requests.clone().map(|request| west.apply(T, request, &mut Vec::new()));
         ask(&mut west);
-        run(&mut west, T, "any", Op::Promise { home, epoch: 6, holders: [WEST].into() });
+        if has_failed_over {
+            run(&mut west, T, "any", Op::Promise { home: NA, epoch: 6, holders: [WEST].into() });
+        }
         confine(&mut west, 1, true);
         ask(&mut west)
     };
-    assert_eq!(repeated_after_acting_for(NA), [Outcome::Refused(Refusal::AnswerForgotten), Outcome::Count(1)]);
-    assert_eq!(repeated_after_acting_for(NORTH), [Outcome::Bytes((*b"v").into()), Outcome::Count(1)]);
+    assert_eq!(repeated(true), [Outcome::Refused(Refusal::AnswerForgotten), Outcome::Count(1)]);
+    assert_eq!(repeated(false), [Outcome::Bytes((*b"v").into()), Outcome::Count(1)]);
 }
 
 #[test]
