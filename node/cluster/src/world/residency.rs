@@ -15,7 +15,7 @@ use sojourn_core::{
     control::{ControlCommand, ControlState, Stage},
     state::ENDED_PER_APPLY_MAX,
 };
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 
 /// How often a region looks for sessions that have left its area.
@@ -65,6 +65,11 @@ impl TombstoneCollector {
             }
         };
         self.control.propose(ControlCommand::Comply { region, version, stage }).await?;
+        // This node may hear of that later, and would begin the stage again.
+        let has_heard = |now: &Option<Arc<ControlState>>| {
+            now.as_ref().and_then(|now| now.regions.get(&region)).is_none_or(|now| now.compliance != own.compliance)
+        };
+        let _late = timeout(LOOK_EVERY, self.control.watch().wait_for(has_heard)).await;
         Ok(())
     }
 
