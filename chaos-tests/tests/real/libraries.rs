@@ -3,12 +3,12 @@
 //! Those of Java are missing: Debian has no package of Jedis or Lettuce.
 
 use crate::app::{copy_from, install_npm, install_pip, required};
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use sojourn_chaos_tests::{
     process::{PASSWORD, Region, RegionOptions, SecuredRegion, USER, run},
     resp::text,
 };
-use std::process::Command;
+use std::{process::Command, thread::sleep, time::Duration};
 
 /// How long a client may take to connect, write and read.
 const TIMEOUT_S: &str = "180";
@@ -56,8 +56,8 @@ fn clients_of_a_cluster_ask_the_leaders_themselves() -> anyhow::Result<()> {
     let _alone = crate::alone();
     let settings = vec![("resp.cluster", "true".to_owned()), ("region.spread", "4".to_owned())];
     let region = Region::start(&RegionOptions { settings, ..RegionOptions::default() })?;
-    let refused = region.nodes().iter().filter(|node| node.connect().is_ok_and(|mut one| one.say("GET a").is_err()));
-    ensure!(refused.count() >= 2 && redirections(&region)? >= 1, "nodes that do not lead send clients on");
+    let ask_all = || region.nodes().iter().try_for_each(|node| node.connect().map(|mut one| drop(one.say("GET a"))));
+    ensure!(redirections_of(&region, ask_all)? == 2, "nodes that do not lead send clients on");
 
     let clients: [(_, &[&str]); 4] = [
         (&node, &["cluster.js", "node-redis"]),
@@ -66,16 +66,34 @@ fn clients_of_a_cluster_ask_the_leaders_themselves() -> anyhow::Result<()> {
         (&php, &["cluster.php"]),
     ];
     for (program, arguments) in clients {
-        let before = redirections(&region)?;
-        let mut client = Command::new("timeout");
-        client.arg(TIMEOUT_S).arg(program).args(arguments).current_dir(&directory);
-        let said = run(client.env("PORT", region.first().resp.port().to_string()).env("KEYS", KEYS.to_string()))?;
-        ensure!(said.trim() == KEYS.to_string(), "{arguments:?} says {said}");
-        // A few if a lead changes hands meanwhile. A client that asked any node would be sent on two times in three.
-        let redirected = redirections(&region)? - before;
+        let redirected = redirections_of(&region, || {
+            let mut client = Command::new("timeout");
+            client.arg(TIMEOUT_S).arg(program).args(arguments).current_dir(&directory);
+            let said = run(client.env("PORT", region.first().resp.port().to_string()).env("KEYS", KEYS.to_string()))?;
+            ensure!(said.trim() == KEYS.to_string(), "{arguments:?} says {said}");
+            Ok(())
+        })?;
+        // A client that asked any node would be sent on two times in three.
         ensure!(redirected < KEYS / 5, "{arguments:?} was sent on {redirected} times");
     }
     Ok(())
+}
+
+/// How often `ask` is sent on while no lead changes hands, as leads do in a new region and on a busy machine. It has to succeed
+/// then, too.
+fn redirections_of(region: &Region, ask: impl Fn() -> anyhow::Result<()>) -> anyhow::Result<u64> {
+    let leads = || -> anyhow::Result<Vec<_>> {
+        region.nodes().iter().map(|node| Ok(node.connect()?.say("CLUSTER SLOTS")?)).collect()
+    };
+    for _try in 0..20 {
+        let (led, before) = (leads()?, redirections(region)?);
+        ask()?;
+        if leads()? == led && led.iter().all(|slots| *slots == led[0]) {
+            return Ok(redirections(region)? - before);
+        }
+        sleep(Duration::from_secs(1));
+    }
+    bail!("the leads do not come to rest")
 }
 
 /// How often the nodes have answered `-MOVED`.

@@ -241,7 +241,7 @@ pub fn check(call: &mut Call<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// In cluster mode, checks that all keys are in one slot and that this node leads its shard.
+/// In cluster mode, checks that all keys are in one slot and that no other node leads its shard.
 fn check_slot(call: &Call<'_>) -> Result<(), Error> {
     let mut slots = call.spec.keys_of(call.args).into_iter().map(Slot::of);
     let Some(slot) = slots.next() else { return Ok(()) };
@@ -249,9 +249,8 @@ fn check_slot(call: &Call<'_>) -> Result<(), Error> {
         return Err(error::CROSS_SLOT);
     }
     let topology = call.server.topology();
-    let Some(leader) = topology.leader(topology.slots().shard(slot)) else {
-        return Err(Error::new("CLUSTERDOWN Hash slot not served"));
-    };
+    // Without a leader, the command waits here for the next.
+    let Some(leader) = topology.leader(topology.slots().shard(slot)) else { return Ok(()) };
     let reads_anywhere = call.session.reads_anywhere && call.spec.has(flag::READONLY);
     if leader.id != topology.this_node && !reads_anywhere {
         // Clients take the last colon for that before the port, and what stands before it for the host as it is.

@@ -19,7 +19,7 @@ use sojourn_cluster::{
         requests::quota::Quota,
     },
 };
-use sojourn_core::{Key, Projection, Query, ShardId, View, policy::Namespace};
+use sojourn_core::{Key, Projection, Query, ShardId, View, policy::Namespace, region::Member};
 use std::{
     collections::BTreeMap,
     hash::{BuildHasher, RandomState},
@@ -174,10 +174,17 @@ impl Server {
         Box::pin(async move { answers.await.into_iter().map(|answer| command_plan::view(answer?)).collect() })
     }
 
+    /// The node to which clients of a cluster are sent for a shard: its leader. While the shard has none, as whenever its lead changes
+    /// hands, it is this node, where commands wait for the next. Clients take a slot without a node for a broken cluster.
+    pub fn node_for<'a>(&self, topology: &'a Topology, shard: ShardId) -> Option<&'a Member> {
+        let this_node = || topology.region.members.get(&topology.this_node).filter(|_| self.options.cluster);
+        topology.leader(shard).or_else(this_node)
+    }
+
     /// Whether commands on a whole namespace, such as `SCAN`, see the sessions of a shard here. Clients of a cluster send them to
     /// every node and add up the answers.
     pub fn speaks_for(&self, topology: &Topology, shard: ShardId) -> bool {
-        !self.options.cluster || topology.leader(shard).is_some_and(|leader| leader.id == topology.this_node)
+        !self.options.cluster || self.node_for(topology, shard).is_none_or(|node| node.id == topology.this_node)
     }
 
     /// A read of `query` from each shard that this node speaks for.

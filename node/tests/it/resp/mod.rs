@@ -1,5 +1,6 @@
 //! The endpoint for Redis clients.
 
+mod cluster;
 mod crowds;
 mod destroyed;
 mod frames;

@@ -14,6 +14,7 @@ use crate::resp::{
     command_table::{CLUSTER, Spec, flag::*},
     error::Error,
     reply::Reply,
+    server::Server,
 };
 use sojourn_cluster::region::backend::{Read, Topology};
 use sojourn_core::{NodeId, Query, ShardId, Slot, region::Member};
@@ -80,19 +81,20 @@ pub fn place(address: &str) -> (&str, u16) {
     (host, port.parse().unwrap_or(0))
 }
 
-/// The leader of a shard, then its replicas on nodes that lead no shard. Empty if the shard has no leader.
-fn holders(topology: &Topology, shard: ShardId) -> Vec<&Member> {
-    let Some(leader) = topology.leader(shard) else { return Vec::new() };
+/// The primary of a shard, see [`Server::node_for`], then its replicas on nodes that are no shard's primary.
+fn holders<'a>(server: &Server, topology: &'a Topology, shard: ShardId) -> Vec<&'a Member> {
+    let Some(primary) = server.node_for(topology, shard) else { return Vec::new() };
     let others = topology.shards.get(&shard).map(|place| place.voters.as_slice()).unwrap_or_default();
-    let leads = |node: NodeId| topology.shards.values().any(|place| place.leader == Some(node));
-    let others = others.iter().filter(|node| !leads(**node)).filter_map(|node| topology.region.members.get(node));
-    std::iter::once(leader).chain(others).collect()
+    let primaries = || topology.shards.keys().filter_map(|shard| server.node_for(topology, *shard));
+    let others = others.iter().filter(|node| primaries().all(|primary| primary.id != **node));
+    let others = others.filter_map(|node| topology.region.members.get(node));
+    std::iter::once(primary).chain(others).collect()
 }
 
 fn slots(call: &mut Call<'_>) -> Planned {
     let topology = call.server.topology();
     let ranges = topology.slots().ranges().into_iter();
-    let ranges = ranges.map(|(first, last, shard)| (first, last, holders(&topology, shard)));
+    let ranges = ranges.map(|(first, last, shard)| (first, last, holders(call.server, &topology, shard)));
     let served: Vec<_> = ranges.filter(|(.., holders)| !holders.is_empty()).collect();
     call.reply.array(served.len());
     for (first, last, holders) in served {
@@ -127,7 +129,7 @@ fn shards(call: &mut Call<'_>) -> Planned {
             call.reply.integer(last.into());
         }
         call.reply.bulk(b"nodes");
-        let holders = holders(&topology, shard);
+        let holders = holders(call.server, &topology, shard);
         call.reply.array(holders.len());
         for (at, member) in holders.into_iter().enumerate() {
             tell_shard_node(call.reply, &topology, member, at == 0);
@@ -168,7 +170,7 @@ fn nodes(call: &mut Call<'_>) -> Planned {
             name_of(&topology, member.id),
             member.id.0
         );
-        let led = |shard: &ShardId| topology.leader(*shard).is_some_and(|leader| leader.id == member.id);
+        let led = |shard: &ShardId| call.server.node_for(&topology, *shard).is_some_and(|node| node.id == member.id);
         for (first, last, _) in ranges.iter().filter(|(.., shard)| led(shard)) {
             let _ = if first == last { write!(text, " {first}") } else { write!(text, " {first}-{last}") };
         }
