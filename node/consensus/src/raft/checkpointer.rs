@@ -139,6 +139,11 @@ impl<M: Machine> Checkpointer<M> {
         self.position.lock().last_log_id
     }
 
+    /// The id of the last entry that the engine has.
+    pub fn durable_id(&self) -> Option<LogId> {
+        self.durable.lock().last_log_id
+    }
+
     pub async fn apply(&self, entry: LogEntry) -> io::Result<Applied> {
         self.let_engine_catch_up().await;
         let index = entry.log_id.index;
@@ -238,14 +243,13 @@ impl<M: Machine> Checkpointer<M> {
         self.outgoing.drop_file().await
     }
 
-    /// Writes all changes since the last write. Returns whether there were any, so that the log may now be purged
-    /// further.
-    pub async fn save(&self) -> io::Result<bool> {
+    /// Writes all changes since the last write.
+    pub async fn save(&self) -> io::Result<()> {
         let _writing = self.writing.lock().await;
         let (position, unsaved) = {
             let position = self.position.lock();
             if position.last_log_id == self.durable.lock().last_log_id {
-                return Ok(false);
+                return Ok(());
             }
             (position.clone(), self.machine.take_unsaved())
         };
@@ -268,7 +272,7 @@ impl<M: Machine> Checkpointer<M> {
         }
         self.written.notify_waiters();
         self.outgoing.sweep().await?;
-        saved.map(|()| true)
+        saved
     }
 
     /// The last index that could be purged if no entries were kept for slow followers; `None` if nothing can be

@@ -208,7 +208,9 @@ impl<M: Machine> RunningGroup<M> {
             self.note_checkpoint().await;
             self.purge().await;
         }
-        if self.checkpointer.save().await? {
+        self.checkpointer.save().await?;
+        // Not only after a write: openraft takes no checkpoint while the log is held, and a quiet group has no next write.
+        if self.metrics().snapshot < self.checkpointer.durable_id() {
             // If the group is stopping, the log is purged after its next start.
             let _stopping = self.raft.trigger().snapshot().await;
         }
@@ -263,7 +265,7 @@ impl<M: Machine> RunningGroup<M> {
     pub async fn shut_down(&self) -> io::Result<()> {
         calls::shut_down(&self.raft).await?;
         self.checkpointer.stop();
-        self.checkpointer.save().await.map(drop)
+        self.checkpointer.save().await
     }
 
     /// Stops the replica and removes everything on disk except its `ReplicaTombstone`. Other nodes must not be able

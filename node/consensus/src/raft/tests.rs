@@ -241,6 +241,26 @@ async fn a_replica_that_was_away_for_long_is_caught_up_by_snapshot() {
     assert!(purged, "the log was never purged: nothing was shown");
 }
 
+/// Groups share the files of the log: the few entries of a quiet one would keep all that the others write, until the log is full.
+#[tokio::test(start_paused = true)]
+async fn a_group_that_fell_quiet_while_it_sent_a_snapshot_lets_go_of_its_log() {
+    use super::{checkpointer::AnyCheckpointer, snapshot::Snapshot};
+    let (_network, _disks, nodes) = three(12, 1000).await;
+    let leader = &nodes[write(&nodes, 0).await];
+    let Snapshot::Promised(sender) = leader.group.checkpointer.checkpoint().snapshot else { panic!("a promise") };
+    let first_index = async || {
+        tokio::time::sleep(GroupOptions::default().unsaved_age_max * 4).await;
+        leader.log.group(GROUP).state().first_index
+    };
+    let sending = sender.begin();
+    for number in 1..=50 {
+        write(&nodes, number).await;
+    }
+    assert!(first_index().await < Some(5), "the receiver needs what follows the snapshot");
+    drop(sending);
+    assert!(first_index().await > Some(40));
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_leader_without_its_quorum_confirms_no_read() {
     let (network, _disks, nodes) = three(3, 1000).await;

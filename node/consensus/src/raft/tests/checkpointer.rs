@@ -199,7 +199,7 @@ async fn check_transfer(megabytes: u64) {
         engine.write(GROUP, rows.collect()).await.expect("written");
     }
     keeper.apply(entry(1)).await.expect("applied");
-    assert!(keeper.save().await.expect("saved"));
+    keeper.save().await.expect("saved");
     let promise = keeper.snapshot().expect("a snapshot");
     let Snapshot::Promised(outgoing) = &promise.snapshot else { panic!("not promised") };
     let at_least = promise.meta.last_log_id;
@@ -219,7 +219,7 @@ async fn check_transfer(megabytes: u64) {
 
     // More entries are applied in the meantime, but the transfer continues with the same file.
     keeper.apply(entry(2)).await.expect("applied");
-    assert!(keeper.save().await.expect("saved"));
+    keeper.save().await.expect("saved");
     assert_eq!(keeper.snapshot().expect("a snapshot").meta, meta);
     assert_eq!(keeper.checkpoint().meta.last_log_id.map(|id| id.index), Some(2));
     let sending = outgoing.begin();
