@@ -206,7 +206,8 @@ impl State {
         for (key, record) in take_out(&mut self.records, slot) {
             self.index.remove(&key, &record);
             if let Some(owner) = record.owner.as_deref().filter(|_| record.life == Life::Live)
-                && let Some(revocation) = self.revocations.get(key.namespace(), &owner.user)
+                && let Some(revocation) =
+                    self.revocations.get(key.namespace(), &self.residency.revoked_as(key.namespace(), &owner.user))
             {
                 revocations.insert((key.namespace(), owner.user.clone()), revocation.clone());
             }
@@ -239,13 +240,14 @@ impl State {
         let SlotMetadata { sequence, stamp: _, answers, departures, arrivals, revocations, held, given } =
             self.slots.belongings.remove(&slot).unwrap_or_default();
         for (namespace, user, revocation) in revocations {
-            self.revocations.learn(namespace, &user, &revocation);
+            self.revocations.learn(namespace, &self.residency.revoked_as(namespace, &user), &revocation);
         }
         for (key, record) in take_out(&mut self.slots.aside, slot) {
             self.index.insert(&key, &record);
             let revoked = record.life == Life::Live && self.is_revoked(&key, &record);
             if let Some(owner) = record.owner.as_deref().filter(|_| revoked) {
-                self.leftovers.insert((key.namespace(), owner.user.clone()));
+                let user = self.residency.revoked_as(key.namespace(), &owner.user);
+                self.leftovers.insert((key.namespace(), user.into()));
             }
             self.records.insert(key, record);
         }

@@ -271,6 +271,27 @@ fn what_was_seen_to_be_revoked_stays_so_where_the_revocation_has_not_come_yet() 
 }
 
 #[test]
+fn a_revocation_under_a_pseudonym_moves_with_the_slot_and_is_carried_out_there() {
+    let mut shards = Shards::new();
+    for state in shards.both.iter_mut().chain([&mut shards.alone]) {
+        let residency = Box::new(crate::residency::Residency {
+            version: 1,
+            pseudonymous: [NAMESPACE].into(),
+            ..Default::default()
+        });
+        assert_eq!(run(state, T, "anywhere", Op::Confine { as_of: 1, residency }), Outcome::Done);
+    }
+    shards.write(0, create_for("ann", 0, Expiry::Default), 10);
+    run(&mut shards.both[0], T + 5, "anywhere", Op::Revoke { user: bytes("ann"), epoch: 1, count_max: 0 });
+    carried(&mut shards);
+    let target = &mut shards.both[1];
+    let (_, user, epoch) = target.leftovers().next().expect("a session that is revoked and not destroyed");
+    let revoke = Op::Revoke { user: user.into(), epoch, count_max: 10 };
+    assert_eq!(run(target, T + 99, "anywhere", revoke), Outcome::Count(1));
+    assert_eq!(target.leftovers().count(), 0, "a leader proposes without pause for as long as there are any");
+}
+
+#[test]
 fn a_shard_says_what_it_does_not_serve() {
     let mut shards = Shards::new();
     shards.write(0, set("v", Expiry::Default), 10);
