@@ -275,7 +275,11 @@ impl ApplyContext<'_> {
             let acted_last = known.acts && holders.contains(&self.state.region);
             let held = if acted_last { None } else { Some(self.state.held_until(holders)) };
             let missing_since = known.missing_since.into_iter().chain(held).min();
-            let former = known.former.filter(|_| !holders.is_empty()).map(|former| &former | holders);
+            let mut former = known.former.filter(|_| !holders.is_empty()).map(|former| &former | holders);
+            if known.acts && self.state.edition >= Edition::Format11 {
+                // A region that was away may have missed the handover that named it as a holder.
+                former.iter_mut().for_each(|former| former.extend([self.state.region]));
+            }
             self.state.rights.insert(home, Right { epoch, acts: false, former, missing_since });
         }
         Outcome::Done

@@ -97,6 +97,17 @@ fn what_was_written_for_another_home_gives_way_to_no_region_that_acted_next_and_
 }
 
 #[test]
+fn a_region_that_has_missed_a_whole_handover_knows_that_it_acted() {
+    for (edition, knows) in [(Edition::Format11, true), (Edition::Format10, false)] {
+        let (_, mut eu, ..) = parted_acting();
+        eu.follow(edition);
+        // The third region has taken over from it under epoch 7, and gives the right back now.
+        run(&mut eu, T + 8, "any", Op::Promise { home: NA, epoch: 8, holders: [AP].into() });
+        assert_eq!(eu.may_have_acted(NA), knows, "{edition:?}");
+    }
+}
+
+#[test]
 fn what_nobody_has_to_settle_any_more_gives_way_although_it_may_have_been_written_here() {
     let (mut eu, _, another) = outlived(Op::Destroy);
     run(&mut eu, T + 8, "any", Op::CaughtUp { home: NA, epoch: 7 });
