@@ -83,7 +83,7 @@ fn clients_of_a_cluster_ask_the_leaders_themselves() -> anyhow::Result<()> {
 /// then, too.
 fn redirections_of(region: &Region, ask: impl Fn() -> anyhow::Result<()>) -> anyhow::Result<u64> {
     let leads = || -> anyhow::Result<Vec<_>> {
-        region.nodes().iter().map(|node| Ok(node.connect()?.say("CLUSTER SLOTS")?)).collect()
+        region.nodes().iter().map(|node| node.connect()?.say("CLUSTER SLOTS")).collect()
     };
     for _try in 0..20 {
         let (led, before) = (leads()?, redirections(region)?);
