@@ -332,8 +332,6 @@ impl<M: Machine> Checkpointer<M> {
         if let Some(error) = installed.as_ref().err().filter(is_of_disk) {
             self.fail("install a snapshot beside", error);
         }
-        let giving_way = GivingWay::new(&self.env);
-        blocking(&self.env, "snapshot-remove", async move { file.remove(giving_way) }).await?;
         installed
     }
 

@@ -216,15 +216,16 @@ async fn take_over(group: &dyn Group, body: &[u8]) -> io::Result<Vec<u8>> {
     })
 }
 
-async fn take_piece(group: &dyn Group, mut body: Bytes) -> io::Result<PieceAnswer> {
+pub(super) async fn take_piece(group: &dyn Group, mut body: Bytes) -> io::Result<PieceAnswer> {
     let head: PieceHead = decode(&take_sized(&mut body, "a cut piece of a snapshot")?)?;
-    let taken = group.incoming().lock().await.take(&head, body).await?;
-    match taken {
-        Err(next) => Ok(PieceAnswer::Continue(next)),
-        Ok(snapshot) => {
-            let snapshot = SnapshotOf::<Types, _> { meta: head.meta, snapshot: Snapshot::Arrived(snapshot) };
-            let response = group.raft().install_full_snapshot(head.vote, snapshot).await.map_err(io::Error::other)?;
-            Ok(PieceAnswer::Finished(response.vote))
-        }
-    }
+    let mut incoming = group.incoming().lock().await;
+    let file = match incoming.take(&head, body).await? {
+        Ok(file) => file,
+        Err(next) => return Ok(PieceAnswer::Continue(next)),
+    };
+    let snapshot = SnapshotOf::<Types, _> { meta: head.meta, snapshot: Snapshot::Arrived(file.clone()) };
+    let response = group.raft().install_full_snapshot(head.vote, snapshot).await;
+    // Also if it was not installed: the replica may have got further meanwhile, or follow a later leader.
+    incoming.remove(file).await?;
+    Ok(PieceAnswer::Finished(response.map_err(io::Error::other)?.vote))
 }

@@ -79,6 +79,15 @@ impl SnapshotReceiver {
         self.complete(partial, head.length).await.map(Ok)
     }
 
+    /// Deletes a complete snapshot.
+    ///
+    /// # Errors
+    /// The error of the disk.
+    pub async fn remove(&self, file: SnapshotFile) -> io::Result<()> {
+        let giving_way = GivingWay::new(&self.env);
+        blocking(&self.env, "snapshot-remove", async move { file.remove(giving_way) }).await
+    }
+
     /// Deletes what was received so far. A transfer that goes on begins anew.
     ///
     /// # Errors

@@ -241,6 +241,31 @@ async fn a_replica_that_was_away_for_long_is_caught_up_by_snapshot() {
     assert!(purged, "the log was never purged: nothing was shown");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_that_comes_too_late_leaves_no_file() {
+    use super::{
+        checkpointer::AnyCheckpointer,
+        rpc_server::take_piece,
+        snapshot::{PieceAnswer, PieceHead, Snapshot},
+        types::encode,
+    };
+    let (_network, disks, nodes) = three(13, 1000).await;
+    let leads = write(&nodes, 0).await;
+    let (leader, follows) = (&nodes[leads].group, (leads + 1) % 3);
+    leader.save().await.expect("saved");
+    let Snapshot::Promised(sender) = leader.checkpointer.checkpoint().snapshot else { panic!("a promise") };
+    let (meta, file) = sender.file(None).await.expect("a file");
+    write(&nodes, 1).await;
+    all_have(&nodes, 1).await;
+    let vote = leader.metrics().vote;
+    let head = encode(&PieceHead { vote, meta, name: file.name(), length: file.length(), offset: 0 }).expect("a head");
+    let body = [&(head.len() as u32).to_le_bytes()[..], &head, &file.read(0, 1 << 20).expect("all of it")].concat();
+    let answer = take_piece(&*nodes[follows].group, body.into()).await.expect("an answer");
+    assert!(matches!(answer, PieceAnswer::Finished(_)), "{answer:?}");
+    assert_eq!(nodes[follows].lines().len(), 2);
+    assert_eq!(disks[follows].paths().into_iter().find(|path| path.starts_with("/snapshots")), None);
+}
+
 /// Groups share the files of the log: the few entries of a quiet one would keep all that the others write, until the log is full.
 #[tokio::test(start_paused = true)]
 async fn a_group_that_fell_quiet_while_it_sent_a_snapshot_lets_go_of_its_log() {

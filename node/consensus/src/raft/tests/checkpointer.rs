@@ -227,7 +227,9 @@ async fn check_transfer(megabytes: u64) {
     assert_eq!(again, meta);
     let (second, whole) = transfer(&file, &meta, &mut incoming, u64::MAX).await;
     assert_eq!(first + second, file.length(), "nothing was sent twice");
-    follower.install(&meta, Snapshot::Arrived(whole.expect("a whole snapshot"))).await.expect("installed");
+    let whole = whole.expect("a whole snapshot");
+    follower.install(&meta, Snapshot::Arrived(whole.clone())).await.expect("installed");
+    incoming.remove(whole).await.expect("removed");
     outgoing.finish(sending).await.expect("finished");
     let grown = sojourn_storage::env::memory_bytes().saturating_sub(resident);
 
