@@ -2,6 +2,7 @@
 
 use super::{
     background::BackgroundDuties,
+    believed::Believed,
     missing::missing,
     plan::{Duty, plan},
     progress_report::report,
@@ -28,9 +29,7 @@ use sojourn_consensus::peers::{Lane, Rpc};
 use sojourn_core::{
     Bug, Command, NamespaceId, Op, RegionId, ShardId, SlotSet, Stamp,
     change_stream::{Absorbed, Piece, Source, Span},
-    control::{ControlCommand, ControlRefusal, ControlState, FailoverMode, Handover, Region, Step, WayBack},
-    residency::Residency,
-    state::HomeEpochs,
+    control::{ControlCommand, ControlRefusal, ControlState, FailoverMode, Region, Step, WayBack},
 };
 use sojourn_proto::wire::encode_in;
 use std::{
@@ -193,8 +192,7 @@ impl Driver {
                 self.step(*home, *epoch, Step::Report { region: here, report }).await
             }
             Duty::CatchUp { home, epoch } => {
-                let handover = world.regions.get(home).and_then(|home| home.handover());
-                self.catch_up((*home, *epoch), (handover.ok_or(Undone::Overtaken)?, &world.residency), shards).await?;
+                self.catch_up((*home, *epoch), world, shards).await?;
                 self.step(*home, *epoch, Step::Ready { region: here }).await
             }
             Duty::Assume { home, epoch } => {
@@ -205,13 +203,13 @@ impl Driver {
                 Ok(())
             }
             Duty::Level { home, epoch, acting } => {
-                self.level((*home, *epoch), *acting, shards, &settled(world, here)).await
+                self.level((*home, *epoch), *acting, shards, &Believed::to_level(world, here)).await
             }
             Duty::Absorb { home, epoch, from } => {
                 for (shard, standing) in shards.iter().filter(|_| *from != here) {
                     // From stamp 0 on, because it may hold writes that are older than all that the other regions
                     // reported.
-                    self.pull((*home, *epoch), *from, (*shard, standing), 0, &HomeEpochs::new()).await?;
+                    self.pull((*home, *epoch), *from, (*shard, standing), 0, &Believed::default()).await?;
                 }
                 tracing::info!(home = home.0, from = from.0, "what a region held that had not been heard is here");
                 self.step(*home, *epoch, Step::Absorbed { from: *from }).await
@@ -239,13 +237,15 @@ impl Driver {
     async fn catch_up(
         &self,
         home: (RegionId, u32),
-        handover: (&Handover, &Residency),
+        world: &ControlState,
         shards: &BTreeMap<ShardId, ShardReport>,
     ) -> Result<(), Undone> {
         let here = self.node.here();
+        let handover = world.regions.get(&home.0).and_then(Region::handover).ok_or(Undone::Overtaken)?;
+        let believed = &Believed::to_catch_up(world, here);
         for_each(shards, |shard, standing| async move {
-            for (from, since) in missing(here, standing, handover) {
-                self.pull(home, from, (shard, standing), since, &HomeEpochs::new()).await?;
+            for (from, since) in missing(here, standing, (handover, &world.residency)) {
+                self.pull(home, from, (shard, standing), since, believed).await?;
             }
             Ok(())
         })
@@ -258,7 +258,7 @@ impl Driver {
         (home, epoch): (RegionId, u32),
         acting: RegionId,
         shards: &BTreeMap<ShardId, ShardReport>,
-        believed: &HomeEpochs,
+        believed: &Believed,
     ) -> Result<(), Undone> {
         for_each(shards, |shard, standing| async move {
             let Some(since) = standing.rights.get(&home).and_then(|right| right.missing_since) else { return Ok(()) };
@@ -269,15 +269,14 @@ impl Driver {
     }
 
     /// Copies what region `from` holds for a home region, as far as it was written at `since` or later, into one of
-    /// this region's shards. It has made this report before. Records that concern the
-    /// home regions in `believed` are accepted as well.
+    /// this region's shards. It has made this report before.
     pub(crate) async fn pull(
         &self,
         (home, epoch): (RegionId, u32),
         from: RegionId,
         (shard, standing): (ShardId, &ShardReport),
         since: Stamp,
-        believed: &HomeEpochs,
+        believed: &Believed,
     ) -> Result<(), Undone> {
         let directory = self.directory.upgrade().ok_or(Undone::Unknown(from))?;
         let ShardReport { stamp: asked, residency, .. } = *standing;
@@ -288,9 +287,11 @@ impl Driver {
                 let span = Span { after: after.take(), until: None, slots: SlotSet::of(slots.iter().copied()) };
                 let wanted = CatchUpRequest { shard: source.shard, home, epoch, since, span, residency };
                 let (records, until) = self.page(&directory, source, wanted).await?;
-                let piece = Piece::Held { asked, home, epoch, records };
-                let absorbed = Absorbed { source, as_of: 0, believed: believed.clone(), piece };
-                self.write(shard, Op::Absorb { absorbed: Box::new(absorbed) }, 1).await?;
+                for (believed, records) in believed.parts(home, records) {
+                    let piece = Piece::Held { asked, home, epoch, records };
+                    let absorbed = Absorbed { source, as_of: 0, believed, piece };
+                    self.write(shard, Op::Absorb { absorbed: Box::new(absorbed) }, 1).await?;
+                }
                 let Some(until) = until else { break };
                 after = Some(until);
             }
@@ -357,13 +358,4 @@ where
 {
     let all: Vec<F> = shards.iter().map(|(shard, standing)| work(*shard, standing)).collect();
     stream::iter(all).buffer_unordered(SHARDS_AT_ONCE).try_collect().await
-}
-
-/// This region's own home with its epoch, if its writes are settled and it has not taken over again yet. Other
-/// regions may have given an id of its sessions to a session of another home region meanwhile. With this entry, that
-/// session is accepted from whichever region sends it.
-fn settled(world: &ControlState, here: RegionId) -> HomeEpochs {
-    let own = world.regions.get(&here);
-    let is_settled = |own: &&Region| own.orphans.is_some() && !own.diverged && !own.holders().contains(&here);
-    own.filter(is_settled).map(|own| (here, own.epoch)).into_iter().collect()
 }

@@ -10,6 +10,7 @@
 //! could still go to another region under the same epoch.
 
 pub(crate) mod background;
+pub(crate) mod believed;
 pub(crate) mod driver;
 pub(crate) mod lease_renewal;
 pub(crate) mod missing;

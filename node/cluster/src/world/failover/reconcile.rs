@@ -6,7 +6,7 @@
 //! the same requests. Each session has its own request, identified by the session and its version, so it is counted
 //! once.
 
-use super::driver::Driver;
+use super::{believed::Believed, driver::Driver};
 use crate::{
     region::{
         backend::Backend,
@@ -21,7 +21,6 @@ use sojourn_core::{
     control::{ControlCommand, ControlState, Founding, Region, Step},
     reconciliation::{Orphaned, Tally},
     residency::Residency,
-    state::HomeEpochs,
     tombstones::{CLOCK_SLACK_MS, Return},
 };
 use sojourn_proto::wire::encode;
@@ -77,7 +76,7 @@ impl Driver {
         for (shard, standing) in shards {
             // The acting region stamps its writes by its own clock.
             let since = received_up_to(own, own.id, (*shard, standing)).stamp.saturating_sub(CLOCK_SLACK_MS);
-            self.pull((own.id, own.epoch), acting, (*shard, standing), since, &HomeEpochs::new()).await?;
+            self.pull((own.id, own.epoch), acting, (*shard, standing), since, &Believed::default()).await?;
             self.write(*shard, Op::CaughtUp { home: own.id, epoch: own.epoch }, 1).await?;
         }
         self.step(own.id, own.epoch, Step::Reconciled).await
