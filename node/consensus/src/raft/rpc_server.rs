@@ -218,6 +218,7 @@ async fn take_over(group: &dyn Group, body: &[u8]) -> io::Result<Vec<u8>> {
 
 pub(super) async fn take_piece(group: &dyn Group, mut body: Bytes) -> io::Result<PieceAnswer> {
     let head: PieceHead = decode(&take_sized(&mut body, "a cut piece of a snapshot")?)?;
+    // Held until the file is gone, so that an erasure waits for that.
     let mut incoming = group.incoming().lock().await;
     let file = match incoming.take(&head, body).await? {
         Ok(file) => file,
