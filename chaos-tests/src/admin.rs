@@ -3,7 +3,7 @@
 use crate::process::{Node, Request, until_done, wait_until};
 use anyhow::{Context, ensure};
 use serde::{Serialize, de::DeserializeOwned};
-use sojourn_gateway::http::api::{Group, Member, Namespace, RegionStatus, Regions, Replica, Status};
+use sojourn_admin::api::{Group, Member, Namespace, RegionStatus, Regions, Replica, Status};
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 /// How long a question may take, on a machine that stands still at times.

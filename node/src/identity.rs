@@ -3,6 +3,7 @@
 
 use crate::config::NodeConfig;
 use anyhow::Context;
+use sojourn_admin::Endpoint;
 use sojourn_cluster::{
     region::{
         RegionNode,
@@ -23,7 +24,6 @@ use sojourn_core::{
     NodeId,
     region::{Member, RegionState, SaidKeys},
 };
-use sojourn_gateway::http::Endpoint;
 use sojourn_proto::wire::WrittenFormat;
 use sojourn_storage::{env::Env, log::Log};
 use std::{sync::Arc, time::Duration};

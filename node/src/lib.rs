@@ -1,7 +1,7 @@
 //! The `sojourn` program: configuration, command line, and the start and stop of a node.
 //!
-//! The layers below are separate crates, each of which depends only on those after it: `sojourn-gateway`,
-//! `sojourn-cluster`, `sojourn-consensus`, `sojourn-storage`, `sojourn-core`.
+//! The layers below are separate crates, each of which depends only on those after it: the endpoints (`sojourn-resp`,
+//! `sojourn-grpc`, `sojourn-admin`), `sojourn-gateway`, `sojourn-cluster`, `sojourn-consensus`, `sojourn-storage`, `sojourn-core`.
 
 mod address;
 mod certificate_ages;

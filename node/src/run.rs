@@ -11,6 +11,7 @@ use crate::{
     telemetry::{Sender, TraceSender, notify},
 };
 use anyhow::Context;
+use sojourn_admin::{Endpoint, HttpOptions};
 use sojourn_cluster::{
     api::Api,
     region::{
@@ -37,14 +38,13 @@ use sojourn_gateway::{
     audit::{Audit, AuditOptions, Entry},
     client_stream::PortTls,
     connection_limits::ConnectionLimits,
-    grpc::GrpcOptions,
-    http::{Endpoint, HttpOptions},
     metrics::{Metrics, RemoteSources},
-    resp::RespOptions,
     slow_operations::SlowOperations,
 };
+use sojourn_grpc::GrpcOptions;
 use sojourn_migrate::{Migrations, SessionMover};
 use sojourn_proto::wire::WrittenFormat;
+use sojourn_resp::RespOptions;
 use sojourn_storage::{
     env::{Env, RealEnv, WatchedFiles, copies_on_write, memory_bytes, raise_open_files, read_watched_files},
     log::{Log, LogFailure, LogOptions},
@@ -301,7 +301,7 @@ impl Running {
             audit: audit.clone(),
             slow: slow.clone(),
         };
-        let grpc = sojourn_gateway::grpc::serve(listeners.grpc, (api, gatekeeper.clone()), options, closing.clone());
+        let grpc = sojourn_grpc::serve(listeners.grpc, (api, gatekeeper.clone()), options, closing.clone());
         let options = RespOptions {
             clients_max: shares.resp,
             cluster: config.resp_cluster,
@@ -315,7 +315,7 @@ impl Running {
             slow: Some(slow),
             ..RespOptions::default()
         };
-        let resp = sojourn_gateway::resp::serve(listeners.resp, sessions, options, is_set(closing));
+        let resp = sojourn_resp::serve(listeners.resp, sessions, options, is_set(closing));
         let (grpc, resp) = (tokio::spawn(grpc), tokio::spawn(resp));
         Ok(Self {
             name,

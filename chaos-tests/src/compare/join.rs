@@ -11,7 +11,7 @@ use crate::{
 };
 use anyhow::{Context, bail};
 use serde::Serialize;
-use sojourn_gateway::http::api::Status;
+use sojourn_admin::api::Status;
 use std::{
     thread::sleep,
     time::{Duration, Instant},

@@ -11,7 +11,7 @@ use anyhow::ensure;
 use rand::Rng;
 use rustix::process::Signal;
 use serde::Serialize;
-use sojourn_gateway::http::api::{DrainRegion, FailBack, FailOver, MoveSession, Transfer};
+use sojourn_admin::api::{DrainRegion, FailBack, FailOver, MoveSession, Transfer};
 use std::time::Duration;
 
 /// How long a link is cut, in seconds: longer than a lease.

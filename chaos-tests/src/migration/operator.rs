@@ -5,7 +5,7 @@ use crate::{
     process::{Region, Request, until_done, wait_until},
 };
 use anyhow::{Context, ensure};
-use sojourn_gateway::http::api::{AdvanceMigration, BeginMigration, MigrationStatus, RollBack};
+use sojourn_admin::api::{AdvanceMigration, BeginMigration, MigrationStatus, RollBack};
 use std::{net::SocketAddr, time::Duration};
 
 /// The namespace that Redis clients use without a password.

@@ -7,7 +7,7 @@ use crate::{
 };
 use anyhow::{Context, bail, ensure};
 use rustix::process::Signal;
-use sojourn_gateway::http::api::{AddMember, Added, Addresses, SpreadSlots, Status};
+use sojourn_admin::api::{AddMember, Added, Addresses, SpreadSlots, Status};
 use std::{
     fs,
     net::SocketAddr,

@@ -18,7 +18,7 @@ use anyhow::Context;
 use clap::{Parser, value_parser};
 use operator::leave;
 use report::{Parts, Report, Row};
-use sojourn_gateway::http::api::Status;
+use sojourn_admin::api::Status;
 use std::{
     io::{Write, stdout},
     path::PathBuf,

@@ -6,7 +6,7 @@ use crate::{
     process::Region,
 };
 use serde::Serialize;
-use sojourn_gateway::http::api::{Drain, Group, Remove, Status};
+use sojourn_admin::api::{Drain, Group, Remove, Status};
 use std::time::{Duration, Instant};
 
 /// How often it is said what a node that leaves still has.

@@ -1,8 +1,8 @@
 //! What came of each step, as a table.
 
 use crate::{figures::table, load::Delays, visitors::Counts};
+use sojourn_admin::api::Group;
 use sojourn_core::ids::SLOTS;
-use sojourn_gateway::http::api::Group;
 use std::fmt;
 
 /// One step.
@@ -179,7 +179,7 @@ pub(super) fn copied(before: &[Group], after: &[Group]) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_gateway::http::api::Replica;
+    use sojourn_admin::api::Replica;
 
     fn shard(number: u32, slots: u32, nodes: [&str; 3]) -> Group {
         let replica = |node: &str| Replica {

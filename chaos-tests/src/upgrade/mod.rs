@@ -14,7 +14,7 @@ use crate::{
 };
 use anyhow::{Context, ensure};
 use clap::Parser;
-use sojourn_gateway::http::api::Upgrade;
+use sojourn_admin::api::Upgrade;
 use std::{
     io::{Write, stdout},
     path::{Path, PathBuf},

@@ -4,6 +4,7 @@
 use crate::{app::PROGRESS_TIMEOUT, counts::visits};
 use anyhow::{Context, ensure};
 use futures::future::try_join_all;
+use sojourn_admin::api::{DrainRegion, DrainWhatIf, Draining, List, Page, RegionStatus, Session as Shown, Which};
 use sojourn_chaos_tests::{
     admin,
     process::{Region, RegionOptions, World, until_done, wait_until},
@@ -11,9 +12,6 @@ use sojourn_chaos_tests::{
 };
 use sojourn_client::{Client, Error, NewSession, Put, SessionId};
 use sojourn_core::Slot;
-use sojourn_gateway::http::api::{
-    DrainRegion, DrainWhatIf, Draining, List, Page, RegionStatus, Session as Shown, Which,
-};
 use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::Duration,

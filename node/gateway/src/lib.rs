@@ -1,16 +1,16 @@
-//! The protocols. Each handler decodes a request, calls the region, and encodes the answer; it decides nothing
-//! itself.
+//! What the client-facing endpoints share: authentication, connection limits, TLS, the audit log, metrics and the notation
+//! of settings. The endpoints themselves are `sojourn-resp`, `sojourn-grpc` and `sojourn-admin`, which do not depend on each other.
 
 pub mod access;
 pub mod audit;
 pub mod client_stream;
 pub mod connection_limits;
-mod connections;
-pub mod grpc;
+pub mod connections;
 pub mod health;
-pub mod http;
 pub mod metrics;
 pub mod notation;
-pub mod resp;
 pub mod slow_operations;
-mod turn_away;
+pub mod turn_away;
+mod wrong_port;
+
+pub use wrong_port::wrong_port;

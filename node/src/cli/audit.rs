@@ -12,7 +12,7 @@ use super::{
 };
 use anyhow::bail;
 use clap::{Args, Subcommand};
-use sojourn_gateway::http::api::audit::{VerifiedAudit, Wanted};
+use sojourn_admin::api::audit::{VerifiedAudit, Wanted};
 use source::{Source, merge};
 use std::{path::PathBuf, time::Duration};
 

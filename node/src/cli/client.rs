@@ -10,7 +10,7 @@ use hyper::{Method, Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
-use sojourn_gateway::http::api::{Problem, Status};
+use sojourn_admin::api::{Problem, Status};
 use std::{
     collections::BTreeSet,
     fs::File,

@@ -15,11 +15,9 @@ use super::{
     watch::Shown,
 };
 use clap::{Args, Subcommand};
+use sojourn_admin::api::{AddMember, Added, Addresses, Done, Member, Rebalance, Replica, Status, Transfer, WhatIf};
 use sojourn_core::clock::is_off;
-use sojourn_gateway::{
-    http::api::{AddMember, Added, Addresses, Done, Member, Rebalance, Replica, Status, Transfer, WhatIf},
-    notation::about,
-};
+use sojourn_gateway::notation::about;
 
 /// Look at the region's nodes and Raft groups, and change them.
 #[derive(Debug, Args)]
@@ -226,7 +224,7 @@ fn wrong_clock(ahead_ms: i64) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_gateway::http::api::Group;
+    use sojourn_admin::api::Group;
 
     fn status() -> Status {
         let member = |node: &str, id, state: &str| Member {

@@ -10,14 +10,12 @@ use super::{
 use anyhow::{Context, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::{Args, Subcommand};
+use sojourn_admin::api::{SealingKey, SealingKeys};
 use sojourn_cluster::edge::{
     Keys,
     key_ring::{KEY_BYTES, is_name},
 };
-use sojourn_gateway::{
-    audit::rfc3339,
-    http::api::{SealingKey, SealingKeys},
-};
+use sojourn_gateway::audit::rfc3339;
 use std::{
     fs,
     os::unix::fs::MetadataExt,

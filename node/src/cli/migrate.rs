@@ -8,7 +8,7 @@ use super::{
     watch::Shown,
 };
 use clap::{Arg, Args, Subcommand};
-use sojourn_gateway::http::api::{
+use sojourn_admin::api::{
     AdvanceMigration, BeginMigration, CheckStore, Done, ListUnreadable, MigrationList, MigrationStatus, PauseMigration,
     RollBack, StoreStatus, UnreadablePage, VerifyMigration,
 };

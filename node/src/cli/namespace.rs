@@ -13,10 +13,8 @@ use super::{
     watch::Shown,
 };
 use clap::{Arg, Args, Subcommand};
-use sojourn_gateway::{
-    http::api::{Areas, Change, Counted, Create, Created, Done, Namespace, Namespaces, Which},
-    notation::{SETTINGS, about_bytes},
-};
+use sojourn_admin::api::{Areas, Change, Counted, Create, Created, Done, Namespace, Namespaces, Which};
+use sojourn_gateway::notation::{SETTINGS, about_bytes};
 use std::collections::BTreeMap;
 
 const EXAMPLES: &str = "\

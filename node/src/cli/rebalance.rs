@@ -3,10 +3,8 @@
 
 use super::{client::Client, cluster::group_label, output::table, watch::Shown};
 use clap::Args;
-use sojourn_gateway::{
-    http::api::{Advice, Coming, Done, Kept, Lead, Move, Rebalance, SetRebalancing, SlotMove},
-    notation::{parse_size, show_size},
-};
+use sojourn_admin::api::{Advice, Coming, Done, Kept, Lead, Move, Rebalance, SetRebalancing, SlotMove};
+use sojourn_gateway::notation::{parse_size, show_size};
 
 /// The arguments of `rebalance`.
 #[derive(Debug, Args)]

@@ -13,7 +13,7 @@ use super::{
     watch::Shown,
 };
 use clap::{Args, Subcommand};
-use sojourn_gateway::http::api::{Degrees, Route, RouteOf};
+use sojourn_admin::api::{Degrees, Route, RouteOf};
 
 /// Look at the regions of the world, and decide over them.
 #[derive(Debug, Args)]
@@ -127,7 +127,7 @@ fn explained(route: &Route) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_gateway::http::api::{Candidate, GeoDatabase};
+    use sojourn_admin::api::{Candidate, GeoDatabase};
 
     #[test]
     fn a_route_is_explained_line_by_line() {

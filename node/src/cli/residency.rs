@@ -6,7 +6,7 @@ use super::{
     output,
 };
 use clap::Args;
-use sojourn_gateway::http::api::{RegionStatus, Regions, Stage};
+use sojourn_admin::api::{RegionStatus, Regions, Stage};
 use std::time::{Duration, Instant};
 
 /// Whether to wait. Scripts wait, too: what they do next may rely on where sessions are.

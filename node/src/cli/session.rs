@@ -12,13 +12,11 @@ use super::{
 };
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
-use sojourn_gateway::{
-    http::api::{
-        Counted, Destroyed, Find, Found, List, MoveSession, MovedSession, Page, RevokeOthers, RevokeUser, RevokedUser,
-        Session, SetTtl, Which,
-    },
-    notation::{about, about_bytes},
+use sojourn_admin::api::{
+    Counted, Destroyed, Find, Found, List, MoveSession, MovedSession, Page, RevokeOthers, RevokeUser, RevokedUser,
+    Session, SetTtl, Which,
 };
+use sojourn_gateway::notation::{about, about_bytes};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -419,7 +417,7 @@ mod tests {
 
     #[test]
     fn a_list_lines_up_and_says_when_there_is_more() {
-        let page = Page { sessions: vec![session()], next: Some(sojourn_gateway::http::api::Place::default()) };
+        let page = Page { sessions: vec![session()], next: Some(sojourn_admin::api::Place::default()) };
         assert_eq!(
             lines(&page),
             "SESSION  USER  LABELS      KIND     SIZE    AGE  ENDS IN\n\

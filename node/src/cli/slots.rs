@@ -7,7 +7,7 @@ use super::{
     output::{self, table},
 };
 use clap::Args;
-use sojourn_gateway::http::api::{
+use sojourn_admin::api::{
     Done, MoveSlots, Rebalance, ShardSlots, SlotMove, SlotsPlan, SlotsWanted, SpreadSlots, StopSlots,
 };
 

@@ -10,11 +10,8 @@ use anyhow::ensure;
 use clap::Args;
 use futures::future::join_all;
 use serde::Serialize;
-use sojourn_gateway::{
-    audit::rfc3339,
-    http::api::{SlowOperation, SlowOperations, Wait},
-    notation::escape,
-};
+use sojourn_admin::api::{SlowOperation, SlowOperations, Wait};
+use sojourn_gateway::{audit::rfc3339, notation::escape};
 
 const EXAMPLES: &str = "\
 Examples:

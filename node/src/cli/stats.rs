@@ -3,10 +3,8 @@
 use super::{client::Client, output::table, watch::Shown};
 use anyhow::ensure;
 use serde::Serialize;
-use sojourn_gateway::{
-    http::api::stats::{NamespaceStats, Stats},
-    notation::about_bytes,
-};
+use sojourn_admin::api::stats::{NamespaceStats, Stats};
+use sojourn_gateway::notation::about_bytes;
 
 /// The sessions of a namespace.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -74,7 +72,7 @@ fn page(Shares { lines, operations }: &Shares) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_gateway::http::api::stats::{NodeStats, OperationStats};
+    use sojourn_admin::api::stats::{NodeStats, OperationStats};
 
     #[test]
     fn people_read_what_is_asked_of_the_region_and_programs_the_sessions() {

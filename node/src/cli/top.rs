@@ -10,11 +10,11 @@ use super::{
 };
 use crate::health::{Judgement, judge, thresholds::Thresholds};
 use clap::Args;
-use sojourn_gateway::{
-    health::{Seen, SeenNode},
-    http::api::{Group, Member},
-    notation::{about, about_bytes},
+use sojourn_admin::{
+    Seen, SeenNode,
+    api::{Group, Member},
 };
+use sojourn_gateway::notation::{about, about_bytes};
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},

@@ -8,7 +8,7 @@ use super::{
 };
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use sojourn_gateway::http::api::{Done, FinalizeUpgrade, Member, Upgrade};
+use sojourn_admin::api::{Done, FinalizeUpgrade, Member, Upgrade};
 
 /// Looks at an upgrade, or ends it.
 #[derive(Debug, Args)]

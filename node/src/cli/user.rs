@@ -10,8 +10,8 @@ use super::{
 };
 use anyhow::ensure;
 use clap::{Args, Subcommand, ValueEnum};
+use sojourn_admin::api::{Done, NewToken, SetUser, User, UserList};
 use sojourn_cluster::api::user_secrets;
-use sojourn_gateway::http::api::{Done, NewToken, SetUser, User, UserList};
 
 const EXAMPLES: &str = "\
 Examples:

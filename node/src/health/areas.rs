@@ -1,10 +1,11 @@
 //! Sessions that stay in their area: who could take them over, who cannot, and changes that are not finished.
 
 use super::{kinds, remedy};
-use sojourn_gateway::{
-    health::{Finding, Seen, SeenRegion},
-    http::api::{RegionStatus, Regions, Stage},
+use sojourn_admin::{
+    Seen, SeenRegion,
+    api::{RegionStatus, Regions, Stage},
 };
+use sojourn_gateway::health::Finding;
 
 /// What is unwell about a region. `bring_back` is the command for one that is lost.
 pub fn finding(
@@ -51,9 +52,9 @@ pub fn finding(
 #[cfg(test)]
 mod tests {
     use crate::health::{findings, healthy};
-    use sojourn_gateway::{
-        health::Seen,
-        http::api::{RegionStatus, Stage},
+    use sojourn_admin::{
+        Seen,
+        api::{RegionStatus, Stage},
     };
 
     fn world(change: impl Fn(&mut RegionStatus)) -> Seen {

@@ -1,8 +1,9 @@
 //! The age of the newest backup, if files were named. Nodes do not know of backups.
 
 use super::{kinds, remedy, thresholds::Thresholds};
+use sojourn_admin::Seen;
 use sojourn_gateway::{
-    health::{Finding, Seen, Severity},
+    health::{Finding, Severity},
     notation::about,
 };
 

@@ -6,8 +6,9 @@ use super::{
     thresholds::{Levels, Thresholds},
 };
 use crate::address::remote_host;
+use sojourn_admin::{Seen, SeenNode};
 use sojourn_gateway::{
-    health::{Figure, Finding, Seen, SeenNode},
+    health::{Figure, Finding},
     notation::{about, show_duration},
 };
 use std::path::Path;

@@ -1,11 +1,9 @@
 //! Clocks that differ from those of the region's other nodes.
 
 use super::{kinds, remedy, thresholds::Thresholds};
+use sojourn_admin::Seen;
 use sojourn_core::clock::is_off;
-use sojourn_gateway::{
-    health::{Finding, Seen},
-    notation::about,
-};
+use sojourn_gateway::{health::Finding, notation::about};
 
 pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
     let members = seen.regions.iter().flat_map(|region| &region.status.members);

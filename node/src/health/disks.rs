@@ -5,8 +5,9 @@ use super::{
     thresholds::{Levels, Thresholds},
 };
 use crate::address::remote_host;
+use sojourn_admin::{Seen, SeenNode};
 use sojourn_gateway::{
-    health::{Figures, Finding, Seen, SeenNode, Severity},
+    health::{Figures, Finding, Severity},
     notation::about_bytes,
 };
 use std::collections::BTreeMap;

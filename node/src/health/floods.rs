@@ -1,10 +1,11 @@
 //! Regions that gain sessions so quickly that somebody has to stop it.
 
 use super::{kinds, remedy, thresholds::Thresholds, topic::by_troubles};
-use sojourn_gateway::{
-    health::{CallerLoad, Finding, Seen, SeenRegion},
-    http::api::stats::{Stats, TurnoverStats},
+use sojourn_admin::{
+    Seen, SeenRegion,
+    api::stats::{Stats, TurnoverStats},
 };
+use sojourn_gateway::health::{CallerLoad, Finding};
 
 /// Ten minutes: what the last seconds were like is taken to go on for so long.
 const SECONDS: f64 = 600.0;

@@ -2,10 +2,8 @@
 
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use sojourn_gateway::{
-    health::{Backup, Figures, Seen, SeenNode, SeenRegion},
-    http::api::stats::Stats,
-};
+use sojourn_admin::{Backup, Seen, SeenNode, SeenRegion, api::stats::Stats};
+use sojourn_gateway::health::Figures;
 
 const REGIONS: [&str; 3] = ["na", "eu", "apac"];
 

@@ -1,11 +1,8 @@
 //! Copies of other regions' sessions that are old.
 
 use super::{kinds, remedy, thresholds::Thresholds};
-use sojourn_gateway::{
-    health::{Finding, Seen},
-    http::api::RegionStatus,
-    notation::about,
-};
+use sojourn_admin::{Seen, api::RegionStatus};
+use sojourn_gateway::{health::Finding, notation::about};
 
 pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
     let (_, world) = seen.world()?;
@@ -35,10 +32,8 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
 mod tests {
     use super::*;
     use crate::health::healthy;
-    use sojourn_gateway::{
-        health::{Figures, Severity},
-        http::api::Regions,
-    };
+    use sojourn_admin::api::Regions;
+    use sojourn_gateway::health::{Figures, Severity};
 
     #[test]
     fn the_oldest_copies_of_each_region_count() {

@@ -1,7 +1,8 @@
 //! Requests that take long, and nodes that have too much to do.
 
 use super::{kinds, remedy, thresholds::Thresholds, topic::by_stats};
-use sojourn_gateway::health::{Finding, Seen};
+use sojourn_admin::Seen;
+use sojourn_gateway::health::Finding;
 
 pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
     by_stats(seen, |region, stats| {

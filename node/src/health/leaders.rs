@@ -1,10 +1,8 @@
 //! Raft groups without a leader: nobody can use their sessions.
 
 use super::{kinds, remedy, thresholds::Thresholds};
-use sojourn_gateway::{
-    health::{Finding, Seen, SeenRegion},
-    http::api::Group,
-};
+use sojourn_admin::{Seen, SeenRegion, api::Group};
+use sojourn_gateway::health::Finding;
 
 pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
     (!seen.regions.is_empty()).then(|| seen.regions.iter().flat_map(|region| of_region(seen, region)).collect())

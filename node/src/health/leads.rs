@@ -1,11 +1,12 @@
 //! Leads and replicas that are not where they should be.
 
 use super::{kinds, remedy, thresholds::Thresholds};
-use sojourn_core::clock::is_off;
-use sojourn_gateway::{
-    health::{Finding, Seen, SeenRegion},
-    http::api::{Lead, Member, Rebalance},
+use sojourn_admin::{
+    Seen, SeenRegion,
+    api::{Lead, Member, Rebalance},
 };
+use sojourn_core::clock::is_off;
+use sojourn_gateway::health::Finding;
 
 /// A node that has been up for so long has got its leads back.
 const SETTLED_MS: u64 = 120_000;

@@ -1,7 +1,8 @@
 //! Logins that are refused again and again.
 
 use super::{kinds, remedy, thresholds::Thresholds, topic::by_troubles};
-use sojourn_gateway::health::{Finding, Seen};
+use sojourn_admin::Seen;
+use sojourn_gateway::health::Finding;
 use std::collections::BTreeMap;
 
 /// More refused logins than people cause who mistype.

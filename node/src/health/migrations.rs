@@ -1,9 +1,9 @@
 //! Migrations that do not get on.
 
 use super::{kinds, remedy, thresholds::Thresholds};
+use sojourn_admin::{Seen, SeenRegion, api::MigrationStatus};
 use sojourn_gateway::{
-    health::{Finding, Seen, SeenRegion, Severity},
-    http::api::MigrationStatus,
+    health::{Finding, Severity},
     notation::about,
 };
 

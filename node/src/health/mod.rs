@@ -33,7 +33,8 @@ mod versions;
 pub use certificates::AUTHORITY;
 pub use topic::tells_troubles;
 
-use sojourn_gateway::health::{Finding, Seen, Severity};
+use sojourn_admin::Seen;
+use sojourn_gateway::health::{Finding, Severity};
 use std::sync::LazyLock;
 use thresholds::Thresholds;
 use topic::Judge;

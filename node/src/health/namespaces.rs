@@ -1,13 +1,16 @@
 //! Namespaces at their limits: too many sessions, or too large ones.
 
 use super::{kinds, remedy, thresholds::Thresholds, topic::by_stats};
-use sojourn_core::policy::{Policy, Stay};
-use sojourn_gateway::{
-    health::{Finding, RefusedSave, Seen, SeenRegion, Severity},
-    http::api::{
+use sojourn_admin::{
+    Seen, SeenRegion,
+    api::{
         Namespace,
         stats::{NamespaceStats, Stats},
     },
+};
+use sojourn_core::policy::{Policy, Stay};
+use sojourn_gateway::{
+    health::{Finding, RefusedSave, Severity},
     notation::{about_bytes, change, show_size},
 };
 

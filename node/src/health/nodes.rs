@@ -1,10 +1,8 @@
 //! Nodes that are down or not ready, and those that must not be lost until they are back.
 
 use super::{kinds, remedy, thresholds::Thresholds};
-use sojourn_gateway::{
-    health::{Finding, Seen, SeenRegion},
-    http::api::Member,
-};
+use sojourn_admin::{Seen, SeenRegion, api::Member};
+use sojourn_gateway::health::Finding;
 
 pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
     let lone = seen.nodes.iter().filter(|node| node.region.is_none());
@@ -47,7 +45,8 @@ fn of_member(seen: &Seen, region: &SeenRegion, member: &Member, until_then: &str
 mod tests {
     use super::*;
     use crate::health::healthy;
-    use sojourn_gateway::health::{Figures, SeenNode};
+    use sojourn_admin::SeenNode;
+    use sojourn_gateway::health::Figures;
 
     #[test]
     fn a_lost_node_says_who_must_not_be_lost_as_well() {

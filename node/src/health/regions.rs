@@ -1,9 +1,12 @@
 //! Regions that are lost or may not write, and whether another one could be lost.
 
 use super::{areas, kinds, remedy, thresholds::Thresholds};
+use sojourn_admin::{
+    Seen, SeenNode, SeenRegion,
+    api::{RegionStatus, Regions},
+};
 use sojourn_gateway::{
-    health::{Finding, Seen, SeenNode, SeenRegion, Severity},
-    http::api::{RegionStatus, Regions},
+    health::{Finding, Severity},
     notation::about,
 };
 

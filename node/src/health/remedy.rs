@@ -5,10 +5,7 @@
 
 use crate::address::remote_host;
 use rustix::process::geteuid;
-use sojourn_gateway::{
-    health::{Seen, SeenNode, SeenRegion},
-    http::api::Member,
-};
+use sojourn_admin::{Seen, SeenNode, SeenRegion, api::Member};
 use std::path::Path;
 
 /// Where `sojourn dev` keeps a world unless it is told otherwise.

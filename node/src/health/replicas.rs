@@ -1,11 +1,11 @@
 //! Replicas that are missing, far behind, or out of their leader's reach.
 
 use super::{kinds, remedy, thresholds::Thresholds};
-use sojourn_gateway::{
-    health::{Finding, Seen, SeenRegion},
-    http::api::{Group, Replica},
-    notation::about,
+use sojourn_admin::{
+    Seen, SeenRegion,
+    api::{Group, Replica},
 };
+use sojourn_gateway::{health::Finding, notation::about};
 use std::collections::BTreeMap;
 
 pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {

@@ -5,7 +5,8 @@ use super::{
     thresholds::Thresholds,
     topic::{Judge, by_troubles},
 };
-use sojourn_gateway::health::{Cause, Finding, Seen, Severity};
+use sojourn_admin::Seen;
+use sojourn_gateway::health::{Cause, Finding, Severity};
 
 /// Nodes count what has failed in so many seconds.
 const SECONDS: f64 = 10.0;

@@ -1,9 +1,10 @@
 //! Secrets from before, which nodes still accept.
 
 use super::{kinds, remedy, thresholds::Thresholds};
+use sojourn_admin::{Seen, SeenRegion};
 use sojourn_core::policy::Policy;
 use sojourn_gateway::{
-    health::{Finding, Seen, SeenRegion},
+    health::Finding,
     notation::{about, parse_duration},
 };
 

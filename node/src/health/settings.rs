@@ -1,13 +1,13 @@
 //! Settings that contradict each other, or the world.
 
 use super::{kinds, namespaces, remedy, thresholds::Thresholds};
+use sojourn_admin::{Seen, SeenRegion, api::Namespace};
 use sojourn_core::{
     control::AUTOMATIC_REGIONS_MIN,
     policy::{FieldsFormat, Policy},
 };
 use sojourn_gateway::{
-    health::{Finding, Seen, SeenRegion},
-    http::api::Namespace,
+    health::Finding,
     notation::{show_duration, show_size},
 };
 

@@ -1,10 +1,8 @@
 //! What the judges of all topics have in common.
 
 use super::thresholds::Thresholds;
-use sojourn_gateway::{
-    health::{Finding, Seen, SeenRegion},
-    http::api::stats::Stats,
-};
+use sojourn_admin::{Seen, SeenRegion, api::stats::Stats};
+use sojourn_gateway::health::Finding;
 
 /// Finds what is unwell about a topic; `None` if nothing is known about it.
 pub type Judge = fn(&Seen, &Thresholds) -> Option<Vec<Finding>>;

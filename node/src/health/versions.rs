@@ -1,7 +1,8 @@
 //! Nodes of different versions, and upgrades that nobody has ended.
 
 use super::{kinds, remedy, thresholds::Thresholds};
-use sojourn_gateway::health::{Finding, Seen};
+use sojourn_admin::Seen;
+use sojourn_gateway::health::Finding;
 use std::collections::BTreeMap;
 
 pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {

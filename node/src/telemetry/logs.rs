@@ -96,7 +96,21 @@ fn with_present_names(levels: &str) -> String {
         let own = MOVED.iter().all(|(_, parts)| !parts.contains(&part)).then(|| directive.to_owned());
         moved.chain(own).collect::<Vec<_>>().join(",")
     });
-    present.collect::<Vec<_>>().join(",")
+    let present = present.collect::<Vec<_>>().join(",");
+    present.split(',').map(with_endpoint_crates).collect::<Vec<_>>().join(",")
+}
+
+/// Modules of `sojourn_gateway` in released builds, and the crates that they are now.
+const ENDPOINTS: [(&str, &str); 3] = [("resp", "sojourn_resp"), ("grpc", "sojourn_grpc"), ("http", "sojourn_admin")];
+
+/// Makes a directive for `sojourn_gateway` or one of its former modules apply to the same code as in released builds.
+fn with_endpoint_crates(directive: &str) -> String {
+    let Some(rest) = directive.trim().strip_prefix("sojourn_gateway") else { return directive.to_owned() };
+    let Some(module) = rest.strip_prefix("::") else {
+        return format!("{directive},{}", ENDPOINTS.map(|(_, name)| format!("{name}{rest}")).join(","));
+    };
+    let moved = ENDPOINTS.iter().find_map(|(former, name)| Some(format!("{name}{}", module.strip_prefix(former)?)));
+    moved.unwrap_or_else(|| directive.to_owned())
 }
 
 #[cfg(test)]
@@ -122,10 +136,26 @@ mod tests {
         assert_eq!(present("info"), "info");
         assert_eq!(present("info,sojourn_node::raft=debug"), "info,sojourn_consensus::raft=debug");
         assert_eq!(present("sojourn_node::region::forward=trace"), "sojourn_cluster::region=trace");
-        assert_eq!(present("sojourn_node::gateway::resp=warn,hyper=info"), "sojourn_gateway=warn,hyper=info");
+        assert_eq!(present("sojourn_node::gateway::resp=warn,hyper=info"), format!("{},hyper=info", gateway("warn")));
         assert_eq!(present("sojourn_node::cli=debug"), "sojourn_node::cli=debug");
-        let all = "sojourn_storage=debug,sojourn_consensus=debug,sojourn_cluster=debug,sojourn_gateway=debug,sojourn_node=debug";
+        let all = format!(
+            "sojourn_storage=debug,sojourn_consensus=debug,sojourn_cluster=debug,{},sojourn_node=debug",
+            gateway("debug")
+        );
         assert_eq!(present("sojourn_node=debug"), all);
         assert!(EnvFilter::try_new(all).is_ok());
+    }
+
+    #[test]
+    fn levels_for_the_gateway_apply_to_the_endpoint_crates() {
+        assert_eq!(with_present_names("sojourn_gateway=debug"), gateway("debug"));
+        assert_eq!(with_present_names("info,sojourn_gateway::resp::batch=trace"), "info,sojourn_resp::batch=trace");
+        assert_eq!(with_present_names("sojourn_gateway::grpc"), "sojourn_grpc");
+        assert_eq!(with_present_names("sojourn_gateway::http=warn"), "sojourn_admin=warn");
+        assert_eq!(with_present_names("sojourn_gateway::audit=warn"), "sojourn_gateway::audit=warn");
+    }
+
+    fn gateway(level: &str) -> String {
+        format!("sojourn_gateway={level},sojourn_resp={level},sojourn_grpc={level},sojourn_admin={level}")
     }
 }

@@ -23,9 +23,9 @@ const HERE: &str = env!("CARGO_MANIFEST_DIR");
 
 /// Where the routes of the HTTP endpoint are, after what their paths begin with.
 const ROUTES: [(&str, &str); 3] = [
-    ("", include_str!("../../gateway/src/http/probes.rs")),
-    ("", include_str!("../../gateway/src/http/metrics.rs")),
-    ("/v1", include_str!("../../gateway/src/http/admin/mod.rs")),
+    ("", include_str!("../../admin/src/probes.rs")),
+    ("", include_str!("../../admin/src/metrics.rs")),
+    ("/v1", include_str!("../../admin/src/admin/mod.rs")),
 ];
 
 /// The namespace that stands for `{name}` in a path.

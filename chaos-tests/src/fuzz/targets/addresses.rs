@@ -7,7 +7,7 @@ use sojourn_cluster::world::routing::{
     geo_ip::Geo,
 };
 use sojourn_core::routing::locatable;
-use sojourn_gateway::grpc::caller::Caller;
+use sojourn_grpc::caller::Caller;
 use std::{str, sync::Arc};
 use tonic::codegen::http::{Extensions, HeaderMap, HeaderName, HeaderValue};
 

@@ -4,7 +4,7 @@
 
 use super::{Target, one_shard::OneShard};
 use crate::fuzz::mutation::Corpus;
-use sojourn_gateway::resp::{RespOptions, Server};
+use sojourn_resp::{RespOptions, Server};
 use std::{io, net::SocketAddr, sync::Arc};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, duplex},

@@ -4,12 +4,12 @@ use super::Target;
 use crate::fuzz::mutation::Corpus;
 use prost::Message;
 use serde::{Serialize, de::DeserializeOwned};
+use sojourn_admin::api;
 use sojourn_cluster::api::{
     json::{largest, owner, read},
     redaction,
 };
 use sojourn_core::policy::{FieldsFormat, Policy};
-use sojourn_gateway::http::api;
 use sojourn_proto::sessions::{calls, v1};
 use std::fmt::Debug;
 

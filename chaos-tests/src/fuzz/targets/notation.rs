@@ -3,12 +3,10 @@
 use super::Target;
 use crate::fuzz::mutation::Corpus;
 use sojourn_core::policy::Policy;
-use sojourn_gateway::{
-    notation::{
-        SETTINGS, about, about_bytes, change, escape, parse_duration, parse_size, show_duration, show_size, unescape,
-    },
-    resp::codec::integer,
+use sojourn_gateway::notation::{
+    SETTINGS, about, about_bytes, change, escape, parse_duration, parse_size, show_duration, show_size, unescape,
 };
+use sojourn_resp::codec::integer;
 use std::str;
 
 pub const TARGETS: &[Target] = &[

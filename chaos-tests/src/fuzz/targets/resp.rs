@@ -7,7 +7,7 @@ use sojourn_core::{
     ids::ID_BYTES_MAX,
     state::{encode_score, list_of},
 };
-use sojourn_gateway::resp::{
+use sojourn_resp::{
     codec::{INLINE_BYTES_MAX, Parsed, Parser},
     rdb::{dump, restore},
 };

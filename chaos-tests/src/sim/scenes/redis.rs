@@ -4,7 +4,7 @@ use crate::{
     resp::{Reply, exchange},
     sim::world::Running,
 };
-use sojourn_gateway::resp::{RespOptions, Server};
+use sojourn_resp::{RespOptions, Server};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::io::DuplexStream;
 

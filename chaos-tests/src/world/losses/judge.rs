@@ -4,8 +4,8 @@ use super::{
     Kind,
     told::{Told, Write},
 };
+use sojourn_admin::api::{Conflict, Cut, Orphans, RegionStatus};
 use sojourn_core::{ShardId, Slot, SlotTable, Stamp};
-use sojourn_gateway::http::api::{Conflict, Cut, Orphans, RegionStatus};
 use std::collections::BTreeMap;
 
 /// What the world reports as cut.
@@ -208,7 +208,7 @@ pub(super) fn wrong_counts(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_gateway::http::api::Side;
+    use sojourn_admin::api::Side;
 
     const LOST: usize = 0;
 

@@ -7,7 +7,7 @@ use crate::{
 };
 use anyhow::ensure;
 use serde::Serialize;
-use sojourn_gateway::http::api::{Conflict, Conflicts, FailBack, FailOver, ListConflicts, RegionStatus};
+use sojourn_admin::api::{Conflict, Conflicts, FailBack, FailOver, ListConflicts, RegionStatus};
 use std::{net::SocketAddr, time::Duration};
 
 /// How long it may take until others act for a region, or until it is back.

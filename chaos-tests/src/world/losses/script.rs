@@ -13,8 +13,8 @@ use crate::{
     world::{Plan, asker::get_all},
 };
 use anyhow::Context;
+use sojourn_admin::api::{Conflict, Orphans};
 use sojourn_core::SlotTable;
-use sojourn_gateway::http::api::{Conflict, Orphans};
 use std::{
     collections::BTreeMap,
     thread::sleep,

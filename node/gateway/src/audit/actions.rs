@@ -124,7 +124,7 @@ mod tests {
 
     /// Methods and paths of all routes in the sources of the administration API.
     fn routes() -> Vec<(&'static str, String)> {
-        let mut folders = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("src/http/admin")];
+        let mut folders = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("../admin/src/admin")];
         let mut routes = Vec::new();
         while let Some(folder) = folders.pop() {
             let entries: Vec<PathBuf> =

@@ -103,7 +103,7 @@ impl Callers {
 
 impl CallerLoad {
     /// Adds up what the same callers ask of several nodes. Of these it keeps `count` who ask most, in that order, and who saves most.
-    pub(crate) fn busiest<'a>(loads: impl Iterator<Item = &'a Self>, count: usize) -> Vec<Self> {
+    pub fn busiest<'a>(loads: impl Iterator<Item = &'a Self>, count: usize) -> Vec<Self> {
         let mut sums = std::collections::BTreeMap::<_, Self>::new();
         for load in loads {
             let add = |sum: &mut Self| {

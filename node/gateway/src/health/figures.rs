@@ -29,7 +29,7 @@ const JUDGED: [&str; 7] = [
 
 impl Figures {
     /// Reads only those that are judged.
-    pub(crate) fn judged(text: &str) -> Self {
+    pub fn judged(text: &str) -> Self {
         let lines = text.lines().filter(|line| JUDGED.iter().any(|name| line.starts_with(name)));
         Self(lines.filter_map(Figure::parse).collect())
     }

@@ -74,43 +74,37 @@ pub struct RefusedSave {
 /// Where the gateways note it.
 #[derive(Default)]
 pub struct Symptoms {
-    pub(crate) callers: Callers,
+    pub callers: Callers,
     /// Why the latest request failed; `None` if its client did not wait any longer.
     failure: Mutex<Option<Unavailable>>,
     refused_save: Mutex<Option<(Instant, NamespaceId, RefusedSave)>>,
 }
 
 impl Symptoms {
-    pub(crate) fn note_failure(&self, why: Option<&Unavailable>) {
+    pub fn note_failure(&self, why: Option<&Unavailable>) {
         *self.failure.lock() = why.cloned();
     }
 
     /// Whether it is worth finding out what a refused save held.
-    pub(crate) fn wants_refused_save(&self) -> bool {
+    pub fn wants_refused_save(&self) -> bool {
         self.refused_save.lock().as_ref().is_none_or(|(at, ..)| at.elapsed() >= LOOKS_APART)
     }
 
-    pub(crate) fn note_refused_save(
-        &self,
-        namespace: NamespaceId,
-        user: &[u8],
-        bytes: u64,
-        largest: &[(Box<[u8]>, u64)],
-    ) {
+    pub fn note_refused_save(&self, namespace: NamespaceId, user: &[u8], bytes: u64, largest: &[(Box<[u8]>, u64)]) {
         let shown = |name: &[u8]| (!name.is_empty()).then(|| escape(&name[..name.len().min(NAME_BYTES_MAX)]));
         let largest = largest.iter().filter_map(|(name, bytes)| Some((shown(name)?, *bytes))).collect();
         let save = RefusedSave { namespace: String::new(), user: shown(user), bytes, largest };
         *self.refused_save.lock() = Some((Instant::now(), namespace, save));
     }
 
-    pub(crate) fn refused_save(&self, region: &RegionState) -> Option<RefusedSave> {
+    pub fn refused_save(&self, region: &RegionState) -> Option<RefusedSave> {
         let (_, namespace, save) =
             self.refused_save.lock().clone().filter(|(at, ..)| at.elapsed() < REFUSAL_TOLD_FOR)?;
         Some(RefusedSave { namespace: region.namespaces.get(&namespace)?.name.clone(), ..save })
     }
 
     /// What is said of so many failed requests.
-    pub(crate) fn failed(&self, count: u64, name: impl Fn(RegionId) -> String) -> Failed {
+    pub fn failed(&self, count: u64, name: impl Fn(RegionId) -> String) -> Failed {
         let name = |region| name(RegionId(region));
         let failure = self.failure.lock().clone();
         let (cause, why) = match failure {

@@ -5,7 +5,7 @@ mod maker;
 mod measured_backend;
 mod node;
 mod operations;
-pub(crate) mod process;
+pub mod process;
 mod remote_regions;
 
 pub use measured_backend::Measured;
@@ -57,7 +57,7 @@ impl Metrics {
     }
 
     /// Replaces the findings that the metrics tell.
-    pub(crate) fn tell(&self, alerts: &[Alert]) {
+    pub fn tell(&self, alerts: &[Alert]) {
         *self.alerts.lock() = alerts.to_vec();
     }
 

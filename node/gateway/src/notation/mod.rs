@@ -11,3 +11,8 @@ pub use duration::{about, parse_duration, show_duration};
 pub use policy::{Setting, SettingError, change};
 pub use settings::SETTINGS;
 pub use size::{about_bytes, parse_size, show_size};
+
+/// The name of the namespace that is created when a Redis client selects a database that has none.
+pub fn numbered_name(database: u32) -> String {
+    format!("db{database}")
+}

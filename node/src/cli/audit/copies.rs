@@ -1,10 +1,8 @@
 //! Checks copies of audit logs, without any node.
 
 use anyhow::{Context, bail};
-use sojourn_gateway::{
-    audit::{Checker, Flaw},
-    http::api::audit::{Line, VerifiedAudit},
-};
+use sojourn_admin::api::audit::{Line, VerifiedAudit};
+use sojourn_gateway::audit::{Checker, Flaw};
 use std::{
     collections::BTreeMap,
     fs::File,

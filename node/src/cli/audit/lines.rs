@@ -2,11 +2,8 @@
 
 use super::source::Found;
 use crate::cli::output::table;
-use sojourn_gateway::{
-    audit::Report,
-    http::api::audit::{Line, Outcome, VerifiedAudit},
-    notation::escape,
-};
+use sojourn_admin::api::audit::{Line, Outcome, VerifiedAudit};
+use sojourn_gateway::{audit::Report, notation::escape};
 use std::collections::BTreeSet;
 
 const HEADINGS: [&str; 7] = ["TIME", "NODE", "WHO", "FROM", "ACTION", "OUTCOME", "TARGET"];

@@ -2,7 +2,7 @@
 
 use crate::cli::client::{Client, encoded};
 use anyhow::{Context, ensure};
-use sojourn_gateway::http::api::audit::{AuditPage, Line, Wanted};
+use sojourn_admin::api::audit::{AuditPage, Line, Wanted};
 use std::collections::VecDeque;
 
 /// A line of a node's log.

@@ -9,10 +9,8 @@ use crate::cli::{
     rebalance,
 };
 use clap::Args;
-use sojourn_gateway::{
-    http::api::{Done, Drain, Member, Move, Rebalance, Remove, Status, WhatIf},
-    notation::about_bytes,
-};
+use sojourn_admin::api::{Done, Drain, Member, Move, Rebalance, Remove, Status, WhatIf};
+use sojourn_gateway::notation::about_bytes;
 use std::collections::BTreeSet;
 
 /// The arguments of `drain`.

@@ -7,8 +7,8 @@ use crate::{
 };
 use anyhow::bail;
 use clap::Args;
+use sojourn_admin::api::{Regions, Replica, Status};
 use sojourn_consensus::raft::{BEHIND_ENTRIES_MAX, SILENT_MS_MAX};
-use sojourn_gateway::http::api::{Regions, Replica, Status};
 use std::time::{Duration, SystemTime};
 use tokio::time::sleep;
 

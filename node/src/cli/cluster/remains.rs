@@ -1,7 +1,7 @@
 //! What nodes that are being drained still have, and what that waits for.
 
 use super::{SILENT_MS_MAX, group_label};
-use sojourn_gateway::http::api::{Group, Replica, Status};
+use sojourn_admin::api::{Group, Replica, Status};
 
 /// One line for each node that is being drained and still votes somewhere.
 pub(super) fn lines(status: &Status) -> String {

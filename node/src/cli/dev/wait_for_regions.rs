@@ -3,7 +3,7 @@
 use super::plan::Plan;
 use crate::cli::client::Client;
 use futures::future::join_all;
-use sojourn_gateway::http::api::Regions;
+use sojourn_admin::api::Regions;
 use std::time::Duration;
 
 /// How long to wait. After that the world is shown anyway, since one whose regions do not find each other needs a

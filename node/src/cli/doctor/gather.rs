@@ -12,10 +12,11 @@ use crate::{
 use anyhow::Context;
 use futures::future::join_all;
 use serde::de::DeserializeOwned;
-use sojourn_gateway::{
-    health::{Figures, Seen, SeenNode, SeenRegion},
-    http::api::{Member, MigrationList, Namespaces, Rebalance, RegionStatus, Regions, Status, Upgrade, stats::Stats},
+use sojourn_admin::{
+    Seen, SeenNode, SeenRegion,
+    api::{Member, MigrationList, Namespaces, Rebalance, RegionStatus, Regions, Status, Upgrade, stats::Stats},
 };
+use sojourn_gateway::health::Figures;
 use std::{collections::BTreeSet, path::Path, time::Duration};
 use tokio::time::timeout;
 

@@ -20,7 +20,7 @@ use crate::health::{
 };
 use clap::Args;
 use report::{Form, State};
-use sojourn_gateway::health::{Backup, Seen};
+use sojourn_admin::{Backup, Seen};
 use std::{path::PathBuf, time::Duration};
 
 const EXIT_CODES: &str = "\

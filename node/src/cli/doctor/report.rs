@@ -178,7 +178,7 @@ fn nagios(state: State, found: &Judgement, unseen: &[String]) -> String {
 mod tests {
     use super::*;
     use crate::health::{healthy, judge, thresholds::Thresholds};
-    use sojourn_gateway::health::Seen;
+    use sojourn_admin::Seen;
 
     fn shown(form: Form, seen: &Seen) -> String {
         let found = judge(seen, &Thresholds::usual());

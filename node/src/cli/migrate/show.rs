@@ -1,11 +1,9 @@
 //! Migrations for people.
 
 use crate::cli::output;
+use sojourn_admin::api::{MigrationList, MigrationStatus, StoreStatus};
 use sojourn_core::migration::Phase;
-use sojourn_gateway::{
-    http::api::{MigrationList, MigrationStatus, StoreStatus},
-    notation::{about, about_bytes, show_duration},
-};
+use sojourn_gateway::notation::{about, about_bytes, show_duration};
 use std::fmt::Write;
 
 /// How many of the sessions are named that the old store does not take.

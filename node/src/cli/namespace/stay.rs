@@ -4,7 +4,7 @@ use crate::cli::{
     client::Client,
     residency::{WaitArgs, lone_areas},
 };
-use sojourn_gateway::http::api::{Areas, Regions};
+use sojourn_admin::api::{Areas, Regions};
 use std::collections::BTreeMap;
 
 /// Whether these settings let sessions stay in their area; `None` if they do not say.

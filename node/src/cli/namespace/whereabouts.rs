@@ -1,7 +1,7 @@
 //! The output of `sojourn namespace where`.
 
 use crate::cli::output::{joined, or_dash, table};
-use sojourn_gateway::http::api::{Stage, Whereabouts};
+use sojourn_admin::api::{Stage, Whereabouts};
 
 /// The verdict, then each region, then what crosses borders.
 pub fn page(known: &Whereabouts) -> String {

@@ -8,7 +8,7 @@ use crate::cli::{
     watch::Shown,
 };
 use clap::{Args, Subcommand};
-use sojourn_gateway::http::api::{Areas, Done, Regions, SetAreas, Stage};
+use sojourn_admin::api::{Areas, Done, Regions, SetAreas, Stage};
 use std::collections::BTreeMap;
 
 /// The arguments of `areas`.

@@ -5,10 +5,8 @@ use crate::cli::{
     output::{self, Format, table},
 };
 use clap::Args;
-use sojourn_gateway::{
-    http::api::{Conflict, Conflicts, ListConflicts},
-    notation::about,
-};
+use sojourn_admin::api::{Conflict, Conflicts, ListConflicts};
+use sojourn_gateway::notation::about;
 
 /// Selects the entries, and how they are shown.
 #[derive(Clone, Debug, Args)]
@@ -131,7 +129,7 @@ fn row(now: u64, conflict: &Conflict) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::cli::written_commands::arguments;
-    use sojourn_gateway::http::api::{Place, Side};
+    use sojourn_admin::api::{Place, Side};
 
     fn conflict(at: u64, kept: &str, differs: &[&str]) -> Conflict {
         Conflict {

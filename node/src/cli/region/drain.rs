@@ -7,7 +7,7 @@ use crate::cli::{
     output,
 };
 use clap::Args;
-use sojourn_gateway::http::api::{Done, DrainRegion, DrainWhatIf, Draining, Goes, Regions, Stays};
+use sojourn_admin::api::{Done, DrainRegion, DrainWhatIf, Draining, Goes, Regions, Stays};
 
 /// The arguments of `drain`.
 #[derive(Debug, Args)]

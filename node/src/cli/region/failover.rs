@@ -7,12 +7,10 @@ use crate::cli::{
     output,
 };
 use clap::Args;
-use sojourn_gateway::{
-    http::api::{
-        Done, FailBack, FailOver, FailOverPlan, FailOverWhatIf, ForgetRegion, HandedOver, RegionStatus, Regions,
-    },
-    notation::about,
+use sojourn_admin::api::{
+    Done, FailBack, FailOver, FailOverPlan, FailOverWhatIf, ForgetRegion, HandedOver, RegionStatus, Regions,
 };
+use sojourn_gateway::notation::about;
 
 /// The arguments of `failover`.
 #[derive(Debug, Args)]

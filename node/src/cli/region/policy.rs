@@ -7,10 +7,8 @@ use crate::cli::{
 };
 use anyhow::ensure;
 use clap::Args;
-use sojourn_gateway::{
-    http::api::{Done, LossPolicy, Regions},
-    notation::{parse_duration, show_duration},
-};
+use sojourn_admin::api::{Done, LossPolicy, Regions};
+use sojourn_gateway::notation::{parse_duration, show_duration};
 
 /// The arguments of `policy`.
 #[derive(Debug, Args)]

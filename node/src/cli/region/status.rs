@@ -2,10 +2,8 @@
 
 use super::drain;
 use crate::cli::output::{or_dash, table};
-use sojourn_gateway::{
-    http::api::{Acts, Cut, Orphans, RegionStatus, Regions, Stage, Stray, Voter},
-    notation::{about, show_duration},
-};
+use sojourn_admin::api::{Acts, Cut, Orphans, RegionStatus, Regions, Stage, Stray, Voter};
+use sojourn_gateway::notation::{about, show_duration};
 use std::collections::BTreeMap;
 
 /// A table with one line per region, followed by details about some of them.

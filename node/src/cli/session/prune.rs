@@ -2,10 +2,8 @@
 
 use crate::cli::{client::Client, consent::ConsentArgs, flags::duration, output};
 use clap::Args;
-use sojourn_gateway::{
-    http::api::{Prune, Pruned},
-    notation::show_duration,
-};
+use sojourn_admin::api::{Prune, Pruned};
+use sojourn_gateway::notation::show_duration;
 
 #[derive(Debug, Args)]
 pub struct PruneArgs {

@@ -6,13 +6,11 @@ use crate::cli::{
     output::{self, Format, or_dash, table},
 };
 use serde::Serialize;
-use sojourn_gateway::{
-    http::api::{
-        Conflict, SessionTrace, TraceSession, TracedRegion, TracedReplica,
-        audit::{Line, Outcome},
-    },
-    notation::about,
+use sojourn_admin::api::{
+    Conflict, SessionTrace, TraceSession, TracedRegion, TracedReplica,
+    audit::{Line, Outcome},
 };
+use sojourn_gateway::notation::about;
 
 /// Everything that is known, for programs.
 #[derive(Debug, Serialize)]

@@ -6,7 +6,7 @@
 
 use anyhow::{Context, bail, ensure};
 use serde::{Deserialize, Serialize};
-use sojourn_gateway::http::api::{BackupHead, Create, PortableSession, Revoked};
+use sojourn_admin::api::{BackupHead, Create, PortableSession, Revoked};
 use std::{
     fs::File,
     io::{BufReader, Read, Write},

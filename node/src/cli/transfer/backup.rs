@@ -14,10 +14,8 @@ use crate::cli::{
     output,
 };
 use clap::{Args, Subcommand};
-use sojourn_gateway::{
-    http::api::{AreaOfNode, BackupHead, ListRevocations, Revocations},
-    notation::{about, about_bytes},
-};
+use sojourn_admin::api::{AreaOfNode, BackupHead, ListRevocations, Revocations};
+use sojourn_gateway::notation::{about, about_bytes};
 use std::path::{Path, PathBuf};
 
 /// Write all namespaces with their settings, passwords' hashes, sessions and revocations to a file

@@ -8,7 +8,7 @@ use crate::cli::{
     output,
 };
 use clap::Args;
-use sojourn_gateway::http::api::PortableSession;
+use sojourn_admin::api::PortableSession;
 use std::{io::Write, path::PathBuf};
 
 /// Write the sessions of a namespace to a file, one a line, as JSON

@@ -10,7 +10,7 @@ use super::{
 use crate::cli::client::{Client, NodeArgs};
 use anyhow::{Context, bail};
 use clap::Args;
-use sojourn_gateway::http::api::{ImportSessions, Imported};
+use sojourn_admin::api::{ImportSessions, Imported};
 use std::{
     fs::File,
     io::{BufRead, BufReader, Write},

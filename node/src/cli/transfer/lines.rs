@@ -1,6 +1,6 @@
 //! Reads sessions from lines of JSON, in pages that a node accepts. A line that cannot be read does not end the run.
 
-use sojourn_gateway::http::api::{ImportSessions, PortableSession};
+use sojourn_admin::api::{ImportSessions, PortableSession};
 use std::io::{BufRead, Read};
 
 /// The most sessions on a page, and the size from which on it is sent, in bytes.

@@ -18,7 +18,7 @@ use super::{
     output,
 };
 use futures::{StreamExt, TryStreamExt, stream};
-use sojourn_gateway::http::api::{
+use sojourn_admin::api::{
     AreaOfNode, Counted, ExportSessions, ExportedSessions, ImportSessions, Imported, MigrationList, PortableSession,
     Which,
 };

@@ -14,13 +14,11 @@ use crate::cli::{
 };
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use sojourn_core::policy::Policy;
-use sojourn_gateway::{
-    http::api::{
-        AreaOfNode, BackupHead, Change, Create, Created, ImportSessions, Namespace, Namespaces, PortableSession, Text,
-    },
-    notation::{SETTINGS, Setting},
+use sojourn_admin::api::{
+    AreaOfNode, BackupHead, Change, Create, Created, ImportSessions, Namespace, Namespaces, PortableSession, Text,
 };
+use sojourn_core::policy::Policy;
+use sojourn_gateway::notation::{SETTINGS, Setting};
 use std::{
     collections::BTreeMap,
     io::{BufRead, IsTerminal, stdin},

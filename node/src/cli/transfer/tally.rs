@@ -1,6 +1,6 @@
 //! What became of the sessions of an import or a restore, counted by reason.
 
-use sojourn_gateway::http::api::Imported;
+use sojourn_admin::api::Imported;
 use std::collections::BTreeMap;
 
 /// How many reasons a summary names. Sizes make them many.
@@ -71,7 +71,7 @@ impl Tally {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_gateway::http::api::Rejected;
+    use sojourn_admin::api::Rejected;
 
     #[test]
     fn reasons_are_counted_and_not_all_named() {

@@ -1,6 +1,6 @@
 use super::*;
 use crate::health::healthy;
-use sojourn_gateway::http::api::{Kept, Lead};
+use sojourn_admin::api::{Kept, Lead};
 
 fn names_of(names: &[&str]) -> Vec<String> {
     names.iter().map(|name| (*name).to_owned()).collect()

@@ -1,0 +1,89 @@
+//! Requests about the region, its nodes and its Raft groups, and about moving replicas and leaders between nodes.
+
+use super::{Answer, Body, DONE, HttpError, Node};
+use crate::{
+    api::{AddMember, Added, Done, Drain, Rebalance, Remove, SetRebalancing, Status, Transfer, WhatIf},
+    dashboard::Watcher,
+};
+use axum::{Extension, Json, http::StatusCode};
+use sojourn_cluster::region::{admin::status::GroupName, membership::rebalance};
+use sojourn_core::{
+    NodeId, ShardId,
+    region::{Member, RegionCommand, RegionOutcome},
+};
+use std::sync::Arc;
+
+pub async fn status(node: Node, Extension(watcher): Extension<Arc<Watcher>>) -> Json<Status> {
+    let status: Status = node.admin.status().await.into();
+    Json(Status { findings: watcher.alerts(), ..status })
+}
+
+pub async fn add(node: Node, Body(AddMember { node: name, addresses }): Body<AddMember>) -> Answer<Added> {
+    tracing::info!(target: "audit", node = name, "a node is added");
+    let id = node.admin.add_node(name, addresses.into()).await?;
+    Ok(Json(Added { id: id.0 }))
+}
+
+pub async fn drain(node: Node, Body(Drain { node: name, draining }): Body<Drain>) -> Answer<Done> {
+    tracing::info!(target: "audit", node = name, draining, "a node is drained, or no longer");
+    node.admin.drain(node_id(&node, &name)?, draining).await?;
+    Ok(DONE)
+}
+
+pub async fn remove(node: Node, Body(Remove { node: name, force }): Body<Remove>) -> Answer<Done> {
+    tracing::info!(target: "audit", node = name, force, "a node is removed");
+    node.admin.remove_node(node_id(&node, &name)?, force).await?;
+    Ok(DONE)
+}
+
+pub async fn transfer(node: Node, Body(Transfer { group, to }): Body<Transfer>) -> Answer<Done> {
+    tracing::info!(target: "audit", group, to, "a lead is handed over");
+    node.admin.transfer_leader(group_name(&group)?, node_id(&node, &to)?).await?;
+    Ok(DONE)
+}
+
+pub async fn show_rebalance(node: Node) -> Answer<Rebalance> {
+    Ok(Json(node.admin.rebalance(rebalance::WhatIf::default()).await?.into()))
+}
+
+pub async fn plan_rebalance(node: Node, Body(WhatIf { drained, joining, removed }): Body<WhatIf>) -> Answer<Rebalance> {
+    let number = |name: Option<String>| name.map(|name| node_id(&node, &name)).transpose();
+    let what_if = rebalance::WhatIf { drained: number(drained)?, joining, removed: number(removed)? };
+    Ok(Json(node.admin.rebalance(what_if).await?.into()))
+}
+
+pub async fn set_rebalancing(node: Node, Body(body): Body<SetRebalancing>) -> Answer<Done> {
+    let SetRebalancing { paused, bytes_per_s_max } = body;
+    tracing::info!(target: "audit", ?paused, ?bytes_per_s_max, "how replicas are moved is changed");
+    node.admin.set_rebalancing(paused, bytes_per_s_max).await?;
+    Ok(DONE)
+}
+
+/// Changes the region's agreed state.
+pub(super) async fn agree(node: &Node, command: RegionCommand) -> Result<RegionOutcome, HttpError> {
+    match node.backend.change_region(command).await? {
+        RegionOutcome::Refused(refusal) => Err(refusal.into()),
+        outcome => Ok(outcome),
+    }
+}
+
+fn node_id(node: &Node, name: &str) -> Result<NodeId, HttpError> {
+    let members = &node.backend.topology().region.members;
+    let is_it = |member: &&Member| member.name == name || member.id.0.to_string() == name;
+    members.values().find(is_it).map(|member| member.id).ok_or_else(|| {
+        let names: Vec<&str> = members.values().map(|member| member.name.as_str()).collect();
+        let error = format!("no node {name} in this region: it has {}", names.join(", "));
+        HttpError::new(StatusCode::NOT_FOUND, &error, "`sojourn cluster members` lists them")
+    })
+}
+
+fn group_name(name: &str) -> Result<GroupName, HttpError> {
+    if name == "system" {
+        return Ok(GroupName::System);
+    }
+    let refused = || {
+        let error = format!("{name:?} is no group: say system, or the number of a shard");
+        HttpError::new(StatusCode::BAD_REQUEST, &error, "`sojourn cluster status` lists them")
+    };
+    name.parse().map(|shard| GroupName::Shard(ShardId(shard))).map_err(|_| refused())
+}

@@ -1,0 +1,205 @@
+//! Requests about the regions of the world: their status, failover, failback, draining, forgetting, and the failover policy.
+
+use super::{Answer, Body, DONE, HttpError, Node, conflicts};
+use crate::api::{
+    Done, DrainRegion, DrainWhatIf, Draining, FailBack, FailOver, FailOverPlan, FailOverWhatIf, ForgetRegion,
+    LossPolicy, Regions, Route, RouteOf,
+};
+use axum::{Json, http::StatusCode};
+use sojourn_cluster::{
+    region::failover::shard_report::SessionsByHome,
+    world::{
+        control::{Control, NotAgreed},
+        routing::client_address::parse_address,
+    },
+};
+use sojourn_core::{
+    NodeId, RegionId,
+    control::{ControlCommand, ControlState, FailoverMode, Phase, Region},
+};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::time::timeout;
+
+/// How long to wait for the shards' counts of conflicts and sessions. The status of the regions is shown without them
+/// if they take longer.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub async fn status(node: Node) -> Json<Regions> {
+    Json(regions(&node, true).await)
+}
+
+/// The regions as this node knows them. Only `with_counts` are the shards asked for conflicts and sessions.
+pub async fn regions(node: &Node, with_counts: bool) -> Regions {
+    let view = match &node.control {
+        Some(control) => Some(control.view().await),
+        None => None,
+    };
+    let region = node.backend.region();
+    let contradictions =
+        view.iter().filter_map(|view| view.state.as_ref()).flat_map(|world| region.contradictions(world));
+    let contradictions = contradictions.map(|it| it.to_string()).collect();
+    let regions = Regions::new(&region.name, region.region, view.as_ref()).at(view.as_ref(), node.backend.now_ms());
+    let mut regions = Regions { contradictions, ..regions };
+    for region in &mut regions.regions {
+        region.voter_name = region.voter.and_then(|voter| node.name_of(RegionId(region.id), NodeId(voter)));
+    }
+    if !with_counts {
+        return regions;
+    }
+    let (conflicts, homes) = tokio::join!(conflicts::count(node, COUNT_TIMEOUT), homes(node));
+    Regions { conflicts, ..regions.with_homes(view.as_ref(), homes.as_ref()) }
+}
+
+/// The sessions that this region has, if its shards tell in time.
+pub(super) async fn homes(node: &Node) -> Option<SessionsByHome> {
+    timeout(COUNT_TIMEOUT, node.admin.homes()).await.ok()?.ok()
+}
+
+pub async fn fail_over(node: Node, Body(FailOver { region, force }): Body<FailOver>) -> Answer<Done> {
+    tracing::info!(target: "audit", region, force, "a region is failed over");
+    let (control, state) = world(&node)?;
+    let lost = named(&state, &region)?.id;
+    // With force it is also how the rest of the world goes on without a whole area.
+    if !force && state.is_confined() {
+        let view = control.view().await;
+        check_heirs(&FailOverPlan::of(&state, lost, view.here, view.figures.as_ref(), None))?;
+    }
+    control.fail_over(lost, force, node.backend.now_ms()).await?;
+    control.wait_applied(state.version + 1).await;
+    Ok(DONE)
+}
+
+/// Refuses a failover after which sessions would wait for a region of their area.
+fn check_heirs(plan: &FailOverPlan) -> Result<(), HttpError> {
+    let waiting = plan.homes.iter().find_map(|home| Some((&home.region, home.waits_for_area.as_ref()?)));
+    let Some((region, area)) = waiting else { return Ok(()) };
+    let error = format!("only a region of the area {area} may take over the sessions of {region}, and none can now");
+    let mend = "bring one of them back first; with --force nobody writes these sessions until then";
+    Err(HttpError::new(StatusCode::CONFLICT, &error, mend))
+}
+
+pub async fn plan_failover(node: Node, Body(FailOverWhatIf { region }): Body<FailOverWhatIf>) -> Answer<FailOverPlan> {
+    let (control, state) = world(&node)?;
+    let lost = named(&state, &region)?.id;
+    let (view, homes) = tokio::join!(control.view(), homes(&node));
+    Ok(Json(FailOverPlan::of(&state, lost, view.here, view.figures.as_ref(), homes.as_ref())))
+}
+
+pub async fn fail_back(node: Node, Body(FailBack { region }): Body<FailBack>) -> Answer<Done> {
+    tracing::info!(target: "audit", region, "a region is failed back");
+    let agreed = agree(&node, &region, |region| ControlCommand::Failback { region, at: node.backend.now_ms() }).await;
+    agreed.map_err(|refused| cannot_take_over(&node, &region).unwrap_or(refused))
+}
+
+/// The reason why a region cannot take its sessions back, if its phase tells.
+fn cannot_take_over(node: &Node, region: &str) -> Option<HttpError> {
+    let (_, state) = world(node).ok()?;
+    let home = named(&state, region).ok()?;
+    let (error, mend) = match home.phase {
+        Phase::Serving => ("writes its sessions itself", "there is nothing to do"),
+        Phase::Open(_) => ("is not back yet", "`sojourn region status --watch` shows when it is returning"),
+        Phase::Fenced(_) | Phase::Gathering(_) | Phase::CatchingUp { .. } => {
+            ("changes hands just now", "`sojourn region status --watch` shows how far that is")
+        }
+        Phase::Returning(_) if !home.may_act_again() => (
+            "still settles what it had written last, which usually takes seconds",
+            "try again in a moment; `sojourn region status --watch` shows how far it is",
+        ),
+        Phase::Returning(_) => return None,
+    };
+    Some(HttpError::new(StatusCode::CONFLICT, &format!("{region} {error}"), mend))
+}
+
+pub async fn drain(node: Node, Body(DrainRegion { region, draining }): Body<DrainRegion>) -> Answer<Done> {
+    tracing::info!(target: "audit", region, draining, "a region is drained, or no longer");
+    agree(&node, &region, |region| ControlCommand::Drain { region, draining }).await
+}
+
+pub async fn plan_drain(node: Node, Body(DrainWhatIf { region }): Body<DrainWhatIf>) -> Answer<Draining> {
+    let (_, state) = world(&node)?;
+    let from = named(&state, &region)?.id;
+    let homes = node.admin.homes().await?;
+    Ok(Json(Draining::of(&state, from, node.backend.region().region, homes.get(&from).unwrap_or(&BTreeMap::new()))))
+}
+
+pub async fn forget(node: Node, Body(ForgetRegion { region }): Body<ForgetRegion>) -> Answer<Done> {
+    tracing::info!(target: "audit", region, "a region is forgotten");
+    agree(&node, &region, |region| ControlCommand::Forget { region, at: node.backend.now_ms() }).await
+}
+
+pub async fn set_policy(node: Node, Body(body): Body<LossPolicy>) -> Answer<Done> {
+    let LossPolicy { failover, lease_ms, tombstones_max } = body;
+    tracing::info!(target: "audit", failover, lease_ms, tombstones_max, "how losses of regions are met is changed");
+    let (control, state) = world(&node)?;
+    let mode = match failover.as_deref() {
+        None => state.failover.mode,
+        Some("automatic") => FailoverMode::Automatic,
+        Some("operator") => FailoverMode::Operator,
+        Some(other) => {
+            let error = format!("{other:?} says nobody who could decide over losses");
+            return Err(HttpError::new(StatusCode::BAD_REQUEST, &error, "use automatic or operator"));
+        }
+    };
+    if let Some(count_max) = tombstones_max {
+        let done = propose(control, &state, ControlCommand::KeepTombstones { count_max }).await?;
+        if failover.is_none() && lease_ms.is_none() {
+            return Ok(done);
+        }
+    }
+    let lease_ms = lease_ms.unwrap_or(state.failover.lease_ms);
+    propose(control, &state, ControlCommand::SetFailover { mode, lease_ms }).await
+}
+
+/// Explains which region would become the home region for a client's address.
+pub async fn explain_route(node: Node, Body(RouteOf { address }): Body<RouteOf>) -> Answer<Route> {
+    let address =
+        parse_address(&address).map_err(|error| HttpError::new(StatusCode::BAD_REQUEST, &error.to_string(), ""))?;
+    Ok(Json(node.home_chooser.explain(address).into()))
+}
+
+/// Proposes a command about the region called `name` to the control group, and waits until it is applied.
+async fn agree(node: &Node, name: &str, command: impl FnOnce(RegionId) -> ControlCommand) -> Answer<Done> {
+    let (control, state) = world(node)?;
+    propose(control, &state, command(named(&state, name)?.id)).await
+}
+
+/// The region called `name`.
+pub(super) fn named<'a>(state: &'a ControlState, name: &str) -> Result<&'a Region, HttpError> {
+    state.regions.values().find(|region| region.name == name).ok_or_else(|| {
+        let names: Vec<&str> = state.regions.values().map(|region| region.name.as_str()).collect();
+        let error = format!("no region {name} in this world: it has {}", names.join(", "));
+        HttpError::new(StatusCode::NOT_FOUND, &error, "`sojourn region status` shows them")
+    })
+}
+
+pub(super) async fn propose(control: &Control, known: &ControlState, command: ControlCommand) -> Answer<Done> {
+    control.propose(command).await?;
+    // So that the operator's next request to this node already sees the change.
+    control.wait_applied(known.version + 1).await;
+    Ok(DONE)
+}
+
+pub(super) fn world(node: &Node) -> Result<(&Control, Arc<ControlState>), HttpError> {
+    let control = node.control.as_ref().ok_or_else(|| {
+        let error = "this world has one region: there is no other";
+        HttpError::new(StatusCode::CONFLICT, error, "list the others in `world.regions` of every node")
+    })?;
+    let state = control.watch().borrow().clone().ok_or(NotAgreed::NotFounded)?;
+    Ok((control, state))
+}
+
+impl From<NotAgreed> for HttpError {
+    fn from(error: NotAgreed) -> Self {
+        let (status, mend) = match &error {
+            NotAgreed::Refused(_) => (StatusCode::CONFLICT, ""),
+            NotAgreed::NoLeader => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "`sojourn region status` shows whether it was done meanwhile. If the others are lost, `sojourn region failover NAME \
+                 --force` has these go on without them",
+            ),
+            NotAgreed::HasQuorum => (StatusCode::SERVICE_UNAVAILABLE, "try again in a moment"),
+            NotAgreed::NotFounded => (StatusCode::SERVICE_UNAVAILABLE, "`sojourn region status` shows who is missing"),
+        };
+        Self::new(status, &error.to_string(), mend)
+    }
+}

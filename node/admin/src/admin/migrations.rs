@@ -1,0 +1,100 @@
+//! Migrations of namespaces from other stores.
+
+use super::{Answer, Body, DONE, HttpError, Node};
+use crate::api::{
+    AdvanceMigration, BeginMigration, CheckStore, CheckedFor, Done, ListUnreadable, MigrationList, PauseMigration,
+    RollBack, VerifyMigration,
+};
+use axum::{
+    Json,
+    extract::{Path, Query},
+    http::StatusCode,
+};
+use sojourn_core::migration::Phase;
+use sojourn_migrate::{MigrationError, MigrationStatus, StoreStatus, UnreadablePage};
+
+pub async fn list(node: Node) -> Answer<MigrationList> {
+    Ok(Json(MigrationList { migrations: node.migrations.list().await? }))
+}
+
+pub async fn show(node: Node, Path(name): Path<String>) -> Answer<MigrationStatus> {
+    Ok(Json(node.migrations.status(&name).await?))
+}
+
+pub async fn check(
+    node: Node,
+    Query(CheckedFor { namespace, phase }): Query<CheckedFor>,
+    Body(CheckStore { store }): Body<CheckStore>,
+) -> Answer<StoreStatus> {
+    Ok(Json(node.migrations.check(namespace.as_deref(), &store, phase_of(phase)?).await?))
+}
+
+pub async fn begin(node: Node, Body(body): Body<BeginMigration>) -> Answer<MigrationStatus> {
+    let BeginMigration { namespace, store, phase, force } = body;
+    tracing::info!(target: "audit", namespace, phase, force, "a migration is to begin");
+    Ok(Json(node.migrations.begin(&namespace, store, phase_of(phase)?, force).await?))
+}
+
+pub async fn advance(
+    node: Node,
+    Path(name): Path<String>,
+    Body(AdvanceMigration { percent, force }): Body<AdvanceMigration>,
+) -> Answer<MigrationStatus> {
+    tracing::info!(target: "audit", namespace = name, percent, force, "a migration is to advance");
+    Ok(Json(node.migrations.advance(&name, percent, force).await?))
+}
+
+pub async fn roll_back(node: Node, Path(name): Path<String>, Body(body): Body<RollBack>) -> Answer<MigrationStatus> {
+    let RollBack { to } = body;
+    tracing::info!(target: "audit", namespace = name, to, "a migration is to return");
+    Ok(Json(node.migrations.roll_back(&name, to.map(phase_of).transpose()?).await?))
+}
+
+pub async fn pause(node: Node, Path(name): Path<String>, Body(body): Body<PauseMigration>) -> Answer<MigrationStatus> {
+    Ok(Json(node.migrations.pause(&name, body.paused).await?))
+}
+
+pub async fn verify(
+    node: Node,
+    Path(name): Path<String>,
+    Body(body): Body<VerifyMigration>,
+) -> Answer<MigrationStatus> {
+    Ok(Json(node.migrations.verify(&name, body.sessions).await?))
+}
+
+pub async fn unreadable(
+    node: Node,
+    Path(name): Path<String>,
+    Body(body): Body<ListUnreadable>,
+) -> Answer<UnreadablePage> {
+    Ok(Json(node.migrations.unreadable(&name, body.from).await?))
+}
+
+pub async fn end(node: Node, Path(name): Path<String>) -> Answer<Done> {
+    tracing::info!(target: "audit", namespace = name, "a migration is to end");
+    node.migrations.end(&name).await?;
+    Ok(DONE)
+}
+
+fn phase_of(number: u8) -> Result<Phase, HttpError> {
+    let unknown = || HttpError::new(StatusCode::BAD_REQUEST, "there are the phases 1 to 5", "");
+    Phase::of(number).ok_or_else(unknown)
+}
+
+impl From<MigrationError> for HttpError {
+    fn from(error: MigrationError) -> Self {
+        let status = match error {
+            MigrationError::Namespace(refusal) => return refusal.into(),
+            MigrationError::Unavailable(error) => return error.into(),
+            MigrationError::None(_) => StatusCode::NOT_FOUND,
+            MigrationError::Phase(_) | MigrationError::Setting(_) | MigrationError::Store { .. } => {
+                StatusCode::BAD_REQUEST
+            }
+            MigrationError::Begun(_)
+            | MigrationError::NotEmpty { .. }
+            | MigrationError::Obstacles(_)
+            | MigrationError::Blocked(_) => StatusCode::CONFLICT,
+        };
+        Self::new(status, &error.to_string(), "")
+    }
+}

@@ -1,0 +1,89 @@
+//! Namespaces and their settings.
+
+use super::{Answer, Body, DONE, HttpError, Node, cluster::agree};
+use crate::api::{Change, Create, Created, Done, Namespace, Namespaces};
+use axum::{Json, extract::Path, http::StatusCode};
+use sojourn_cluster::region::{admin::bulk::BulkOperation, backend::Unavailable};
+use sojourn_core::{
+    ids::NEVER,
+    policy::{self, Policy},
+    query::Filter,
+    region::{RegionCommand, RegionOutcome},
+};
+use sojourn_gateway::notation::{self, numbered_name};
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::timeout;
+
+pub async fn list(node: Node) -> Json<Namespaces> {
+    let namespaces = node.backend.topology().region.namespaces.values().map(Namespace::from).collect();
+    Json(Namespaces { namespaces })
+}
+
+pub async fn show(node: Node, Path(name): Path<String>) -> Answer<Namespace> {
+    Ok(Json(Namespace::from(&node.namespace(&name)?)))
+}
+
+pub async fn create(node: Node, Body(body): Body<Create>) -> Answer<Created> {
+    let Create { namespace: name, settings, password_hash } = body;
+    tracing::info!(target: "audit", namespace = name, "a namespace is created");
+    let policy = changed(Policy::default(), &settings, password_hash)?;
+    free_database(&node, &name, &policy).await?;
+    match agree(&node, RegionCommand::CreateNamespace { name, policy }).await? {
+        RegionOutcome::Namespace(id) => Ok(Json(Created { id: id.0 })),
+        _other => Err(Unavailable::Loading.into()),
+    }
+}
+
+pub async fn set(node: Node, Path(name): Path<String>, Body(body): Body<Change>) -> Answer<Namespace> {
+    let Change { settings, password_hash } = body;
+    let old = node.namespace(&name)?;
+    tracing::info!(target: "audit", namespace = name, settings = ?settings.keys(), "a namespace is changed");
+    let policy = changed(old.policy, &settings, password_hash)?;
+    free_database(&node, &name, &policy).await?;
+    agree(&node, RegionCommand::SetNamespace { name: name.clone(), policy: policy.clone() }).await?;
+    Ok(Json(Namespace::from(&policy::Namespace { policy, ..old })))
+}
+
+/// Drops the namespace that has the database which `name` is to get, if nothing but a `SELECT` has made it and it has no sessions.
+async fn free_database(node: &Node, name: &str, policy: &Policy) -> Result<(), HttpError> {
+    let Some(unnamed) = policy.database.map(numbered_name).filter(|unnamed| unnamed != name) else { return Ok(()) };
+    let Some(owner) = node.namespace(&unnamed).ok().filter(|owner| owner.policy.database == policy.database) else {
+        return Ok(());
+    };
+    if node.backend.count_sessions(owner.id, Filter::default()).await?.sessions > 0 {
+        let error = format!("clients use that database already: the namespace {unnamed} has their sessions");
+        let mend = format!("use {unnamed}, or take the number from it: sojourn namespace set {unnamed} --db none");
+        return Err(HttpError::new(StatusCode::CONFLICT, &error, &mend));
+    }
+    agree(node, RegionCommand::DropNamespace { name: unnamed }).await.map(drop)
+}
+
+pub async fn forget(node: Node, Path(name): Path<String>) -> Answer<Done> {
+    tracing::info!(target: "audit", namespace = name, "a namespace is dropped");
+    let namespace = node.namespace(&name)?;
+    agree(&node, RegionCommand::DropNamespace { name }).await?;
+    // Nobody can use its sessions any more. To destroy many of them takes long, and must not end with the client's patience.
+    let clearing = BulkOperation::clearing(namespace.id, namespace.policy.rules(false), NEVER);
+    let clearing = tokio::spawn(async move { clearing.write(&*node.backend).await });
+    match timeout(CLEAR_PATIENCE, clearing).await {
+        Ok(Ok(cleared)) => drop(cleared?),
+        Ok(Err(error)) => return Err(HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string(), "")),
+        Err(_goes_on) => {}
+    }
+    Ok(DONE)
+}
+
+/// How long a client waits until the sessions of a namespace that was dropped are destroyed.
+const CLEAR_PATIENCE: Duration = Duration::from_secs(10);
+
+fn changed(
+    mut policy: Policy,
+    settings: &BTreeMap<String, String>,
+    password_hash: Option<String>,
+) -> Result<Policy, HttpError> {
+    for (name, value) in settings {
+        notation::change(&mut policy, name, value)?;
+    }
+    policy.password_hash = password_hash.unwrap_or(policy.password_hash);
+    Ok(policy)
+}

@@ -1,0 +1,106 @@
+//! Moves a session to another home region.
+
+use super::{
+    Answer, Body, HttpError, Node,
+    control::{named, world},
+    sessions::audit,
+};
+use crate::api::{MoveSession, MovedSession};
+use axum::{Json, http::StatusCode};
+use sojourn_cluster::region::relocation::session_move::{Moved, NotMoved};
+use sojourn_core::{
+    Key, Refusal, Slot,
+    control::{ControlState, Region},
+};
+use sojourn_gateway::notation::unescape;
+
+pub async fn move_session(node: Node, Body(body): Body<MoveSession>) -> Answer<MovedSession> {
+    let MoveSession { namespace, id, to, leave_area } = body;
+    let (id, namespace) = (unescape(&id), node.namespace(&namespace)?);
+    let key = Key::new(namespace.id, &id)?;
+    let (_, state) = world(&node)?;
+    let to = named(&state, &to)?;
+    check(&state, to, key.slot())?;
+    let leaving = if leave_area { ", also if that is in another area" } else { "" };
+    audit(&node, &namespace, &id, &format!("moved to region {}{leaving}", to.name));
+    match node.admin.move_session(key, to.id, leave_area).await {
+        Ok(moved) => Ok(Json(MovedSession { moved: moved == Moved::Arrived })),
+        Err(error) => Err(refused(&to.name, error)),
+    }
+}
+
+/// Checks whether a region accepts sessions.
+fn check(state: &ControlState, to: &Region, slot: Slot) -> Result<(), HttpError> {
+    let name = &to.name;
+    let refuse = |error: String, mend: &str| Err(HttpError::new(StatusCode::CONFLICT, &error, mend));
+    if to.draining {
+        let mend = format!("name another region, or end that with `sojourn region drain {name} --undo`");
+        return refuse(format!("region {name} is being drained: homes move away from it"), &mend);
+    }
+    if state.acting(to.id, slot).is_none_or(|acting| acting.region != to.id) {
+        let error = format!("region {name} does not write its own sessions now");
+        return refuse(error, "`sojourn region status` shows who does; wait, or name another region");
+    }
+    Ok(())
+}
+
+fn refused(to: &str, error: NotMoved) -> HttpError {
+    match error {
+        NotMoved::Gone => {
+            let mend = "--namespace looks in another one; `sojourn session list --show-ids` lists ids";
+            HttpError::new(StatusCode::NOT_FOUND, &error.to_string(), mend)
+        }
+        NotMoved::Busy => {
+            let mend = "try again in a moment; a client that writes nothing more is waited for at most five minutes";
+            HttpError::new(StatusCode::CONFLICT, &error.to_string(), mend)
+        }
+        NotMoved::OnItsWay(_) => {
+            let error = format!("the session is on its way to region {to}, which has not taken it in yet");
+            let mend = "it arrives once the regions hear of each other: `sojourn region status`; asking again is safe";
+            HttpError::new(StatusCode::SERVICE_UNAVAILABLE, &error, mend)
+        }
+        NotMoved::Refused(Refusal::Stays) => {
+            let error = format!("sessions of this namespace stay in their area, and region {to} is in another");
+            HttpError::new(
+                StatusCode::CONFLICT,
+                &error,
+                "name a region of its area, or add --leave-area if it is to leave",
+            )
+        }
+        NotMoved::Refused(refusal) => refusal.into(),
+        NotMoved::Unavailable(error) => error.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sojourn_core::{
+        NodeId, RegionId,
+        control::{Cause, ControlCommand, sample_world},
+    };
+
+    fn says(state: &ControlState, to: &str) -> Result<(), String> {
+        let to = named(state, to).map_err(|refused| format!("{refused:?}"))?;
+        check(state, to, Slot::default()).map_err(|refused| format!("{refused:?}"))
+    }
+
+    #[test]
+    fn a_region_that_takes_no_sessions_is_told_with_the_reason() {
+        let mut state = sample_world(ControlState::default(), &["na", "eu", "apac"], Some(NodeId(1)));
+        assert_eq!(says(&state, "eu"), Ok(()));
+        let has = |said: Result<(), String>, text: &str| said.is_err_and(|said| said.contains(text));
+        assert!(has(says(&state, "sa"), "it has na, eu, apac"));
+        state.apply(ControlCommand::Drain { region: RegionId(1), draining: true });
+        assert!(has(says(&state, "eu"), "sojourn region drain eu --undo"));
+        let cause = Cause::Operator { force: true };
+        state.apply(ControlCommand::Fence { region: RegionId(0), cause, at: 5 });
+        assert!(has(says(&state, "na"), "does not write its own sessions"));
+    }
+
+    #[test]
+    fn who_would_take_a_session_out_of_its_area_is_told_the_flag() {
+        let said = format!("{:?}", refused("na", NotMoved::Refused(Refusal::Stays)));
+        assert!(said.contains("region na is in another") && said.contains("--leave-area"), "{said}");
+    }
+}

@@ -1,0 +1,187 @@
+//! Requests about sessions: one by its id, or many by a filter.
+
+use super::{Answer, Body, HttpError, Node, error::other_version, scan::Scan};
+use crate::api::{
+    Counted, Destroyed, Find, Found, List, Page, RevokeOthers, RevokeUser, RevokedUser, Session, SetTtl, Which,
+};
+use axum::{Extension, Json, http::StatusCode};
+use sojourn_cluster::api::revocations::{self, Revoked};
+use sojourn_consensus::trace;
+use sojourn_core::{
+    Command, Key, Op, Outcome, Projection, RegionId,
+    access::Role,
+    command::{ExpireCondition, Expiry},
+    minted_ids::Provenance,
+    policy::Namespace,
+    query::{Filter, Line, PAGE_COUNT_MAX, View},
+};
+use sojourn_gateway::{
+    access::Caller,
+    notation::{escape, unescape},
+};
+use std::time::Duration;
+
+/// Sessions per page: the default and the maximum.
+const LIMIT: u64 = 100;
+const LIMIT_MAX: u64 = 1_000;
+
+/// How many sessions one page examines, matching or not. After that it returns what it has found.
+const LOOKED_MAX: u64 = 50_000;
+
+/// For how long a revocation waits for other regions: by default and at most, in ms.
+const WAIT_MS: u64 = 2_000;
+const WAIT_MS_MAX: u64 = 10_000;
+
+/// How many sessions of a user are looked at at once, if some are spared.
+const REVOKED_AT_ONCE: u64 = 10_000;
+
+/// How much longer the shards of this region may take.
+const REVOKE_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub async fn get(node: Node, Body(Find { namespace, id, values }): Body<Find>) -> Answer<Found> {
+    let key = Key::new(node.namespace(&namespace)?.id, &unescape(&id))?;
+    trace::name_session(&key);
+    let projection = if values { Projection::Whole } else { Projection::Summary };
+    let view = node.backend.read_session(key, projection).await?;
+    let now = node.backend.now_ms();
+    let shown = |view: Box<View>| Session::of((id, node.region_name(view.home)), &view, values, now);
+    Ok(Json(Found { session: view.map(shown) }))
+}
+
+pub async fn destroy(node: Node, Body(Find { namespace, id, values: _ }): Body<Find>) -> Answer<Destroyed> {
+    let namespace = node.namespace(&namespace)?;
+    let outcome = write(&node, &namespace, &unescape(&id), "destroyed", Op::Destroy).await?;
+    let Outcome::Count(count) = outcome else { return Err(other_version()) };
+    Ok(Json(Destroyed { destroyed: count.unsigned_abs() }))
+}
+
+pub async fn revoke(node: Node, Body(body): Body<RevokeUser>) -> Answer<RevokedUser> {
+    let RevokeUser { namespace, user, wait_ms } = body;
+    let (user, namespace) = (unescape(&user), node.namespace(&namespace)?);
+    let wait_ms = wait_ms.unwrap_or(WAIT_MS);
+    if user.is_empty() || wait_ms > WAIT_MS_MAX {
+        let mend = format!("name a user, and wait at most {WAIT_MS_MAX} ms for other regions");
+        return Err(HttpError::new(StatusCode::BAD_REQUEST, "nobody to revoke, or too long a wait", &mend));
+    }
+    let hashed = node.backend.topology().region.mint_key.pseudonym(namespace.id, &user);
+    tracing::info!(target: "audit", namespace = namespace.name, user = hashed, "a user's sessions are revoked");
+    let (wait, at) = (Duration::from_millis(wait_ms), (namespace.id, namespace.policy.rules(true)));
+    let revoking = revocations::revoke(&*node.backend, at, &user, wait);
+    let late = |_| {
+        let error = "not every shard of this region has logged the revocation";
+        HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error, "ask again; `sojourn cluster status` shows its shards")
+    };
+    let revoked = tokio::time::timeout(wait + REVOKE_TIMEOUT, revoking).await.map_err(late)??;
+    let Revoked { epoch, destroyed, acknowledged, pending, bound_ms } = revoked;
+    let names = |regions: Vec<RegionId>| regions.into_iter().map(|region| node.region_name(region)).collect();
+    let (acknowledged, pending) = (names(acknowledged), names(pending));
+    Ok(Json(RevokedUser { revocation_epoch: epoch, destroyed, acknowledged, pending, bound_ms }))
+}
+
+/// Ends the sessions of a user except some: "log out my other devices", or an operator who keeps the customer on the phone
+/// logged in.
+///
+/// A revocation cannot spare a session, so each of the others is destroyed by itself. Logins that are under way go on.
+pub async fn revoke_others(node: Node, Body(body): Body<RevokeOthers>) -> Answer<Destroyed> {
+    let RevokeOthers { namespace, user, except } = body;
+    let (user, namespace) = (unescape(&user), node.namespace(&namespace)?);
+    if user.is_empty() {
+        return Err(HttpError::new(StatusCode::BAD_REQUEST, "nobody to revoke", "name a user"));
+    }
+    let except: Vec<Vec<u8>> = except.iter().map(|id| unescape(id)).collect();
+    let scan = Scan::new(&node, namespace.id, Filter { user: Some(user.into()), ..Filter::default() });
+    let (mut from, mut destroyed) = (scan.first(), 0);
+    while let Some(place) = from {
+        let (lines, next) = scan.page(place, REVOKED_AT_ONCE).await?;
+        let mut commands = Vec::new();
+        for line in lines.iter().filter(|line| !except.iter().any(|id| **id == *line.id)) {
+            commands.push(command(&node, &namespace, Key::new(namespace.id, &line.id)?, "destroyed", Op::Destroy));
+        }
+        for outcome in node.backend.write(commands).await {
+            if let Outcome::Count(count) = outcome? {
+                destroyed += count.unsigned_abs();
+            }
+        }
+        from = next;
+    }
+    Ok(Json(Destroyed { destroyed }))
+}
+
+pub async fn ttl(node: Node, Body(SetTtl { namespace, id, ttl_ms }): Body<SetTtl>) -> Answer<Found> {
+    let at = node.namespace(&namespace)?;
+    let op = Op::SetExpiry { expiry: Expiry::After { ms: ttl_ms.max(1) }, condition: ExpireCondition::Always };
+    write(&node, &at, &unescape(&id), "given another deadline", op).await?;
+    get(node, Body(Find { namespace, id, values: false })).await
+}
+
+pub async fn count(node: Node, Extension(caller): Extension<Caller>, Body(which): Body<Which>) -> Answer<Counted> {
+    // Whoever may try patterns finds whole ids, letter by letter, and ids are credentials.
+    if which.pattern.is_some() && caller.role < Role::Operator {
+        let error = "to count sessions by a pattern of their ids takes the role operator";
+        return Err(HttpError::new(StatusCode::FORBIDDEN, error, "count by user, label or deadline"));
+    }
+    let namespace = node.namespace(&which.namespace)?.id;
+    let counted = node.backend.count_sessions(namespace, filter(&node, which)).await?;
+    Ok(Json(Counted { sessions: counted.sessions, bytes: counted.bytes }))
+}
+
+pub async fn list(node: Node, Body(List { which, limit, from, show_ids, listed_as }): Body<List>) -> Answer<Page> {
+    let namespace = node.namespace(&which.namespace)?.id;
+    let limit = limit.unwrap_or(LIMIT).clamp(1, LIMIT_MAX);
+    let scan = Scan::new(&node, namespace, filter(&node, which));
+    let region = node.backend.topology().region.clone();
+    let name = |id: &[u8]| if show_ids { escape(id) } else { region.mint_key.pseudonym(namespace, id) };
+    let mut page = Page { sessions: Vec::new(), next: from.or(scan.first()) };
+    let mut looked = 0;
+    while let Some(place) = page.next {
+        let left = limit.saturating_sub(page.sessions.len() as u64);
+        if left == 0 || looked >= LOOKED_MAX {
+            break;
+        }
+        let (mut lines, next) = scan.page(place, if listed_as.is_some() { LIMIT_MAX } else { left }).await?;
+        if let Some(wanted) = &listed_as {
+            lines.retain(|line| region.mint_key.pseudonym(namespace, &line.id) == *wanted);
+        }
+        let now = node.backend.now_ms();
+        let shown = |Line { id, view }: &Line| Session::of((name(id), node.region_name(view.home)), view, false, now);
+        page.sessions.extend(lines.iter().map(shown));
+        // Unless it is full, a page that ends before its shard does has looked at as many as it may.
+        looked += if next.is_some_and(|next| next.shard == place.shard) { PAGE_COUNT_MAX } else { 0 };
+        page.next = next;
+    }
+    Ok(Json(page))
+}
+
+fn filter(node: &Node, which: Which) -> Filter {
+    let Which { namespace: _, user, label, expiring_within_ms, pattern } = which;
+    let bytes = |text: String| unescape(&text).into_boxed_slice();
+    Filter {
+        user: user.map(bytes),
+        label: label.map(|(name, value)| (bytes(name), bytes(value))),
+        expiring_before: expiring_within_ms.map(|ms| node.backend.now_ms().saturating_add(ms)),
+        kind: None,
+        // Not unescaped: in a glob, a backslash has its own meaning.
+        pattern: pattern.map(|pattern| pattern.into_bytes().into()),
+    }
+}
+
+/// An operator's write. The audit log names the session by a keyed hash instead of its id.
+fn command(node: &Node, namespace: &Namespace, key: Key, what: &str, op: Op) -> Command {
+    audit(node, namespace, key.id(), what);
+    let is_minted = matches!(node.backend.region().provenance(namespace.id, key.id()), Provenance::Minted(_));
+    Command::new(key, namespace.policy.rules(is_minted), op)
+}
+
+async fn write(node: &Node, namespace: &Namespace, id: &[u8], what: &str, op: Op) -> Result<Outcome, HttpError> {
+    let key = Key::new(namespace.id, id)?;
+    trace::name_session(&key);
+    match node.backend.write_one(command(node, namespace, key, what, op)).await? {
+        Outcome::Refused(refusal) => Err(refusal.into()),
+        outcome => Ok(outcome),
+    }
+}
+
+pub(super) fn audit(node: &Node, namespace: &Namespace, id: &[u8], what: &str) {
+    let session = node.backend.topology().region.mint_key.pseudonym(namespace.id, id);
+    tracing::info!(target: "audit", namespace = namespace.name, session, "a session is {what}");
+}

@@ -1,0 +1,53 @@
+//! What a backup holds beside sessions: namespaces with their policies, and revocations.
+
+use crate::{
+    Node,
+    admin::{Body, HttpError, error::other_version},
+    api::{BackupHead, Create, ListRevocations, Namespace, Revocations, Revoked},
+};
+use axum::Json;
+use sojourn_core::{Answer, Query, policy::Stay, query::RevocationsOf, residency::is_pseudonym, state::UserRevocation};
+
+/// How many of the 256 parts of all revocations a page has.
+const PARTS_PER_PAGE: u8 = 16;
+
+pub async fn head(node: Node) -> Json<BackupHead> {
+    tracing::info!(target: "audit", "a backup begins, with the hashes of all passwords");
+    let region = node.backend.region();
+    let namespaces = region.namespaces.values().map(|known| {
+        let Namespace { namespace, mut settings, .. } = Namespace::from(known);
+        if known.policy.stay == Stay::Anywhere {
+            // These mean nothing then, and earlier versions would refuse them.
+            settings.retain(|name, _| !["stay", "abroad"].contains(&name.as_str()));
+        }
+        let password_hash = Some(known.policy.password_hash.clone()).filter(|hash| !hash.is_empty());
+        Create { namespace, settings, password_hash }
+    });
+    Json(BackupHead {
+        world: format!("{:x}", region.world),
+        region: region.name.clone(),
+        at: node.backend.now_ms(),
+        namespaces: namespaces.collect(),
+        area: super::areas::of_node(&node),
+    })
+}
+
+pub async fn revocations(node: Node, Body(body): Body<ListRevocations>) -> Result<Json<Revocations>, HttpError> {
+    let ListRevocations { from } = body;
+    let first = from.unwrap_or(0);
+    let last = first.saturating_add(PARTS_PER_PAGE - 1);
+    // Every shard knows those of all users.
+    let of = RevocationsOf::Parts((first..=last).collect());
+    let Answer::Revocations(page) = node.backend.read_one(None, Query::Revocations { of }).await? else {
+        return Err(other_version());
+    };
+    let region = node.backend.region();
+    let shown = |UserRevocation { namespace, user, revocation }: UserRevocation| {
+        // A pseudonym fits no session in the file, and its key must not be there.
+        let namespace =
+            region.namespaces.get(&namespace).filter(|_| !user.is_empty() && !is_pseudonym(&user))?.name.clone();
+        Some(Revoked { namespace, user: (&*user).into(), revocation_epoch: revocation.epoch() })
+    };
+    let revocations = page.known.into_iter().filter_map(shown).collect();
+    Ok(Json(Revocations { revocations, next: last.checked_add(1) }))
+}

@@ -1,0 +1,128 @@
+//! Pages of sessions with their contents, for exports and backups, as this region's own shards have them. They are in the order of
+//! the slots, whichever shards hold them. So a cursor is valid on every node, and after slots have moved.
+
+use super::{areas, in_pieces};
+use crate::{
+    Node,
+    admin::{Body, HttpError, error::other_version},
+    api::{ExportSessions, ExportedSessions, PortableSession},
+};
+use axum::{Json, http::StatusCode};
+use sojourn_cluster::{
+    api::Horizon,
+    region::{
+        asking,
+        backend::{Backend, Read},
+    },
+};
+use sojourn_core::{
+    Answer, Key, NamespaceId, Projection, Query,
+    query::{Cursor, Filter, Line},
+};
+
+/// The most sessions per page, and the default.
+const LIMIT_MAX: u64 = 1_000;
+
+/// The size of the contents on a page, in bytes. A larger session has a page of its own.
+const PAGE_BYTES: u64 = 1 << 20;
+
+/// How many records one page examines. After that it may have no session.
+const LOOKED_MAX: u64 = 50_000;
+
+pub async fn export(node: Node, Body(body): Body<ExportSessions>) -> Result<Json<ExportedSessions>, HttpError> {
+    let ExportSessions { namespace, limit, from, sealed, area } = body;
+    let namespace = node.namespace(&namespace)?;
+    let area = areas::of_export(&node, &namespace, area.as_deref())?;
+    let limit = limit.unwrap_or(LIMIT_MAX).clamp(1, LIMIT_MAX);
+    let mut next = Some(match from {
+        None => Cursor::default(),
+        Some(number) => Cursor::from_number(number).ok_or_else(|| {
+            HttpError::new(
+                StatusCode::BAD_REQUEST,
+                "`from` is no position of an export",
+                "pass `next` of the last page",
+            )
+        })?,
+    });
+    if from.is_none() {
+        tracing::info!(target: "audit", namespace = namespace.name, sealed, "sessions are exported");
+    }
+    let backend: &dyn Backend = if sealed { &node.admin } else { &*node.backend };
+    let (mut sessions, mut looked) = (Vec::new(), 0);
+    while let Some(from) = next.filter(|_| sessions.is_empty() && looked < LOOKED_MAX) {
+        let run = node.backend.region().slots.run_of(from.slot);
+        let scanned = asking::scan_run(&*node.backend, run, (namespace.id, Filter::default()), from, limit);
+        let Some((mut lines, after)) = scanned.await? else { continue };
+        let count = page_length(namespace.id, &lines);
+        next = lines.get(count).and_then(|line| position(namespace.id, line)).or(after);
+        lines.truncate(count);
+        sessions = read(&node, backend, namespace.id, lines).await?;
+        looked += limit;
+    }
+    Ok(Json(ExportedSessions { sessions, next: next.map(Cursor::to_number), area }))
+}
+
+/// How many of these sessions fit on a page: at least one. Those at one position stay together, so that the next page starts
+/// behind them.
+fn page_length(namespace: NamespaceId, lines: &[Line]) -> usize {
+    let mut bytes = 0;
+    let fitting = lines.iter().take_while(|line| {
+        bytes += line.view.bytes;
+        bytes <= PAGE_BYTES
+    });
+    let mut count = fitting.count().max(1).min(lines.len());
+    while count < lines.len() && position(namespace, &lines[count]) == position(namespace, &lines[count - 1]) {
+        count += 1;
+    }
+    count
+}
+
+fn position(namespace: NamespaceId, line: &Line) -> Option<Cursor> {
+    let key = Key::new(namespace, &line.id).ok()?;
+    Some(Cursor { deadline: 0, slot: key.slot().number(), hash: key.hash() })
+}
+
+/// Reads these sessions as a whole. Those that have ended or left the area meanwhile are left out.
+async fn read(
+    node: &Node,
+    backend: &dyn Backend,
+    namespace: NamespaceId,
+    lines: Vec<Line>,
+) -> Result<Vec<PortableSession>, HttpError> {
+    let world = node.backend.region().world;
+    let mut reads = Vec::with_capacity(lines.len());
+    for line in &lines {
+        let query = Query::Get { key: Key::new(namespace, &line.id)?, projection: Projection::Whole };
+        reads.push(Read { shard: None, query });
+    }
+    let answers = in_pieces(node, reads, |piece| backend.read(piece)).await;
+    let mut sessions = Vec::with_capacity(lines.len());
+    let horizon = Horizon::of(&*node.backend, namespace);
+    for (line, answer) in lines.iter().zip(answers) {
+        let Answer::Record(view) = answer? else { return Err(other_version()) };
+        let view = view.filter(|view| horizon.as_ref().is_none_or(|horizon| horizon.includes(view.home)));
+        sessions.extend(view.map(|view| PortableSession::of(&line.id, &view, world)));
+    }
+    Ok(sessions)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sojourn_core::{Kind, View};
+
+    fn line(id: &str, bytes: u64) -> Line {
+        let view = View { kind: Kind::String, field_count: 1, bytes, ..View::default() };
+        Line { id: id.as_bytes().into(), view }
+    }
+
+    #[test]
+    fn a_page_has_a_session_and_no_more_bytes_than_it_should() {
+        let length = |lines: &[Line]| page_length(NamespaceId(0), lines);
+        assert_eq!(length(&[]), 0);
+        assert_eq!(length(&[line("a", 10 * PAGE_BYTES), line("b", 1)]), 1);
+        assert_eq!(length(&[line("a", 1), line("b", PAGE_BYTES - 1), line("c", 1)]), 2);
+        // Nothing may be cut off at a position that is not passed: the next page would start there again.
+        assert_eq!(length(&[line("a", PAGE_BYTES), line("a", PAGE_BYTES), line("b", 1)]), 2);
+    }
+}

@@ -1,0 +1,83 @@
+//! The JSON types of the administration API. The server's handlers encode them and the command line decodes them.
+//!
+//! Names are stable; new fields may be added. Times are in ms since the Unix epoch; durations end in `_ms`, sizes in
+//! `_bytes`. Ids and values that are not printable text are escaped by [`sojourn_gateway::notation::escape`].
+
+mod areas;
+pub mod audit;
+mod cluster;
+mod conflict;
+mod control;
+mod failover;
+mod home_choice;
+mod keys;
+mod migration;
+mod namespace;
+mod rebalance;
+mod region_drain;
+mod region_status;
+mod session;
+mod slots;
+mod slow;
+pub mod stats;
+mod trace;
+mod transfer;
+mod upgrade;
+mod user;
+mod whereabouts;
+
+pub use areas::{Areas, RegionResidency, SetAreas, Stage};
+pub use cluster::{AddMember, Added, Addresses, Drain, Group, Log, Member, Remove, Replica, Status, Transfer};
+pub use conflict::{Conflict, Conflicts, ListConflicts, Side};
+pub use control::{ControlGroup, Regions, Voter};
+pub use failover::{FailBack, FailOver, FailOverPlan, FailOverWhatIf, ForgetRegion, HandedOver, LossPolicy};
+pub use home_choice::{Candidate, Degrees, GeoDatabase, Route, RouteOf};
+pub use keys::{SealingKey, SealingKeys};
+pub use migration::{
+    AdvanceMigration, BeginMigration, CheckStore, CheckedFor, ListUnreadable, MigrationList, PauseMigration, RollBack,
+    VerifyMigration,
+};
+pub use namespace::{Change, Create, Created, Namespace, Namespaces};
+pub use rebalance::{Advice, Coming, Kept, Lead, Move, Rebalance, SetRebalancing, WhatIf};
+pub use region_drain::{DrainRegion, DrainWhatIf, Draining, Goes, Stays};
+pub use region_status::{Acts, Cut, Orphans, RegionStatus, Stray};
+pub use session::{
+    Counted, Destroyed, Find, Found, List, MoveSession, MovedSession, Page, Place, Prune, Pruned, RevokeOthers,
+    RevokeUser, RevokedUser, Session, SetTtl, Which,
+};
+pub(crate) use session::{life_name, version_name};
+pub use slots::{MoveSlots, ShardSlots, SlotMove, SlotsPlan, SlotsWanted, SpreadSlots, StopSlots};
+pub use slow::SlowOperations;
+pub use trace::{SessionTrace, TraceSession, TracedRegion, TracedReplica};
+pub use transfer::{
+    AreaOfNode, BackupHead, ExportSessions, ExportedSessions, ImportSessions, Imported, Lifetime, ListRevocations,
+    Pairs, PortableSession, Rejected, Revocations, Revoked, Text, Time, Unreadable,
+};
+
+pub use user::{Login, Me, NewToken, SetUser, User, UserList};
+
+pub use whereabouts::{Keeper, Whereabouts};
+
+pub use upgrade::{FinalizeUpgrade, RegionUpgrade, Upgrade};
+
+pub use sojourn_gateway::slow_operations::{SlowOperation, Wait};
+pub use sojourn_migrate::{MigrationStatus, StoreStatus, UnreadablePage};
+
+use serde::{Deserialize, Serialize};
+
+/// The answer to a request that failed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problem {
+    /// What happened.
+    pub error: String,
+    /// What to do about it; empty if `error` says so already.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub mend: String,
+}
+
+/// The answer to a request that succeeded and returns no data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Done {
+    /// Always true.
+    pub done: bool,
+}

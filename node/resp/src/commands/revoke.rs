@@ -1,0 +1,35 @@
+//! `SOJOURN.REVOKE`: logs a user out everywhere, for applications that speak only the Redis protocol.
+
+use crate::{
+    call::Call,
+    command_plan::{Plan, Planned, replying},
+    command_table::{GENERIC, NO_KEYS, Spec, flag::*},
+    error::Error,
+};
+use sojourn_cluster::api::revocations::revoke;
+use sojourn_proto::sessions::Failure;
+use std::{sync::Arc, time::Duration};
+
+/// How long to wait for regions that do not answer. They learn of the revocation later.
+const WAIT: Duration = Duration::from_secs(2);
+
+pub const COMMANDS: &[Spec] = &[GENERIC
+    .command("sojourn.revoke", 2, revoke_user)
+    .flags(WRITE | NOSCRIPT | NO_MULTI | BARRIER)
+    .keys(NO_KEYS)
+    .docs("7.2.0", "user", "Ends all sessions of a user in all regions, and returns how many there were.")];
+
+fn revoke_user(call: &mut Call<'_>) -> Planned {
+    let (server, namespace) = (Arc::clone(call.server), Arc::clone(call.namespace()?));
+    let user = call.args.at(1).to_vec();
+    if user.is_empty() {
+        return Err(Error::new("ERR a user has a name: nobody was logged out"));
+    }
+    Ok(Plan::task(async move {
+        let revoked = revoke(&*server.backend, (namespace.id, namespace.policy.rules(true)), &user, WAIT).await?;
+        if revoked.bound_ms != Some(0) {
+            return Err(format!("NOREPLICAS {}", Failure::NotEverywhere).into());
+        }
+        replying(move |reply| reply.count(revoked.destroyed))
+    }))
+}

@@ -1,0 +1,76 @@
+//! `MULTI`, `WATCH` and related commands. `EXEC` is implemented in [`crate`]'s module `transaction`.
+
+use crate::{
+    call::Call,
+    command_plan::{Plan, Planned, finishing},
+    command_table::{ALL_KEYS, Spec, TRANSACTIONS, flag::*},
+    error::Error,
+};
+use sojourn_core::Projection;
+use std::sync::Arc;
+
+pub const COMMANDS: &[Spec] = &[
+    TRANSACTIONS.command("multi", 1, multi).flags(ALWAYS).docs("1.2.0", "", "Begins to collect commands."),
+    TRANSACTIONS.command("exec", 1, |_| Ok(Plan::Exec)).flags(NOSCRIPT | LOADING | STALE).docs(
+        "1.2.0",
+        "",
+        "Runs the collected commands: at once where their keys allow it, else in order.",
+    ),
+    TRANSACTIONS.command("discard", 1, discard).flags(ALWAYS).docs("2.0.0", "", "Forgets the collected commands."),
+    TRANSACTIONS.command("watch", -2, watch).flags(ALWAYS | MANY | BARRIER).keys(ALL_KEYS).docs(
+        "2.2.0",
+        "key [key ...]",
+        "Lets the next EXEC do nothing if a key changes until then.",
+    ),
+    TRANSACTIONS.command("unwatch", 1, unwatch).flags(ALWAYS).docs("2.2.0", "", "Forgets the watched keys."),
+];
+
+/// The most keys that a connection watches.
+const WATCHED_MAX: usize = 65_536;
+
+fn multi(call: &mut Call<'_>) -> Planned {
+    if call.session.transaction.is_some() {
+        return Err(Error::new("ERR MULTI calls can not be nested"));
+    }
+    call.session.transaction = Some(Box::default());
+    call.session.client.details.lock().queued = Some(0);
+    call.ok()
+}
+
+fn discard(call: &mut Call<'_>) -> Planned {
+    if call.session.transaction.is_none() {
+        return Err(Error::new("ERR DISCARD without MULTI"));
+    }
+    call.session.end_transaction();
+    call.ok()
+}
+
+fn watch(call: &mut Call<'_>) -> Planned {
+    if call.session.transaction.is_some() {
+        return Err(Error::new("ERR WATCH inside MULTI is not allowed"));
+    }
+    let keys = call.keys_from(1)?;
+    if call.session.watched.len() + keys.len() > WATCHED_MAX {
+        return Err(Error::new("ERR too many watched keys"));
+    }
+    let server = Arc::clone(call.server);
+    Ok(Plan::task(async move {
+        let views = server.views(&keys, &Projection::Summary).await;
+        let views = views.into_iter().collect::<Result<Vec<_>, Error>>()?;
+        finishing(move |session, reply| {
+            for (key, view) in keys.into_iter().zip(views) {
+                // For a key that is watched twice, the version that was read first counts.
+                if !session.watched.iter().any(|(watched, _)| *watched == key) {
+                    session.watched.push((key, view.map(|view| view.version)));
+                }
+            }
+            reply.ok();
+            Ok(())
+        })
+    }))
+}
+
+fn unwatch(call: &mut Call<'_>) -> Planned {
+    call.session.watched.clear();
+    call.ok()
+}

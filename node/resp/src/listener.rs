@@ -1,0 +1,176 @@
+//! Accepts the connections of Redis clients, and lets them finish when the node stops.
+
+use super::{
+    clients::{Client, Push},
+    connection::Connection,
+    metrics, pauses, proxy_protocol,
+    server::{RespOptions, Server},
+};
+use futures::future::BoxFuture;
+use sojourn_cluster::region::backend::Backend;
+use sojourn_consensus::certificates::Protocol;
+use sojourn_gateway::{access::AddressPlace, client_stream::ClientStream, turn_away::turn_away};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::{TcpListener, TcpStream},
+    sync::oneshot,
+    task::JoinSet,
+};
+
+/// Serves Redis clients on `listener` until `shutdown` completes; then lets connections finish and returns.
+pub fn serve(
+    listener: TcpListener,
+    backend: Arc<dyn Backend>,
+    options: RespOptions,
+    shutdown: impl Future<Output = ()> + Send + 'static,
+) -> BoxFuture<'static, ()> {
+    serve_until(listener, backend, options, Box::pin(shutdown))
+}
+
+/// Boxed, so that connections are compiled in this crate and not where they are served.
+fn serve_until(
+    listener: TcpListener,
+    backend: Arc<dyn Backend>,
+    options: RespOptions,
+    shutdown: BoxFuture<'static, ()>,
+) -> BoxFuture<'static, ()> {
+    Box::pin(accept_all(listener, backend, options, shutdown))
+}
+
+async fn accept_all(
+    listener: TcpListener,
+    backend: Arc<dyn Backend>,
+    options: RespOptions,
+    mut shutdown: BoxFuture<'static, ()>,
+) {
+    let Ok(address) = listener.local_addr() else {
+        tracing::error!("the socket for Redis clients has no address");
+        return;
+    };
+    let server = Server::new(backend, options, address);
+    if let Some(Err(error)) = server.options.registry.as_ref().map(|registry| metrics::register(&server, registry)) {
+        tracing::warn!(%error, "the figures of this endpoint are missing from the metrics");
+    }
+    let mut connections = JoinSet::new();
+    let mut looks = tokio::time::interval(pauses::LOOK_EVERY);
+    loop {
+        tokio::select! {
+            biased;
+            () = &mut shutdown => break,
+            _ = looks.tick() => {
+                server.pauses.look();
+                server.primary.look(&server);
+            }
+            Some(_) = connections.join_next(), if !connections.is_empty() => {}
+            accepted = listener.accept() => match accepted {
+                Ok((stream, peer)) => accept(&server, &mut connections, stream, peer),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept a connection; raise the limit of open files if it says so");
+                    // The connection stays in the listener's queue, so the next `accept` would fail at once.
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            },
+        }
+    }
+    drop(listener);
+    // This node has just handed over what it led.
+    server.primary.look(&server);
+    stop(&server, connections).await;
+}
+
+/// What Redis answers to clients beyond its `maxclients`.
+const TOO_MANY: &str = "max number of clients reached";
+
+/// How long to wait after `accept` failed for lack of files or memory.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
+
+fn accept(server: &Arc<Server>, connections: &mut JoinSet<()>, stream: TcpStream, peer: SocketAddr) {
+    if connections.len() >= server.options.clients_max {
+        return server.turn_away(stream, peer, TOO_MANY);
+    }
+    tune(&stream);
+    if server.options.proxied {
+        let (tell, told) = oneshot::channel();
+        let task = connections.spawn(proxy_protocol::serve(Arc::clone(server), stream, peer, told));
+        // It may have ended already.
+        let _ended = tell.send(task);
+        return;
+    }
+    let Some((client, connection)) = server.admit(stream, peer, peer) else { return };
+    client.runs_in(connections.spawn(connection));
+}
+
+impl Server {
+    /// Creates the connection for a client at `address`. If there are too many from there, `stream` ends with a reply that says so.
+    pub(super) fn admit(
+        self: &Arc<Self>,
+        stream: TcpStream,
+        peer: SocketAddr,
+        address: SocketAddr,
+    ) -> Option<(Arc<Client>, impl Future<Output = ()> + Send + use<>)> {
+        match self.gate.connections().of_address(address.ip(), (Protocol::Redis, self.options.clients_max)) {
+            Ok(place) => {
+                Some(self.connect(ClientStream::new(stream, peer, self.options.tls.as_ref()), address, Some(place)))
+            }
+            Err(error) => {
+                self.turn_away(stream, peer, &format!("{TOO_MANY}: {error}"));
+                None
+            }
+        }
+    }
+
+    fn turn_away(&self, stream: TcpStream, peer: SocketAddr, reason: &str) {
+        self.stats.rejected.add(1);
+        turn_away(stream, peer, (Protocol::Redis, self.options.tls.as_ref()), reason);
+    }
+
+    /// Creates a connection and the future that serves it until the client leaves, [`Push::Stop`] arrives, or an
+    /// error occurs. The stream can be of any type, so TLS would need no change here. The caller must spawn the
+    /// future and pass its handle to [`Client::runs_in`]. It holds `place` until its end.
+    pub fn connect<S>(
+        self: &Arc<Self>,
+        stream: S,
+        peer: SocketAddr,
+        place: Option<AddressPlace>,
+    ) -> (Arc<Client>, impl Future<Output = ()> + Send + use<S>)
+    where
+        S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    {
+        self.stats.connections.add(1);
+        let (client, inbox) = Client::new(self.clients.next_id(), peer, self.address);
+        let mut connection = Connection::new(stream, Arc::clone(&client), inbox, Arc::clone(self));
+        let followed = self.options.slow.as_ref().map(|slow| slow.connection()).unwrap_or_default();
+        let run = async move {
+            let _place = place;
+            connection.run().await;
+        };
+        (client, followed.run(run))
+    }
+}
+
+/// Sends replies without delay, and detects clients that disappeared after a few minutes.
+fn tune(stream: &TcpStream) {
+    let tuned = stream.set_nodelay(true).and_then(|()| {
+        rustix::net::sockopt::set_socket_keepalive(stream, true)?;
+        rustix::net::sockopt::set_tcp_keepidle(stream, KEEPALIVE_AFTER)?;
+        Ok(())
+    });
+    if let Err(error) = tuned {
+        tracing::debug!(%error, "cannot tune a connection");
+    }
+}
+
+/// The default of Redis's `tcp-keepalive`.
+const KEEPALIVE_AFTER: Duration = Duration::from_secs(300);
+
+async fn stop(server: &Arc<Server>, mut connections: JoinSet<()>) {
+    let stop = Arc::new(Push::Stop);
+    for client in server.clients.list() {
+        client.push(&stop);
+    }
+    let finished = async { while connections.join_next().await.is_some() {} };
+    if tokio::time::timeout(server.options.stop_within, finished).await.is_err() {
+        connections.shutdown().await;
+    }
+}

@@ -1,0 +1,225 @@
+//! What scripts call: the commands of clients, applied to a [`Draft`].
+
+use super::{Script, interpreters::Ended};
+use crate::{
+    args::OwnedArgs,
+    call::{self, Call},
+    command_plan::{OnRead, OnWrite, Plan, READS_MAX, reply_from, reply_from_reads},
+    command_table::{NO_KEYS, Spec, flag},
+    commands as table,
+    drafting::READ_BYTES_MAX,
+    error::Error,
+    reply::{Protocol, Reply},
+    server::Server,
+    session::{QUEUED_BYTES_MAX, QUEUED_COMMANDS_MAX, Session},
+};
+use bytes::Bytes;
+use sojourn_cluster::{
+    drafting::{Changes, Draft},
+    region::backend::{Read, Topology},
+};
+use sojourn_core::{Command, Key, NamespaceId, Projection, ShardId};
+use std::sync::Arc;
+use tokio::runtime::Handle;
+
+/// The most sessions that a script uses.
+const SESSIONS_MAX: usize = 1_024;
+
+const UNKNOWN: Error = Error::new("ERR Unknown Redis command called from script");
+const ARITY: Error = Error::new("ERR Wrong number of args calling Redis command from script");
+const NOT_ALLOWED: Error = Error::new("ERR This Redis command is not allowed from script");
+const ONLY_READS: Error = Error::new("ERR Write commands are not allowed from read-only scripts.");
+const CROSS_SHARD: Error = Error::new(
+    "CROSSSLOT Keys in request don't hash to the same slot: a script works on keys that one shard has, and a common {tag} in \
+     their names puts them there",
+);
+
+/// The commands of one run of a script, or of all scripts in one run of a transaction.
+pub struct Commands {
+    /// What they are applied to.
+    pub draft: Draft,
+    /// How many bytes they have written there.
+    pub written_bytes: usize,
+    /// The state in which they run.
+    pub session: Session,
+    /// Whether a script has used sessions that the client had not named.
+    pub has_strayed: bool,
+    server: Arc<Server>,
+    runtime: Handle,
+    topology: Arc<Topology>,
+    /// The sessions that the client has named for the present script.
+    declared: Vec<Key>,
+    shard: Option<ShardId>,
+    only_reads: bool,
+    read_bytes: u64,
+    messages: Vec<(NamespaceId, Bytes, Bytes)>,
+    /// Why the script cannot run at all, whatever it makes of the error.
+    refusal: Option<Error>,
+}
+
+impl Commands {
+    /// For scripts that change `draft` and use only the shard of the session `beside`, or else that of the first one that they use.
+    /// The runtime in which this is called carries out the reads that they turn out to need.
+    pub fn new(server: Arc<Server>, session: Session, draft: Draft, beside: Option<&Key>) -> Self {
+        let topology = server.topology();
+        Self {
+            draft,
+            written_bytes: 0,
+            session,
+            server,
+            runtime: Handle::current(),
+            declared: Vec::new(),
+            shard: beside.map(|key| topology.shard_of(key)),
+            topology,
+            only_reads: false,
+            has_strayed: false,
+            read_bytes: 0,
+            messages: Vec::new(),
+            refusal: None,
+        }
+    }
+
+    /// Runs a script to its end.
+    pub(super) fn run_script(&mut self, script: &Script) -> Ended {
+        self.declared = script.declared().collect();
+        self.only_reads = script.only_reads || !script.source.writes;
+        let server = Arc::clone(&self.server);
+        let ended = server.scripts.interpreters.run(script, self);
+        self.refusal.clone().map_or(ended, Err)
+    }
+
+    /// What was changed, and what is to be published once that is written.
+    pub fn end(self) -> (Changes, Vec<(NamespaceId, Bytes, Bytes)>) {
+        (self.draft.into_changes(), self.messages)
+    }
+
+    /// Runs a command and returns its reply.
+    ///
+    /// # Errors
+    /// The error that the command replies.
+    pub fn run(&mut self, words: &OwnedArgs, protocol: Protocol) -> Result<Reply, Error> {
+        if let Some(refusal) = &self.refusal {
+            return Err(refusal.clone());
+        }
+        let args = words.as_args();
+        let spec = match (call::find(args), table::find(args.at(0))) {
+            (Ok(spec), _) => spec,
+            (Err(_), None) => return Err(UNKNOWN),
+            (Err(_), Some(spec)) if !spec.fits(args.len()) => return Err(ARITY),
+            (Err(error), Some(_)) => return Err(error),
+        };
+        self.check(spec)?;
+        self.server.stats.count_call(spec);
+        let (server, mut reply) = (Arc::clone(&self.server), Reply::new(protocol));
+        let mut call = Call { args, spec, session: &mut self.session, server: &server, reply: &mut reply };
+        call::check(&mut call)?;
+        let plan = (spec.handler)(&mut call)?;
+        if spec.name == "publish" {
+            // Messages stay in memory until the script ends, as what it writes does.
+            self.messages.append(&mut self.session.messages);
+            self.written_bytes += args.bytes();
+            self.check_written()?;
+        }
+        self.written_bytes += if spec.has(flag::WRITE) { args.bytes() } else { 0 };
+        self.carry_out(spec, plan, &mut reply)?;
+        Ok(reply)
+    }
+
+    fn check(&self, spec: &Spec) -> Result<(), Error> {
+        let (reads, writes) = (spec.has(flag::READONLY), spec.has(flag::WRITE) || spec.name == "publish");
+        let is_plain = matches!(spec.name, "ping" | "echo" | "time");
+        match spec.has(flag::NOSCRIPT) || !(reads || writes || is_plain) {
+            true => Err(NOT_ALLOWED),
+            false if writes && self.only_reads => Err(ONLY_READS),
+            false => Ok(()),
+        }
+    }
+
+    fn carry_out(&mut self, spec: &Spec, plan: Plan, reply: &mut Reply) -> Result<(), Error> {
+        let is_of_all = spec.keys == NO_KEYS;
+        match plan {
+            Plan::Done => Ok(()),
+            Plan::Writes(commands, on) => self.write(commands, on, reply),
+            Plan::Reads(reads, on) => self.read(reads, on, reply),
+            Plan::Decide(decision) => {
+                self.fetch(decision.keys.iter().collect())?;
+                let bytes = usize::try_from(decision.change(&mut self.draft, reply)?).unwrap_or(usize::MAX);
+                self.written_bytes = self.written_bytes.saturating_add(bytes);
+                self.check_written()
+            }
+            // `KEYS` and the like see the namespace as it is, without what the script has changed.
+            Plan::Task(task) if is_of_all && spec.has(flag::READONLY) => {
+                let finish = self.runtime.block_on(task)?;
+                finish(&mut self.session, reply)
+            }
+            Plan::Task(_) if is_of_all => Err(NOT_ALLOWED),
+            Plan::Task(_) if spec.has(flag::READONLY) => {
+                Err(format!("ERR one command of a script reads at most {READS_MAX} keys").into())
+            }
+            Plan::Task(_) | Plan::Apart(..) | Plan::Script(_) | Plan::Exec => self.refuse(CROSS_SHARD),
+        }
+    }
+
+    fn write(&mut self, commands: Vec<Command>, on: OnWrite, reply: &mut Reply) -> Result<(), Error> {
+        let mut keys = Vec::new();
+        commands.iter().for_each(|command| command.push_keys(&mut keys));
+        self.fetch(keys)?;
+        let count = commands.len();
+        let outcomes: Vec<_> = commands.into_iter().map(|command| Ok(self.draft.write(command))).collect();
+        self.check_written()?;
+        reply_from(reply, &mut outcomes.into_iter(), count, on)
+    }
+
+    fn check_written(&mut self) -> Result<(), Error> {
+        let count = self.draft.step_count() + self.messages.len();
+        if count > QUEUED_COMMANDS_MAX || self.written_bytes > QUEUED_BYTES_MAX {
+            return self.refuse(Error::new("ERR the script writes more than one MULTI may; nothing was written"));
+        }
+        Ok(())
+    }
+
+    fn read(&mut self, reads: Vec<Read>, on: OnRead, reply: &mut Reply) -> Result<(), Error> {
+        let (server, count) = (Arc::clone(&self.server), reads.len());
+        let answers: Vec<_> = if reads.iter().all(|read| read.query.key().is_some()) {
+            self.fetch(reads.iter().filter_map(|read| read.query.key()).collect())?;
+            reads.iter().map(|read| Ok(self.draft.read(&read.query))).collect()
+        } else {
+            self.runtime.block_on(server.backend.read(reads))
+        };
+        reply_from_reads(&server.stats, reply, answers.into_iter(), count, on)
+    }
+
+    /// Reads sessions that the draft lacks.
+    fn fetch(&mut self, keys: Vec<&Key>) -> Result<(), Error> {
+        for key in &keys {
+            let shard = self.topology.shard_of(key);
+            if *self.shard.get_or_insert(shard) != shard {
+                return self.refuse(CROSS_SHARD);
+            }
+        }
+        let lacking: Vec<Key> = keys.into_iter().filter(|key| !self.draft.has(key)).cloned().collect();
+        if lacking.is_empty() {
+            return Ok(());
+        }
+        self.has_strayed |= lacking.iter().any(|key| !self.declared.contains(key));
+        if self.draft.session_count() + lacking.len() > SESSIONS_MAX {
+            return self.refuse(format!("ERR a script uses at most {SESSIONS_MAX} keys; nothing was written").into());
+        }
+        let views = self.runtime.block_on(self.server.views(&lacking, &Projection::Whole));
+        for (key, view) in lacking.into_iter().zip(views) {
+            let view = view.or_else(|unavailable| self.refuse(unavailable))?;
+            self.read_bytes += view.as_ref().map_or(0, |view| view.bytes);
+            self.draft.put(key, view);
+        }
+        if self.read_bytes > READ_BYTES_MAX {
+            return self
+                .refuse(format!("ERR a script reads at most {READ_BYTES_MAX} bytes; nothing was written").into());
+        }
+        Ok(())
+    }
+
+    fn refuse<T>(&mut self, error: Error) -> Result<T, Error> {
+        self.refusal = Some(error.clone());
+        Err(error)
+    }
+}
