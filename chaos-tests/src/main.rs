@@ -1,7 +1,12 @@
 //! `chaos-tests`: what Sojourn survives.
 
 use clap::{Parser, Subcommand};
-use std::process::ExitCode;
+use sojourn_chaos_tests::process::workspace;
+use std::{
+    env,
+    os::unix::process::CommandExt,
+    process::{Command, ExitCode},
+};
 
 /// Shows what Sojourn survives.
 #[derive(Debug, Parser)]
@@ -34,6 +39,7 @@ fn main() -> ExitCode {
     let done = match Arguments::parse().command {
         Commands::Faults(args) => sojourn_chaos_tests::faults::run(&args),
         Commands::Fuzz(args) => sojourn_chaos_tests::fuzz::run(&args),
+        Commands::Sim(_) if !cfg!(feature = "planted-bugs") => Err(simulate_with_planted_bugs()),
         Commands::Sim(args) => sojourn_chaos_tests::sim::run(&args),
         Commands::Migrate(args) => sojourn_chaos_tests::migration::run(&args),
         Commands::Scale(args) => sojourn_chaos_tests::scale::run(&args),
@@ -47,4 +53,14 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Replaces this process with `cargo sim`. Even ordinary seeds use a planted bug as a switch, so without the feature the same seed
+/// would give a different trace.
+fn simulate_with_planted_bugs() -> anyhow::Error {
+    let mut cargo = Command::new("cargo");
+    cargo.args(["run", "--profile=sim", "--features=planted-bugs", "--bin=chaos-tests", "--manifest-path"]);
+    let error = cargo.arg(workspace().join("Cargo.toml")).arg("--").args(env::args_os().skip(1)).exec();
+    anyhow::Error::new(error)
+        .context("the simulation needs a build with `--features planted-bugs`, and cargo cannot be started")
 }

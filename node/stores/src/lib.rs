@@ -4,15 +4,21 @@
 //! [`SessionStore`] is what a store has to offer, [`open`] connects to one by its settings. `codec` holds the forms in which
 //! libraries encode or seal a session's text; every other module is one store.
 
+// The drivers share helpers, some of which a build without all of them does not use.
+#![cfg_attr(not(all(feature = "mongodb", feature = "redis", feature = "sql")), allow(dead_code, unused_imports))]
+
 mod blocking;
 mod clock;
 pub mod codec;
 mod error;
 pub mod files;
+#[cfg(feature = "mongodb")]
 pub mod mongo;
 mod open;
+#[cfg(feature = "redis")]
 pub mod redis;
 mod settings;
+#[cfg(feature = "sql")]
 mod sql;
 mod store;
 
