@@ -9,6 +9,7 @@ mod ports;
 mod programs;
 #[cfg(feature = "region")]
 pub mod region;
+pub mod released;
 pub mod servers;
 mod usage;
 mod waiting;

@@ -10,7 +10,7 @@ use std::{
 
 /// Above those of the released worlds (`node/tests/it/released.rs`). The kernel gives none of them to connections: a server that was
 /// ended finds its ports free again, and nobody is taken for it.
-const PORTS: Range<u16> = 12_000..32_000;
+const PORTS: Range<u16> = 14_000..32_000;
 
 /// How long a program may take to begin on a busy machine.
 const CLOSED_MAX: Duration = Duration::from_secs(20);

@@ -11,8 +11,8 @@ mod small_disk;
 
 use crate::{
     figures::tell,
-    process::{Region, RegionOptions, World, sojourn_binary},
-    upgrade::{earlier, finalize},
+    process::{Region, RegionOptions, World, released, sojourn_binary},
+    upgrade::finalize,
     visitors::{Counts, LogoutWay, Visitors},
 };
 use anyhow::Context;
@@ -73,11 +73,16 @@ pub fn run(args: &FaultsArgs) -> anyhow::Result<()> {
     // Before any process is started, so that all of them see it.
     let small_disk = SmallDisk::mount().inspect_err(|error| tell(&format!("No disk gets full: {error:#}"))).ok();
     let unpacked = tempfile::tempdir()?;
-    let program = Some(earlier::unpack(earlier::SECOND_RELEASE, unpacked.path())?);
+    let program =
+        released::are_configured().then(|| released::sojourn(released::SECOND, unpacked.path())).transpose()?;
+    let is_upgrade = program.is_some();
+    if !is_upgrade {
+        tell("SOJOURN_RELEASED is not set: nodes are restarted instead of upgraded");
+    }
     let region = RegionOptions { program, nodes: NODES, ..RegionOptions::default() };
     let world = World::start(&region, Duration::from_millis(args.delay_ms))?;
     let mut stage = Stage::set(world, small_disk)?;
-    let played = stage.upgrade().and_then(|()| stage.play(args)).and_then(|()| stage.look_at_all());
+    let played = stage.restart_all(is_upgrade).and_then(|()| stage.play(args)).and_then(|()| stage.look_at_all());
     writeln!(stdout(), "{}", stage.report)?;
     played.and_then(|()| stage.report.check()).inspect_err(|_| tell(&stage.world.tails()))
 }
@@ -92,12 +97,13 @@ impl Stage {
         Ok(Self { visitors, copies, world, small_disk, report: Report::default() })
     }
 
-    fn upgrade(&mut self) -> anyhow::Result<()> {
+    /// Restarts each node with this build.
+    fn restart_all(&mut self, is_upgrade: bool) -> anyhow::Result<()> {
         let program = sojourn_binary()?;
         self.serves()?;
         self.noticed();
         for (region, node) in (0..REGIONS).flat_map(|region| (0..NODES).map(move |node| (region, node))) {
-            self.step("a node is upgraded", |stage| {
+            self.step(if is_upgrade { "a node is upgraded" } else { "a node is restarted" }, |stage| {
                 let nodes = &mut stage.world.regions_mut()[region];
                 nodes.shut_down(node)?;
                 if let Some(disk) = stage.small_disk.as_ref().filter(|_| (region, node) == (REGIONS - 1, NODES - 1)) {
@@ -107,6 +113,9 @@ impl Stage {
                 nodes.allow_wrong_clock(node);
                 nodes.start_node(node)
             })?;
+        }
+        if !is_upgrade {
+            return Ok(());
         }
         self.step("the upgrade is finalized", |stage| {
             let regions = stage.world.regions();

@@ -3,12 +3,10 @@
 //! The region begins with an earlier build, by default that of the first release. Its nodes get this build, go back to the
 //! earlier one, and get this one again, one at a time. Then the upgrade is finalized, and the earlier build has to refuse.
 
-pub mod earlier;
-
 use crate::{
     admin::{self, AGREED_MAX},
     figures::tell,
-    process::{Node, Region, RegionOptions, World, sojourn_binary, until_done, wait_until},
+    process::{Node, Region, RegionOptions, World, released, sojourn_binary, until_done, wait_until},
     resp::Reply,
     visitors::{LogoutWay, Report, Visitors},
 };
@@ -31,7 +29,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// Replaces the build of a region's nodes one by one while users visit.
 #[derive(Debug, Parser)]
 pub struct UpgradeArgs {
-    /// The earlier `sojourn` binary [default: that of the first release]
+    /// The earlier `sojourn` binary [default: that of the first release, from the directory `SOJOURN_RELEASED`]
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
     /// A world of three regions, one after the other, and not one region there and back.
@@ -149,7 +147,7 @@ impl Builds {
     fn find(from: Option<&Path>) -> anyhow::Result<Self> {
         let unpacked = tempfile::tempdir()?;
         let old =
-            from.map_or_else(|| earlier::unpack(earlier::FIRST_RELEASE, unpacked.path()), |from| Ok(from.to_owned()))?;
+            from.map_or_else(|| released::sojourn(released::FIRST, unpacked.path()), |from| Ok(from.to_owned()))?;
         Ok(Self { old, new: sojourn_binary()?, _unpacked: unpacked })
     }
 

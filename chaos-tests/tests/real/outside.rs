@@ -211,8 +211,7 @@ fn repository(git: &Path, kept: &Path) -> anyhow::Result<PathBuf> {
         process::run(&mut command).map(|out| out.trim().to_owned())
     };
     run("init --quiet --initial-branch=main")?;
-    // Nodes of earlier builds are large, and nobody builds them.
-    run("add --all -- . :!node/tests/released")?;
+    run("add --all")?;
     let tree = run("write-tree")?;
     let commit = run(&format!("commit-tree {tree} -m files"))?;
     run(&format!("update-ref refs/heads/main {commit}"))?;

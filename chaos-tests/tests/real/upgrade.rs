@@ -1,16 +1,27 @@
-//! The build of a region's nodes is replaced one by one, back, and forward again, while users visit.
+//! Rolling upgrades from each release: a region's nodes get this build one by one, go back, and get it again, while users visit.
 
-use sojourn_chaos_tests::upgrade::{earlier, upgrade_region};
+use sojourn_chaos_tests::{process::released, upgrade::upgrade_region};
 
-#[test]
-fn nobody_notices_that_nodes_get_another_build_there_and_back() -> anyhow::Result<()> {
+fn upgrade_from(commit: &str) -> anyhow::Result<()> {
+    if !released::are_available() {
+        return Ok(());
+    }
     let _alone = crate::alone();
-    upgrade_region(None, 6, &mut |_| {})?.check()
+    let directory = tempfile::tempdir()?;
+    upgrade_region(Some(&released::sojourn(commit, directory.path())?), 6, &mut |_| {})?.check()
 }
 
 #[test]
-fn nor_with_the_second_release() -> anyhow::Result<()> {
-    let _alone = crate::alone();
-    let directory = tempfile::tempdir()?;
-    upgrade_region(Some(&earlier::unpack(earlier::SECOND_RELEASE, directory.path())?), 6, &mut |_| {})?.check()
+fn users_do_not_notice_an_upgrade_from_the_first_release() -> anyhow::Result<()> {
+    upgrade_from(released::FIRST)
+}
+
+#[test]
+fn users_do_not_notice_an_upgrade_from_the_second_release() -> anyhow::Result<()> {
+    upgrade_from(released::SECOND)
+}
+
+#[test]
+fn users_do_not_notice_an_upgrade_from_the_third_release() -> anyhow::Result<()> {
+    upgrade_from(released::THIRD)
 }

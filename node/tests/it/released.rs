@@ -1,46 +1,48 @@
-//! What people stored with an earlier build opens in this one, whole: the data of worlds of three regions. `tests/released`
-//! has one for each format, of the first release also one whose nodes were all killed while they wrote.
+//! Data that earlier builds stored opens whole in this one. `tests/released` has a three-region cluster for each data format, clusters
+//! of releases whose nodes were killed while they wrote, and backups.
 
 use crate::process::Process;
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use redis::{AsyncCommands, AsyncConnectionConfig, aio::MultiplexedConnection};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use sojourn_node::config::{NodeConfig, Texts};
 use sojourn_storage::env::{Clock, Env};
 use sojourn_test_kit::{
     region::{NODES, Node, unsynced},
-    until_ok,
+    released, said, until_found, until_ok,
 };
 use std::{
     collections::BTreeMap,
     fs::File,
     io::{self, Read},
-    os::unix::fs::{FileExt, PermissionsExt},
-    path::Path,
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
 };
 
-/// Its members know each other by these ports. `free_ports` gives them to no other test.
-const BASE_PORT: u16 = 11_400;
-
 const REGIONS: [&str; 3] = ["na", "eu", "apac"];
 
-/// 2026-12-27, 6:00 UTC, soon after the latest data was written: its sessions end 400 days later.
-const THAT_DAY_MS: u64 = 1_798_351_200_000;
+/// 2026-12-27, 6:00 UTC, soon after the data of formats 3 to 11 was written. Its sessions expire 400 days later.
+const EARLIER_DAY_MS: u64 = 1_798_351_200_000;
+
+/// 2026-12-28, 6:00 UTC: the same for the data of `c9dcabc`.
+const THIRD_RELEASE_DAY_MS: u64 = 1_798_437_600_000;
 
 /// How long a world may take to answer one question before that is asked again.
 const TRY_MAX: Duration = Duration::from_secs(20);
 
-/// The clock of this machine, set back to that day.
+/// The clock of this machine, set back to the day of a fixture.
 struct ThatDay {
     real: Arc<dyn Clock>,
+    day_ms: u64,
     began_ms: u64,
 }
 
 impl Clock for ThatDay {
     fn wall_ms(&self) -> u64 {
-        THAT_DAY_MS + self.real.wall_ms().saturating_sub(self.began_ms)
+        self.day_ms + self.real.wall_ms().saturating_sub(self.began_ms)
     }
 
     fn boot(&self) -> Duration {
@@ -48,14 +50,24 @@ impl Clock for ThatDay {
     }
 }
 
-fn env() -> Env {
+fn env<const DAY_MS: u64>() -> Env {
     let env = unsynced::env();
-    let clock = ThatDay { began_ms: env.clock.wall_ms(), real: env.clock.clone() };
+    let clock = ThatDay { day_ms: DAY_MS, began_ms: env.clock.wall_ms(), real: env.clock.clone() };
     Env { clock: Arc::new(clock), ..env }
 }
 
-fn port(region: usize, node: usize, of: u16) -> u16 {
-    BASE_PORT + 100 * u16::try_from(region).expect("small") + 10 * u16::try_from(node).expect("small") + of
+/// What `sojourn dev` keeps in `world.json`.
+#[derive(Deserialize)]
+struct Layout {
+    world: String,
+    /// Members know each other by the ports from here on, which are below those of `free_ports`.
+    base_port: u16,
+}
+
+impl Layout {
+    fn port(&self, region: usize, node: usize, of: u16) -> u16 {
+        self.base_port + 100 * u16::try_from(region).expect("small") + 10 * u16::try_from(node).expect("small") + of
+    }
 }
 
 fn at(port: u16) -> String {
@@ -63,10 +75,8 @@ fn at(port: u16) -> String {
 }
 
 /// As `sojourn dev` configured the node that wrote the data.
-fn config(data: &Path, region: usize, node: usize) -> NodeConfig {
-    let world = std::fs::read(data.join("world.json")).expect("what it was founded as");
-    let world: Value = serde_json::from_slice(&world).expect("JSON");
-    let world = world["world"].as_str().expect("a number");
+fn config(layout: &Layout, data: &Path, region: usize, node: usize) -> NodeConfig {
+    let (world, port) = (&layout.world, |region, node, of| layout.port(region, node, of));
     let founders = (0..NODES).map(|node| {
         let at = |of| at(port(region, node, of));
         format!("{}:{}-{node}={}/{}/{}/{}", node + 1, REGIONS[region], at(3), at(1), at(0), at(2))
@@ -95,33 +105,64 @@ fn config(data: &Path, region: usize, node: usize) -> NodeConfig {
     NodeConfig::from_texts(&[&texts]).expect("a good configuration")
 }
 
-/// Opens the world of `tests/released/NAME.tar.zst` and looks for all that `NAME.json.zst` names, through each region.
-async fn opens(name: &str) {
-    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
-    let read = |ending: &str| File::open(released.join(format!("{name}.{ending}.zst"))).expect("a fixture");
-    let data = tempfile::tempdir().expect("a directory");
-    let packed = zstd::Decoder::new(read("tar")).expect("zstd");
-    unpack(packed, data.path()).expect("the data");
-    let expected = zstd::Decoder::new(read("json")).expect("zstd");
-    let expected: BTreeMap<String, Value> = serde_json::from_reader(expected).expect("JSON");
+fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(name)
+}
 
+fn decompressed(name: &str) -> impl Read + use<> {
+    zstd::Decoder::new(File::open(fixture(&format!("{name}.zst"))).expect("a fixture")).expect("zstd")
+}
+
+/// What `NAME.json.zst` lists: values by database, kind and key.
+fn expected(name: &str) -> BTreeMap<String, Value> {
+    serde_json::from_reader(decompressed(&format!("{name}.json"))).expect("JSON")
+}
+
+async fn start(layout: &Layout, data: &Path, env: fn() -> Env) -> Vec<Node> {
     let nodes = (0..REGIONS.len()).flat_map(|region| (0..NODES).map(move |node| (region, node)));
-    let starting = nodes.map(|(region, node)| Node::start(config(data.path(), region, node), env));
-    let nodes = try_join_all(starting).await.expect("it opens what the release wrote");
-    for (region, region_name) in REGIONS.iter().enumerate() {
+    let starting = nodes.map(|(region, node)| Node::start(config(layout, data, region, node), env));
+    try_join_all(starting).await.expect("the nodes start")
+}
+
+/// A node whose files go away while it runs ends its process, which is this one.
+async fn stop(nodes: Vec<Node>) {
+    try_join_all(nodes.into_iter().map(Node::stop)).await.expect("they stop");
+}
+
+/// Opens the cluster in `NAME.tar.zst` and checks its contents.
+async fn opens(name: &str, env: fn() -> Env) {
+    let data = tempfile::tempdir().expect("a directory");
+    unpack(decompressed(&format!("{name}.tar")), data.path()).expect("the data");
+    let layout = serde_json::from_reader(File::open(data.path().join("world.json")).expect("a file")).expect("JSON");
+    let nodes = start(&layout, data.path(), env).await;
+    assert_has(&layout, &expected(name)).await;
+    stop(nodes).await;
+}
+
+/// Looks for every expected value through each region.
+async fn assert_has(layout: &Layout, expected: &BTreeMap<String, Value>) {
+    let regions = REGIONS.iter().enumerate().map(async |(region, region_name)| {
         let mut databases = BTreeMap::new();
-        for (what, wanted) in &expected {
+        for (what, wanted) in expected {
             let [database, kind, key] = what.splitn(3, ' ').collect::<Vec<_>>()[..] else { panic!("{what}?") };
             if !databases.contains_key(database) {
-                databases.insert(database, connect(port(region, 0, 1), database).await);
+                databases.insert(database, connect(layout.port(region, 0, 1), database).await);
             }
             let connection = databases.get_mut(database).expect("connected");
+            if kind == "held" {
+                // A region stores only the sessions of its own area, and receives those of its neighbour asynchronously.
+                until_ok(async || match redis::cmd("DBSIZE").query_async::<u64>(connection).await {
+                    Ok(count) if wanted[region_name] == count => Ok(()),
+                    found => Err(format!("{what} in {region_name}: {found:?} instead of {wanted}")),
+                })
+                .await;
+                continue;
+            }
             let found = find(connection, kind, key).await;
             assert!(found == *wanted, "{what} through {region_name}: {found} instead of {wanted}");
         }
-    }
-    // A node whose files go away while it runs ends its process, which is this one.
-    try_join_all(nodes.into_iter().map(Node::stop)).await.expect("they stop");
+    });
+    join_all(regions).await;
 }
 
 /// Unpacks a world. Its logs are large and mostly zeroes, which take neither time nor room as long as nobody writes them.
@@ -203,22 +244,54 @@ async fn look(connection: &mut MultiplexedConnection, kind: &str, key: &str) -> 
 /// One after the other: all worlds have the same ports.
 #[tokio::test]
 async fn worlds_of_earlier_builds_open_whole() {
-    opens("bc39559-stopped").await;
-    opens("bc39559-killed").await;
+    opens("bc39559-stopped", env::<EARLIER_DAY_MS>).await;
+    opens("bc39559-killed", env::<EARLIER_DAY_MS>).await;
     for format in 4..=11 {
-        opens(&format!("format-{format}-stopped")).await;
+        opens(&format!("format-{format}-stopped"), env::<EARLIER_DAY_MS>).await;
     }
+}
+
+#[tokio::test]
+async fn clusters_of_the_third_release_open_whole() {
+    opens("c9dcabc-stopped", env::<THIRD_RELEASE_DAY_MS>).await;
+    opens("c9dcabc-killed", env::<THIRD_RELEASE_DAY_MS>).await;
+}
+
+/// There is one backup of `c9dcabc-stopped` for each area, and each is restored through a node of its area.
+#[tokio::test]
+async fn backups_of_the_third_release_restore_whole() {
+    let data = tempfile::tempdir().expect("a directory");
+    let layout = Layout { world: "7".to_owned(), base_port: 12_400 };
+    let nodes = start(&layout, data.path(), env::<THIRD_RELEASE_DAY_MS>).await;
+    let run = |region: usize, arguments: &[&str]| {
+        said(crate::sojourn().args(arguments).args(["--node", &at(layout.port(region, 0, 2))]))
+    };
+    // Areas are refused until all regions have met.
+    until_found(
+        "the areas are set",
+        || run(0, &["region", "areas", "set", "europe=eu", "pacific=na,apac"]),
+        |said| said.code == 0,
+    );
+    for (region, area) in [(1, "europe"), (0, "pacific")] {
+        let backup = fixture(&format!("c9dcabc-{area}.sojourn"));
+        run(region, &["restore", backup.to_str().expect("text"), "--accept-revived"]).done();
+    }
+    let mut expected = expected("c9dcabc-stopped");
+    // A backup has no tombstones.
+    expected.retain(|what, _| !what.contains(" refused "));
+    assert_has(&layout, &expected).await;
+    stop(nodes).await;
 }
 
 /// `tests/released/client.rs` is the source of the program.
 #[tokio::test]
 async fn programs_with_the_client_of_the_first_release_go_on_working() {
+    if !released::are_available() {
+        return;
+    }
     let node = Process::start().await;
     let directory = tempfile::tempdir().expect("a directory");
-    let program = directory.path().join("client");
-    let packed: &[u8] = include_bytes!("../released/client-bc39559.zst");
-    std::fs::write(&program, zstd::decode_all(packed).expect("zstd")).expect("written");
-    std::fs::set_permissions(&program, PermissionsExt::from_mode(0o700)).expect("its own file");
+    let program = released::program("client-bc39559", directory.path()).expect("the old client");
     let mut said = String::new();
     // Its calls give up after ten seconds, which a busy machine may need at times. What fails sooner is a fault.
     let has_worked = (0..3).any(|_| {

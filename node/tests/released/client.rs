@@ -1,9 +1,4 @@
-//! Every call of the client crate of the first release. `client-bc39559.zst` is this program, built with that crate:
-//!
-//!     git worktree add /tmp/released bc39559
-//!     cargo new /tmp/calls && cp client.rs /tmp/calls/src/main.rs
-//!     cd /tmp/calls && cargo add --path /tmp/released/client && cargo add anyhow futures tokio -F tokio/full
-//!     cargo build && strip target/debug/calls && zstd -19 target/debug/calls
+//! Every call of the client crate of the first release. `chaos-tests/build-released.sh` builds this program with that crate.
 //!
 //! It takes the gRPC addresses of nodes, and ends with an error if an answer is not what it was.
 
