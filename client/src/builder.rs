@@ -70,15 +70,15 @@ impl Builder {
         }
     }
 
-    /// Uses only the regions that the given addresses belong to. Without this, the client uses all regions of the world that it
-    /// can reach, and prefers the nearest.
+    /// Restricts the client to the regions of the given addresses. By default it uses every reachable region of the
+    /// cluster and prefers the nearest.
     #[must_use]
     pub fn only_given_regions(mut self) -> Self {
         self.stays = true;
         self
     }
 
-    /// Encrypts the values of sessions in this process, so that no server sees them: [`Seal`] says what that hides.
+    /// Enables client-side encryption, so that servers never see session values. See [`Seal`] for what it protects.
     ///
     /// ```no_run
     /// # async fn example(secret: &str) -> Result<(), sojourn_client::Error> {
@@ -94,8 +94,8 @@ impl Builder {
         self
     }
 
-    /// Calls `observe` after each call, for the application's metrics. It must return quickly. Listings and watches are not told.
-    /// There is also a span of `tracing` for each call, at the level `debug`.
+    /// Sets a metrics callback that runs after each call, except listings and watches. It must return quickly. Each
+    /// call also has a `tracing` span at `debug` level.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), sojourn_client::Error> {
@@ -112,85 +112,86 @@ impl Builder {
         self
     }
 
-    /// Speaks TLS with the nodes, and trusts certificates of these authorities, which are in PEM format.
+    /// Enables TLS and trusts these CA certificates (PEM).
     #[must_use]
     pub fn authority(mut self, pem: impl AsRef<[u8]>) -> Self {
         self.tls = Some(self.tls.unwrap_or_default().ca_certificate(Certificate::from_pem(pem)));
         self
     }
 
-    /// Shows the nodes a certificate, which they ask for where `client_tls.authority` is set. Both are in PEM format.
+    /// Sets the client certificate and key (PEM) for mutual TLS. Nodes require one if `client_tls.authority` is set.
     #[must_use]
     pub fn certificate(mut self, certificate: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Self {
         self.tls = Some(self.tls.unwrap_or_default().identity(Identity::from_pem(certificate, key)));
         self
     }
 
-    /// Uses this namespace instead of the default one.
+    /// Selects a namespace other than `default`.
     ///
     /// # Errors
-    /// [`Error::Refused`] for a name that no namespace can have.
+    /// [`Error::Refused`] if the name is not printable ASCII.
     pub fn namespace(self, name: &str) -> Result<Self, Error> {
         self.with_metadata(NAMESPACE_METADATA, "the namespace's name", name)
     }
 
-    /// Logs a user in, whose password is then that of [`Builder::password`].
+    /// Authenticates as this user. Set the password with [`Builder::password`].
     ///
     /// # Errors
-    /// [`Error::Refused`] for a name that no user can have.
+    /// [`Error::Refused`] if the name is not printable ASCII.
     pub fn user(self, name: &str) -> Result<Self, Error> {
         self.with_metadata(USER_METADATA, "the user's name", name)
     }
 
-    /// Logs a user in by a token, as `sojourn user token` prints it.
+    /// Authenticates with a bearer token from `sojourn user token`.
     ///
     /// # Errors
-    /// [`Error::Refused`] for what cannot be a token.
+    /// [`Error::Refused`] if the token is not printable ASCII.
     pub fn token(self, token: &str) -> Result<Self, Error> {
         self.with_metadata("authorization", "the token", &format!("Bearer {token}"))
     }
 
-    /// Authenticates to the namespace with its password, or logs the user in: see [`Builder::user`].
+    /// Sets the password of the namespace, or of the user given to [`Builder::user`].
     ///
     /// # Errors
-    /// [`Error::Refused`] for passwords with other than printable ASCII characters, which gRPC metadata cannot carry.
+    /// [`Error::Refused`] if the password is not printable ASCII, which gRPC metadata requires.
     pub fn password(self, password: &str) -> Result<Self, Error> {
         self.with_metadata(PASSWORD_METADATA, "the password", password)
     }
 
-    /// Sets how long a call may take, retries included. The default is 10 s. A write is sent again for at most a
-    /// minute, however long this is: after that the nodes may no longer know whether it was applied.
+    /// Sets the timeout of each call, including retries. The default is 10 s. Writes are retried for at most a minute
+    /// regardless, because after that the nodes may no longer be able to deduplicate them.
     #[must_use]
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
         self
     }
 
-    /// Sets when and how often calls are retried.
+    /// Sets the retry backoff and the timeout of each attempt.
     #[must_use]
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.retry = policy;
         self
     }
 
-    /// Keeps sessions that were read in this process, up to so many bytes, and answers [`Client::get`] with them. The
-    /// nodes tell of every change, so a session that was changed or ended elsewhere is forgotten within a round trip.
-    /// Nothing is answered from here once the nodes have been silent for two seconds, and nothing that was read more
-    /// than `age_max` ago: that is the longest for which a revoked session may still be seen, whatever fails.
-    /// A session that [`Client::patch`] changes stays here, unless others have changed it, too.
+    /// Enables an in-process cache of up to `bytes_max` bytes for [`Client::get`].
     ///
-    /// Worth it where a user's requests come in bursts, or from an application that is far from the nodes.
+    /// Nodes invalidate changed or deleted sessions within a round trip. The cache stops serving after two seconds
+    /// without hearing from the nodes, and never serves an entry older than `age_max`. Under any failure, `age_max`
+    /// therefore bounds how long the cache can return a revoked session. [`Client::patch`] keeps a session cached
+    /// unless another client also changed it.
+    ///
+    /// The cache helps when a user's requests come in bursts, or when the application is far from the nodes.
     #[must_use]
     pub fn near_cache(mut self, bytes_max: usize, age_max: Duration) -> Self {
         self.near = Some((bytes_max, age_max));
         self
     }
 
-    /// Connects: asks node after node for its region's topology until one answers.
+    /// Connects by trying each address until a node returns its region's topology.
     ///
     /// # Errors
-    /// [`Error::Refused`] at once if an address is none, or if all are ports for something else. No node answers before the deadline,
-    /// or the namespace does not exist or does not accept the password.
+    /// Fails immediately with [`Error::Refused`] if an address is invalid or none of them is a Sojourn gRPC port. Also
+    /// fails if no node responds before the deadline, the namespace does not exist, or authentication fails.
     pub async fn connect(self) -> Result<Client, Error> {
         let given = self.addresses.iter().map(|address| parsed(address, self.tls.is_some()));
         let given = given.collect::<Result<Vec<String>, Error>>()?;
@@ -202,8 +203,8 @@ impl Builder {
         Ok(Self::finished(client))
     }
 
-    /// Uses a store in memory instead of the nodes, with all other options as they are: for tests of an application that has
-    /// options of its own, such as a [`Seal`].
+    /// Builds a client with these options on an in-memory store. Use it to test an application that sets its own
+    /// options, such as a [`Seal`].
     #[inline]
     pub fn in_memory(self, store: &MemoryStore) -> Client {
         let client = Self { memory: Some(store.0.clone()), ..self }.client(vec![memory::ADDRESS.to_owned()]);

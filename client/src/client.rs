@@ -19,18 +19,27 @@ use sojourn_proto::sessions::v1;
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 use tonic::metadata::AsciiMetadataValue;
 
-/// A connection to Sojourn. Cheap to clone; all clones share connections.
+/// A connection to a Sojourn cluster. Cloning is cheap, and clones share connections.
 ///
-/// The client learns all nodes of all regions from any one. Calls go to the nearest region. While that one does not answer, or
-/// cannot do what is asked, they go to the next one, and back as soon as it is well.
+/// The client discovers all nodes in all regions from any one node. Calls go to the nearest region, fail over to the
+/// next while that region is unavailable, and fail back when it recovers.
 ///
-/// Timestamps are in ms since the Unix epoch by the nodes' clocks, sizes in bytes. A write that succeeded is on the
-/// disks of a quorum. A write that ended in [`Error::Unavailable`] may have been applied, but never twice.
+/// Timestamps are milliseconds since the Unix epoch on the nodes' clocks. Sizes are in bytes.
 ///
-/// Reads are linearizable in the session's home region. Elsewhere they may be up to a second old
-/// ([`Session::age_ms`]), but a client never sees an older state of a session than it has seen before, and always
-/// sees its own writes. If a user's requests may reach several clients, put [`Client::token`] into the cookie and
-/// pass it to [`Client::resume`].
+/// # Consistency
+///
+/// A successful write is on disk on a quorum of replicas in one region. A write that fails with [`Error::Unavailable`]
+/// may or may not have been applied. Retries are idempotent.
+///
+/// Reads are linearizable in the session's home region. In other regions they may be up to a second stale
+/// ([`Session::age_ms`]), but each client gets monotonic reads and reads its own writes. If a user's requests can reach
+/// several clients, store [`Client::token`] in a cookie and pass it to [`Client::resume`].
+///
+/// A region failover weakens these guarantees: it can lose recent writes, including logouts, unless the namespace uses
+/// `ack = geo`, and a retry across it can apply twice. `docs/guarantees.md` in the Sojourn repository lists all
+/// exceptions.
+///
+/// # Example
 ///
 /// ```no_run
 /// # use sojourn_client::{Client, Error, Filter, NewSession, Patch, Put};
@@ -68,36 +77,36 @@ pub(crate) struct Inner {
 }
 
 impl Client {
-    /// Connects through the addresses (`host:port`) of some nodes, in the default namespace. One is enough, as long as that
-    /// node runs when the application starts: the client learns all others from it.
+    /// Connects to the `default` namespace through one or more node addresses (`host:port`). One running node is
+    /// enough, because the client discovers the others.
     ///
     /// # Errors
-    /// [`Error::Refused`] at once if an address is none. No node answers within 10 s.
+    /// [`Error::Refused`] immediately if an address is invalid. Also fails if no node responds within 10 s.
     pub async fn connect<A: Into<String>>(addresses: impl IntoIterator<Item = A>) -> Result<Self, Error> {
         Self::builder(addresses).connect().await
     }
 
-    /// A client of a new [`MemoryStore`], for tests without a server.
+    /// Creates a client on a new [`MemoryStore`], for tests without a server.
     #[inline]
     pub fn in_memory() -> Self {
         MemoryStore::new().client()
     }
 
-    /// Starts a [`Builder`], to connect with other options than the defaults.
+    /// Returns a [`Builder`] for connecting with non-default options.
     pub fn builder<A: Into<String>>(addresses: impl IntoIterator<Item = A>) -> Builder {
         Builder::new(addresses.into_iter().map(Into::into).collect())
     }
 
-    /// Returns a client that acts for an end user at `address`: sessions that it creates get the home region that
-    /// suits that address. Connections are shared with this client.
+    /// Returns a client that chooses the home region of new sessions by the end user's IP `address`. It shares this
+    /// client's connections.
     #[must_use]
     pub fn on_behalf_of(&self, address: IpAddr) -> Self {
         // Parsing cannot fail: an address is printable ASCII.
         Self { end_user: address.to_string().parse().ok(), ..self.clone() }
     }
 
-    /// Returns a client whose reads may be answered with older states than usual, so that they go on while a session's home
-    /// region is being replaced. Everything else is shared with this client.
+    /// Returns a client with the given read consistency. Stale reads keep working while a session's home region is
+    /// failing over. The new client shares everything else with this one.
     ///
     /// ```no_run
     /// # async fn example(client: sojourn_client::Client) {
@@ -116,16 +125,16 @@ impl Client {
         Self { stale, ..self.clone() }
     }
 
-    /// The name of the region to which calls go at present. `None` until a node has said which region it belongs to.
+    /// Returns the region that currently receives calls, or `None` until a node has reported its region.
     pub fn region(&self) -> Option<String> {
         self.nodes().region()
     }
 
-    /// Creates a session. If its region goes away meanwhile and the next one creates it, the first may have done so, too, under an id
-    /// that nobody learns: that session expires.
+    /// Creates a session. If the region fails during the call, the retry in the next region may leave a duplicate.
+    /// Nobody learns the duplicate's id, and it expires.
     ///
     /// # Errors
-    /// [`Error::Exists`] if the application chose the id and it is in use, [`Error::TooLarge`], [`Error::Revoked`].
+    /// [`Error::Exists`] if a client-supplied id is in use, [`Error::TooLarge`], [`Error::Revoked`].
     pub async fn create(&self, mut session: NewSession) -> Result<Created, Error> {
         self.prepare(&mut session.fields)?;
         let ticket = self.inner.requests.begin();
@@ -146,21 +155,21 @@ impl Client {
         Ok(answer.into())
     }
 
-    /// The latest state of a session that this client has seen, for the cookie. `None` if it has seen none, or too
-    /// long ago.
+    /// Returns the consistency token for the latest state of the session that this client has seen, to store in a
+    /// cookie. Returns `None` if the client has not seen the session recently.
     pub fn token(&self, id: &SessionId) -> Option<Token> {
         self.inner.tokens.get(id)
     }
 
-    /// Takes over what another client has seen of a session: reads do not return an older state from now on.
+    /// Adopts a consistency token from another client, so that later reads of the session return nothing older.
     pub fn resume(&self, id: &SessionId, seen: Token) {
         self.inner.tokens.see(id, seen);
     }
 
-    /// Reads a session with all its fields. Returns `None` if there is no live session under this id.
+    /// Reads a session with all its fields. Returns `None` if it does not exist or has expired.
     ///
     /// # Errors
-    /// [`Error::ForgedId`] for ids that look minted but were not minted for this namespace.
+    /// [`Error::ForgedId`] if the id looks minted (server-generated) but was not issued for this namespace.
     pub async fn get(&self, id: &SessionId) -> Result<Option<Session>, Error> {
         let Some(cache) = self.near_cache() else { return Ok(self.read(id, None).await?.0) };
         if let Some(session) = cache.get(id, self.token(id), self.now_ms()) {
@@ -175,7 +184,7 @@ impl Client {
         Ok(session)
     }
 
-    /// Reads only these fields of a session.
+    /// Reads only the named fields of a session.
     ///
     /// # Errors
     /// As [`Client::get`].
@@ -227,7 +236,7 @@ impl Client {
         answer.into()
     }
 
-    /// Restarts a session's idle timeout. The absolute deadline stays.
+    /// Resets a session's idle timeout. The absolute deadline does not change.
     ///
     /// # Errors
     /// [`Error::Gone`].
@@ -237,8 +246,8 @@ impl Client {
         Ok(self.written(id, answer))
     }
 
-    /// Gives a session a new minted id; the old id stops working at once. Do this at every login: an id that an
-    /// attacker planted before the login is then worthless. [`Client::log_in`] does it together with all else.
+    /// Gives a session a new minted id and invalidates the old one. Do this at every login to prevent session fixation.
+    /// [`Client::log_in`] does it atomically with the rest of a login.
     ///
     /// # Errors
     /// [`Error::Gone`].
@@ -246,8 +255,8 @@ impl Client {
         self.renamed(id, Bytes::new()).await
     }
 
-    /// Gives a session a new id that the application chose. It must hash to the slot of the old one, for example by
-    /// the same `{tag}`.
+    /// Gives a session a new client-supplied id. It must hash to the same slot as the old id, for example through a
+    /// common `{tag}`.
     ///
     /// # Errors
     /// [`Error::Gone`], [`Error::Exists`], and [`crate::Reason::CrossSlot`].
@@ -255,18 +264,18 @@ impl Client {
         self.renamed(id, new_id.to_wire()).await
     }
 
-    /// Begins a login; call it before checking the password. A session that is created or logged into with the returned
-    /// [`Login`] is refused if the user's sessions are revoked in between.
+    /// Begins a login. Call it before checking the password: creating or logging in to a session with the returned
+    /// [`Login`] fails if the user is revoked in between.
     ///
     /// # Errors
-    /// Only those that every call can return.
+    /// Only the errors common to all calls.
     pub async fn begin_login(&self, user: impl AsRef<[u8]>) -> Result<Login, Error> {
         let user = Bytes::copy_from_slice(user.as_ref());
         Ok(Login { revocation_epoch: self.read_user(&user).await?.revocation_epoch, user })
     }
 
-    /// Logs a user into a visitor's session: gives it a new minted id and applies `changes`, which name the user, in one step. If
-    /// anything is refused, nothing changes.
+    /// Logs a user in to a visitor's session. Atomically assigns a new minted id and applies `changes`, which set the
+    /// user.
     ///
     /// ```no_run
     /// # use sojourn_client::{Client, Error, Patch, SessionId};
@@ -279,11 +288,11 @@ impl Client {
     /// # }
     /// ```
     ///
-    /// Regions that still write for nodes of an earlier version need two steps. If the second one fails there, the visitor has
-    /// to begin a new session, and [`Patch::if_version`] is about changes between the steps only.
+    /// A region that still uses the data format of an earlier release needs two steps. If the second step fails, the
+    /// visitor must start a new session, and [`Patch::if_version`] detects only changes between the two steps.
     ///
     /// # Errors
-    /// [`Error::Gone`], [`Error::Revoked`], and those of [`Client::patch`].
+    /// [`Error::Gone`], [`Error::Revoked`], and the errors of [`Client::patch`].
     pub async fn log_in(&self, id: &SessionId, changes: Patch) -> Result<Created, Error> {
         let (created, changed) = self.renamed_with(id, changes.clone()).await?;
         if !changed {
@@ -293,10 +302,10 @@ impl Client {
         Ok(created)
     }
 
-    /// Destroys a session for good. Returns whether it was live.
+    /// Deletes a session. Returns whether it existed.
     ///
     /// # Errors
-    /// Only those that every call can return.
+    /// Only the errors common to all calls.
     pub async fn destroy(&self, id: &SessionId) -> Result<bool, Error> {
         let _writing = self.writing(id);
         let message = |request| v1::DestroyRequest { request: Some(request), id: id.to_wire() };
@@ -306,16 +315,17 @@ impl Client {
         Ok(answer.destroyed)
     }
 
-    /// Ends all sessions of a user in all regions that answer, and refuses those of logins that began earlier. Regions
-    /// that do not answer do the same as soon as they can be reached: [`Client::revoke_everywhere`] says which those are.
+    /// Logs a user out everywhere: deletes the user's sessions in all reachable regions and rejects logins that began
+    /// earlier. Unreachable regions apply the revocation when they reconnect; [`Client::revoke_everywhere`] lists them.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if not every shard of the region has acknowledged before the deadline: call it again.
+    /// [`Error::Unavailable`] if a shard of the region did not acknowledge before the deadline. Call it again.
     pub async fn revoke(&self, user: impl AsRef<[u8]>) -> Result<Revoked, Error> {
         Ok(self.revoke_everywhere(user, Duration::from_secs(2)).await?.revoked)
     }
 
-    /// The same, and waits up to `wait` for regions that do not answer, at most a minute and within the client's deadline.
+    /// Like [`Client::revoke`], but waits up to `wait` for unreachable regions and reports the result per region. The
+    /// wait is capped at one minute and by the client's deadline.
     ///
     /// # Errors
     /// As [`Client::revoke`].
@@ -328,23 +338,24 @@ impl Client {
         Ok(answer.into())
     }
 
-    /// Lists the sessions that pass a filter, without their fields, page by page.
+    /// Lists the sessions that match a filter, page by page and without their fields.
     pub fn list(&self, filter: Filter) -> Listing {
         Listing::new(self.clone(), filter)
     }
 
-    /// Counts the sessions that pass a filter.
+    /// Counts the sessions that match a filter.
     ///
     /// # Errors
-    /// Only those that every call can return.
+    /// Only the errors common to all calls.
     pub async fn count(&self, filter: Filter) -> Result<Total, Error> {
         Ok(self.call_everywhere(v1::CountRequest { filter: Some(filter.into()) }).await?.into())
     }
 
-    /// Destroys all sessions of the namespace. Returns how many there were.
+    /// Deletes all sessions of the namespace and returns their number. It can miss the sessions of a region that is
+    /// failing over.
     ///
     /// # Errors
-    /// Only those that every call can return; some sessions may have been destroyed by then.
+    /// Only the errors common to all calls. Some sessions may already have been deleted.
     pub async fn clear(&self) -> Result<u64, Error> {
         Ok(self.end_many(v1::ClearRequest {}).await?.destroyed)
     }
@@ -358,12 +369,12 @@ impl Client {
         ended
     }
 
-    /// Watches all sessions of the namespace from now on.
+    /// Subscribes to changes of all sessions in the namespace.
     pub fn watch(&self) -> Changes {
         Changes::new(self.clone(), Vec::new())
     }
 
-    /// Watches these sessions, at most 1000.
+    /// Subscribes to changes of up to 1000 specific sessions.
     pub fn watch_only<'a>(&self, ids: impl IntoIterator<Item = &'a SessionId>) -> Changes {
         Changes::new(self.clone(), ids.into_iter().map(SessionId::to_wire).collect())
     }

@@ -6,7 +6,7 @@ use sojourn_proto::sessions::{detail_of, v1};
 use std::{error::Error as _, iter::successors, time::Duration};
 use tonic::{Code, Status};
 
-/// Why a call failed. No message contains a session id.
+/// The error of a failed call. Messages never contain a session id.
 ///
 /// ```no_run
 /// # use sojourn_client::{Client, Error, Patch, SessionId};
@@ -21,55 +21,56 @@ use tonic::{Code, Status};
 /// ```
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Error {
-    /// Treat the user as logged out. Updates never create a session, so a destroyed one stays destroyed.
+    /// The session was deleted, has expired or never existed. Treat the user as logged out. Updates never recreate a
+    /// session.
     #[error("the session is gone: it was destroyed, has expired, or never existed")]
     Gone,
-    /// Another request wrote the session in between: merge your change into `current` and write again, over its
+    /// A conditional write failed because the session changed. Merge your change into `current` and retry with its
     /// version.
     #[error("the session was changed meanwhile; merge with the current record and write over its version")]
     Conflict {
-        /// The session as it is now.
+        /// The current state of the session.
         current: Box<Session>,
     },
-    /// Choose another id, or let Sojourn mint one.
+    /// The id is in use. Choose another, or let Sojourn generate one.
     #[error("a session with this id lives; use another id")]
     Exists,
-    /// Store less in the session; `largest` names its largest fields.
+    /// The session would exceed the size limit. Store less in it; `largest` lists its largest fields.
     #[error("the session would have {bytes} bytes, the namespace allows {bytes_max}: shrink or move {}", sizes(.largest))]
     TooLarge {
         /// The size that the session would have had.
         bytes: u64,
-        /// The largest size that the namespace allows.
+        /// The namespace's size limit.
         bytes_max: u64,
-        /// The names (cut at 64 bytes) and sizes of the largest fields: at most five, the largest first.
+        /// The names (truncated to 64 bytes) and sizes of up to five fields, largest first.
         largest: Vec<(Bytes, u64)>,
     },
-    /// Let the user log in again.
+    /// The user was revoked after this login began. Ask the user to log in again.
     #[error("the user's sessions were revoked after this login began; log in again")]
     Revoked {
-        /// The user's revocation epoch now.
+        /// The user's current revocation epoch.
         revocation_epoch: u64,
     },
-    /// The cookie is forged or belongs to another namespace: treat the user as logged out.
+    /// The id is forged or belongs to another namespace. Treat the user as logged out.
     #[error("the id was never minted for this namespace")]
     ForgedId,
-    /// The namespace or its password is wrong.
+    /// Authentication failed: the namespace does not exist, or the credentials are wrong.
     #[error("{0}")]
     Locked(String),
-    /// The node refuses this call, and would refuse it again unchanged. The text says how to correct it.
+    /// The call was rejected, and retrying it unchanged will not help. The text says how to correct it.
     #[error("{text}")]
     Refused {
-        /// The reason, for programs.
+        /// The machine-readable reason.
         reason: Reason,
-        /// The node's explanation, for people.
+        /// The human-readable explanation.
         text: String,
     },
-    /// No node answered before the deadline. A write may or may not have been applied, but not twice.
+    /// The call did not complete before its deadline. A write may or may not have been applied.
     #[error("no node answered within {deadline_ms} ms, {tries} tries, at last: {last}")]
     Unavailable {
         /// The call's deadline.
         deadline_ms: u64,
-        /// How many times the call was tried.
+        /// The number of attempts.
         tries: u32,
         /// The last failure, with the node's address.
         last: String,
@@ -88,27 +89,27 @@ fn sizes(fields: &[(Bytes, u64)]) -> String {
     named.reduce(|all, next| format!("{all}, {next}")).unwrap_or_else(|| "its largest fields".to_owned())
 }
 
-/// Why a node refused a call that must be corrected before it can succeed.
+/// The reason for an [`Error::Refused`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Reason {
-    /// A part of the request is not valid.
+    /// The request is invalid.
     Malformed,
     /// An id is empty or longer than 512 bytes.
     BadId,
-    /// The namespace accepts minted ids only.
+    /// The namespace accepts only minted (server-generated) ids.
     ForeignId,
     /// The id belongs to a set or sorted set that a Redis client created.
     WrongKind,
-    /// The session under this id was destroyed, and the namespace does not allow reusing ids.
+    /// The session with this id was deleted, and the namespace does not allow reusing ids.
     Destroyed,
     /// The old and the new id are in different slots.
     CrossSlot,
     /// The namespace has reached its maximum number of sessions.
     NamespaceFull,
-    /// The page or resume token did not come from a node.
+    /// The page or resume token is invalid.
     BadToken,
-    /// A form came without the token that this site has given its visitor.
+    /// A form's CSRF token is missing or invalid.
     ForgedForm,
     /// A reason that this version of the crate does not know.
     Other,

@@ -5,8 +5,8 @@ use ring::digest::{Context, SHA256};
 use sojourn_core::Slot;
 use std::fmt;
 
-/// A session's id. Anyone who has it can act as the user, so it belongs in the cookie and never in a log. `Debug`
-/// hides it, `Display` shows its [handle](SessionId::handle); [`SessionId::expose`] and [`SessionId::expose_text`] return it.
+/// A session id. It is a bearer credential: put it in the cookie, never in a log. `Debug` hides it, and `Display` shows
+/// its [handle](SessionId::handle). Use [`SessionId::expose`] or [`SessionId::expose_text`] to get the id itself.
 ///
 /// ```
 /// use sojourn_client::SessionId;
@@ -19,7 +19,7 @@ use std::fmt;
 pub struct SessionId(Bytes);
 
 impl SessionId {
-    /// Wraps the bytes of an id, for example from a cookie. Only the node checks whether it is valid.
+    /// Wraps the bytes of an id, for example from a cookie. Validation happens on the server.
     pub fn new(bytes: impl AsRef<[u8]>) -> Self {
         Self(Bytes::copy_from_slice(bytes.as_ref()))
     }
@@ -37,8 +37,8 @@ impl SessionId {
         Slot::of(&self.0)
     }
 
-    /// A name for the session that opens nothing, so it may stand in a page, a link or a log: 32 hex digits of a hash.
-    /// [`Listing::find`](crate::Listing::find) finds the session by it.
+    /// Returns a hash of the id as 32 hex digits. It grants no access, so it is safe in pages, links and logs.
+    /// [`Listing::find`](crate::Listing::find) looks a session up by its handle.
     pub fn handle(&self) -> String {
         let mut digest = Context::new(&SHA256);
         digest.update(b"sojourn device\0");
@@ -47,13 +47,13 @@ impl SessionId {
         format!("{:032x}", u128::from_be_bytes(first))
     }
 
-    /// The bytes of the id.
+    /// Returns the bytes of the id.
     pub fn expose(&self) -> &[u8] {
         &self.0
     }
 
-    /// The id as text for a cookie. `None` if the application chose an id that is not UTF-8. Minted ids consist of
-    /// `A-Z a-z 0-9 - _`.
+    /// Returns the id as text for a cookie, or `None` for a client-supplied id that is not UTF-8. Minted
+    /// (server-generated) ids consist of `A-Z a-z 0-9 - _`.
     pub fn expose_text(&self) -> Option<&str> {
         std::str::from_utf8(&self.0).ok()
     }

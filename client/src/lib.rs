@@ -2,7 +2,7 @@
 //!
 //! ## Without a web framework
 //!
-//! A [`Client`] connects to any node, sends each request to the leader in charge, and retries without applying a write twice.
+//! A [`Client`] connects to any node, routes each request to the shard leader, and retries failed calls.
 //!
 //! ```no_run
 //! use sojourn_client::{Client, NewSession, Patch};
@@ -17,9 +17,9 @@
 //! # }
 //! ```
 //!
-//! Every write carries a request id, so a retry through another node is applied once. A call takes no longer than its
-//! deadline ([`Builder::deadline`]); within it, nodes that do not answer are skipped. [`Client`] describes the
-//! guarantees of reads and writes, [`Error`] what to do about each error, [`Builder`] all options.
+//! Every write carries a request id, which makes retries idempotent through any node, except across a region failover.
+//! Each call has a deadline ([`Builder::deadline`]), within which the client skips unresponsive nodes. See [`Client`]
+//! for consistency guarantees, [`Error`] for error handling and [`Builder`] for all options.
 
 mod address;
 mod answering;

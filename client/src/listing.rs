@@ -27,33 +27,33 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// All sessions.
+    /// Matches all sessions.
     pub fn all() -> Self {
         Self::default()
     }
 
-    /// Only those of this user.
+    /// Matches only this user's sessions.
     #[must_use]
     pub fn user(mut self, user: impl AsRef<[u8]>) -> Self {
         self.user = Some(Bytes::copy_from_slice(user.as_ref()));
         self
     }
 
-    /// Only those whose label `name` has this value.
+    /// Matches only sessions whose label `name` has this value.
     #[must_use]
     pub fn label(mut self, name: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
         self.label = Some((Bytes::copy_from_slice(name.as_ref()), Bytes::copy_from_slice(value.as_ref())));
         self
     }
 
-    /// Only those that expire within this time.
+    /// Matches only sessions that expire within this time.
     #[must_use]
     pub fn expiring_within(mut self, time: Duration) -> Self {
         self.expiring_within = Some(time);
         self
     }
 
-    /// Only those whose id matches this glob pattern, in Redis's syntax.
+    /// Matches only sessions whose id matches this Redis-style glob pattern.
     #[must_use]
     pub fn pattern(mut self, glob: impl AsRef<[u8]>) -> Self {
         self.pattern = Some(Bytes::copy_from_slice(glob.as_ref()));
@@ -69,7 +69,7 @@ impl From<Filter> for v1::Filter {
     }
 }
 
-/// A running listing. It returns sessions without their fields, in a stable order.
+/// A paginated listing. It returns sessions in a stable order, without their fields.
 ///
 /// ```no_run
 /// # async fn example(client: sojourn_client::Client) -> Result<(), sojourn_client::Error> {
@@ -112,7 +112,7 @@ impl Listing {
         self
     }
 
-    /// Where the page after the current one starts. Empty if the current page is the last one.
+    /// Returns the token of the next page, which is empty on the last page.
     pub fn token(&self) -> &Bytes {
         &self.token
     }
@@ -120,8 +120,8 @@ impl Listing {
     /// Returns the next session, or `None` at the end.
     ///
     /// # Errors
-    /// Those that every call can return, and [`Error::Refused`] for a bad token. The next call continues after the
-    /// last page that arrived.
+    /// The errors common to all calls, and [`Error::Refused`] for an invalid page token. Calling again continues after
+    /// the last page received.
     pub async fn next(&mut self) -> Option<Result<Session, Error>> {
         while self.page.is_empty() && !self.ended {
             if let Err(error) = self.fetch().await {
@@ -143,7 +143,8 @@ impl Listing {
         Ok(sessions)
     }
 
-    /// Goes on until the session with this [handle](crate::SessionId::handle). A filter by user or label spares it the others.
+    /// Scans the listing for the session with this [handle](crate::SessionId::handle). Filter by user or label to
+    /// shorten the scan.
     ///
     /// # Errors
     /// As [`Listing::next`].

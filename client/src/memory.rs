@@ -19,8 +19,8 @@ use tonic::codegen::Service;
 /// How long a call tries while the store is down. No test should wait for the usual ten seconds.
 const DEADLINE: Duration = Duration::from_secs(1);
 
-/// Sessions in the memory of this process, by the rules of a namespace with its default settings. For tests: it needs no server,
-/// port or disk, and each is empty at first. Clones are the same store.
+/// An in-process session store for tests, with default namespace settings. It starts empty and needs no server, port or
+/// disk. Clones share the same store.
 ///
 /// ```
 /// use sojourn_client::{MemoryStore, NewSession};
@@ -39,23 +39,23 @@ const DEADLINE: Duration = Duration::from_secs(1);
 pub struct MemoryStore(pub(crate) Arc<Store>);
 
 impl MemoryStore {
-    /// A store without sessions.
+    /// Creates an empty store.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A client of this store. [`Builder::in_memory`] makes one with other options.
+    /// Returns a client for this store. Use [`Builder::in_memory`] to set client options.
     #[inline]
     pub fn client(&self) -> Client {
         Builder::new(Vec::new()).deadline(DEADLINE).in_memory(self)
     }
 
-    /// Lets time pass at once, so that sessions expire.
+    /// Advances the store's clock, so that sessions expire.
     pub fn skip(&self, time: Duration) {
         self.0.skipped_ms.fetch_add(u64::try_from(time.as_millis()).unwrap_or(u64::from(u32::MAX) << 16), Relaxed);
     }
 
-    /// Lets all calls fail as while no node answers, or work again. The sessions stay.
+    /// Starts or ends a simulated outage, during which all calls fail. Sessions are kept.
     pub fn set_down(&self, is_down: bool) {
         self.0.is_down.store(is_down, Relaxed);
     }

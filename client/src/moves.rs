@@ -8,17 +8,19 @@ use std::time::Duration;
 const BUSY_PAUSE: Duration = Duration::from_millis(200);
 
 impl Client {
-    /// Makes the region with this name the home of a session. Returns `false` if it was already. A session that stays in its area
-    /// moves only within that: see [`Client::move_out_of_area`].
+    /// Changes a session's home region. Returns `false` if `region` already was its home. With data residency, a
+    /// session moves only within its area; see [`Client::move_out_of_area`].
     ///
     /// # Errors
-    /// [`Error::Gone`]. [`Error::Refused`] if there is no such region, or it may not have the session. [`Error::Unavailable`] also
-    /// as long as another client may repeat a write in the session's slot: until it writes again, or for five minutes.
+    /// [`Error::Gone`]. [`Error::Refused`] if the region does not exist or may not store the session.
+    /// [`Error::Unavailable`] also while another client could still retry a write in the session's slot: until that
+    /// client's next write, or for five minutes.
     pub async fn move_session(&self, id: &SessionId, region: &str) -> Result<bool, Error> {
         self.moved(id, region, false).await
     }
 
-    /// The same, also to a region of another area. The audit log of the node that is asked has it.
+    /// Like [`Client::move_session`], but can also move a session to another residency area. The node that receives the
+    /// call records it in its audit log.
     ///
     /// # Errors
     /// As [`Client::move_session`].

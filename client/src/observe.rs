@@ -3,16 +3,16 @@
 use crate::Error;
 use std::time::Duration;
 
-/// A call that has ended: see [`Builder::on_call`](crate::Builder::on_call).
+/// A completed call, as reported to [`Builder::on_call`](crate::Builder::on_call).
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Call<'a> {
-    /// Which, such as `get` or `patch`.
+    /// The operation, such as `get` or `patch`.
     pub name: &'static str,
-    /// How long the application has waited for it.
+    /// The latency, including retries.
     pub time: Duration,
-    /// How many times a node was asked; 0 if the near cache has answered.
+    /// The number of attempts; 0 for a near cache hit.
     pub tries: u32,
-    /// Why it failed, if it did.
+    /// The error, if the call failed.
     pub error: Option<&'a Error>,
 }

@@ -5,17 +5,17 @@ use bytes::Bytes;
 use sojourn_proto::sessions::v1;
 use std::time::Duration;
 
-/// Which state of a session may answer a read: see [`Client::reads`].
+/// The consistency level of reads; see [`Client::reads`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Read {
-    /// The latest one. Away from the session's home region it may be up to a second old. If the home does not answer, the read
-    /// fails until another region has taken over, which takes about as long as the world's leases.
+    /// Reads the latest state, or one up to a second stale outside the session's home region. If the home region is
+    /// unavailable, reads fail until failover completes, which takes about one lease period.
     #[default]
     Fresh,
-    /// Any that is not older than this, whether the session's home answers or not. Somebody who has logged out elsewhere, or was
-    /// logged out, may seem to be logged in for that long. Never less than this client has seen of the session before.
+    /// Accepts any replica within `max_age`, even if the home region is unavailable. A user who was logged out
+    /// elsewhere may appear logged in for that long. Reads remain monotonic for this client.
     Stale {
-        /// The age up to which a copy answers; at least a second makes sense.
+        /// The maximum staleness. Use at least one second.
         max_age: Duration,
     },
 }

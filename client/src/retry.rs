@@ -1,8 +1,8 @@
-//! When to try again: pure, so that it can be tested without nodes or time.
+//! The retry policy. It does no I/O, so it can be tested without nodes or a clock.
 
 use std::time::Duration;
 
-/// When and how long a client retries.
+/// The backoff between attempts, and the timeout of each attempt.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), sojourn_client::Error> {
@@ -16,11 +16,11 @@ use std::time::Duration;
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetryPolicy {
-    /// The pause after the first failure. It doubles with each further failure.
+    /// The backoff after the first failure. It doubles with each further failure.
     pub pause_min: Duration,
-    /// The longest pause. If the node advises to wait longer, a pause may take up to twice this.
+    /// The maximum backoff. A node's retry hint can raise a pause to twice this value.
     pub pause_max: Duration,
-    /// How long one try may take. The last try ends at the call's deadline.
+    /// The timeout of one attempt. The last attempt ends at the call's deadline.
     pub try_time: Duration,
 }
 
@@ -34,19 +34,19 @@ impl Default for RetryPolicy {
     }
 }
 
-/// Why a try brought no answer.
+/// Why an attempt failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// The node cannot be reached, went away, or did not answer in time. Another node may answer.
+    /// The node is unreachable, disconnected or timed out. Another node may respond.
     Unreachable,
     /// The node asks to retry later.
     Later {
-        /// How much later; zero if the node did not say.
+        /// The suggested delay; zero if the node gave none.
         advised: Duration,
     },
 }
 
-/// What to do after a failed try.
+/// What to do after a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Retry after a pause, on another node if there is one.
@@ -54,14 +54,14 @@ pub enum Step {
         /// The pause.
         after: Duration,
     },
-    /// The deadline leaves no time for another try.
+    /// The deadline leaves no time for another attempt.
     GiveUp,
 }
 
 impl RetryPolicy {
-    /// Decides what to do after try number `tries` (from 1) failed with `trouble`, with `left` until the deadline.
-    /// `nodes` is the number of nodes to ask. `random` adds jitter, so that clients do not retry in step: a pause is
-    /// between half and all of its nominal length.
+    /// Decides what to do after attempt number `tries` (from 1) failed with `trouble`, with `left` until the deadline.
+    /// `nodes` is the number of nodes available. `random` adds jitter, so that clients do not retry in lockstep: each
+    /// pause is between half and all of its nominal length.
     pub fn step(&self, tries: u32, nodes: usize, trouble: Trouble, left: Duration, random: u64) -> Step {
         let after = match trouble {
             // The other nodes are asked without a pause, as nothing suggests that they fail too.

@@ -19,12 +19,11 @@ const MARK: &[u8] = b"\0sj1";
 
 const SALT_BYTES: usize = 16;
 
-/// Encrypts the values of fields before they leave the application, with AES-256-GCM: see
-/// [`Builder::seal`](crate::Builder::seal).
+/// Client-side encryption of field values with AES-256-GCM; see [`Builder::seal`](crate::Builder::seal).
 ///
-/// Servers then see neither values nor what they mean, and nobody can alter one unnoticed or put it under another name. They
-/// still see ids, users, labels, the names and sizes of fields, and times. Whoever controls a server can end sessions, bring back
-/// an earlier value, or move one to the same field of another session.
+/// Servers cannot read values, and the client rejects a value that was modified or moved to another field name. Servers
+/// still see ids, users, labels, timestamps, and field names and sizes. A compromised server can delete sessions,
+/// restore an earlier value, or copy one to the same field of another session.
 ///
 /// ```
 /// use sojourn_client::Seal;
@@ -41,7 +40,7 @@ pub struct Seal {
 }
 
 impl Seal {
-    /// Seals values with a `secret` of at least 32 random bytes, the same in all applications that share the sessions.
+    /// Encrypts with `secret`: at least 32 random bytes, identical in all applications that share the sessions.
     ///
     /// # Errors
     /// [`Error::Refused`] if the secret is shorter.
@@ -49,8 +48,8 @@ impl Seal {
         Ok(Self { secrets: vec![key(secret.as_ref())?], takes_plain: false })
     }
 
-    /// Also opens what was sealed with an earlier secret. To replace a secret, give all applications the next one this way
-    /// first, and then make it their first.
+    /// Adds a secret for decryption only. To rotate keys, first add the new secret this way in all applications, then
+    /// make it the primary secret and keep the old one here.
     ///
     /// # Errors
     /// As [`Seal::new`].
@@ -59,8 +58,8 @@ impl Seal {
         Ok(self)
     }
 
-    /// Also takes values that are not sealed, for as long as there are sessions from before. Until then, a server can put in
-    /// values of its own.
+    /// Also accepts unencrypted values, for sessions that predate encryption. While this is enabled, a compromised
+    /// server can inject values.
     #[must_use]
     pub fn or_plain(mut self) -> Self {
         self.takes_plain = true;

@@ -9,11 +9,11 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 /// must not overwrite another request's change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version {
-    /// The highest region epoch that the session was written under.
+    /// The highest region epoch under which the session was written.
     pub epoch: u32,
-    /// Raised whenever the session's home region changes.
+    /// Increases whenever the session's home region changes.
     pub home_epoch: u32,
-    /// Counts writes.
+    /// Increases with each write.
     pub sequence: u64,
 }
 
@@ -27,7 +27,7 @@ pub struct Version {
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Owner {
-    /// The user; empty if the session belongs to nobody.
+    /// The user; empty for an anonymous session.
     pub user: Bytes,
     /// The user's revocation epoch when the login began. With `None` the node reads the current one. See [`Login`].
     pub revocation_epoch: Option<u64>,
@@ -69,8 +69,8 @@ impl From<Login> for Owner {
     }
 }
 
-/// A login that has begun: what [`crate::Client::begin_login`] read before the password was checked. A session that
-/// is created with it is refused if the user's sessions were revoked in between.
+/// A login in progress, returned by [`crate::Client::begin_login`] before the password check. Creating a session with
+/// it fails if the user was revoked in between.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Login {
     /// The user.
@@ -79,45 +79,46 @@ pub struct Login {
     pub revocation_epoch: u64,
 }
 
-/// When a session ends unless it is used.
+/// A session's idle expiry (TTL).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expiry {
-    /// After this time without use, counted anew from each use.
+    /// Expires after this much inactivity. Each use restarts the timer.
     After(Duration),
-    /// At this time, in ms since the Unix epoch.
+    /// Expires at this time, in ms since the Unix epoch.
     AtMs(u64),
-    /// As the namespace's settings say.
+    /// Uses the namespace's idle timeout.
     NamespaceDefault,
-    /// Never for lack of use; only the absolute deadline ends it.
+    /// No idle timeout; only the absolute deadline applies.
     Never,
 }
 
 /// A session. `Debug` shows neither its id nor its values.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Session {
-    /// Its id.
+    /// The session id.
     pub id: SessionId,
-    /// Its version.
+    /// The version, for conditional writes.
     pub version: Version,
-    /// When it was created or last got another id, in ms since the Unix epoch, as all times here.
+    /// When the session was created or last changed its id. All timestamps are in ms since the Unix epoch.
     pub created_at_ms: u64,
-    /// When it was last written or touched. Touches that are not in the log yet are missing.
+    /// When it was last written or touched. Touches that are only in the leader's memory are not included.
     pub written_at_ms: u64,
-    /// How long it may stay unused; 0 if only the absolute deadline applies.
+    /// The idle timeout; 0 if only the absolute deadline applies.
     pub idle_timeout_ms: u64,
-    /// When it expires unless it is used before.
+    /// When it expires unless it is used again.
     pub idle_deadline_ms: u64,
     /// When it expires even if it is used.
     pub absolute_deadline_ms: u64,
     /// The user and labels, if any.
     pub owner: Option<Owner>,
-    /// How many fields it has.
+    /// The number of fields.
     pub field_count: u64,
     /// The size of all its fields in bytes.
     pub bytes: u64,
     /// The requested fields; empty in listings.
     pub fields: BTreeMap<Bytes, Bytes>,
-    /// How old the replica that answered may be, in ms; 0 if the home region answered, and in listings.
+    /// An upper bound on the staleness of the replica that served the read, in ms. It is 0 for the home region and in
+    /// listings.
     pub age_ms: u64,
 }
 
@@ -146,18 +147,18 @@ impl fmt::Debug for Session {
 /// A session that was created or renamed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Created {
-    /// Its id, for the cookie.
+    /// The new id, for the cookie.
     pub id: SessionId,
-    /// Its version.
+    /// The session's version after the call.
     pub version: Version,
     /// When it expires unless it is used: the earlier of its two deadlines.
     pub deadline_ms: u64,
 }
 
-/// A session that was written.
+/// The result of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Written {
-    /// Its version.
+    /// The session's version after the write.
     pub version: Version,
     /// When it expires unless it is used: the earlier of its two deadlines.
     pub deadline_ms: u64,
@@ -168,30 +169,30 @@ pub struct Written {
 pub struct Revoked {
     /// The user's new revocation epoch. Logins that began under a lower one cannot create sessions.
     pub revocation_epoch: u64,
-    /// How many sessions were destroyed. The count may be too low if the call was retried internally.
+    /// The number of sessions deleted. It may be too low if the call was retried internally.
     pub destroyed: u64,
-    /// How many shards have acknowledged: all of the region.
+    /// The number of shards that acknowledged, which is all shards of the region.
     pub shards: u32,
 }
 
 /// The result of revoking a user's sessions, region by region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RevokedEverywhere {
-    /// What was revoked.
+    /// The overall result.
     pub revoked: Revoked,
-    /// The names of the regions in which the sessions are ended.
+    /// The regions that have applied the revocation.
     pub acknowledged: Vec<String>,
-    /// The names of the others. They end the sessions as soon as they can reach any region that knows of the revocation.
+    /// The remaining regions. Each applies the revocation once it reaches any region that has it.
     pub pending: Vec<String>,
-    /// After this time no region answers for the sessions any more, whether it can be reached or not. `None` if there is no
-    /// such bound, because regions that are cut off go on serving their users.
+    /// The time after which no region, reachable or not, serves the sessions. `None` if there is no bound, because
+    /// partitioned regions keep serving (operator failover).
     pub bound: Option<Duration>,
 }
 
 /// The number and size of the counted sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Total {
-    /// How many there are.
+    /// The number of sessions.
     pub sessions: u64,
     /// The total size of their fields in bytes.
     pub bytes: u64,

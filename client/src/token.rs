@@ -7,8 +7,8 @@ use sojourn_core::{Incarnation, RegionId, Version};
 use sojourn_proto::sessions::v1;
 use std::{collections::HashMap, fmt, mem, str::FromStr};
 
-/// What an application has seen of a session. Put its text into the cookie beside the id, and pass it on with the
-/// next request. It is not secret.
+/// A consistency token: it records the latest state of a session that a client has seen, so that later reads return
+/// nothing older. Store its text in a cookie beside the id, and pass it on with the next request. It is not secret.
 ///
 /// ```no_run
 /// # use sojourn_client::{BadToken, Client, SessionId, Token};
@@ -63,7 +63,7 @@ impl Token {
     }
 }
 
-/// The text is not a token. Continue without one.
+/// The text is not a valid consistency token. Continue without one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the text is no token; go on without it")]
 pub struct BadToken;

@@ -24,11 +24,11 @@ const SILENCE_MAX: Duration = Duration::from_secs(6);
 const WATCH_AGAIN_AFTER: Duration = Duration::from_millis(100);
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 
-/// What a watcher receives.
+/// An event in a change stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The watch is active: every change from now on is reported. Read your initial state now; changes could be
-    /// missed if you had read it earlier.
+    /// The watch is active and reports every change from now on. Read your initial state now; reading it earlier could
+    /// miss changes.
     Started,
     /// A session changed. Changes of one session arrive in order, each exactly once unless the watch lagged.
     Changed(Change),
@@ -36,7 +36,7 @@ pub enum Event {
     Lagged,
 }
 
-/// A change of a session.
+/// A change to a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// The session's id.
@@ -45,9 +45,9 @@ pub struct Change {
     pub kind: ChangeKind,
     /// The session's version after the change.
     pub version: Version,
-    /// When the session expires or ended, in ms since the Unix epoch.
+    /// When the session expires, or when it was deleted or expired, in ms since the Unix epoch.
     pub deadline_ms: u64,
-    /// The session's user and labels; `None` once it was destroyed.
+    /// The session's user and labels; `None` after it was deleted.
     pub owner: Option<Owner>,
 }
 
@@ -57,9 +57,9 @@ pub struct Change {
 pub enum ChangeKind {
     /// Created or written.
     Written,
-    /// Its deadline was moved.
+    /// Its expiry time changed.
     Touched,
-    /// Destroyed or revoked.
+    /// Deleted or revoked.
     Destroyed,
     /// Expired.
     Expired,
@@ -108,23 +108,23 @@ impl Changes {
         Self { client, ids, token, events, stream, started, keep_alive, region, has_moved }
     }
 
-    /// Continues an earlier watch of the same sessions from its [`Changes::token`].
+    /// Resumes an earlier watch of the same sessions from its [`Changes::token`].
     #[must_use]
     pub fn resume(mut self, token: Bytes) -> Self {
         self.token = token;
         self
     }
 
-    /// Where to continue after the current batch of events.
+    /// Returns the resume token for the position after the current batch of events.
     pub fn token(&self) -> &Bytes {
         &self.token
     }
 
-    /// Waits for the next event. Cancelling the wait loses nothing.
+    /// Waits for the next event. This method is cancel safe.
     ///
     /// # Errors
-    /// No node accepted the watch within a call's deadline; calling again keeps trying. Also the errors that every
-    /// call can return.
+    /// Fails if no node accepts the watch within the call deadline; call it again to keep trying. Also returns the
+    /// errors common to all calls.
     pub async fn next(&mut self) -> Result<Event, Error> {
         loop {
             if let Some((event, _)) = self.events.pop_front() {

@@ -52,13 +52,12 @@ pub struct NewSession {
 }
 
 impl NewSession {
-    /// A session without user and fields, with a minted id and the lifetime of the namespace's settings.
+    /// Starts a session with no user or fields, a minted (server-generated) id and the namespace's default timeouts.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Sets an id that the application chose, of 1 to 512 bytes. Minted ids are safer: nobody can guess or forge
-    /// them.
+    /// Sets a client-supplied id of 1 to 512 bytes. Minted ids are safer, because they cannot be guessed or forged.
     #[must_use]
     pub fn id(mut self, id: SessionId) -> Self {
         self.id = Some(id);
@@ -72,13 +71,13 @@ impl NewSession {
         self
     }
 
-    /// Sets how long it may stay unused.
+    /// Sets the idle timeout.
     #[must_use]
     pub fn idle_timeout(self, time: Duration) -> Self {
         self.expiry(Expiry::After(time))
     }
 
-    /// Sets when it expires unless it is used.
+    /// Sets the idle expiry.
     #[must_use]
     pub fn expiry(mut self, expiry: Expiry) -> Self {
         self.expiry = Some(expiry);
@@ -92,7 +91,7 @@ impl NewSession {
         self
     }
 
-    /// Sets the user by a login that began before the password was checked.
+    /// Sets the user from a [`Login`] that began before the password check.
     #[must_use]
     pub fn login(mut self, login: Login) -> Self {
         let Login { user, revocation_epoch } = login;
@@ -143,7 +142,7 @@ impl NewSession {
 pub struct Put(pub(crate) Patch);
 
 impl Put {
-    /// Starts without fields, which would empty the session.
+    /// Starts with no fields. Writing it unchanged empties the session.
     pub fn new() -> Self {
         Self::default()
     }
@@ -154,13 +153,14 @@ impl Put {
         Self(self.0.set(name, value))
     }
 
-    /// Writes only if the session still has this version. Otherwise the write fails with [`crate::Error::Conflict`].
+    /// Makes the write conditional (compare-and-set): it fails with [`crate::Error::Conflict`] unless the session still
+    /// has this version.
     #[must_use]
     pub fn if_version(self, version: Version) -> Self {
         Self(self.0.if_version(version))
     }
 
-    /// Sets when the session expires unless it is used. Without this, the write restarts the idle timeout.
+    /// Sets the idle expiry. By default, the write restarts the current idle timeout.
     #[must_use]
     pub fn expiry(self, expiry: Expiry) -> Self {
         Self(self.0.expiry(expiry))
@@ -178,7 +178,8 @@ impl Put {
     }
 }
 
-/// Fields to set and to remove. The others stay, so two requests that change different fields both take effect.
+/// A partial update: fields to set and to remove. Other fields are unchanged, so concurrent patches to different fields
+/// all take effect.
 ///
 /// ```
 /// use sojourn_client::{Expiry, Patch};

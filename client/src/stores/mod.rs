@@ -23,9 +23,10 @@ const NOTE: &str = "sojourn.read";
 /// A session's values as JSON, by key.
 type Values = BTreeMap<String, String>;
 
-/// The store for the middlewares of `tower-sessions` (feature `tower-sessions`) and `actix-session` (feature
-/// `actix-session`). Values become fields of a session. Requests that change different values at the same time both
-/// take effect, and a session that was ended is not brought back by a slow request: what that one changed is dropped.
+/// A session store for `tower-sessions` and `actix-session`, enabled by the features of the same names.
+///
+/// Each value is stored as a session field, so concurrent changes to different values all take effect. A slow request
+/// cannot resurrect a deleted session: its changes are discarded.
 ///
 /// ```no_run
 /// # fn example(client: sojourn_client::Client, key: actix_web::cookie::Key) {
@@ -48,7 +49,7 @@ impl fmt::Debug for SojournStore {
 }
 
 impl SojournStore {
-    /// Keeps sessions where `client` does.
+    /// Creates a store that uses `client`.
     pub fn new(client: Client) -> Self {
         Self { client, saves: Arc::default() }
     }

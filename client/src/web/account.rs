@@ -24,20 +24,21 @@ const COPIED_WITHIN: Duration = Duration::from_millis(300);
 const ASKED_MAX: usize = 3;
 
 impl Session {
-    /// The user who is logged in, if any; or the one who is [impersonated](Session::impersonate).
+    /// Returns the logged-in user, if any, or the user being [impersonated](Session::impersonate).
     ///
     /// # Errors
-    /// The store cannot be reached.
+    /// Fails if the store is unreachable.
     pub async fn user(&self) -> Result<Option<String>, SessionError> {
         Ok(self.shared.read().await?.user().map(|user| text(&user)))
     }
 
-    /// Logs a user in. The session gets a new id, so that one that somebody planted before is worth nothing; it keeps
-    /// what the visitor has collected, unless that belongs to another user. All that this request has changed is saved
-    /// along with the user, in one step: if it fails, the visitor's session is as it was. If the form was sent twice, both requests
-    /// end with the same session.
+    /// Logs a user in and changes the session id, which prevents session fixation.
     ///
-    /// The user may come with labels:
+    /// The session keeps its values unless it belonged to another user. The user and this request's changes are saved
+    /// atomically: on failure, the session is unchanged. If a login form is submitted twice, both requests get the same
+    /// session.
+    ///
+    /// You can attach labels:
     ///
     /// ```no_run
     /// # use sojourn_client::{Owner, web::{Session, SessionError}};
@@ -49,8 +50,8 @@ impl Session {
     /// ```
     ///
     /// # Errors
-    /// The store cannot be reached; or [`Error::Revoked`] if another request has logged the user out everywhere since this one came.
-    /// For a login that takes several requests, pass the [`Login`](crate::Login) that the first one has begun.
+    /// Fails if the store is unreachable, or with [`Error::Revoked`] if another request revoked the user after this
+    /// request arrived. For a multi-request login, pass the [`Login`](crate::Login) from the first request.
     pub async fn login(&self, user: impl Into<Owner>) -> Result<(), SessionError> {
         let mut state = self.shared.read().await?;
         let logged_in = self.shared.log_in(&mut state, user.into()).await;
@@ -61,11 +62,11 @@ impl Session {
         logged_in
     }
 
-    /// Gives the session another id, as before a purchase: whoever has got hold of the one before has nothing. So have requests that
-    /// the browser sends before it has this one's response.
+    /// Rotates the session id, for example before a purchase. The old id stops working, also for requests that the
+    /// browser sends before it receives this response.
     ///
     /// # Errors
-    /// The store cannot be reached, or the session has ended meanwhile.
+    /// Fails if the store is unreachable, or if the session was deleted or expired in the meantime.
     pub async fn renew_id(&self) -> Result<(), SessionError> {
         let mut state = self.shared.read_at_home().await?;
         match state.live {
@@ -75,14 +76,14 @@ impl Session {
         }
     }
 
-    /// Lets the user who is logged in act as another one: [`Session::user`] names that one until [`Session::stop_impersonating`].
-    /// Whether that is allowed is for the application to decide. The nodes' audit log has both users.
+    /// Lets the logged-in user act as another user: [`Session::user`] returns that user until
+    /// [`Session::stop_impersonating`]. The application must authorize this itself. The audit log records both users.
     ///
-    /// The session gets a new id and keeps its values. It stays the impersonator's: it ends when that one is logged out everywhere,
-    /// and is none of the other user's devices.
+    /// The session gets a new id and keeps its values. It still belongs to the impersonator: revoking the impersonator
+    /// deletes it, and it does not appear among the other user's devices.
     ///
     /// # Errors
-    /// The store cannot be reached, or nobody is logged in.
+    /// Fails if the store is unreachable or no user is logged in.
     pub async fn impersonate(&self, user: impl AsRef<[u8]>) -> Result<(), SessionError> {
         let mut state = self.shared.read_at_home().await?;
         let nobody = || Error::malformed("only a user who is logged in can act as another one");
@@ -93,27 +94,27 @@ impl Session {
         self.shared.rename(&mut state, Some(owner.label(IMPERSONATES_LABEL, user))).await
     }
 
-    /// The user who is really logged in, while [`Session::user`] is somebody else.
+    /// Returns the real user during an impersonation, and `None` otherwise.
     ///
     /// # Errors
-    /// The store cannot be reached.
+    /// Fails if the store is unreachable.
     pub async fn impersonator(&self) -> Result<Option<String>, SessionError> {
         let state = self.shared.read().await?;
         Ok(state.owner().filter(|owner| impersonated(owner).is_some()).map(|owner| text(&owner.user)))
     }
 
-    /// Makes the [impersonator](Session::impersonator) the session's user again, if there is one.
+    /// Ends an impersonation, if any, and makes the [impersonator](Session::impersonator) the session's user again.
     ///
     /// # Errors
-    /// The store cannot be reached.
+    /// Fails if the store is unreachable.
     pub async fn stop_impersonating(&self) -> Result<(), SessionError> {
         if self.impersonator().await?.is_some() { self.impersonate("").await } else { Ok(()) }
     }
 
-    /// Ends the session for good: logs the user out here. A request that is still under way cannot bring it back.
+    /// Logs out by deleting this session. In-flight requests cannot recreate it.
     ///
     /// # Errors
-    /// The store cannot be reached: the session may still live.
+    /// Fails if the store is unreachable. The session may then still exist.
     pub async fn destroy(&self) -> Result<(), SessionError> {
         let mut state = self.shared.read_at_home().await?;
         self.shared.end(&mut state).await?;
@@ -121,8 +122,8 @@ impl Session {
         Ok(())
     }
 
-    /// Ends all sessions of the user in all regions, this one included, and those of logins that are under way. Returns
-    /// how many there were.
+    /// Revokes the user: deletes all of the user's sessions in all regions, including this one, and rejects logins in
+    /// progress. Returns the number of sessions deleted.
     ///
     /// # Errors
     /// As [`Client::revoke`](crate::Client::revoke).

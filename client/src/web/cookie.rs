@@ -4,16 +4,15 @@ use crate::Error;
 use http::{HeaderMap, HeaderValue, header::COOKIE};
 use std::time::Duration;
 
-/// Which requests that other sites cause carry the cookie.
+/// The cookie's `SameSite` attribute, which controls whether cross-site requests include it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SameSite {
-    /// Only those by which the user comes to the site, as by a link.
+    /// Sent only on top-level navigation, such as following a link.
     #[default]
     Lax,
-    /// None: a user who follows a link to the site seems to be logged out at first.
+    /// Never sent cross-site. A user who follows a link to the site appears logged out at first.
     Strict,
-    /// All. Needed where the application runs in a frame of another site; needs https and protection against forged
-    /// requests.
+    /// Always sent. Needed if the application runs in another site's frame; requires HTTPS and CSRF protection.
     None,
 }
 

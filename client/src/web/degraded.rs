@@ -41,21 +41,22 @@ const TRY_EVERY: Duration = Duration::from_secs(1);
 
 const SECRET_BYTES_MIN: usize = 32;
 
-/// What becomes of changes that were made while the store could not be reached, once it can be.
+/// What happens to changes buffered during an outage once the store is reachable again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Recovery {
-    /// They are saved into the session. A saved value is replaced only by what was made from it. Otherwise members of maps and
-    /// lists are united; where both have a value, the saved one stays, and [`Session::kept`](super::Session::kept) has the other.
+    /// Merges them into the session. A buffered value replaces the stored one only if it was based on it. Otherwise
+    /// maps and lists are merged as a union. On a conflict the stored value wins, and
+    /// [`Session::kept`](super::Session::kept) returns the buffered one.
     #[default]
     Merge,
-    /// They are forgotten.
+    /// Discards them.
     Drop,
-    /// They wait until a handler calls [`Session::merge_kept`](super::Session::merge_kept) or
+    /// Keeps them until a handler calls [`Session::merge_kept`](super::Session::merge_kept) or
     /// [`Session::drop_kept`](super::Session::drop_kept).
     Ask,
 }
 
-/// How a site goes on while its sessions cannot be reached; see
+/// Options for degraded mode, which keeps a site running while its sessions are unreachable; see
 /// [`SojournLayer::degraded`](super::SojournLayer::degraded).
 ///
 /// ```no_run
@@ -75,7 +76,8 @@ pub struct Degraded {
 }
 
 impl Degraded {
-    /// `secret` encrypts what browsers keep: at least 32 random bytes, the same on all application servers.
+    /// Creates the default options. `secret` encrypts the cookie that buffers changes: at least 32 random bytes,
+    /// identical on all application servers.
     ///
     /// # Errors
     /// [`Error::Refused`] if the secret is shorter.
@@ -93,23 +95,23 @@ impl Degraded {
         Ok(Self { key: LessSafeKey::new(key), recovery, patience, copy_age_max: COPY_AGE_MAX_DEFAULT, silent })
     }
 
-    /// Sets what becomes of the changes. By default they are merged.
+    /// Sets what happens to buffered changes after an outage. By default they are merged.
     #[must_use]
     pub fn on_recovery(mut self, recovery: Recovery) -> Self {
         self.recovery = recovery;
         self
     }
 
-    /// Sets how long the store may take before a request goes on without it. After a third of that, all regions are asked for
-    /// their copies. The default is three seconds.
+    /// Sets the timeout after which a request continues without the store. After a third of it, the layer also tries
+    /// the replicas in all regions. The default is three seconds.
     #[must_use]
     pub fn patience(mut self, patience: Duration) -> Self {
         self.patience = patience;
         self
     }
 
-    /// Sets how old a copy may be that stands in for a session while its home does not answer. Somebody who has logged out there
-    /// meanwhile may seem to be logged in for that long. The default is 15 minutes.
+    /// Sets the maximum staleness of a replica that is read while the home region is unavailable. A user who logged out
+    /// in the meantime may appear logged in for that long. The default is 15 minutes.
     #[must_use]
     pub fn copy_age_max(mut self, age: Duration) -> Self {
         self.copy_age_max = age;

@@ -36,7 +36,7 @@ const SYSTEMS: [(&str, &str); 7] = [
     ("Linux", "Linux"),
 ];
 
-/// A session of the user, without anything by which one could use it.
+/// One of the user's sessions, described without its id or any other credential.
 ///
 /// ```no_run
 /// # async fn example(session: sojourn_client::web::Session) -> Result<(), sojourn_client::web::SessionError> {
@@ -48,21 +48,21 @@ const SYSTEMS: [(&str, &str); 7] = [
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Device {
-    /// Names it for [`Session::log_out_device`]. It is no credential and may be shown.
+    /// Identifies the session for [`Session::log_out_device`]. It is not a credential and is safe to display.
     pub handle: String,
-    /// Whether it is the session of this request.
+    /// Whether this is the current request's session.
     pub is_this: bool,
-    /// When the user logged in there, in ms since the Unix epoch.
+    /// When the user logged in on this device, in ms since the Unix epoch.
     pub since_ms: u64,
-    /// When it was last used, give or take a minute.
+    /// When the session was last used, accurate to about a minute.
     pub used_at_ms: u64,
-    /// The labels that it got at login; `sojourn.browser` and `sojourn.country` are from the layer.
+    /// The labels set at login. The layer adds `sojourn.browser` and `sojourn.country`.
     pub labels: BTreeMap<String, String>,
 }
 
 impl Device {
-    /// A name for people, such as `Firefox on Linux (GB)`. The country is known where the layer has
-    /// [`client_address`](super::SojournLayer::client_address). It has nothing that a visitor has written.
+    /// Returns a display name such as `Firefox on Linux (GB)`. The country requires
+    /// [`client_address`](super::SojournLayer::client_address). The name contains no visitor-supplied text.
     pub fn name(&self) -> String {
         let browser = self.labels.get(BROWSER).map_or("An unknown browser", String::as_str);
         self.labels.get(COUNTRY).map_or_else(|| browser.to_owned(), |country| format!("{browser} ({country})"))
@@ -82,11 +82,11 @@ pub(super) fn browser(user_agent: &[u8]) -> Option<String> {
 }
 
 impl Session {
-    /// Ends the user's other sessions. Returns how many there were. One that began in another region within the last
-    /// second may be missed.
+    /// Deletes the user's other sessions and returns their number. It may miss a session created in another region
+    /// within the last second.
     ///
     /// # Errors
-    /// The store cannot be reached: some may still live.
+    /// Fails if the store is unreachable. Some sessions may then still exist.
     pub async fn log_out_others(&self) -> Result<u64, SessionError> {
         let mut ended = 0;
         for other in self.shared.others().await?.1 {
@@ -95,10 +95,10 @@ impl Session {
         Ok(ended)
     }
 
-    /// Where the user is logged in: this session first, then those that were used last.
+    /// Lists the user's sessions: this one first, then the most recently used.
     ///
     /// # Errors
-    /// The store cannot be reached.
+    /// Fails if the store is unreachable.
     pub async fn devices(&self) -> Result<Vec<Device>, SessionError> {
         let (this, others) = self.shared.others().await?;
         let this = this.map(|this| device(this, true));
@@ -107,10 +107,10 @@ impl Session {
         Ok(this.into_iter().chain(others).collect())
     }
 
-    /// Ends the session of one of the user's [`devices`](Session::devices). Returns whether there was one.
+    /// Deletes the session of one of the user's [`devices`](Session::devices). Returns whether it existed.
     ///
     /// # Errors
-    /// The store cannot be reached.
+    /// Fails if the store is unreachable.
     pub async fn log_out_device(&self, handle: &str) -> Result<bool, SessionError> {
         let (this, others) = self.shared.others().await?;
         if this.is_some_and(|this| this.id.handle() == handle) {

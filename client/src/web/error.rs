@@ -11,29 +11,29 @@ use http::{
 };
 use std::any::Any;
 
-/// Why something could not be done with the visitor's session. As the error of an axum handler it becomes a response
-/// whose text tells nothing about the inside, and that carries the error in its extensions.
+/// The error of a session operation in a handler. Returned from an axum handler, it becomes a response that reveals no
+/// internal details and carries the error in its extensions.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum SessionError {
-    /// The store did not do it.
+    /// The call to the store failed.
     #[error(transparent)]
     Store(#[from] Error),
-    /// The value under `key` cannot be read as the type that was asked for, or the given value cannot be stored as
+    /// The value under `key` cannot be deserialized as the requested type, or the given value cannot be serialized as
     /// JSON.
     #[error("the session's value {key:?} does not fit: {cause}")]
     Value {
         /// The key.
         key: String,
-        /// What JSON says.
+        /// The JSON error message.
         cause: String,
     },
-    /// The change came after the response, which alone could have given the browser its cookie.
+    /// The change needs to set a cookie, but the response was already sent.
     #[error("a session cannot begin after the response was sent: change it before the handler returns")]
     TooLate,
 }
 
 impl SessionError {
-    /// The status of the response that tells of the error.
+    /// Returns the HTTP status for this error.
     pub fn status(&self) -> StatusCode {
         match self {
             Self::Store(Error::Unavailable { .. }) => StatusCode::SERVICE_UNAVAILABLE,

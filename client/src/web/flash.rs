@@ -15,7 +15,7 @@ const FLASH: &str = "sojourn.flash.";
 const WAITING_MAX: usize = 32;
 
 impl Session {
-    /// Leaves a message for the next handler that calls [`Session::take_flashes`], as a rule after a redirect.
+    /// Queues a flash message for the next handler that calls [`Session::take_flashes`], usually after a redirect.
     ///
     /// # Errors
     /// As [`Session::insert`].
@@ -30,10 +30,10 @@ impl Session {
         Ok(())
     }
 
-    /// Takes the messages of this type out of the session, the oldest first.
+    /// Removes and returns the flash messages of this type, oldest first.
     ///
     /// # Errors
-    /// The store cannot be reached.
+    /// Fails if the store is unreachable.
     pub async fn take_flashes<T: DeserializeOwned>(&self) -> Result<Vec<T>, SessionError> {
         let (mut state, mut messages) = (self.shared.read().await?, Vec::new());
         for key in state.flashes() {

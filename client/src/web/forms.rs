@@ -12,11 +12,11 @@ use ring::hmac::{self, HMAC_SHA256, Key};
 const NONCE_BYTES: usize = 16;
 
 impl Session {
-    /// A token for a hidden field or a header, by which [`Session::check_csrf_token`] knows that a form comes from this site. It holds
-    /// until the session gets another id, as at a login, and consists of `A-Z a-z 0-9 - _`.
+    /// Returns a CSRF token for a hidden form field or a header; verify it with [`Session::check_csrf_token`]. It is
+    /// valid until the session id changes, for example at login, and consists of `A-Z a-z 0-9 - _`.
     ///
     /// # Errors
-    /// The store cannot be reached.
+    /// Fails if the store is unreachable.
     pub async fn csrf_token(&self) -> Result<String, SessionError> {
         let (request, mut state) = (&self.shared.request, self.shared.read().await?);
         let id = state.live.as_ref().map(|live| &live.id).or(request.id.as_ref().filter(|_| state.is_blind()));
@@ -33,10 +33,10 @@ impl Session {
         Ok(BASE64_URL_SAFE_NO_PAD.encode([&nonce, hmac::sign(&key, &nonce).as_ref()].concat()))
     }
 
-    /// Checks the token that came with a form, before the handler changes anything.
+    /// Verifies a submitted CSRF token. Call it before the handler changes anything.
     ///
     /// # Errors
-    /// [`Reason::ForgedForm`], which is answered with 403; or the store cannot be reached.
+    /// [`Reason::ForgedForm`] (HTTP 403) if the token is invalid. Also fails if the store is unreachable.
     pub async fn check_csrf_token(&self, token: &str) -> Result<(), SessionError> {
         let (request, state) = (&self.shared.request, self.shared.read().await?);
         let ids = state.live.iter().map(|live| &live.id).chain(&request.id).map(SessionId::expose);

@@ -19,7 +19,7 @@ use std::{
 use tower_layer::Layer;
 use tower_service::Service;
 
-/// Gives the handlers of a router or a tower service the visitor's [`Session`].
+/// Middleware that provides the visitor's [`Session`] to the handlers of a router or tower service.
 ///
 /// ```no_run
 /// # async fn example(client: sojourn_client::Client) -> Result<(), sojourn_client::Error> {
@@ -39,7 +39,7 @@ pub struct SojournLayer {
     options: Options,
 }
 
-/// A service whose requests have a [`Session`]; see [`SojournLayer`].
+/// The service that [`SojournLayer`] produces. It adds a [`Session`] to each request.
 #[derive(Clone)]
 pub struct WithSessions<S> {
     inner: S,
@@ -48,23 +48,23 @@ pub struct WithSessions<S> {
 }
 
 impl SojournLayer {
-    /// Keeps sessions where `client` does. Their cookie is sent over https only, is hidden from scripts, and goes when
-    /// the browser is closed.
+    /// Creates a layer that stores sessions through `client`. By default the cookie is `Secure` and `HttpOnly`, and
+    /// expires when the browser closes.
     pub fn new(client: Client) -> Self {
         Self { client, options: Options::default() }
     }
 
-    /// Lets browsers send the cookie without https, for development.
+    /// Allows the cookie over plain HTTP, for development.
     #[must_use]
     pub fn without_https(mut self) -> Self {
         self.options.cookie.is_secure = false;
         self
     }
 
-    /// Names the cookie; the default is `session`. With https, browsers see a prefix: `__Host-session`.
+    /// Sets the cookie name; the default is `session`. With HTTPS it gets a prefix: `__Host-session`.
     ///
     /// # Errors
-    /// [`Error::Refused`] for letters that no cookie's name can have.
+    /// [`Error::Refused`] if the name is not a valid cookie name.
     pub fn name(mut self, name: &str) -> Result<Self, Error> {
         self.options.cookie.set_name(name)?;
         Ok(self)
@@ -73,30 +73,29 @@ impl SojournLayer {
     /// Shares the session with all hosts of a domain. Each of them can then read and replace the cookie.
     ///
     /// # Errors
-    /// [`Error::Refused`] for what is no domain.
+    /// [`Error::Refused`] if the domain is invalid.
     pub fn domain(mut self, domain: &str) -> Result<Self, Error> {
         self.options.cookie.set_domain(domain)?;
         Ok(self)
     }
 
-    /// Sets which requests of other sites carry the cookie.
+    /// Sets the cookie's `SameSite` attribute.
     #[must_use]
     pub fn same_site(mut self, same_site: SameSite) -> Self {
         self.options.cookie.same_site = same_site;
         self
     }
 
-    /// Keeps sessions for so long after their last use, also when the browser was closed meanwhile. Without this, the
-    /// namespace says how long an unused session lives, and the cookie goes with the browser.
+    /// Sets the idle timeout and makes the cookie persist across browser restarts. By default the namespace's idle
+    /// timeout applies, and the cookie expires when the browser closes.
     #[must_use]
     pub fn lifetime(mut self, lifetime: Duration) -> Self {
         self.options.lifetime = Some(lifetime);
         self
     }
 
-    /// Says how to find the visitor's address, which decides the home region of a new session. Without this, that is
-    /// the region to which the client is connected. Trust a header such as `X-Forwarded-For` only if your own proxy
-    /// sets it.
+    /// Sets how to extract the visitor's IP address, which selects a new session's home region. The default home is the
+    /// region that the client is connected to. Trust a header such as `X-Forwarded-For` only if your own proxy sets it.
     #[must_use]
     pub fn client_address(
         mut self,
@@ -106,25 +105,28 @@ impl SojournLayer {
         self
     }
 
-    /// Writes a line to the log (`tracing`) for each save: which values were added, changed and removed, how large the session is,
-    /// and its largest values. It is a warning from 50 KiB on and an error from 100 KiB on. For development; values are not shown.
+    /// Logs each save through `tracing`, for development: the added, changed and removed keys, the session size and the
+    /// largest keys, but no values. The level is warning from 50 KiB and error from 100 KiB.
     #[must_use]
     pub fn log_saves(mut self) -> Self {
         self.options.tells_saves = true;
         self
     }
 
-    /// Goes on while a session's home does not answer: with the copy of any region, and if none answers, with a temporary session.
-    /// That begins empty, so its visitor seems to be logged out. Logging in and out fails meanwhile. What is changed is kept in the
-    /// browser for up to an hour, as far as it fits into a cookie, and treated as [`Recovery`](super::Recovery) says once the home is
-    /// back. Responses with a temporary session or with such changes have the header `X-Session-Degraded: true`.
+    /// Enables degraded mode. While a session's home region is unavailable, the layer reads any region's replica. If
+    /// none responds, the visitor gets an empty temporary session and appears logged out. Logins and logouts fail
+    /// meanwhile.
+    ///
+    /// Changes are buffered in a cookie for up to an hour, as far as they fit, and handled according to
+    /// [`Recovery`](super::Recovery) afterwards. Responses with a temporary session or buffered changes carry
+    /// `X-Session-Degraded: true`.
     #[must_use]
     pub fn degraded(mut self, degraded: Degraded) -> Self {
         self.options.degraded = Some(Arc::new(degraded));
         self
     }
 
-    /// The session of a request without cookies, for tests: see [`Session::cookie`].
+    /// For tests: returns the session of a request without cookies. See [`Session::cookie`].
     pub fn first_visit(&self) -> Session {
         let request = Received { at: boot_time(), ..Received::default() };
         Session::of(self.client.clone(), Arc::new(self.options.clone()), request)

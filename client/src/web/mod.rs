@@ -1,5 +1,5 @@
-//! Sessions for [axum](https://docs.rs/axum) and [tower](https://docs.rs/tower): one layer gives every handler the
-//! visitor's session.
+//! Session middleware for [axum](https://docs.rs/axum) and [tower](https://docs.rs/tower). One layer gives every
+//! handler the visitor's session.
 //!
 //! ```no_run
 //! use axum::{Router, routing::get};
@@ -20,18 +20,17 @@
 //! # }
 //! ```
 //!
-//! - A cookie that is forged, foreign or of a session that has ended is the same as none: there is no session, and the
-//!   first value that is inserted begins one.
-//! - A response gets a `Set-Cookie` only if the browser must learn something: after the session has begun, at login and
-//!   logout. After a write it also gets a mark of what was written, for ten seconds, by which the next request sees it
-//!   in whatever region.
-//! - What cannot be saved is not passed over. If the handler's response claims success, it is replaced by a line of text:
-//!   503 if the store cannot be reached or the namespace is full, 409 if the user logged in or out while the request was
-//!   under way, 401 if the user was logged out everywhere while logging in, 500 if a value is too large or another mistake
-//!   of the application. A response that already is an error stays. Both carry the [`SessionError`] in their extensions,
-//!   where an outer layer finds it to show a page of its own.
-//! - A session that is used is touched once a tenth of its time without use is over, at most once a minute, after the
-//!   response.
+//! - A cookie that is forged, was not issued for this namespace or names an expired or deleted session is ignored. The
+//!   first inserted value creates a new session.
+//! - The session cookie is set only when it changes: at session creation, login and logout. After a write, a second
+//!   cookie carries a consistency token for ten seconds, so that the next request reads that write in any region.
+//! - Failed saves are never silent. A successful response is replaced by a short text with an error status: 503 if the
+//!   store is unreachable or the namespace is over quota, 409 if the user logged in or out during the request, 401 if
+//!   the user was revoked during a login, and 500 for application errors such as an oversized value. An error response
+//!   from the handler is kept. Both carry the [`SessionError`] in their extensions, so an outer layer can render its
+//!   own page.
+//! - Using a session extends its idle timeout in the background, once a tenth of that timeout or one minute has passed,
+//!   whichever is shorter.
 
 mod account;
 mod cookie;

@@ -18,11 +18,11 @@ use std::{mem, sync::Arc, time::Duration};
 /// The longest pause after a conflict, as pauses grow.
 const CONFLICT_PAUSE_MS_MAX: u64 = 10;
 
-/// The visitor's session. A handler takes it as an argument; with tower alone, it is in the request's extensions.
+/// The visitor's session. In axum it is an extractor; with plain tower it is in the request extensions.
 ///
-/// The session is read when it is first used, and what was changed is saved when the handler has returned, before the
-/// response is sent. Only changed values are written, so two requests that change different ones at the same time both
-/// take effect. Clones are the same session.
+/// The session is loaded on first use. Changes are saved after the handler returns and before the response is sent.
+/// Only changed values are written, so concurrent changes to different values all take effect. Clones refer to the same
+/// session.
 ///
 /// ```no_run
 /// # async fn example(session: sojourn_client::web::Session) -> Result<(), sojourn_client::web::SessionError> {
@@ -43,28 +43,28 @@ impl Session {
         Self { shared: Arc::new(Shared { client, options, request, state, revoked }) }
     }
 
-    /// Reads a value. `None` if there is none, or no session.
+    /// Reads a value. Returns `None` if the key or the session does not exist.
     ///
     /// # Errors
-    /// The store cannot be reached, or the value has another type.
+    /// Fails if the store is unreachable or the value has a different type.
     pub async fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, SessionError> {
         self.shared.read().await?.typed(key)
     }
 
-    /// Sets a value. This begins a session if there is none.
+    /// Sets a value, creating the session if necessary.
     ///
     /// # Errors
-    /// The store cannot be reached, or the value cannot be written as JSON.
+    /// Fails if the store is unreachable or the value cannot be serialized as JSON.
     pub async fn insert(&self, key: &str, value: impl Serialize) -> Result<(), SessionError> {
         let value = json(key, &value)?;
         self.shared.read().await?.change(key, Some(value));
         Ok(())
     }
 
-    /// Removes a value. Returns whether there was one.
+    /// Removes a value. Returns whether it existed.
     ///
     /// # Errors
-    /// The store cannot be reached.
+    /// Fails if the store is unreachable.
     pub async fn remove(&self, key: &str) -> Result<bool, SessionError> {
         let mut state = self.shared.read().await?;
         let was_there = state.value(key).is_some();
@@ -72,10 +72,10 @@ impl Session {
         Ok(was_there)
     }
 
-    /// The keys of all values, in order.
+    /// Returns all keys, sorted.
     ///
     /// # Errors
-    /// The store cannot be reached.
+    /// Fails if the store is unreachable.
     pub async fn keys(&self) -> Result<Vec<String>, SessionError> {
         Ok(self.shared.read().await?.keys().into_iter().filter(|key| !key.starts_with(OWN)).collect())
     }
@@ -83,7 +83,7 @@ impl Session {
     /// Removes all values. The user stays logged in.
     ///
     /// # Errors
-    /// The store cannot be reached.
+    /// Fails if the store is unreachable.
     pub async fn clear(&self) -> Result<(), SessionError> {
         let keys = self.keys().await?;
         let mut state = self.shared.read().await?;
@@ -91,20 +91,19 @@ impl Session {
         Ok(())
     }
 
-    /// "Remember me": keeps this session for so long after its last use, also when the browser was closed meanwhile. With `None`
-    /// it is as the layer's other sessions again. No session outlives its namespace's `absolute_timeout`, 30 days by default.
+    /// "Remember me": sets this session's idle timeout and makes its cookie persist across browser restarts. `None`
+    /// restores the layer's default. No session outlives its namespace's `absolute_timeout`, 30 days by default.
     ///
     /// # Errors
-    /// The store cannot be reached.
+    /// Fails if the store is unreachable.
     pub async fn remember(&self, time: impl Into<Option<Duration>>) -> Result<(), SessionError> {
         let value = time.into().map(|time| json(REMEMBERED, &millis(time))).transpose()?;
         self.shared.read().await?.change(REMEMBERED, value);
         Ok(())
     }
 
-    /// Changes a value that other requests may be changing too, such as a cart, and saves it at once. If another
-    /// request was faster, `change` is called again with what that one has left. Without a value it begins with the
-    /// default one.
+    /// Atomically updates a value that concurrent requests may also change, such as a cart, and saves it immediately.
+    /// On a conflict, `change` runs again on the newer value. A missing value starts as `T::default()`.
     ///
     /// ```no_run
     /// # async fn example(session: sojourn_client::web::Session) -> Result<(), sojourn_client::web::SessionError> {
@@ -156,24 +155,24 @@ impl Session {
         }
     }
 
-    /// Saves at once what was changed, for handlers that want to know that it is saved. After the response has begun,
-    /// as in its body's stream or in a task, only this saves.
+    /// Saves pending changes immediately, so that the handler gets the result. Once the response has started, for
+    /// example in a body stream or a spawned task, changes are not saved automatically: call this method.
     ///
     /// # Errors
-    /// It is not saved, or nobody knows.
+    /// The save failed, or its outcome is unknown.
     pub async fn save(&self) -> Result<(), SessionError> {
         let mut state = self.shared.read_at_home().await?;
         if state.changes.is_empty() { Ok(()) } else { self.shared.write(&mut state, None, None).await }
     }
 
-    /// Whether the session is a temporary one, or has changes that only the browser keeps; see
+    /// Returns whether the session is temporary or has changes buffered only in the browser; see
     /// [`SojournLayer::degraded`](super::SojournLayer::degraded).
     pub async fn is_degraded(&self) -> bool {
         self.shared.read().await.is_ok_and(|state| state.is_degraded())
     }
 
-    /// A value that was set while the store could not be reached, and is not in the session: because the saved one has won, or
-    /// because the application decides itself ([`Recovery::Ask`](super::Recovery::Ask)). The browser keeps it for an hour.
+    /// Returns a value that was buffered during an outage and is not in the session, because the stored value won the
+    /// merge or because of [`Recovery::Ask`](super::Recovery::Ask). The browser keeps it for an hour.
     ///
     /// # Errors
     /// As [`Session::get`].
@@ -181,10 +180,11 @@ impl Session {
         parsed(key, self.shared.read().await?.waiting.get(key).and_then(|change| change.value.as_ref()))
     }
 
-    /// Takes those values into the session. Members of maps and lists are united; where both have a value, the kept one wins.
+    /// Merges the values of [`Session::kept`] into the session. Maps and lists are merged as a union; on a conflict,
+    /// the buffered value wins.
     ///
     /// # Errors
-    /// The store cannot be reached.
+    /// Fails if the store is unreachable.
     pub async fn merge_kept(&self) -> Result<(), SessionError> {
         let mut state = self.shared.read().await?;
         let waiting = mem::take(&mut state.waiting);
@@ -192,10 +192,10 @@ impl Session {
         Ok(())
     }
 
-    /// Forgets them.
+    /// Discards the values of [`Session::kept`].
     ///
     /// # Errors
-    /// The store cannot be reached.
+    /// Fails if the store is unreachable.
     pub async fn drop_kept(&self) -> Result<(), SessionError> {
         self.shared.read().await?.waiting.clear();
         Ok(())

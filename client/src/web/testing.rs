@@ -4,7 +4,7 @@ use super::{Session, SessionError, SojournLayer, farewell::FORMS, shared::Receiv
 use crate::{Client, clock::boot_time};
 
 impl Session {
-    /// The session of a first visit, in a store of its own: for tests that call a handler as a function.
+    /// For tests: returns a first-visit session in its own in-memory store, so that you can call a handler directly.
     ///
     /// ```
     /// use sojourn_client::web::{Session, SessionError};
@@ -25,19 +25,20 @@ impl Session {
         SojournLayer::new(Client::in_memory()).first_visit()
     }
 
-    /// For tests: ends this request as its response would, and returns the session of the browser's next one.
+    /// For tests: finishes this request as sending a response would, and returns the session of the browser's next
+    /// request.
     ///
     /// # Errors
-    /// What was changed is not saved.
+    /// Fails if the changes cannot be saved.
     pub async fn next_request(&self) -> Result<Self, SessionError> {
         let (shared, request) = (&self.shared, self.saved_for_test().await?);
         Ok(Self::of(shared.client.clone(), shared.options.clone(), request))
     }
 
-    /// For tests: saves what was changed, and returns the header `Cookie` of the browser's next request.
+    /// For tests: saves pending changes and returns the `Cookie` header of the browser's next request.
     ///
     /// # Errors
-    /// What was changed is not saved.
+    /// Fails if the changes cannot be saved.
     pub async fn cookie(&self) -> Result<String, SessionError> {
         let Received { id, forms_secret, .. } = self.saved_for_test().await?;
         let values = [("", id.as_ref().and_then(|id| id.expose_text())), (FORMS, forms_secret.as_deref())];
