@@ -75,7 +75,7 @@ serving() { [ "$(on na-1 sojourn region status | grep -c serving)" = 3 ]; }
 eventually 240 serving
 typed '4. Users' | types
 # Each region hears of the user by itself.
-used() { typed '5. Use' | tries | xargs; }
+used() { typed '5. Connect' | tries | xargs; }
 eventually 240 says "OK apples apples" used
 balanced() { typed '6. A load balancer' | tries | tail -n 1; }
 eventually 240 says apples balanced
@@ -140,27 +140,27 @@ visitors=$!
 typed '1. Trust' | types
 deploys "$home/world/trusted.pem" "$before"
 typed '2. Replace' | types
-typed '3. Forget' | types
-typed '4. A second password' | types
+typed '3. Remove the old CA' | types
+typed '4. Add a second password' | types
 next=$(types <<<'echo $next')
 enters() { [ "$(types <<<"password=$1 sessions 10.77.$2.1 PING || true")" = PONG ]; }
 for region in 1 2 3; do eventually 240 enters "$next" $region; done
 deploys "$certified" "$next"
-typed '5. Only the new password' | types
+typed '5. Remove the old password' | types
 
 # New nodes know only the new authority.
 page=deploy
-typed '10. More nodes' | types
+typed '10. Add nodes' | types
 safe() { [ "$(on na-2 sojourn cluster members | grep -cE '^na-[123] .* 5  ok ')" = 3 ]; }
 eventually 240 safe
 page=security
-typed '6. Another secret' | sed 's/na-1 eu-1/na-1 na-2 na-3 eu-1/' | types
+typed '6. Rotate the cluster secret' | sed 's/na-1 eu-1/na-1 na-2 na-3 eu-1/' | types
 signs_anew() { on "$1" curl -sf http://127.0.0.1:7402/v1/status | grep -q '"other_secret":"before"'; }
 for node in na-1 eu-1 apac-1; do eventually 60 signs_anew $node; done
 [[ $(on na-1 sojourn doctor) = *'na still accepts the former'* ]] || fail "the doctor says nothing of the secret from before"
 page=deploy
 # With so few sessions, a node has caught up at once.
-typed '11. Restarting' | sed 's/sleep 10/sleep 1/' | types
+typed '11. Rolling restart' | sed 's/sleep 10/sleep 1/' | types
 kill $visitors
 wait $visitors || fail "visitors noticed: $(cat "$work/visits" "$work"/express-*)"
 cat "$work/visits"
@@ -178,7 +178,7 @@ redis() { tries <<<"sessions $*"; }
 eventually 60 says OK redis 10.77.1.2 SET cart pears EX 3600
 eventually 90 says pears redis 10.77.2.1 GET cart
 
-typed 'A witness' | types
+typed 'A tiebreaker region' | types
 witnesses() { on na-2 sojourn region status | grep -q '^apac .*draining'; }
 eventually 240 witnesses
 echo passed
