@@ -17,6 +17,7 @@ mod geo;
 mod handover;
 mod interface;
 mod migrating;
+mod openapi;
 mod operate;
 mod packages;
 mod process;
