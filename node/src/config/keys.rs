@@ -55,243 +55,240 @@ pub const KEYS: &[Key] = &[
         "members",
         Form::Members,
         Some("na-0=127.0.0.1"),
-        "the nodes that found the region, the same on all of them; each finds itself there by its `node.name`, and listens where the others \
-         look for it",
+        "The region's initial nodes, identical on all of them. Each node finds its entry by `node.name` and listens \
+         on those ports",
     ),
     typed(
         "join",
         Form::Place(PEERS_PORT),
         None,
-        "the address of any member, to join its region with an empty data directory",
+        "Address of any member; a node with an empty data directory joins its region",
     ),
     typed(
         "trust_loopback",
         Form::Switch,
         Some("true"),
-        "let clients on this machine in without a login; say false if a proxy on it lets others through",
+        "Accept loopback clients without authentication. Disable if a local proxy forwards remote clients",
     ),
     typed(
         "insecure",
         Form::Switch,
         Some("false"),
-        "listen beyond the loopback without TLS, and let everybody who gets there administer",
+        "Allow non-loopback listeners without TLS; anyone who reaches them has admin access",
     ),
-    key("node.name", None, "this node's name; needed if `members` has several"),
-    typed("node.id", COUNT, None, "its number, if the list of members has numbers"),
+    key("node.name", None, "This node's name; required if `members` has several entries"),
+    typed("node.id", COUNT, None, "This node's numeric id, if the member list has ids"),
     typed(
         "node.addresses",
         Form::Addresses,
         None,
-        "where others reach it, if `members` does not say so; otherwise where it listens",
+        "Advertised addresses, if not in `members`. Default: the listen addresses",
     ),
-    key("node.data_dir", Some("data"), "where it keeps its data"),
-    typed("node.threads", COUNT, Some("0"), "threads that serve, 0 for one a core; less where nodes share a machine"),
-    key("region.name", Some("na"), "the region's name"),
+    key("node.data_dir", Some("data"), "Data directory"),
+    typed("node.threads", COUNT, Some("0"), "Worker threads; 0 for one per core. Lower it if nodes share a machine"),
+    key("region.name", Some("na"), "Region name"),
     typed(
         "region.id",
         Form::Number(0, 65_535),
         None,
-        "its number in the world; that in `world.regions` otherwise, where na is 0, eu 1 and apac 2 unless it says so",
+        "Numeric region id. Default: the id in `world.regions`, else 0 for na, 1 for eu, 2 for apac",
     ),
     typed(
         "region.world",
         Form::World,
         None,
-        "the world's number, the same everywhere, which several regions need: `openssl rand -hex 16` draws one; drawn at the \
-         founding otherwise",
+        "Cluster (\"world\") id, identical on all nodes: `openssl rand -hex 16`. Required for multiple regions, \
+         otherwise generated at bootstrap",
     ),
     typed(
         "region.shards",
         Form::Number(1, 256),
         Some("4"),
-        "how many Raft groups there are for sessions, fixed when the region is founded",
+        "Number of shards (Raft groups for sessions); fixed at bootstrap",
     ),
     typed(
         "region.spread",
         Form::Number(0, 256),
         Some("0"),
-        "how many of them share the sessions at first, 0 for as many as nodes have threads; `sojourn cluster spread` changes it",
+        "Number of shards that initially share the sessions; 0 for one per worker thread. Change with `sojourn \
+         cluster spread`",
     ),
     typed(
         "region.replicas",
         Form::Word(&["1", "3", "5"]),
         Some("3"),
-        "how many nodes vote in each Raft group, fixed likewise; 1 is for a single node",
+        "Replication factor (voters per Raft group); fixed at bootstrap. Use 1 for a single node",
     ),
-    typed("region.coordinates", Form::Coordinates, None, "where it is; for na, eu and apac there is a default"),
+    typed("region.coordinates", Form::Coordinates, None, "Latitude and longitude; na, eu and apac have defaults"),
     typed(
         "region.founders",
         Form::Members,
         None,
-        "`members` in another form, a list of number:name=peers/resp/grpc/http; it does not say where to listen",
+        "Alternative to `members`, as a list of id:name=peers/resp/grpc/http; does not set listen addresses",
     ),
     typed(
         "world.regions",
         Form::Regions,
         None,
-        "all regions, with addresses of some nodes of each; those that are not na, eu or apac need a number: \
-         `asia = { id = 3, nodes = [\"10.3.0.1\"] }`",
+        "All regions, each with some node addresses. Regions other than na, eu and apac need an id: `asia = { id = 3, \
+         nodes = [\"10.3.0.1\"] }`",
     ),
     typed(
         "world.secret",
         Form::Secret(SECRET_LETTERS_MIN),
         None,
-        "what all nodes of a world know and nobody else, the same everywhere: `openssl rand -hex 32` draws one; \
-         read anew when the file changes",
+        "Shared cluster secret, identical on all nodes: `openssl rand -hex 32`. Reloaded on change",
     ),
     typed(
         "world.secret_before",
         Form::Secret(SECRET_LETTERS_MIN),
         None,
-        "the former `world.secret`, if that was changed: as long as any node says it, session ids that it has signed are accepted as well; \
-         read anew likewise",
+        "Previous `world.secret`, for rotation. Session ids signed with it stay valid while any node has this set. \
+         Reloaded on change",
     ),
-    typed(
-        "world.proxy",
-        Form::Place(0),
-        None,
-        "where a proxy listens that opens the connections to other regions (HTTP CONNECT); none otherwise",
-    ),
+    typed("world.proxy", Form::Place(0), None, "HTTP CONNECT proxy for connections to other regions"),
     typed(
         "world.failover",
         Form::Word(&["automatic", "operator"]),
         None,
-        "who decides that a region is lost, when the world is founded: by leases, which is the default with three regions or more, \
-         or a person; `sojourn region policy` changes it later",
+        "Failover mode at bootstrap: automatic (lease-based; the default with three or more regions) or operator \
+         (manual). Change with `sojourn region policy`",
     ),
     typed(
         "world.lease",
         Form::Duration(LEASE_MS_MIN, LEASE_MS_MAX),
         Some("10s"),
-        "how long a region may write without hearing of the others, where leases decide, at least five round trips; likewise",
+        "Lease duration at bootstrap: how long an isolated region may accept writes under automatic failover. Allow \
+         at least five round trips. Change with `sojourn region policy`",
     ),
     typed(
         "world.areas",
         Form::Areas,
         None,
-        "the area of every region, if the world never had areas: `europe = [\"eu-west\", \"eu-north\"]`; `sojourn region areas set` \
-         changes them later",
+        "Data residency areas, applied only if the cluster never had any: `europe = [\"eu-west\", \"eu-north\"]`. \
+         Change with `sojourn region areas set`",
     ),
     typed(
         "world.digest_interval",
         Form::Duration(INTERVAL_MS_MIN, u64::MAX),
         Some("1m"),
-        "how often copies of other regions' sessions are compared with what those have",
+        "Anti-entropy interval: how often remote replicas are compared with their primary region",
     ),
     typed(
         "world.sweep_interval",
         Form::Duration(INTERVAL_MS_MIN, u64::MAX),
         Some("1m"),
-        "how often it is found out which ended sessions all regions know of, so that they may be forgotten",
+        "Interval of garbage collection for tombstones that all regions have received",
     ),
     typed(
         "tls.certificate",
         Form::File,
         None,
-        "this node's certificate in PEM, for the name node.sojourn: with it nodes speak TLS with each other and take nobody \
-         without; said on all nodes of a world, or on none; read anew when it changes",
+        "Node certificate (PEM) for the name node.sojourn. Enables and requires mutual TLS between nodes; set on all \
+         nodes or none. Reloaded on change",
     ),
-    typed("tls.key", Form::File, None, "its private key in PEM"),
-    typed(
-        "tls.authority",
-        Form::File,
-        None,
-        "the certificate of the authority that certifies all nodes of the world, in PEM",
-    ),
+    typed("tls.key", Form::File, None, "Private key (PEM) for `tls.certificate`"),
+    typed("tls.authority", Form::File, None, "Certificate (PEM) of the CA that signs all node certificates"),
     typed(
         "client_tls.certificate",
         Form::File,
         None,
-        "the certificate in PEM that clients see, for the names by which they reach the node: with it they can speak TLS on the same \
-         ports, and from other machines have to; read anew when it changes",
+        "Server certificate (PEM) for the host names that clients use. Enables TLS on the same client ports and \
+         requires it from other machines. Reloaded on change",
     ),
-    typed("client_tls.key", Form::File, None, "its private key in PEM"),
+    typed("client_tls.key", Form::File, None, "Private key (PEM) for `client_tls.certificate`"),
     typed(
         "client_tls.authority",
         Form::File,
         None,
-        "with it, clients that speak TLS need a certificate, too: of one of the authorities in this file, in PEM",
+        "CA certificates (PEM) for mutual TLS: TLS clients must present a certificate signed by one of them",
     ),
-    typed(
-        "client_tls.version",
-        Form::Word(&["1.3", "1.2"]),
-        Some("1.3"),
-        "the earliest version of TLS that clients may speak",
-    ),
+    typed("client_tls.version", Form::Word(&["1.3", "1.2"]), Some("1.3"), "Minimum TLS version for clients"),
     typed(
         "sealing.keys",
         Form::File,
         None,
-        "a file with the keys that encrypt sessions of namespaces with `seal`, the same on all nodes of the world: `sojourn keys new` makes \
-         it; read anew when it changes",
+        "Key file for encryption at rest (namespace setting `seal`), identical on all nodes. Create with `sojourn \
+         keys new`. Reloaded on change",
     ),
     typed(
         "geo.database",
         Form::File,
         None,
-        "a MaxMind DB file that says where addresses are, read anew when it changes; built in otherwise",
+        "GeoIP database (MaxMind DB format) that replaces the built-in one. Reloaded on change",
     ),
-    typed("geo.countries", Form::Countries, None, "regions of countries, in place of the default for these countries"),
+    typed(
+        "geo.countries",
+        Form::Countries,
+        None,
+        "Home region by country; overrides the defaults for the listed countries",
+    ),
     key(
         "geo.default",
         Some("na"),
-        "the region of sessions of which nothing is known, or `asked` for the one that was asked",
+        "Home region when the client's location is unknown; `asked` means the region that received the request",
     ),
-    typed("listen.grpc", Form::Listener(GRPC_PORT), Some("127.0.0.1:7400"), "where gRPC clients connect"),
-    typed("listen.resp", Form::Listener(RESP_PORT), Some("127.0.0.1:7401"), "where Redis clients connect"),
+    typed("listen.grpc", Form::Listener(GRPC_PORT), Some("127.0.0.1:7400"), "Listen address for gRPC clients"),
+    typed("listen.resp", Form::Listener(RESP_PORT), Some("127.0.0.1:7401"), "Listen address for Redis clients"),
     typed(
         "listen.http",
         Form::Listener(HTTP_PORT),
         Some("127.0.0.1:7402"),
-        "where probes, metrics and administration are",
+        "Listen address for health probes, metrics and the admin API",
     ),
-    typed("listen.peers", Form::Listener(PEERS_PORT), Some("127.0.0.1:7403"), "where other nodes connect"),
+    typed("listen.peers", Form::Listener(PEERS_PORT), Some("127.0.0.1:7403"), "Listen address for other nodes"),
     typed(
         "resp.cluster",
         Form::Switch,
         Some("false"),
-        "send Redis clients to leaders with -MOVED instead of forwarding",
+        "Redirect Redis clients to shard leaders with -MOVED instead of forwarding their requests",
     ),
     typed(
         "resp.proxy",
         Form::Switch,
         Some("false"),
-        "Redis clients come through a load balancer that sends a PROXY header of version 2",
+        "Expect a PROXY protocol v2 header from a load balancer on Redis connections",
     ),
     typed(
         "resp.primaries",
         Form::Names,
         Some("mymaster"),
-        "names of the primary that clients of Redis Sentinel look for; `SENTINEL MASTERS` lists them",
+        "Primary names that Redis Sentinel clients look up; listed by `SENTINEL MASTERS`",
     ),
-    typed("limits.log_bytes_max", Form::Size, Some("4GiB"), "the most bytes that the log may take"),
+    typed("limits.log_bytes_max", Form::Size, Some("4GiB"), "Maximum size of the write-ahead log"),
     typed(
         "limits.memory_bytes_max",
         Form::Size,
         None,
-        "the most that the fields of sessions may take in memory, the others being on disk; half of the machine's otherwise, or of the \
-         service's limit",
+        "Memory limit for session fields; the rest stay on disk. Default: half of the machine's memory or the \
+         service's memory limit",
     ),
     typed(
         "limits.address_connections_max",
         COUNT,
         None,
-        "the most connections from one address to each port for clients, 0 for no limit; half of what the port takes otherwise",
+        "Maximum connections per client address on each client port; 0 for no limit. Default: half of the port's \
+         limit",
     ),
-    typed("log.format", Form::Word(&["text", "json"]), Some("text"), "how log lines look"),
-    typed("log.level", Form::Levels, Some("info"), "what is logged, such as info,sojourn_consensus::raft=debug"),
+    typed("log.format", Form::Word(&["text", "json"]), Some("text"), "Log format"),
+    typed(
+        "log.level",
+        Form::Levels,
+        Some("info"),
+        "Log level, optionally per module, such as info,sojourn_consensus::raft=debug",
+    ),
     typed(
         "log.slow_after",
         Form::Duration(0, u64::MAX),
         Some("50ms"),
-        "how long a request takes that `sojourn slow` shows, with what it has waited for; 0 for none",
+        "Latency threshold for the slow request log (`sojourn slow`); 0 disables it",
     ),
     key(
         "tracing.otlp",
         None,
-        "where traces of requests go, by OTLP over HTTP, such as http://127.0.0.1:4318; there are none otherwise",
+        "OTLP/HTTP endpoint for request traces, such as http://127.0.0.1:4318. Unset disables tracing",
     ),
-    key("tracing.share", Some("1%"), "the share of requests that are traced, besides those whose callers say so"),
+    key("tracing.share", Some("1%"), "Trace sampling rate, in addition to requests that callers mark as sampled"),
 ];
 
 /// The environment variable of a key: `SOJOURN_LISTEN_RESP` for `listen.resp`.
