@@ -33,15 +33,15 @@ const FOLLOW_EVERY: Duration = Duration::from_secs(1);
 /// How much text is printed at once, in bytes.
 const PRINT_BYTES: usize = 64 << 10;
 
-/// See who did what from where.
+/// Show, verify and export the audit log: who did what, and from where.
 ///
-/// Each node records what is asked of it, so a command is in the log of the node that it was sent to.
+/// Each node logs the requests that it receives, so a command appears in the log of the node that it was sent to.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct AuditArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// Ask all nodes of the region and put their lines in one order
+    /// Query all nodes of the region and merge their entries
     #[arg(long, global = true)]
     all: bool,
     #[command(subcommand)]
@@ -50,30 +50,31 @@ pub struct AuditArgs {
 
 #[derive(Debug, Subcommand)]
 enum Act {
-    /// List the newest lines
+    /// List the most recent entries
     Show {
         #[command(flatten)]
         filters: Filters,
-        /// How many at most
+        /// Maximum number of entries
         #[arg(long, value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..=1_000))]
         limit: u16,
-        /// Go on with what is recorded from now on, until Ctrl-C
+        /// Keep printing new entries until Ctrl-C
         #[arg(short, long)]
         follow: bool,
     },
-    /// Check that nobody has changed, removed or added lines
+    /// Verify the hash chain to detect changed, removed or inserted entries
     ///
-    /// The output ends with the hash of the last line. Note it elsewhere: it shows later that the log was not written anew.
+    /// The output ends with the hash of the last entry. Store it elsewhere: it lets you detect later that the whole log
+    /// was rewritten.
     Verify {
-        /// Check copies instead: files of one or several nodes, or exports
+        /// Verify these files instead: copies of the logs of one or more nodes, or exports
         #[arg(long, value_name = "PATH", num_args = 1..)]
         file: Vec<PathBuf>,
     },
-    /// Write all lines to standard output, oldest first
+    /// Write all entries to standard output, oldest first
     Export {
         #[command(flatten)]
         filters: Filters,
-        /// As a table for spreadsheets instead of lines of JSON
+        /// Write CSV instead of JSON Lines
         #[arg(long)]
         csv: bool,
     },
@@ -82,13 +83,13 @@ enum Act {
 /// Selects lines.
 #[derive(Clone, Debug, Args)]
 struct Filters {
-    /// Only what happened in this time up to now, such as 1h
+    /// Only entries newer than this, such as 1h
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     since: Option<u64>,
-    /// Only what this name did
+    /// Only actions by this user
     #[arg(long, value_name = "NAME")]
     who: Option<String>,
-    /// Only actions that begin so, such as session.
+    /// Only actions with this prefix, such as `session.`
     #[arg(long, value_name = "PREFIX")]
     action: Option<String>,
 }

@@ -22,12 +22,12 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// Make the certificates by which the nodes of a world know each other, and by which clients know them.
+/// Create and renew TLS certificates for nodes and clients.
 ///
-/// `sojourn certs init` creates a certificate authority, once; `sojourn certs node NAME` creates a certificate for a
-/// node, signed by it. Copy a node's NAME.pem and NAME.key and authority.pem to its machine, and set
-/// `tls.certificate`, `tls.key` and `tls.authority` to their paths. authority.key can sign certificates for new
-/// nodes: do not keep it on a node.
+/// Run `sojourn certs init` once to create a certificate authority (CA). Then run `sojourn certs node NAME` for each
+/// node. Copy NAME.pem, NAME.key and the CA certificate authority.pem to the node, and set `tls.certificate`, `tls.key`
+/// and `tls.authority` to their paths. Do not keep the CA key authority.key on a node: anyone who has it can issue node
+/// certificates.
 #[derive(Debug, Args)]
 pub struct CertsArgs {
     #[command(subcommand)]
@@ -36,56 +36,56 @@ pub struct CertsArgs {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Make an authority: authority.pem and authority.key
+    /// Create a certificate authority (CA): authority.pem and authority.key
     Init(OutputDirectory),
-    /// Make a certificate for a node: NAME.pem and NAME.key; existing files are replaced
+    /// Issue a certificate for mutual TLS between nodes: NAME.pem and NAME.key; overwrites existing files
     Node {
-        /// What its files are called, such as na-1
+        /// Base name of the files, such as na-1
         name: String,
         #[command(flatten)]
         place: OutputDirectory,
     },
-    /// Make a certificate that a node shows to clients: NAME.pem and NAME.key; existing files are replaced
+    /// Issue a server certificate for client connections: NAME.pem and NAME.key; overwrites existing files
     ///
     /// Set `client_tls.certificate` and `client_tls.key` to their paths, and give authority.pem to the clients.
     Server {
-        /// What its files are called, such as na-1-clients
+        /// Base name of the files, such as na-1-clients
         name: String,
-        /// A name or address by which clients reach the node; may be repeated
+        /// Host name or IP address that clients use to reach the node; repeatable
         #[arg(long, required = true, value_name = "NAME")]
         host: Vec<String>,
         #[command(flatten)]
         place: OutputDirectory,
     },
-    /// Make a certificate for a client: NAME.pem and NAME.key; existing files are replaced
+    /// Issue a client certificate: NAME.pem and NAME.key; overwrites existing files
     ///
-    /// Clients need one where `client_tls.authority` is set to authority.pem.
+    /// Clients need one if `client_tls.authority` is set to authority.pem (mutual TLS).
     Client {
-        /// What its files are called, such as shop
+        /// Base name of the files, such as shop
         name: String,
         #[command(flatten)]
         place: OutputDirectory,
     },
-    /// Show what certificates are for and when they end
+    /// Show the purpose and expiry date of certificates
     Show {
-        /// Files with certificates; all of --dir otherwise
+        /// Certificate files [default: all in --dir]
         files: Vec<PathBuf>,
-        /// Where the files are
+        /// Certificate directory
         #[arg(long, default_value = "certs")]
         dir: PathBuf,
-        /// How to print it
+        /// Output format
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
-    /// Make those certificates anew that end soon, with the same names; nodes read them without a restart
+    /// Renew certificates that expire soon, keeping their names; nodes reload them without a restart
     ///
-    /// Those that others than `sojourn certs` have certified stay, and are named.
-    /// Run it every day where the authority's key is, and copy what it made to the nodes.
+    /// Certificates that `sojourn certs` did not issue are listed and left unchanged. Run this daily on the machine
+    /// that has the CA key, and copy the renewed files to the nodes.
     Renew {
-        /// How long before the end
+        /// Renew certificates that expire within this time
         #[arg(long, value_name = "DURATION", default_value = "30d", value_parser = duration)]
         within: u64,
-        /// Make all of them anew: after a change of the authority
+        /// Renew all certificates, for example after replacing the CA
         #[arg(long)]
         all: bool,
         #[command(flatten)]
@@ -95,10 +95,10 @@ enum Command {
 
 #[derive(Debug, Args)]
 struct OutputDirectory {
-    /// Where the files are
+    /// Certificate directory
     #[arg(long, default_value = "certs")]
     dir: PathBuf,
-    /// How many days the certificate is good for
+    /// Validity period in days
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
 }

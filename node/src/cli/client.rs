@@ -44,7 +44,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 /// Selects the nodes to ask.
 #[derive(Clone, Debug, clap::Args)]
 pub struct NodeArgs {
-    /// The node to ask, by its HTTP address; of several, the first that is up
+    /// HTTP address of the node to contact; with several, the first reachable one is used
     #[arg(long, global = true, value_name = "HOST:PORT,...", env = "SOJOURN_NODE", default_value = NODES,
           value_delimiter = ',', hide_env_values = true, help_heading = HEADING)]
     node: Vec<String>,

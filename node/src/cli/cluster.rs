@@ -19,7 +19,7 @@ use sojourn_admin::api::{AddMember, Added, Addresses, Done, Member, Rebalance, R
 use sojourn_core::clock::is_off;
 use sojourn_gateway::notation::about;
 
-/// Look at the region's nodes and Raft groups, and change them.
+/// Inspect and manage the nodes, shards and Raft groups of one region.
 #[derive(Debug, Args)]
 pub struct ClusterArgs {
     #[command(flatten)]
@@ -30,56 +30,57 @@ pub struct ClusterArgs {
 
 #[derive(Debug, Subcommand)]
 enum Act {
-    /// Show the Raft groups: who leads, who follows, how far behind
+    /// Show each Raft group with its leader, followers and replication lag
     Status(Shown),
-    /// Show the nodes: their state, what they lead, where they are
+    /// Show each node with its state, leaderships and addresses
     Members(Shown),
-    /// Reserve a number for a node that joins
+    /// Reserve a node id for a new node
     ///
-    /// The node is then started on its own machine, as the answer says.
+    /// The output shows how to start the node on its machine.
     AddNode {
-        /// The new node's name, such as na-3
+        /// Name of the new node, such as na-3
         name: String,
-        /// Where other nodes will reach it
+        /// Its advertised address for other nodes
         #[arg(long, value_name = "HOST:PORT")]
         peers: String,
-        /// Where Redis clients will reach it
+        /// Its advertised address for Redis clients
         #[arg(long, value_name = "HOST:PORT")]
         resp: String,
-        /// Where gRPC clients will reach it
+        /// Its advertised address for gRPC clients
         #[arg(long, value_name = "HOST:PORT")]
         grpc: String,
-        /// Where its probes and administration will be
+        /// Its advertised address for health probes and the admin API
         #[arg(long, value_name = "HOST:PORT")]
         http: String,
         #[command(flatten)]
         plan: PlanArgs,
     },
-    /// Move leaders and replicas away from a node, so that it can be stopped or removed
+    /// Move leaders and replicas off a node, so that it can be stopped or removed
     ///
-    /// Leaders move at once, replicas as far as other nodes can take them. What will move and what stays is said first.
+    /// Leadership moves immediately. Replicas move only if other nodes can take them. The command first prints what
+    /// will move and what will stay.
     Drain(drain::DrainArgs),
-    /// Show what is being moved between nodes and shards; pause it or limit its speed
+    /// Show the progress of rebalancing between nodes and shards; pause, resume or throttle it
     Rebalance(RebalanceArgs),
-    /// Move slots from one shard to another while they are used
+    /// Move slots from one shard to another (online resharding)
     MoveSlots(MoveSlotsArgs),
-    /// Spread the slots over so many shards: nodes with more threads can work on more of them at once
+    /// Spread the slots over a number of shards; nodes with more threads can serve more shards in parallel
     Spread(SpreadArgs),
-    /// Say how many nodes the region should have by its load, for autoscalers
+    /// Recommend a node count for the region's current load, for autoscalers
     Advice(Shown),
-    /// Say in which order to restart the nodes
+    /// Print the order in which to restart the nodes in a rolling restart
     RestartPlan(Shown),
-    /// Say whether the node that is asked can be stopped now, without taking a majority away
+    /// Check whether the contacted node can be stopped now without losing quorum
     OkToStop(ok_to_stop::OkToStopArgs),
-    /// Look at an upgrade to another build, or end it
+    /// Show the status of a rolling upgrade, or finalize it
     Upgrade(UpgradeArgs),
-    /// Forget a node for good, after it was drained
+    /// Permanently remove a drained node from the region
     RemoveNode(drain::RemoveArgs),
-    /// Give the lead of a Raft group to another node
+    /// Transfer the leadership of a Raft group to another node
     TransferLeader {
-        /// `system`, or a shard's number
+        /// `system`, or a shard number
         group: String,
-        /// The name or number of the node that shall lead
+        /// Name or id of the new leader
         to: String,
     },
 }

@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 
 const EXAMPLES: &str = "\
 Examples:
-  sojourn config check node.toml                # all that is wrong with it, with lines
-  sojourn config show --effective node.toml     # every key with the value that holds";
+  sojourn config check node.toml                # report every error with its line number
+  sojourn config show --effective node.toml     # print the effective value of every key";
 
-/// Check a configuration, or show what holds and where it is said
+/// Validate a configuration, or show its values and their sources
 ///
-/// Variables of the environment override the file here as they do for `sojourn serve`.
+/// Environment variables override the file, as they do for `sojourn serve`.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct ConfigArgs {
@@ -24,19 +24,19 @@ pub struct ConfigArgs {
 
 #[derive(Debug, Subcommand)]
 enum Act {
-    /// Say all that is wrong with a configuration
+    /// Validate a configuration and report every error
     Check {
-        /// The file; that of the package otherwise, /etc/sojourn/node.toml
+        /// Configuration file [default: /etc/sojourn/node.toml]
         file: Option<PathBuf>,
     },
-    /// Show what is configured, and where each value is from
+    /// Show the configured values and the source of each
     Show {
-        /// The file; that of the package otherwise, /etc/sojourn/node.toml
+        /// Configuration file [default: /etc/sojourn/node.toml]
         file: Option<PathBuf>,
-        /// Show all keys with the values that hold, also those that nobody has given
+        /// Show the effective value of every key, including defaults
         #[arg(long)]
         effective: bool,
-        /// How to print it
+        /// Output format
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
@@ -45,10 +45,10 @@ enum Act {
 /// The output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 enum Format {
-    /// A file that can be used again, without secrets
+    /// A reusable configuration file, without secrets
     #[default]
     Toml,
-    /// For programs: a value and its place by key
+    /// The value and source of each key
     Json,
 }
 

@@ -19,7 +19,7 @@ use std::{
 /// Whether to ask.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct ConsentArgs {
-    /// Do not ask whether to do it
+    /// Skip the confirmation prompt
     #[arg(long)]
     yes: bool,
 }
@@ -27,10 +27,10 @@ pub struct ConsentArgs {
 /// Whether to do it at all.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct PlanArgs {
-    /// Only show what would happen
+    /// Print the plan without changing anything
     #[arg(long)]
     pub dry_run: bool,
-    /// How to print that
+    /// Output format of the plan
     #[arg(short, long, value_enum, default_value_t, requires = "dry_run")]
     output: Format,
 }

@@ -17,10 +17,10 @@ use std::{
 /// Whether to wait until it is done.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct FollowArgs {
-    /// Wait until it is done, as on a terminal
+    /// Wait for completion (the default on a terminal)
     #[arg(long, conflicts_with = "no_wait")]
     wait: bool,
-    /// Do not wait until it is done
+    /// Return without waiting for completion
     #[arg(long)]
     no_wait: bool,
 }

@@ -24,13 +24,14 @@ use std::{
 
 const EXAMPLES: &str = "\
 Examples:
-  sojourn keys new /etc/sojourn/keys       # then copy the file to every node, named in `sealing.keys`
-  sojourn namespace set shop --seal true   # encrypts what is there, too
-  sojourn keys show                        # which node has which key, and what needs it";
+  sojourn keys new /etc/sojourn/keys       # copy the file to every node and set `sealing.keys`
+  sojourn namespace set shop --seal true   # also encrypts existing sessions
+  sojourn keys show                        # which nodes have each key, and which sessions need it";
 
-/// Manage the keys that encrypt sessions before they are stored.
+/// Manage the keys for encryption at rest.
 ///
-/// Whoever loses a key loses the sessions that it encrypts: keep a copy of the file apart from the nodes and from the backups.
+/// If you lose a key, you lose the sessions that it encrypts. Keep a copy of the key file separate from the nodes and
+/// the backups.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct KeysArgs {
@@ -42,18 +43,18 @@ pub struct KeysArgs {
 
 #[derive(Debug, Subcommand)]
 enum Act {
-    /// Put a new key in front of those in a file, which is made if it is missing
+    /// Generate a key and add it at the top of a key file, creating the file if needed
     ///
-    /// The key begins to encrypt by itself, once every node of every region has it. The others go on opening what they have
-    /// encrypted.
+    /// The new key becomes the active encryption key once every node in every region has it. Older keys still decrypt
+    /// the data that they encrypted.
     New {
-        /// The file
+        /// Key file
         file: PathBuf,
-        /// The key's name: 1 to 32 letters, digits or any of `_ - .`; the date unless said
+        /// Key name: 1 to 32 letters, digits or any of `_ - .` [default: the current date]
         #[arg(long)]
         name: Option<String>,
     },
-    /// Show which nodes have which keys, and how many sessions need each
+    /// Show which nodes have each key, and how many sessions depend on it
     Show(Shown),
 }
 

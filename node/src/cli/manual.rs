@@ -11,12 +11,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Write man pages and completions for bash, zsh and fish into a directory
+/// Generate man pages and shell completions for bash, zsh and fish
 ///
-/// The directory is laid out like /usr/share, so `sojourn manual /usr/local/share` installs them on this machine.
+/// The output has the layout of /usr/share, so `sojourn manual /usr/local/share` installs it on this machine.
 #[derive(Debug, Args)]
 pub struct ManualArgs {
-    /// Where to write them, such as /usr/local/share
+    /// Output directory, such as /usr/local/share
     #[arg(value_name = "DIRECTORY")]
     directory: PathBuf,
 }

@@ -31,10 +31,10 @@ Examples:
   sojourn migrate advance shop
   sojourn migrate rollback shop --to 1";
 
-/// Move an application's sessions from another store to Sojourn, and back, while its users stay logged in.
+/// Migrate an application's sessions from another store to Sojourn, or back, while users stay logged in.
 ///
-/// The application is pointed at Sojourn once, in phase 1. From then on each phase is one command, and can be taken back
-/// without losing a session.
+/// You point the application at Sojourn once, in phase 1. Each later phase takes one command and can be rolled back.
+/// docs/migration.md describes the five phases.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct MigrateArgs {
@@ -46,85 +46,85 @@ pub struct MigrateArgs {
 
 #[derive(Debug, Subcommand)]
 enum Act {
-    /// Begin: Sojourn passes requests of the namespace on to the old store
+    /// Start a migration: Sojourn proxies the namespace's requests to the old store
     Start {
-        /// The namespace, without sessions of its own
+        /// Namespace to migrate; it must not have sessions of its own
         namespace: String,
         #[command(flatten)]
         store: Flags<OldStore>,
-        /// 1, or 5 to move from Sojourn to that store by rolling back
+        /// Initial phase: 1, or 5 to migrate from Sojourn to the other store by rolling back
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=5))]
         phase: u8,
-        /// Only check that every node can use the store, and that nobody would be logged out
+        /// Only run the preflight checks: every node can use the store, and no user would be logged out
         #[arg(long)]
         dry_run: bool,
-        /// Begin although the check finds obstacles
+        /// Start even if the preflight checks fail
         #[arg(long, conflicts_with = "dry_run")]
         force: bool,
         #[command(flatten)]
         consent: ConsentArgs,
-        /// How to print it
+        /// Output format
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
-    /// Show how far migrations are, and what the next phase waits for
+    /// Show the progress of migrations and what blocks the next phase
     Status {
-        /// The namespace; all that move if it is not given
+        /// Namespace [default: all that are being migrated]
         namespace: Option<String>,
         #[command(flatten)]
         shown: Shown,
     },
-    /// Begin the next phase
+    /// Advance to the next phase
     Advance {
-        /// The namespace
+        /// Namespace
         namespace: String,
-        /// The share of the sessions that both stores have in phase 2; there it changes that alone
+        /// Percentage of sessions written to both stores in phase 2; if already in phase 2, change only the percentage
         #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(0..=100))]
         percent: Option<u8>,
-        /// Go on although something speaks against it
+        /// Advance even if the conditions for the next phase are not met
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         consent: ConsentArgs,
     },
-    /// Return to an earlier phase, as soon as the old store has everything
+    /// Roll back to an earlier phase, once the old store has caught up
     #[command(visible_alias = "roll-back")]
     Rollback {
-        /// The namespace
+        /// Namespace
         namespace: String,
-        /// The phase to return to, or the present one to stay there after all [default: the one before]
+        /// Target phase; the current phase cancels a pending rollback [default: the previous phase]
         #[arg(long, value_name = "PHASE", value_parser = clap::value_parser!(u8).range(1..=5))]
         to: Option<u8>,
         #[command(flatten)]
         consent: ConsentArgs,
     },
-    /// Pause copying older sessions
+    /// Pause the backfill of older sessions
     Pause {
-        /// The namespace
+        /// Namespace
         namespace: String,
     },
-    /// Resume copying
+    /// Resume the backfill
     Resume {
-        /// The namespace
+        /// Namespace
         namespace: String,
     },
-    /// Compare all sessions in both stores, and mend what differs in the one that does not answer
+    /// Compare all sessions in both stores, and repair differences in the store that is not serving reads
     Verify {
-        /// The namespace
+        /// Namespace
         namespace: String,
-        /// Compare only about so many, and change nothing
+        /// Compare a sample of about this many sessions, and repair nothing
         #[arg(long)]
         sessions: Option<u64>,
     },
-    /// List what the old store has that cannot move, as lines of JSON with ids and reasons
+    /// List entries of the old store that cannot be migrated, as JSON Lines with ids and reasons
     Unreadable {
-        /// The namespace
+        /// Namespace
         namespace: String,
     },
-    /// End the migration: in phase 5 Sojourn keeps all sessions, in phase 1 the old store does
+    /// Finish the migration in phase 5 (Sojourn keeps the sessions), or abort it in phase 1 (the old store does)
     #[command(visible_alias = "abort")]
     Finish {
-        /// The namespace
+        /// Namespace
         namespace: String,
         #[command(flatten)]
         consent: ConsentArgs,
@@ -140,9 +140,9 @@ const OWN: [(&str, &str, &str); 2] = [
     (
         "client_prefix",
         "TEXT",
-        "What the application's Redis client puts before an id when it talks to Sojourn [the store's own prefix, or sess:]",
+        "Key prefix that the application's Redis client uses with Sojourn [default: the old store's prefix, or sess:]",
     ),
-    ("rate", "COUNT", "How many sessions are copied per second at most [no limit]"),
+    ("rate", "COUNT", "Maximum number of sessions backfilled per second [default: no limit]"),
 ];
 
 impl Table for OldStore {
@@ -150,7 +150,7 @@ impl Table for OldStore {
         let settings = sojourn_migrate::SETTINGS.iter().map(|setting| (setting.name, setting.value, setting.help));
         settings.chain(OWN).map(|(name, value, help)| {
             let arg = Arg::new(name).long(name.replace('_', "-")).value_name(value).help(help);
-            arg.help_heading("The old store").required(name == "url").allow_hyphen_values(true)
+            arg.help_heading("Old store").required(name == "url").allow_hyphen_values(true)
         })
     }
 }

@@ -43,14 +43,14 @@ use std::ffi::OsString;
 
 const EXIT_CODES: &str = "\
 Exit codes:
-  0  done
-  1  failed; the text says why and what to do
-  2  an argument was not understood
-`sojourn doctor` has its own.";
+  0  success
+  1  failure; the error message gives the cause and the fix
+  2  invalid arguments
+`sojourn doctor` has its own exit codes.";
 
-/// A session store for web applications: durable on a quorum of nodes, usable with any Redis client.
+/// A replicated, multi-region session store for web applications that speaks the Redis protocol.
 ///
-/// `sojourn dev` starts a whole world on this machine, without configuration, and shows how to use it.
+/// To try it, run `sojourn dev`: it starts a local cluster without configuration and prints how to connect.
 #[derive(Debug, Parser)]
 #[command(name = "sojourn", version, after_help = EXIT_CODES)]
 #[command(subcommand_required = true, arg_required_else_help = true)]

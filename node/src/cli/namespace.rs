@@ -24,11 +24,11 @@ Examples:
   sojourn namespace set shop --stay area
   sojourn namespace show shop -o json";
 
-/// Create, change and list namespaces: one for each application, with its own lifetimes, limits and password.
+/// Manage namespaces: one per application, each with its own timeouts, limits and password.
 ///
-/// What is created, changed or dropped through a node of one region holds in all regions of its world.
+/// Namespaces are cluster-wide: a change made through any node applies in all regions.
 ///
-/// A Redis client chooses a namespace by AUTH name password or by SELECT db. Without either it uses `default`, which
+/// A Redis client selects a namespace with `AUTH name password` or `SELECT db`. Otherwise it uses `default`, which
 /// accepts only clients on the node's own machine until it has a password.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -43,7 +43,7 @@ pub struct NamespaceArgs {
 enum Act {
     /// Create a namespace
     Create {
-        /// Its name: 1 to 64 letters, digits, `_` or `-`
+        /// Namespace name: 1 to 64 letters, digits, `_` or `-`
         name: String,
         #[command(flatten)]
         settings: Flags<Settings>,
@@ -52,18 +52,18 @@ enum Act {
         #[command(flatten)]
         wait: WaitArgs,
     },
-    /// Change settings of a namespace; what is not named stays
+    /// Change the settings of a namespace; omitted settings keep their values
     ///
-    /// With --stay it waits until all regions hold what they may and nothing else. Ctrl-C ends only the waiting, and the same
-    /// command waits again.
+    /// With --residency, the command waits until every region stores exactly the sessions that it is allowed to. Ctrl-C
+    /// stops the wait but not the change; run the same command to wait again.
     Set {
-        /// Its name
+        /// Namespace name
         name: String,
         #[command(flatten)]
         settings: Flags<Settings>,
         #[command(flatten)]
         password: password::PasswordArgs,
-        /// Remove the password: then only clients on the nodes' own machines are accepted
+        /// Remove the password; only clients on a node's own machine are then accepted
         #[arg(long, conflicts_with = "password")]
         no_password: bool,
         #[command(flatten)]
@@ -73,23 +73,23 @@ enum Act {
     },
     /// Show all settings of a namespace
     Show {
-        /// Its name
+        /// Namespace name
         name: String,
         #[command(flatten)]
         shown: Shown,
     },
-    /// Show what each region keeps of a namespace and why, and what goes between areas
+    /// Show a data residency report: what each region stores and why, and what crosses between areas
     Where {
-        /// Its name
+        /// Namespace name
         name: String,
         #[command(flatten)]
         shown: Shown,
     },
     /// List namespaces
     List(Shown),
-    /// Drop a namespace and destroy its sessions
+    /// Delete a namespace and all its sessions
     Drop {
-        /// Its name
+        /// Namespace name
         name: String,
         #[command(flatten)]
         consent: ConsentArgs,
@@ -104,11 +104,11 @@ impl Table for Settings {
     fn flags() -> impl Iterator<Item = Arg> {
         SETTINGS.iter().map(|setting| {
             let default = (setting.show)(&sojourn_core::policy::Policy::default());
-            let default = if default.is_empty() { String::new() } else { format!(" [if never set: {default}]") };
+            let default = if default.is_empty() { String::new() } else { format!(" [initial value: {default}]") };
             Arg::new(setting.name)
                 .long(setting.name.replace('_', "-"))
                 .value_name(setting.value)
-                .help_heading("Settings, with durations such as 30m or 14d and sizes such as 100KiB")
+                .help_heading("Settings (durations such as 30m or 14d, sizes such as 100KiB)")
                 .help(format!("{}{default}", setting.help))
         })
     }

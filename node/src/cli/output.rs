@@ -13,12 +13,12 @@ pub const OVERWRITE: &str = "\r\x1b[K";
 /// The output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 pub enum Format {
-    /// Aligned columns for people.
+    /// Human-readable.
     #[default]
     Table,
-    /// JSON with stable names for programs.
+    /// JSON with stable field names.
     Json,
-    /// The same as YAML.
+    /// YAML with the same fields.
     Yaml,
 }
 

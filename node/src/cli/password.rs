@@ -13,7 +13,7 @@ const VARIABLE: &str = "SOJOURN_NAMESPACE_PASSWORD";
 /// Whether to set a password.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct PasswordArgs {
-    /// Set a password: from SOJOURN_NAMESPACE_PASSWORD, else asked for, else the first line of standard input
+    /// Set a password, read from SOJOURN_NAMESPACE_PASSWORD, else a prompt, else the first line of standard input
     #[arg(long)]
     password: bool,
 }

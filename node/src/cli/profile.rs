@@ -21,19 +21,19 @@ use tokio_rustls::{
 };
 
 /// Where help lists these flags, apart from those of each command.
-pub const HEADING: &str = "Which world to ask";
+pub const HEADING: &str = "Connection options";
 
 /// Names a world and whoever asks.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct WhoArgs {
-    /// A world of the file `~/.config/sojourn/worlds.toml`, with its nodes and a login
+    /// Cluster ("world") to connect to: a profile with nodes and credentials in `~/.config/sojourn/worlds.toml`
     #[arg(long, global = true, value_name = "NAME", env = "SOJOURN_WORLD", hide_env_values = true, help_heading = HEADING)]
     world: Option<String>,
-    /// Who asks; the password comes from SOJOURN_PASSWORD or is asked for, a token from SOJOURN_TOKEN
+    /// User to authenticate as; the password is read from SOJOURN_PASSWORD or a prompt, a token from SOJOURN_TOKEN
     #[arg(id = "as", long = "as", global = true, value_name = "USER", env = "SOJOURN_USER", hide_env_values = true,
           help_heading = HEADING)]
     user: Option<String>,
-    /// Who certifies the nodes, in PEM; the machine's authorities otherwise
+    /// CA certificate (PEM) for verifying the nodes [default: the system trust store]
     #[arg(long, global = true, value_name = "FILE", env = "SOJOURN_AUTHORITY", hide_env_values = true, help_heading = HEADING)]
     authority: Option<PathBuf>,
 }

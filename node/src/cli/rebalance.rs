@@ -9,10 +9,10 @@ use sojourn_gateway::notation::{parse_size, show_size};
 /// The arguments of `rebalance`.
 #[derive(Debug, Args)]
 pub struct RebalanceArgs {
-    /// Pause: move no more replicas to balance nodes or to drain one; moves under way are finished
+    /// Pause replica moves for rebalancing and draining; moves in progress complete
     #[arg(long, conflicts_with = "resume")]
     pause: bool,
-    /// Resume moving replicas
+    /// Resume replica moves
     #[arg(long)]
     resume: bool,
     /// Limit the bytes per second that each node sends to new replicas, such as 10MiB; 0 for no limit

@@ -15,7 +15,7 @@ use super::{
 use clap::{Args, Subcommand};
 use sojourn_admin::api::{Degrees, Route, RouteOf};
 
-/// Look at the regions of the world, and decide over them.
+/// Inspect and manage regions: failover, failback, draining and data residency areas.
 #[derive(Debug, Args)]
 pub struct RegionArgs {
     #[command(flatten)]
@@ -26,48 +26,49 @@ pub struct RegionArgs {
 
 #[derive(Debug, Subcommand)]
 enum Act {
-    /// Show each region: who writes to its sessions, under which epoch, what may be missing
+    /// Show each region's state, acting primary, epoch and possible data loss
     #[command(alias = "list")]
     Status(Shown),
-    /// Show the areas, within which the sessions of some namespaces stay, or name them
+    /// Show or define the areas (groups of regions) used for data residency
     Areas(areas::AreasArgs),
-    /// Take the right to write from a region and give it to others
+    /// Fail a region over: fence it and make other regions primary for its sessions
     ///
-    /// Its leases must expire first, and a region without leases must give up the right by itself. With --force
-    /// nobody waits for that: use it only if the region is certainly down, or if its latest writes may be settled
-    /// later, when it returns.
+    /// The failover waits until the region's leases expire or, without leases, until the region steps down. --force
+    /// skips the wait. Use it only if the region is certainly down, or if its latest writes can wait to be reconciled
+    /// when it returns. docs/guarantees.md lists what a failover can lose.
     ///
-    /// Regions agree on this by majority. If too few of them answer, as when one of two is lost, the others go on
-    /// without them with --force. Say it on one side of a cut only: if both do, one of them gives up what it agreed on.
+    /// A failover needs a quorum of regions. Without one, as when one of two regions is lost, --force makes the
+    /// remaining regions continue alone. Use --force on one side of a network partition only. Forcing both causes split
+    /// brain, and one side's metadata changes are discarded.
     Failover(failover::FailOverArgs),
-    /// Give a region that has returned and was reconciled its own sessions back
+    /// Make a region primary for its own sessions again, after it has returned and been reconciled
     Failback(failover::FailBackArgs),
-    /// Take a region out of the world that is gone for good
+    /// Permanently remove a lost region from the cluster
     ///
-    /// Others must write its sessions already, and go on doing so. Its nodes can never come back with their data, and
-    /// what only they had written is lost. The others stop remembering ended sessions for it.
+    /// The region must already be failed over; the acting primaries keep its sessions. Its nodes can never rejoin with
+    /// their data, and its unreplicated writes are lost. The other regions stop retaining tombstones for it.
     Forget(failover::ForgetArgs),
-    /// Move the sessions of a region to other regions
+    /// Move all sessions of a region to other home regions
     ///
-    /// New sessions get another home region. Each existing session moves to the nearest region that accepts it, or to
-    /// the region that uses it most if its namespace lets sessions travel. Sessions that no other region may hold
-    /// stay. Clients can read and write in the meantime; `sojourn region status` shows how many sessions are left.
+    /// New sessions get another home region. Each existing session moves to the nearest region that accepts it or, if
+    /// its namespace has rehoming enabled, to the region that uses it most. Sessions that no other region may store
+    /// remain. Reads and writes continue during the drain; `sojourn region status` shows how many sessions are left.
     Drain(drain::DrainArgs),
-    /// Change who decides that a region is lost, how long leases last, and how much is remembered for a region
+    /// Change the failover mode, the lease duration and the tombstone limit
     Policy(policy::PolicyArgs),
-    /// Show writes of a region that lost against those of other regions
+    /// Show the conflict log: writes that conflicted with writes in another region
     ///
-    /// A region that was lost and returns may have written what no other region had. If others have written to the
-    /// same session since, one value is kept, and both are recorded for 90 days. With `-o json` both values are shown
-    /// in full, in one list that is written page by page. Ids are credentials, so a hash is shown instead, as in
-    /// `sojourn session list`.
+    /// A region that returns after a failover may have unreplicated writes. If another region has written the same
+    /// session since, one value wins, and the conflict log keeps both for 90 days. `-o json` prints both values in
+    /// full, as one list that is streamed page by page. Session ids are credentials, so the output shows their hashes,
+    /// as `sojourn session list` does.
     Conflicts(conflicts::ConflictsArgs),
-    /// Explain in which region a new session of a client would be at home
+    /// Explain which home region a new session from a client address would get
     ///
-    /// The table of countries decides, then the nearest region, then the default. They are set by the keys
-    /// `geo.countries`, `geo.default`, `geo.database` and `region.coordinates` of the node that is asked.
+    /// The country table decides first, then the nearest region, then the default region. The contacted node's
+    /// `geo.countries`, `geo.default`, `geo.database` and `region.coordinates` configure this.
     Route {
-        /// The client's address, such as 81.2.69.142
+        /// Client IP address, such as 81.2.69.142
         address: String,
         #[command(flatten)]
         shown: Shown,

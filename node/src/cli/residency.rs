@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 /// Whether to wait. Scripts wait, too: what they do next may rely on where sessions are.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct WaitArgs {
-    /// Do not wait until all regions have followed a change of where sessions stay
+    /// Return without waiting for all regions to apply a data residency change
     #[arg(long)]
     no_wait: bool,
 }

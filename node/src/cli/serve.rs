@@ -12,14 +12,14 @@ use std::path::{Path, PathBuf};
 
 /// Run one node.
 ///
-/// Every key of the configuration is a flag here, a variable in the environment and a key in the file; a flag wins over the
-/// environment, the environment over the file. An unknown key is an error. `sojourn config check` says what is wrong with a file.
+/// Every configuration key can be set by a flag, an environment variable or the configuration file, in that order of
+/// precedence. An unknown key is an error. Use `sojourn config check` to validate a file.
 #[derive(Debug, Args)]
 pub struct ServeArgs {
-    /// Read this TOML file
+    /// Configuration file (TOML)
     #[arg(long, value_name = "FILE")]
     config: Option<String>,
-    /// Print all keys with the values that would hold, as TOML, and exit
+    /// Print the effective configuration as TOML and exit
     #[arg(long)]
     print_config: bool,
     // Set by `sojourn dev`: the node ends when its parent process, which has this pid, ends.
@@ -44,7 +44,7 @@ impl Table for Keys {
                 .long(flag_name(key.name))
                 .value_name("VALUE")
                 .help(format!("{} [{}{default}]", key.help, environment_name(key.name)))
-                .help_heading("Keys of the configuration")
+                .help_heading("Configuration keys")
                 // Switches may be given without a value: `--insecure`.
                 .num_args(if key.is_switch() { 0..=1 } else { 1..=1 })
                 .default_missing_value("true")

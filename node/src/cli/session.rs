@@ -27,16 +27,17 @@ Examples:
   sojourn session trace sess:5f2c...
   sojourn session revoke 7";
 
-/// Look at sessions and end them.
+/// Inspect, delete and revoke sessions.
 ///
-/// An id is a credential: whoever has it is logged in. So lists show a hash of the id, which is the same on every
-/// node, unless --show-ids is given. The other commands take that hash in place of the id. Ids are never in URLs or logs.
+/// A session id is a credential: anyone who has it is logged in. Listings therefore show a hash of the id unless you
+/// pass --show-ids. The hash is the same on every node, and the other subcommands accept it in place of the id. Ids
+/// never appear in URLs or logs.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct SessionArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// The namespace to look in
+    /// Namespace of the sessions
     #[arg(short, long, global = true, value_name = "NAME", default_value = "default")]
     namespace: String,
     #[command(subcommand)]
@@ -47,20 +48,20 @@ pub struct SessionArgs {
 enum Act {
     /// Show one session
     Get {
-        /// Its id, with bytes that are not text written as \xNN
+        /// Session id; write non-text bytes as \xNN
         id: String,
-        /// Show its fields too
+        /// Also show the session's fields
         #[arg(long)]
         values: bool,
-        /// How to print it
+        /// Output format
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
-    /// Tell what became of a session: why somebody was logged out, and what each region knows of it
+    /// Explain what happened to a session: why its user was logged out, and its state in each region
     Trace {
-        /// Its id
+        /// Session id
         id: String,
-        /// How to print it
+        /// Output format
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
@@ -68,13 +69,13 @@ enum Act {
     List {
         #[command(flatten)]
         which: Filters,
-        /// How many at most; 0 for all
+        /// Maximum number of sessions; 0 for all
         #[arg(long, value_name = "COUNT", default_value_t = 100)]
         limit: u64,
-        /// Show ids as they are; each is a credential
+        /// Show session ids instead of hashes; ids are credentials
         #[arg(long)]
         show_ids: bool,
-        /// How to print it
+        /// Output format
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
         #[command(flatten)]
@@ -84,61 +85,62 @@ enum Act {
     Count {
         #[command(flatten)]
         which: Filters,
-        /// How to print it
+        /// Output format
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
         #[command(flatten)]
         watch: WatchArgs,
     },
-    /// Show how many sessions each namespace has, and how large they are
+    /// Show the number and size of sessions in each namespace
     Stats(Shown),
-    /// End a session for good; whoever had it is logged out
+    /// Delete a session, which logs its user out
     Destroy {
-        /// Its id
+        /// Session id
         id: String,
     },
-    /// End what a flood has left: sessions that name no user, were saved once and never used again
+    /// Clean up after a session flood: delete sessions that have no user, were saved once and never used again
     ///
-    /// Only those whose home is the region that is asked. How many they are is said first.
+    /// This affects only sessions whose home is the contacted region. The command prints their number first.
     Prune(prune::PruneArgs),
-    /// End all sessions of a user in all regions, and refuse logins that have begun already
+    /// Log a user out everywhere: delete their sessions in all regions and reject logins already in progress
     ///
-    /// Regions that do not answer end the sessions as soon as they can be reached. The output says which those are, and
-    /// for how long they may still answer for the sessions.
+    /// An unreachable region deletes the sessions as soon as it is reachable again. The output lists such regions and
+    /// how long they may still serve the sessions.
     Revoke {
-        /// The user
+        /// User whose sessions to revoke
         user: String,
-        /// A session that stays, by its id; may be repeated
+        /// Id of a session to keep; repeatable
         #[arg(long, value_name = "ID", conflicts_with = "wait")]
         except: Vec<String>,
-        /// Wait this long for regions that do not answer, at most 10s
+        /// Time to wait for unreachable regions, at most 10s
         #[arg(long, value_name = "DURATION", value_parser = duration)]
         wait: Option<u64>,
-        /// How to print it
+        /// Output format
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
     /// Move a session to another home region, which then orders its writes
     ///
-    /// Every region can read and write it in the meantime. The command ends when the new home region has taken over.
+    /// All regions can read and write the session during the move. The command returns when the new home region has
+    /// taken over.
     Move {
-        /// Its id
+        /// Session id
         id: String,
-        /// The region's name
+        /// New home region
         #[arg(long, value_name = "REGION")]
         to: String,
-        /// Move it also if it leaves the area in which the namespace's sessions stay; the audit log says so
+        /// Allow the move even if the session leaves its data residency area; recorded in the audit log
         #[arg(long)]
         leave_area: bool,
     },
-    /// Show in how long a session ends, or set that
+    /// Show or set a session's time to live (TTL)
     Ttl {
-        /// Its id
+        /// Session id
         id: String,
-        /// End it in this long unless it is used, such as 30m
+        /// Expire the session after this time unless it is used, such as 30m
         #[arg(long, value_name = "DURATION", value_parser = duration)]
         set: Option<u64>,
-        /// How to print it
+        /// Output format
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
@@ -162,13 +164,13 @@ impl Act {
 /// Selects sessions.
 #[derive(Clone, Debug, Args)]
 struct Filters {
-    /// Only of this user
+    /// Only sessions of this user
     #[arg(long, value_name = "USER")]
     user: Option<String>,
-    /// Only with this label at this value, such as role=admin
+    /// Only sessions with this label value, such as role=admin
     #[arg(long, value_name = "NAME=VALUE", value_parser = label)]
     label: Option<(String, String)>,
-    /// Only those that end within this time unless they are used, such as 1h
+    /// Only sessions that expire within this time unless they are used, such as 1h
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     expiring_within: Option<u64>,
     /// Only ids that match this glob, such as 'sess:*'

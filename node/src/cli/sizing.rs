@@ -14,43 +14,43 @@ Examples:
   sojourn sizing --sessions 1G --cores 8 --memory 64GiB
   sojourn sizing --sessions 1G --nodes 100";
 
-/// Reckon how many nodes a world needs, and their memory, disk and network.
+/// Estimate the nodes, memory, disk and network bandwidth that a cluster needs.
 ///
-/// It asks nobody. The figures behind it were measured on one kind of machine: docs/sizing.md says how, and what they
-/// leave out.
+/// The estimate is computed offline, from measurements on one type of machine. docs/sizing.md describes the method and
+/// its limits.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct SizingArgs {
-    /// How many sessions there are in the whole world, such as 20M
+    /// Number of sessions in the whole cluster, such as 20M
     #[arg(long, value_name = "COUNT", value_parser = count)]
     sessions: u64,
-    /// How large a session is, such as 800 or 4KiB
+    /// Size of a session, such as 800 or 4KiB
     #[arg(long, value_name = "SIZE", default_value = "1KiB", value_parser = size)]
     bytes: u64,
-    /// How many are written in a second, in the whole world
+    /// Writes per second in the whole cluster
     #[arg(long, value_name = "COUNT", default_value = "1000", value_parser = count)]
     writes: u64,
-    /// How many are read in a second, in the whole world [default: ten for each write]
+    /// Reads per second in the whole cluster [default: ten per write]
     #[arg(long, value_name = "COUNT", value_parser = count)]
     reads: Option<u64>,
-    /// How many regions there are; each has all sessions, unless --areas is given
+    /// Number of regions, each of which stores all sessions; for data residency, use --areas
     #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = value_parser!(u64).range(1..=100))]
     regions: u64,
-    /// In place of --regions, if sessions stay in their area: how many regions each area has, such as 2,1
+    /// With data residency, instead of --regions: the number of regions in each area, such as 2,1
     #[arg(long, value_name = "COUNT,...", value_delimiter = ',', conflicts_with = "regions",
           value_parser = value_parser!(u64).range(1..=100))]
     areas: Vec<u64>,
-    /// How many processors a node has
+    /// CPU cores per node
     #[arg(long, value_name = "COUNT", default_value_t = 4, value_parser = value_parser!(u64).range(1..=1_024))]
     cores: u64,
-    /// How much memory a node has
+    /// Memory per node
     #[arg(long, value_name = "SIZE", default_value = "16GiB", value_parser = size)]
     memory: u64,
-    /// Reckon with so many nodes in each region, and say how much memory they need
+    /// Assume this many nodes per region, and compute the memory that they need
     #[arg(long, value_name = "COUNT", conflicts_with = "memory",
           value_parser = value_parser!(u64).range(1..=NODES_MAX))]
     nodes: Option<u64>,
-    /// How to print it
+    /// Output format
     #[arg(short, long, value_enum, default_value_t)]
     output: Format,
 }

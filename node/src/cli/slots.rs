@@ -14,16 +14,16 @@ use sojourn_admin::api::{
 /// The arguments of `move-slots`.
 #[derive(Debug, Args)]
 pub struct MoveSlotsArgs {
-    /// The number of the shard that holds them
+    /// Source shard number
     #[arg(long, value_name = "SHARD", required_unless_present = "stop")]
     from: Option<u32>,
-    /// The number of the shard that shall hold them
+    /// Target shard number
     #[arg(long, value_name = "SHARD", required_unless_present = "stop")]
     to: Option<u32>,
-    /// The slots to move, such as 0-4095, or a single one
+    /// Slot range, such as 0-4095, or a single slot
     #[arg(long, value_name = "FIRST-LAST", value_parser = range, required_unless_present = "stop")]
     slots: Option<(u16, u16)>,
-    /// Stop this move: slots that have not moved yet stay where they are
+    /// Cancel the move with this number; slots that have not moved yet stay on the source shard
     #[arg(long, value_name = "MOVE", conflicts_with_all = ["from", "to", "slots", "dry_run"])]
     stop: Option<u64>,
     #[command(flatten)]
@@ -95,7 +95,7 @@ fn progress(Rebalance { paused, slot_moves, .. }: &Rebalance) -> Progress {
 /// The arguments of `spread`.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct SpreadArgs {
-    /// How many shards share the slots; every other shard keeps a single slot
+    /// Number of shards that share the slots; each remaining shard keeps a single slot
     #[arg(long, value_name = "SHARDS")]
     over: u32,
     #[command(flatten)]

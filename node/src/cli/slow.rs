@@ -18,18 +18,19 @@ Examples:
   sojourn slow
   sojourn slow --limit 5 --watch";
 
-/// See which requests took long at the nodes of a region, and for what they have waited.
+/// Show the slow request log of a region's nodes, and what each request waited for.
 ///
-/// Each node remembers the latest ones since it started. The key `log.slow_after` of its configuration says what is long.
+/// Each node keeps its most recent slow requests until it restarts. The configuration key `log.slow_after` sets the
+/// threshold.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct SlowArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// How many at most, the newest
+    /// Maximum number of requests; the most recent are shown
     #[arg(long, value_name = "COUNT", default_value_t = 30)]
     limit: usize,
-    /// How to print it
+    /// Output format
     #[arg(short, long, value_enum, default_value_t)]
     output: Format,
     #[command(flatten)]

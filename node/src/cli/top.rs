@@ -20,14 +20,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Watch a world in the terminal.
+/// Monitor a cluster live in the terminal.
 ///
-/// Shows what is unwell, the regions, their nodes and their shards. Ctrl-C ends it.
+/// Shows health problems, regions, nodes and shards. Press Ctrl-C to exit.
 #[derive(Debug, Args)]
 pub struct TopArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// Look again every so many seconds
+    /// Refresh interval in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..))]
     every: u64,
 }

@@ -19,11 +19,11 @@ pub struct UpgradeArgs {
 
 #[derive(Debug, Subcommand)]
 enum Act {
-    /// Show in which format each region writes, and what keeps it from writing the newest
+    /// Show the data format that each region writes, and what blocks the newest format
     Status(Shown),
-    /// Let all regions write the newest format, once all nodes run the new build
+    /// Finalize the upgrade: switch all regions to the newest data format, once all nodes run the new version
     ///
-    /// Until then each node can go back to the build that it had. After it none can.
+    /// Until you finalize, any node can be rolled back to its previous version. Afterwards none can.
     Finalize(ConsentArgs),
 }
 

@@ -16,15 +16,16 @@ use sojourn_cluster::api::user_secrets;
 const EXAMPLES: &str = "\
 Examples:
   sojourn user create shop --grant shop:write --password      # an application
-  sojourn user create ada --role operator --password          # a person on call
-  sojourn user set shop --password                            # a second password; the first still works
-  sojourn user set shop --only-new-password                   # now the first does not
-  sojourn user token shop deploys --for 90d                   # a secret for a machine";
+  sojourn user create ada --role operator --password          # an on-call engineer
+  sojourn user set shop --password                            # add a new password; the old one still works
+  sojourn user set shop --only-new-password                   # revoke the old password
+  sojourn user token shop deploys --for 90d                   # a token for automation";
 
-/// Manage users: people with a role, applications with the namespaces that they may read or write.
+/// Manage users and access control: roles for people, namespace grants for applications.
 ///
-/// A user holds in all regions of a world. Redis clients log in with AUTH name password, gRPC clients and this program with a
-/// password or a token. Clients on a node's own machine need no login unless the node says `trust_loopback = false`.
+/// Users are cluster-wide. Redis clients authenticate with `AUTH name password`; gRPC clients and this CLI use a
+/// password or a token. Clients on a node's own machine need no authentication unless the node has
+/// `trust_loopback = false`.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct UserArgs {
@@ -38,39 +39,39 @@ pub struct UserArgs {
 enum Act {
     /// Create a user
     Create {
-        /// The name: 1 to 64 letters, digits or any of `_ - . @`
+        /// User name: 1 to 64 letters, digits or any of `_ - . @`
         name: String,
         #[command(flatten)]
         rights: Rights,
     },
-    /// Change a user; what is not named stays
+    /// Change a user; omitted settings keep their values
     Set {
-        /// The name
+        /// User name
         name: String,
         #[command(flatten)]
         rights: Rights,
-        /// Let only the newest password in
+        /// Complete a password rotation: accept only the newest password
         #[arg(long)]
         only_new_password: bool,
     },
-    /// Make a token, and print it: a secret for a machine, which is shown only once
+    /// Create an access token for automation and print it; it is shown only once
     Token {
-        /// The user for whom it stands
+        /// User that the token authenticates as
         user: String,
-        /// What to call it
+        /// Token name
         name: String,
-        /// How long it works, such as 90d
+        /// Token lifetime, such as 90d
         #[arg(long = "for", value_name = "DURATION", default_value = "90d", value_parser = duration)]
         lifetime_ms: u64,
-        /// End it instead
+        /// Revoke the token instead of creating it
         #[arg(long)]
         drop: bool,
     },
     /// List users
     List(Shown),
-    /// Remove a user; open connections end
+    /// Delete a user and close their open connections
     Drop {
-        /// The name
+        /// User name
         name: String,
     },
 }
@@ -78,32 +79,31 @@ enum Act {
 /// What a user may do with the cluster.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum RoleName {
-    /// Nothing but what is granted
+    /// Only the namespace access given by --grant
     Application,
-    /// See its state, but no contents of sessions
+    /// Read cluster state, but not session contents
     Viewer,
-    /// Also end sessions, move load, fail regions over, change namespaces
+    /// Also delete sessions, move load, fail over regions and change namespaces
     Operator,
-    /// Also manage users, take everything out and in
+    /// Also manage users, export, import, back up and restore
     Admin,
 }
 
 #[derive(Debug, Args)]
 struct Rights {
-    /// What the user may do with the cluster; `application` unless said
+    /// Role of the user [default for a new user: application]
     #[arg(long, value_enum)]
     role: Option<RoleName>,
-    /// Sessions that the user may read or write, such as shop:write,blog:read; `*` stands for all namespaces, `none` takes a
-    /// right back
+    /// Namespace access, such as shop:write,blog:read; the namespace `*` means all, and the right `none` revokes access
     #[arg(long, value_name = "NAMESPACE:RIGHT,...", value_delimiter = ',', value_parser = grant)]
     grant: Vec<(String, String)>,
-    /// The most requests a second that one node answers to the user; 0 for no limit
+    /// Rate limit for the user, in requests per second per node; 0 for no limit
     #[arg(long, value_name = "NUMBER")]
     requests_per_second: Option<u32>,
-    /// The most connections that the user has to one node at a time, over all protocols; 0 for no limit
+    /// Maximum concurrent connections of the user per node, across all protocols; 0 for no limit
     #[arg(long, value_name = "NUMBER")]
     connections: Option<u32>,
-    /// Set a password: from SOJOURN_NEW_PASSWORD, else asked for, else the first line of standard input
+    /// Set a password, read from SOJOURN_NEW_PASSWORD, else a prompt, else the first line of standard input
     #[arg(long)]
     password: bool,
 }

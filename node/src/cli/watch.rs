@@ -14,7 +14,7 @@ use std::{
 /// Whether and how often to repeat a request.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct WatchArgs {
-    /// Look again every so many seconds until Ctrl-C
+    /// Refresh at this interval until Ctrl-C; every 2 seconds if no value is given
     #[arg(short, long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2",
           value_parser = clap::value_parser!(u64).range(1..))]
     watch: Option<u64>,
@@ -23,7 +23,7 @@ pub struct WatchArgs {
 /// How to show an answer, and how often.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Shown {
-    /// How to print it
+    /// Output format
     #[arg(short, long, value_enum, default_value_t)]
     output: Format,
     #[command(flatten)]

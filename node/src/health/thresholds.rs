@@ -5,36 +5,37 @@ use sojourn_gateway::{health::Severity, notation::parse_duration};
 
 /// The thresholds, each a flag.
 #[derive(Clone, Debug, Parser)]
-#[command(next_help_heading = "Thresholds (WARNING,CRITICAL where there are two)")]
+#[command(next_help_heading = "Thresholds (two values mean WARNING,CRITICAL)")]
 pub struct Thresholds {
-    /// How far a node's clock may be from the others; after more than a second it leads nothing
+    /// Maximum clock skew between a node and the others; a node that is off by more than a second cannot be a leader
     #[arg(long, value_name = "DURATION", default_value = "500ms", value_parser = duration)]
     pub clock: u64,
-    /// How much of a disk must be free; 20 GiB are always enough
+    /// Minimum free disk space; 20 GiB always counts as enough
     #[arg(long, value_name = "PERCENT,PERCENT", default_value = "15,5", value_parser = percents)]
     pub disk_free: Levels,
-    /// How long certificates must still be good for
+    /// Minimum time until a certificate expires
     #[arg(long, value_name = "DURATION,DURATION", default_value = "14d,3d", value_parser = durations)]
     pub certificate: Levels,
-    /// For how long a region or a replica that runs may not be heard by the others
+    /// Maximum time without contact with a region or a running replica
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = duration)]
     pub silence: u64,
-    /// How old copies of other regions' sessions may be
+    /// Maximum cross-region replication lag
     #[arg(long, value_name = "DURATION,DURATION", default_value = "5s,1m", value_parser = durations)]
     pub lag: Levels,
-    /// How long one request in a hundred may take
+    /// Maximum p99 request latency
     #[arg(long, value_name = "DURATION", default_value = "500ms", value_parser = duration)]
     pub slow: u64,
-    /// How many log entries a replica may be behind its leader
+    /// Maximum number of log entries by which a replica may lag its leader
     #[arg(long, value_name = "ENTRIES", default_value_t = 10_000)]
     pub behind: u64,
-    /// How many sessions a region may gain in ten minutes, if that is half as many again
+    /// Session growth in a region per ten minutes that counts as a flood, if it also exceeds half of the namespace's
+    /// sessions or sessions are created at over 8 times the usual rate
     #[arg(long, value_name = "SESSIONS", default_value_t = 10_000)]
     pub flood: u64,
-    /// How long a migration may copy nothing
+    /// Maximum time that a migration may make no progress
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]
     pub stuck: u64,
-    /// How old the newest backup may be
+    /// Maximum age of the newest backup
     #[arg(long, value_name = "DURATION,DURATION", default_value = "2d,7d", value_parser = durations)]
     pub backup_age: Levels,
 }

@@ -16,9 +16,9 @@ use std::collections::BTreeSet;
 /// The arguments of `drain`.
 #[derive(Debug, Args)]
 pub struct DrainArgs {
-    /// The node's name or number
+    /// Node name or id
     name: String,
-    /// Stop draining: the node gets leaders and replicas again
+    /// Cancel the drain: the node receives leaders and replicas again
     #[arg(long, conflicts_with = "dry_run")]
     undo: bool,
     #[command(flatten)]
@@ -32,9 +32,9 @@ pub struct DrainArgs {
 /// The arguments of `remove-node`.
 #[derive(Debug, Args)]
 pub struct RemoveArgs {
-    /// The node's name or number
+    /// Node name or id
     name: String,
-    /// Remove it even if it still has votes, because it is lost and will not come back
+    /// Remove the node even if it is still a voter; for a node that is permanently lost
     #[arg(long)]
     force: bool,
     #[command(flatten)]

@@ -24,10 +24,10 @@ const GOING_SECONDS: u64 = 5;
 
 #[derive(Debug, Args)]
 pub struct OkToStopArgs {
-    /// Wait until it is
+    /// Wait until the node can be stopped
     #[arg(long)]
     wait: bool,
-    /// Then wait so much longer, such as 5s, for load balancers to send no more clients
+    /// Then wait this much longer, such as 5s, so that load balancers stop sending clients
     #[arg(long, value_name = "TIME", value_parser = duration, requires = "wait")]
     then: Option<u64>,
 }

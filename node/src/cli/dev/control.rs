@@ -20,39 +20,39 @@ use tokio::{
 /// What a running world is asked.
 #[derive(Clone, Debug, Subcommand, Serialize, Deserialize)]
 pub enum Request {
-    /// Show the nodes: running or not, where, how often started
+    /// Show each node's process state, address and number of starts
     Status {
-        /// How to print it
+        /// Output format
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
-    /// Kill a node with SIGKILL; it stays down until it is started
+    /// Kill a node with SIGKILL; it stays down until you start it
     Kill(Nodes),
-    /// Freeze a node with SIGSTOP
+    /// Pause a node with SIGSTOP
     Stop(Nodes),
-    /// Let a frozen node go on with SIGCONT
+    /// Resume a paused node with SIGCONT
     Cont(Nodes),
-    /// Set the clock of a node wrong; without a time, set it right
+    /// Simulate clock skew on a node; without --ahead or --behind, reset its clock
     Clock {
         #[command(flatten)]
         nodes: Nodes,
-        /// How far it is ahead, such as 2h
+        /// Set the clock ahead by this much, such as 2h
         #[arg(long, value_name = "DURATION", value_parser = wan::duration)]
         ahead: Option<u64>,
-        /// How far it is behind
+        /// Set the clock back by this much
         #[arg(long, value_name = "DURATION", value_parser = wan::duration, conflicts_with = "ahead")]
         behind: Option<u64>,
     },
-    /// Start a node that is down and wait until it is ready; a frozen one goes on
+    /// Start a node that is down, or resume a paused one, and wait until it is ready
     Start(Nodes),
-    /// Show the simulated links between regions; delay, limit, cut and heal them
+    /// Inspect the simulated network between regions; inject latency, bandwidth limits and partitions
     #[command(subcommand)]
     Wan(wan::Ask),
 }
 
 #[derive(Clone, Debug, Args, Serialize, Deserialize)]
 pub struct Nodes {
-    /// A node, such as na-2, or a region for all its nodes
+    /// A node, such as na-2, or a region to select all its nodes
     pub node: String,
 }
 

@@ -20,47 +20,47 @@ use plan::{BASE_PORT, NODES_MAX, Plan};
 use std::{path::PathBuf, time::Duration};
 use wan::PairDelay;
 
-/// Start a world on this machine, or act on the one that runs.
+/// Run a local development cluster, or inject faults into the running one.
 ///
-/// Without a subcommand: starts the regions `na`, `eu` and `apac` (or those of --regions) with three nodes each, as
-/// separate processes, waits until they are ready and know each other, and shows how to use them. Ctrl-C stops all of
-/// them. Their data is kept for the next start, unless that has --fresh.
+/// Without a subcommand, this starts the regions `na`, `eu` and `apac` (see --regions) with three nodes each, one
+/// process per node. It waits until the cluster is ready and prints how to connect. Ctrl-C stops all nodes. The next
+/// start reuses their data unless you pass --fresh.
 ///
 /// Node j of region k (na 0, eu 1, apac 2) listens on port 7400 + 100·k + 10·j for gRPC, +1 for Redis clients, +2 for
-/// HTTP, +3 for other nodes. Connections from region k to other regions go through port 7400 + 100·k + 99, where
-/// `dev wan` delays, limits and cuts them.
+/// HTTP and +3 for other nodes. Connections from region k to other regions pass through a proxy on port
+/// 7400 + 100·k + 99, which `dev wan` controls.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = false, subcommand_negates_reqs = true)]
 pub struct DevArgs {
     #[command(subcommand)]
     request: Option<Request>,
 
-    /// Where the world is kept
+    /// Data directory of the development cluster
     #[arg(long, global = true, value_name = "DIR", default_value = DEV_DATA_DIR)]
     data_dir: PathBuf,
 
-    /// The regions to start; one region is lighter, and enough for most experiments
+    /// Regions to start; a single region uses fewer resources and is enough for most experiments
     #[arg(long, value_name = "NAMES", default_value = "na,eu,apac", value_delimiter = ',')]
     regions: Vec<String>,
 
-    /// The one-way delay between regions, such as na-eu=80ms,na-apac=150ms,eu-apac=120ms
+    /// One-way latency between regions, such as na-eu=80ms,na-apac=150ms,eu-apac=120ms
     #[arg(long, value_name = "PAIRS", value_delimiter = ',')]
     wan_delay: Vec<PairDelay>,
 
-    /// How many nodes each region has
+    /// Number of nodes per region
     #[arg(long, value_name = "COUNT", default_value_t = 3,
           value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     nodes: u16,
 
-    /// The first port
+    /// First port of the port range
     #[arg(long, value_name = "PORT", default_value_t = BASE_PORT)]
     base_port: u16,
 
-    /// Throw away what an earlier run stored
+    /// Delete the data of earlier runs
     #[arg(long)]
     fresh: bool,
 
-    /// Restart nodes that ended after this many seconds, instead of leaving them down
+    /// Restart a node this many seconds after it exits, instead of leaving it down
     #[arg(long, value_name = "SECONDS")]
     restart_after: Option<u64>,
 }

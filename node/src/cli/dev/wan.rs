@@ -64,49 +64,49 @@ fn size(text: &str) -> Result<u64, String> {
 /// What the running world is asked about its links.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand, Serialize, Deserialize)]
 pub enum Ask {
-    /// Show the links in both directions
+    /// Show each link in both directions
     Show {
-        /// How to print it
+        /// Output format
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
-    /// Change a link; options that are not given stay as they are
+    /// Set the latency, jitter or bandwidth of a link; omitted options keep their values
     Set {
-        /// Two regions, such as na-eu
+        /// Pair of regions, such as na-eu
         pair: PairName,
-        /// How long bytes take, each way, such as 80ms
+        /// One-way latency, such as 80ms
         #[arg(long = "delay", value_name = "DURATION", value_parser = duration)]
         #[arg(required_unless_present_any = ["jitter_ms", "bytes_per_s_max"])]
         delay_ms: Option<u64>,
-        /// How much the delay varies, up or down
+        /// Maximum variation of the latency, up or down
         #[arg(long = "jitter", value_name = "DURATION", value_parser = duration)]
         jitter_ms: Option<u64>,
-        /// The most bytes a second, each way, such as 10MiB; 0 for no limit
+        /// Bandwidth limit in bytes per second and direction, such as 10MiB; 0 for no limit
         #[arg(long = "limit", value_name = "SIZE", value_parser = size)]
         bytes_per_s_max: Option<u64>,
-        /// Only from the first region to the second
+        /// Apply only from the first region to the second
         #[arg(long)]
         one_way: bool,
     },
-    /// Stop all traffic; connections that wait for data longer than three seconds break
+    /// Partition two regions: block all traffic; connections that stall for more than three seconds break
     Cut {
-        /// Two regions, such as na-eu
+        /// Pair of regions, such as na-eu
         pair: PairName,
-        /// Only from the first region to the second
+        /// Block only traffic from the first region to the second
         #[arg(long)]
         one_way: bool,
     },
-    /// Undo cuts; delays and limits stay
+    /// Heal network partitions; latency and bandwidth limits remain
     Heal {
-        /// Two regions, such as na-eu; by default all
+        /// Pair of regions, such as na-eu [default: all links]
         pair: Option<PairName>,
-        /// Take away delays and limits, too
+        /// Also remove latency and bandwidth limits
         #[arg(long)]
         fully: bool,
     },
-    /// Break the connections that are open between two regions, once
+    /// Break the open connections between two regions, once
     Drop {
-        /// Two regions, such as na-eu
+        /// Pair of regions, such as na-eu
         pair: PairName,
     },
 }

@@ -25,10 +25,10 @@ use std::{path::PathBuf, time::Duration};
 
 const EXIT_CODES: &str = "\
 Exit codes:
-  0  all is well
-  1  there are warnings
-  2  something is critical (or an argument was not understood)
-  3  no region could be looked at
+  0  healthy
+  1  warnings
+  2  critical problems (or invalid arguments)
+  3  no region could be checked
 
 Examples:
   sojourn doctor
@@ -36,25 +36,25 @@ Examples:
   sojourn doctor -o nagios --lag 10s,2m
   sojourn doctor -o prometheus > /var/lib/prometheus/node-exporter/sojourn.prom";
 
-/// List everything that is unwell, each with the command that mends it.
+/// Run health checks and print a fix for each problem.
 ///
-/// Critical is what keeps sessions from being used, or will within hours. A warning is what should be mended before the
-/// next failure. Name one node of each region with --node; all nodes of these regions are looked at.
+/// A critical problem makes sessions unavailable now or within hours. A warning should be fixed before the next
+/// failure. Pass one node of each region with --node; all nodes of those regions are checked.
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
 pub struct DoctorArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// How to print it
+    /// Output format
     #[arg(short, long, value_enum, default_value_t)]
     output: Form,
-    /// How long to wait for each answer
+    /// Timeout for each request
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = thresholds::duration)]
     timeout: u64,
-    /// For how long something has to be unwell: elections and restarts pass by themselves
+    /// Report only problems that last this long, to ignore elections and restarts
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = thresholds::duration)]
     lasting: u64,
-    /// Where backups are; the newest one is judged
+    /// Backup files; the newest one is checked
     #[arg(long, value_name = "FILE", num_args = 1..)]
     backup: Vec<PathBuf>,
     #[command(flatten)]

@@ -9,16 +9,16 @@ use std::collections::BTreeSet;
 /// The output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Form {
-    /// A list for people, each problem followed by its remedy.
+    /// Each problem followed by its fix.
     #[default]
     Table,
-    /// JSON with stable names for programs.
+    /// JSON with stable field names.
     Json,
-    /// The same as YAML.
+    /// YAML with the same fields.
     Yaml,
-    /// Metrics, for a file that the node exporter reads.
+    /// Metrics for the textfile collector of the node exporter.
     Prometheus,
-    /// What Nagios, Icinga and their like expect of a plugin.
+    /// Plugin output for Nagios, Icinga and compatible systems.
     Nagios,
 }
 

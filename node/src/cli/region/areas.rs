@@ -22,12 +22,12 @@ pub struct AreasArgs {
 
 #[derive(Debug, Subcommand)]
 enum Act {
-    /// Name the areas of all regions
+    /// Assign every region to an area
     Set {
         /// An area and its regions, such as europe=eu-west,eu-north
         #[arg(required = true, value_name = "AREA=REGION,...", value_parser = area)]
         areas: Vec<(String, Vec<String>)>,
-        /// Let a region change its area although it takes sessions along that stay
+        /// Allow a region to change area even if that takes pinned sessions out of their area
         #[arg(long)]
         leave_area: bool,
         #[command(flatten)]
@@ -35,7 +35,7 @@ enum Act {
         #[command(flatten)]
         wait: WaitArgs,
     },
-    /// Take all regions out of their areas; refused while a namespace stays
+    /// Remove all areas; fails while any namespace uses data residency
     Clear,
 }
 

@@ -11,19 +11,19 @@ use sojourn_gateway::notation::about;
 /// Selects the entries, and how they are shown.
 #[derive(Clone, Debug, Args)]
 pub struct ConflictsArgs {
-    /// Only of this namespace
+    /// Only conflicts in this namespace
     #[arg(short, long, value_name = "NAME")]
     namespace: Option<String>,
-    /// Only sessions that were this user's on either side
+    /// Only conflicts in which either version belongs to this user
     #[arg(long, value_name = "USER")]
     user: Option<String>,
-    /// How many at most; 0 for all
+    /// Maximum number of entries; 0 for all
     #[arg(long, value_name = "COUNT", default_value_t = 100)]
     limit: u64,
-    /// Show ids as they are; each is a credential
+    /// Show session ids instead of hashes; ids are credentials
     #[arg(long)]
     show_ids: bool,
-    /// How to print it
+    /// Output format
     #[arg(short, long, value_enum, default_value_t)]
     output: Format,
 }

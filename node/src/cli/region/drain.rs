@@ -12,9 +12,9 @@ use sojourn_admin::api::{Done, DrainRegion, DrainWhatIf, Draining, Goes, Regions
 /// The arguments of `drain`.
 #[derive(Debug, Args)]
 pub struct DrainArgs {
-    /// The region's name
+    /// Region name
     name: String,
-    /// Stop draining: the region keeps the sessions it still has, and gets new ones again
+    /// Cancel the drain: the region keeps its remaining sessions and accepts new ones again
     #[arg(long, conflicts_with = "dry_run")]
     undo: bool,
     #[command(flatten)]

@@ -15,9 +15,9 @@ use sojourn_gateway::notation::about;
 /// The arguments of `failover`.
 #[derive(Debug, Args)]
 pub struct FailOverArgs {
-    /// The region's name
+    /// Region name
     name: String,
-    /// Do not wait for it: it is down or may be cut off
+    /// Do not wait for the region, which is down or partitioned; also proceed without a quorum of regions
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -31,7 +31,7 @@ pub struct FailOverArgs {
 /// The arguments of `failback`.
 #[derive(Debug, Args)]
 pub struct FailBackArgs {
-    /// The region's name
+    /// Region name
     name: String,
     #[command(flatten)]
     consent: ConsentArgs,
@@ -42,7 +42,7 @@ pub struct FailBackArgs {
 /// Which region to forget.
 #[derive(Debug, Args)]
 pub struct ForgetArgs {
-    /// The region's name
+    /// Region name
     name: String,
     #[command(flatten)]
     consent: ConsentArgs,

@@ -13,13 +13,14 @@ use sojourn_gateway::notation::{parse_duration, show_duration};
 /// The arguments of `policy`.
 #[derive(Debug, Args)]
 pub struct PolicyArgs {
-    /// Who decides: `automatic` (leases) or `operator` (a person)
+    /// Failover mode: `automatic` (when a lease expires) or `operator` (manual)
     #[arg(long, value_parser = ["automatic", "operator"])]
     failover: Option<String>,
-    /// How long a region may write without hearing of the others, such as 10s
+    /// Lease duration: how long a region may accept writes without contact with the others, such as 10s
     #[arg(long, value_name = "DURATION", value_parser = lease_ms)]
     lease: Option<u64>,
-    /// How many ended sessions a region remembers for one that is away; with more, that one returns by copying
+    /// Maximum number of tombstones that a region retains for an absent region; beyond it, that region needs a full
+    /// resync
     #[arg(long, value_name = "COUNT")]
     tombstones: Option<u64>,
     #[command(flatten)]

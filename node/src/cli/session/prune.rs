@@ -7,13 +7,13 @@ use sojourn_gateway::notation::show_duration;
 
 #[derive(Debug, Args)]
 pub struct PruneArgs {
-    /// Only those that began within this time, such as 1h
+    /// Only sessions created within this time, such as 1h
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     begun_within: u64,
     /// Only ids that match this glob, such as 'sess:*'
     #[arg(long, value_name = "GLOB")]
     pattern: Option<String>,
-    /// Only say how many they are
+    /// Count the sessions without deleting them
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

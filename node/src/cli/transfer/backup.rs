@@ -18,19 +18,20 @@ use sojourn_admin::api::{AreaOfNode, BackupHead, ListRevocations, Revocations};
 use sojourn_gateway::notation::{about, about_bytes};
 use std::path::{Path, PathBuf};
 
-/// Write all namespaces with their settings, passwords' hashes, sessions and revocations to a file
+/// Back up all namespaces, with their settings, password hashes, sessions and revocations, to a file
 ///
-/// Each session is as it was at some moment between the start and the end of the backup. The file appears under its name once
-/// it is complete. It holds credentials: whoever has it can use the sessions in it. Only its owner may read it.
+/// A backup is not a point-in-time snapshot: each session is captured at some moment while it runs. The file gets its
+/// final name only when it is complete, and only its owner can read it. It contains credentials: anyone who has it can
+/// use its sessions.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct BackupArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// The file; `-` for the standard output
+    /// Backup file; `-` for standard output
     #[arg(required = true)]
     file: Option<PathBuf>,
-    /// The area whose sessions are meant, of those that stay in theirs; the node has to be there
+    /// For namespaces with data residency: the area to back up; the contacted node must be in it
     #[arg(long, value_name = "NAME")]
     area: Option<String>,
     #[command(flatten)]
@@ -41,9 +42,9 @@ pub struct BackupArgs {
 
 #[derive(Debug, Subcommand)]
 enum Act {
-    /// Check whether a backup is complete and undamaged, and show what it holds
+    /// Check a backup for truncation and corruption, and show what it contains
     Verify {
-        /// The file
+        /// Backup file
         file: PathBuf,
     },
 }

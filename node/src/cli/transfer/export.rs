@@ -11,21 +11,21 @@ use clap::Args;
 use sojourn_admin::api::PortableSession;
 use std::{io::Write, path::PathBuf};
 
-/// Write the sessions of a namespace to a file, one a line, as JSON
+/// Export the sessions of a namespace as JSON Lines
 ///
-/// Each session is as it was at some moment between the start and the end of the export. Ids are credentials: whoever has the
-/// file can use the sessions in it. Without --to, the lines go to standard output.
+/// An export is not a point-in-time snapshot: each session is captured at some moment while it runs. Session ids are
+/// credentials: anyone who has the file can use its sessions.
 #[derive(Debug, Args)]
 pub struct ExportArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// The namespace
+    /// Namespace to export
     #[arg(short, long, value_name = "NAME", default_value = "default")]
     namespace: String,
-    /// The file, which only its owner may read
+    /// Output file, readable only by its owner [default: standard output]
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
-    /// The area whose sessions are meant, if they stay in it; the node has to be there
+    /// For a namespace with data residency: the area to export; the contacted node must be in it
     #[arg(long, value_name = "NAME")]
     area: Option<String>,
     #[command(flatten)]

@@ -17,31 +17,31 @@ use std::{
     path::{Path, PathBuf},
 };
 
-const LINES: &str = r#"Lines, of which only `id` and `value` (or `fields`) are needed:
+const LINES: &str = r#"Input format (only `id` and either `value` or `fields` are required):
   {"id":"sess:1","value":"{\"user\":7}","ttl":1800,"user":"7"}
   {"id":"cart:1","type":"hash","fields":{"a":"1"},"ends_at":"2030-01-31T12:00:00Z"}"#;
 
-/// Create sessions from a file with one a line, as `sojourn export` writes it
+/// Import sessions from JSON Lines, as written by `sojourn export`
 ///
-/// Sessions whose ids are in use stay as they are, and ids that were destroyed stay destroyed. So an import can be repeated,
-/// and goes on where it was broken off. Lines that are not accepted are listed in another file; then the exit code is 1.
+/// Existing sessions are not overwritten, and destroyed ids stay destroyed. An import is therefore idempotent: run it
+/// again to resume after an interruption. Rejected lines are written to a separate file, and the exit code is then 1.
 #[derive(Debug, Args)]
 #[command(after_help = LINES)]
 pub struct ImportArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// The file; - for standard input
+    /// Input file; `-` for standard input
     file: PathBuf,
-    /// The namespace
+    /// Namespace to import into
     #[arg(short, long, value_name = "NAME", default_value = "default")]
     namespace: String,
-    /// Overwrite live sessions, also those that have changed since the export
+    /// Overwrite existing sessions, even those that have changed since the export
     #[arg(long)]
     replace: bool,
-    /// Import sessions that stay in an area although they would leave it; the audit log has that
+    /// Import sessions even if they leave their data residency area; recorded in the audit log
     #[arg(long)]
     leave_area: bool,
-    /// Where to list the lines that are not accepted, with the reasons [FILE.rejected]
+    /// File for rejected lines and the reasons [default: FILE.rejected]
     #[arg(long, value_name = "FILE")]
     rejects: Option<PathBuf>,
     #[command(flatten)]

@@ -37,7 +37,7 @@ const PAGES_AT_ONCE: usize = 4;
 /// Whether to say anything but errors.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct QuietArgs {
-    /// Show neither progress nor a summary
+    /// Suppress progress and summary output
     #[arg(short, long)]
     quiet: bool,
 }

@@ -25,23 +25,24 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Write the sessions of a backup into this world, whatever its regions and nodes
+/// Restore a backup into this cluster, which may have different regions and nodes
 ///
-/// Live sessions stay as they are, and ids that this world has destroyed stay destroyed, so a restore can be repeated.
-/// Namespaces that are missing are created.
+/// Existing sessions are not overwritten, and ids that this cluster has destroyed stay destroyed, so a restore is safe
+/// to repeat. Missing namespaces are created.
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// The file, as `sojourn backup` has written it
+    /// Backup file written by `sojourn backup`
     file: PathBuf,
-    /// Restore this namespace only
+    /// Restore only this namespace
     #[arg(short, long, value_name = "NAME")]
     namespace: Option<String>,
-    /// Do not ask: accept that sessions live again that were ended after the backup, if this world does not know that
+    /// Accept without a prompt that sessions deleted after the backup come back, unless this cluster has a record of
+    /// the deletion
     #[arg(long)]
     accept_revived: bool,
-    /// Restore sessions that stay in an area although they would leave it; the audit log has that
+    /// Restore sessions even if they leave their data residency area; recorded in the audit log
     #[arg(long)]
     leave_area: bool,
     #[command(flatten)]
