@@ -110,8 +110,8 @@ pub const KEYS: &[Key] = &[
         "region.spread",
         Form::Number(0, 256),
         Some("0"),
-        "Number of shards that initially share the sessions; 0 for one per worker thread. Change with `sojourn \
-         cluster spread`",
+        "Number of shards that initially share the sessions; 0 derives it from the nodes' worker threads. Change \
+         with `sojourn cluster spread`",
     ),
     typed(
         "region.replicas",
