@@ -24,9 +24,9 @@ use std::{
 
 const EXAMPLES: &str = "\
 Examples:
-  sojourn keys new /etc/sojourn/keys       # copy the file to every node and set `sealing.keys`
-  sojourn namespace set shop --seal true   # also encrypts existing sessions
-  sojourn keys show                        # which nodes have each key, and which sessions need it";
+  sojourn keys new /etc/sojourn/keys          # copy the file to every node and set `sealing.keys`
+  sojourn namespace set shop --encrypt true   # also encrypts existing sessions
+  sojourn keys show                           # which nodes have each key, and which sessions need it";
 
 /// Manage the keys for encryption at rest.
 ///

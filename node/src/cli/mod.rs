@@ -121,7 +121,7 @@ pub fn run() -> anyhow::Result<()> {
 }
 
 /// What says whom to ask, and as whom. Only commands that ask a node take these, so the parser has them there.
-const WHOM: [&str; 4] = ["--world", "--as", "--authority", "--node"];
+const WHOM: [&str; 5] = ["--world", "--as", "--ca-cert", "--authority", "--node"];
 
 /// Lets these options stand before the command, too: `sojourn --world prod cluster status`.
 fn in_order(mut words: Vec<OsString>) -> Vec<OsString> {
@@ -165,6 +165,14 @@ mod tests {
         }
         let typed = super::in_order("sojourn --world prod cluster status".split(' ').map(Into::into).collect());
         assert!(super::command().try_get_matches_from(typed).is_ok());
+    }
+
+    #[test]
+    fn the_ca_certificate_has_two_flags() {
+        for flag in ["--ca-cert", "--authority"] {
+            let typed = super::in_order(["sojourn", flag, "ca.pem", "cluster", "status"].map(Into::into).to_vec());
+            assert!(super::command().try_get_matches_from(typed).is_ok(), "{flag}");
+        }
     }
 
     #[test]

@@ -21,7 +21,7 @@ const EXAMPLES: &str = "\
 Examples:
   sojourn namespace create shop --idle-timeout 30m --password
   sojourn namespace set shop --fields json --user-path passport.user --label-paths role=user.role
-  sojourn namespace set shop --stay area
+  sojourn namespace set shop --residency area
   sojourn namespace show shop -o json";
 
 /// Manage namespaces: one per application, each with its own timeouts, limits and password.
@@ -100,14 +100,20 @@ enum Act {
 #[derive(Debug)]
 struct Settings;
 
+/// Settings whose flag has the standard term as its name. The setting's own name is an alias.
+const FLAG_NAMES: [(&str, &str); 4] =
+    [("stay", "residency"), ("abroad", "out-of-area"), ("seal", "encrypt"), ("travel", "rehoming")];
+
 impl Table for Settings {
     fn flags() -> impl Iterator<Item = Arg> {
         SETTINGS.iter().map(|setting| {
             let default = (setting.show)(&sojourn_core::policy::Policy::default());
             let default = if default.is_empty() { String::new() } else { format!(" [initial value: {default}]") };
-            Arg::new(setting.name)
-                .long(setting.name.replace('_', "-"))
-                .value_name(setting.value)
+            let flag = match FLAG_NAMES.iter().find(|(name, _)| *name == setting.name) {
+                Some(&(name, long)) => Arg::new(name).long(long).visible_alias(name),
+                None => Arg::new(setting.name).long(setting.name.replace('_', "-")),
+            };
+            flag.value_name(setting.value)
                 .help_heading("Settings (durations such as 30m or 14d, sizes such as 100KiB)")
                 .help(format!("{}{default}", setting.help))
         })
@@ -260,6 +266,18 @@ mod tests {
         let Act::Create { name, settings, .. } = act else { panic!("another command") };
         let expected = [("idle_timeout", "30m"), ("redact", "password")].map(|(k, v)| (k.to_owned(), v.to_owned()));
         assert_eq!((name.as_str(), settings.given), ("shop", expected.into()));
+    }
+
+    #[test]
+    fn both_names_of_a_flag_change_the_same_setting() {
+        for (name, long) in FLAG_NAMES {
+            for flag in [format!("--{name}"), format!("--{long}")] {
+                let typed = ["namespace", "set", "shop", flag.as_str(), "value"];
+                let NamespaceArgs { act, .. } = arguments(typed).expect("understood");
+                let Act::Set { settings, .. } = act else { panic!("another command") };
+                assert_eq!(settings.given.get(name).map(String::as_str), Some("value"), "{flag}");
+            }
+        }
     }
 
     #[test]

@@ -34,7 +34,8 @@ pub struct WhoArgs {
           help_heading = HEADING)]
     user: Option<String>,
     /// CA certificate (PEM) for verifying the nodes [default: the system trust store]
-    #[arg(long, global = true, value_name = "FILE", env = "SOJOURN_AUTHORITY", hide_env_values = true, help_heading = HEADING)]
+    #[arg(long = "ca-cert", visible_alias = "authority", global = true, value_name = "FILE", env = "SOJOURN_AUTHORITY",
+          hide_env_values = true, help_heading = HEADING)]
     authority: Option<PathBuf>,
 }
 
