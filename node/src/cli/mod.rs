@@ -22,6 +22,8 @@ mod output;
 mod password;
 mod profile;
 mod rebalance;
+#[cfg(test)]
+mod reference;
 mod region;
 mod residency;
 mod serve;

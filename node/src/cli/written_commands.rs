@@ -60,7 +60,8 @@ fn is_unfinished(words: &[&str], error: &Error) -> bool {
     }
 }
 
-/// All pages in Markdown below a directory, but those of others.
+/// All pages in Markdown below a directory, but those of others and the generated reference, whose usage lines have
+/// placeholders.
 fn pages(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory).expect("a directory") {
@@ -68,7 +69,7 @@ fn pages(directory: &Path) -> Vec<PathBuf> {
         let name = path.file_name().and_then(|name| name.to_str()).expect("text");
         if path.is_dir() && !name.starts_with('.') && !["target", "node_modules"].contains(&name) {
             found.extend(pages(&path));
-        } else if name.ends_with(".md") {
+        } else if name.ends_with(".md") && !path.ends_with("docs/cli.md") {
             found.push(path);
         }
     }
