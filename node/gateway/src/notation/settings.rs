@@ -24,7 +24,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "idle_timeout",
         value: "DURATION|none",
-        help: "How long a session may stay unused if its client does not say",
+        help: "Idle timeout of sessions whose client sets none",
         form: DURATION_OR_NONE,
         show: |policy| or_none(policy.idle_timeout_ms, show_duration),
         set: |policy, text| put(&mut policy.idle_timeout_ms, none_or(text, parse_duration)),
@@ -32,7 +32,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "idle_timeout_max",
         value: "DURATION|none",
-        help: "The longest idle timeout that a client may ask for",
+        help: "Maximum idle timeout that a client may request",
         form: DURATION_OR_NONE,
         show: |policy| or_none(policy.idle_timeout_ms_max, show_duration),
         set: |policy, text| put(&mut policy.idle_timeout_ms_max, none_or(text, parse_duration)),
@@ -40,7 +40,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "absolute_timeout",
         value: "DURATION",
-        help: "How long a session with an id of ours lives at most, from when it began",
+        help: "Maximum lifetime of a session with a server-generated id, from its creation",
         form: DURATION,
         show: |policy| show_duration(policy.absolute_ms),
         set: |policy, text| put(&mut policy.absolute_ms, parse_duration(text).filter(|ms| *ms > 0)),
@@ -48,7 +48,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "foreign_absolute_timeout",
         value: "DURATION",
-        help: "How long a session with a client's own id lives at most, from its last write",
+        help: "Maximum lifetime of a session with a client-supplied id, from its last write",
         form: DURATION,
         show: |policy| show_duration(policy.foreign_absolute_ms),
         set: |policy, text| put(&mut policy.foreign_absolute_ms, parse_duration(text).filter(|ms| *ms > 0)),
@@ -56,7 +56,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "touch_interval",
         value: "DURATION|always|never|auto",
-        help: "How much later a deadline must be before moving it is logged; auto is a tenth of the idle timeout, at most 1m",
+        help: "Minimum extension of the expiry time that is written to the log; auto is a tenth of the idle timeout, at most 1m",
         form: "a duration such as 10s, or always, never or auto",
         show: |policy| match policy.touch_interval_ms {
             None => "auto".to_owned(),
@@ -77,7 +77,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "foreign_ids",
         value: "true|false",
-        help: "Whether clients may choose ids themselves, as Redis clients do",
+        help: "Allow client-supplied session ids, which Redis clients use",
         form: "true or false",
         show: |policy| policy.foreign_ids.to_string(),
         set: |policy, text| put(&mut policy.foreign_ids, text.parse().ok()),
@@ -85,7 +85,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "after_destroy",
         value: "create|refuse",
-        help: "What a SET on a destroyed session does",
+        help: "Whether a SET on a destroyed session creates a new one or is rejected",
         form: "create (as Redis does) or refuse",
         show: |policy| word(&AFTER_DESTROY, policy.after_destroy),
         set: |policy, text| put(&mut policy.after_destroy, meaning(&AFTER_DESTROY, text)),
@@ -93,7 +93,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "size_warn",
         value: "SIZE",
-        help: "Warn about sessions above this size",
+        help: "Warn about sessions larger than this",
         form: SIZE,
         show: |policy| show_size(policy.size_warn_bytes),
         set: |policy, text| put(&mut policy.size_warn_bytes, parse_size(text)),
@@ -101,7 +101,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "size_error",
         value: "SIZE",
-        help: "Report sessions above this size as errors, but keep them",
+        help: "Report sessions larger than this as errors, but store them",
         form: SIZE,
         show: |policy| show_size(policy.size_error_bytes),
         set: |policy, text| put(&mut policy.size_error_bytes, parse_size(text)),
@@ -109,7 +109,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "size_max",
         value: "SIZE",
-        help: "Refuse sessions above this size",
+        help: "Reject sessions larger than this",
         form: SIZE,
         show: |policy| show_size(policy.size_bytes_max),
         set: |policy, text| put(&mut policy.size_bytes_max, parse_size(text).filter(|bytes| *bytes > 0)),
@@ -117,7 +117,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "max_sessions",
         value: "COUNT|none",
-        help: "Refuse to create sessions above this many",
+        help: "Quota: reject new sessions beyond this number",
         form: "a number, or none",
         show: |policy| or_none(policy.sessions_max, |count| count.to_string()),
         set: |policy, text| put(&mut policy.sessions_max, none_or(text, |text| text.parse().ok())),
@@ -125,7 +125,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "max_bytes",
         value: "SIZE|none",
-        help: "Refuse to create sessions above this size of all together",
+        help: "Quota: reject new sessions beyond this total size",
         form: "a size such as 10GiB, or none",
         show: |policy| or_none(policy.bytes_max, show_size),
         set: |policy, text| put(&mut policy.bytes_max, none_or(text, parse_size)),
@@ -133,7 +133,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "db",
         value: "NUMBER|none",
-        help: "The number by which SELECT chooses this namespace",
+        help: "Database number that selects this namespace with SELECT",
         form: "a number, or none",
         show: |policy| policy.database.map_or_else(|| "none".to_owned(), |database| database.to_string()),
         set: |policy, text| {
@@ -144,7 +144,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "fields",
         value: "opaque|json",
-        help: "How values are read: json finds user, labels and fields to redact by their paths",
+        help: "Value format; json enables the paths for the user, labels and redacted fields",
         form: "opaque or json",
         show: |policy| word(&FIELDS, policy.fields),
         set: |policy, text| put(&mut policy.fields, meaning(&FIELDS, text)),
@@ -152,7 +152,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "user_path",
         value: "PATH",
-        help: "Where in a JSON value the user is, such as passport.user; empty for nowhere",
+        help: "JSON path of the user, such as passport.user; empty for none",
         form: "a path such as passport.user",
         show: |policy| policy.user_path.clone(),
         set: |policy, text| put(&mut policy.user_path, Some(text.to_owned())),
@@ -160,7 +160,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "label_paths",
         value: "NAME=PATH,...",
-        help: "Labels and where in a JSON value each is, such as role=user.role,plan=plan; empty for none",
+        help: "Labels and their JSON paths, such as role=user.role,plan=plan; empty for none",
         form: "name=path,name=path",
         show: |policy| {
             let pairs: Vec<String> = policy.label_paths.iter().map(|(name, path)| format!("{name}={path}")).collect();
@@ -179,7 +179,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "ack",
         value: "local|geo|COUNT",
-        help: "When a write is acknowledged: local once its region has it, geo once another region has it on disk too, or so many",
+        help: "Write durability: acknowledge once the write is on disk in its own region (local), also in one other region (geo), or in this many others",
         form: "local, geo, or a number of other regions",
         show: |policy| match policy.ack_regions {
             0 => "local".to_owned(),
@@ -198,7 +198,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "reads",
         value: "anywhere|home",
-        help: "Where sessions are read: from any region's copy that is fresh enough, or always in the region that orders them",
+        help: "Read consistency: read from any sufficiently fresh remote replica, or always from the session's primary region",
         form: "anywhere or home",
         show: |policy| word(&READS, policy.reads),
         set: |policy, text| put(&mut policy.reads, meaning(&READS, text)),
@@ -206,7 +206,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "wait_fresh",
         value: "DURATION",
-        help: "How long a read waits for a copy that does not show yet what its caller has seen, before it goes home",
+        help: "How long a read waits for a remote replica to reach the caller's consistency token before it goes to the primary region",
         form: "a duration up to 1s, such as 50ms; 0 to go home at once",
         show: |policy| show_duration(policy.wait_fresh_ms),
         set: |policy, text| put(&mut policy.wait_fresh_ms, parse_duration(text).filter(|ms| *ms <= WAIT_FRESH_MS_MAX)),
@@ -214,7 +214,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "travel",
         value: "true|false",
-        help: "Whether a session that is mostly used from another region gets its home there",
+        help: "Automatic rehoming: move a session's home to the region that uses it most",
         form: "true or false",
         show: |policy| policy.travel.to_string(),
         set: |policy, text| put(&mut policy.travel, text.parse().ok()),
@@ -222,7 +222,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "stay",
         value: "anywhere|area",
-        help: "Where sessions are kept: in every region, or only in the area of their home region (see `sojourn region areas`)",
+        help: "Data residency: store sessions in every region, or only in the area of their home region (see `sojourn region areas`)",
         form: "anywhere or area",
         show: |policy| word(&STAY, policy.stay),
         set: |policy, text| put(&mut policy.stay, meaning(&STAY, text)),
@@ -230,7 +230,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "abroad",
         value: "forward|refuse",
-        help: "What becomes of a request for a session that stays in another area: it is passed on, or refused with the region to ask",
+        help: "How to handle a request for a session pinned to another area: forward it, or reject it and name the region to ask",
         form: "forward or refuse",
         show: |policy| word(&ABROAD, policy.abroad),
         set: |policy, text| put(&mut policy.abroad, meaning(&ABROAD, text)),
@@ -238,7 +238,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "concurrent_saves",
         value: "last|merge",
-        help: "What becomes of two saves of one session that cross: the last replaces the first, or each changes only the fields that it has changed (with fields = json)",
+        help: "How to resolve concurrent saves of a session: the last write wins, or merge the changed fields (needs fields = json)",
         form: "last (as in Redis) or merge",
         show: |policy| word(&SAVES, policy.concurrent_saves),
         set: |policy, text| put(&mut policy.concurrent_saves, meaning(&SAVES, text)),
@@ -246,7 +246,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "compress",
         value: "true|false",
-        help: "Whether values above 1KiB are stored compressed where that saves room",
+        help: "Compress values larger than 1KiB if that saves space",
         form: "true or false",
         show: |policy| policy.envelope.compress.to_string(),
         set: |policy, text| text.parse().ok().map(|on| policy.envelope = policy.envelope.clone().compressing(on)),
@@ -254,7 +254,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "seal",
         value: "true|false",
-        help: "Whether values are encrypted before they leave the node that takes them; needs a key ring on every node",
+        help: "Encryption at rest: encrypt values on the node that receives them; needs a key file on every node",
         form: "true or false",
         show: |policy| policy.envelope.seal.to_string(),
         set: |policy, text| text.parse().ok().map(|on| policy.envelope = policy.envelope.clone().sealing(on)),
