@@ -27,9 +27,11 @@ async fn clients_of_a_cluster_wait_for_a_leader_as_others_do() {
     }
     assert_eq!(covered, 16384, "clients do not connect to a cluster with slots that nobody has");
 
-    let waits = async |command| {
+    let waits = async |command: &str| {
         let (mut client, asked) = (Client::connect(address).await, Instant::now());
-        let said = client.ask(command).await;
+        // Not `ask`, which would repeat the command for as long as there is no leader.
+        client.send(&command.split(' ').map(str::as_bytes).collect::<Vec<_>>()).await;
+        let said = shown(&client.reply().await);
         assert!(said.starts_with("-CLUSTERDOWN") && asked.elapsed() >= REQUEST_TIMEOUT / 2, "{command}: {said}");
     };
     // The last two would leave out the shards that nobody leads, and say nothing of it.
