@@ -15,6 +15,7 @@ const SCRIPT: &str = "chaos-tests/tests/browser/shop.mjs";
 const PACKAGES: [&str; 2] = ["node/tests/browser/package.json", "node/tests/browser/package-lock.json"];
 
 #[test]
+#[ignore = "third-party application: run by .ci/full"]
 fn people_use_the_axum_example() -> anyhow::Result<()> {
     let programs = ["node", "npm", "chromium"].map(required);
     let [Some(node), Some(npm), Some(chromium)] = programs else { return Ok(()) };

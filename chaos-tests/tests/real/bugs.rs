@@ -31,9 +31,7 @@ fn one_seed_of_a_world_is_one_trace_in_every_process() {
 
 /// An oracle that cannot see proves nothing.
 #[test]
+#[ignore = "long scenario matrix: run by .ci/full"]
 fn pinned_seeds_notice_the_bugs_that_they_are_pinned_for() {
-    // `.ci/run` plays them with its release build, which takes a tenth of the time.
-    if std::env::var_os("SOJOURN_PINNED_ELSEWHERE").is_none() {
-        run(&["--pinned"]);
-    }
+    run(&["--pinned"]);
 }

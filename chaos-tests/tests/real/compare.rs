@@ -6,6 +6,7 @@ use sojourn_chaos_tests::{
 };
 
 #[test]
+#[ignore = "benchmarks other stores: run by .ci/full"]
 fn every_store_is_compared_and_syncs_what_it_acknowledges() -> anyhow::Result<()> {
     let _alone = crate::alone();
     let mut plan = Plan::smoke(std::env::temp_dir());

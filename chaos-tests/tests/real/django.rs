@@ -11,6 +11,7 @@ const VISITORS: usize = 8;
 const ASKED: usize = 0;
 
 #[test]
+#[ignore = "third-party application: run by .ci/full"]
 fn django_sessions_survive_the_leader_and_a_rolling_restart() -> anyhow::Result<()> {
     let Some(python) = required("python3") else { return Ok(()) };
     let directory = copy_of("django")?;

@@ -17,6 +17,7 @@ pub fn shop() -> anyhow::Result<Option<Shop>> {
 }
 
 #[test]
+#[ignore = "third-party application: run by .ci/full"]
 fn express_sessions_survive_the_leader_and_a_rolling_restart() -> anyhow::Result<()> {
     let Some(shop) = shop()? else { return Ok(()) };
     let _alone = crate::alone();
@@ -69,6 +70,7 @@ fn express_sessions_survive_the_leader_and_a_rolling_restart() -> anyhow::Result
 }
 
 #[test]
+#[ignore = "third-party application: run by .ci/full"]
 fn express_goes_on_without_its_store() -> anyhow::Result<()> {
     let (Some(shop), Some(redis)) = (shop()?, required("redis-server")) else { return Ok(()) };
     let _alone = crate::alone();
@@ -77,6 +79,7 @@ fn express_goes_on_without_its_store() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "third-party application: run by .ci/full"]
 fn the_shop_is_compared_over_all_its_stores() -> anyhow::Result<()> {
     if shop()?.is_none() || required("redis-server").is_none() {
         return Ok(());

@@ -14,6 +14,7 @@ const LARAVEL: &str = "/usr/share/php/Illuminate/Http";
 const SERVE: &str = "exec php -S 127.0.0.1:$PORT index.php";
 
 #[test]
+#[ignore = "third-party application: run by .ci/full"]
 fn laravel_sessions_survive_the_leader() -> anyhow::Result<()> {
     if required("php").is_none() {
         return Ok(());

@@ -14,6 +14,7 @@ use std::{process::Command, thread::sleep, time::Duration};
 const TIMEOUT_S: &str = "180";
 
 #[test]
+#[ignore = "third-party application: run by .ci/full"]
 fn the_usual_libraries_connect_over_tls_as_a_user() -> anyhow::Result<()> {
     let programs = (required("node"), required("npm"), required("python3"), required("php"));
     let (Some(node), Some(npm), Some(python), Some(php)) = programs else { return Ok(()) };
@@ -45,6 +46,7 @@ fn the_usual_libraries_connect_over_tls_as_a_user() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "third-party application: run by .ci/full"]
 fn clients_of_a_cluster_ask_the_leaders_themselves() -> anyhow::Result<()> {
     const KEYS: u64 = 500;
     let programs = (required("node"), required("npm"), required("python3"), required("php"));

@@ -13,6 +13,7 @@ fn nobody_notices_that_sessions_move_there_and_back() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "long scenario matrix: run by .ci/full"]
 fn mishaps_log_nobody_out() -> anyhow::Result<()> {
     let _alone = crate::alone();
     if ["redis-server", "pgbouncer"].into_iter().any(|program| required(program).is_none()) {

@@ -63,6 +63,7 @@ const SAME_BUILDS: &str = "futures-util = \"0.3\"\n";
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
+#[ignore = "builds other projects: run by .ci/full"]
 fn a_project_outside_follows_the_first_page_to_a_working_login() -> anyhow::Result<()> {
     let Some(git) = required("git") else { return Ok(()) };
     // What is built stays for the next run; the projects are nowhere near the workspace.
@@ -102,6 +103,7 @@ fn a_project_outside_follows_the_first_page_to_a_working_login() -> anyhow::Resu
 
 /// The workspace builds and tests the client with the versions that its manifest names; so these have to be what people get.
 #[test]
+#[ignore = "depends on the latest crates: run by .ci/full"]
 fn the_client_fits_the_versions_that_cargo_add_takes_today() -> anyhow::Result<()> {
     let (outside, nowhere) = (tempfile::tempdir()?, SocketAddr::from(([127, 0, 0, 1], 0)));
     let project = Project { directory: outside.path().to_owned(), target: outside.path().join("target") };

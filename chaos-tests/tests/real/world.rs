@@ -4,6 +4,7 @@ use anyhow::Context;
 use sojourn_chaos_tests::world::{Figure, Plan, Row, measure};
 
 #[test]
+#[ignore = "long scenario matrix: run by .ci/full"]
 fn every_figure_of_a_world_is_measured() -> anyhow::Result<()> {
     let _alone = crate::alone();
     // Those of lost regions have tests of their own.

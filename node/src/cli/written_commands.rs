@@ -81,7 +81,10 @@ fn the_manual_names_commands_that_there_are() {
     let mut count = 0;
     for page in pages(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")) {
         let text = fs::read_to_string(&page).expect("a page");
-        let text = text.replace("\\\n", " ").replace("cargo run --release --", "sojourn");
+        let text = text
+            .replace("\\\n", " ")
+            .replace("cargo run --release --", "cargo run --")
+            .replace("cargo run --", "sojourn");
         let mut is_fenced = false;
         for line in text.lines() {
             is_fenced ^= line.trim_start().starts_with("```");

@@ -42,8 +42,7 @@ use sojourn_test_kit::{
 };
 use std::{env, process::Command};
 
-/// The program under test. `.ci/run` names the one that the README's first command has built, whose nodes leave a small machine far
-/// more time.
+/// The program under test: the one that `SOJOURN_BIN` names, or the one built with the tests.
 fn program() -> String {
     env::var("SOJOURN_BIN").unwrap_or_else(|_| env!("CARGO_BIN_EXE_sojourn").to_owned())
 }

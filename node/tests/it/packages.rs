@@ -11,6 +11,7 @@ const SKIPPED: i32 = 77;
 
 /// Each script starts several nodes or machines, so they take turns. In one test they do not keep others from running meanwhile.
 #[test]
+#[ignore = "installs packages in containers: run by .ci/full"]
 fn what_is_packed_is_installed_and_runs() {
     SCRIPTS.into_iter().for_each(passes);
 }

@@ -285,6 +285,7 @@ async fn backups_of_the_third_release_restore_whole() {
 
 /// `tests/released/client.rs` is the source of the program.
 #[tokio::test]
+#[ignore = "needs a build of the old client: run by .ci/full"]
 async fn programs_with_the_client_of_the_first_release_go_on_working() {
     if !released::are_available() {
         return;

@@ -32,6 +32,7 @@ const REGIONS: [&str; 4] = ["na", "eu", "apac", "sa"];
 type Fault = (&'static str, fn(&Ward));
 
 #[test]
+#[ignore = "long scenario matrix: run by .ci/full"]
 fn faults_are_named_alike_everywhere_and_mended_by_what_is_said() {
     let worlds: [fn(&Path) -> Vec<&'static str>; 3] = [in_a_region, in_four_regions, clients::at_one_node];
     // Each world waits for most of the time.

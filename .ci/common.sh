@@ -1,0 +1,30 @@
+# shellcheck shell=bash
+# What the scripts in this directory share. They source it from the root of the repository.
+
+# Runs a command as a named step and prints its duration. The script ends at the first step that fails.
+step() {
+    local name=$1 started=$SECONDS
+    shift
+    echo "== $name"
+    "$@" || { echo "FAILED: $name"; exit 1; }
+    echo "== $name: $((SECONDS - started)) s"
+}
+
+lint_rust() {
+    step "formatting" cargo fmt --all --check
+    step "clippy" cargo clippy --locked --workspace --all-targets -- -D warnings
+}
+
+# Makes a skipped test fail, and names the directory with the programs of released builds.
+require_all_tests() {
+    export CI=true RUST_LIB_BACKTRACE=0
+    if [ -z "${SOJOURN_RELEASED:-}" ]; then
+        export SOJOURN_RELEASED=$PWD/target/released
+        mkdir -p "$SOJOURN_RELEASED"
+        # Where the released programs are provided beside the checkout, they need not be built.
+        local provided
+        for provided in "$PWD"/../shared/released/sojourn-*; do
+            [ ! -e "$provided" ] || ln -sf "$provided" "$SOJOURN_RELEASED/"
+        done
+    fi
+}
