@@ -30,6 +30,6 @@ fn the_committed_code_is_what_the_proto_files_say() {
     let found = fs::read_to_string(&committed).expect("the committed code");
     assert!(
         found == made,
-        "{PACKAGE} is outdated; to write it anew: SOJOURN_GENERATE=1 cargo test -p sojourn-proto --test generated"
+        "{PACKAGE} is outdated; to write it anew: SOJOURN_GENERATE=1 cargo test --workspace --test generated"
     );
 }

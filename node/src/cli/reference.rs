@@ -8,7 +8,7 @@ use clap::{Arg, Command, builder::PossibleValue};
 use std::{env, fs, path::Path};
 
 /// How to write the page.
-const REGENERATE: &str = "RECORD=1 cargo test -p sojourn-node --lib cli::reference";
+const REGENERATE: &str = "RECORD=1 cargo test --workspace --lib cli::reference";
 
 /// The whole page.
 fn page() -> String {

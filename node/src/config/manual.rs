@@ -31,7 +31,7 @@ fn the_manual_has_all_keys() {
     let changed: Vec<&str> = wanted.iter().map(String::as_str).filter(|row| !told.contains(row)).collect();
     assert!(
         told == wanted,
-        "the table of keys in docs/configuration.md needs other rows:\n{}\n\nto write it: RECORD=1 cargo test -p sojourn-node --lib \
+        "the table of keys in docs/configuration.md needs other rows:\n{}\n\nto write it: RECORD=1 cargo test --workspace --lib \
          manual",
         changed.join("\n")
     );

@@ -48,7 +48,7 @@ async fn what_was_offered_stays() {
     } else {
         assert!(
             new.is_empty(),
-            "not recorded yet:\n{new}\n\nto record it: RECORD=1 cargo test -p sojourn-node --test it interface"
+            "not recorded yet:\n{new}\n\nto record it: RECORD=1 cargo test --workspace --test it interface"
         );
     }
     assert!(

@@ -39,7 +39,7 @@ fn the_manual_has_all_commands() {
     let changed: Vec<&str> = wanted.iter().map(String::as_str).filter(|row| !told.contains(row)).collect();
     assert!(
         told == wanted,
-        "the table of commands in docs/redis.md needs other rows:\n{}\n\nto write it: RECORD=1 cargo test -p sojourn-resp \
+        "the table of commands in docs/redis.md needs other rows:\n{}\n\nto write it: RECORD=1 cargo test --workspace \
          --lib manual",
         changed.join("\n")
     );
