@@ -38,8 +38,8 @@ enum Act {
     /// when it returns. docs/guarantees.md lists what a failover can lose.
     ///
     /// A failover needs a quorum of regions. Without one, as when one of two regions is lost, --force makes the
-    /// remaining regions continue alone. Use --force on one side of a network partition only. Forcing both causes split
-    /// brain, and one side's metadata changes are discarded.
+    /// remaining regions continue alone. If the region is still running, this can cause split brain. Never force both
+    /// sides of a network partition: that also discards one side's metadata changes.
     Failover(failover::FailOverArgs),
     /// Make a region primary for its own sessions again, after it has returned and been reconciled
     Failback(failover::FailBackArgs),
