@@ -7,7 +7,6 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// The settings name an unknown store or one whose driver is not in this build, or do not fit it.
-#[cfg_attr(not(feature = "mongodb"), expect(clippy::unused_async, reason = "only MongoDB's driver needs it"))]
 pub async fn open(settings: &StoreSettings) -> Result<Arc<dyn SessionStore>, StoreError> {
     match driver(&settings.scheme())? {
         #[cfg(feature = "redis")]
