@@ -155,7 +155,8 @@ impl Entry {
             8 => Edition::Format8,
             9 => Edition::Format9,
             10 => Edition::Format10,
-            _ => Edition::Format11,
+            11 => Edition::Format11,
+            _ => Edition::Format12,
         }
     }
 }

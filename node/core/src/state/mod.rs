@@ -163,9 +163,11 @@ pub enum Edition {
     Format9,
     /// Those of format 10.
     Format10,
+    /// Those of format 11.
+    Format11,
     /// Those of this build.
     #[default]
-    Format11,
+    Format12,
 }
 
 /// How long tombstones are kept if [`Bug::TombstonesByWindow`] is planted, in ms.
