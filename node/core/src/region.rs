@@ -501,12 +501,12 @@ impl RegionState {
         able.map(|member| member.id).collect()
     }
 
-    /// The node that should replace the current delegate to the world's control group, if any. The delegate stays
-    /// until its node is removed or drained; then the node with the lowest number takes over.
-    pub fn next_delegate(&self) -> Option<NodeId> {
-        let able = self.able_nodes();
-        let stays = self.delegate.is_some_and(|delegate| able.contains(&delegate.voter));
-        if stays { None } else { able.first().copied() }
+    /// The node that should replace the current delegate to the control group, if any. The delegate stays until its
+    /// node is removed, drained or `unhealthy`. One of the `nominees` is preferred, since they have a replica.
+    pub fn next_delegate(&self, nominees: &BTreeSet<NodeId>, unhealthy: &BTreeSet<NodeId>) -> Option<NodeId> {
+        let current = self.delegate.map(|delegate| delegate.voter);
+        let rank = |node: &NodeId| (unhealthy.contains(node), Some(*node) != current, !nominees.contains(node));
+        self.able_nodes().into_iter().min_by_key(rank).filter(|node| Some(*node) != current)
     }
 
     fn add_member(

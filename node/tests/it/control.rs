@@ -54,7 +54,7 @@ fn voters(status: &Value) -> usize {
 
 fn what_is_called_ready_can_lose_a_region(world: &World, was_waited_for: bool) {
     let is_ready =
-        |status: &Value| voters(status) == 3 && REGIONS.iter().all(|(name, _)| region(status, name)["leased"] == true);
+        |status: &Value| voters(status) == 9 && REGIONS.iter().all(|(name, _)| region(status, name)["leased"] == true);
     for (_, first) in REGIONS {
         let is_told = |status: &Value| status["control"].is_object() && (was_waited_for || is_ready(status));
         let status = until_found("the leader of the control group answers", || status_at(world, first), is_told);
@@ -67,7 +67,7 @@ fn all_nodes_know_the_three_regions(world: &World) {
         for node in 0..3 {
             until("a node knows all regions, and who votes for them", || {
                 let status = status_at(world, first + 10 * node);
-                voters(&status) == 3 && REGIONS.iter().all(|(name, _)| region(&status, name)["phase"] == "serving")
+                voters(&status) == 9 && REGIONS.iter().all(|(name, _)| region(&status, name)["phase"] == "serving")
             });
         }
     }
@@ -114,12 +114,11 @@ fn the_loss_of_a_voter_is_survived(world: &World) {
     let (of, node) = (leader["region"].as_str().expect("a region"), leader["node"].as_u64().expect("a node"));
     let name = format!("{of}-{}", node - 1);
     world.dev(&["kill", &name]).done();
-    // The other nodes of its region hear what is agreed on by way of other regions.
     let (_, first) = REGIONS.iter().find(|(region, _)| *region == of).expect("one of the three");
     let port = first + if node == 2 { 20 } else { 10 };
-    until("another region leads", || {
-        let control = status_at(world, port)["control"].clone();
-        control["leader"]["region"].as_str().is_some_and(|region| region != of)
+    until("another node leads", || {
+        let next = status_at(world, port)["control"]["leader"].take();
+        next.is_object() && (&next["region"], &next["node"]) != (&leader["region"], &leader["node"])
     });
     seen_at_once(
         || drop(world.done_at(port, &["region", "drain", "eu"])),
@@ -130,7 +129,7 @@ fn the_loss_of_a_voter_is_survived(world: &World) {
     let again = first + 10 * u16::try_from(node - 1).expect("small");
     until("it has heard what was agreed on meanwhile", || {
         let status = status_at(world, again);
-        status["version"] == status_at(world, port)["version"] && voters(&status) == 3
+        status["version"] == status_at(world, port)["version"] && voters(&status) == 9
     });
 }
 

@@ -71,6 +71,7 @@ wire_struct!(Region {
     @4 way_back,
     @7 clients,
     @11 compliance,
+    @12 nominees,
 });
 wire_enum!(WayBack { 0 => Merge, 1 => Copy { tombstones, since }, 2 => Copying, 3 => Never { since } });
 wire_enum!(FailoverMode { 0 => Automatic, 1 => Operator });
@@ -129,6 +130,7 @@ wire_enum!(ControlCommand {
     @7 21 => TellClients { region, clients },
     @11 22 => SetAreas { areas, key, leaves_area },
     @11 23 => Comply { region, version, stage },
+    @12 24 => Nominate { region, nominees },
 });
 
 wire_enum!(Step {

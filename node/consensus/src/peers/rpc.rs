@@ -5,13 +5,14 @@ use super::{
     frame::{self, Kind, Message},
     peer_clocks::{self, PeerClocks},
     pending_calls::PendingCalls,
+    remote_roster::RemoteRoster,
     send_queue::{SendQueue, send_frames},
 };
 use crate::trace::{self, TraceContext, Tracer};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use sojourn_core::{NodeId, region::RegionState};
+use sojourn_core::{NodeId, RegionId, region::RegionState};
 use sojourn_storage::env::Env;
 use std::{
     collections::HashMap,
@@ -78,6 +79,8 @@ pub struct Rpc {
     inner: Arc<Inner>,
     /// See [`Rpc::writing`].
     version: Option<u8>,
+    /// See [`Rpc::with_own_region`].
+    own_region: Option<(RegionId, Arc<Inner>)>,
 }
 
 /// The number of the notice that says in which version the following messages of a frame are written. It is no service's,
@@ -116,12 +119,26 @@ impl Rpc {
             send_queues: Mutex::default(),
             tracer: OnceLock::new(),
         };
-        Self { inner: Arc::new(inner), version: None }
+        Self { inner: Arc::new(inner), version: None, own_region: None }
     }
 
     /// The same for messages that are written in a certain version. Others look alike in all versions that are spoken.
     pub fn writing(&self, version: u8) -> Self {
         Self { version: Some(version), ..self.clone() }
+    }
+
+    /// This `Rpc` between regions, which also reaches the nodes of this node's own `region`, over `within`. The network
+    /// between regions has no link to them.
+    #[must_use]
+    pub fn with_own_region(&self, region: RegionId, within: &Self) -> Self {
+        Self { own_region: Some((region, within.inner.clone())), ..self.clone() }
+    }
+
+    /// The `Rpc` and the number by which a node is reached, if it belongs to this node's own region.
+    fn within_region(&self, node: NodeId) -> Option<(Self, NodeId)> {
+        let (_, inner) =
+            self.own_region.as_ref().filter(|(region, _)| RemoteRoster::region_of(node) == Some(*region))?;
+        Some((Self { inner: inner.clone(), version: self.version, own_region: None }, RemoteRoster::node_of(node)))
     }
 
     /// Follows the requests of other nodes from now on, see [`Reply::served`].
@@ -159,15 +176,17 @@ impl Rpc {
         parts: &[&[u8]],
         timeout: Duration,
     ) -> impl Future<Output = Result<Bytes, CallError>> + Send + use<> {
-        let (call, answered) = self.inner.calls.begin(to, lane);
+        let within = self.within_region(to);
+        let (rpc, to) = within.as_ref().map_or((self, to), |(rpc, node)| (rpc, *node));
+        let (call, answered) = rpc.inner.calls.begin(to, lane);
         let waiting = trace::Call::begin(to);
         let context = waiting.context().map(TraceContext::to_bytes);
         let about = context.as_ref().map(|context| (TRACED, &context[..]));
-        if !self.post(about, (to, lane), (Kind::Request, call, service), parts) {
-            let outbox_bytes_max = self.inner.options.outbox_bytes_max;
-            self.inner.calls.finish((to, call), (Err(CallError::Overloaded { node: to.0, outbox_bytes_max }), None));
+        if !rpc.post(about, (to, lane), (Kind::Request, call, service), parts) {
+            let outbox_bytes_max = rpc.inner.options.outbox_bytes_max;
+            rpc.inner.calls.finish((to, call), (Err(CallError::Overloaded { node: to.0, outbox_bytes_max }), None));
         }
-        let guard = CallGuard { inner: Arc::downgrade(&self.inner), call };
+        let guard = CallGuard { inner: Arc::downgrade(&rpc.inner), call };
         async move {
             let result = tokio::time::timeout(timeout, answered).await;
             drop(guard);
@@ -184,7 +203,9 @@ impl Rpc {
 
     /// Sends a message to `to` that gets no answer.
     pub fn notify(&self, to: NodeId, lane: Lane, service: u8, parts: &[&[u8]]) {
-        self.post(None, (to, lane), (Kind::Notice, 0, service), parts);
+        let within = self.within_region(to);
+        let (rpc, to) = within.as_ref().map_or((self, to), |(rpc, node)| (rpc, *node));
+        rpc.post(None, (to, lane), (Kind::Notice, 0, service), parts);
     }
 
     /// Asks `to` a question that it answers even if this node is no longer a member, see [`Network::ask`].
@@ -325,7 +346,7 @@ impl Receiver for WeakReceiver {
 impl Inner {
     fn dispatch(self: &Arc<Self>, from: NodeId, lane: Lane, mut bytes: Bytes) {
         let service = self.service.lock().clone();
-        let rpc = Rpc { inner: self.clone(), version: None };
+        let rpc = Rpc { inner: self.clone(), version: None, own_region: None };
         // Earlier versions do not say.
         let (mut is_late, mut version) = (false, None);
         let (mut asked, mut waited) = (None, None);

@@ -32,7 +32,7 @@ pub enum ControlCommand {
         entrances: BTreeSet<String>,
         /// Its geographic position.
         place: Option<Coordinates>,
-        /// The node that votes for it in the control group.
+        /// Its delegate: see [`super::Region::voter`].
         voter: Option<NodeId>,
     },
     /// Changes the settings of a region.
@@ -46,7 +46,7 @@ pub enum ControlCommand {
         /// The regions that should take over if it is lost, in order of preference; if none of them can, the nearest
         /// region takes over.
         heirs: Vec<RegionId>,
-        /// The node that votes for it in the control group.
+        /// Its delegate: see [`super::Region::voter`].
         voter: Option<NodeId>,
     },
     /// Replaces the addresses at which a region's nodes take gRPC clients.
@@ -55,6 +55,13 @@ pub enum ControlCommand {
         region: RegionId,
         /// The addresses, each as `host:port`.
         clients: BTreeSet<String>,
+    },
+    /// Replaces the nodes that a region nominates for the control group.
+    Nominate {
+        /// The region.
+        region: RegionId,
+        /// See [`super::Region::nominees`].
+        nominees: BTreeSet<NodeId>,
     },
     /// Starts or stops moving sessions to other home regions. The region keeps acting for the sessions that it still
     /// has.

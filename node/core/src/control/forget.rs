@@ -150,6 +150,7 @@ impl ControlState {
         let region = self.region_mut(id)?;
         region.way_back = WayBack::Never { since };
         (region.away, region.draining, region.voter, region.orphans) = (false, false, None, None);
+        region.nominees.clear();
         region.entrances.clear();
         region.clients.clear();
         Ok(())

@@ -23,6 +23,7 @@ pub(crate) mod samples;
 mod successors;
 #[cfg(test)]
 mod tests;
+mod voters;
 
 pub use areas::{AreaRefusal, Compliance, Stage};
 pub use command::{ControlCommand, ControlOutcome, ControlRefusal, Step};
@@ -33,6 +34,7 @@ pub use namespaces::WorldNamespace;
 pub use region::{Cause, FeedPosition, Gap, Handover, Phase, Region, Report};
 pub use sample_world::sample_world;
 pub use successors::Successors;
+pub use voters::{Candidates, NOMINEES_MAX, choose_nominees, plan_membership};
 
 use crate::{
     access::{self, Users},
@@ -215,6 +217,10 @@ impl ControlState {
             ControlCommand::TellClients { region, clients } => {
                 self.refuse_forgotten(region)?;
                 self.region_mut(region)?.clients = clients;
+            }
+            ControlCommand::Nominate { region, nominees } => {
+                self.refuse_forgotten(region)?;
+                self.region_mut(region)?.nominees = nominees;
             }
             ControlCommand::Drain { region, draining } => self.region_mut(region)?.draining = draining,
             ControlCommand::SetFailover { mode, lease_ms } => self.set_failover(mode, lease_ms)?,

@@ -27,8 +27,11 @@ pub struct Region {
     pub place: Option<Coordinates>,
     /// The regions that should take over if it is lost, in order of preference.
     pub heirs: Vec<RegionId>,
-    /// The node that votes for it in the control group.
+    /// Its delegate: the node that represents it in the control group. Before format 12, its only voter.
     pub voter: Option<NodeId>,
+    /// The nodes that should have a replica of the control group, and vote as far as the size of the other regions
+    /// allows. Empty until the region has nominated any.
+    pub nominees: BTreeSet<NodeId>,
     /// Whether its sessions are being moved to other home regions.
     pub draining: bool,
     /// The version of the failover mode that all its shards have logged.
@@ -158,6 +161,11 @@ pub struct Gap {
 }
 
 impl Region {
+    /// Its nodes that should have a replica of the control group, the delegate first.
+    pub fn control_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.voter.into_iter().chain(self.nominees.iter().copied().filter(|node| Some(*node) != self.voter))
+    }
+
     /// The region that orders writes to its sessions in `slot`.
     pub fn acting(&self, slot: Slot) -> Option<RegionId> {
         match &self.phase {

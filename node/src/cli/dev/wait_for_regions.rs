@@ -3,7 +3,8 @@
 use super::plan::Plan;
 use crate::cli::client::Client;
 use futures::future::join_all;
-use sojourn_admin::api::Regions;
+use sojourn_admin::api::{Regions, Upgrade};
+use sojourn_core::control::NOMINEES_MAX;
 use std::time::Duration;
 
 /// How long to wait. After that the world is shown anyway, since one whose regions do not find each other needs a
@@ -20,10 +21,14 @@ pub async fn met(plan: &Plan) -> bool {
     }
     let nodes = plan.regions.iter().filter_map(|region| plan.nodes.iter().find(|node| node.region == *region));
     let clients: Vec<Client> = nodes.map(|node| Client::of(format!("127.0.0.1:{}", node.ports.http))).collect();
+    let nodes = plan.nodes.len() / plan.regions.len();
     let asked = async {
         loop {
             let told = join_all(clients.iter().map(|client| client.get::<Regions>("/v1/regions"))).await;
-            if told.iter().all(|told| told.as_ref().is_ok_and(|told| agrees(told, plan.regions.len()))) {
+            let upgrade = clients[0].get::<Upgrade>("/v1/upgrade").await;
+            // Data of an earlier release keeps one voter per region until the upgrade is finalized.
+            let voters = if upgrade.is_ok_and(|upgrade| !upgrade.finalized) { 1 } else { nodes.min(NOMINEES_MAX) };
+            if told.iter().all(|told| told.as_ref().is_ok_and(|told| agrees(told, plan.regions.len(), voters))) {
                 return;
             }
             tokio::time::sleep(ASK_EVERY).await;
@@ -32,10 +37,10 @@ pub async fn met(plan: &Plan) -> bool {
     tokio::time::timeout(MEET_MAX, asked).await.is_ok()
 }
 
-/// Whether a region knows all `regions` others, each has a voter in the control group, and each has a lease if
+/// Whether a region knows all `regions` others, each has so many `voters` in the control group, and each has a lease if
 /// failover is automatic.
-fn agrees(told: &Regions, regions: usize) -> bool {
-    let vote = told.control.as_ref().is_some_and(|control| control.voters.len() == regions);
+fn agrees(told: &Regions, regions: usize, voters: usize) -> bool {
+    let vote = told.control.as_ref().is_some_and(|control| control.voters.len() >= regions * voters);
     let leased = || told.regions.iter().all(|region| region.leased);
     vote && told.regions.len() == regions && (told.failover != "automatic" || leased())
 }

@@ -1,8 +1,5 @@
-//! This node's access to the control group, where all regions agree: which node votes there for this region, and how
-//! the region's nodes ask each other about the group's state.
-//!
-//! The region chooses its voter in its own log. So two nodes never both believe that they vote for the region, not
-//! even while a world is being founded. The content of the questions and answers is up to `crate::world::control`.
+//! This node's access to the control group, where all regions agree, and how the region's nodes ask each other about
+//! the group's state. The content of the questions and answers is up to `crate::world::control`.
 
 use crate::region::{
     backend::Unavailable,
@@ -13,12 +10,11 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use sojourn_consensus::{
     peers::{CallError, Lane, RemoteRoster, Reply, Rpc},
-    raft::{GroupOptions, GroupParts},
+    raft::{GroupOptions, GroupParts, RaftServer},
 };
 use sojourn_core::{
     NodeId,
     control::{ControlCommand, ControlOutcome, Founding, GroupTiming},
-    region::{RegionCommand, RegionState},
 };
 use std::{
     collections::BTreeSet,
@@ -34,6 +30,12 @@ pub trait ControlPlane: Send + Sync + 'static {
 
     /// The version of the control group's state that this node knows; 0 if it knows none.
     fn version(&self) -> u64;
+
+    /// The nodes that this region has nominated for the control group; `None` unless the region is a member of the cluster.
+    fn nominees(&self) -> Option<BTreeSet<NodeId>>;
+
+    /// Proposes other nominees for this region. A failure is only logged: the caller sees it in [`Self::nominees`].
+    fn nominate(self: Arc<Self>, nominees: BTreeSet<NodeId>) -> BoxFuture<'static, ()>;
 
     /// Proposes a change that an operator wants to the control group. A refusal is an outcome here, not an error.
     fn propose_change(self: Arc<Self>, wish: ControlCommand)
@@ -57,8 +59,8 @@ impl RegionNode {
         self.inner.log.groups().into_iter().filter_map(founding_of).collect()
     }
 
-    /// What it takes to start this node's replica of the control group, which reaches the other voters over `rpc`.
-    pub fn control_parts(&self, rpc: Rpc, founding: Founding, timing: GroupTiming) -> GroupParts {
+    /// What it takes to start this node's replica of the control group, which reaches other regions over `rpc`.
+    pub fn control_parts(&self, rpc: &Rpc, founding: Founding, timing: GroupTiming) -> GroupParts {
         let inner = &self.inner;
         let options = GroupOptions {
             heartbeat: Duration::from_millis(timing.heartbeat_ms()),
@@ -68,7 +70,13 @@ impl RegionNode {
             ..inner.options.group.clone()
         };
         let node = RemoteRoster::number(inner.options.region, inner.options.node);
+        let rpc = rpc.with_own_region(inner.options.region, &inner.rpc);
         GroupParts { node, rpc, options, ..inner.parts(control_group(founding)) }
+    }
+
+    /// The Raft groups that the other nodes of this region can reach.
+    pub(crate) fn raft_inbox(&self) -> &RaftServer {
+        &self.inner.rpc_server.inbox
     }
 
     /// The file in which the node keeps the control group's state as it last knew it.
@@ -78,19 +86,6 @@ impl RegionNode {
 }
 
 impl Inner {
-    /// If this node leads the system group and there are other regions: chooses the node that votes for the region in
-    /// the control group, if the present one has to be replaced.
-    pub async fn name_delegate(&self, region: &RegionState) {
-        if self.control_plane.get().is_none() || !self.system.raft().is_leader() {
-            return;
-        }
-        let Some(voter) = region.next_delegate() else { return };
-        let over = region.delegate.map(|delegate| delegate.voter);
-        let mark = self.env.random.next_u128().max(1);
-        // If this failed, the next round tries again.
-        let _done = self.change_once(&RegionCommand::Delegate { over, voter, mark }).await;
-    }
-
     /// The version of the control group's state that this node knows; 0 if it knows none.
     pub fn control_version(&self) -> u64 {
         self.control_plane.get().and_then(Weak::upgrade).map_or(0, |control| control.version())

@@ -2,6 +2,7 @@
 //! hands. The failover itself is in `world::failover`.
 
 pub mod control_group;
+pub(crate) mod delegation;
 pub mod led_shards;
 pub mod shard_report;
 pub mod unsettled_pages;

@@ -5,7 +5,10 @@
 //! a crash could lose.
 
 use super::leader_balance::Balance;
-use crate::region::node::{Ended, Inner};
+use crate::region::{
+    failover::delegation::Delegation,
+    node::{Ended, Inner},
+};
 use sojourn_consensus::raft::{Machine, RunningGroup};
 use sojourn_core::{
     NodeId,
@@ -35,6 +38,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Does this node's part of the membership work as long as the node exists.
 pub(crate) async fn run_members(node: Weak<Inner>) {
     let mut balance = Balance::default();
+    let mut delegation = Delegation::default();
     let mut seen = false;
     let mut asked = Asked::default();
     let mut learnt: Option<Arc<RegionState>> = None;
@@ -48,7 +52,7 @@ pub(crate) async fn run_members(node: Weak<Inner>) {
         inner.ask_whether_removed(&region, &mut asked);
         if region.world != 0 {
             inner.register_itself(&region, &mut seen).await;
-            inner.name_delegate(&region).await;
+            delegation.look(&inner, &region).await;
             inner.place(&region).await;
             inner.step_all(&region);
             balance.look(&inner).await;

@@ -14,7 +14,7 @@ use super::{
 use crate::region::backend::Backend;
 use bytes::Bytes;
 use sojourn_consensus::peers::{CallError, Lane, RemoteRoster};
-use sojourn_core::{NodeId, Slot};
+use sojourn_core::{NodeId, Slot, control::Region};
 use sojourn_proto::wire::{decode_in, encode_in};
 use std::{
     cmp::Reverse,
@@ -121,12 +121,15 @@ impl Inner {
         Some(figures)
     }
 
-    /// The voters that this node knows of, its own region's first.
-    fn voters(&self) -> Vec<NodeId> {
+    /// The nodes that should have a replica of the group, as far as this node knows; those of its own region first.
+    pub(crate) fn voters(&self) -> Vec<NodeId> {
         let own = self.node.region().delegate.map(|delegate| RemoteRoster::number(self.here, delegate.voter));
         let (mut voters, state) = (Vec::from_iter(own), self.known.latest());
-        let others = state.iter().flat_map(|state| state.regions.values()).filter(|region| region.id != self.here);
-        let agreed = others.filter_map(|region| Some(RemoteRoster::number(region.id, region.voter?)));
+        let mut regions: Vec<&Region> = state.iter().flat_map(|state| state.regions.values()).collect();
+        regions.sort_by_key(|region| region.id != self.here);
+        let agreed = regions
+            .into_iter()
+            .flat_map(|region| region.control_nodes().map(|node| RemoteRoster::number(region.id, node)));
         let told = self.directory.upgrade().into_iter().flat_map(|directory| directory.voters());
         for voter in agreed.chain(told) {
             if !voters.contains(&voter) {
@@ -148,9 +151,11 @@ impl Inner {
         ahead.into_iter().flat_map(nodes).collect()
     }
 
-    /// Whether this node's own replica receives every change.
+    /// Whether this node's own replica receives every change. Only the delegate can rely on that: if it bootstraps a new
+    /// group, the region's other replicas hear nothing more, and still name their old leader.
     fn has_live_replica(&self) -> bool {
-        let Some(group) = self.group() else { return false };
+        let is_delegate = self.node.region().delegate.is_some_and(|it| it.voter == self.node.identity().2);
+        let Some(group) = self.group().filter(|_| is_delegate) else { return false };
         let figures = group.figures();
         figures.leader.is_some() && (figures.voters.contains(&self.this) || figures.learners.contains(&self.this))
     }

@@ -1,7 +1,7 @@
 //! Goes on without the regions that are lost, if the control group has lost its quorum with them and a person says so:
 //! see [`sojourn_core::control::Founding`].
 //!
-//! The voter of the region that was asked does it. It looks for the latest state among the regions that answer, and
+//! The delegate of the region that was asked does it. It looks for the latest state among the regions that answer, and
 //! keeps what follows from it on its disk, under a higher number. Everything else follows from that state, also after a
 //! crash: the node leaves its old group and founds a new one, in which it votes alone at first. Its number reaches all
 //! others together with the state, like any change, and they join. Each founding has its own Raft group, so whatever an
@@ -35,7 +35,7 @@ struct Survivors {
 }
 
 impl Inner {
-    /// Has this region's voter found the control group anew.
+    /// Has this region's delegate found the control group anew.
     pub(crate) async fn have_founded_anew(self: &Arc<Self>) -> Result<(), NotAgreed> {
         let delegate = self.node.region().delegate.ok_or(NotAgreed::NotFounded)?;
         let voter = RemoteRoster::number(self.here, delegate.voter);
@@ -57,7 +57,7 @@ impl Inner {
             return Answer::FoundedAnew;
         }
         let old = self.group().map(|group| group.figures().voters).unwrap_or_default();
-        let Survivors { regions, voters, state } = self.survivors().await;
+        let Survivors { regions, voters, state } = self.survivors(&old).await;
         if 2 * voters.intersection(&old).count() > old.len() {
             return Answer::HasQuorum;
         }
@@ -81,10 +81,9 @@ impl Inner {
         }
     }
 
-    /// Asks all regions, this one included, what they have of the control group.
-    async fn survivors(self: &Arc<Self>) -> Survivors {
-        let others = self.directory.upgrade().map(|directory| directory.voters()).unwrap_or_default();
-        let asked: Vec<NodeId> = others.into_iter().chain([self.this]).collect();
+    /// Asks the `old` voters and all other replicas, this one included, what they have of the control group.
+    async fn survivors(self: &Arc<Self>, old: &BTreeSet<NodeId>) -> Survivors {
+        let asked: BTreeSet<NodeId> = self.voters().into_iter().chain(old.iter().copied()).chain([self.this]).collect();
         let patience = self.patience(HELD_TIMEOUT, 2);
         let answers = join_all(asked.iter().map(|voter| self.ask(*voter, &Question::Held, patience))).await;
         let (mut regions, mut voters) = (BTreeSet::new(), BTreeSet::new());

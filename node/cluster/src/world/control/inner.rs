@@ -30,7 +30,7 @@ use sojourn_core::{
 };
 use sojourn_storage::env::spawn;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, Ordering},
@@ -98,6 +98,20 @@ impl ControlPlane for Inner {
 
     fn version(&self) -> u64 {
         self.known.version()
+    }
+
+    fn nominees(&self) -> Option<BTreeSet<NodeId>> {
+        let (world, mark) = (self.known.latest()?, self.mark()?);
+        let own = world.regions.get(&self.here).filter(|own| own.mark == mark && !own.is_forgotten())?;
+        Some(own.nominees.clone())
+    }
+
+    fn nominate(self: Arc<Self>, nominees: BTreeSet<NodeId>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            if let Err(error) = self.propose(ControlCommand::Nominate { region: self.here, nominees }).await {
+                tracing::debug!(%error, "cannot nominate nodes for the control group yet");
+            }
+        })
     }
 
     fn propose_change(

@@ -1,4 +1,4 @@
-//! What the leader of the control group does: it founds the world, keeps the group's voters as the regions name them,
+//! What the leader of the control group does: it founds the world, keeps the group's members as the regions nominate them,
 //! and plans the changes that follow without an operator.
 
 use super::{
@@ -12,10 +12,9 @@ use sojourn_consensus::{
 };
 use sojourn_core::{
     Bug, NodeId, RegionId,
-    control::{ControlCommand, ControlOutcome, ControlState, Founding, Region},
+    control::{Candidates, ControlCommand, ControlOutcome, ControlState, Founding, Region, plan_membership},
     failover::{Availability, FailoverTimeouts, Observed, plan},
     lease::{Grants, assumed_ms, shortest_ms},
-    placement::plan_step,
 };
 use sojourn_storage::env::{millis, spawn};
 use std::{
@@ -184,11 +183,10 @@ impl Inner {
         }
     }
 
-    /// Changes the voters, step by step, to those that the regions have named.
+    /// Changes the members, step by step, to those that the regions have nominated.
     fn see_to_voters(self: &Arc<Self>, group: &Arc<Group>, state: &ControlState) {
-        let figures = group.figures();
-        let wanted = wanted_voters(state, &figures.voters);
-        let Some(step) = figures.view().and_then(|view| plan_step(&view, &wanted, &BTreeSet::new())) else { return };
+        let Some(view) = group.figures().view() else { return };
+        let Some(step) = plan_membership(&view, &candidates(state, &view.voters)) else { return };
         if self.changing.swap(true, Ordering::Relaxed) {
             return;
         }
@@ -208,7 +206,7 @@ impl Inner {
     /// elected at the latest, but the nodes that voted for it know more exactly.
     ///
     /// Only the present voters are asked. An earlier leader that was confirmed by others was confirmed before those
-    /// were replaced, one by one, and this node has seen them being replaced. So it waits until the voters have been
+    /// were replaced, and this node has seen them being replaced. So it waits until the voters have been
     /// the same for the length of a lease.
     async fn count_back(&self, group: &Group, state: &ControlState, term: u64) {
         let lease_ms_max = state.regions.values().map(|home| home.lease_ms_max).max().unwrap_or_default();
@@ -278,16 +276,22 @@ impl Inner {
     }
 }
 
-/// Who should vote: the node that each region has named, and the present voter of a region that has not joined yet. A
-/// forgotten region has no vote.
-fn wanted_voters(state: &ControlState, voters: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
-    let named = state.regions.values().filter_map(|region| Some((region.id, region.voter?)));
-    let named: BTreeMap<RegionId, NodeId> = named.collect();
-    let is_unnamed = |region: RegionId| {
-        !named.contains_key(&region) && !state.regions.get(&region).is_some_and(Region::is_forgotten)
-    };
-    let unnamed = voters.iter().copied().filter(|voter| RemoteRoster::region_of(*voter).is_some_and(is_unnamed));
-    unnamed.chain(named.iter().map(|(region, voter)| RemoteRoster::number(*region, *voter))).collect()
+/// The nominees and `voters` of each region. A region that has not joined yet keeps its voter. A forgotten one has no
+/// nominees, and so loses its votes.
+fn candidates(state: &ControlState, voters: &BTreeSet<NodeId>) -> BTreeMap<RegionId, Candidates> {
+    let mut regions: BTreeMap<RegionId, Candidates> = BTreeMap::new();
+    for region in state.regions.values() {
+        let nominees = region.control_nodes().map(|node| RemoteRoster::number(region.id, node));
+        regions.entry(region.id).or_default().nominees.extend(nominees);
+    }
+    for (id, voter) in voters.iter().filter_map(|voter| Some((RemoteRoster::region_of(*voter)?, *voter))) {
+        let region = regions.entry(id).or_default();
+        region.voters.insert(voter);
+        if state.regions.get(&id).is_none_or(|known: &Region| known.voter.is_none() && !known.is_forgotten()) {
+            region.nominees.insert(voter);
+        }
+    }
+    regions
 }
 
 #[cfg(test)]
@@ -295,12 +299,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_region_that_named_another_voter_is_voted_for_by_that_one_alone() {
+    fn a_region_keeps_its_first_voter_until_it_has_joined() {
+        let nominees = |state: &ControlState, voters: &BTreeSet<NodeId>| -> BTreeSet<NodeId> {
+            candidates(state, voters).into_values().flat_map(|region| region.nominees).collect()
+        };
         let mut state = ControlState::default();
         state.apply(ControlCommand::Found { world: 7 });
         let number = |region, node| RemoteRoster::number(RegionId(region), NodeId(node));
         let founders: BTreeSet<NodeId> = [number(0, 1), number(1, 1), number(2, 1)].into();
-        assert_eq!(wanted_voters(&state, &founders), founders, "nobody has joined yet");
+        assert_eq!(nominees(&state, &founders), founders, "nobody has joined yet");
         let join = |region: u16, node| ControlCommand::Join {
             region: RegionId(region),
             mark: u128::from(region),
@@ -311,8 +318,9 @@ mod tests {
         };
         state.apply(join(1, 2));
         state.apply(join(3, 5));
-        let wanted = [number(0, 1), number(1, 2), number(2, 1), number(3, 5)].into();
-        assert_eq!(wanted_voters(&state, &founders), wanted);
+        state.apply(ControlCommand::Nominate { region: RegionId(3), nominees: [NodeId(5), NodeId(6)].into() });
+        let wanted = [number(0, 1), number(1, 2), number(2, 1), number(3, 5), number(3, 6)].into();
+        assert_eq!(nominees(&state, &founders), wanted);
     }
 
     #[test]

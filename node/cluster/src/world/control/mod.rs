@@ -1,10 +1,10 @@
 //! The control group: one Raft group across regions that keeps [`ControlState`], and how every node works with it.
 //!
-//! Each region names one of its nodes, in its own log, to vote in the group (`voter`). When all regions have met and
-//! none knows of a world, the voter of the region with the lowest number founds the group with the voters of all
-//! others. A region that comes later joins it. The group's leader grants leases and plans failovers (`leader`). Every
-//! other node asks its region's voter for new states, or the voter of another region if necessary (`client`), and
-//! keeps the latest one on its disk (`cached_state`).
+//! Each region names one of its nodes as its delegate, in its own log. When all regions have met and none knows of a
+//! world, the delegate of the region with the lowest number founds the group with the delegates of all others (`voter`).
+//! A region that comes later joins it. Each region then nominates up to three nodes, which keep a replica and vote. The
+//! group's leader grants leases and plans failovers (`leader`). Every other node asks its region's replicas for new
+//! states, or those of another region if necessary (`client`), and keeps the latest one on its disk (`cached_state`).
 //!
 //! Timeouts follow the distances between the regions (`distances`). If too many regions are lost to agree on anything,
 //! a person can have the others go on without them (`founding_anew`).

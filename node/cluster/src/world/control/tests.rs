@@ -92,6 +92,7 @@ impl World {
         self.start_each(self.regions.clone().into_iter().flat_map(numbers)).await;
         let count = self.regions.len();
         self.until("all know of all regions", |world| world.all(|state| state.regions.len() == count)).await;
+        self.until("all vote", |world| world.voters().len() == world.running.len()).await;
     }
 
     async fn start(&mut self, number: u64) {
@@ -107,6 +108,10 @@ impl World {
         // Other regions ask any node where the others are.
         self.wan.attach(NodeId(number), Some(within.receiver()));
         let node = RegionNode::start(env.clone(), log, within, options_of(number)).await.expect("a node");
+        // As between real nodes, there is no link between regions that ends in the same one.
+        for other in numbers(region_of(number)) {
+            self.wan.cut(abroad(number), abroad(other), true);
+        }
         let rpc = rpc(&self.wan, abroad(number));
         let directory = self.directory(number);
         let founding = ControlOptions { failover: self.failover, lease_ms: LEASE_MS };
@@ -155,6 +160,11 @@ impl World {
         if let Some(group) = running.control.inner.group() {
             let _failed = group.raft().shutdown().await;
         }
+        // Before it could hand a group over, for which it would read from a disk that is gone.
+        for (_, shard) in running.node.inner.shards.all() {
+            let _failed = shard.group.raft().shutdown().await;
+        }
+        let _failed = running.node.inner.system.raft().shutdown().await;
         running.node.shut_down().await;
     }
 
@@ -234,7 +244,6 @@ async fn what_one_node_has_agreed_on_all_nodes_soon_know() {
     let state = world.state(23).expect("known");
     assert_eq!((state.world, state.failover.mode, state.failover.lease_ms), (WORLD, FailoverMode::Automatic, LEASE_MS));
     assert_eq!(state.regions.values().map(|region| &*region.name).collect::<Vec<_>>(), NAMES);
-    assert_eq!(world.voters().len(), 3, "one of each region");
     for (number, draining) in [(2, true), (12, false), (23, true)] {
         let command = ControlCommand::Drain { region: NA, draining };
         assert_eq!(world.control(number).propose(command).await, Ok(ControlOutcome::Done));
@@ -265,12 +274,12 @@ async fn nothing_is_founded_before_all_regions_have_met_and_a_late_one_joins() {
     world.regions = vec![0, 1];
     world.start_each(numbers(0).chain(numbers(1))).await;
     world.until("two regions agree", |world| world.all(|state| state.regions.len() == 2)).await;
-    assert_eq!(world.voters().len(), 2);
+    world.until("both vote", |world| world.voters().len() == 6).await;
     world.crash_each(numbers(0).chain(numbers(1))).await;
     world.regions = vec![0, 1, 2];
     world.start_each(world.regions.clone().into_iter().flat_map(numbers)).await;
     world.until("the third has joined", |world| world.all(|state| state.regions.len() == 3)).await;
-    world.until("it votes", |world| world.voters().len() == 3).await;
+    world.until("it votes", |world| world.voters().len() == 9).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -329,13 +338,26 @@ async fn voters_come_back_with_what_was_agreed_and_are_replaced_when_they_are_dr
     let second = named(&world);
     let wanted = |world: &World| {
         let voters = world.voters();
-        voters.len() == 3 && voters.contains(&abroad(second.0)) && !voters.contains(&abroad(first.0))
+        voters.len() == 8 && voters.contains(&abroad(second.0)) && !voters.contains(&abroad(first.0))
     };
     world.until("it votes in place of the first", wanted).await;
     world.until("the first has let go", |world| world.control(first.0).inner.group().is_none()).await;
     assert!(world.running[&first.0].node.control_foundings().is_empty());
     assert_eq!(world.control(first.0).propose(drain(0, true)).await, Ok(ControlOutcome::Done));
     world.until("all have heard", |world| world.all(|state| state.regions[&NA].draining)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn leases_are_granted_after_the_loss_of_a_node_in_each_region_or_of_a_region_and_a_node() {
+    for (seed, lost) in [(7, vec![1, 11, 21]), (8, vec![1, 2, 3, 11])] {
+        let mut world = World::founded(seed, FailoverMode::Automatic).await;
+        world.crash_each(lost).await;
+        let delegate = |state: &ControlState| state.regions[&RegionId(1)].voter;
+        world.until("eu has another delegate", |world| world.all(|state| delegate(state) == Some(NodeId(12)))).await;
+        let state = world.state(13).expect("known");
+        let granted = world.control(13).renew(RegionId(1), state.regions[&RegionId(1)].epoch, state.version).await;
+        assert_eq!(granted, Ok(Grant::Lease { ms: LEASE_MS }));
+    }
 }
 
 #[tokio::test(start_paused = true)]

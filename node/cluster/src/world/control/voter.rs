@@ -1,11 +1,11 @@
-//! This node's replica of the control group, if its region has named it to vote, and how a region joins the world.
+//! This node's replica of the control group, if it is its region's delegate or one of its nominees, and how a region joins the world.
 
 use super::{
     inner::{Group, Inner},
     messages::{Answer, Question},
     not_agreed::NotAgreed,
 };
-use crate::region::{Ended, backend::Backend, node::control_group};
+use crate::region::{Ended, backend::Backend, failover::control_group::ControlPlane, node::control_group};
 use futures::future::join_all;
 use sojourn_consensus::raft::{Agreed, RaftServer, RunningGroup};
 use sojourn_core::{
@@ -103,6 +103,7 @@ impl Inner {
             self.complain(&ControlRefusal::Forgotten(region.id));
         }
         let speaks = delegate.voter == self.node.identity().2 && forgotten.is_none();
+        let is_nominated = self.nominees().is_some_and(|nominees| nominees.contains(&self.node.identity().2));
         let (founding, timing) = (self.founding(), self.wanted_timing());
         if let Some(group) = self.group()
             && let Some(why) = self.check_replica(&group, founding, timing)
@@ -111,13 +112,13 @@ impl Inner {
             *self.group.lock() = None;
             self.end_group(&group).await;
         }
-        if self.group().is_none() && (speaks || self.node.control_foundings().contains(&founding)) {
+        if self.group().is_none() && (speaks || is_nominated || self.node.control_foundings().contains(&founding)) {
             self.start_group(founding, timing).await?;
         }
         self.erase_earlier_groups(founding).await?;
         let Some(group) = self.group() else { return Ok(()) };
         if !speaks {
-            return self.remove_replica(&group).await;
+            return if is_nominated { Ok(()) } else { self.remove_replica(&group).await };
         }
         match self.known.latest() {
             Some(known) => {
@@ -160,11 +161,12 @@ impl Inner {
     }
 
     async fn start_group(self: &Arc<Self>, founding: Founding, timing: GroupTiming) -> io::Result<()> {
-        let parts = self.node.control_parts(self.rpc.clone(), founding, timing);
+        let parts = self.node.control_parts(&self.rpc, founding, timing);
         let group = RunningGroup::start(parts, Arc::new(Agreed::<ControlState>::default()), &self.inbox).await?;
         if self.is_stopping() {
             return group.shut_down().await;
         }
+        self.node.raft_inbox().add(group.id(), &group);
         *self.timing.lock() = timing;
         *self.alone_since.lock() = None;
         // Terms start over in a new group.
@@ -181,7 +183,7 @@ impl Inner {
             return Ok(());
         }
         for earlier in self.node.control_foundings().into_iter().filter(|earlier| *earlier < founding) {
-            let parts = self.node.control_parts(self.rpc.clone(), earlier, GroupTiming::default());
+            let parts = self.node.control_parts(&self.rpc, earlier, GroupTiming::default());
             // Nobody can reach this replica.
             let inbox = RaftServer::default();
             let group = RunningGroup::start(parts, Arc::new(Agreed::<ControlState>::default()), &inbox).await?;
@@ -268,21 +270,26 @@ impl Inner {
         }
     }
 
-    /// Erases this replica after its region has named another voter, once the leader says that this node is not a
+    /// Erases this replica after its region has chosen other nodes, once the leader says that this node is not a
     /// member of the group. Messages for the replica are refused before the leader is asked for the last time, so the
     /// leader cannot have added this node again before its data is erased.
     async fn remove_replica(self: &Arc<Self>, group: &Arc<Group>) -> io::Result<()> {
         if !self.is_not_member().await {
             return Ok(());
         }
-        self.inbox.remove(group.id());
+        self.inboxes().for_each(|inbox| inbox.remove(group.id()));
         if !self.is_not_member().await {
-            self.inbox.add(group.id(), group);
+            self.inboxes().for_each(|inbox| inbox.add(group.id(), group));
             return Ok(());
         }
-        tracing::info!("another node speaks for this region in the control group; removing this replica");
+        tracing::info!("other nodes represent this region in the control group; removing this replica");
         *self.group.lock() = None;
         group.erase().await
+    }
+
+    /// Where Raft's calls arrive: from other regions, and from this one.
+    fn inboxes(&self) -> impl Iterator<Item = &RaftServer> {
+        [&self.inbox, self.node.raft_inbox()].into_iter()
     }
 
     /// Whether the leader says that this node is not a member of the control group.
@@ -293,7 +300,7 @@ impl Inner {
 
     /// Stops a replica. If it leads, it hands the leadership over first, if it can.
     pub(crate) async fn end_group(&self, group: &Arc<Group>) {
-        for heir in group.figures().transfer_candidates() {
+        for heir in group.figures().transfer_candidates().into_iter().take_while(|_| group.leading_term().is_some()) {
             match group.transfer_to(heir).await {
                 Ok(()) => {
                     tracing::info!(to = heir.0, "handed the lead of the control group over");
@@ -305,6 +312,6 @@ impl Inner {
         if let Err(error) = group.shut_down().await {
             tracing::warn!(%error, "the control group did not stop cleanly");
         }
-        self.inbox.remove(group.id());
+        self.inboxes().for_each(|inbox| inbox.remove(group.id()));
     }
 }

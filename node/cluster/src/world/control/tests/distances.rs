@@ -63,10 +63,10 @@ async fn timeouts_follow_a_distance_that_changes() {
         let voters = world.running.values().filter(|running| running.control.inner.group().is_some());
         voters.map(|running| *running.control.inner.timing.lock()).collect::<Vec<_>>()
     };
-    assert_eq!(timings(&world), [GroupTiming::default(); 3]);
+    assert_eq!(timings(&world), [GroupTiming::default(); 9]);
     // A detour: the cable is cut.
     world.wan.set_weather(Weather { delay_us_min: 150_000, delay_us_max: 150_000, ..Weather::default() });
     let longer = GroupTiming::for_round_trip(300);
-    world.until("all voters have longer timeouts", |world| timings(world) == [longer; 3]).await;
+    world.until("all voters have longer timeouts", |world| timings(world) == [longer; 9]).await;
     assert_eq!(agree(&world, 2, DRAIN_NA).await, ControlOutcome::Done);
 }

@@ -9,7 +9,6 @@ async fn two_regions(seed: u64) -> World {
     let mut world = World::new(seed, FailoverMode::Operator);
     world.regions = vec![0, 1];
     world.start_all().await;
-    world.until("both vote", |world| world.voters().len() == 2).await;
     world
 }
 
@@ -17,12 +16,12 @@ fn drain(draining: bool) -> ControlCommand {
     ControlCommand::Drain { region: EU, draining }
 }
 
-/// Whether the control group has one leader and these voters, and all nodes know the same founding.
-fn is_one_group(world: &World, voters: usize) -> bool {
+/// Whether the control group has one leader, the nodes of so many regions vote, and all nodes know the same founding.
+fn is_one_group(world: &World, regions: usize) -> bool {
     let foundings: std::collections::BTreeSet<_> =
         world.running.keys().map(|number| world.state(*number).map(|state| state.founding())).collect();
     let leaders = world.running.values().filter(|running| running.control.leads()).count();
-    leaders == 1 && foundings.len() == 1 && world.voters().len() == voters
+    leaders == 1 && foundings.len() == 1 && world.voters().len() == 3 * regions
 }
 
 #[tokio::test(start_paused = true)]
@@ -38,7 +37,7 @@ async fn the_survivor_of_two_regions_goes_on_and_the_lost_one_joins_when_it_retu
     world.until("all of eu know", |world| world.all(is_given_up) && is_one_group(world, 1)).await;
     assert_eq!(world.control(13).propose(drain(true)).await, Ok(ControlOutcome::Done));
 
-    // The only voter loses its power.
+    // The new leader loses its power.
     let voter = world.leader().expect("a leader");
     world.crash(voter).await;
     world.start(voter).await;
@@ -98,7 +97,7 @@ async fn of_two_sides_that_go_on_alone_one_joins_the_other() {
 async fn nobody_founds_the_group_anew_while_most_voters_answer() {
     let world = World::founded(28, FailoverMode::Operator).await;
     let follows = |control: &&Control| control.inner.group().is_some() && !control.leads();
-    let voter = world.running.values().map(|running| &running.control).find(follows).expect("three vote, one leads");
+    let voter = world.running.values().map(|running| &running.control).find(follows).expect("nine vote, one leads");
     assert_eq!(voter.inner.found_anew().await, Answer::HasQuorum);
     assert!(world.all(|state| state.founding() == Founding::FIRST));
 }

@@ -129,7 +129,7 @@ fn what_is_no_database_is_refused_by_its_name() {
     let half = whole[..whole.len() / 2].to_vec();
     for (what, bytes) in [("nothing", vec![]), ("text", b"a,b,c\n".repeat(1_000)), ("a half", half)] {
         let error = Database::checked("/geo/x.mmdb", bytes).err().expect(what).to_string();
-        assert!(error.contains("/geo/x.mmdb is damaged") && error.contains("download it again"), "{what}: {error}");
+        assert!(error.contains("/geo/x.mmdb is corrupt") && error.contains("download it again"), "{what}: {error}");
     }
 }
 
