@@ -65,7 +65,12 @@ impl RegionNode {
         let (notices, _) = broadcast::channel(NOTICES_BEHIND_MAX);
         let parts = group_parts(&env, &log, &rpc, &storage, &options, SYSTEM_GROUP);
         let agreed = Arc::new(Agreed::in_format(options.proposer.written.clone()));
-        let system = RunningGroup::start(parts, agreed, &rpc_server.inbox).await?;
+        let system = if options.founder {
+            let voters = sojourn_core::placement::system_founders(options.founders.iter().map(|member| member.id));
+            RunningGroup::bootstrap(parts, agreed, &rpc_server.inbox, voters).await?
+        } else {
+            RunningGroup::start(parts, agreed, &rpc_server.inbox).await?
+        };
         // Only once this node has compared its clock: see `Inner::let_lead`, which the shards ask, too.
         system.let_lead(false);
         let inner = Arc::new(Inner {
@@ -109,15 +114,13 @@ impl RegionNode {
         // They start in parallel: each loads its state from the engine and applies the rest of its log.
         let starting = inner.log.groups().into_iter().filter(|group| is_shard(*group)).map(|group| {
             let inner = inner.clone();
-            spawn(async move { inner.start_shard(ShardId(group - 1)).await })
+            spawn(async move { inner.start_shard(ShardId(group - 1), None).await })
         });
         for started in starting.collect::<Vec<_>>() {
             started.await.map_err(io::Error::other)??;
         }
         *inner.rpc_server.node.lock() = Arc::downgrade(&inner);
         if inner.options.founder {
-            let founders = inner.options.founders.iter().map(|member| member.id);
-            inner.system.initialize(sojourn_core::placement::system_founders(founders)).await?;
             drop(spawn(run_founding(Arc::downgrade(&inner))));
         }
         drop(spawn(run_replicas(Arc::downgrade(&inner))));

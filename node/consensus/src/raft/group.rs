@@ -114,6 +114,24 @@ impl<M: Machine> RunningGroup<M> {
         Ok(running)
     }
 
+    /// Like [`Self::start`], and initialises a new group with these voters before other nodes can reach it. A replica
+    /// that has voted can no longer be initialised. If a majority did so and the candidate was then lost, nobody would
+    /// know the voters, and the group would never elect a leader.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub async fn bootstrap(
+        parts: GroupParts,
+        machine: Arc<M>,
+        inbox: &RaftServer,
+        voters: BTreeSet<NodeId>,
+    ) -> io::Result<Arc<Self>> {
+        let running = Self::start(parts, machine, &RaftServer::default()).await?;
+        running.initialize(voters).await?;
+        inbox.add(running.group, &running);
+        Ok(running)
+    }
+
     /// Initialises the group with these voters. Every one of them may do this, as long as all use the same set.
     ///
     /// # Errors

@@ -74,6 +74,11 @@ impl RaftServer {
         self.groups.lock().insert(id, group);
     }
 
+    #[cfg(test)]
+    pub(super) fn has(&self, id: GroupId) -> bool {
+        self.groups.lock().contains_key(&id)
+    }
+
     /// Makes a group unreachable.
     pub fn remove(&self, id: GroupId) {
         self.groups.lock().remove(&id);

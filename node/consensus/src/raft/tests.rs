@@ -102,6 +102,18 @@ struct Node {
 const GROUP: u32 = 1;
 
 async fn start(network: &SimulatedNetwork, disk: &SimulatedDisk, id: u64, snapshot_entries: u64) -> Node {
+    let (parts, door) = prepare(network, disk, id, snapshot_entries).await;
+    let (id, log, rpc) = (parts.node, parts.log.clone(), parts.rpc.clone());
+    let group = RunningGroup::start(parts, Arc::new(Lines::default()), &door.0).await.expect("a group");
+    Node { id, group, log, _rpc: rpc }
+}
+
+async fn prepare(
+    network: &SimulatedNetwork,
+    disk: &SimulatedDisk,
+    id: u64,
+    snapshot_entries: u64,
+) -> (GroupParts, Arc<Door>) {
     let id = NodeId(id);
     let env = VirtualEnv::on(disk);
     let options = LogOptions { segment_bytes: 256 << 10, log_bytes_max: 8 << 20, ..LogOptions::new("/log") };
@@ -114,11 +126,7 @@ async fn start(network: &SimulatedNetwork, disk: &SimulatedDisk, id: u64, snapsh
     let engine = Arc::new(FileEngine::open(env.disk.clone(), "/engine".as_ref()).expect("an engine"));
     let options =
         GroupOptions { snapshot_entries, keep_entries: 5, log_room_bytes_min: 64 << 10, ..GroupOptions::default() };
-    let (log_of_group, snapshots) = (log.clone(), "/snapshots".into());
-    let parts =
-        GroupParts { node: id, group: GROUP, log: log_of_group, rpc: rpc.clone(), env, engine, snapshots, options };
-    let group = RunningGroup::start(parts, Arc::new(Lines::default()), &door.0).await.expect("a group");
-    Node { id, group, log, _rpc: rpc }
+    (GroupParts { node: id, group: GROUP, log, rpc, env, engine, snapshots: "/snapshots".into(), options }, door)
 }
 
 impl Node {
@@ -463,4 +471,19 @@ fn no_other_module_imports_openraft() {
             assert!(!text.contains("openraft::"), "{} does: wrap that in `raft`", path.display());
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_replica_cannot_be_asked_to_vote_before_it_knows_the_voters() {
+    simulate(1);
+    let (network, disk) = (SimulatedNetwork::default(), SimulatedDisk::new(1));
+    let (parts, door) = prepare(&network, &disk, 1, 100).await;
+    let voters = (1..=3).map(NodeId).collect();
+    let mut bootstrapping = std::pin::pin!(RunningGroup::bootstrap(parts, Arc::new(Lines::default()), &door.0, voters));
+    let group = std::future::poll_fn(|context| {
+        let polled = bootstrapping.as_mut().poll(context);
+        assert_eq!(door.0.has(GROUP), polled.is_ready());
+        polled
+    });
+    assert!(group.await.expect("a group").is_initialized().await.expect("it runs"));
 }

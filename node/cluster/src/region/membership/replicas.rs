@@ -14,6 +14,7 @@ use sojourn_consensus::{
 use sojourn_core::{Bug, NodeId, ShardId, change_feed::FeedId, placement::GroupName, region::RegionState};
 use sojourn_proto::wire::{FORMAT_VERSION, encode};
 use std::{
+    collections::BTreeSet,
     io,
     sync::{Arc, Weak},
     time::Duration,
@@ -54,11 +55,9 @@ impl Inner {
             let held = self.shards.get(shard);
             match (voters.contains(&this), held) {
                 (true, None) if admitted => {
-                    let held = self.start_shard(shard).await?;
+                    let is_founder = self.options.founder && region.as_founded.contains(name);
+                    let held = self.start_shard(shard, is_founder.then(|| voters.clone())).await?;
                     held.group.machine().name_feed(FeedId(region.world as u64));
-                    if self.options.founder && region.as_founded.contains(name) {
-                        held.group.initialize(voters.iter().copied()).await?;
-                    }
                 }
                 (false, Some(held)) => self.remove_replica(shard, &held).await?,
                 (true, Some(_)) | (true | false, None) => {}
@@ -67,8 +66,8 @@ impl Inner {
         Ok(())
     }
 
-    /// Starts this node's replica of `shard` from what the disk has of it.
-    pub async fn start_shard(&self, shard: ShardId) -> io::Result<Arc<Shard>> {
+    /// Starts this node's replica of `shard` from what the disk has of it. With `founders`, a new group is bootstrapped.
+    pub async fn start_shard(&self, shard: ShardId, founders: Option<BTreeSet<NodeId>>) -> io::Result<Arc<Shard>> {
         let Self { env, log, options, .. } = self;
         let group = shard.0 + 1;
         let part = self.storage.part(group);
@@ -76,7 +75,11 @@ impl Inner {
         let sessions = Sessions::new(shard, options.region, 1, self.touch_intervals(), part, notices, spawn);
         let sessions = if options.is_followed { sessions } else { sessions.without_followers() };
         let sessions = Arc::new(sessions.plant(env, self.clock.clone()));
-        let group = RunningGroup::start(self.parts(group), sessions, &self.rpc_server.inbox).await?;
+        let (parts, inbox) = (self.parts(group), &self.rpc_server.inbox);
+        let group = match founders {
+            Some(voters) => RunningGroup::bootstrap(parts, sessions, inbox, voters).await?,
+            None => RunningGroup::start(parts, sessions, inbox).await?,
+        };
         self.let_lead(&group);
         let reads = Reads::start(group.clone(), env.planted_bugs.has(Bug::ReadWithoutReadIndex));
         let (clock, bounds) = (self.clock.clone(), options.proposer.clone());
