@@ -285,14 +285,14 @@ impl ApplyContext<'_> {
         Outcome::Done
     }
 
-    /// Starts ordering writes for `home` under `epoch`.
+    /// Starts ordering writes for `home` under `epoch`. The control group allows that only once the region has caught up.
     pub(super) fn assume(&mut self, home: RegionId, epoch: u32) -> Result<Outcome, Refusal> {
         let known = self.state.rights.get(&home).cloned().unwrap_or_default();
         if epoch < known.epoch {
             return Err(Refusal::Fenced { home, epoch: known.epoch });
         }
         self.state.rights.insert(home, Right { epoch, acts: true, ..known });
-        Ok(Outcome::Done)
+        Ok(if self.state.edition >= Edition::Format12 { self.caught_up(home, epoch) } else { Outcome::Done })
     }
 
     /// Records that this shard has everything that was written for `home` under epochs before `epoch`.

@@ -57,6 +57,9 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How many shards copy from another region at the same time.
 const SHARDS_AT_ONCE: usize = 32;
 
+/// The format since which [`Op::Assume`] includes [`Op::CaughtUp`].
+const ASSUME_CATCHES_UP_SINCE: u8 = 12;
+
 /// What a node needs to carry out its region's duties.
 pub(crate) struct Driver {
     pub node: RegionNode,
@@ -196,9 +199,11 @@ impl Driver {
                 self.step(*home, *epoch, Step::Ready { region: here }).await
             }
             Duty::Assume { home, epoch } => {
+                let needs_second_entry = self.node.written().now() < ASSUME_CATCHES_UP_SINCE;
                 self.log(Op::Assume { home: *home, epoch: *epoch }).await?;
-                // The region had caught up before the control group let it act.
-                self.log(Op::CaughtUp { home: *home, epoch: *epoch }).await?;
+                if needs_second_entry {
+                    self.log(Op::CaughtUp { home: *home, epoch: *epoch }).await?;
+                }
                 tracing::info!(home = home.0, epoch, "this region acts");
                 Ok(())
             }
