@@ -10,8 +10,9 @@
 
 use crate::{
     ids::{Key, Stamp},
-    merge::merge,
+    merge::{is_superseded_expiry, merge_in},
     session::{Incarnation, Life, Record, Version},
+    state::Edition,
     tombstones::replaces,
 };
 use std::cmp::Ordering;
@@ -25,6 +26,8 @@ pub struct Orphan<'a> {
     pub base: Option<&'a Record>,
     /// The record that all others have now.
     pub current: Option<&'a Record>,
+    /// The rules by which it is settled.
+    pub edition: Edition,
 }
 
 /// An orphan as it is sent to the region that acts for the home region.
@@ -111,7 +114,7 @@ impl Settled {
 /// This is for regions that return while all tombstones from the time since the cut still exist (see `tombstones`).
 /// Then, if the others have no record, nobody destroyed the session.
 pub fn settle(orphan: Orphan<'_>, epoch: u32, now: Stamp) -> Settled {
-    let Orphan { mine, base, current } = orphan;
+    let Orphan { mine, base, current, edition } = orphan;
     let lives = mine.life == Life::Live;
     let is_over = lives && now >= mine.absolute_deadline;
     if is_over && !current.is_some_and(|theirs| replaces(mine, theirs)) {
@@ -121,7 +124,16 @@ pub fn settle(orphan: Orphan<'_>, epoch: u32, now: Stamp) -> Settled {
         let record = mine.clone();
         return if lives { Settled::FastForwarded { record } } else { Settled::Merged { record } };
     };
-    let record = merge(mine, current);
+    let record = merge_in(edition, mine, current);
+    if edition >= Edition::Format12 {
+        // An expiry that does not count is no conflict: it has no value that could be lost.
+        if is_superseded_expiry(mine, current) {
+            return Settled::AlreadyApplied;
+        }
+        if is_superseded_expiry(current, mine) {
+            return Settled::FastForwarded { record };
+        }
+    }
     match lineage(mine, base, current, epoch) {
         Lineage::Next if lives => Settled::FastForwarded { record },
         Lineage::Harmless if record == *current => Settled::AlreadyApplied,
@@ -157,6 +169,17 @@ pub fn with_later_uses(record: Record, current: &Record) -> Record {
     }
     let used_until = current.written.saturating_add(record.idle_timeout_ms).min(record.absolute_deadline);
     Record { written: current.written, idle_deadline: record.idle_deadline.max(used_until), ..record }
+}
+
+/// Whether `current` was used after the last use that `expiry` knew of, and outlives it for that reason. A later
+/// deadline alone does not say so: the region that expired the session may have shortened its lifetime.
+pub(crate) fn was_used_after(current: &Record, expiry: &Record, now: Stamp) -> bool {
+    let is_same_session = expiry.is_expiry() && current.incarnation == expiry.incarnation;
+    let last_use = expiry.idle_deadline.saturating_sub(expiry.idle_timeout_ms);
+    is_same_session
+        && current.is_live(now)
+        && current.idle_deadline > expiry.idle_deadline
+        && current.written > last_use
 }
 
 /// How a record relates to the one that the others have.

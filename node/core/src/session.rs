@@ -231,6 +231,11 @@ impl Record {
         self.life == Life::Live && now < self.deadline()
     }
 
+    /// Whether it is the tombstone of a session that reached its deadline, and was not destroyed.
+    pub fn is_expiry(&self) -> bool {
+        matches!(self.life.get(), Life::Dead { expired: true, .. })
+    }
+
     /// The same record with another body, without copying the current one.
     pub fn with_body(&self, body: Body) -> Self {
         Self { life: self.life.clone(), owner: self.owner.clone(), body, used: Used::default(), ..*self }

@@ -35,7 +35,10 @@ fn small_records() -> Vec<Record> {
             for (sequence, idle_deadline, written) in [(1, 50, 1), (1, 60, 3), (2, 40, 2), (2, NEVER, 2)] {
                 for home in [0, 1] {
                     let home = RegionId(home);
-                    records.push(Record { idle_deadline, written, home, ..record(incarnation, sequence, life) });
+                    let record = record(incarnation, sequence, life);
+                    // A region's writes have its own epoch.
+                    let version = Version { epoch: 1 + u32::from(home.0), ..record.version };
+                    records.push(Record { version, idle_deadline, written, home, ..record });
                 }
             }
         }

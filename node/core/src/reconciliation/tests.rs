@@ -3,6 +3,7 @@
 mod shards;
 
 use super::*;
+use crate::merge::merge;
 use crate::{
     Body, Command, Condition, Expiry, Fields, Incarnation, Key, Kind, NamespaceId, Op, RegionId, Request, State,
     Version,
@@ -65,7 +66,8 @@ fn check(orphan: Orphan<'_>) -> Settled {
     if let Some(current) = current {
         assert_eq!(merge(after, current), *after, "so do those elsewhere");
         let ended = current.life != Life::Live && current.incarnation == after.incarnation;
-        assert!(!ended || after.life != Life::Live, "what was destroyed lives again");
+        let is_superseded = current.is_expiry() && current.version.epoch < mine.version.epoch;
+        assert!(!ended || is_superseded || after.life != Life::Live, "what was destroyed lives again");
     }
     settled
 }
@@ -76,7 +78,7 @@ fn settling_agrees_with_merging_over_all_small_cases() {
     for mine in &records {
         for current in records.iter().map(Some).chain([None]) {
             for base in records.iter().step_by(5).map(Some).chain([None]) {
-                tally.count(&check(Orphan { mine, base, current }));
+                tally.count(&check(Orphan { mine, base, current, edition: crate::state::Edition::default() }));
                 looked_at += 1;
             }
         }
@@ -173,7 +175,7 @@ proptest! {
         let mut tally = Tally::default();
         for key in changed.keys() {
             let (mine, base, current) = (&mine[key], base.get(key), others.get(key));
-            let settled = check(Orphan { mine, base: base.filter(|_| cut_known), current });
+            let settled = check(Orphan { mine, base: base.filter(|_| cut_known), current, edition: crate::state::Edition::default() });
             tally.count(&settled);
             let after = settled.record().or(current).expect("nothing here is overdue");
             let loser = match &settled {
@@ -198,7 +200,7 @@ fn each_class_has_its_case() {
     let mine = record(1, (OLD, 2), Life::Live);
     let theirs = record(1, (NEW, 1), Life::Live);
     let of = |mine: &Record, base: Option<&Record>, current: Option<&Record>| {
-        settle(Orphan { mine, base, current }, NEW, NOW)
+        settle(Orphan { mine, base, current, edition: crate::state::Edition::default() }, NEW, NOW)
     };
     assert_eq!(of(&mine, Some(&base), Some(&mine)), Settled::AlreadyApplied, "the cut was nearer than known");
     assert_eq!(of(&mine, Some(&base), Some(&base)), Settled::FastForwarded { record: mine.clone() });
@@ -216,8 +218,7 @@ fn each_class_has_its_case() {
     let settled = of(&destroyed_later, None, Some(&theirs));
     assert_eq!(settled, Settled::Merged { record: destroyed_later }, "it means whatever was created before it");
     let expired = record(1, (OLD, 2), dead(true));
-    let ended = merge(&expired, &theirs);
-    assert_eq!(of(&expired, Some(&base), Some(&theirs)), Settled::Journaled { record: Some(ended), loser: theirs });
+    assert_eq!(of(&expired, Some(&base), Some(&theirs)), Settled::AlreadyApplied, "the others have used it since");
     let overdue = Record { absolute_deadline: NOW, ..mine };
     assert_eq!(of(&overdue, None, None), Settled::AlreadyApplied);
 }
@@ -226,7 +227,9 @@ fn each_class_has_its_case() {
 fn a_region_that_comes_too_late_brings_nothing_to_life_and_still_ends_what_it_ended() {
     let (base, mine) = (record(1, (OLD, 1), Life::Live), record(1, (OLD, 2), Life::Live));
     let records = small_records();
-    let of = |mine: &Record, current: Option<&Record>| retire(Orphan { mine, base: None, current }, NEW, NOW);
+    let of = |mine: &Record, current: Option<&Record>| {
+        retire(Orphan { mine, base: None, current, edition: crate::state::Edition::default() }, NEW, NOW)
+    };
     assert_eq!(of(&mine, None), Settled::Journaled { record: None, loser: mine.clone() });
     assert_eq!(of(&mine, Some(&base)), Settled::FastForwarded { record: mine.clone() }, "the session lives");
     let another = record(2, (NEW, 1), Life::Live);
@@ -251,10 +254,18 @@ fn two_regions_that_create_one_id_leave_one_session_and_a_journal_entry() {
         Record { incarnation, home: RegionId(1), ..record(stamp, (epoch, 1), Life::Live) }
     };
     let theirs = of_other_region(6, NEW);
-    let settled = settle(Orphan { mine: &mine, base: None, current: Some(&theirs) }, NEW, NOW);
+    let settled = settle(
+        Orphan { mine: &mine, base: None, current: Some(&theirs), edition: crate::state::Edition::default() },
+        NEW,
+        NOW,
+    );
     assert_eq!(settled, Settled::Journaled { record: Some(mine.clone()), loser: theirs });
     // A session of another home region from before the cut does not precede ours either.
     let earlier = of_other_region(8, OLD);
-    let settled = settle(Orphan { mine: &mine, base: None, current: Some(&earlier) }, NEW, NOW);
+    let settled = settle(
+        Orphan { mine: &mine, base: None, current: Some(&earlier), edition: crate::state::Edition::default() },
+        NEW,
+        NOW,
+    );
     assert_eq!(settled, Settled::Journaled { record: Some(earlier), loser: mine });
 }

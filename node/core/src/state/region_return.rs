@@ -10,15 +10,16 @@
 //! have: see [`crate::control::WayBack`].
 
 use super::{
-    ENDED_PER_APPLY_MAX, Edition, State,
+    ENDED_PER_APPLY_MAX, Edition, Event, State,
     apply_context::ApplyContext,
     journal::{Conflict, JOURNAL, Side},
     streams::told_as,
 };
 use crate::{
     command::{Op, Outcome, Refusal},
+    expiry::Times,
     ids::{Key, RegionId, Stamp},
-    reconciliation::{Orphan, Orphaned, Settled, Tally, retire, settle, with_later_uses},
+    reconciliation::{Orphan, Orphaned, Settled, Tally, retire, settle, was_used_after, with_later_uses},
     session::{Life, Record},
     tombstones::Return,
 };
@@ -54,8 +55,9 @@ impl ApplyContext<'_> {
         let is_revised = self.state.edition >= Edition::Format4;
         let mut tally = Tally::default();
         for Orphaned { key, mine, base } in orphans {
-            let current = self.state.records.get(key).cloned();
-            let orphan = Orphan { mine, base: base.as_ref(), current: current.as_deref() };
+            self.supersede_stale_expiry(key, mine);
+            let (current, edition) = (self.state.records.get(key).cloned(), self.state.edition);
+            let orphan = Orphan { mine, base: base.as_ref(), current: current.as_deref(), edition };
             let settled = match how {
                 // Nobody destroys entries of the journal.
                 Return::Copy if key.namespace() != JOURNAL || !is_revised => retire(orphan, epoch, self.stamp),
@@ -76,6 +78,24 @@ impl ApplyContext<'_> {
             }
         }
         Ok(Outcome::Settled(tally))
+    }
+
+    /// Keeps a session alive that was used here while a fenced region, which did not see that, expired its own copy.
+    ///
+    /// A write has this region's epoch, and so wins every merge with that expiry. A touch keeps the version that it found.
+    /// So the session gets a new version now, which also replaces the expiry in the regions that have it.
+    pub(super) fn supersede_stale_expiry(&mut self, key: &Key, incoming: &Record) {
+        if self.state.edition < Edition::Format12 || !incoming.is_expiry() {
+            return;
+        }
+        let Some(known) = self.state.records.get(key).filter(|known| self.state.orders(key, known)).cloned() else {
+            return;
+        };
+        let is_fenced = self.state.acts_for(known.home).is_some_and(|epoch| incoming.version.epoch < epoch);
+        if is_fenced && known.version.epoch <= incoming.version.epoch && was_used_after(&known, incoming, self.stamp) {
+            let Record { idle_timeout_ms, idle_deadline, absolute_deadline, .. } = *known;
+            self.retime(key, &known, Times { idle_timeout_ms, idle_deadline, absolute_deadline }, Event::Touched);
+        }
     }
 
     /// Drops some of the sessions of a region that returns by copy.

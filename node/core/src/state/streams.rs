@@ -11,7 +11,7 @@ use crate::{
     command::{Op, Outcome, Refusal},
     digest::is_alike,
     ids::{Key, NamespaceId, RegionId, Stamp, position},
-    merge::merge,
+    merge::merge_in,
     session::{Body, Fields, Kind, Life, Record},
     slot_set::SlotSet,
     tombstones::{is_admissible, may_collect},
@@ -117,7 +117,7 @@ impl State {
             let later = (written, idle_deadline) != (known.written, known.idle_deadline);
             return later.then(|| (Record { written, idle_deadline, ..(**known).clone() }, Event::Touched));
         }
-        let merged = merge(known, record);
+        let merged = merge_in(self.edition, known, record);
         let event = told_as(&merged);
         (merged != **known).then_some((merged, event))
     }
@@ -257,6 +257,7 @@ impl ApplyContext<'_> {
             record.version.epoch = record.version.epoch.max(self.state.promised(record.home));
         }
         self.note_loser(key, &record);
+        self.supersede_stale_expiry(key, &record);
         let Some((record, event)) = self.state.result_of_applying(self.stamp, key, &record) else { return false };
         self.place_received(key, record, event);
         true

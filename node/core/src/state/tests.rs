@@ -14,6 +14,7 @@ mod reuse;
 mod revocations;
 mod rights;
 mod slots;
+mod stale_expiries;
 mod streams;
 mod tombs;
 mod travels;

@@ -466,7 +466,12 @@ impl World {
         for key in orphans {
             let Some(mine) = self.nodes[&region].records.get(&key).cloned() else { continue };
             let current = self.nodes[&heir].records.get(&key).cloned();
-            let orphan = Orphan { mine: &mine, base: None, current: current.as_ref() };
+            let orphan = Orphan {
+                mine: &mine,
+                base: None,
+                current: current.as_ref(),
+                edition: crate::state::Edition::default(),
+            };
             let settled = match how {
                 Return::Merge => settle(orphan, epoch, now),
                 Return::Copy => retire(orphan, epoch, now),
