@@ -21,6 +21,9 @@ use tokio::time::{Instant, sleep, timeout_at};
 /// The pause before a region that has not acknowledged a revocation is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
+/// How much longer than other regions this region's own shards may take. An election takes less.
+const LOCAL_PATIENCE: Duration = Duration::from_secs(5);
+
 /// What became of a revocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revoked {
@@ -37,10 +40,11 @@ pub struct Revoked {
 }
 
 /// Ends all sessions of a user whose login began before this call, and waits at most `wait` for other regions to
-/// acknowledge it. Retries until every shard of this region has, so the caller should set a time limit.
+/// acknowledge it.
 ///
 /// # Errors
-/// What the shards know of the user cannot be read. Then nothing was revoked.
+/// What the shards know of the user cannot be read; then nothing was revoked. Or some shard of this region has not logged
+/// the revocation in time, or has no disk space; then the user's sessions in the other shards may have ended.
 pub async fn revoke(
     backend: &dyn Backend,
     (namespace, rules): (NamespaceId, Rules),
@@ -64,7 +68,7 @@ pub async fn revoke(
             Op::LearnRevocations { known, count_max: ENDED_PER_APPLY_MAX }
         };
         let told = BulkOperation { namespace, rules, op };
-        match acknowledgement(backend, here, &told).await {
+        match logged_here(backend, &told, deadline + LOCAL_PATIENCE).await? {
             Ok(ended) => destroyed += ended,
             Err(highest) => {
                 revocation = revocation.raised_to(highest);
@@ -90,6 +94,28 @@ pub async fn revoke(
         }
         let bound_ms = if pending.is_empty() { Some(0) } else { backend.silent_within_ms(&pending) };
         return Ok(Revoked { epoch: revocation.epoch(), destroyed, acknowledged, pending, bound_ms });
+    }
+}
+
+/// Like [`acknowledgement`] for this region, which has to log the revocation before any other one hears of it.
+///
+/// # Errors
+/// Why a shard has not logged it by `deadline`.
+async fn logged_here(
+    backend: &dyn Backend,
+    told: &BulkOperation,
+    deadline: Instant,
+) -> Result<Result<u64, u64>, Unavailable> {
+    loop {
+        match backend.run_bulk_at(backend.region().region, told.clone()).await {
+            Ok(BulkOutcome::Ended(ended)) => return Ok(Ok(ended)),
+            Ok(BulkOutcome::EpochTooLow { highest }) => return Ok(Err(highest)),
+            Err(error) if error == Unavailable::DiskFull || Instant::now() >= deadline => return Err(error),
+            Err(error) => {
+                tracing::debug!(%error, "this region has not logged a revocation yet");
+                sleep(RETRY_PAUSE).await;
+            }
+        }
     }
 }
 

@@ -298,6 +298,8 @@ fn a_log_is_full(ward: &Ward) {
         write();
         ward.figure("sojourn_log_space_refused") == 1.0
     });
+    let refused = ward.world.redis_at(1, "SOJOURN.REVOKE alice");
+    assert!(refused.starts_with('-') && refused.contains("disk"), "a revocation does not wait for space: {refused}");
     delete(&ward.mend(("critical", "disk_full"), "na-0 has no room for its log and refuses writes", "du -ahx "));
     until("writes are taken again", || write().iter().all(|answer| answer == "+OK"));
 }
