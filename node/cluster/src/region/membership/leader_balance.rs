@@ -89,7 +89,8 @@ impl Balance {
         let mut led = self.note_copies(inner);
         led.retain(|shard| {
             let copies = inner.shards.get(*shard).and_then(|shard| shard.updated_staleness());
-            copies.is_none_or(|copies| !copies.lags().iter().any(|lag| STANDING_IN.contains(&lag.age)))
+            let stands_in = |age_ms: &u64| STANDING_IN.contains(&Duration::from_millis(*age_ms));
+            copies.is_none_or(|copies| !copies.ages_ms().values().any(stands_in))
         });
         let is_right = |member: &Member| inner.clocks.apart_ms(member.id).is_none();
         let members = || {

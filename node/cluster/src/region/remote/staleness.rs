@@ -63,6 +63,8 @@ impl SourceState {
 struct StalenessState {
     /// By source.
     heard: BTreeMap<Source, SourceState>,
+    /// The sources that should be heard, and since when the others among them are not.
+    expected: BTreeMap<Source, Duration>,
     /// By source: everything up to here is in this shard's log.
     taken: BTreeMap<Source, FeedCursor>,
     /// By source: how many entries of its log are known here but have not arrived.
@@ -139,23 +141,34 @@ impl Staleness {
         known.heard.iter().map(|(source, heard)| (*source, age_ms(heard))).collect()
     }
 
-    /// How far the copies of each region's sessions lag behind. Only regions that have been heard from.
+    /// Replaces the sources that this shard has to follow.
+    pub fn expect(&self, sources: &BTreeSet<Source>) {
+        let (mut known, now) = (self.known.lock(), self.clock.boot());
+        known.expected = sources.iter().map(|source| (*source, *known.expected.get(source).unwrap_or(&now))).collect();
+    }
+
+    /// How far the copies of each region's sessions lag behind. A stream that has not started counts from when it was
+    /// first expected, so its lag grows like that of a stream that has stopped.
     pub fn lags(&self) -> Vec<Lag> {
         let (known, now) = (self.known.lock(), self.clock.boot());
+        let heard = known.heard.iter().map(|(source, heard)| (source, &heard.at));
+        let unheard = known.expected.iter().filter(|(source, _)| !known.heard.contains_key(source));
         let mut lags: BTreeMap<RegionId, Lag> = BTreeMap::new();
-        for (source, SourceState { at: heard, .. }) in &known.heard {
+        for (source, at) in heard.chain(unheard) {
             let region = source.region;
             let lag = lags.entry(region).or_insert(Lag { region, age: Duration::ZERO, entries: 0 });
-            lag.age = lag.age.max(now.saturating_sub(*heard));
+            lag.age = lag.age.max(now.saturating_sub(*at));
             lag.entries += known.behind.get(source).copied().unwrap_or(0);
         }
         lags.into_values().collect()
     }
 
-    /// Forgets a source that is no longer followed.
+    /// Forgets what was heard from a source.
     pub fn lose(&self, source: Source) {
         let mut known = self.known.lock();
-        known.heard.remove(&source);
+        if let Some((heard, since)) = known.heard.remove(&source).zip(known.expected.get_mut(&source)) {
+            *since = heard.at;
+        }
         known.behind.remove(&source);
         known.taken.remove(&source);
     }
@@ -350,6 +363,24 @@ mod tests {
         assert_eq!(copies.age_of_home(EU, key(1).slot()), None, "nor is it known how old its copies are");
         heard(&copies, EU, 5_001);
         assert!(copies.answers_for(EU, &key(1)) && copies.age_of_home(EU, key(1).slot()).is_some());
+    }
+
+    #[test]
+    fn a_stream_that_never_starts_has_a_growing_lag() {
+        let (hands, copies) = new_leader();
+        let source = Source { region: EU, shard: ShardId(0) };
+        let ages_ms = || Vec::from_iter(copies.lags().iter().map(|lag| millis(lag.age)));
+        for now_ms in [5_000, 65_000] {
+            hands.set_boot_ms(now_ms);
+            copies.expect(&[source].into());
+        }
+        assert_eq!(ages_ms(), [60_000]);
+        heard(&copies, EU, 64_900);
+        assert_eq!(ages_ms(), [100]);
+        copies.lose(source);
+        assert_eq!(ages_ms(), [100], "while it starts again");
+        copies.expect(&BTreeSet::new());
+        assert!(ages_ms().is_empty());
     }
 
     #[test]

@@ -87,11 +87,16 @@ pub(crate) async fn run_followers(
     let (mut seen, mut open) = (None, BTreeSet::new());
     while let Some(directory) = directory.upgrade() {
         let (led, region) = (node.led(), node.region());
-        let others: Vec<_> = directory.followed().into_iter().filter_map(|other| directory.location(other)).collect();
+        let followed = directory.followed();
+        let others: Vec<_> = followed.iter().filter_map(|other| directory.location(*other)).collect();
+        // The shards of a region that has never answered are not known. Its first one stands for all in the lag.
+        let unmet = followed.into_iter().filter(|other| directory.location(*other).is_none());
+        let unmet: BTreeSet<Source> = unmet.map(|region| Source { region, shard: ShardId(0) }).collect();
         // Everything that decides which streams there are. It stays equal while nothing changes, so that an idle node
         // computes nothing.
         let terms: Vec<_> = led.iter().map(|led| (led.shard, led.term)).collect();
-        let sight = (terms, ByAddress(region.clone()), Vec::from_iter(others.iter().cloned().map(ByAddress)));
+        let located = Vec::from_iter(others.iter().cloned().map(ByAddress));
+        let sight = (terms, ByAddress(region.clone()), located, unmet.clone());
         if seen.as_ref() == Some(&sight) {
             drop(directory);
             sleep(LOOK_EVERY).await;
@@ -107,6 +112,7 @@ pub(crate) async fn run_followers(
                 led.set_staleness(copies.clone());
                 copies
             });
+            let mut expected = unmet.clone();
             for other in &others {
                 let told_of = led.sessions().audit(|state| followed_still(state, other.region.0));
                 let shared = sources(&region.slots, led.shard, other).into_keys();
@@ -125,8 +131,10 @@ pub(crate) async fn run_followers(
                         leader: None,
                     };
                     wanted.insert((led.shard, led.term, source), follower);
+                    expected.insert(source);
                 }
             }
+            copies.expect(&expected);
         }
         running.retain(|task, (handle, copies)| {
             let keep = wanted.contains_key(task);
