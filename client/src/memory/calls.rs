@@ -168,7 +168,12 @@ impl<'a> Shard<'a> {
     }
 
     pub fn clear(&mut self, _: Nothing) -> Result<Cleared, Failure> {
-        let destroyed = self.end_all(&Op::Clear { namespace: NAMESPACE, before: Stamp::MAX, count_max: u64::MAX })?;
+        let destroyed = self.end_all(&Op::Clear {
+            namespace: NAMESPACE,
+            before: Stamp::MAX,
+            count_max: u64::MAX,
+            homes: Vec::new(),
+        })?;
         Ok(Cleared { destroyed })
     }
 

@@ -460,6 +460,10 @@ operations! {
         /// The maximum number of sessions that this entry destroys; never more than
         /// [`crate::state::ENDED_PER_APPLY_MAX`].
         count_max: u64,
+        /// The home regions whose sessions the caller relies on this shard to destroy, each with the epoch that the caller
+        /// knows. A shard that does not act for one of them, or under an earlier epoch, destroys nothing and answers
+        /// `Nothing`.
+        homes: Vec<(RegionId, u32)>,
     } = Own, "clear", [NO_SESSION];
     /// Applies changes from a shard of another region; proposed by leaders only. Answers `Count` of the sessions that
     /// changed; `Nothing` if the piece does not continue where the last one ended; [`Refusal::Fenced`] if any part of

@@ -70,7 +70,7 @@ wire_enum!(Op {
     32 => Read { projection },
     33 => Exec { watched, steps },
     34 => Revoke { user, epoch, count_max },
-    35 => Clear { namespace, before, count_max },
+    35 => Clear { namespace, before, count_max, @12 homes },
     36 => Extend { version, deadline },
     37 => Move { step },
     38 => Absorb { absorbed },

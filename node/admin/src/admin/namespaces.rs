@@ -63,10 +63,12 @@ pub async fn forget(node: Node, Path(name): Path<String>) -> Answer<Done> {
     let namespace = node.namespace(&name)?;
     agree(&node, RegionCommand::DropNamespace { name }).await?;
     // Nobody can use its sessions any more. To destroy many of them takes long, and must not end with the client's patience.
-    let clearing = BulkOperation::clearing(namespace.id, namespace.policy.rules(false), NEVER);
+    let clearing = BulkOperation::clearing(namespace.id, namespace.policy.rules(false), NEVER, Vec::new());
     let clearing = tokio::spawn(async move { clearing.write(&*node.backend).await });
     match timeout(CLEAR_PATIENCE, clearing).await {
-        Ok(Ok(cleared)) => drop(cleared?),
+        Ok(Ok(cleared)) => {
+            cleared?;
+        }
         Ok(Err(error)) => return Err(HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string(), "")),
         Err(_goes_on) => {}
     }

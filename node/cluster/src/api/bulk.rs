@@ -1,7 +1,6 @@
 //! Calls that go to every shard: counting sessions, and clearing a namespace.
 
-use super::{Api, NamespaceScope};
-use crate::region::admin::bulk::{BulkOperation, BulkOutcome, CLOCKS_APART_MS};
+use super::{Api, NamespaceScope, clear::clear};
 use sojourn_proto::sessions::{
     Failure,
     answers::{Cleared, Total},
@@ -22,16 +21,8 @@ impl Api {
     /// Ends all sessions of the namespace that were created before this call.
     ///
     /// # Errors
-    /// A shard does not answer; some sessions may have been ended.
+    /// As [`clear`].
     pub async fn clear(&self, scope: &NamespaceScope<'_>, _call: Nothing) -> Result<Cleared, Failure> {
-        let before = self.backend.now_ms().saturating_add(CLOCKS_APART_MS);
-        let clearing = BulkOperation::clearing(scope.id(), scope.rules(false), before);
-        let mut destroyed = clearing.write(&*self.backend).await?.ended;
-        for region in self.backend.other_regions() {
-            if let BulkOutcome::Ended(ended) = self.backend.run_bulk_at(region, clearing.clone()).await? {
-                destroyed += ended;
-            }
-        }
-        Ok(Cleared { destroyed })
+        Ok(Cleared { destroyed: clear(&*self.backend, scope.id(), scope.rules(false)).await? })
     }
 }

@@ -5,6 +5,7 @@
 //! on which shards a user is revoked, and how a listing goes through all shards.
 
 pub(crate) mod bulk;
+pub mod clear;
 mod horizon;
 pub mod json;
 pub(crate) mod listings;

@@ -11,8 +11,8 @@
 use super::{control::Control, directory::RegionDirectory, undone::Undone};
 use crate::region::{RegionNode, admin::bulk::BulkOperation, backend::Backend};
 use sojourn_core::{
-    NamespaceId,
-    control::ControlState,
+    NamespaceId, RegionId,
+    control::{ControlState, Region},
     ids::NEVER,
     policy::Policy,
     region::{Contradiction, RegionCommand, RegionState},
@@ -93,16 +93,23 @@ async fn round(
         node.change_region(command).await?;
         tracing::info!(version = world.version, "took over the {what} that the world agrees on");
     }
-    for id in node.region().adopted.dropped.clone() {
-        any = true;
-        destroy(node, id).await?;
+    // Only the primary destroys a home region's sessions. This region may be about to become one, or to be one again.
+    let is_primary = |home: &&Region| home.holders().contains(&region.region);
+    let homes: Vec<(RegionId, u32)> =
+        world.regions.values().filter(is_primary).map(|home| (home.id, home.epoch)).collect();
+    let is_stable = world.regions.values().all(|home| home.handover().is_none());
+    if is_stable && homes.iter().any(|(home, _)| *home == region.region) {
+        for id in node.region().adopted.dropped.clone() {
+            any = true;
+            destroy(node, id, homes.clone()).await?;
+        }
     }
     Ok(any)
 }
 
-/// Destroys the sessions of a dropped namespace whose writes this region orders, then forgets the namespace.
-async fn destroy(node: &RegionNode, namespace: NamespaceId) -> Result<(), Undone> {
-    let swept = node.run_bulk(BulkOperation::clearing(namespace, Policy::default().rules(false), NEVER)).await?;
+/// Destroys the sessions of `homes` in a dropped namespace, then forgets the namespace.
+async fn destroy(node: &RegionNode, namespace: NamespaceId, homes: Vec<(RegionId, u32)>) -> Result<(), Undone> {
+    let swept = node.run_bulk(BulkOperation::clearing(namespace, Policy::default().rules(false), NEVER, homes)).await?;
     tracing::info!(namespace = namespace.0, ?swept, "destroyed the sessions of a namespace that the world has dropped");
     node.change_region(RegionCommand::ForgetNamespace { id: namespace }).await?;
     Ok(())

@@ -7,7 +7,7 @@
 use super::{Edition, State, apply_context::ApplyContext, index::List};
 use crate::{
     command::Outcome,
-    ids::{Key, NamespaceId, Stamp},
+    ids::{Key, NamespaceId, RegionId, Stamp},
     session::Record,
 };
 
@@ -37,6 +37,11 @@ impl ApplyContext<'_> {
 }
 
 impl State {
+    /// Whether the shard acts for each of these home regions, under the given epoch or a later one.
+    pub(super) fn acts_for_all(&self, homes: &[(RegionId, u32)]) -> bool {
+        homes.iter().all(|(home, epoch)| self.acts_for(*home).is_some_and(|acting| acting >= *epoch))
+    }
+
     /// Whether a session existed before `before`. The incarnation alone does not say so: if an id is used, destroyed and
     /// used again within a millisecond, its incarnation is ahead of the time.
     fn existed(&self, record: &Record, before: Stamp) -> bool {

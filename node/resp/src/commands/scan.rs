@@ -13,10 +13,7 @@ use crate::{
     server::Server,
     session::SelectedNamespace,
 };
-use sojourn_cluster::region::{
-    admin::bulk::{BulkOperation, CLOCKS_APART_MS},
-    asking,
-};
+use sojourn_cluster::region::asking;
 use sojourn_core::{
     Kind, NamespaceId, Projection, glob,
     query::{Cursor, Filter, Line},
@@ -186,17 +183,12 @@ fn keys(call: &mut Call<'_>) -> Planned {
     }))
 }
 
-/// Destroys all sessions of a namespace, shard by shard, then in the other regions.
+/// Destroys all sessions of a namespace, in all regions.
 pub async fn clear(server: Arc<Server>, namespace: Arc<SelectedNamespace>) -> Result<Finish, Error> {
-    let before = server.backend.now_ms() + CLOCKS_APART_MS;
-    let clearing = BulkOperation::clearing(namespace.id, namespace.rules, before);
-    if let Some(refusal) = clearing.write(&*server.backend).await?.refusal {
-        return Err(refusal.into());
-    }
-    for region in server.backend.other_regions() {
-        server.backend.run_bulk_at(region, clearing.clone()).await?;
-    }
+    let cleared = sojourn_cluster::api::clear::clear(&*server.backend, namespace.id, namespace.rules).await;
+    // Also after a failure: some sessions may be gone.
     server.hub.tracking.drop_everything();
+    cleared?;
     replying(Reply::ok)
 }
 

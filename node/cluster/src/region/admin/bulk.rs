@@ -8,7 +8,7 @@ use crate::region::{
 };
 use futures::future::BoxFuture;
 use sojourn_core::{
-    Command, Key, NamespaceId, Op, Outcome, Refusal, Rules, ShardId, Slot, SlotTable, Stamp,
+    Command, Key, NamespaceId, Op, Outcome, RegionId, Rules, ShardId, Slot, SlotTable, Stamp,
     minted_ids::id_in,
     query::RevocationsOf,
     state::{ENDED_PER_APPLY_MAX, Revocation},
@@ -47,26 +47,19 @@ pub enum BulkOutcome {
 wire_struct!(BulkOperation { namespace, rules, op });
 wire_enum!(BulkOutcome { 0 => Ended[count], 1 => EpochTooLow { highest } });
 
-/// What the shards of one region made of a bulk operation.
-#[derive(Debug, Default)]
-pub struct BulkWritten {
-    /// How many sessions they ended.
-    pub ended: u64,
-    /// Why a shard did not go on, if one refused.
-    pub refusal: Option<Refusal>,
-}
-
 impl BulkOperation {
-    /// Ends the sessions of a namespace that were created before a time.
-    pub fn clearing(namespace: NamespaceId, rules: Rules, before: Stamp) -> Self {
-        Self { namespace, rules, op: Op::Clear { namespace, before, count_max: ENDED_PER_APPLY_MAX } }
+    /// Ends the sessions of a namespace that were created before a time. It fails unless the region acts for `homes`:
+    /// see [`Op::Clear`].
+    pub fn clearing(namespace: NamespaceId, rules: Rules, before: Stamp, homes: Vec<(RegionId, u32)>) -> Self {
+        Self { namespace, rules, op: Op::Clear { namespace, before, count_max: ENDED_PER_APPLY_MAX, homes } }
     }
 
-    /// Has every shard of a region log it, as a client's write, until there is nothing left to end.
+    /// Has every shard of a region log it, as a client's write, until there is nothing left to end. Returns how many
+    /// sessions it ended.
     ///
     /// # Errors
-    /// A shard does not answer; some sessions may have been ended.
-    pub async fn write(&self, backend: &dyn Backend) -> Result<BulkWritten, Unavailable> {
+    /// A shard does not answer or refuses; some sessions may have been ended.
+    pub async fn write(&self, backend: &dyn Backend) -> Result<u64, Unavailable> {
         self.write_by(backend, |commands| backend.write(commands)).await
     }
 
@@ -75,7 +68,7 @@ impl BulkOperation {
         &self,
         backend: &dyn Backend,
         write: impl Fn(Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>>,
-    ) -> Result<BulkWritten, Unavailable> {
+    ) -> Result<u64, Unavailable> {
         // A shard that ended as many sessions as this may have more.
         let count_max = match &self.op {
             Op::Revoke { count_max, .. } | Op::LearnRevocations { count_max, .. } | Op::Clear { count_max, .. } => {
@@ -87,33 +80,44 @@ impl BulkOperation {
         };
         self.check_open(backend)?;
         let command = |key: &Key| Command::new(key.clone(), self.rules, self.op.clone());
-        let mut written = BulkWritten::default();
+        // One shard's failure does not stop the others: the more sessions end, the better.
+        let (mut ended, mut failure) = (0, None);
         loop {
             let region = backend.region();
             let mut left: Vec<Key> = shard_keys(&region.slots, self.namespace).into_values().collect();
             while !left.is_empty() {
                 let outcomes = write(left.iter().map(command).collect()).await;
                 for (key, outcome) in std::mem::take(&mut left).into_iter().zip(outcomes) {
-                    match outcome? {
-                        Outcome::Count(count) => {
-                            written.ended += count.unsigned_abs();
-                            left.extend((count.unsigned_abs() >= count_max).then_some(key));
+                    match outcome.and_then(|outcome| self.count_of(outcome, region.region)) {
+                        Ok(count) => {
+                            ended += count;
+                            left.extend((count >= count_max).then_some(key));
                         }
-                        Outcome::Refused(refusal) => written.refusal = written.refusal.or(Some(refusal)),
-                        _other => {}
+                        Err(error) => failure = failure.or(Some(error)),
                     }
                 }
             }
             // If slots have moved meanwhile, a key may have selected another shard, and sessions may have been missed in
             // both: begin again with new keys.
-            if backend.region().slot_moves.changes == region.slot_moves.changes {
-                return Ok(written);
+            if failure.is_some() || backend.region().slot_moves.changes == region.slot_moves.changes {
+                return failure.map_or(Ok(ended), Err);
             }
         }
     }
-}
 
-impl BulkOperation {
+    /// How many sessions one entry of a shard in region `here` has ended.
+    fn count_of(&self, outcome: Outcome, here: RegionId) -> Result<u64, Unavailable> {
+        match (outcome, &self.op) {
+            (Outcome::Count(count), _) => Ok(count.unsigned_abs()),
+            (Outcome::Refused(refusal), _) => Err(Unavailable::Undecided(format!("a shard refused it: {refusal}"))),
+            (_, Op::Clear { homes, .. }) => {
+                let region = homes.first().map_or(here, |(home, _)| *home).0;
+                Err(Unavailable::NotActing { region, retry_after_ms: RETRY_AFTER_MS })
+            }
+            (_, _) => Ok(0),
+        }
+    }
+
     /// Shards clear only what they act for. A region that alone has its sessions has to wait until it acts for them again.
     fn check_open(&self, backend: &dyn Backend) -> Result<(), Unavailable> {
         let (Op::Clear { namespace, .. }, Some(world)) = (&self.op, backend.world()) else { return Ok(()) };

@@ -2,7 +2,7 @@
 
 use super::{forward::scatter, slot_redirect::slot_of, turns::Turn};
 use crate::region::{
-    admin::bulk::{BulkOperation, BulkOutcome, BulkWritten, revocation_of, shard_keys},
+    admin::bulk::{BulkOperation, BulkOutcome, revocation_of, shard_keys},
     asking,
     backend::{Backend, Read, SPREAD_MS_MAX, ShardPlace, Topology, Unavailable, holding},
     node::{Inner, RegionNode},
@@ -99,9 +99,7 @@ impl RegionNode {
     /// A shard does not answer or refuses; the others may have logged it.
     pub(crate) async fn write_to_all_shards(&self, operation: &BulkOperation) -> Result<u64, Unavailable> {
         let write = |commands| self.write_within(ForwardScope::Region, commands);
-        let BulkWritten { ended, refusal } = operation.write_by(self, write).await?;
-        refusal
-            .map_or(Ok(ended), |refusal| Err(Unavailable::Undecided(format!("a shard has not logged it: {refusal}"))))
+        operation.write_by(self, write).await
     }
 
     /// One key in each shard, for commands that concern the shard itself.

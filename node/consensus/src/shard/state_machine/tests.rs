@@ -131,7 +131,7 @@ async fn how_a_session_ended_is_remembered() {
     write(4, 40, set().op);
     assert_eq!(write(5, 50 + HOUR, Op::Destroy), Some((50 + HOUR, End::Idle, 40, 40)), "somebody came too late");
     write(6, 60 + HOUR, set().op);
-    let clear = Op::Clear { namespace: NamespaceId(0), before: 70 + HOUR, count_max: 10 };
+    let clear = Op::Clear { namespace: NamespaceId(0), before: 70 + HOUR, count_max: 10, homes: Vec::new() };
     assert_eq!(write(7, 70 + HOUR, clear), Some((70 + HOUR, End::Cleared, 60 + HOUR, 60 + HOUR)));
     write(8, 80 + HOUR, set().op);
     let to = Key::new(NamespaceId(0), b"t").expect("an id");

@@ -159,7 +159,7 @@ fn an_id_that_was_destroyed_while_its_session_was_away_is_not_given_it_back() {
 #[test]
 fn whatever_ends_a_session_ends_it_on_its_way_too() {
     let past = Expiry::At { ms: 1 };
-    let clear = Op::Clear { namespace: NAMESPACE, before: T + 1, count_max: 10 };
+    let clear = Op::Clear { namespace: NAMESPACE, before: T + 1, count_max: 10, homes: Vec::new() };
     let expire = |expiry, condition| Op::SetExpiry { expiry, condition };
     let ends = [
         (expire(past, ExpireCondition::Always), Outcome::Count(1), true),

@@ -379,7 +379,7 @@ fn sessions_of_a_home_are_due_with_whoever_acts_for_it() {
     run(&mut eu, T, "any", Op::Assume { home: NA, epoch: 5 });
     run(&mut eu, T, "s", expiring);
     assert_eq!(homes(&eu), [NA, NA, EU]);
-    let clear = Op::Clear { namespace: NAMESPACE, before: NEVER, count_max: 2 };
+    let clear = Op::Clear { namespace: NAMESPACE, before: NEVER, count_max: 2, homes: Vec::new() };
     assert_eq!(run(&mut eu, T + 1, "any", clear.clone()), Outcome::Count(2));
     run(&mut eu, T + 1, "any", promise(NA, 6));
     assert_eq!(run(&mut eu, T + 1, "any", clear), Outcome::Count(1));
@@ -403,4 +403,25 @@ fn a_tombstone_that_was_dropped_here_holds_up_no_stream() {
     run(&mut eu, collect_at, "any", promise(NA, 5));
     let admitted = eu.admit(told(&ended[1])).expect("nothing that counts").piece;
     assert!(matches!(admitted, Piece::Changes { records, next, .. } if records.is_empty() && next == cursor(3)));
+}
+
+#[test]
+fn a_clear_does_nothing_unless_the_shard_acts_for_the_home_regions_that_it_names() {
+    let (_, mut eu, ..) = parted();
+    run(&mut eu, T + 4, "own", set("v", Expiry::Default));
+    let clear = |epoch| Op::Clear { namespace: NAMESPACE, before: NEVER, count_max: 9, homes: vec![(NA, epoch)] };
+    assert_eq!(run(&mut eu, T + 5, "any", clear(5)), Outcome::Nothing, "the failover is not over");
+    run(&mut eu, T + 5, "any", Op::Assume { home: NA, epoch: 5 });
+    assert_eq!(run(&mut eu, T + 5, "any", clear(6)), Outcome::Nothing, "it has missed the next one");
+    assert_eq!(run(&mut eu, T + 5, "any", clear(5)), Outcome::Count(3));
+}
+
+#[test]
+fn a_shard_that_begins_to_act_lacks_nothing() {
+    for (edition, lacks) in [(crate::state::Edition::Format12, false), (crate::state::Edition::Format11, true)] {
+        let (_, mut eu, ..) = parted();
+        eu.follow(edition);
+        run(&mut eu, T + 5, "any", Op::Assume { home: NA, epoch: 5 });
+        assert_eq!(eu.rights()[&NA].missing_since.is_some(), lacks, "{edition:?}");
+    }
 }

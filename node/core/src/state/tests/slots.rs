@@ -309,7 +309,7 @@ fn a_shard_says_what_it_does_not_serve() {
     assert_eq!(ask(&shards, &get), Answer::SlotMoved { to: Some(ShardId(1)) });
     assert_eq!(ask(&shards, &scan(all)), Answer::SlotMoved { to: None });
     assert_eq!(ask(&shards, &scan(None)), Answer::Page { lines: vec![], next: None }, "what it has it does not serve");
-    let clear = Op::Clear { namespace: NAMESPACE, before: NEVER, count_max: 9 };
+    let clear = Op::Clear { namespace: NAMESPACE, before: NEVER, count_max: 9, homes: Vec::new() };
     assert_eq!(run(&mut shards.both[0], T, "anywhere", clear), Outcome::Refused(Refusal::SlotMoved { to: None }));
     assert!(shards.both[0].due(NEVER, 9).is_empty(), "nothing of it expires meanwhile");
 }

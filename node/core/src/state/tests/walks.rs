@@ -158,7 +158,7 @@ fn a_revoked_user_is_gone_at_once_although_sessions_are_destroyed_step_by_step()
 #[test]
 fn clearing_ends_so_many_and_no_more_and_walks_no_tombstones() {
     let mut state = three_hundred();
-    let clear = |count_max| Op::Clear { namespace: NAMESPACE, before: T + 1, count_max };
+    let clear = |count_max| Op::Clear { namespace: NAMESPACE, before: T + 1, count_max, homes: Vec::new() };
     assert_eq!(run(&mut state, T + 5, "x", clear(200)), Outcome::Count(200));
     run(&mut state, T + 6, "new", set("v", Expiry::Default));
     assert_eq!(run(&mut state, T + 7, "x", clear(u64::MAX)), Outcome::Count(100));
@@ -174,7 +174,7 @@ fn clearing_ends_what_was_used_again_and_again_within_a_millisecond() {
     }
     run(&mut state, T, "lock", set("v", Expiry::Default));
     assert!(record(&state, "lock").is_some_and(|record| record.incarnation.stamp > T + 10), "ahead of time");
-    let clear = Op::Clear { namespace: NAMESPACE, before: T + 1, count_max: 9 };
+    let clear = Op::Clear { namespace: NAMESPACE, before: T + 1, count_max: 9, homes: Vec::new() };
     state.edition = Edition::Format3;
     assert_eq!(run(&mut state, T, "x", clear.clone()), Outcome::Count(0), "as the first release did");
     state.edition = Edition::Format10;
