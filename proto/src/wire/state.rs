@@ -3,6 +3,7 @@
 use super::{Reader, Wire, WireError, Writer};
 use crate::{wire_enum, wire_struct};
 use sojourn_core::{
+    duties::{CopiedUpTo, ShardReport},
     state::{
         Answers, Arrival, Departure, Lacking, Meanwhile, Meta, Moves, Remembered, Revocation, Right, SenderAnswers,
         Tombs, Usage, UserRevocation,
@@ -22,6 +23,26 @@ wire_struct!(Collectable { epoch, through });
 wire_struct!(Tombs { count, swept, waiting, collectable, @4 due });
 wire_struct!(Lacking { slots, held });
 wire_struct!(Usage { sessions, bytes });
+wire_struct!(CopiedUpTo { stamp, index });
+wire_struct!(ShardReport {
+    stamp,
+    index,
+    feed,
+    rights,
+    adopted,
+    @4 is_leased,
+    followed,
+    slots_changed_at,
+    has_moved,
+    is_parted,
+    lags_behind,
+    logged_up_to,
+    ages_ms,
+    tombs,
+    homes,
+    @11 residency,
+    @11 strays,
+});
 
 impl Wire for Revocation {
     /// The first release had only a number for each user: the epoch.

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use sojourn_consensus::peers::{Enquiry, RemoteRoster};
 use sojourn_core::{
     NamespaceId, NodeId, RegionId, ShardId, Slot,
-    control::{self, ControlState, Phase},
+    control::{ControlState, Phase},
     region::RegionState,
 };
 use sojourn_proto::wire::{decode_all, encode};
@@ -218,20 +218,9 @@ impl RegionDirectory {
         self.note(&known);
     }
 
-    /// Whether this region may apply what the region `teller` sends about sessions of `home`, for which `teller` acts
-    /// under `epoch`. Decided by the latest control state that this node knows: see [`control::Region::may_take_in`].
-    pub(crate) fn may_take_in(&self, home: RegionId, teller: RegionId, epoch: u32) -> bool {
-        let agreed = self.agreed.lock();
-        let home = agreed.as_ref().and_then(|world| world.regions.get(&home));
-        home.is_some_and(|home| home.may_take_in(self.own.id, teller, epoch))
-    }
-
-    /// Whether a home region is known to have written all of its sessions itself, up to `epoch`.
-    pub(crate) fn has_always_acted(&self, home: RegionId, epoch: u32) -> bool {
-        let has_always = |world: &Arc<ControlState>| {
-            world.regions.get(&home).is_some_and(|home| home.epoch >= epoch && !world.may_have_changed_hands(home))
-        };
-        epoch == control::EPOCH_ALONE || self.agreed.lock().as_ref().is_some_and(has_always)
+    /// The latest state of the control group that this node knows.
+    pub(crate) fn control_state(&self) -> Option<Arc<ControlState>> {
+        self.agreed.lock().clone()
     }
 
     fn note(&self, known: &BTreeMap<RegionId, Arc<RegionLocation>>) {

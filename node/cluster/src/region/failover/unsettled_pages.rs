@@ -6,12 +6,11 @@ use crate::region::{
     rpc_messages,
 };
 use sojourn_consensus::{peers::Lane, shard::WriteError};
-use sojourn_core::{Key, Record, RegionId, ShardId, Stamp, change_feed::FeedBounds, change_stream::Span};
-use sojourn_proto::{
-    wire::{FORMAT_VERSION, encode},
-    wire_struct,
-};
+use sojourn_core::{Key, Record, RegionId, ShardId, change_feed::FeedBounds, change_stream::Span};
+use sojourn_proto::wire::{FORMAT_VERSION, encode};
 use std::{sync::Arc, time::Duration};
+
+pub use sojourn_core::duties::CopiedUpTo;
 
 /// How long a shard's leader may take to answer with a page.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -21,17 +20,6 @@ const PAGE: FeedBounds = FeedBounds { entries_max: 256, bytes_max: 512 << 10 };
 
 /// Records, and the last key that the page covers; `None` if it is the last page.
 pub type CatchUpPage = (Vec<(Key, Record)>, Option<Key>);
-
-/// The position in a shard's log up to which other regions have its writes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CopiedUpTo {
-    /// Up to this stamp. If several entries have this stamp, the last of them may be missing.
-    pub stamp: Stamp,
-    /// Up to this index; 0 where only the stamp is known.
-    pub index: u64,
-}
-
-wire_struct!(CopiedUpTo { stamp, index });
 
 /// What a page is requested for: the home region and the epoch under which others act for it, the position up to which
 /// they have the writes, and the span of keys.
@@ -80,7 +68,7 @@ impl Inner {
         let mut records = page.records;
         // Looked up after the page was read, so a session that changed in between counts as one that others lack.
         if let Some(changed) = sessions.changed_after(told.index) {
-            records.retain(|(key, record)| record.written > told.stamp || changed.contains(key));
+            records.retain(|(key, record)| told.excludes(key, record, &changed));
         }
         Ok((records.into_iter().map(|(key, record)| (key, Arc::unwrap_or_clone(record))).collect(), page.until))
     }

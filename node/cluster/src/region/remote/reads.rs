@@ -11,6 +11,7 @@ use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
     Answer, Bug, Key, Life, Projection, Query, Record, RegionId, Stamp, Token,
     policy::{Policy, Reads},
+    replica_reads::{self, ReplicaStatus, replica_status},
 };
 use sojourn_storage::env::millis;
 use std::time::Duration;
@@ -306,23 +307,16 @@ impl SessionRouter {
     ) -> CopyFreshness {
         let Some(copies) = held.updated_staleness() else { return CopyFreshness::Stale };
         let Some(age) = copies.age(home, key.slot()) else { return CopyFreshness::Stale };
-        match (held.group.machine().record(key), token) {
-            (None, None) => CopyFreshness::Stale,
-            (None, Some(_)) => CopyFreshness::Behind,
-            // The deadline has passed in the copy. But the leader that orders the session may know a later one that
-            // is not logged yet.
-            (Some(record), _) if record.life == Life::Live && record.deadline() <= now => CopyFreshness::Stale,
-            // The home region has changed hands. The region that acts for it now is followed already, but writes from
-            // before may be missing here.
-            (Some(record), _) if held.group.machine().lacks(record.home) => CopyFreshness::Stale,
-            (Some(record), Some(token)) if !token.is_reached_by(&record) => CopyFreshness::Behind,
+        match held.group.machine().audit(|state| replica_status(state, key, token, now)) {
+            ReplicaStatus::Stale => CopyFreshness::Stale,
+            ReplicaStatus::Behind => CopyFreshness::Behind,
             // The region that should act for the session's home region did not do so when it was last heard, not yet
             // or not any more.
-            (Some(record), _) if !copies.acts_for(home, record.home, key.slot()) => CopyFreshness::Stale,
+            ReplicaStatus::Usable(of) if !copies.acts_for(home, of, key.slot()) => CopyFreshness::Stale,
             // Needed even if the copy has all that the caller has seen: this region may have ended the session
             // elsewhere since.
-            (Some(_), _) if copies.answers_for(home, key) => CopyFreshness::Answers(age),
-            (Some(_), _) => CopyFreshness::Stale,
+            ReplicaStatus::Usable(_) if copies.answers_for(home, key) => CopyFreshness::Answers(age),
+            ReplicaStatus::Usable(_) => CopyFreshness::Stale,
         }
     }
 }
@@ -344,10 +338,7 @@ impl Inner {
 
 /// Whether the local record is of another area, so that it is not told of later changes.
 fn is_unfollowed(held: &Shard, key: &Key) -> bool {
-    held.group.machine().audit(|state| {
-        let is_abroad = |record: &Record| state.residency().is_abroad(state.region(), key, record);
-        state.record(key).is_some_and(|record| is_abroad(record) || !state.may_hold(key, record))
-    })
+    held.group.machine().audit(|state| replica_reads::is_unfollowed(state, key))
 }
 
 /// Whether the local copy includes what the region that orders the session has answered.

@@ -2,8 +2,8 @@
 //! cancelled when they are no longer in the plan. If the short ones had to wait for them, the region would report its
 //! progress late, and would have no leases until then.
 
-use super::plan::Duty;
 use futures::future::BoxFuture;
+use sojourn_core::duties::Duty;
 use std::{
     future::{Future, poll_fn},
     pin::pin,

@@ -1,12 +1,6 @@
 //! Carries out the duties of a region that `plan` derives from the agreed state.
 
-use super::{
-    background::BackgroundDuties,
-    believed::Believed,
-    missing::missing,
-    plan::{Duty, plan},
-    progress_report::report,
-};
+use super::background::BackgroundDuties;
 use crate::{
     region::{
         RegionNode,
@@ -30,6 +24,7 @@ use sojourn_core::{
     Bug, Command, NamespaceId, Op, RegionId, ShardId, SlotSet, Stamp,
     change_stream::{Absorbed, Piece, Source, Span},
     control::{ControlCommand, ControlRefusal, ControlState, FailoverMode, Region, Step, WayBack},
+    duties::{Believed, Duty, missing, plan, report},
 };
 use sojourn_proto::wire::encode_in;
 use std::{

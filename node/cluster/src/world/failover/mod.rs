@@ -2,24 +2,18 @@
 //! sessions. The control group decides who acts. This module makes the shards of this region log that decision, and
 //! reports to the control group what they hold.
 //!
-//! `plan` derives what has to be done from the agreed state and from what the shards have logged. The leader of the
-//! region's system group does it (`driver`), with long duties in the background (`background`), and the next leader
-//! continues. Every node renews its own leases (`lease_renewal`).
+//! [`sojourn_core::duties`] derives what has to be done from the agreed state and from what the shards have logged. The
+//! leader of the region's system group does it (`driver`), with long duties in the background (`background`), and the
+//! next leader continues. Every node renews its own leases (`lease_renewal`).
 //!
 //! A shard logs that it acts only after the control group has agreed that its region does. Before that, the right
 //! could still go to another region under the same epoch.
 
 pub(crate) mod background;
-pub(crate) mod believed;
 pub(crate) mod driver;
 pub(crate) mod lease_renewal;
-pub(crate) mod missing;
-pub(crate) mod plan;
-pub(crate) mod progress_report;
 pub(crate) mod reconcile;
 pub(crate) mod start_over;
-#[cfg(test)]
-pub(crate) mod tests;
 
 use super::{control::Control, directory::RegionDirectory};
 use crate::region::RegionNode;

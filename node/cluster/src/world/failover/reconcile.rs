@@ -6,20 +6,15 @@
 //! the same requests. Each session has its own request, identified by the session and its version, so it is counted
 //! once.
 
-use super::{believed::Believed, driver::Driver};
-use crate::{
-    region::{
-        backend::Backend,
-        failover::{shard_report::ShardReport, unsettled_pages::CopiedUpTo},
-    },
-    world::undone::Undone,
-};
+use super::driver::Driver;
+use crate::{region::backend::Backend, world::undone::Undone};
 use sha2::{Digest, Sha256};
 use sojourn_core::{
     Bug, Command, Key, Op, Outcome, Record, RegionId, Request, ShardId,
     change_stream::Span,
-    control::{ControlCommand, ControlState, Founding, Region, Step},
-    reconciliation::{Orphaned, Tally},
+    control::{ControlCommand, ControlState, Region, Step},
+    duties::{Believed, CopiedUpTo, ShardReport, received_up_to, settle_op},
+    reconciliation::Tally,
     residency::Residency,
     tombstones::{CLOCK_SLACK_MS, Return},
 };
@@ -131,31 +126,9 @@ impl Driver {
     }
 }
 
-/// Up to where other regions had received what a shard of region `by` wrote for a home region. If some of the shard's
-/// slots came from another shard, their changes were logged there under other indexes, so only the lowest stamp
-/// counts.
-fn received_up_to(home: &Region, by: RegionId, (shard, standing): (ShardId, &ShardReport)) -> CopiedUpTo {
-    if standing.has_moved {
-        let theirs = home.cut.iter().filter(|((region, _), _)| *region == by);
-        let stamp = theirs.map(|(_, gap)| gap.stamp).min().unwrap_or(0);
-        return CopiedUpTo { stamp, index: 0 };
-    }
-    home.cut.get(&(by, shard)).map_or(CopiedUpTo::default(), |gap| CopiedUpTo { stamp: gap.stamp, index: gap.index })
-}
-
 /// The command that settles one session.
 fn settle_one(by: RegionId, (home, epoch): (RegionId, u32), how: Return, key: &Key, mine: &Record) -> Command {
-    let orphan = Orphaned { key: key.clone(), mine: mine.clone(), base: None };
-    // Records with a later epoch than this region's last one were written by others. Its own may have any earlier
-    // epoch.
-    let since = if by != home && Founding::of_epoch(mine.version.epoch).is_beside(Founding::of_epoch(epoch)) {
-        // Two sides of a cut went on alone. The home region may have written since under the epoch that it had before,
-        // so no epoch tells whether its record is older than this one.
-        0
-    } else {
-        mine.version.epoch.saturating_add(1).min(epoch)
-    };
-    let op = Op::Settle { by, home, epoch: since, how, orphans: vec![orphan] };
+    let op = settle_op(by, (home, epoch), how, key, mine);
     let request = Request { origin: origin(by, home, epoch), sequence: name(key, mine), settled: 0 };
     Command { request, ..Command::internal(key.clone(), op) }
 }

@@ -64,68 +64,14 @@ fn lacking(standing: &ShardReport, others: &BTreeSet<RegionId>) -> Option<Region
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::world::failover::{
-        plan::{Duty, plan},
-        tests::{does, world_of},
-    };
     use sojourn_core::{
         Slot, SlotSet,
         change_feed::FeedCursor,
         change_stream::{Progress, Source},
-        control::{Cause, ControlCommand, Report, Successors},
-        reconciliation::Tally,
-        state::Right,
     };
 
     const EU: RegionId = RegionId(1);
     const APAC: RegionId = RegionId(2);
-
-    fn takes(world: &mut ControlState, step: Step) {
-        let epoch = world.regions[&APAC].epoch;
-        does(world, ControlCommand::Handover { home: APAC, epoch, step });
-    }
-
-    /// A world in which eu acts for apac.
-    fn replaced() -> ControlState {
-        let mut world = world_of(&["na", "eu", "apac"]);
-        does(&mut world, ControlCommand::Fence { region: APAC, cause: Cause::Operator { force: true }, at: 5 });
-        takes(&mut world, Step::Waited { quiet_ms: u64::MAX });
-        takes(&mut world, Step::Report { region: EU, report: Report::new() });
-        takes(&mut world, Step::Name { successors: Successors::one(EU) });
-        takes(&mut world, Step::Ready { region: EU });
-        world
-    }
-
-    /// What apac has to do, once it has promised to write no more.
-    fn duties(world: &ControlState) -> Vec<Duty> {
-        let promised = Right { epoch: world.regions[&APAC].epoch, ..Right::default() };
-        let standing = ShardReport { rights: [(APAC, promised)].into(), ..ShardReport::default() };
-        plan(world, APAC, &[(ShardId(0), standing)].into())
-    }
-
-    #[test]
-    fn a_region_that_returns_by_copy_settles_its_writes_and_then_begins_anew() {
-        let mut world = replaced();
-        does(&mut world, ControlCommand::Outrun { region: APAC, tombstones: 9, at: 6 });
-        let epoch = world.regions[&APAC].epoch;
-        assert_eq!(duties(&world), [Duty::Return { epoch }]);
-        takes(&mut world, Step::Return);
-        assert_eq!(duties(&world), [Duty::Settle { home: APAC, acting: EU }]);
-        takes(&mut world, Step::Settled { by: APAC, orphans: Tally::default() });
-        let reconcile = [Duty::Reconcile { epoch, acting: EU }];
-        assert_eq!(duties(&world), reconcile, "it drops what it has");
-        takes(&mut world, Step::Emptied);
-        assert_eq!(duties(&world), reconcile, "it copies");
-        takes(&mut world, Step::Reconciled);
-        assert_eq!(duties(&world), []);
-    }
-
-    #[test]
-    fn a_forgotten_region_has_nothing_to_do() {
-        let mut world = replaced();
-        does(&mut world, ControlCommand::Forget { region: APAC, at: 6 });
-        assert_eq!(duties(&world), []);
-    }
 
     #[test]
     fn a_copy_is_complete_once_every_region_was_copied() {

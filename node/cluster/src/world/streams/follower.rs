@@ -23,10 +23,11 @@ use sojourn_consensus::{
     shard::WriteError,
 };
 use sojourn_core::{
-    Bug, Key, NodeId, Outcome, Refusal, RegionId, Slot, SlotSet,
+    Bug, Key, NodeId, Outcome, Refusal, RegionId, Slot, SlotSet, State,
     change_feed::FeedCursor,
     change_stream::{Absorbed, Copying, Piece, Progress, Source, Span},
     state::HomeEpochs,
+    stream_admission::{StreamBlocked, accepted_homes, vouched_homes},
 };
 use sojourn_proto::wire::{Wire, decode_all, encode, encode_in};
 use std::{
@@ -283,45 +284,25 @@ impl Follower {
         })
     }
 
-    /// The home regions for which records of this source are accepted, out of those that it acts for. Its records of
-    /// this region's own home are accepted only once this region has settled what it wrote itself.
-    ///
-    /// # Errors
-    /// This shard acts for one of these home regions too, under an earlier epoch: it has lost the right and does not
-    /// know it yet. What it wrote since must be settled, not merged with what others wrote. Or this shard acted for
-    /// another region's home before and has not settled those writes yet.
-    fn accepted_homes(&self, mut acts: HomeEpochs) -> Result<HomeEpochs, Ended> {
+    /// See [`accepted_homes`].
+    fn accepted_homes(&self, acts: HomeEpochs) -> Result<HomeEpochs, Ended> {
         let directory = self.directory.upgrade().ok_or(Ended::Unknown)?;
-        let region = self.source.region;
-        let own = self.led.sessions().audit(|state| {
-            let outdone = |(home, epoch): (&RegionId, &u32)| state.acts_for(*home).is_some_and(|own| own < *epoch);
-            if acts.iter().any(outdone) {
-                return Err(Ended::Fenced);
-            }
-            let own = state.region();
-            let wrote = |home: &RegionId| *home != own && state.may_have_acted(*home);
-            let mut wrote = acts.iter().filter(|(home, _)| wrote(home));
-            match wrote.find(|(home, epoch)| !directory.may_take_in(**home, region, **epoch)) {
-                Some((home, _)) => Err(Ended::Unsettled(*home)),
-                None => Ok(own),
-            }
-        })?;
-        if acts.get(&own).is_some_and(|epoch| !directory.may_take_in(own, region, *epoch)) {
-            acts.remove(&own);
-        }
-        Ok(acts)
+        let accept =
+            |state: &State| accepted_homes(state, directory.control_state().as_deref(), self.source.region, acts);
+        self.led.sessions().audit(accept).map_err(|blocked| match blocked {
+            StreamBlocked::Fenced => Ended::Fenced,
+            StreamBlocked::Unreconciled(home) => Ended::Unsettled(home),
+        })
     }
 
-    /// The home regions for which this stream says how fresh the copies are. If others acted for one before, that is so only
-    /// once this shard has promised the source's epoch: from then on it knows whether it lacks what they wrote.
+    /// See [`vouched_homes`].
     fn vouched_homes(&self, acts: &HomeEpochs) -> BTreeSet<RegionId> {
         let Some(directory) = self.directory.upgrade() else { return BTreeSet::new() };
-        let is_vouched = |home: RegionId, epoch: u32| {
-            directory.has_always_acted(home, epoch)
-                || self.led.sessions().audit(|state| state.promised(home) >= epoch)
-                || self.node.env().planted_bugs.has(Bug::MissedFailbacksUnnoticed)
-        };
-        acts.iter().filter(|(home, epoch)| is_vouched(**home, **epoch)).map(|(home, _)| *home).collect()
+        if self.node.env().planted_bugs.has(Bug::MissedFailbacksUnnoticed) {
+            return acts.keys().copied().collect();
+        }
+        let world = directory.control_state();
+        self.led.sessions().audit(|state| vouched_homes(state, world.as_deref(), acts))
     }
 
     /// Applies batches as they come, and reports progress to the source.

@@ -1,15 +1,12 @@
 //! Surveys of regions with different numbers of shards.
 
 use super::plan::{Surveys, Unfit, begin, feeds, progress};
-use crate::{
-    region::failover::shard_report::ShardReport,
-    world::{failover::tests::world_of, rpc_messages::Survey},
-};
+use crate::{region::failover::shard_report::ShardReport, world::rpc_messages::Survey};
 use sojourn_core::{
     RegionId, ShardId, SlotTable,
     change_feed::{FeedCursor, FeedId},
     change_stream::Source,
-    control::{Cause, ControlCommand, ControlOutcome, ControlState, Report, Step, Successors},
+    control::{Cause, ControlCommand, ControlOutcome, ControlState, Report, Step, Successors, sample_world},
     state::Right,
     tombstones::{Collectable, TombstoneCollection},
 };
@@ -23,7 +20,7 @@ const NOBODY: BTreeSet<RegionId> = BTreeSet::new();
 /// Two regions that act for themselves, with two and three shards. All shards have received everything up to index
 /// 10.
 fn world() -> (ControlState, Surveys) {
-    let world = world_of(&["na", "eu"]);
+    let world = sample_world(ControlState::default(), &["na", "eu"], None);
     let survey = |(region, count, other, others): (RegionId, u32, RegionId, u32)| {
         let rights = BTreeMap::from([(region, Right::acting(world.regions[&region].epoch))]);
         let slots = SlotTable::even(count);

@@ -4,9 +4,8 @@
 //! what they have beyond may have been answered to clients, or counted as stored by a write that waited for other regions.
 //! So it is not enough to ask the region that is furthest with all shards.
 
-use super::progress_report::reaches;
-use crate::region::failover::shard_report::ShardReport;
-use sojourn_core::{
+use super::{ShardReport, progress_report::reaches};
+use crate::{
     RegionId, Stamp,
     control::{FeedPosition, Handover},
     residency::Residency,
@@ -14,7 +13,7 @@ use sojourn_core::{
 use std::collections::BTreeMap;
 
 /// The regions from which one of this region's shards has to copy what it lacks, each with the stamp to begin at.
-pub(crate) fn missing(
+pub fn missing(
     here: RegionId,
     standing: &ShardReport,
     (handover, residency): (&Handover, &Residency),
@@ -53,7 +52,7 @@ pub(crate) fn missing(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_core::{
+    use crate::{
         ShardId, Slot, SlotSet,
         change_feed::{FeedCursor, FeedId},
         change_stream::{Progress, Source},

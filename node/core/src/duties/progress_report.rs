@@ -1,7 +1,7 @@
 //! The report of how much a region holds of what every shard of the world has logged.
 
-use crate::region::failover::shard_report::ShardReport;
-use sojourn_core::{
+use super::ShardReport;
+use crate::{
     RegionId, ShardId, Stamp,
     change_stream::{Progress, Source},
     control::{FeedPosition, Report},
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 /// The report of a region with these shards. If several of them follow the same source, the one that is furthest
 /// behind counts.
-pub(crate) fn report(here: RegionId, shards: &BTreeMap<ShardId, ShardReport>) -> Report {
+pub fn report(here: RegionId, shards: &BTreeMap<ShardId, ShardReport>) -> Report {
     let own = shards.iter().map(|(shard, ShardReport { stamp, index, .. })| {
         ((here, *shard), FeedPosition { stamp: *stamp, index: *index, head: *index, age_ms: Some(0) })
     });
@@ -34,7 +34,7 @@ pub(crate) fn report(here: RegionId, shards: &BTreeMap<ShardId, ShardReport>) ->
 }
 
 /// How far a shard holds the changes of each shard of another region that shares slots with it.
-pub(crate) fn reaches(standing: &ShardReport) -> impl Iterator<Item = (Source, FeedPosition)> {
+pub(super) fn reaches(standing: &ShardReport) -> impl Iterator<Item = (Source, FeedPosition)> {
     let shared = standing.followed.iter().filter(|(_, progress)| progress.shares_slots());
     shared.map(|(source, progress)| {
         let reach = reach(progress, standing.ages_ms.get(source).copied());
@@ -56,7 +56,7 @@ fn reach(progress: &Progress, age_ms: Option<u64>) -> FeedPosition {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sojourn_core::{
+    use crate::{
         Slot, SlotSet,
         change_feed::{FeedCursor, FeedId},
     };

@@ -1,9 +1,8 @@
 //! Regions that carry out their plans in any order, and a control leader that carries out its own. The tests simulate
 //! what the regions log, but not what they send each other.
 
-use super::plan::{Duty, plan};
-use crate::region::failover::shard_report::ShardReport;
-use sojourn_core::{
+use super::{Duty, ShardReport, plan};
+use crate::{
     NodeId, RegionId, ShardId, Slot,
     control::{
         Cause, ControlCommand, ControlOutcome, ControlState, FailoverMode, FeedPosition, Phase, Report, Step,
@@ -19,11 +18,11 @@ const EU: RegionId = RegionId(1);
 const APAC: RegionId = RegionId(2);
 
 /// A world that regions of these names have joined, numbered from 0.
-pub(crate) fn world_of(names: &[&str]) -> ControlState {
+pub(super) fn world_of(names: &[&str]) -> ControlState {
     sample_world(ControlState::default(), names, None)
 }
 
-pub(crate) fn does(world: &mut ControlState, command: ControlCommand) {
+pub(super) fn does(world: &mut ControlState, command: ControlCommand) {
     let outcome = world.apply(command.clone());
     assert!(!matches!(outcome, ControlOutcome::Refused(_)), "{command:?}: {outcome:?}");
 }
@@ -369,7 +368,54 @@ fn of_two_sides_that_went_on_alone_one_gives_up_what_it_did() {
         }
         world.apply(ControlCommand::Failback { region: NA, at: 10 });
         world.settle();
-        let at_rest = |region: &sojourn_core::control::Region| region.is_at_rest();
+        let at_rest = |region: &crate::control::Region| region.is_at_rest();
         assert!(world.acts(NA, NA) && world.acts(EU, EU) && world.state.regions.values().all(at_rest));
     }
+}
+
+fn takes(world: &mut ControlState, step: Step) {
+    let epoch = world.regions[&APAC].epoch;
+    does(world, ControlCommand::Handover { home: APAC, epoch, step });
+}
+
+/// A world in which eu acts for apac.
+fn replaced() -> ControlState {
+    let mut world = world_of(&["na", "eu", "apac"]);
+    does(&mut world, ControlCommand::Fence { region: APAC, cause: Cause::Operator { force: true }, at: 5 });
+    takes(&mut world, Step::Waited { quiet_ms: u64::MAX });
+    takes(&mut world, Step::Report { region: EU, report: Report::new() });
+    takes(&mut world, Step::Name { successors: Successors::one(EU) });
+    takes(&mut world, Step::Ready { region: EU });
+    world
+}
+
+/// What apac has to do, once it has promised to write no more.
+fn duties(world: &ControlState) -> Vec<Duty> {
+    let promised = Right { epoch: world.regions[&APAC].epoch, ..Right::default() };
+    let standing = ShardReport { rights: [(APAC, promised)].into(), ..ShardReport::default() };
+    plan(world, APAC, &[(ShardId(0), standing)].into())
+}
+
+#[test]
+fn a_region_that_returns_by_copy_settles_its_writes_and_then_begins_anew() {
+    let mut world = replaced();
+    does(&mut world, ControlCommand::Outrun { region: APAC, tombstones: 9, at: 6 });
+    let epoch = world.regions[&APAC].epoch;
+    assert_eq!(duties(&world), [Duty::Return { epoch }]);
+    takes(&mut world, Step::Return);
+    assert_eq!(duties(&world), [Duty::Settle { home: APAC, acting: EU }]);
+    takes(&mut world, Step::Settled { by: APAC, orphans: Tally::default() });
+    let reconcile = [Duty::Reconcile { epoch, acting: EU }];
+    assert_eq!(duties(&world), reconcile, "it drops what it has");
+    takes(&mut world, Step::Emptied);
+    assert_eq!(duties(&world), reconcile, "it copies");
+    takes(&mut world, Step::Reconciled);
+    assert_eq!(duties(&world), []);
+}
+
+#[test]
+fn a_forgotten_region_has_nothing_to_do() {
+    let mut world = replaced();
+    does(&mut world, ControlCommand::Forget { region: APAC, at: 6 });
+    assert_eq!(duties(&world), []);
 }

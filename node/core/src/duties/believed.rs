@@ -3,15 +3,15 @@
 //! A shard lets nobody replace its copy of a session whose home region is changing hands, since it may have to settle that copy. Only
 //! the control group knows when nothing is left to settle, so the entries that bring the records say it.
 
-use sojourn_core::{
+use crate::{
     Key, Record, RegionId,
     control::{ControlState, Region},
     state::HomeEpochs,
 };
 
 /// The home regions, with their epochs, whose sessions here may be replaced by copied records.
-#[derive(Default)]
-pub(crate) struct Believed {
+#[derive(Clone, Debug, Default)]
+pub struct Believed {
     by_any: HomeEpochs,
     /// Only by sessions that have moved to the home region for which they are copied.
     by_moved: HomeEpochs,
@@ -49,12 +49,12 @@ impl Believed {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::world::failover::tests::{does, world_of};
-    use sojourn_core::{
+    use crate::{
         Command, Condition, Expiry, NamespaceId, Op, Outcome, ShardId, State,
         change_feed::FeedBounds,
         change_stream::{Absorbed, Piece, Source, Span},
         control::{Cause, ControlCommand},
+        duties::tests::{does, world_of},
     };
 
     const NA: RegionId = RegionId(0);

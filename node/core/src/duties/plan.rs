@@ -3,8 +3,8 @@
 //! The plan has no memory: it leaves out what is logged or agreed on already. So the next leader of the system group
 //! continues where the last one stopped, and doing something twice has no effect.
 
-use crate::region::failover::shard_report::ShardReport;
-use sojourn_core::{
+use super::ShardReport;
+use crate::{
     RegionId, ShardId,
     control::{ControlState, Phase, Region, WayBack},
     state::Right,
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// One thing to do. The duties of one home region are done one after the other, each with a new plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Duty {
+pub enum Duty {
     /// Log in all shards where sessions may be held.
     Confine,
     /// Log the failover mode in all shards, then report that.
@@ -64,7 +64,7 @@ impl Duty {
 }
 
 /// Everything that has to be done now.
-pub(crate) fn plan(world: &ControlState, here: RegionId, shards: &BTreeMap<ShardId, ShardReport>) -> Vec<Duty> {
+pub fn plan(world: &ControlState, here: RegionId, shards: &BTreeMap<ShardId, ShardReport>) -> Vec<Duty> {
     if shards.is_empty() || !world.regions.contains_key(&here) {
         return Vec::new();
     }

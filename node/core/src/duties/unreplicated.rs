@@ -1,0 +1,53 @@
+//! Which writes of a former primary other regions may lack, and the operation that reconciles each of them.
+
+use super::ShardReport;
+use crate::{
+    Key, Op, Record, RegionId, ShardId, Stamp,
+    control::{Founding, Region},
+    reconciliation::Orphaned,
+    tombstones::Return,
+};
+use std::collections::BTreeSet;
+
+/// The position in a shard's log up to which other regions have its writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CopiedUpTo {
+    /// Up to this stamp. If several entries have this stamp, the last of them may be missing.
+    pub stamp: Stamp,
+    /// Up to this index; 0 where only the stamp is known.
+    pub index: u64,
+}
+
+impl CopiedUpTo {
+    /// Whether a record lies beyond this position. `changed` holds the keys that entries after its index changed.
+    pub fn excludes(&self, key: &Key, record: &Record, changed: &BTreeSet<Key>) -> bool {
+        record.written > self.stamp || changed.contains(key)
+    }
+}
+
+/// Up to where other regions had received what a shard of region `by` wrote for a home region. If some of the shard's
+/// slots came from another shard, their changes were logged there under other indexes, so only the lowest stamp
+/// counts.
+pub fn received_up_to(home: &Region, by: RegionId, (shard, standing): (ShardId, &ShardReport)) -> CopiedUpTo {
+    if standing.has_moved {
+        let theirs = home.cut.iter().filter(|((region, _), _)| *region == by);
+        let stamp = theirs.map(|(_, gap)| gap.stamp).min().unwrap_or(0);
+        return CopiedUpTo { stamp, index: 0 };
+    }
+    home.cut.get(&(by, shard)).map_or(CopiedUpTo::default(), |gap| CopiedUpTo { stamp: gap.stamp, index: gap.index })
+}
+
+/// The operation with which the primary of `home` under `epoch` reconciles one record of region `by`.
+pub fn settle_op(by: RegionId, (home, epoch): (RegionId, u32), how: Return, key: &Key, mine: &Record) -> Op {
+    let orphan = Orphaned { key: key.clone(), mine: mine.clone(), base: None };
+    // Records with a later epoch than this region's last one were written by others. Its own may have any earlier
+    // epoch.
+    let since = if by != home && Founding::of_epoch(mine.version.epoch).is_beside(Founding::of_epoch(epoch)) {
+        // Two sides of a cut went on alone. The home region may have written since under the epoch that it had before,
+        // so no epoch tells whether its record is older than this one.
+        0
+    } else {
+        mine.version.epoch.saturating_add(1).min(epoch)
+    };
+    Op::Settle { by, home, epoch: since, how, orphans: vec![orphan] }
+}
