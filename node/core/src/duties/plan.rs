@@ -108,7 +108,8 @@ fn next(world: &ControlState, home: &Region, here: RegionId, shards: &BTreeMap<S
         shards.values().all(|shard| holds(shard.rights.get(&id).unwrap_or(&Right::default())))
     };
     let has_promised = all(&|right| right.epoch >= epoch);
-    let acts = all(&|right| right.acts && right.epoch == epoch);
+    // Before format 12 that took two entries, and a crash could come between them.
+    let acts = all(&|right| right.acts && right.epoch == epoch && right.missing_since.is_none());
     let acted = !all(&|right| !right.acts);
     let lacks = !all(&|right| right.acts || right.missing_since.is_none());
     let promise = |holders| Some(Duty::Promise { home: id, epoch, holders });
