@@ -4,11 +4,11 @@
 //! latest control state that its node knows, which may be out of date.
 
 use crate::{
-    RegionId, State,
+    Key, Record, RegionId, State,
     control::{ControlState, EPOCH_ALONE},
-    state::HomeEpochs,
+    state::{Edition, HomeEpochs, Right},
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Why a shard accepts nothing from a source for now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +46,31 @@ pub fn accepted_homes(
         acts.remove(&own);
     }
     Ok(acts)
+}
+
+/// Checks that `records` cannot replace a write of this shard that was made after a failover which the shard has not
+/// logged yet. Until it has, it takes its own writes for replicated, and would not keep them for reconciliation.
+///
+/// # Errors
+/// The shard may have been fenced.
+pub fn check_not_fenced(
+    state: &State,
+    world: Option<&ControlState>,
+    records: &[(Key, Record)],
+) -> Result<(), StreamBlocked> {
+    let may_be_fenced = world.is_some_and(|world| may_be_fenced(state.rights(), world, records));
+    let replaces_own_write = || records.iter().any(|(key, _)| state.wrote_as_primary(key));
+    let is_blocked = state.edition >= Edition::Format12 && may_be_fenced && replaces_own_write();
+    if is_blocked { Err(StreamBlocked::Fenced) } else { Ok(()) }
+}
+
+/// Whether a shard with these `rights` may have been fenced before one of `records` was written: `world` says so, or is
+/// older than the record. Epochs come from one counter, and whatever follows from a failover has its epoch or a later one.
+pub fn may_be_fenced(rights: &BTreeMap<RegionId, Right>, world: &ControlState, records: &[(Key, Record)]) -> bool {
+    let is_deposed = |(home, right): (&RegionId, &Right)| {
+        right.acts && world.regions.get(home).is_some_and(|home| home.epoch > right.epoch)
+    };
+    rights.iter().any(is_deposed) || records.iter().any(|(_, record)| record.version.epoch > world.last_epoch)
 }
 
 /// The accepted home regions for which a stream shows how fresh the replicas are. After a failover, that is so only once

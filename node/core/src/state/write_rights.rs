@@ -20,7 +20,7 @@ use crate::{
     digest,
     follow_user::left_too_late,
     ids::{Key, RegionId, Stamp},
-    session::Record,
+    session::{Life, Record},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -89,6 +89,12 @@ impl State {
     /// epoch.
     pub(super) fn may_have_written(&self, record: &Record) -> bool {
         self.may_have_acted(record.home) && record.version.epoch < self.promised(record.home)
+    }
+
+    /// Whether the record under `key` was last written for a home region that this shard acts for: it orders the session,
+    /// or has moved it away.
+    pub(crate) fn wrote_as_primary(&self, key: &Key) -> bool {
+        self.records.get(key).is_some_and(|record| self.acts_for(self.written_for(key, record)).is_some())
     }
 
     /// Whether the shard may lack writes for a home region from before the right to act changed hands.
@@ -202,6 +208,11 @@ impl State {
             // The id belongs to another session by now, in another home region, or a region that acted later has written to it.
             // What this region wrote must be settled before it is replaced.
             return Some(Refusal::Fenced { home: known.home, epoch: self.promised(known.home) });
+        }
+        if self.edition >= Edition::Format12 && record.life == Life::Live && !self.may_hold(key, record) {
+            // It only says that a session has left this area. Its new primary sends nothing of it here, so no accepted
+            // copy would ever come in its place.
+            return None;
         }
         let Record { home, version, .. } = *record;
         let right = self.rights.get(&home)?;

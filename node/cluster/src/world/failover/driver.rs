@@ -25,6 +25,7 @@ use sojourn_core::{
     change_stream::{Absorbed, Piece, Source, Span},
     control::{ControlCommand, ControlRefusal, ControlState, FailoverMode, Region, Step, WayBack},
     duties::{Believed, Duty, missing, plan, report},
+    stream_admission::may_be_fenced,
 };
 use sojourn_proto::wire::encode_in;
 use std::{
@@ -287,6 +288,9 @@ impl Driver {
                 let span = Span { after: after.take(), until: None, slots: SlotSet::of(slots.iter().copied()) };
                 let wanted = CatchUpRequest { shard: source.shard, home, epoch, since, span, residency };
                 let (records, until) = self.page(&directory, source, wanted).await?;
+                if directory.control_state().is_some_and(|world| may_be_fenced(&standing.rights, &world, &records)) {
+                    return Err(Undone::Overtaken);
+                }
                 for (believed, records) in believed.parts(home, records) {
                     let piece = Piece::Held { asked, home, epoch, records };
                     let absorbed = Absorbed { source, as_of: 0, believed, piece };

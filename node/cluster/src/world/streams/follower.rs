@@ -27,7 +27,7 @@ use sojourn_core::{
     change_feed::FeedCursor,
     change_stream::{Absorbed, Copying, Piece, Progress, Source, Span},
     state::HomeEpochs,
-    stream_admission::{StreamBlocked, accepted_homes, vouched_homes},
+    stream_admission::{StreamBlocked, accepted_homes, check_not_fenced, vouched_homes},
 };
 use sojourn_proto::wire::{Wire, decode_all, encode, encode_in};
 use std::{
@@ -262,9 +262,14 @@ impl Follower {
         is_awaited: bool,
     ) -> BoxFuture<'static, Result<u64, Ended>> {
         let absorbed = Absorbed { source: self.source, as_of, believed: believed.clone(), piece };
-        let piece = match self.led.sessions().audit(|state| state.admit(absorbed)) {
+        let world = self.directory.upgrade().and_then(|directory| directory.control_state());
+        let admit = |state: &State| {
+            check_not_fenced(state, world.as_deref(), absorbed.piece.records()).map_err(|_| Ended::Fenced)?;
+            state.admit(absorbed).map_err(Ended::Barred)
+        };
+        let piece = match self.led.sessions().audit(admit) {
             Ok(Absorbed { piece, .. }) => piece,
-            Err(refusal) => return Box::pin(std::future::ready(Err(Ended::Barred(refusal)))),
+            Err(ended) => return Box::pin(std::future::ready(Err(ended))),
         };
         let (piece, rest) =
             if self.node.env().planted_bugs.has(Bug::CursorApartFromData) { apart(piece) } else { (piece, None) };

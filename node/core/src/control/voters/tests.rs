@@ -19,7 +19,8 @@ fn region_of(node: NodeId) -> RegionId {
 impl Group {
     /// A group as it is founded, with one voter for each region. Regions nominate as many nodes as `sizes` says.
     fn founded(sizes: &[u64]) -> Self {
-        let nominees = nodes((1..).zip(sizes).flat_map(|(region, size)| (1..=*size).map(move |node| 10 * region + node)));
+        let nominees =
+            nodes((1..).zip(sizes).flat_map(|(region, size)| (1..=*size).map(move |node| 10 * region + node)));
         let voters = nominees.iter().copied().filter(|node| node.0 % 10 == 1).collect();
         Self { view: GroupView { leader: NodeId(11), voters, ..GroupView::default() }, nominees, dead: nodes([]) }
     }
