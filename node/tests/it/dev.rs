@@ -173,6 +173,13 @@ impl World {
         pids.map(|pid| i32::try_from(pid).expect("a pid")).collect()
     }
 
+    /// Kills the cluster, and waits until its nodes have ended.
+    pub fn end(self) {
+        let pids = self.pids();
+        self.signal(Signal::KILL);
+        until("the nodes end with their cluster", || pids.iter().all(|pid| !is_running(*pid)));
+    }
+
     fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(&self.process.0), signal).expect("signalled");
     }

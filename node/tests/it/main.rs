@@ -22,6 +22,7 @@ mod operate;
 mod packages;
 mod process;
 mod refuse;
+mod region_faults;
 mod released;
 mod residency;
 mod resp;

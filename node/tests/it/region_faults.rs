@@ -1,0 +1,268 @@
+//! Faults between regions that once lost data or stopped the cluster, on real processes. Each runs in a new cluster, and
+//! in one that was upgraded from the third release in the middle of a failover.
+
+use super::dev::{World, entry, eu, na};
+use serde_json::Value;
+use sojourn_test_kit::{free_ports, released, until, until_found};
+use std::{
+    ops::Deref,
+    process::Command,
+    thread::sleep,
+    time::{Duration, Instant},
+};
+use tempfile::TempDir;
+
+/// The Redis port of the first node of each region.
+const NA: u16 = na(0);
+const EU: u16 = eu(0);
+const APAC: u16 = 200 + NA;
+
+/// Three regions, one node each, at the distances of the continents.
+const FAR_APART: [&str; 4] = ["--nodes", "1", "--wan-delay", "na-eu=80ms,na-apac=150ms,eu-apac=120ms"];
+
+struct Cluster {
+    world: World,
+    /// After the nodes, so that it is removed after they have ended.
+    _directory: Option<TempDir>,
+}
+
+impl Deref for Cluster {
+    type Target = World;
+
+    fn deref(&self) -> &World {
+        &self.world
+    }
+}
+
+impl Cluster {
+    fn new(flags: &[&str]) -> Self {
+        Self { world: World::start(300, flags), _directory: None }
+    }
+
+    /// A cluster whose nodes were all killed, and replaced by this build, while eu was primary for na. It is finalized in
+    /// that state, and then failed back.
+    fn upgraded(flags: &[&str]) -> Self {
+        let (directory, base_port) = (tempfile::tempdir().expect("a directory"), free_ports(300));
+        let program = released::sojourn(released::THIRD, directory.path()).expect("the release");
+        let data = directory.path().join("data");
+        let old = World::start_in(Command::new(program), base_port, &data, flags);
+        assert_eq!(old.answer_at(NA, "SET before-upgrade kept EX 3600"), "+OK");
+        old.done_at(EU + 1, &["region", "failover", "na"]);
+        until("na has a new primary", || region(&old, "na")["phase"] == "returning");
+        old.end();
+        let cluster = Self { world: World::start_with(base_port, &data, flags), _directory: Some(directory) };
+        until("the upgrade is finalized", || cluster.run_at(NA + 1, &["cluster", "upgrade", "finalize"]).code == 0);
+        cluster.fail_back("na");
+        assert_eq!(cluster.answer_at(NA, "GETDEL before-upgrade"), "kept");
+        cluster
+    }
+
+    /// Has a region take its sessions back as soon as it can.
+    fn fail_back(&self, name: &str) {
+        until("the region is its own primary again", || {
+            let is_serving = region(self, name)["phase"] == "serving";
+            if !is_serving {
+                self.run_at(EU + 1, &["region", "failback", name]);
+            }
+            is_serving
+        });
+    }
+
+    /// Sends one command for each of `count` sessions in one pipeline, with `{}` replaced by the session's number. Returns
+    /// how many were answered with `answer`, which has one line.
+    fn each(&self, port: u16, count: usize, command: &str, answer: &str) -> usize {
+        let requests: String = (0..count).map(|number| command.replace("{}", &number.to_string()) + "\r\n").collect();
+        self.send(port, &requests).take(count).filter(|line| line == answer).count()
+    }
+
+    /// The same, until all are answered so.
+    fn all(&self, port: u16, count: usize, command: &str, answer: &str) {
+        until_found(command, || self.each(port, count, command, answer), |answered| *answered == count);
+    }
+
+    fn wait_for_count(&self, port: u16, count: usize) {
+        until_found(
+            "the sessions are replicated",
+            || self.redis_at(port, "DBSIZE"),
+            |size| *size == format!(":{count}"),
+        );
+    }
+}
+
+/// What eu says of a region.
+fn region(world: &World, name: &str) -> Value {
+    entry(&world.shown_at(EU + 1, &["region", "status"])["regions"], "region", name).clone()
+}
+
+/// Declares the two tests of a scenario, which gets a cluster that was started with these flags.
+macro_rules! in_new_and_upgraded_clusters {
+    ($scenario:ident, $flags:expr) => {
+        mod $scenario {
+            use super::*;
+
+            #[test]
+            fn in_a_new_cluster() {
+                $scenario(&Cluster::new(&$flags));
+            }
+
+            #[test]
+            #[ignore = "starts each cluster twice: run by .ci/full"]
+            fn after_an_upgrade() {
+                if released::are_available() {
+                    $scenario(&Cluster::upgraded(&$flags));
+                }
+            }
+        }
+    };
+}
+
+in_new_and_upgraded_clusters!(replication_in_an_area_goes_on_after_a_missed_failover, ["--nodes", "1"]);
+
+fn replication_in_an_area_goes_on_after_a_missed_failover(cluster: &Cluster) {
+    cluster.done(&["region", "policy", "--lease", "2s"]);
+    cluster.done(&["region", "areas", "set", "west=na,eu", "east=apac"]);
+    cluster.set_default(&[("stay", "area")]);
+    cluster.dev(&["kill", "na"]).done();
+    until("eu has taken over", || region(cluster, "na")["phase"] == "open");
+    cluster.all(EU, 12, "SET moved:{} value EX 3600", "+OK");
+    for number in 0..12 {
+        cluster.done_at(EU + 1, &["session", "move", &format!("moved:{number}"), "--to", "apac", "--leave-area"]);
+    }
+    let before = region(cluster, "apac")["epoch"].clone();
+    cluster.done_at(EU + 1, &["region", "failover", "apac", "--force"]);
+    until("apac is its own primary again", || {
+        let apac = region(cluster, "apac");
+        apac["phase"] == "serving" && apac["epoch"] != before
+    });
+    cluster.dev(&["start", "na"]).done();
+    cluster.fail_back("na");
+
+    cluster.all(EU, 100, "SET new:{} value EX 3600", "+OK");
+    let held = || cluster.shown_at(NA + 1, &["session", "count", "--pattern", "new:*"])["sessions"].clone();
+    until_found("na has replicas of the new sessions", held, |held| *held == 100);
+    cluster.dev(&["kill", "eu"]).done();
+    cluster.all(NA, 100, "EXPIRE new:{} 7200", ":1");
+}
+
+in_new_and_upgraded_clusters!(a_write_before_a_move_on_both_sides_of_a_partition_is_logged, ["--nodes", "1"]);
+
+fn a_write_before_a_move_on_both_sides_of_a_partition_is_logged(cluster: &Cluster) {
+    const COUNT: usize = 4;
+    let move_all = |port: u16| {
+        let move_one = |number| cluster.run_at(port + 1, &["session", "move", &format!("s:{number}"), "--to", "apac"]);
+        std::thread::scope(|scope| (0..COUNT).for_each(|number| drop(scope.spawn(move || move_one(number)))));
+    };
+    cluster.all(NA, COUNT, "SET s:{} first EX 3600", "+OK");
+    cluster.wait_for_count(EU, COUNT);
+    for link in ["na-eu", "na-apac"] {
+        cluster.dev(&["wan", "cut", link]).done();
+    }
+    assert_eq!(cluster.each(NA, COUNT, "SET s:{} unreplicated EX 3600", "+OK"), COUNT, "na still has its lease");
+    move_all(NA);
+    until("eu has taken over", || region(cluster, "na")["phase"] == "open");
+    until("the sessions are in apac", || {
+        move_all(EU);
+        region(cluster, "apac")["homes"] == COUNT
+    });
+    cluster.all(APAC, COUNT, "SET s:{} last EX 3600", "+OK");
+
+    // na hears from apac while it still believes that it is primary, unless it hears of the failover first.
+    cluster.dev(&["wan", "heal"]).done();
+    until("na has reconciled its writes", || region(cluster, "na")["orphans"].is_object());
+    let conflicts = || cluster.run_at(EU + 1, &["region", "conflicts", "-o", "json"]).out;
+    until_found("the writes are in the conflict log", conflicts, |log| log.matches("unreplicated").count() == COUNT);
+    until("all regions agree", || [NA, EU, APAC].iter().all(|port| cluster.answer_at(*port, "GET s:0") == "last"));
+}
+
+in_new_and_upgraded_clusters!(
+    active_users_stay_logged_in_after_a_forced_failover,
+    ["--regions", "na,eu", "--nodes", "1"]
+);
+
+fn active_users_stay_logged_in_after_a_forced_failover(cluster: &Cluster) {
+    const COUNT: usize = 20;
+    const TIMEOUT: Duration = Duration::from_secs(20);
+    let began = Instant::now();
+    for kind in ["saved", "touched", "idle", "destroyed"] {
+        cluster.all(NA, COUNT, &format!("SET {kind}:{{}} first EX {}", TIMEOUT.as_secs()), "+OK");
+    }
+    cluster.wait_for_count(EU, 4 * COUNT);
+    cluster.dev(&["wan", "cut", "na-eu"]).done();
+    cluster.all(NA, COUNT, "DEL destroyed:{}", ":1");
+    cluster.done_at(EU + 1, &["region", "failover", "na", "--force"]);
+    cluster.all(EU, COUNT, "SET saved:{} second XX EX 3600", "+OK");
+    cluster.all(EU, COUNT, "EXPIRE destroyed:{} 3600", ":1");
+    // With an unchanged timeout this is a touch, which gives a session no new version.
+    let touch = || cluster.all(EU, COUNT, &format!("EXPIRE touched:{{}} {}", TIMEOUT.as_secs()), ":1");
+    while began.elapsed() < TIMEOUT || cluster.redis_at(NA, "DBSIZE") != ":0" {
+        touch();
+        sleep(Duration::from_millis(500));
+    }
+
+    cluster.dev(&["wan", "heal"]).done();
+    until("na has reconciled its writes", || {
+        touch();
+        region(cluster, "na")["diverged"] == false
+    });
+    cluster.fail_back("na");
+    for port in [NA, EU] {
+        for (kind, exists) in [("saved", ":1"), ("touched", ":1"), ("idle", ":0"), ("destroyed", ":0")] {
+            cluster.all(port, COUNT, &format!("EXISTS {kind}:{{}}"), exists);
+        }
+    }
+    assert_eq!(cluster.json(&["region", "conflicts"]), Value::Array(Vec::new()));
+}
+
+in_new_and_upgraded_clusters!(the_control_group_survives_what_the_data_survives, ["--nodes", "3"]);
+
+fn the_control_group_survives_what_the_data_survives(cluster: &Cluster) {
+    const LEASE: Duration = Duration::from_secs(3);
+    let control = || cluster.shown_at(eu(1) + 1, &["region", "status"])["control"].clone();
+    let answering = |control: &Value| {
+        control["voters"].as_array().into_iter().flatten().filter(|voter| voter["silent"] == false).count()
+    };
+    // Longer than a lease, so that every region has needed the control group.
+    let serves = |ports: &[u16]| {
+        sleep(2 * LEASE);
+        for port in ports {
+            cluster.all(*port, 20, &format!("SET {port}:{{}} value EX 3600"), "+OK");
+        }
+    };
+    cluster.done(&["region", "policy", "--lease", &format!("{}s", LEASE.as_secs())]);
+    until_found("all nodes vote", control, |control| answering(control) == 9);
+    cluster.all(NA, 20, "SET old:{} value EX 3600", "+OK");
+    cluster.wait_for_count(EU, 20);
+
+    for node in ["na-0", "eu-0", "apac-0"] {
+        cluster.dev(&["kill", node]).done();
+    }
+    serves(&[na(1), eu(1), APAC + 10]);
+
+    // A whole region and one node elsewhere.
+    cluster.dev(&["start", "apac-0"]).done();
+    until_found("apac-0 votes again", control, |control| answering(control) == 7);
+    for node in ["na-1", "na-2"] {
+        cluster.dev(&["kill", node]).done();
+    }
+    serves(&[eu(1), APAC]);
+    cluster.all(eu(1), 20, "EXPIRE old:{} 7200", ":1");
+}
+
+in_new_and_upgraded_clusters!(a_clear_during_a_failover_ends_all_sessions, FAR_APART);
+
+fn a_clear_during_a_failover_ends_all_sessions(cluster: &Cluster) {
+    cluster.all(NA, 100, "SET s:{} value EX 3600", "+OK");
+    cluster.wait_for_count(EU, 100);
+    cluster.done_at(NA + 1, &["region", "failover", "na"]);
+    assert_eq!(cluster.answer_at(APAC, "FLUSHDB"), "+OK");
+    for port in [NA, EU, APAC] {
+        cluster.wait_for_count(port, 0);
+    }
+
+    // A region that is down, and has a new primary, is not needed.
+    until("na has a new primary", || region(cluster, "na")["phase"] == "returning");
+    cluster.dev(&["kill", "na"]).done();
+    cluster.all(APAC, 1, "SET later value EX 3600", "+OK");
+    assert_eq!(cluster.answer_at(EU, "FLUSHDB"), "+OK");
+    assert_eq!(cluster.answer_at(APAC, "EXISTS later"), ":0");
+}
