@@ -163,8 +163,8 @@ fn encode(rows: &Rows) -> Vec<u8> {
 fn read(disk: &dyn Disk, path: &Path) -> io::Result<Rows> {
     decode(&disk.read(path, u64::MAX)?).ok_or_else(|| {
         let text = format!(
-            "the checkpoint {} is damaged; stop the node, remove it from the region with `sojourn cluster remove-node`, \
-             and let it join again with an empty data directory",
+            "checkpoint {} is corrupt; stop the node, remove it from the region with `sojourn cluster remove-node`, \
+             and rejoin it with an empty data directory",
             path.display()
         );
         io::Error::new(io::ErrorKind::InvalidData, text)

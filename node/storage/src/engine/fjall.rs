@@ -110,7 +110,7 @@ fn io_error(error: ::fjall::Error) -> io::Error {
     match error {
         ::fjall::Error::Io(error) | ::fjall::Error::Storage(::fjall::LsmError::Io(error)) => error,
         other => {
-            io::Error::other(format!("the engine fjall failed: {other}; check the disk, then start the node again"))
+            io::Error::other(format!("storage engine (fjall) error: {other}; check the disk, then restart the node"))
         }
     }
 }
@@ -169,7 +169,7 @@ impl Inner {
             *state = Files::Open(Open::at(&self.directory)?);
         }
         let Files::Open(Open { database, groups, users }) = &*state else {
-            return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the engine is closed"));
+            return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the storage engine is closed"));
         };
         Ok(InUse { database: database.clone(), generation: groups.get(&group).cloned(), _user: users.clone() })
     }
@@ -189,9 +189,7 @@ impl Inner {
         // The old files have to be closed first.
         *state = Files::Shut;
         *state = Files::Open(Open::at(&self.directory)?);
-        tracing::info!(
-            "the engine had stopped compacting, probably on a full disk; it was opened anew and compacts again"
-        );
+        tracing::info!("reopened the storage engine to resume compaction, which had stopped, probably on a full disk");
         Ok(())
     }
 
@@ -351,7 +349,8 @@ impl Drop for FjallReplacement {
         if let Some(given_up) = self.generation.take()
             && let Err(error) = delete(&self.used.database, given_up.keyspace)
         {
-            tracing::warn!(%error, "cannot remove a replacement that was given up; the next start does");
+            tracing::warn!(%error, "cannot delete the data of an aborted shard rewrite or snapshot install; it will be \
+                                    deleted at the next start");
         }
     }
 }

@@ -57,7 +57,7 @@ impl Storage {
         };
         let engine = open().map_err(|error| {
             let directory = options.directory.display();
-            io::Error::new(error.kind(), format!("cannot open the engine's files in {directory}: {error}"))
+            io::Error::new(error.kind(), format!("cannot open the storage engine in {directory}: {error}"))
         })?;
         let memory = Memory::new(options.memory_bytes_max);
         Ok(Self { env: env.clone(), engine, readers: Readers::start(env), memory })
@@ -71,7 +71,7 @@ impl Storage {
             Ok(())
         });
         if let Err(error) = closed.await {
-            tracing::warn!(%error, "the engine did not close cleanly");
+            tracing::warn!(%error, "the storage engine did not close cleanly");
         }
     }
 

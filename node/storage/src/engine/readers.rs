@@ -68,5 +68,5 @@ pub async fn blocking<T: Send + 'static>(
 }
 
 fn ended() -> io::Error {
-    io::Error::other("work for the engine ended without a result, which is a bug")
+    io::Error::other("a storage engine task ended without a result; this is a bug in Sojourn")
 }

@@ -64,7 +64,7 @@ impl Random for OsRandom {
     fn next_u64(&self) -> u64 {
         // A node without random numbers must not issue session ids.
         #[allow(clippy::expect_used)]
-        rand::rngs::OsRng.try_next_u64().expect("the operating system has no random numbers")
+        rand::rngs::OsRng.try_next_u64().expect("the operating system's random number generator failed")
     }
 }
 

@@ -199,7 +199,7 @@ pub fn restored(group: GroupId, index: Option<u64>) {
 /// Ends the node because going on would do harm. A real node aborts its process; a simulated node's tasks end once
 /// the caller returns.
 pub fn halt(reason: &str) {
-    tracing::error!(reason, "the node cannot go on and stops at once");
+    tracing::error!(reason, "fatal error; aborting the node");
     match current() {
         Some(life) => {
             life.inner.observer.halted(reason);

@@ -30,7 +30,7 @@ pub struct WatchReceiver<T> {
 
 /// The sender was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("nobody tells any more")]
+#[error("the watch channel is closed")]
 pub struct SenderGone;
 
 impl<T> WatchSender<T> {

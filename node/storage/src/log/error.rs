@@ -3,14 +3,14 @@
 use std::{io, path::PathBuf};
 
 /// What to do about a log that cannot be trusted; part of the messages below.
-const REJOIN: &str = "a node must not start with a shortened log: remove this node from the cluster, delete its data \
-                      directory and let it join again under a new identity";
+const REJOIN: &str = "the node cannot start with an incomplete log: remove it from the cluster, delete its data \
+                      directory and rejoin it as a new node";
 
 /// Why the log did not open. Nothing on the disk was changed in a way that would make a later attempt miss data.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The disk returned an error.
-    #[error("log: cannot {doing} {}: {error}; check the disk, its room and the directory's permissions", path.display())]
+    #[error("log: cannot {doing} {}: {error}; check the disk, its free space and the directory's permissions", path.display())]
     Disk {
         /// What was being done, as a verb.
         doing: &'static str,
@@ -39,7 +39,7 @@ pub enum OpenError {
         supported: u32,
     },
     /// The log is damaged before its end, so acknowledged operations are missing.
-    #[error("log: {} is damaged at byte {offset}: {what}; {REJOIN}", file.display())]
+    #[error("log: {} is corrupt at byte {offset}: {what}; {REJOIN}", file.display())]
     Damaged {
         /// The segment.
         file: PathBuf,
@@ -63,8 +63,8 @@ impl OpenError {
 /// A disk error after which nothing can be acknowledged any more; the node has to stop.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(
-    "log: cannot {doing} {}: {error}; whether the data is on the disk is unknown, and a later success would prove \
-     nothing, so the node stops: check the disk, then start it again",
+    "log: cannot {doing} {}: {error}; the node is stopping because the data may not be on disk and a retry would not \
+     be safe: check the disk, then restart the node",
     file.display()
 )]
 pub struct LogFailure {
@@ -91,15 +91,17 @@ impl LogFailure {
 /// Why an operation was refused. The log itself is unharmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refused {
-    #[error("log: no room in the reserved space; free disk space or raise the log's cap, it recovers by itself")]
+    #[error(
+        "log: out of space; free disk space or raise `limits.log_bytes_max`; writes resume once space is available"
+    )]
     NoRoom,
-    #[error("log: too many bytes wait to be written; try again when earlier appends are durable")]
+    #[error("log: the write queue is full; retry after earlier appends have been synced")]
     QueueFull,
     #[error("log: an entry is larger than half a segment; raise the segment size or send smaller entries")]
     TooLarge,
     #[error("log: vote, committed and purged values are limited to {} bytes", super::STATE_VALUE_BYTES_MAX)]
     StateTooLarge,
-    #[error("log: entries must follow the last one without a hole")]
+    #[error("log: entries must follow the last one without a gap")]
     Hole,
     #[error("log: entries up to this index were purged")]
     Purged,

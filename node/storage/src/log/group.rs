@@ -215,7 +215,8 @@ impl GroupLog {
                 .is_some_and(|record| (record.group, record.index, record.kind) == (self.group, *index, Kind::Entry));
             if !intact {
                 let what = format!(
-                    "log: entry {index} of group {} is damaged on the disk; stop this node, delete its data directory and let it join again under a new identity",
+                    "log: entry {index} of group {} is corrupt on disk; stop this node, delete its data directory and \
+                     rejoin it as a new node",
                     self.group
                 );
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));

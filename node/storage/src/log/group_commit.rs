@@ -50,7 +50,7 @@ fn next(shared: &Shared) -> Next {
         Plan::Nothing => Next::Wait,
         Plan::Stuck => {
             drop(state);
-            let error = io::Error::other("an accepted record has no room, which is a bug");
+            let error = io::Error::other("no space for a record that was already accepted; this is a bug in Sojourn");
             shared.poison(LogFailure::new("write", &shared.options.directory, &error));
             Next::End
         }

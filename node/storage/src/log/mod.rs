@@ -271,7 +271,7 @@ impl Shared {
             state.failure = Some(failure.clone());
             state.take_waiting()
         };
-        tracing::error!(error = %failure, "the log failed");
+        tracing::error!(error = %failure, "write-ahead log failed");
         for done in waiting {
             done(Err(failure.as_io()));
         }
@@ -291,7 +291,7 @@ struct TaskGuard<'a> {
 impl Drop for TaskGuard<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            let error = io::Error::other("the task panicked, which is a bug");
+            let error = io::Error::other("the task panicked; this is a bug in Sojourn");
             self.shared.poison(LogFailure::new(self.name, &self.shared.options.directory, &error));
         }
         self.shared.ended.send_modify(|ended| *ended += 1);

@@ -88,7 +88,7 @@ fn find_segments(env: &Env, directory: &Path) -> Result<Vec<Segment>, OpenError>
             let expected = segments.last().map_or(sequence, |last| last.header.sequence + 1);
             if sequence != expected {
                 let missing = segment_path(directory, expected);
-                return Err(damaged(&missing, 0, "the segment is missing, but a later one is there"));
+                return Err(damaged(&missing, 0, "the segment is missing, but a later one exists"));
             }
             segments.push(open_segment(env, &path, sequence)?);
         }
@@ -150,12 +150,13 @@ impl Scan {
         let mut last_frame = None;
         while let Some(frame) = frame_at(reader.frame(offset)?, offset, &segment.header) {
             if let Some((file, offset)) = &self.ended {
-                return Err(damaged(file, *offset, "a frame does not match its checksum, but later ones do"));
+                return Err(damaged(file, *offset, "a frame fails its checksum, but later frames are valid"));
             }
             if let Some(expected) = self.next_batch.filter(|expected| *expected != frame.batch) {
                 let found = frame.batch;
-                let what =
-                    format!("batch {expected} should be here or at the end of the segment before, {found} was found");
+                let what = format!(
+                    "expected batch {expected} here or at the end of the previous segment, but found batch {found}"
+                );
                 return Err(damaged(&segment.path, offset, what));
             }
             self.read_body(segment, &frame, lowest && last_frame.is_none())?;
@@ -164,7 +165,7 @@ impl Scan {
             offset = frame.end;
         }
         if let Some(later) = find_frame(&mut reader, offset, &segment.header)? {
-            let what = format!("a frame does not match its checksum, but a later one at byte {later} does");
+            let what = format!("a frame fails its checksum, but a later frame at byte {later} is valid");
             return Err(damaged(&segment.path, offset, what));
         }
         if lowest && last_frame.is_none() && segment.header.sequence != 1 {

@@ -31,7 +31,7 @@ impl Replay {
     ) -> Result<(), String> {
         let Record { group: id, kind, index, payload } = *record;
         if index > INDEX_MAX {
-            return Err("no entry has such an index".into());
+            return Err("the entry index is out of range".into());
         }
         if kind == Kind::State {
             return self.apply_state(id, payload, opening);
@@ -49,7 +49,7 @@ impl Replay {
         match kind {
             Kind::Entry => {
                 if let Some(next) = group.next_index().filter(|next| *next != index) {
-                    return Err(format!("entry {next} should come next"));
+                    return Err(format!("expected entry {next}"));
                 }
                 group.push_written(index, segment.header.sequence, offset, payload.len() as u64);
                 segment.note_entry(id, index);
@@ -67,10 +67,10 @@ impl Replay {
     /// The `State` records of the oldest segment are the starting point; those of later segments must match what was
     /// read so far.
     fn apply_state(&mut self, id: GroupId, payload: &[u8], opening: bool) -> Result<(), String> {
-        let state = Written::decode(payload).ok_or("a group's state cannot be read")?;
+        let state = Written::decode(payload).ok_or("cannot decode the group's state record")?;
         if !opening {
             let agrees = Written::of(self.groups.entry(id).or_default()) == state;
-            return agrees.then_some(()).ok_or_else(|| "the records before do not lead to this state".into());
+            return agrees.then_some(()).ok_or_else(|| "the state record does not match the preceding records".into());
         }
         // Entries from before the oldest segment have to be purged or truncated by later records, see
         // [`Replay::finish`].

@@ -53,7 +53,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
                     let bytes_max = shared.options.log_bytes_max;
                     tracing::warn!(
                         bytes_max,
-                        "the log has reached log_bytes_max; appends are refused when its last segment is full"
+                        "the write-ahead log has reached log_bytes_max; appends will be rejected once its last segment \
+                         is full"
                     );
                 }
             }
@@ -72,7 +73,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
             Job::Grow(bytes) => {
                 if let Err(error) = spares.grow(&shared, bytes) {
                     if !mem::replace(&mut is_full, true) {
-                        tracing::warn!(%error, "no room for another log segment; appends are refused when the last is full");
+                        tracing::warn!(%error, "cannot allocate a write-ahead log segment; appends will be rejected \
+                                                once the last segment is full");
                     }
                     shared.space_refused.store(true, Relaxed);
                 }
@@ -81,7 +83,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 Ok(segment) => {
                     take_in(&shared, segment);
                     if mem::take(&mut is_full) {
-                        tracing::info!("there is room for another log segment again");
+                        tracing::info!("write-ahead log space is available again");
                     }
                 }
                 Err(failure) => shared.poison(failure),

@@ -33,7 +33,7 @@ async fn reopened(machine: &Machine, change: impl Fn(&mut Vec<u8>)) -> Result<(M
 
 fn assert_damaged<T>(result: Result<T, OpenError>, what: u64) {
     match result {
-        Err(error @ OpenError::Damaged { .. }) => assert!(error.to_string().contains("new identity")),
+        Err(error @ OpenError::Damaged { .. }) => assert!(error.to_string().contains("as a new node")),
         Err(other) => panic!("byte {what}: {other}"),
         Ok(_) => panic!("byte {what}: the log opened"),
     }

@@ -16,7 +16,7 @@ async fn a_failed_sync_fails_everything_from_then_on() {
     let queued = log.group(2).voting(b"vote");
     for answer in [first, queued] {
         let error = answer.await.unwrap().unwrap_err();
-        assert!(error.to_string().contains("a later success would prove nothing"), "{error}");
+        assert!(error.to_string().contains("a retry would not be safe"), "{error}");
     }
     // The disk works again, but the log must not trust it.
     assert!(group.appending(entries(3..=3, 10)).await.unwrap().is_err());
