@@ -11,7 +11,7 @@ pub(crate) async fn run<R: Send + 'static>(
     work: impl FnOnce() -> R + Send + 'static,
 ) -> Result<R, StoreError> {
     let ended = within(limit, task::spawn_blocking(work)).await?;
-    ended.map_err(|error| StoreError::Failed(format!("an internal fault: {error}")))
+    ended.map_err(|error| StoreError::Failed(format!("internal error: {error}")))
 }
 
 /// Does the same with each item, in order. Half of the processors stay free for requests.

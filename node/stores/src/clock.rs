@@ -16,5 +16,5 @@ pub(crate) fn millis(duration: Duration) -> u64 {
 
 /// Waits for a store, but not for ever.
 pub(crate) async fn within<T>(limit: Duration, call: impl Future<Output = T>) -> Result<T, StoreError> {
-    tokio::time::timeout(limit, call).await.map_err(|_| StoreError::Away(format!("no answer within {limit:?}")))
+    tokio::time::timeout(limit, call).await.map_err(|_| StoreError::Away(format!("timed out after {limit:?}")))
 }

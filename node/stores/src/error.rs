@@ -7,10 +7,10 @@ pub enum StoreError {
     #[error("the old store is not available: {0}")]
     Away(String),
     /// It refuses this user or password.
-    #[error("the old store refuses the credentials: {0}")]
+    #[error("the old store rejected the credentials: {0}")]
     Credentials(String),
     /// A table, a column, an index or a right is missing. The text names it and what to do.
-    #[error("the old store is not laid out as expected: {0}")]
+    #[error("the old store is not set up as expected: {0}")]
     Layout(String),
     /// A setting is missing, unknown or not understood.
     #[error("{setting}: {reason}")]
@@ -36,12 +36,15 @@ impl StoreError {
 
     /// Sessions are sealed, and the settings do not name the secret.
     pub(crate) fn no_secret() -> Self {
-        Self::setting("secret_file", "sessions are sealed there: name the secret with it, or with secret_env")
+        Self::setting(
+            "secret_file",
+            "the sessions are encrypted: provide the secret with --secret-file or --secret-env",
+        )
     }
 
     /// A session could not be sealed.
     pub(crate) fn no_random() -> Self {
-        Self::Failed("this node has no random numbers to seal it".to_owned())
+        Self::Failed("cannot encrypt the session: this node's random number generator failed".to_owned())
     }
 
     /// Whether the same call may succeed later without anybody changing anything.

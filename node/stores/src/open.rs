@@ -33,7 +33,7 @@ fn driver(scheme: &str) -> Result<&'static str, StoreError> {
         "file" => Ok("file"),
         other => Err(StoreError::setting(
             "url",
-            format!("{other:?} is no store that is known here: use redis, postgres, mysql, sqlite, mongodb or file"),
+            format!("unsupported store type {other:?}: use redis, postgres, mysql, sqlite, mongodb or file"),
         )),
     }
 }

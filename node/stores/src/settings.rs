@@ -90,14 +90,15 @@ impl StoreSettings {
     /// An unknown name, no URL, or one with a password.
     pub fn new(values: BTreeMap<String, String>) -> Result<Self, StoreError> {
         if let Some(unknown) = values.keys().find(|name| SETTINGS.iter().all(|known| known.name != name.as_str())) {
-            return Err(StoreError::setting(unknown, "no such setting; `sojourn migrate start --help` lists them"));
+            return Err(StoreError::setting(unknown, "unknown setting; see `sojourn migrate start --help`"));
         }
-        let url = values.get("url").ok_or_else(|| StoreError::setting("url", "say where the old store is"))?;
+        let url =
+            values.get("url").ok_or_else(|| StoreError::setting("url", "the URL of the old store is required"))?;
         if url_password(url).is_some() {
             return Err(StoreError::setting(
                 "url",
-                "it holds a password, which every operator could read: put the password in a file on every node and name \
-                 that with password_file, or in an environment variable and name that with password_env",
+                "the URL contains a password, which every operator could read: put the password in a file on every \
+                 node and use --password-file, or in an environment variable and use --password-env",
             ));
         }
         Ok(Self(values))
@@ -125,9 +126,10 @@ impl StoreSettings {
     pub(crate) fn accept_only(&self, groups: &[&[&str]]) -> Result<(), StoreError> {
         let names = [OF_ALL, groups.concat().as_slice()].concat();
         match self.0.keys().find(|name| !names.contains(&name.as_str())) {
-            Some(name) => {
-                Err(StoreError::setting(name, format!("it means nothing to {} stores: leave it out", self.scheme())))
-            }
+            Some(name) => Err(StoreError::setting(
+                name,
+                format!("this setting does not apply to {} stores: remove it", self.scheme()),
+            )),
             None => Ok(()),
         }
     }
@@ -162,8 +164,9 @@ impl StoreSettings {
             return Ok(Some(text.trim_end_matches(['\r', '\n']).to_owned()));
         }
         let Some(name) = self.get(env) else { return Ok(None) };
-        let value = std::env::var(name)
-            .map_err(|_| StoreError::setting(env, format!("the variable {name} is not set on this node")))?;
+        let value = std::env::var(name).map_err(|_| {
+            StoreError::setting(env, format!("the environment variable {name} is not set on this node"))
+        })?;
         Ok(Some(value))
     }
 
@@ -210,8 +213,9 @@ impl StoreSettings {
             _ => None,
         };
         let ms = text[..digits].parse::<u64>().ok().zip(factor).and_then(|(count, factor)| count.checked_mul(factor));
-        ms.map(Duration::from_millis)
-            .ok_or_else(|| StoreError::setting(name, format!("{text:?} is no duration, such as 2s or 14d")))
+        ms.map(Duration::from_millis).ok_or_else(|| {
+            StoreError::setting(name, format!("invalid duration {text:?}: use a value such as 2s or 14d"))
+        })
     }
 }
 
@@ -233,7 +237,10 @@ pub(crate) mod tests {
     #[test]
     fn passwords_are_not_taken_from_urls() {
         let refused = settings(&[("url", "redis://app:hunter2@cache/0")]).expect_err("a password");
-        assert!(refused.to_string().contains("password_file") && !refused.to_string().contains("hunter2"), "{refused}");
+        assert!(
+            refused.to_string().contains("--password-file") && !refused.to_string().contains("hunter2"),
+            "{refused}"
+        );
         assert!(settings(&[("url", "redis://app@cache:6379/0?x=a:b@c")]).is_ok());
         assert!(settings(&[("url", "redis://cache"), ("passwort_file", "x")]).is_err());
     }

@@ -56,13 +56,13 @@ impl Form {
             "deflate" => Coding::Deflate,
             "gzip" => Coding::Gzip,
             "aes" => Coding::Aes,
-            _ => return wrong(&format!("{name:?} is none of json, base64, deflate, gzip and aes")),
+            _ => return wrong(&format!("unknown encoding {name:?}: use json, base64, deflate, gzip or aes")),
         };
         if marker_bytes(marker.as_bytes()) != marker.len() {
-            return wrong(&format!("{marker:?} is no marker: use one short word and a colon, as in b64:base64"));
+            return wrong(&format!("invalid marker {marker:?}: use one short word and a colon, as in b64:base64"));
         }
         if coding == Coding::Aes && settings.secret()?.is_none() {
-            return wrong("aes needs the secret that encrypts the sessions: name it with secret_file or secret_env");
+            return wrong("aes requires the secret that encrypts the sessions: set --secret-file or --secret-env");
         }
         Ok(Some(Self { marker: marker.to_owned(), coding }))
     }

@@ -56,8 +56,8 @@ impl Contents {
     /// It is no JSON object.
     pub fn new(json: &[u8], form: Form) -> Result<Self, StoreError> {
         let session = serde_json::from_slice(json);
-        let session =
-            session.map_err(|_| StoreError::Unfit("it is no JSON object, as session-file-store needs".to_owned()))?;
+        let session = session
+            .map_err(|_| StoreError::Unfit("it is not a JSON object, which session-file-store requires".to_owned()))?;
         Ok(Self { form, session })
     }
 
@@ -68,12 +68,13 @@ impl Contents {
     pub fn read(file: &str, rules: &Rules) -> Result<Self, &'static str> {
         if Layout::parse(file).is_none() {
             let session =
-                serde_json::from_str(file).map_err(|_| "it is neither JSON nor sealed in a way that is known here")?;
+                serde_json::from_str(file).map_err(|_| "it is neither JSON nor in a supported encrypted format")?;
             return Ok(Self { form: Form::Plain, session });
         }
-        let sealer = rules.sealer.as_ref().ok_or("it is sealed: name the secret with secret_file or secret_env")?;
-        let json = sealer.open(file).ok_or("it is sealed with another secret, or was changed since")?;
-        let session = serde_json::from_str(&json).map_err(|_| "what is sealed in it is no JSON object")?;
+        let sealer =
+            rules.sealer.as_ref().ok_or("it is encrypted: provide the secret with --secret-file or --secret-env")?;
+        let json = sealer.open(file).ok_or("it was encrypted with a different secret, or modified after encryption")?;
+        let session = serde_json::from_str(&json).map_err(|_| "its decrypted content is not a JSON object")?;
         Ok(Self { form: Form::Sealed, session })
     }
 

@@ -45,7 +45,7 @@ impl Directory {
     /// # Errors
     /// The id cannot be that of a file, or the file cannot be written.
     pub fn write(&self, id: &[u8], contents: &str) -> Result<(), StoreError> {
-        let file = self.file(id).ok_or_else(|| StoreError::Unfit("its id cannot be the name of a file".to_owned()))?;
+        let file = self.file(id).ok_or_else(|| StoreError::Unfit("its id is not a valid file name".to_owned()))?;
         let mut unfinished = file.clone().into_os_string();
         unfinished.push(UNFINISHED);
         let unfinished = PathBuf::from(unfinished);
@@ -114,13 +114,13 @@ impl Directory {
         let path = self.path.display();
         match error.kind() {
             ErrorKind::NotFound | ErrorKind::NotADirectory => StoreError::Layout(format!(
-                "there is no directory {path} on this node: mount it on every node, or correct the URL"
+                "directory {path} does not exist on this node: mount it on every node, or correct the URL"
             )),
-            ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
-                StoreError::Layout(format!("this node may not read and write in {path}: give its user the right to"))
-            }
+            ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => StoreError::Layout(format!(
+                "this node cannot read and write {path}: give the node's user read and write access"
+            )),
             ErrorKind::InvalidFilename | ErrorKind::IsADirectory => {
-                StoreError::Unfit("its id cannot be the name of a file".to_owned())
+                StoreError::Unfit("its id is not a valid file name".to_owned())
             }
             ErrorKind::StorageFull
             | ErrorKind::QuotaExceeded

@@ -25,19 +25,27 @@ pub fn open(settings: &StoreSettings) -> Result<Arc<dyn SessionStore>, StoreErro
     // file:///var/sessions is the same as file:/var/sessions.
     let path = path.strip_prefix("//").unwrap_or(path);
     if path.is_empty() {
-        return Err(StoreError::setting("url", "name the directory: file:/var/lib/app/sessions"));
+        return Err(StoreError::setting(
+            "url",
+            "the directory is missing: use a URL such as file:/var/lib/app/sessions",
+        ));
     }
     let secret = settings.secret()?;
     let layout = match (settings.get("codec"), &secret) {
         (None, _) => Layout::Json,
         (Some("asn1"), Some(_)) => Layout::Der,
         (Some("asn1"), None) => return Err(StoreError::no_secret()),
-        (Some(_), _) => return Err(StoreError::setting("codec", "files know asn1 only, for secrets with use_asn1")),
+        (Some(_), _) => {
+            return Err(StoreError::setting("codec", "file stores support only asn1, for secrets with use_asn1"));
+        }
     };
     let sealer = secret.map(|secret| Sealer::new(secret, layout, Derivation::Scrypt));
     let lifetime = settings.duration("idle_timeout", LIFETIME)?;
     if lifetime.is_zero() {
-        return Err(StoreError::setting("idle_timeout", "sessions that live no time at all would be lost"));
+        return Err(StoreError::setting(
+            "idle_timeout",
+            "must be greater than zero, or sessions would expire immediately",
+        ));
     }
     let directory = Directory { path: path.into(), extension: settings.get("extension").unwrap_or(".json").to_owned() };
     Ok(Arc::new(FileStore::new(directory, Rules { sealer, lifetime }, settings.timeout()?)))

@@ -85,10 +85,10 @@ impl Files {
         let file = match self.directory.read(id) {
             Ok(Some(file)) => file,
             Ok(None) => return Ok(Err(Found::Nothing)),
-            Err(StoreError::Unfit(_)) => return unreadable("it is no file"),
+            Err(StoreError::Unfit(_)) => return unreadable("it is not a regular file"),
             Err(error) => return Err(error),
         };
-        let Ok(file) = String::from_utf8(file) else { return unreadable("its file is no text") };
+        let Ok(file) = String::from_utf8(file) else { return unreadable("its file is not valid UTF-8") };
         match Contents::read(&file, &self.rules) {
             Ok(contents) if contents.deadline(&self.rules).is_some_and(|end| end < now_ms()) => Ok(Err(Found::Nothing)),
             Ok(contents) => Ok(Ok(contents)),
@@ -107,7 +107,9 @@ impl Files {
     }
 
     fn set(&self, id: &[u8], session: &StoredSession) -> Result<(), StoreError> {
-        let json = session.as_value().ok_or_else(|| StoreError::Unfit("it has several fields, not JSON".to_owned()))?;
+        let json = session
+            .as_value()
+            .ok_or_else(|| StoreError::Unfit("it has multiple fields instead of a single JSON value".to_owned()))?;
         let usual = if self.rules.sealer.is_some() { Form::Sealed } else { Form::Plain };
         let form = self.directory.read(id)?.and_then(|old| Form::of(&old)).unwrap_or(usual);
         if self.rules.sealer.as_ref().is_some_and(|sealer| !sealer.has_opened()) {

@@ -22,7 +22,7 @@ pub fn of(error: Error) -> StoreError {
             refused(error.code, &error.code_name.unwrap_or_default(), may_pass)
         }
         ErrorKind::Write(WriteFailure::WriteConcernError(error)) => refused(error.code, &error.code_name, may_pass),
-        _ => StoreError::Failed("the driver does not understand the server's answer".to_owned()),
+        _ => StoreError::Failed("the driver cannot parse the server's response".to_owned()),
     }
 }
 
@@ -31,8 +31,8 @@ fn refused(code: i32, name: &str, may_pass: bool) -> StoreError {
     let said = format!("error {code} {name}").trim_end().to_owned();
     match code {
         11 | 18 => StoreError::Credentials(said),
-        13 => StoreError::Layout(format!("{said}: give the user the role readWrite on the database")),
-        10334 | 17419 | 17420 => StoreError::Unfit(format!("{said}: documents have 16 MiB at most")),
+        13 => StoreError::Layout(format!("{said}: grant the user the role readWrite on the database")),
+        10334 | 17419 | 17420 => StoreError::Unfit(format!("{said}: documents are limited to 16 MiB")),
         // It shuts down, is no longer the primary, or took too long.
         6 | 7 | 50 | 89 | 91 | 189 | 262 | 9001 | 10107 | 11600 | 11602 | 13435 | 13436 => StoreError::Away(said),
         _ if may_pass => StoreError::Away(said),

@@ -81,7 +81,7 @@ impl Forms {
             Some("connect-mongo") | None if settings.flag("stringify", true)? => Form::Text,
             Some("connect-mongo") | None => Form::Object,
             Some(other) => {
-                let reason = format!("{other:?} is neither connect-mongo nor webcrypto");
+                let reason = format!("unknown library {other:?}: use connect-mongo or webcrypto");
                 return Err(StoreError::setting("library", reason));
             }
         };
@@ -93,18 +93,19 @@ impl Forms {
     /// # Errors
     /// Why it cannot be read.
     pub fn read(&self, session: &Bson) -> Result<String, &'static str> {
-        let keys = || self.keys.as_ref().ok_or("it is sealed: name the secret with secret_file or secret_env");
+        let keys =
+            || self.keys.as_ref().ok_or("it is encrypted: provide the secret with --secret-file or --secret-env");
         let opened = match (Form::of(session), session) {
             (Some(Form::Text), Bson::String(text)) => return Ok(text.clone()),
             (Some(Form::Object), Bson::Document(session)) => {
-                return object::to_json(session).map_err(|_| "it has a value that JSON lacks");
+                return object::to_json(session).map_err(|_| "it contains a value that JSON cannot represent");
             }
             (Some(Form::Crypto), Bson::String(text)) => keys()?.sealer.open(text),
             (Some(Form::WebCrypto), Bson::String(text)) => keys()?.web().and_then(|key| key.open(text)),
             (Some(Form::Early), Bson::String(text)) => keys()?.early().and_then(|key| key.open(text)),
-            _ => return Err("it is neither JSON, an object nor sealed in a way that is known here"),
+            _ => return Err("it is not JSON, an object or in a supported encrypted format"),
         };
-        opened.ok_or("it is sealed with another secret, with other options than the usual ones, or was changed since")
+        opened.ok_or("it was encrypted with a different secret or non-default options, or modified after encryption")
     }
 
     /// A session for a document that has `old` so far. `like` is that, or else the session of any document.
@@ -119,9 +120,11 @@ impl Forms {
             Form::Text => Some(json.to_owned()),
             Form::Object => {
                 let object = object::from_json(json, old.and_then(Bson::as_document));
-                return object
-                    .map(Bson::Document)
-                    .map_err(|_| StoreError::Unfit("it is no JSON object, as others are".to_owned()));
+                return object.map(Bson::Document).map_err(|_| {
+                    StoreError::Unfit(
+                        "it is not a JSON object, but this collection stores sessions as objects".to_owned(),
+                    )
+                });
             }
             Form::Crypto => {
                 let sealer = &keys()?.sealer;
@@ -166,8 +169,10 @@ mod tests {
 
             let form = Form::of(&session);
             if matches!(form, Some(Form::Crypto | Form::WebCrypto)) {
-                assert!(forms(Some("Squirrel")).read(&session).is_err_and(|reason| reason.contains("another secret")));
-                assert!(forms(None).read(&session).is_err_and(|reason| reason.contains("secret_file")));
+                assert!(
+                    forms(Some("Squirrel")).read(&session).is_err_and(|reason| reason.contains("a different secret"))
+                );
+                assert!(forms(None).read(&session).is_err_and(|reason| reason.contains("--secret-file")));
             }
             sessions.push((form, fields));
         }
@@ -187,7 +192,7 @@ mod tests {
             let theirs = Document::from_reader(&*bson).expect("a document").remove("session").expect("a session");
             let json = forms(SECRET).read(&theirs).expect(name);
             assert_eq!(serde_json::from_str::<Value>(&json).expect("JSON")["name"], "Zoë 漢字 😀");
-            assert!(forms(Some("squirrel")).read(&theirs).is_err_and(|reason| reason.contains("another secret")));
+            assert!(forms(Some("squirrel")).read(&theirs).is_err_and(|reason| reason.contains("a different secret")));
 
             let writer = forms(SECRET);
             let ours = writer.write(&json, None, Some(&theirs)).expect("sealed");

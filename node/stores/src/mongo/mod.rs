@@ -40,8 +40,9 @@ async fn client_options(settings: &StoreSettings, timeout: Duration) -> Result<C
     })?;
     if let Some(password) = settings.password()? {
         let user = options.credential.as_mut();
-        let user = user
-            .ok_or_else(|| StoreError::setting("url", "there is a password but no user: write mongodb://USER@HOST/"))?;
+        let user = user.ok_or_else(|| {
+            StoreError::setting("url", "a password is set but the URL has no user: use mongodb://USER@HOST/")
+        })?;
         user.password = Some(password);
     }
     if let Some(file) = settings.get("ca_file") {

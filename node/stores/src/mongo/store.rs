@@ -44,10 +44,11 @@ impl SessionStore for MongoStore {
     }
 
     async fn set(&self, id: &[u8], session: &StoredSession) -> Result<(), StoreError> {
-        let unfit = |what: &str| StoreError::Unfit(format!("{what}, and connect-mongo keeps JSON under text"));
-        let id = str::from_utf8(id).map_err(|_| unfit("its id is no text"))?;
-        let json = session.as_value().ok_or_else(|| unfit("it has several fields"))?;
-        let json = str::from_utf8(json).map_err(|_| unfit("its value is no text"))?.to_owned();
+        let unfit =
+            |what: &str| StoreError::Unfit(format!("{what}, but connect-mongo stores only JSON values under text ids"));
+        let id = str::from_utf8(id).map_err(|_| unfit("its id is not valid UTF-8"))?;
+        let json = session.as_value().ok_or_else(|| unfit("it has multiple fields"))?;
+        let json = str::from_utf8(json).map_err(|_| unfit("its value is not valid UTF-8"))?.to_owned();
 
         let fields = doc! {"session": 1, "lastModified": 1, "updatedAt": 1};
         let old = self.watched(self.sessions.find_one(doc! {"_id": id}).projection(fields.clone())).await?;
@@ -101,8 +102,8 @@ impl SessionStore for MongoStore {
         let version = format!("MongoDB {}", about.get_str("version").unwrap_or("of an unknown version"));
         if self.watched(database.list_collection_names().filter(doc! {"name": name})).await?.is_empty() {
             return Err(StoreError::Layout(format!(
-                "the database {:?} has no collection {name:?}: put the right database into the URL and name the collection with table, or \
-                 start the application with connect-mongo once, which creates it",
+                "database {:?} has no collection {name:?}: check the database in the URL and the collection in \
+                 --table, or start the application with connect-mongo once to create it",
                 database.name()
             )));
         }
@@ -110,8 +111,8 @@ impl SessionStore for MongoStore {
         let mut warnings = Vec::new();
         if !indexes.iter().any(removes_ended) {
             warnings.push(format!(
-                "The collection {name:?} has no index that removes sessions which have ended: create it with \
-                 createIndex({{expires: 1}}, {{expireAfterSeconds: 0}}) unless the application removes them itself."
+                "Collection {name:?} has no TTL index to delete expired sessions: create one with \
+                 createIndex({{expires: 1}}, {{expireAfterSeconds: 0}}) unless the application deletes them itself."
             ));
         }
         Ok(Health { version, warnings, ..Health::default() })
@@ -132,7 +133,7 @@ fn alive() -> [Document; 2] {
 fn read(forms: &Forms, document: RawDocumentBuf) -> Option<(String, Found)> {
     let id = document.get_str("_id").ok()?.to_owned();
     let Ok(document) = Document::try_from(document) else {
-        return Some((id, Found::Unreadable("its document is damaged".to_owned())));
+        return Some((id, Found::Unreadable("its document is corrupt".to_owned())));
     };
     let end = document.get_datetime("expires").ok();
     let deadline = end.map(|end| end.timestamp_millis().try_into().unwrap_or(0));

@@ -43,11 +43,11 @@ impl Address {
         let scheme = settings.scheme();
         let (service, kind) = scheme.split_once('+').unwrap_or((&scheme, ""));
         let (tls, sojourn) = (matches!(service, "rediss" | "valkeys" | "sojourns"), service.starts_with("sojourn"));
-        let rest = settings.url().split_once("://").ok_or_else(|| wrong("it needs :// after the name of the store"))?.1;
+        let rest = settings.url().split_once("://").ok_or_else(|| wrong("missing :// after the scheme"))?.1;
         if let Some(letter) = rest.chars().find(|letter| "?#".contains(*letter)) {
             return Err(wrong(format!(
-                "leave out what begins with {letter:?}: a database is named as in redis://host/2, the rest are settings \
-                 such as timeout and ca_file"
+                "remove the part that starts with {letter:?}: select a database as in redis://host/2, and pass options \
+                 as flags such as --timeout and --ca-file"
             )));
         }
         let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
@@ -63,19 +63,19 @@ impl Address {
             "sentinel" => {
                 let (primary, database) = path.split_once('/').unwrap_or((path, ""));
                 if primary.is_empty() {
-                    return Err(wrong("say which primary to ask Sentinel for: redis+sentinel://host:port/NAME"));
+                    return Err(wrong("the Sentinel primary name is missing: use redis+sentinel://host:port/NAME"));
                 }
                 (Topology::Sentinel(decode_percent(primary)?), database)
             }
             "cluster" => (Topology::Cluster, path),
             _ if hosts.len() > 1 && !sojourn => {
-                return Err(wrong("several hosts are redis+sentinel:// or redis+cluster://"));
+                return Err(wrong("multiple hosts require redis+sentinel:// or redis+cluster://"));
             }
             _ => (Topology::Node, path),
         };
         let database = match database.trim_end_matches('/') {
             "" => 0,
-            text => text.parse::<u32>().map_err(|_| wrong(format!("{text:?} is no number of a database")))?.into(),
+            text => text.parse::<u32>().map_err(|_| wrong(format!("invalid database number {text:?}")))?.into(),
         };
         Ok(Self { topology, tls, sojourn, user: Some(user).filter(|user| !user.is_empty()), hosts, database })
     }
@@ -87,7 +87,7 @@ fn host_and_port(text: &str, usual: u16) -> Result<(String, u16), StoreError> {
         Some((host, port)) if !port.ends_with(']') => (host, Some(port)),
         _ => (text, None),
     };
-    let port = port.map_or(Ok(usual), |port| port.parse().map_err(|_| wrong(format!("{port:?} is no port"))))?;
+    let port = port.map_or(Ok(usual), |port| port.parse().map_err(|_| wrong(format!("invalid port {port:?}"))))?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
     if host.is_empty() { Err(wrong("a host is missing")) } else { Ok((host.to_owned(), port)) }
 }
@@ -98,11 +98,11 @@ fn decode_percent(text: &str) -> Result<String, StoreError> {
     bytes.extend(parts.next().unwrap_or_default().bytes());
     for part in parts {
         let (digits, rest) =
-            part.split_at_checked(2).ok_or_else(|| wrong("% needs two hexadecimal digits after it"))?;
-        bytes.extend(hex::decode(digits).map_err(|_| wrong("% needs two hexadecimal digits after it"))?);
+            part.split_at_checked(2).ok_or_else(|| wrong("% must be followed by two hexadecimal digits"))?;
+        bytes.extend(hex::decode(digits).map_err(|_| wrong("% must be followed by two hexadecimal digits"))?);
         bytes.extend(rest.bytes());
     }
-    String::from_utf8(bytes).map_err(|_| wrong("the name is no UTF-8"))
+    String::from_utf8(bytes).map_err(|_| wrong("the name is not valid UTF-8"))
 }
 
 #[cfg(test)]

@@ -53,7 +53,8 @@ pub(super) async fn check(
     let refusals = refusals(&mut server, prefix).await?;
     let (rights, rest): (Vec<_>, Vec<_>) = refusals.into_iter().partition(|(_, error)| error.code() == Some("NOPERM"));
     if obstacles.is_empty() {
-        let refused = |(_, error): &(String, RedisError)| format!("It takes no writes: {}.", failure::translate(error));
+        let refused =
+            |(_, error): &(String, RedisError)| format!("The old store rejects writes: {}.", failure::translate(error));
         obstacles.extend(rest.first().map(refused));
     }
     let mut missing_rights: Vec<_> = rights.iter().map(|(command, error)| right(command, error, prefix)).collect();
@@ -119,21 +120,28 @@ fn warnings(info: &str, saves: bool) -> Vec<String> {
     let policy = line(info, "maxmemory_policy");
     if !["", "noeviction"].contains(&policy) {
         warnings.push(format!(
-            "It deletes sessions when its memory is full ({policy}): set maxmemory-policy to noeviction."
+            "The old store evicts sessions when its memory is full ({policy}): set maxmemory-policy to noeviction."
         ));
     }
     if line(info, "aof_enabled") == "0" && !saves {
-        warnings.push("It keeps nothing on disk, so a restart loses all sessions: set appendonly to yes.".to_owned());
+        warnings.push(
+            "The old store has persistence disabled, so a restart loses all sessions: set appendonly to yes."
+                .to_owned(),
+        );
     }
     warnings
 }
 
 fn obstacle(info: &str, topology: &Topology) -> Option<String> {
     if line(info, "role") == "slave" {
-        return Some("It is a replica, which lags behind and refuses writes: name the primary.".to_owned());
+        return Some(
+            "The old store is a replica, which lags and rejects writes: use the primary's address.".to_owned(),
+        );
     }
-    (line(info, "cluster_enabled") == "1" && *topology != Topology::Cluster)
-        .then(|| "It is one node of a cluster and has a part of the sessions: use redis+cluster://.".to_owned())
+    (line(info, "cluster_enabled") == "1" && *topology != Topology::Cluster).then(|| {
+        "The old store is one node of a Redis Cluster and holds only some of the sessions: use redis+cluster://."
+            .to_owned()
+    })
 }
 
 /// Which commands the server would refuse, and why. It says so when they are queued in a transaction; that is discarded, so

@@ -15,19 +15,21 @@ pub(super) fn translate(error: &RedisError) -> StoreError {
     let said = format!("{code} {}", details.split(", with args").next().unwrap_or_default());
     match code.as_str() {
         "" => of_client(error),
-        "NOAUTH" => {
-            StoreError::Credentials("it wants a password: name one with password_file or password_env".to_owned())
-        }
+        "NOAUTH" => StoreError::Credentials("a password is required: set --password-file or --password-env".to_owned()),
         "WRONGPASS" => StoreError::Credentials(said),
         "NOPERM" => StoreError::Layout(format!("{said}; allow it with ACL SETUSER")),
         "LOADING" => StoreError::Away("it is still loading its data".to_owned()),
-        "READONLY" => {
-            StoreError::Away("it is a replica, which refuses writes: if it stays one, name the primary".to_owned())
+        "READONLY" => StoreError::Away(
+            "it is a read-only replica: unless a failover is in progress, use the primary's address".to_owned(),
+        ),
+        "OOM" => StoreError::Away("it is out of memory and rejects writes: raise maxmemory".to_owned()),
+        "MISCONF" => {
+            StoreError::Away("it cannot write to its disk and rejects writes: see its log for the cause".to_owned())
         }
-        "OOM" => StoreError::Away("its memory is full, so it refuses writes: raise maxmemory".to_owned()),
-        "MISCONF" => StoreError::Away("it cannot write to its disk, so it refuses writes: its log says why".to_owned()),
         "BUSY" | "CLUSTERDOWN" | "MASTERDOWN" | "NOREPLICAS" | "TRYAGAIN" => StoreError::Away(said),
-        "MOVED" | "ASK" | "CROSSSLOT" => StoreError::setting("url", "it is a node of a cluster: use redis+cluster://"),
+        "MOVED" | "ASK" | "CROSSSLOT" => {
+            StoreError::setting("url", "the server is a Redis Cluster node: use redis+cluster://")
+        }
         _ => StoreError::Failed(said),
     }
 }
@@ -43,7 +45,7 @@ fn first_of(error: &RedisError) -> (String, String) {
 fn of_client(error: &RedisError) -> StoreError {
     match error.kind() {
         ErrorKind::AuthenticationFailed => StoreError::Credentials(
-            "wrong user or password: the user is in the URL, the password where password_file or password_env says"
+            "wrong user or password: check the user in the URL, and the password in --password-file or --password-env"
                 .to_owned(),
         ),
         ErrorKind::Io if error.to_string().contains("certificate") => {
@@ -51,17 +53,16 @@ fn of_client(error: &RedisError) -> StoreError {
         }
         ErrorKind::Io | ErrorKind::ClusterConnectionNotFound => StoreError::Away(error.to_string()),
         ErrorKind::MasterNameNotFoundBySentinel => {
-            StoreError::Away("Sentinel knows no healthy primary of that name".to_owned())
+            StoreError::Away("Sentinel has no healthy primary with that name".to_owned())
         }
         ErrorKind::InvalidClientConfig => StoreError::setting("url", error.to_string()),
-        ErrorKind::Parse => {
-            StoreError::setting("url", "what answers there does not speak as Redis does: is it the right port?")
-        }
+        ErrorKind::Parse => StoreError::setting("url", "the server does not speak the Redis protocol: check the port"),
         // The client library itself says so only when it chooses the database.
-        ErrorKind::Server(ServerErrorKind::ResponseError) => {
-            StoreError::setting("url", "it refuses this database: name one that it has, as in redis://host/0")
-        }
-        kind => StoreError::Failed(format!("its answer is not understood ({kind:?})")),
+        ErrorKind::Server(ServerErrorKind::ResponseError) => StoreError::setting(
+            "url",
+            "the server rejected the database number: use one that exists, as in redis://host/0",
+        ),
+        kind => StoreError::Failed(format!("unexpected response ({kind:?})")),
     }
 }
 

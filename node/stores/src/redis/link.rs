@@ -96,5 +96,5 @@ impl Link {
 }
 
 fn late(limit: Duration) -> RedisError {
-    io::Error::new(io::ErrorKind::TimedOut, format!("it took longer than {limit:?}")).into()
+    io::Error::new(io::ErrorKind::TimedOut, format!("timed out after {limit:?}")).into()
 }

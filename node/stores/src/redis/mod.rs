@@ -93,7 +93,8 @@ impl RedisStore {
         match stored {
             Stored::Nothing => Found::Nothing,
             Stored::OtherKind => Found::Unreadable(
-                "the key holds a stream or a module's type, or a list or a set that this user may not read".to_owned(),
+                "the key holds a stream or a module type, or a list or set that this user has no permission to read"
+                    .to_owned(),
             ),
             Stored::Contents(fields, deadline) if kind == Kind::String && self.form.is_some() => {
                 let opened = codec::open(fields.get(b"").unwrap_or_default(), self.secret.as_deref());
@@ -126,7 +127,9 @@ impl SessionStore for RedisStore {
                     .map_or(Cow::Borrowed(value), |form| codec::seal(value, form, self.secret.as_deref()));
                 self.link.call(|server| records::write_string(server, &key, &text, deadline)).await
             }
-            _ if fields.is_empty() => Err(StoreError::Unfit("Redis has no empty hashes, lists and sets".to_owned())),
+            _ if fields.is_empty() => {
+                Err(StoreError::Unfit("Redis cannot store an empty hash, list or set".to_owned()))
+            }
             Kind::Hash | Kind::List | Kind::Set | Kind::SortedSet => {
                 self.link.call(|server| records::write_members(server, &key, session)).await
             }
@@ -167,7 +170,7 @@ impl SessionStore for RedisStore {
         // Servers say nothing, or hang up, if one side speaks TLS and the other does not.
         let (health, missing_rights) = findings.map_err(|error| match error {
             StoreError::Away(reason) => {
-                StoreError::Away(format!("{reason}; mind that rediss:// speaks TLS and redis:// does not"))
+                StoreError::Away(format!("{reason}; check the scheme: rediss:// uses TLS and redis:// does not"))
             }
             error => error,
         })?;
@@ -175,6 +178,8 @@ impl SessionStore for RedisStore {
             return Ok(health);
         }
         let (user, rights) = (link.address.user.as_deref().unwrap_or("default"), missing_rights.join(" "));
-        Err(StoreError::Layout(format!("its user lacks rights: allow them with ACL SETUSER {user} {rights}")))
+        Err(StoreError::Layout(format!(
+            "the Redis user lacks permissions: grant them with ACL SETUSER {user} {rights}"
+        )))
     }
 }

@@ -15,10 +15,14 @@ const FRAMEWORKS: [(&str, [&str; 3], &str); 3] = [
     (
         "Django",
         ["session_key", "session_data", "expire_date"],
-        "make Sojourn the cache and set SESSION_ENGINE to cached_db, which reads the table for what the cache lacks",
+        "use Sojourn as the cache and set SESSION_ENGINE to cached_db, which reads the table on a cache miss",
     ),
-    ("Laravel", ["payload", "last_activity", "user_agent"], "users log in anew when SESSION_DRIVER changes to redis"),
-    ("Rails", ["session_id", "data", "updated_at"], "users log in anew when session_store changes to Redis"),
+    (
+        "Laravel",
+        ["payload", "last_activity", "user_agent"],
+        "users must log in again when SESSION_DRIVER changes to redis",
+    ),
+    ("Rails", ["session_id", "data", "updated_at"], "users must log in again when session_store changes to Redis"),
 ];
 
 /// Checks that the server can be reached, the table, and the rights.
@@ -43,8 +47,8 @@ fn check_framework(columns: &[Column]) -> Result<(), StoreError> {
         return Ok(());
     };
     Err(StoreError::Layout(format!(
-        "it is a table of {name}, which encodes sessions differently there and in Redis, so nobody would be logged in after the \
-         move: {instead}"
+        "this is a {name} session table, whose encoding differs from the framework's Redis encoding, so migrating it \
+         would log out all users: {instead}"
     )))
 }
 
@@ -58,7 +62,11 @@ async fn check_rights(store: &SqlStore, table: &Table) -> Result<(), StoreError>
     }
     let Some((_, reason)) = missing.first() else { return Ok(()) };
     let rights: Vec<_> = missing.iter().map(|(right, _)| *right).collect();
-    Err(StoreError::Layout(format!("this user may not {} in the table {}: {reason}", rights.join(", "), table.name)))
+    Err(StoreError::Layout(format!(
+        "the database user is not permitted to {} in table {}: {reason}",
+        rights.join(", "),
+        table.name
+    )))
 }
 
 async fn warnings(store: &SqlStore, table: &Table) -> Result<Vec<String>, StoreError> {
@@ -67,14 +75,16 @@ async fn warnings(store: &SqlStore, table: &Table) -> Result<Vec<String>, StoreE
     if !end.indexed {
         let index = store.dialect.quote(&format!("{}_{}", table.names.table, end.name));
         warnings.push(format!(
-            "There is no index on {}, so whoever deletes ended sessions reads the whole table each time: CREATE INDEX {index} ON {name} ({})",
+            "There is no index on {}, so deleting expired sessions scans the whole table: CREATE INDEX {index} ON \
+             {name} ({})",
             end.name, end.quoted
         ));
     }
     match store.rows(store.statements(table).ended_before(now_ms().saturating_sub(CLEANED_AFTER_MS))).await {
         Ok(rows) if rows.is_empty() => {}
         Ok(_) => warnings.push(format!(
-            "Sessions that ended days ago are still in {name}, so nobody deletes them: switch on the cleaning of the library, or delete them daily"
+            "Sessions that expired days ago are still in {name}: enable the library's cleanup of expired sessions, or \
+             delete them daily"
         )),
         // A large table without an index may take too long to ask, which says nothing of the sessions.
         Err(StoreError::Away(_)) => {}

@@ -148,16 +148,16 @@ fn explain<DB: Driver>(error: Error) -> StoreError {
     match error {
         Error::Database(error) => DB::explain(&*error),
         Error::Io(error) => StoreError::Away(error.to_string()),
-        Error::PoolTimedOut => StoreError::Away("no connection came about in time".to_owned()),
-        Error::PoolClosed | Error::WorkerCrashed => StoreError::Away("the connection has ended".to_owned()),
+        Error::PoolTimedOut => StoreError::Away("timed out waiting for a connection".to_owned()),
+        Error::PoolClosed | Error::WorkerCrashed => StoreError::Away("the connection was closed".to_owned()),
         Error::Tls(error) => StoreError::setting(
             "url",
             format!(
-                "no secure connection: {error}; choose how to secure it with sslmode, and name the authority to trust with ca_file"
+                "TLS connection failed: {error}; set sslmode in the URL, and the CA certificate to trust with --ca-file"
             ),
         ),
         Error::Configuration(error) => StoreError::setting("url", error.to_string()),
         // The others may quote what they failed at.
-        _ => StoreError::Failed("its answer was not understood".to_owned()),
+        _ => StoreError::Failed("unexpected response from the server".to_owned()),
     }
 }

@@ -46,7 +46,10 @@ impl Names {
             Some(name) if name == own[0] => own,
             Some("sequelize" | "connect-session-sequelize") => SEQUELIZE,
             Some(name) => {
-                let reason = format!("{name:?} is not known for this store: use {}, sequelize or nothing", own[0]);
+                let reason = format!(
+                    "unknown library {name:?} for this store: use {} or sequelize, or omit the setting",
+                    own[0]
+                );
                 return Err(StoreError::setting("library", reason));
             }
         };

@@ -124,7 +124,7 @@ impl Dialect for MySqlDialect {
 pub fn options(from: &StoreSettings) -> Result<MySqlConnectOptions, StoreError> {
     let mut options: MySqlConnectOptions = settings::parse_url(from)?;
     if options.get_database().is_none() {
-        return Err(StoreError::setting("url", "name the database at its end: mysql://user@host/database"));
+        return Err(StoreError::setting("url", "the database name is missing: use mysql://user@host/database"));
     }
     if let Some(password) = from.password()? {
         options = options.password(&password);
@@ -152,13 +152,15 @@ impl Driver for MySql {
         match number {
             1044 | 1045 | 1698 => StoreError::Credentials(error.message().to_owned()),
             1046 | 1049 | 1054 | 1146 => StoreError::Layout(error.message().to_owned()),
-            1142 | 1143 | 1370 => StoreError::Layout(format!("{}: GRANT this user the right", error.message())),
-            1290 | 1792 | 1836 => StoreError::Layout("the server only reads: name the primary in the URL".to_owned()),
+            1142 | 1143 | 1370 => StoreError::Layout(format!("{}: GRANT this user the privilege", error.message())),
+            1290 | 1792 | 1836 => {
+                StoreError::Layout("the server is read-only: use the primary's address in the URL".to_owned())
+            }
             1153 | 1264 | 1366 | 1406 | 3140 | 4025 => {
-                StoreError::Unfit(format!("a column does not take its value (error {number} of the server)"))
+                StoreError::Unfit(format!("a column rejected the value (server error {number})"))
             }
             1040 | 1053 | 1129 | 1203 | 1205 | 1213 | 1226 | 3024 => StoreError::Away(error.message().to_owned()),
-            _ => StoreError::Failed(format!("error {number}; the server's manual says what it means")),
+            _ => StoreError::Failed(format!("error {number}; see the server's error reference")),
         }
     }
 }

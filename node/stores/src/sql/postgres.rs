@@ -139,17 +139,17 @@ impl Driver for Postgres {
         match &*code {
             "28P01" | "28000" => StoreError::Credentials(error.message().to_owned()),
             "3D000" | "42P01" | "42703" | "3F000" | "42P10" => StoreError::Layout(error.message().to_owned()),
-            "42501" => StoreError::Layout(format!("{}: GRANT this user the right", error.message())),
+            "42501" => StoreError::Layout(format!("{}: GRANT this user the privilege", error.message())),
             "22023" => settings::unknown_zone(),
-            "25006" => StoreError::Layout("the server only reads: name the primary in the URL".to_owned()),
+            "25006" => StoreError::Layout("the server is read-only: use the primary's address in the URL".to_owned()),
             "22001" | "22021" | "22P02" | "22P05" | "54000" => {
-                StoreError::Unfit(format!("a column does not take its value (SQLSTATE {code})"))
+                StoreError::Unfit(format!("a column rejected the value (SQLSTATE {code})"))
             }
             "40001" | "40P01" | "55P03" | "57014" | "57P01" | "57P02" | "57P03" | "53300" => {
                 StoreError::Away(error.message().to_owned())
             }
             _ if code.starts_with("08") => StoreError::Away(error.message().to_owned()),
-            _ => StoreError::Failed(format!("SQLSTATE {code}; the server's log says more")),
+            _ => StoreError::Failed(format!("SQLSTATE {code}; see the server's log for details")),
         }
     }
 }

@@ -21,7 +21,7 @@ pub fn check(settings: &StoreSettings) -> Result<(), StoreError> {
     if parameters(settings).any(|parameter| parameter.starts_with("password=")) {
         return Err(StoreError::setting(
             "url",
-            "it holds a password, which every operator could read: use password_file or password_env",
+            "the URL contains a password, which every operator could read: use --password-file or --password-env",
         ));
     }
     Ok(())
@@ -62,6 +62,6 @@ pub fn time_zone(zone: &str, is_postgres: bool) -> Result<String, StoreError> {
 pub fn unknown_zone() -> StoreError {
     StoreError::setting(
         "time_zone",
-        "the server does not know it: write a name such as Asia/Tokyo; MySQL takes +09:00 as well",
+        "the server does not recognize this time zone: use a name such as Asia/Tokyo; MySQL also accepts +09:00",
     )
 }

@@ -103,16 +103,19 @@ impl Driver for Sqlite {
     fn explain(error: &dyn DatabaseError) -> StoreError {
         let code = error.code().and_then(|code| code.parse::<u32>().ok()).unwrap_or_default();
         match code & 0xff {
-            5 | 6 => StoreError::Away("another process keeps the file locked".to_owned()),
+            5 | 6 => StoreError::Away("the database file is locked by another process".to_owned()),
             14 => StoreError::Layout(
-                "there is no such file, or this user may not open it: name the right one in the URL".to_owned(),
+                "the database file does not exist, or the node's user cannot open it: check the path in the URL"
+                    .to_owned(),
             ),
-            8 | 3 | 23 => StoreError::Layout("this user may not write the file or its directory: grant it".to_owned()),
-            26 => StoreError::Layout("the file is no SQLite database: name the right one in the URL".to_owned()),
+            8 | 3 | 23 => StoreError::Layout(
+                "the node's user cannot write to the database file or its directory: grant write access".to_owned(),
+            ),
+            26 => StoreError::Layout("the file is not a SQLite database: check the path in the URL".to_owned()),
             // These say what they do not find.
             1 => StoreError::Layout(error.message().to_owned()),
-            18 => StoreError::Unfit("its text is longer than SQLite allows".to_owned()),
-            10 | 13 => StoreError::Away(format!("the disk fails or is full (SQLite result {code})")),
+            18 => StoreError::Unfit("its value exceeds SQLite's size limit".to_owned()),
+            10 | 13 => StoreError::Away(format!("disk I/O error or disk full (SQLite result {code})")),
             _ => StoreError::Failed(format!("SQLite result {code}")),
         }
     }

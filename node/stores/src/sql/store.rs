@@ -116,10 +116,10 @@ impl SessionStore for SqlStore {
     }
 
     async fn set(&self, id: &[u8], session: &StoredSession) -> Result<(), StoreError> {
-        let unfit = |what: &str| StoreError::Unfit(format!("{what}, and SQL stores keep text only"));
-        let id = text(id).ok_or_else(|| unfit("its id is no text"))?;
-        let contents = session.as_value().ok_or_else(|| unfit("it has several fields"))?;
-        let contents = text(contents).ok_or_else(|| unfit("its value is no text"))?;
+        let unfit = |what: &str| StoreError::Unfit(format!("{what}, but SQL stores hold only text"));
+        let id = text(id).ok_or_else(|| unfit("its id is not valid text"))?;
+        let contents = session.as_value().ok_or_else(|| unfit("it has multiple fields"))?;
+        let contents = text(contents).ok_or_else(|| unfit("its value is not valid text"))?;
         let mut table = self.table().await?;
         if table.check_session(id, contents).is_err() {
             // The column may have been made longer since.
@@ -151,7 +151,7 @@ impl SessionStore for SqlStore {
         let is_last = rows.len() < count;
         let ids: Vec<Box<[u8]>> =
             rows.into_iter().filter_map(|row| row.into_iter().next()?).map(Vec::into_boxed_slice).collect();
-        let no_text = || StoreError::Failed("it holds an id that is no text".to_owned());
+        let no_text = || StoreError::Failed("the table contains an id that is not valid text".to_owned());
         let next = ids.last().filter(|_| !is_last).map(|last| text(last).ok_or_else(no_text));
         let next = next.transpose()?.map(str::to_owned);
         Ok(ScanPage { ids, next })
@@ -161,7 +161,7 @@ impl SessionStore for SqlStore {
         let table = self.table().await?;
         let rows = self.rows(self.statements(&table).count(now_ms())).await?;
         number(rows.into_iter().next().and_then(|row| row.into_iter().next()?))
-            .ok_or_else(|| StoreError::Failed("it does not say how many sessions it has".to_owned()))
+            .ok_or_else(|| StoreError::Failed("the server did not return a session count".to_owned()))
     }
 
     async fn find_settings(&self) -> Result<Vec<(String, String)>, StoreError> {

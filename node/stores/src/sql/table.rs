@@ -60,7 +60,7 @@ impl Column {
         {
             if let Some(max) = max.filter(|max| has as u64 > *max) {
                 let reason =
-                    format!("{what} has {has} {unit}, and the column {} takes {max}: make it longer", self.name);
+                    format!("{what} has {has} {unit}, but column {} holds at most {max}: widen the column", self.name);
                 return Err(StoreError::Unfit(reason));
             }
         }
@@ -98,24 +98,25 @@ impl Table {
         let shown = names.shown_table();
         if columns.is_empty() {
             return Err(StoreError::Layout(format!(
-                "there is no table {shown}, or this user does not see it: name the right one with table{}",
-                if names.schema.is_some() || names.table.contains('.') { ", and its schema with schema" } else { "" }
+                "table {shown} does not exist or is not visible to this user: set the table with --table{}",
+                if names.schema.is_some() || names.table.contains('.') { " and its schema with --schema" } else { "" }
             )));
         }
         let mut problems = Vec::new();
         let mut column = |name: &str, setting: &str, wanted: &str, fits: fn(&Column) -> bool| {
             let Some(found) = find(&columns, name) else {
-                problems.push(format!("it has no column {name}: name the right one with {setting}"));
+                problems.push(format!("it has no column {name}: specify the correct one with the setting {setting}"));
                 return Column::default();
             };
             if !fits(found) {
-                problems.push(format!("its column {} has the type {}, and not {wanted}", found.name, found.type_name));
+                problems.push(format!("column {} has type {}, but must have {wanted}", found.name, found.type_name));
             }
             found.clone()
         };
-        let id = column(&names.id, "id_column", "one of text", |column| column.text);
-        let data = column(&names.data, "data_column", "one of text or JSON", |column| column.text || column.json);
-        let end = column(&names.end, "expires_column", "one that keeps a time", |column| column.time.is_some());
+        let id = column(&names.id, "id_column", "a text type", |column| column.text);
+        let data = column(&names.data, "data_column", "a text or JSON type", |column| column.text || column.json);
+        let end =
+            column(&names.end, "expires_column", "a type that can hold a timestamp", |column| column.time.is_some());
         let stamp = |spellings: [&str; 2]| {
             let found = spellings.iter().find_map(|name| find(&columns, name)).filter(|_| names.stamps)?;
             found.time.map(|time| (found.clone(), time))
@@ -131,18 +132,18 @@ impl Table {
         // Until all are named, one that must have a value may be one of them.
         for other in columns.iter().filter(|column| is_named && column.required && !written.contains(&Some(column))) {
             problems.push(format!(
-                "its column {} must have a value, and {} writes none: give it a default",
+                "column {} is NOT NULL, but {} does not write it: give it a default",
                 other.name, names.library
             ));
         }
         if !id.name.is_empty() && !id.unique {
             problems.push(format!(
-                "its column {} is no primary key, so sessions could not be replaced: make it one",
+                "column {} is not a primary key, which is required to replace sessions: make it the primary key",
                 id.name
             ));
         }
         if !problems.is_empty() {
-            return Err(StoreError::Layout(format!("the table {shown} does not fit: {}", problems.join("; "))));
+            return Err(StoreError::Layout(format!("table {shown} is incompatible: {}", problems.join("; "))));
         }
         let (name, time) = (dialect.qualify(names.schema.as_deref(), &names.table), end.time.unwrap_or(Time::Zoned));
         Ok(Self { names: names.clone(), name, id, data, end, time, created, updated })
@@ -154,10 +155,10 @@ impl Table {
     /// What does not fit, with both sizes.
     pub fn check_session(&self, id: &str, contents: &str) -> Result<(), StoreError> {
         self.id.check("its id", id)?;
-        self.data.check("its text", contents)?;
+        self.data.check("its value", contents)?;
         if self.data.json && serde_json::from_str::<serde::de::IgnoredAny>(contents).is_err() {
             let name = &self.data.name;
-            return Err(StoreError::Unfit(format!("its value is no JSON, and the column {name} takes nothing else")));
+            return Err(StoreError::Unfit(format!("its value is not valid JSON, which column {name} requires")));
         }
         Ok(())
     }

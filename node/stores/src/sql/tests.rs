@@ -61,9 +61,9 @@ fn a_table_that_does_not_fit_is_told_whole() {
     let error = postgres(&names, "bytea").expect_err("no payload").to_string();
     assert!(error.contains("no column payload") && error.contains("data_column"), "{error}");
     let names = names_by(&[("url", "postgres://db/app")]);
-    assert!(postgres(&names, "bytea").expect_err("no text").to_string().contains("has the type bytea"));
+    assert!(postgres(&names, "bytea").expect_err("no text").to_string().contains("has type bytea"));
     let none = Table::new(&names, Vec::new(), &SqliteDialect).expect_err("no table").to_string();
-    assert!(none.contains("there is no table session"), "{none}");
+    assert!(none.contains("table session does not exist"), "{none}");
 }
 
 #[test]
@@ -75,14 +75,14 @@ fn columns_that_are_to_be_named_are_shown() {
     let names = names_by(&[("url", "mysql://db/app")]);
     let error = Table::new(&names, columns, &mysql).expect_err("other names").to_string();
     assert!(error.contains("its columns are sid, until, data"), "{error}");
-    assert!(!error.contains("must have a value"), "what is to be named needs no default: {error}");
+    assert!(!error.contains("is NOT NULL"), "what is to be named needs no default: {error}");
 }
 
 #[test]
 fn a_schema_in_the_name_of_a_table_has_its_own_setting() {
     let names = names_by(&[("url", "postgres://db/app"), ("table", "app.sessions")]);
     let error = Table::new(&names, Vec::new(), &SqliteDialect).expect_err("no table").to_string();
-    assert!(error.ends_with("name the right one with table, and its schema with schema"), "{error}");
+    assert!(error.ends_with("set the table with --table and its schema with --schema"), "{error}");
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn what_does_not_fit_is_said_with_both_sizes() {
     let names = names_by(&[("url", "postgres://db/app")]);
     let table = postgres(&names, "json").expect("a table");
     let error = table.check_session(&"ä".repeat(37), "{}").expect_err("too long").to_string();
-    assert!(error.contains("37 characters") && error.contains("takes 36"), "{error}");
+    assert!(error.contains("37 characters") && error.contains("holds at most 36"), "{error}");
     assert!(
         matches!(table.check_session("id", "secret"), Err(StoreError::Unfit(reason)) if !reason.contains("secret"))
     );

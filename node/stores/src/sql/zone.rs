@@ -58,8 +58,8 @@ pub async fn obstacle(store: &SqlStore, table: &Table) -> Result<Option<String>,
     Ok(error.filter(|quarters| *quarters != 0).map(|quarters| {
         let (hours, way) = (quarters.abs() as f64 / 4.0, if quarters > 0 { "late" } else { "early" });
         format!(
-            "Sessions would end {hours} h too {way}, as their cookies show: the column {} has no time zone. Name that of the \
-             application's connections (SHOW timezone) with time_zone.",
+            "Sessions would expire {hours} h too {way}, judging by their cookies: column {} has no time zone. Set \
+             --time-zone to the zone of the application's connections (SHOW timezone).",
             table.end.name
         )
     }))

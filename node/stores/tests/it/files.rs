@@ -67,7 +67,7 @@ async fn a_new_session_is_sealed_as_the_others_are() {
 async fn another_secret_opens_nothing() {
     let (_home, directory, id) = copy("secret");
     let found = get(&files(&directory, "Squirrel", &[]).await, &id).await;
-    assert!(matches!(&found, Found::Unreadable(reason) if reason.contains("another secret")), "{found:?}");
+    assert!(matches!(&found, Found::Unreadable(reason) if reason.contains("a different secret")), "{found:?}");
 }
 
 #[tokio::test]

@@ -102,7 +102,7 @@ async fn postgresql() {
         let settings = [&[("url", url.as_str()), ("password_file", password.as_str())], more].concat();
         async move { store(&settings).await }
     };
-    assert_layout(open(&[]).await.check().await, "no table session");
+    assert_layout(open(&[]).await.check().await, "table session does not exist");
 
     let tables = [
         ("default", "public", "session", "json", &[] as &[_]),
@@ -130,7 +130,7 @@ async fn postgresql() {
     assert!(matches!(&wrong, Err(StoreError::Setting { setting, .. }) if setting == "time_zone"), "{wrong:?}");
     let tokyo = open(&[("schema", "tokyo")]).await;
     let obstacles = tokyo.check().await.expect("a table that fits").obstacles;
-    assert!(obstacles[0].starts_with("Sessions would end 9 h too late"), "{obstacles:?}");
+    assert!(obstacles[0].starts_with("Sessions would expire 9 h too late"), "{obstacles:?}");
     execute(&pool, "ALTER DATABASE postgres SET timezone = 'Asia/Tokyo'").await;
     let zone = |zone: &str| Ok(vec![("time_zone".to_owned(), zone.to_owned())]);
     assert_eq!(tokyo.find_settings().await, zone("Asia/Tokyo"));
@@ -157,7 +157,7 @@ async fn postgresql() {
     let reader = server.directory().join("reader").display().to_string();
     let url_of_reader = url.replace("app@", "reader@");
     let reader = store(&[("url", &url_of_reader), ("password_file", &reader)]).await.check().await;
-    assert_layout(reader, "may not UPDATE, DELETE");
+    assert_layout(reader, "not permitted to UPDATE, DELETE");
     let refused = store(&[("url", &url)]).await.check().await;
     assert!(matches!(&refused, Err(StoreError::Credentials(_))), "{refused:?}");
     execute(&pool, "DROP TABLE \"Sessions\"").await;
@@ -272,5 +272,5 @@ async fn sqlite() {
         assert_eq!((written, released.is_ok()), (Ok(false), true));
     }
     let missing = store(&[("url", &format!("sqlite:{}/none", directory.path().display()))]).await.check().await;
-    assert_layout(missing, "no such file");
+    assert_layout(missing, "file does not exist");
 }

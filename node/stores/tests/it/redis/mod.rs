@@ -215,5 +215,5 @@ async fn what_is_wrong_is_said() {
     let away = store.get(&[(*b"a").into()]).await.expect_err("nobody is there");
     assert!(away.is_passing(), "{away}");
     let unchecked = store.check().await.expect_err("nobody is there").to_string();
-    assert!(unchecked.contains("rediss:// speaks TLS"), "{unchecked}");
+    assert!(unchecked.contains("rediss:// uses TLS"), "{unchecked}");
 }
