@@ -32,7 +32,8 @@ impl SessionMover {
         let Some(served) = self.served(command.key.namespace())? else { return self.write_here(command).await };
         if matches!(command.op, Op::Clear { .. }) {
             return Err(Unavailable::Refused(
-                "a namespace that moves is not cleared, because its old store may hold more than these sessions; end the migration first"
+                "cannot clear a namespace during a migration, because its old store may hold other data too; finish \
+                 the migration first"
                     .to_owned(),
             ));
         }
@@ -42,7 +43,7 @@ impl SessionMover {
         }
         if known < keys.len() || matches!(command.op, Op::Move { .. }) {
             return Err(Unavailable::Refused(
-                "while the namespace moves from another store, a command cannot name both a session of that store and a key with another prefix"
+                "during a migration, one command cannot use both a migrated session and a key with another prefix"
                     .to_owned(),
             ));
         }
@@ -181,7 +182,7 @@ impl SessionMover {
         let found = match look_up.await {
             Ok(found) => found,
             Err(Unavailable::OldStore { reason, .. }) => {
-                tracing::debug!(reason, "a session was not looked up in the old store");
+                tracing::debug!(reason, "session lookup in the old store failed");
                 return Ok(Vec::new());
             }
             Err(error) => return Err(error),
@@ -200,9 +201,9 @@ impl SessionMover {
         let session = |found| match self.taken(served, found) {
             Found::Nothing => Ok(None),
             Found::Session(session) => Ok(Some(session)),
-            Found::Unreadable(reason) => {
-                Err(Unavailable::Refused(format!("the old store has something else under this id: {reason}")))
-            }
+            Found::Unreadable(reason) => Err(Unavailable::Refused(format!(
+                "the old store's entry for this id is not a readable session: {reason}"
+            ))),
         };
         found.into_iter().map(session).collect()
     }

@@ -51,7 +51,7 @@ impl SessionMover {
                 let migration = namespace.policy.moving.migration.as_ref();
                 let Some(migration) = migration.filter(|migration| migration.region == region.region) else { continue };
                 if let Err(error) = mover.take_step(namespace, migration).await {
-                    tracing::debug!(%error, namespace = namespace.name, "a migration goes on later");
+                    tracing::debug!(%error, namespace = namespace.name, "migration step failed; will retry");
                     mover.note_trouble(namespace.id, &error).await;
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
@@ -93,7 +93,7 @@ impl SessionMover {
             reached.behind = behind;
         }
         if let Some(next) = migration.next(&reached, now) {
-            tracing::info!(target: "audit", namespace = namespace.name, phase = next.phase.number(), "a migration moves on");
+            tracing::info!(target: "audit", namespace = namespace.name, phase = next.phase.number(), "migration state advanced");
             return self.change(namespace, Some(next)).await;
         }
         if !copies || migration.paused || !reached.is_known_everywhere {
@@ -152,7 +152,7 @@ impl SessionMover {
         let asked = region.members.keys().map(|node| async move {
             let report = match self.ask(*node, &Question::Report { namespace }).await {
                 Ok(Reply::Report(report)) => Ok(report),
-                Ok(_other) => Err("it runs another version".to_owned()),
+                Ok(_other) => Err("the node runs a different version".to_owned()),
                 Err(reason) => Err(reason),
             };
             (*node, report)

@@ -23,8 +23,10 @@ impl SessionMover {
     /// Waits for the writes that are under way at this node, brings both stores in line, and lets nobody write until the node
     /// knows a change after `epoch`.
     pub(crate) async fn hold(&self, namespace: NamespaceId, epoch: u64) -> Result<(), Unavailable> {
-        let busy =
-            || Unavailable::OldStore { reason: "requests take too long there".to_owned(), retry_after_ms: 1_000 };
+        let busy = || Unavailable::OldStore {
+            reason: "timed out waiting for in-flight requests to the old store".to_owned(),
+            retry_after_ms: 1_000,
+        };
         let held = timeout(GATHER_TIMEOUT, self.gate.clone().write_owned()).await.map_err(|_| busy())?;
         // If this fails, the others go on at once.
         timeout(GATHER_TIMEOUT, self.follow_up_all(true)).await.map_err(|_| busy())??;
@@ -58,7 +60,7 @@ impl SessionMover {
         for reply in join_all(asked).await {
             let failed = |reason| Unavailable::OldStore { reason, retry_after_ms: 1_000 };
             if reply.map_err(failed)? != Reply::Held {
-                return Err(failed("a node runs another version".to_owned()));
+                return Err(failed("a node runs a different version".to_owned()));
             }
         }
         Ok(())

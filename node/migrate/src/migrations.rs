@@ -30,16 +30,16 @@ pub enum MigrationError {
     #[error(transparent)]
     Namespace(#[from] RegionRefusal),
     /// The namespace does not move.
-    #[error("the namespace {0} does not move; begin with `sojourn migrate start {0} --url URL`")]
+    #[error("namespace {0} has no migration in progress; start one with `sojourn migrate start {0} --url URL`")]
     None(String),
     /// The namespace moves already.
-    #[error("the namespace {0} moves already; `sojourn migrate status {0}` shows how far it is")]
+    #[error("namespace {0} already has a migration in progress; see `sojourn migrate status {0}`")]
     Begun(String),
     /// The namespace has sessions that its clients would no longer see.
     #[error(
-        "the namespace {name} has {sessions} sessions of its own, which the old store does not know: take another namespace; if a \
-         migration that was taken back has left them, remove them with FLUSHALL; or, to move from here to that store, begin with \
-         --phase 5 and roll back"
+        "namespace {name} is not empty: it has {sessions} sessions. Use another namespace, or run FLUSHALL if they are \
+         left over from a rolled-back migration. To migrate from Sojourn to that store, start with --phase 5 and roll \
+         back"
     )]
     NotEmpty {
         /// Its name.
@@ -59,10 +59,10 @@ pub enum MigrationError {
         reason: String,
     },
     /// Users would be logged out, or could not log in.
-    #[error("nothing was begun. {} (--force begins all the same.)", .0.join(" "))]
+    #[error("migration not started. {} (Use --force to start anyway.)", .0.join(" "))]
     Obstacles(Vec<String>),
     /// The next phase cannot begin yet.
-    #[error("the next phase cannot begin yet: {0}")]
+    #[error("cannot advance to the next phase yet: {0}")]
     Blocked(String),
     /// There is no such phase, or the migration cannot go there.
     #[error("{0}")]
@@ -124,7 +124,7 @@ impl MigrationStatus {
     }
 }
 
-const OVERTAKEN: &str = "the phase has changed meanwhile: look at it again";
+const OVERTAKEN: &str = "the phase was changed concurrently: check `sojourn migrate status`, then try again";
 
 /// For how long a request waits for a comparison of all sessions, which goes on afterwards.
 const COMPARISON_WAIT: Duration = Duration::from_secs(7);
@@ -286,7 +286,11 @@ impl Migrations {
         self.insist(name, |namespace, migration| async move {
             let phase = migration.phase.number();
             let returning = to.or_else(|| Phase::of(phase - 1)).and_then(|target| migration.returning(target));
-            let no_such = || MigrationError::Phase(format!("the migration is in phase {phase}: name an earlier one"));
+            let no_such = || {
+                MigrationError::Phase(format!(
+                    "the migration is in phase {phase} and can only roll back to an earlier phase"
+                ))
+            };
             let returning = returning.ok_or_else(no_such)?;
             if migration.phase == Phase::Alone && returning.returns() {
                 self.check_way_back(&namespace)?;
@@ -319,7 +323,9 @@ impl Migrations {
     pub async fn verify(&self, name: &str, count: u64) -> Result<MigrationStatus, MigrationError> {
         let (namespace, migration) = self.migration(name)?;
         if ![Phase::Copied, Phase::Switched].contains(&migration.phase) {
-            return Err(MigrationError::Phase("only in phases 3 and 4 do both stores have all sessions".to_owned()));
+            return Err(MigrationError::Phase(
+                "verification is possible only in phases 3 and 4, when both stores hold all sessions".to_owned(),
+            ));
         }
         if count == u64::MAX {
             if migration.is_copied {
@@ -353,8 +359,8 @@ impl Migrations {
         let (namespace, migration) = self.migration(name)?;
         if migration.returns() || ![Phase::Relayed, Phase::Alone].contains(&migration.phase) {
             return Err(MigrationError::Phase(format!(
-                "the migration is in phase {}, where both stores are needed: go on to phase 5 with `sojourn migrate advance {name}`, or \
-                 back with `sojourn migrate rollback {name} --to 1`",
+                "cannot finish the migration in phase {}, which needs both stores: advance to phase 5 with `sojourn \
+                 migrate advance {name}`, or roll back with `sojourn migrate rollback {name} --to 1`",
                 migration.phase.number()
             )));
         }

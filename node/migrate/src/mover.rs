@@ -88,7 +88,8 @@ impl SessionMover {
         match found {
             Found::Session(session) if session.kind == Kind::List && self.node.written_format() < LISTS_SINCE => {
                 Found::Unreadable(
-                    "it is a list, which nodes of an earlier build do not know: run `sojourn cluster upgrade finalize`"
+                    "the value is a list, which the region's data format does not support yet: run `sojourn cluster \
+                     upgrade finalize`"
                         .to_owned(),
                 )
             }
@@ -147,7 +148,9 @@ impl Mover for SessionMover {
         Box::pin(async move {
             let reply = match decode_all::<Question>(&question) {
                 Ok(question) => self.reply(question).await,
-                Err(error) => Reply::Failed(format!("another version asks: {error}")),
+                Err(error) => {
+                    Reply::Failed(format!("cannot decode a request from a node that runs a different version: {error}"))
+                }
             };
             encode(&reply)
         })

@@ -107,10 +107,10 @@ impl OldStore {
     /// What decides which sessions the store shows.
     pub fn selection(&self) -> &'static str {
         match self.settings.scheme().as_str() {
-            "file" => "the directory and extension",
+            "file" => "the directory and --extension",
             "mongodb" | "mongodb+srv" | "sqlite" => "table",
-            "postgres" | "postgresql" | "mysql" | "mariadb" => "table and time_zone",
-            _redis => "prefix and the number of the database",
+            "postgres" | "postgresql" | "mysql" | "mariadb" => "--table and --time-zone",
+            _redis => "--prefix and the database number",
         }
     }
 
@@ -201,13 +201,13 @@ impl OldStore {
     pub async fn trouble(&self) -> Option<String> {
         let answer = tokio::time::timeout(ASKED_WITHIN, self.ping()).await;
         let mut failed_save = self.failed_save.lock();
-        let late = |_| Err(StoreError::Away(format!("no answer within {ASKED_WITHIN:?}")));
+        let late = |_| Err(StoreError::Away(format!("timed out after {ASKED_WITHIN:?}")));
         if let Err(error) = answer.unwrap_or_else(late) {
             *failed_save = None;
             return Some(error.to_string());
         }
         let (at, error) = failed_save.as_ref().filter(|(at, _)| at.elapsed() < FAILED_SAVE_COUNTS)?;
-        Some(format!("the last save there failed, {} s ago: {error}", at.elapsed().as_secs()))
+        Some(format!("the last write to the old store failed {} s ago: {error}", at.elapsed().as_secs()))
     }
 }
 
@@ -234,13 +234,13 @@ mod tests {
     async fn a_store_that_refuses_is_in_trouble_too() {
         let store = |url: String| OldStore::new(&[("url".to_owned(), url)].into()).expect("valid settings");
         let trouble = store("file:/there/is/no/such/directory".to_owned()).trouble().await;
-        assert!(trouble.as_ref().is_some_and(|trouble| trouble.contains("not laid out")), "{trouble:?}");
+        assert!(trouble.as_ref().is_some_and(|trouble| trouble.contains("not set up")), "{trouble:?}");
 
         let store = store(format!("file:{}", std::env::temp_dir().display()));
         assert_eq!(store.trouble().await, None);
         store.save(b"id", &StoredSession::value(*b"no JSON", None)).await.expect_err("refused");
         let trouble = store.trouble().await;
-        assert!(trouble.as_ref().is_some_and(|trouble| trouble.starts_with("the last save")), "{trouble:?}");
+        assert!(trouble.as_ref().is_some_and(|trouble| trouble.starts_with("the last write")), "{trouble:?}");
     }
 
     #[test]

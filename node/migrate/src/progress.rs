@@ -123,7 +123,7 @@ impl SessionMover {
         let op = Op::HashSet { fields: Fields::from_pairs([(FALLBACK.into(), now.into())]), only_new: false };
         // The gate to phase 5 would open early if this were lost, so it is waited for.
         if let Err(error) = self.write_progress("fallback", key.namespace(), op).await {
-            tracing::warn!(%error, "it was not noted that a session was in the old store only");
+            tracing::warn!(%error, "failed to record that a session was found only in the old store");
         }
     }
 
@@ -136,7 +136,11 @@ impl SessionMover {
 
     pub(crate) async fn note_refused(&self, key: &Key, reason: &str) -> Result<(), Unavailable> {
         let session = self.node.region().mint_key.pseudonym(key.namespace(), key.id());
-        tracing::warn!(session, reason, "the old store does not take a session, which ends if the migration goes back");
+        tracing::warn!(
+            session,
+            reason,
+            "the old store rejected a session, which will be lost if the migration is rolled back"
+        );
         let fields = Fields::from_slices(vec![(session.as_bytes(), reason.as_bytes())]);
         self.write_progress(REFUSED, key.namespace(), Op::HashSet { fields, only_new: false }).await
     }

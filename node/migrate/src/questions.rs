@@ -141,8 +141,8 @@ impl SessionMover {
         match answer.map(|bytes| decode_all::<Reply>(&bytes)) {
             Some(Ok(Reply::Failed(reason))) => Err(reason),
             Some(Ok(reply)) => Ok(reply),
-            Some(Err(error)) => Err(format!("it runs another version: {error}")),
-            None => Err("it does not answer".to_owned()),
+            Some(Err(error)) => Err(format!("the node runs a different version: {error}")),
+            None => Err("the node is not responding".to_owned()),
         }
     }
 }

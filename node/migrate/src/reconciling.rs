@@ -198,7 +198,7 @@ impl SessionMover {
             let moves = |namespace: &Namespace| namespace.policy.moving.migration.is_some();
             let any_moves = now.node.region().namespaces.values().any(moves);
             if any_moves && let Err(error) = now.follow_up_all(false).await {
-                tracing::debug!(%error, "sessions that the other store lacks are written there later");
+                tracing::debug!(%error, "failed to write pending sessions to the old store; will retry");
             }
         }
     }

@@ -134,7 +134,8 @@ impl Survey {
             self.judge_sessions();
             self.status.obstacles.extend(self.too_large(namespace));
         } else if sessions > 0 {
-            let warning = format!("Going back removes those of its {sessions} sessions that Sojourn does not have.");
+            let warning =
+                format!("The old store has {sessions} sessions; a rollback deletes those that are not in Sojourn.");
             self.status.warnings.push(warning);
         }
         self.status
@@ -145,32 +146,34 @@ impl Survey {
         let (selection, reason) = (self.store.selection(), &self.reason);
         match (&self.health.others, *sessions + *readable + *unreadable) {
             (None, 0) => warnings.push(format!(
-                "No live session is there. If users are logged in, compare {selection} with the application's settings."
+                "The old store has no live sessions. If users are logged in, check {selection} against the \
+                 application's settings."
             )),
             (Some(others), 0) => obstacles.push(format!(
-                "No key has this prefix, but there are others: {others}. Name the application's with prefix."
+                "No key has this prefix, but other keys exist: {others}. Set --prefix to the application's prefix."
             )),
             (Some(others), _) => warnings.push(format!(
-                "It has other keys too: {others}. They do not move, and look empty through Sojourn. Keep the application's \
-                 connections for them at the old store, or move all keys with an empty prefix."
+                "The old store also has other keys: {others}. They are not migrated and read as missing through \
+                 Sojourn. Keep the connections that use them on the old store, or migrate all keys with an empty \
+                 --prefix."
             )),
             (None, _) => {}
         }
         if *unreadable > 0 {
             let list = if *unreadable > *readable { &mut *obstacles } else { &mut *warnings };
-            list.push(format!("{unreadable} entries cannot be read, and would stay behind. The last one: {reason}."));
+            list.push(format!("{unreadable} entries are unreadable and would not be migrated. Last error: {reason}."));
         }
         if self.store.is_of_express() && *readable > 0 && self.objects == 0 {
             obstacles.push(
-                "No session there is a JSON object, as those of Express are. Other libraries encode a session differently in \
-                 Redis, so nobody would be logged in."
+                "No session in the old store is a JSON object, as Express sessions are. Other libraries encode \
+                 sessions differently in Redis, so all users would be logged out."
                     .to_owned(),
             );
         }
         if self.store.is_of_express() && *readable > 0 && self.hashed == *readable {
             warnings.push(
-                "All ids look like hashes. If the application makes them with transformId, it has to ask Sojourn for the \
-                 transformed ids as well, or nobody is found."
+                "All ids look like hashes. If the application uses transformId, it must send the transformed ids to \
+                 Sojourn too, or no session will be found."
                     .to_owned(),
             );
         }
@@ -181,14 +184,15 @@ impl Survey {
         let largest = self.status.largest_bytes;
         if self.unsendable > 0 {
             return Some(format!(
-                "{} sessions have a value above 1 MiB, which no setting lets a client save; the largest has {largest} bytes. Make \
-                 them smaller first.",
+                "{} sessions have a value above the hard limit of 1 MiB, so clients could not save them; the largest \
+                 is {largest} bytes. Shrink them first.",
                 self.unsendable
             ));
         }
         let Namespace { name, policy, .. } = namespace.filter(|namespace| largest > namespace.policy.size_bytes_max)?;
         Some(format!(
-            "The largest session has {largest} bytes, and {name} saves none above {}: sojourn namespace set {name} --size-max {}MiB",
+            "The largest session is {largest} bytes, but namespace {name} has a size limit of {} bytes. Raise it: \
+             sojourn namespace set {name} --size-max {}MiB",
             policy.size_bytes_max,
             (2 * largest).div_ceil(MIB)
         ))

@@ -33,7 +33,9 @@ impl Migrations {
         let Some(name) = name else { return self.survey(None, store, phase).await };
         let ready = self.ready(name, phase).await;
         let mut found = self.survey(ready.as_ref().ok(), store, phase).await?;
-        found.obstacles.extend(ready.err().map(|error| format!("No migration can begin there: {error}.")));
+        found
+            .obstacles
+            .extend(ready.err().map(|error| format!("Cannot start a migration in this namespace: {error}.")));
         Ok(found)
     }
 
@@ -53,20 +55,24 @@ impl Migrations {
         let node = region.members.get(&this_node).map_or_else(String::new, |member| member.name.clone());
         let survey = survey.map_err(|error| MigrationError::Store { node, reason: error.to_string() })?;
         if namespace.is_some_and(|namespace| survey.health.namespace == Some((region.world, namespace.id.0))) {
-            let reason =
-                "it leads to this very namespace: name the store that the application has used so far".to_owned();
+            let reason = "the URL points to this namespace itself: specify the store that the application has used \
+                          until now"
+                .to_owned();
             return Err(MigrationError::Setting(StoreError::Setting { setting: "url".to_owned(), reason }));
         }
         let mut found = survey.judge(namespace, phase);
         for (node, reply) in replies {
             match reply {
                 Ok(Reply::Checked(checked)) if checked.readable == 0 && checked.unreadable > found.unreadable => {
-                    found
-                        .obstacles
-                        .push(format!("Node {node} can read no session there: compare its secret with the others'."));
+                    found.obstacles.push(format!(
+                        "Node {node} cannot read any session in the old store: check that it has the same secret as \
+                         the other nodes."
+                    ));
                 }
                 Ok(Reply::Checked(_)) => {}
-                Ok(_other) => return Err(MigrationError::Store { node, reason: "it runs another version".to_owned() }),
+                Ok(_other) => {
+                    return Err(MigrationError::Store { node, reason: "the node runs a different version".to_owned() });
+                }
                 Err(reason) => return Err(MigrationError::Store { node, reason }),
             }
         }
@@ -77,8 +83,9 @@ impl Migrations {
     pub(super) fn check_way_back(&self, namespace: &Namespace) -> Result<(), MigrationError> {
         let Some(_partial) = Horizon::of(&self.0.node, namespace.id) else { return Ok(()) };
         Err(MigrationError::Phase(format!(
-            "sessions of {0} stay in their areas, so the other store would get those of one area only, and the others would be lost; \
-             if all may go there, run `sojourn namespace set {0} --stay anywhere`, and wait until it is done",
+            "namespace {0} uses data residency, so the other store would receive only one area's sessions and the rest \
+             would be lost; if they may all leave their areas, run `sojourn namespace set {0} --stay anywhere` and \
+             wait for it to complete",
             namespace.name
         )))
     }
@@ -91,7 +98,7 @@ impl Migrations {
         }
         if ![Phase::Relayed, Phase::Alone].contains(&phase) {
             return Err(MigrationError::Phase(
-                "a migration begins in phase 1, or in phase 5 to leave Sojourn".to_owned(),
+                "a migration must start in phase 1, or in phase 5 to migrate away from Sojourn".to_owned(),
             ));
         }
         if phase == Phase::Alone {
@@ -99,15 +106,15 @@ impl Migrations {
         }
         if namespace.policy.refuses_abroad() {
             return Err(MigrationError::Phase(format!(
-                "requests of other areas have to reach this region until the migration has ended: run `sojourn namespace set {name} \
-                 --abroad forward` first"
+                "requests from other areas must be forwarded to this region during the migration: run `sojourn \
+                 namespace set {name} --abroad forward` first"
             )));
         }
         // Whether they are on now is checked where the change is agreed on.
         if namespace.policy.envelope.is_used && !self.0.node.is_resealed().await {
             return Err(MigrationError::Phase(
-                "some sessions are still compressed or encrypted, which the other store would not understand: turn `compress` and `seal` off, \
-                 and wait until `sojourn keys show` says that nothing is left to do"
+                "some sessions are still compressed or encrypted, and the other store could not read them: turn \
+                 `compress` and `seal` off, and wait until `sojourn keys show` reports completion"
                     .to_owned(),
             ));
         }
