@@ -92,7 +92,7 @@ impl ClientStream {
                     match ready!(greeting.as_mut().poll(cx)).unwrap_or_else(|late| Err(late.into())) {
                         Ok(stream) => State::Secured(Box::new(stream)),
                         Err(error) => {
-                            tracing::debug!(%error, "a client's TLS handshake failed");
+                            tracing::debug!(%error, "client TLS handshake failed");
                             self.state = State::Refused;
                             return Poll::Ready(Err(error));
                         }
@@ -135,9 +135,9 @@ async fn refuse(mut stream: TcpStream, protocol: Protocol) {
 /// What a client is told that needs TLS and does not speak it.
 fn refusal(protocol: Protocol) -> &'static [u8] {
     match protocol {
-        Protocol::Redis => b"-ERR this port speaks TLS with other machines: use rediss:// in place of redis://\r\n",
+        Protocol::Redis => b"-ERR this port requires TLS for remote clients: use rediss:// instead of redis://\r\n",
         Protocol::Http => {
-            b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: text/plain\r\n\r\nThis port speaks TLS with other machines: use https://\n"
+            b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: text/plain\r\n\r\nThis port requires TLS for remote clients: use https://\n"
         }
         // A client of HTTP/2 understands no text.
         Protocol::Grpc => b"",

@@ -34,7 +34,8 @@ impl ConnectionLimits {
     pub fn of(open_files_max: u64) -> anyhow::Result<Self> {
         ensure!(
             open_files_max >= OPEN_FILES_MIN,
-            "this process may open only {open_files_max} files: allow it 4096 or more, with `ulimit -n` or `LimitNOFILE=`"
+            "the open file limit of {open_files_max} is too low: raise it to 4096 or more with `ulimit -n` or \
+             `LimitNOFILE=`"
         );
         let left = open_files_max - OWN_FILES.min(open_files_max / 2);
         let http = (left / 16).min(HTTP_MAX);
@@ -62,6 +63,6 @@ mod tests {
             ConnectionLimits { resp: 20_000, grpc: 15_872, http: 1_024 }
         );
         let few = ConnectionLimits::of(255).expect_err("too few").to_string();
-        assert!(few.contains("255 files") && few.contains("LimitNOFILE"), "{few}");
+        assert!(few.contains("open file limit of 255") && few.contains("LimitNOFILE"), "{few}");
     }
 }

@@ -84,7 +84,7 @@ impl Connections {
                         }
                     };
                     if let Err(error) = stream.set_nodelay(true) {
-                        tracing::debug!(%error, "cannot tune a connection");
+                        tracing::debug!(%error, "cannot set TCP_NODELAY on a connection");
                     }
                     let peer = Peer { address, visitors: Visitors::default() };
                     let stream = ClientStream::new(stream, address, tls.as_ref());
@@ -93,7 +93,7 @@ impl Connections {
                     return Some((connection, peer));
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection; raise the limit of open files if it says so");
+                    tracing::warn!(%error, "cannot accept a connection; if there are too many open files, raise the limit");
                     sleep(ACCEPT_PAUSE).await;
                 }
             }

@@ -43,8 +43,8 @@ fn message(protocol: Protocol, reason: &str) -> Vec<u8> {
     match protocol {
         Protocol::Redis => format!("-ERR {reason}\r\n").into_bytes(),
         Protocol::Http => {
-            let body =
-                serde_json::json!({ "error": reason, "mend": "close some of them, or raise the limit" }).to_string();
+            let body = serde_json::json!({ "error": reason, "mend": "close some connections, or raise the limit" })
+                .to_string();
             let head = "HTTP/1.1 429 Too Many Requests\r\nconnection: close\r\ncontent-type: application/json\r\n";
             format!("{head}content-length: {}\r\n\r\n{body}", body.len()).into_bytes()
         }

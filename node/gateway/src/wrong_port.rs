@@ -8,5 +8,5 @@ pub fn wrong_port(backend: &dyn Backend, clients: &str) -> String {
     let topology = backend.topology();
     let address = topology.region.members.get(&topology.this_node).map_or("", |member| &member.addresses.grpc);
     let port = address.rsplit(':').next().unwrap_or_default();
-    format!("{WRONG_PORT}, but for {clients}: this node takes gRPC at port {port}")
+    format!("{WRONG_PORT}, but for {clients}: this node's gRPC port is {port}")
 }

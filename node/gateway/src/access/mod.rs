@@ -76,10 +76,10 @@ pub struct Caller {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotLoggedIn {
     /// The name or the secret is wrong, or the token has ended.
-    #[error("the user name or the password is wrong, or the token has ended")]
+    #[error("invalid user name or password, or expired token")]
     Wrong,
     /// Too many logins from this address have failed.
-    #[error("too many logins from this address have failed: try again in a minute")]
+    #[error("too many failed logins from this address: try again in a minute")]
     TooMany,
 }
 
@@ -127,7 +127,8 @@ impl Gatekeeper {
         connections: Arc<OpenConnections>,
         on_refused: impl Fn(Refused) + Send + Sync + 'static,
     ) -> Self {
-        let options = Opts::new("logins_refused_total", "Logins that were refused, mostly for a wrong password.");
+        let options =
+            Opts::new("logins_refused_total", "Rejected login attempts, usually because of a wrong password.");
         // The name and the label are valid, so this cannot fail.
         #[allow(clippy::expect_used)]
         let refused = IntCounterVec::new(options, &["protocol"]).expect("a valid metric");

@@ -11,7 +11,7 @@ use std::{collections::HashMap, hash::Hash, net::IpAddr, sync::Arc};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TooManyConnections {
     /// Its address has as many as it may have.
-    #[error("{address} has as many connections to this port as `limits.address_connections_max` allows: {most}")]
+    #[error("{address} has reached its limit of {most} connections to this port (`limits.address_connections_max`)")]
     OfAddress {
         /// The address; of IPv6 the network.
         address: IpAddr,
@@ -20,7 +20,7 @@ pub enum TooManyConnections {
     },
     /// Its user has as many as permitted.
     #[error(
-        "the user {user} has as many connections to this node as `sojourn user set {user} --connections` allows: {most}"
+        "user {user} has reached the limit of {most} connections to this node (`sojourn user set {user} --connections`)"
     )]
     OfUser {
         /// The user's name.
@@ -48,7 +48,8 @@ impl OpenConnections {
     /// Lets each address have `address_max` connections to each port: any number if that is 0, and half of what the port
     /// takes if it is not given.
     pub fn new(address_max: Option<usize>) -> Self {
-        let options = Opts::new("connections_refused_total", "Connections beyond the limit of an address or a user.");
+        let options =
+            Opts::new("connections_refused_total", "Connections rejected by a per-address or per-user limit.");
         // The name and the labels are valid, so this cannot fail.
         #[allow(clippy::expect_used)]
         let refused = IntCounterVec::new(options, &["protocol", "limit"]).expect("a valid metric");
@@ -181,7 +182,7 @@ mod tests {
         let held = [open.of_address(here, REDIS), open.of_address(here, REDIS)];
         assert!(held.iter().all(Result::is_ok));
         let refused = open.of_address(here, REDIS).err().map(|error| error.to_string()).unwrap_or_default();
-        assert!(refused.starts_with("10.0.0.1 has as many") && refused.ends_with(": 2"), "{refused}");
+        assert!(refused.starts_with("10.0.0.1 has reached its limit of 2 connections"), "{refused}");
         assert!(open.of_address(there, REDIS).is_ok() && open.of_address(here, (Protocol::Http, 4)).is_ok());
         drop(held);
         assert!(open.of_address(here, REDIS).is_ok());

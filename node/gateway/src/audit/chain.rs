@@ -176,7 +176,7 @@ impl Chain {
         for path in self.outdated.drain(..) {
             // What stays is chosen again for the next file.
             if let Err(error) = self.env.disk.remove(&path) {
-                tracing::warn!(file = %path.display(), %error, "an old file of the audit log cannot be removed");
+                tracing::warn!(file = %path.display(), %error, "cannot delete an old audit log file");
             }
         }
     }
@@ -221,14 +221,15 @@ fn tail(file: &dyn DiskFile, path: &Path) -> io::Result<Tail> {
         whole = begin;
     }
     if from > 0 {
-        let error = format!("{} ends with something else than lines: move it elsewhere", path.display());
+        let error =
+            format!("{} does not end with valid audit records: move it out of the audit directory", path.display());
         return Err(io::Error::new(io::ErrorKind::InvalidData, error));
     }
     Ok(Tail { bytes: 0, end: None, torn: bytes })
 }
 
 fn mended(path: &Path, torn: &[u8]) -> Entry {
-    tracing::warn!(file = %path.display(), bytes = torn.len(), "the audit log ended within a line, which is cut off");
+    tracing::warn!(file = %path.display(), bytes = torn.len(), "truncating an incomplete last line of the audit log");
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let target = [("file", name), ("bytes", torn.len().to_string()), ("text", escape(torn))];
     Entry::own(MEND, target.map(|(kind, name)| (kind.to_owned(), name)).into())

@@ -44,10 +44,10 @@ const QUEUE_MAX: usize = 1_024;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuditError {
     /// There is no room.
-    #[error("the disk is full on which {0} records what administrators do")]
+    #[error("cannot write the audit log in {0}: the disk is full")]
     Full(PathBuf),
     /// The disk or the file system failed.
-    #[error("the audit log in {directory} cannot be used: {reason}")]
+    #[error("cannot access the audit log in {directory}: {reason}")]
     Disk {
         /// The log's directory.
         directory: PathBuf,
@@ -55,7 +55,7 @@ pub enum AuditError {
         reason: String,
     },
     /// The log was closed.
-    #[error("the node is stopping and records nothing more")]
+    #[error("the audit log is closed because the node is shutting down")]
     Closed,
 }
 
@@ -70,9 +70,13 @@ impl AuditError {
     /// What to do about it.
     pub fn mend(&self) -> &'static str {
         match self {
-            Self::Full(_) => "make room on that disk, then ask again; sessions are served meanwhile",
-            Self::Disk { .. } => "mend that directory, then ask again; sessions are served meanwhile",
-            Self::Closed => "ask another node",
+            Self::Full(_) => {
+                "free space on that disk, then try again; session requests are not blocked by the audit log"
+            }
+            Self::Disk { .. } => {
+                "fix the directory or its disk, then try again; session requests are not blocked by the audit log"
+            }
+            Self::Closed => "use another node",
         }
     }
 }
@@ -136,7 +140,7 @@ impl Audit {
     pub fn conclude(&self, begun: u64, entry: Entry) {
         let draft = Draft { begun: Some(begun), ..Draft::once(entry) };
         if self.0.jobs.try_send(Job::Write(draft, None)).is_err() {
-            tracing::warn!(begun, "the audit log is busy or closed: it does not say how an action ended");
+            tracing::warn!(begun, "outcome of an action not recorded: the audit log is overloaded or closed");
         }
     }
 

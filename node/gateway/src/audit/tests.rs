@@ -169,12 +169,12 @@ async fn whoever_changes_a_line_or_takes_one_away_is_found_out() {
     let text = String::from_utf8(whole.clone()).expect("text");
     let lines: Vec<&str> = text.split_inclusive('\n').collect();
     for (damaged, flaw) in [
-        (text.replace("bob", "bop"), ":3: line 2 was changed"),
-        (text.replace("eve", "eva"), "line 3 was changed"),
+        (text.replace("bob", "bop"), ":3: line 2 was modified"),
+        (text.replace("eve", "eva"), "line 3 was modified"),
         ([lines[0], lines[2]].concat(), ":2: line 3 follows line 1"),
-        ([lines[0], lines[1]].concat(), "the lines after 2 are missing: the node has written 3"),
+        ([lines[0], lines[1]].concat(), "the lines after 2 are missing: the node has written up to line 3"),
         ([lines[1], lines[2]].concat(), "the lines before 2 are missing"),
-        ([lines[0], "hello\n", lines[1], lines[2]].concat(), ":2: this is no line"),
+        ([lines[0], "hello\n", lines[1], lines[2]].concat(), ":2: the line is not a valid audit record"),
     ] {
         node.disk.tamper(&file, |bytes| *bytes = damaged.clone().into_bytes()).expect("a file");
         let found = node.flaw().await.expect("a flaw");
@@ -205,7 +205,7 @@ async fn the_oldest_lines_make_room_and_the_log_says_so() {
     let report = node.log.verify().await.expect("a report");
     assert!(report.first > 100 && report.flaw.is_none() && report.is_begin_known, "{report:?}");
     node.disk.remove(&node.files()[0]).expect("removed");
-    assert!(node.flaw().await.is_some_and(|flaw| flaw.contains("the log has not removed them")));
+    assert!(node.flaw().await.is_some_and(|flaw| flaw.contains("were not deleted by log retention")));
 }
 
 #[tokio::test]

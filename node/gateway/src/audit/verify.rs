@@ -15,13 +15,13 @@ use std::{io, path::Path};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Flaw {
     /// It does not end with a line feed.
-    #[error("the line is cut off")]
+    #[error("the line is truncated")]
     CutOff,
     /// It is something else.
-    #[error("this is no line of an audit log")]
+    #[error("the line is not a valid audit record")]
     Unreadable,
     /// Its number does not follow.
-    #[error("line {found} follows line {last}: lines are missing, or were put in")]
+    #[error("line {found} follows line {last}: lines were removed or inserted")]
     Order {
         /// The number of the line before.
         last: u64,
@@ -29,7 +29,7 @@ pub enum Flaw {
         found: u64,
     },
     /// The line before it has another hash than it says.
-    #[error("line {0} was changed after it had been written")]
+    #[error("line {0} was modified after it was written")]
     Changed(u64),
 }
 
@@ -125,11 +125,11 @@ pub fn verify(disk: &dyn Disk, directory: &Path, end: impl Fn() -> Option<Link>)
         }
         let report = checker.report();
         let flaw = if report.last != end.number {
-            Some(format!("the lines after {} are missing: the node has written {}", report.last, end.number))
+            Some(format!("the lines after {} are missing: the node has written up to line {}", report.last, end.number))
         } else if report.hash != end.hash {
             Some(Flaw::Changed(report.last).to_string())
         } else if !report.is_begin_known {
-            Some(format!("the lines before {} are missing, and the log has not removed them", report.first))
+            Some(format!("the lines before {} are missing, and were not deleted by log retention", report.first))
         } else {
             None
         };

@@ -72,9 +72,9 @@ impl Writer {
     async fn write(&mut self, drafts: Vec<Draft>) -> Result<Vec<u64>, AuditError> {
         let written = self.append(&drafts).await;
         match &written {
-            Ok(_) if std::mem::take(&mut self.is_failing) => tracing::info!("the audit log is written again"),
+            Ok(_) if std::mem::take(&mut self.is_failing) => tracing::info!("audit log is writable again"),
             Err(error) if !std::mem::replace(&mut self.is_failing, true) => {
-                tracing::error!(%error, "administration is refused until its actions can be recorded");
+                tracing::error!(%error, "cannot write the audit log; rejecting admin requests until it recovers");
             }
             Ok(_) | Err(_) => {}
         }

@@ -81,7 +81,7 @@ impl Alerts {
                 self.now.push(alert);
             } else {
                 let Finding { kind, about, .. } = &alert.finding;
-                tracing::info!(kind, about, "this is over");
+                tracing::info!(kind, about, "alert resolved");
                 self.past.push_front(Alert { ended_at: self.fading.remove(&key), ..alert });
                 changed = true;
             }

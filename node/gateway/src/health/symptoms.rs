@@ -108,20 +108,20 @@ impl Symptoms {
         let name = |region| name(RegionId(region));
         let failure = self.failure.lock().clone();
         let (cause, why) = match failure {
-            None => (Cause::Other, "their clients got no answer in time".to_owned()),
+            None => (Cause::Other, "the requests timed out".to_owned()),
             Some(Unavailable::NoLeader { shard, .. }) => {
-                (Cause::Leader, format!("shard {shard} has no leader that answers"))
+                (Cause::Leader, format!("shard {shard} has no leader, or its leader is unreachable"))
             }
             Some(Unavailable::HomeAway { region, .. }) => {
-                (Cause::Region, format!("{} keeps their sessions and does not answer", name(region)))
+                (Cause::Region, format!("the primary region {} is unreachable", name(region)))
             }
             Some(Unavailable::NotActing { region, .. }) => {
-                (Cause::Region, format!("nobody may write the sessions of {}", name(region)))
+                (Cause::Region, format!("no region is currently primary for the sessions of {}", name(region)))
             }
             Some(Unavailable::NotCopied { .. }) => {
-                (Cause::Region, "their writes reach fewer other regions than `ack` wants".to_owned())
+                (Cause::Region, "writes were replicated to fewer regions than `ack` requires".to_owned())
             }
-            Some(Unavailable::DiskFull) => (Cause::Disk, "the disks have no room".to_owned()),
+            Some(Unavailable::DiskFull) => (Cause::Disk, "the disks are full".to_owned()),
             Some(Unavailable::OldStore { reason, .. }) => (Cause::OldStore, reason),
             Some(other) => (Cause::Other, other.to_string()),
         };

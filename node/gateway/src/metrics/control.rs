@@ -6,15 +6,20 @@ use sojourn_cluster::{region::RegionNode, world::control::Control};
 /// Measures the control group and the regions in its state.
 pub(super) fn measure(make: &Maker<'_>, control: &Control, node: &RegionNode) -> prometheus::Result<()> {
     make.gauge("control_is_leader", "Whether this node leads the control group.")?.set(control.leads().into());
-    let help = "The version of what the world agrees on, as far as this node knows; 0 for nothing.";
+    let help = "Version of the cluster metadata known to this node; 0 if it has none yet.";
     let version = make.gauge("control_version", help)?;
     let Some(state) = control.watch().borrow().clone() else { return Ok(()) };
     version.set(signed(state.version));
 
-    let epoch = make.gauges("region_epoch", &["region"], "The epoch under which a region's sessions are written.")?;
-    let served = make.gauges("region_served", &["region"], "Whether somebody writes to a region's sessions.")?;
-    let away = make.gauges("region_away", &["region"], "Whether a region was fenced and has not come back.")?;
-    let help = "For how long this node may write a region's sessions if its lease is not renewed. Only where leases are needed.";
+    let epoch = make.gauges(
+        "region_epoch",
+        &["region"],
+        "Current epoch of the home region; it rises whenever the region's primary changes.",
+    )?;
+    let served = make.gauges("region_served", &["region"], "Whether the home region's sessions have a primary.")?;
+    let away = make.gauges("region_away", &["region"], "Whether the region was fenced and has not rejoined.")?;
+    let help = "Time until this node's lease to write the home region's sessions expires. Reported only where leases \
+                are required.";
     let lease = make.numbers("lease_remaining_seconds", &["region"], help)?;
     let (here, ..) = node.identity();
     for region in state.regions.values() {

@@ -78,7 +78,7 @@ impl Metrics {
     pub fn text(&self) -> prometheus::Result<String> {
         let scraped = registry()?;
         let make = Maker(&scraped);
-        let help = "1 for each thing that this node finds unwell; `sojourn doctor` says more.";
+        let help = "1 for each health problem that this node detects; run `sojourn doctor` for details.";
         let findings = make.gauges("finding", &["kind", "severity", "about"], help)?;
         for Alert { finding, .. } in self.alerts.lock().iter().take(FINDINGS_MAX) {
             findings.with_label_values(&[&finding.kind, finding.severity.name(), &finding.about]).set(1);

@@ -29,9 +29,9 @@ pub struct Totals {
 
 impl Totals {
     pub fn new(make: &Maker<'_>) -> prometheus::Result<Self> {
-        let help = "Sessions that were created while this node led their shard, of those whose home is this region.";
+        let help = "Sessions created with this region as their home, counted while this node led their shard.";
         Ok(Self {
-            cpu_seconds: make.seconds("process_cpu_seconds_total", "Processor time in user and system mode.")?,
+            cpu_seconds: make.seconds("process_cpu_seconds_total", "Total user and system CPU time, in seconds.")?,
             created: make.counters("sessions_created_total", &["namespace"], help)?,
             created_before: Mutex::default(),
         })
@@ -59,7 +59,7 @@ impl Totals {
 pub fn measure(make: &Maker<'_>, totals: &Totals, node: Option<&RegionNode>) -> prometheus::Result<()> {
     let process = Process::read();
     totals.add(&process, node);
-    make.gauge("process_resident_memory_bytes", "Resident memory.")?.set(signed(process.memory_bytes));
+    make.gauge("process_resident_memory_bytes", "Resident memory size, in bytes.")?.set(signed(process.memory_bytes));
     make.gauge("process_open_fds", "Open files and sockets.")?.set(signed(process.open_files));
     make.gauge("process_threads", "Threads.")?.set(signed(process.threads));
 
@@ -79,47 +79,57 @@ fn state(make: &Maker<'_>, node: Option<&RegionNode>, status: Option<&NodeStatus
     make.gauge("ready", "Whether the node can serve sessions.")?.set(is_ready.into());
 
     let busy = f64::from(status.and_then(|status| status.busy_permille).unwrap_or(0)) / 1_000.0;
-    make.number("node_busy_ratio", "Share of its processors that the node used in the last minute.")?.set(busy);
+    make.number("node_busy_ratio", "Fraction of its CPU capacity that the node used in the last minute.")?.set(busy);
 
     let ahead_ms = status.and_then(|status| status.clock_ahead_ms).unwrap_or(0);
-    let help = "How far the clock is ahead of the other nodes' clocks, or behind if negative. A node that is more than \
-                a second off leads nothing.";
+    let help = "Clock offset from the other nodes; positive if ahead. A node that is more than one second off does not \
+                lead any group.";
     make.number("clock_ahead_seconds", help)?.set(ahead_ms as f64 / 1_000.0);
 
     let nodes = signed(node.map_or(0, |node| node.region().members.len() as u64));
-    make.gauge("region_nodes", "How many nodes the region has, those that are down included.")?.set(nodes);
+    make.gauge("region_nodes", "Nodes in the region, including those that are down.")?.set(nodes);
 
     let wanted = status.and_then(|status| status.advice).map_or(0, |advice| advice.wanted);
-    let help = "How many nodes the region should have, told by who leads the system group; 0 by others.";
+    let help = "Recommended number of nodes for the region. Reported by the system group's leader; 0 on other nodes.";
     make.gauge("region_nodes_wanted", help)?.set(wanted.into());
 
     let mended = node.map_or(0, |node| node.repaired_copies().load(Ordering::Relaxed));
-    let help = "Copies of other regions' sessions that differed from what their region has, and were taken anew.";
+    let help = "Remote replicas that had diverged from their primary region and were repaired.";
     make.counter("copies_mended_total", help)?.inc_by(mended);
     Ok(())
 }
 
 fn log(make: &Maker<'_>, log: &LogStatistics, room: LogFigures) -> prometheus::Result<()> {
-    make.counter("log_syncs_total", "Syncs of the log; each made one batch durable.")?.inc_by(log.syncs_total);
-    make.seconds("log_sync_seconds_total", "Time spent in syncs.")?.inc_by(log.sync_time_total.as_secs_f64());
-    make.number("log_sync_seconds_max", "The longest sync since the start.")?.set(log.sync_time_max.as_secs_f64());
-    make.counter("log_records_total", "Records made durable.")?.inc_by(log.records_total);
-    make.counter("log_entries_total", "Raft entries made durable.")?.inc_by(log.entries_total);
-    make.counter("log_written_bytes_total", "Bytes written to the log.")?.inc_by(log.bytes_total);
-    make.gauge("log_segments", "Segments that hold records.")?.set(signed(log.segments as u64));
-    make.gauge("log_queue_bytes", "Bytes accepted and not yet durable.")?.set(signed(log.queue_bytes));
-    make.gauge("log_room_bytes", "Bytes that can still be appended.")?.set(signed(room.room_bytes));
-    let help = "Whether the disk or the cap leaves the log no room.";
+    make.counter("log_syncs_total", "Write-ahead log fsyncs; each makes one batch durable.")?.inc_by(log.syncs_total);
+    make.seconds("log_sync_seconds_total", "Total time spent in write-ahead log fsyncs.")?
+        .inc_by(log.sync_time_total.as_secs_f64());
+    make.number("log_sync_seconds_max", "Longest write-ahead log fsync since the node started.")?
+        .set(log.sync_time_max.as_secs_f64());
+    make.counter("log_records_total", "Records synced to the write-ahead log.")?.inc_by(log.records_total);
+    make.counter("log_entries_total", "Raft entries synced to the write-ahead log.")?.inc_by(log.entries_total);
+    make.counter("log_written_bytes_total", "Bytes written to the write-ahead log.")?.inc_by(log.bytes_total);
+    make.gauge("log_segments", "Write-ahead log segments that hold records.")?.set(signed(log.segments as u64));
+    make.gauge("log_queue_bytes", "Bytes queued for the write-ahead log and not yet synced.")?
+        .set(signed(log.queue_bytes));
+    make.gauge("log_room_bytes", "Bytes that can still be appended to the write-ahead log.")?
+        .set(signed(room.room_bytes));
+    let help = "Whether the write-ahead log cannot grow because the disk is full or limits.log_bytes_max is reached.";
     make.gauge("log_space_refused", help)?.set(room.space_refused.into());
     Ok(())
 }
 
 fn groups(make: &Maker<'_>, status: &NodeStatus) -> prometheus::Result<()> {
     let is_leader = make.gauges("raft_is_leader", &["group"], "Whether this node leads the group.")?;
-    let is_led = make.gauges("raft_has_leader", &["group"], "Whether this node knows a leader that most follow.")?;
-    let term = make.gauges("raft_term", &["group"], "The term.")?;
-    let applied = make.gauges("raft_applied_index", &["group"], "The last entry applied here.")?;
-    let lag = make.gauges("raft_unapplied_entries", &["group"], "Entries here that are not applied yet.")?;
+    let is_led = make.gauges(
+        "raft_has_leader",
+        &["group"],
+        "Whether this node knows a leader of the Raft group that has a quorum.",
+    )?;
+    let term = make.gauges("raft_term", &["group"], "Current Raft term.")?;
+    let applied =
+        make.gauges("raft_applied_index", &["group"], "Index of the last Raft entry applied on this node.")?;
+    let lag =
+        make.gauges("raft_unapplied_entries", &["group"], "Raft entries on this node that are not yet applied.")?;
     for (name, group) in &status.replicas {
         let label = [name.to_string()];
         is_leader.with_label_values(&label).set(i64::from(group.leader == Some(group.node)));
@@ -134,7 +144,7 @@ fn groups(make: &Maker<'_>, status: &NodeStatus) -> prometheus::Result<()> {
 
 fn sessions(make: &Maker<'_>, node: &RegionNode) -> prometheus::Result<()> {
     let topology = node.topology();
-    let help = "The phase, 1 to 5, of namespaces whose sessions move from or to another store.";
+    let help = "Migration phase, 1 to 5, of each namespace that is migrating from or to another store.";
     let phase = make.gauges("migration_phase", &["namespace"], help)?;
     for namespace in topology.region.namespaces.values() {
         if let Some(migration) = &namespace.policy.moving.migration {
@@ -143,9 +153,13 @@ fn sessions(make: &Maker<'_>, node: &RegionNode) -> prometheus::Result<()> {
     }
 
     let count =
-        make.gauges("sessions", &["namespace", "shard"], "Live sessions of the shards that this node leads.")?;
-    let bytes = make.gauges("session_bytes", &["namespace", "shard"], "Their size; the quotient is the average.")?;
-    let help = "Sessions of the shards that this node leads that still have to be written to the other store.";
+        make.gauges("sessions", &["namespace", "shard"], "Live sessions in the shards that this node leads.")?;
+    let bytes = make.gauges(
+        "session_bytes",
+        &["namespace", "shard"],
+        "Total size of the live sessions in the shards that this node leads.",
+    )?;
+    let help = "Sessions waiting to be written to the migration's old store, in the shards that this node leads.";
     let behind = make.gauges("migration_behind_sessions", &["shard"], help)?;
     // Only the shards that this node leads, so that the sum over all nodes counts each session once.
     let led = topology.shards.iter().filter(|(_, place)| place.leader == Some(topology.this_node));
@@ -164,17 +178,18 @@ fn sessions(make: &Maker<'_>, node: &RegionNode) -> prometheus::Result<()> {
 }
 
 fn sealing(make: &Maker<'_>, status: &SealingStatus) -> prometheus::Result<()> {
-    let help = "Sessions of the shards that this node leads that cannot be read without the key, as last counted.";
+    let help = "Sessions encrypted with the key, in the shards that this node leads, as of the last count.";
     let sealed = make.gauges("sealed_sessions", &["key"], help)?;
     for (key, sessions) in &status.sessions {
         sealed.with_label_values(&[key]).set(signed(*sessions));
     }
-    let help =
-        "Sessions of the shards that this node leads that could not be stored in the form that their namespace wants.";
+    let help = "Sessions that could not be converted to their namespace's encryption and compression settings, in the \
+                shards that this node leads.";
     make.gauge("resealing_waiting_sessions", help)?.set(signed(status.waiting));
-    let help = "Whether all sessions of the shards that this node leads are stored as their namespaces want.";
+    let help =
+        "Whether all sessions in the shards that this node leads are stored as their namespace's settings require.";
     make.gauge("resealing_done", help)?.set(status.is_done.into());
-    let help = "Sessions that were stored anew in another form.";
+    let help = "Sessions re-encrypted or otherwise rewritten to match their namespace's settings.";
     make.counter("resealed_sessions_total", help)?.inc_by(status.recast_total);
     Ok(())
 }

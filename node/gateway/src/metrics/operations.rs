@@ -37,10 +37,10 @@ pub struct Operations {
 
 impl Operations {
     pub(super) fn new(make: &Maker<'_>) -> prometheus::Result<Self> {
-        let help = "Operations on sessions that gateways asked for, by kind and result.";
+        let help = "Session operations requested through this node, by operation and result.";
         let counts = make.counters("operations_total", &["operation", "result"], help)?;
-        let help =
-            "How long gateways waited for the region. Operations that a client sent together count once, as the first.";
+        let help = "Latency of session operations at the node that received them. A pipelined batch counts once, under \
+                    its first operation.";
         let options = HistogramOpts::new("operation_seconds", help).buckets(BOUNDS_S.to_vec());
         let times = make.registered(HistogramVec::new(options, &["operation"])?)?;
         Ok(Self {

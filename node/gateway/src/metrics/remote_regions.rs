@@ -28,22 +28,25 @@ impl RemoteSources {
             let known = regions.iter().find(|region| region.id == id);
             known.map_or_else(|| id.0.to_string(), |region| region.name.clone())
         };
-        let help = "The age of a led shard's copies of a region's sessions, by this node's clock: all that was committed before is here.";
+        let help = "Replication lag from the region to a shard that this node leads, by this node's clock. All earlier \
+                    commits have arrived.";
         let lag_seconds = make.numbers("stream_lag_seconds", &["region", "shard"], help)?;
-        let help = "Log entries of a region's shards that a led shard knows of and has not taken in.";
+        let help = "Replication lag from the region to a shard that this node leads, in log entries known but not yet \
+                    applied.";
         let lag_entries = make.gauges("stream_lag_entries", &["region", "shard"], help)?;
         for (shard, Lag { region, age, entries }) in node.stream_lags() {
             let labels = [name(region), shard.0.to_string()];
             lag_seconds.with_label_values(&labels).set(age.as_secs_f64());
             lag_entries.with_label_values(&labels).set(signed(entries));
         }
-        let help = "1 while nodes of a region cannot be reached directly, and are through another.";
+        let help = "1 while the region is not directly reachable and its traffic is relayed through another region.";
         let detours = make.gauges("abroad_detour", &["region", "through"], help)?;
         for (region, through) in self.roster.detours() {
             detours.with_label_values(&[name(region), name(through)]).set(1);
         }
-        let sent = make.counters("abroad_sent_bytes_total", &["region"], "Bytes sent to a region's nodes.")?;
-        let help = "Bytes received from a region's nodes.";
+        let sent =
+            make.counters("abroad_sent_bytes_total", &["region"], "Bytes sent to the nodes of another region.")?;
+        let help = "Bytes received from the nodes of another region.";
         let received = make.counters("abroad_received_bytes_total", &["region"], help)?;
         for (region, Traffic { sent_bytes, received_bytes }) in self.roster.traffic() {
             sent.with_label_values(&[name(region)]).inc_by(sent_bytes);
@@ -54,16 +57,18 @@ impl RemoteSources {
 }
 
 fn tombstones(make: &Maker<'_>, node: &RegionNode) -> prometheus::Result<()> {
-    let help = "Notes of a led shard that sessions are over, which keep them from coming back.";
+    let help = "Tombstones (deletion markers) in a shard that this node leads.";
     let tombstones = make.gauges("tombstones", &["shard"], help)?;
-    let help = "Tombstones of a led shard that were made by this Unix time are known in all regions; 0 if that was never found out.";
+    let help = "Unix time up to which the tombstones of a shard that this node leads have reached all regions; 0 if \
+                never determined.";
     let known_until = make.numbers("tombstones_known_until_seconds", &["shard"], help)?;
     for (shard, Tombs { count, swept, .. }) in node.tombs() {
         let labels = [shard.0.to_string()];
         tombstones.with_label_values(&labels).set(signed(count));
         known_until.with_label_values(&labels).set(Duration::from_millis(swept.through).as_secs_f64());
     }
-    let help = "How often this node tried to find out which tombstones are known in all regions; `left` if one did not answer or was not so far.";
+    let help = "Tombstone garbage collection rounds run by this node. The outcome is `left` if a region was \
+                unreachable or lagging.";
     let sweeps = make.counters("tombstone_sweeps_total", &["outcome"], help)?;
     let CollectionCounts { ended, left } = &**node.tombstone_check_counts();
     for (outcome, count) in [("ended", ended), ("left", left)] {

@@ -24,7 +24,7 @@ pub struct Setting {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingError {
     /// No setting of that name.
-    #[error("no setting `{name}`{}", suggestion.map(|near| format!("; did you mean `{near}`?")).unwrap_or_default())]
+    #[error("unknown setting `{name}`{}", suggestion.map(|near| format!("; did you mean `{near}`?")).unwrap_or_default())]
     Unknown {
         /// The given name.
         name: String,
@@ -32,7 +32,7 @@ pub enum SettingError {
         suggestion: Option<&'static str>,
     },
     /// The value is not accepted.
-    #[error("`{name}` cannot be {value:?}: give {form}")]
+    #[error("invalid value {value:?} for `{name}`: expected {form}")]
     BadValue {
         /// The setting's name.
         name: &'static str,
@@ -107,7 +107,7 @@ mod tests {
         let error = change(&mut policy, "idle_timout", "30m").expect_err("unknown").to_string();
         assert!(error.contains("did you mean `idle_timeout`"), "{error}");
         let error = change(&mut policy, "idle_timeout", "30").expect_err("no unit").to_string();
-        assert!(error.contains("`idle_timeout` cannot be \"30\"") && error.contains("30m"), "{error}");
+        assert!(error.contains("invalid value \"30\" for `idle_timeout`") && error.contains("30m"), "{error}");
         assert_eq!(policy, Policy::default());
     }
 }

@@ -86,7 +86,7 @@ impl SlowOperations {
         if story.is_slow {
             let waits = story.waits.clone();
             let took_ms = millis(took);
-            tracing::debug!(protocol, operation = name, namespace, session, took_ms, ?waits, "an operation was slow");
+            tracing::debug!(protocol, operation = name, namespace, session, took_ms, ?waits, "slow operation");
             let slow = SlowOperation {
                 at: self.backend.now_ms(),
                 took_ms,
