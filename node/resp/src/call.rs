@@ -218,7 +218,11 @@ pub fn check(call: &mut Call<'_>) -> Result<(), Error> {
         // Each step was counted when it came, or with its script.
         if !call.session.runs_steps && !call.server.gate.may_ask(login) {
             let most = login.user.requests_per_s_max;
-            return Err(format!("ERR the user {} may send {most} requests a second to this node", login.name).into());
+            return Err(format!(
+                "ERR rate limit exceeded: user {} may send {most} requests per second to this node",
+                login.name
+            )
+            .into());
         }
     }
     if call.session.is_subscriber_only() && !commands::runs_subscribed(spec) {
@@ -266,7 +270,7 @@ fn queue(call: &mut Call<'_>) -> Planned {
     if transaction.queue.len() >= QUEUED_COMMANDS_MAX || transaction.bytes > QUEUED_BYTES_MAX {
         transaction.broken = true;
         transaction.queue.clear();
-        return Err(Error::new("ERR too many or too large commands in one MULTI"));
+        return Err(Error::new("ERR transaction too large: MULTI has too many commands or too much data"));
     }
     transaction.queue.push(call.args.to_owned());
     call.session.client.details.lock().queued = Some(transaction.queue.len());

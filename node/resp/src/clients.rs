@@ -133,7 +133,7 @@ impl Client {
         if self.waiting_bytes.fetch_add(bytes, Relaxed) + bytes > UNREAD_BYTES_MAX {
             if !self.cut.swap(true, Relaxed) {
                 tracing::warn!(client = self.id, peer = %self.peer, unread_bytes_max = UNREAD_BYTES_MAX,
-                    "cutting a subscriber that does not read what it subscribed to");
+                    "disconnecting a slow subscriber: output buffer limit exceeded");
                 self.kill();
             }
             return false;

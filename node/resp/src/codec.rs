@@ -78,13 +78,13 @@ pub enum ProtocolError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TooLarge {
     /// An argument is longer than [`BULK_BYTES_MAX`]. Contains its length in bytes.
-    #[error("an argument of this command has {0} bytes, and a node takes at most {max}", max = BULK_BYTES_MAX)]
+    #[error("argument too large: {0} bytes exceeds the limit of {max}", max = BULK_BYTES_MAX)]
     Argument(usize),
     /// There are more arguments than [`ARGS_MAX`]. Contains their number.
-    #[error("this command has {0} arguments, and a node takes at most {max}", max = ARGS_MAX)]
+    #[error("too many arguments: {0} exceeds the limit of {max}", max = ARGS_MAX)]
     Arguments(usize),
     /// The request is longer than [`REQUEST_BYTES_MAX`].
-    #[error("this command has more than the {max} bytes that a node takes at once", max = REQUEST_BYTES_MAX)]
+    #[error("command too large: it exceeds the limit of {max} bytes", max = REQUEST_BYTES_MAX)]
     Request,
 }
 

@@ -203,7 +203,7 @@ impl<T> Results<'_, T> {
     }
 }
 
-const UNEXPECTED: Error = Error::new("ERR the region answered something else than was asked; this is a bug of Sojourn");
+const UNEXPECTED: Error = Error::new("ERR the response does not match the request type; this is a bug in Sojourn");
 
 impl Results<'_, Outcome> {
     /// The next outcome of a write.

@@ -118,17 +118,17 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         match end {
             Ok(()) | Err(End::Quietly) => {}
             Err(End::Protocol(error)) => {
-                tracing::debug!(client = self.session.client.id, %error, "a client sent no request");
+                tracing::debug!(client = self.session.client.id, %error, "closing connection: protocol error");
                 self.reply.error(&format!("ERR {error}"));
             }
             Err(End::Broken(error)) => {
-                tracing::debug!(client = self.session.client.id, %error, "a connection broke");
+                tracing::debug!(client = self.session.client.id, %error, "connection failed");
                 return;
             }
             Err(End::TooMuch) => {
                 self.server.stats.cut_unread.add(1);
                 tracing::warn!(client = self.session.client.id, peer = %self.session.client.peer,
-                    reply_bytes_max = REPLY_BYTES_MAX, "cutting a client whose reply would be too large");
+                    reply_bytes_max = REPLY_BYTES_MAX, "disconnecting a client: reply size limit exceeded");
                 return;
             }
         }
@@ -239,7 +239,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             biased;
             () = batch.flush(server, session, reply) => Ok(()),
             took = gives_up => {
-                tracing::debug!(client = session.client.id, "giving up what a client asked for that has hung up");
+                tracing::debug!(client = session.client.id, "cancelling requests: client disconnected");
                 slow_log::note_given_up(server, session, took);
                 Err(End::Quietly)
             }
@@ -301,7 +301,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                     self.is_filled = self.input.len() == self.input.capacity();
                     self.server.stats.bytes_in.add(bytes as u64);
                     if self.server.pauses.was_paused_recently() && self.has_disconnected().await? {
-                        tracing::info!(client = self.session.client.id, "not doing what a client sent that has hung up while this node stood still");
+                        tracing::info!(client = self.session.client.id, "dropping requests: client disconnected during a process pause");
                         return Err(End::Quietly);
                     }
                     Ok(())
@@ -309,7 +309,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             },
             push = self.inbox.recv() => self.handle_pushes(push).await,
             () = self.patience.end(is_known, bytes) => {
-                tracing::debug!(client = self.session.client.id, is_known, bytes, "a client does not go on");
+                tracing::debug!(client = self.session.client.id, is_known, bytes, "closing connection: timed out waiting for the client");
                 Err(End::Quietly)
             }
         }

@@ -21,14 +21,13 @@ use sojourn_core::{Command, Fields, Key, Kind, Op, Outcome, Projection, Query, R
 pub const READ_BYTES_MAX: u64 = 64 << 20;
 
 /// Other clients were always faster.
-pub const TOO_BUSY: Error = Error::new(
-    "TRYAGAIN other clients keep changing the keys of this command, so it was not carried out; try again, or name fewer keys",
-);
+pub const TOO_BUSY: Error =
+    Error::new("TRYAGAIN command not executed: other clients keep modifying its keys; retry, or use fewer keys");
 const TOO_LARGE: Error =
-    Error::new("ERR the keys that this reads have more than 64 MiB together, so nothing was written; name fewer keys");
+    Error::new("ERR the keys to read exceed 64 MiB in total, so nothing was written; use fewer keys");
 const APART: Error = Error::new(
-    "CROSSSLOT Keys in request don't hash to the same slot: this command works on keys that one shard has, and a common {tag} in \
-     their names puts them there",
+    "CROSSSLOT Keys in request don't hash to the same slot: this command requires all keys to be in one shard; give \
+     them a common hash {tag}",
 );
 
 /// A session that a command has read; `None` if there is none under the key.

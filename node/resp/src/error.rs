@@ -50,10 +50,12 @@ pub const CROSS_SLOT: Error = Error::new("CROSSSLOT Keys in request don't hash t
 /// No namespace has this number for `SELECT`.
 pub const BAD_DATABASE: Error = Error::new("ERR DB index is out of range");
 /// Only operators may do this.
-pub const NO_PERMISSION: Error =
-    Error::new("NOPERM this connection has no permission for this command; an operator can allow it on the listener");
+pub const NO_PERMISSION: Error = Error::new(
+    "NOPERM this connection has no permission for this command: authenticate as a user with write access to change \
+     data, or with the role operator to inspect or manage clients",
+);
 /// The reply is longer than [`REPLY_BYTES_MAX`](super::reply::REPLY_BYTES_MAX).
-pub const REPLY_TOO_LONG: Error = Error::new("ERR the reply is longer than a client may have unread");
+pub const REPLY_TOO_LONG: Error = Error::new("ERR the reply exceeds the client output buffer limit");
 
 /// The bytes of an unknown command's arguments that the error repeats.
 const PREVIEW_BYTES_MAX: usize = 128;
@@ -149,7 +151,7 @@ impl From<Refusal> for Error {
 /// Names the largest fields, so that a developer who sees the error in a log knows what to remove from the session.
 pub fn too_large(bytes: u64, bytes_max: u64, largest: &[(Box<[u8]>, u64)]) -> Error {
     const NAME_BYTES_SHOWN: usize = 64;
-    let mut text = format!("ERR the session would have {bytes} bytes, the namespace allows {bytes_max}; largest:");
+    let mut text = format!("ERR session too large: {bytes} bytes exceeds the namespace limit of {bytes_max}; largest:");
     for (at, (name, size)) in largest.iter().enumerate() {
         let name = match &**name {
             [] => "(value)".into(),
@@ -190,7 +192,8 @@ mod tests {
         let largest = [(b"cart".as_slice().into(), 900_000), (b"".as_slice().into(), 200_000)];
         assert_eq!(
             too_large(1_100_004, 1_048_576, &largest).0,
-            "ERR the session would have 1100004 bytes, the namespace allows 1048576; largest: cart 900000, (value) 200000"
+            "ERR session too large: 1100004 bytes exceeds the namespace limit of 1048576; largest: cart 900000, \
+             (value) 200000"
         );
     }
 }

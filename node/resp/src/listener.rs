@@ -45,12 +45,12 @@ async fn accept_all(
     mut shutdown: BoxFuture<'static, ()>,
 ) {
     let Ok(address) = listener.local_addr() else {
-        tracing::error!("the socket for Redis clients has no address");
+        tracing::error!("cannot get the local address of the Redis listener");
         return;
     };
     let server = Server::new(backend, options, address);
     if let Some(Err(error)) = server.options.registry.as_ref().map(|registry| metrics::register(&server, registry)) {
-        tracing::warn!(%error, "the figures of this endpoint are missing from the metrics");
+        tracing::warn!(%error, "cannot register the Redis listener's metrics");
     }
     let mut connections = JoinSet::new();
     let mut looks = tokio::time::interval(pauses::LOOK_EVERY);
@@ -66,7 +66,7 @@ async fn accept_all(
             accepted = listener.accept() => match accepted {
                 Ok((stream, peer)) => accept(&server, &mut connections, stream, peer),
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection; raise the limit of open files if it says so");
+                    tracing::warn!(%error, "cannot accept a connection; if there are too many open files, raise the limit");
                     // The connection stays in the listener's queue, so the next `accept` would fail at once.
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
@@ -157,7 +157,7 @@ fn tune(stream: &TcpStream) {
         Ok(())
     });
     if let Err(error) = tuned {
-        tracing::debug!(%error, "cannot tune a connection");
+        tracing::debug!(%error, "cannot set socket options on a connection");
     }
 }
 

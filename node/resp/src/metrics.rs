@@ -33,20 +33,30 @@ impl Figures {
         let vec = |name: &str, label: &str, help: &str| IntCounterVec::new(Opts::new(name, help), &[label]);
         Ok(Self {
             server,
-            open: IntGauge::new("resp_connections", "Connections of Redis clients that are open.")?,
-            connections: vec("resp_connections_total", "result", "Connections, accepted, rejected or cut.")?,
-            commands: IntCounter::new("resp_commands_total", "Commands that were run.")?,
-            bytes: vec("resp_bytes_total", "direction", "Bytes read from clients and written to them.")?,
-            reads: vec("resp_reads_total", "result", "Reads of a session, by whether one was found.")?,
-            large: vec("resp_large_values_total", "level", "Values above the sizes that their namespace names.")?,
+            open: IntGauge::new("resp_connections", "Open Redis client connections.")?,
+            connections: vec(
+                "resp_connections_total",
+                "result",
+                "Redis client connections by result: accepted, rejected, or cut (closed for exceeding the output \
+                 limit).",
+            )?,
+            commands: IntCounter::new("resp_commands_total", "Redis commands processed.")?,
+            bytes: vec("resp_bytes_total", "direction", "Bytes received from and sent to Redis clients.")?,
+            reads: vec("resp_reads_total", "result", "Session reads by Redis clients, by result: hit or miss.")?,
+            large: vec(
+                "resp_large_values_total",
+                "level",
+                "Writes that exceeded a session size threshold, by level: warn, error or refused.",
+            )?,
             crossed: vec(
                 "resp_crossed_saves_total",
                 "result",
-                "Saves of sessions that others had changed or ended since they were read.",
+                "Saves of a session that was modified (merged), or deleted or expired (ended), since the client read \
+                 it.",
             )?,
             overwritten: IntCounter::new(
                 "resp_overwritten_fields_total",
-                "Fields that two crossed saves had changed.",
+                "Fields that two concurrent saves both changed, so that the last write won.",
             )?,
         })
     }

@@ -29,8 +29,10 @@ pub fn rules(namespace: &SelectedNamespace, key: &Key, op: &Op) -> Result<Rules,
     checked
 }
 
-const FORGED: Error = Error::new("ERR the session id has the form of a minted one but was never minted here");
-const FOREIGN: Error = Error::new("ERR this namespace takes only session ids that Sojourn minted");
+const FORGED: Error =
+    Error::new("ERR invalid session id: it has the format of a minted id, but was not generated for this namespace");
+const FOREIGN: Error =
+    Error::new("ERR this namespace does not accept client-supplied session ids (`foreign_ids` is false)");
 
 /// What a write does to a session that it names.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -136,8 +138,10 @@ fn check_size(
         let (namespace, largest) = (&namespace.name, if namespace.stays() { Vec::new() } else { largest() });
         let names: Vec<_> = largest.iter().map(|(name, bytes)| (String::from_utf8_lossy(name), bytes)).collect();
         match is_error {
-            true => tracing::error!(namespace, bytes, largest = ?names, "a session is far too large, but kept"),
-            false => tracing::warn!(namespace, bytes, largest = ?names, "a session is large"),
+            true => {
+                tracing::error!(namespace, bytes, largest = ?names, "session exceeds size_error; storing it anyway")
+            }
+            false => tracing::warn!(namespace, bytes, largest = ?names, "session exceeds size_warn"),
         }
     }
     Ok(())

@@ -20,11 +20,12 @@ enum Unproxied {
     #[error(transparent)]
     Header(#[from] ProxyError),
     /// It ended without one, like those of health checks that only open the port.
-    #[error("the connection ended before its PROXY header: {0}")]
+    #[error("the connection closed before sending a PROXY header: {0}")]
     Ended(#[from] io::Error),
     /// No header arrived in time.
     #[error(
-        "no PROXY header came within {HEADER_WITHIN:?}: let the load balancer send one, or set `resp.proxy` to false"
+        "no PROXY header received within {HEADER_WITHIN:?}: configure the load balancer to send one, or set \
+         `resp.proxy` to false"
     )]
     Late,
 }
@@ -41,9 +42,9 @@ pub async fn serve(server: Arc<Server>, mut stream: TcpStream, peer: SocketAddr,
             }
             connection.await;
         }
-        Err(error @ Unproxied::Ended(_)) => tracing::debug!(%peer, %error, "a connection is closed"),
+        Err(error @ Unproxied::Ended(_)) => tracing::debug!(%peer, %error, "closing connection: no valid PROXY header"),
         Err(error @ (Unproxied::Header(_) | Unproxied::Late)) => {
-            tracing::warn!(%peer, %error, "a connection is closed");
+            tracing::warn!(%peer, %error, "closing connection: no valid PROXY header");
         }
     }
 }
@@ -102,7 +103,7 @@ mod tests {
     async fn what_has_no_header_is_closed() {
         for (bytes, expected) in [
             (&b"*1\r\n$4\r\nPING\r\n"[..], "does not begin with a PROXY header"),
-            (&V4[..20], "no PROXY header came within 5s"),
+            (&V4[..20], "no PROXY header received within 5s"),
         ] {
             let (mut near, mut far) = duplex(64);
             far.write_all(bytes).await.expect("room");

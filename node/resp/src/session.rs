@@ -357,10 +357,10 @@ impl Session {
     pub fn namespace(&self) -> Result<&Arc<SelectedNamespace>, Error> {
         self.namespace.as_ref().ok_or_else(|| match &self.login {
             None => error::NO_AUTH,
-            Some(Login { name, .. }) => {
-                format!("NOPERM the user {name} may use no namespace; `sojourn user set {name} --grant` changes that")
-                    .into()
-            }
+            Some(Login { name, .. }) => format!(
+                "NOPERM user {name} has no access to any namespace; grant it with `sojourn user set {name} --grant`"
+            )
+            .into(),
         })
     }
 
@@ -438,7 +438,7 @@ fn is_numbered(namespace: &Namespace) -> bool {
 
 /// The password is that of another namespace.
 pub const OTHER_PASSWORD: Error =
-    Error::new("NOPERM the password of this connection does not open the namespace of this database number");
+    Error::new("NOPERM this connection's password is not valid for the namespace with this database number");
 
 #[cfg(test)]
 mod tests {

@@ -192,7 +192,8 @@ impl Hub {
             Notice::Skipped { shard } => {
                 tracing::warn!(
                     shard = shard.0,
-                    "subscribers of this node may have missed messages: it took over a snapshot, or sessions stay elsewhere now"
+                    "subscribers on this node may have missed messages: a snapshot was installed or data residency \
+                     changed"
                 );
                 self.tracking.drop_everything();
             }
@@ -254,7 +255,7 @@ async fn listen(hub: Arc<Hub>, backend: Arc<dyn Backend>, mut notices: broadcast
         match notice {
             Ok(notice) => hub.handle(&notice, &*backend),
             Err(RecvError::Lagged(missed)) => {
-                tracing::warn!(missed, "subscribers of this node missed messages: more changed than it could tell");
+                tracing::warn!(missed, "subscribers on this node missed messages: the notification queue overflowed");
                 hub.tracking.drop_everything();
             }
             Err(RecvError::Closed) => return hub.give_up(),

@@ -169,18 +169,17 @@ fn keys(planned: &[Planned]) -> Option<Vec<&Key>> {
 }
 
 const APART: Error = Error::new(
-    "CROSSSLOT Keys in request don't hash to the same slot: WATCH and EXEC work on keys that one shard has, and a common {tag} in \
-     their names puts them there",
+    "CROSSSLOT Keys in request don't hash to the same slot: WATCH and EXEC require all keys to be in one shard; give \
+     them a common hash {tag}",
 );
 
 const NOT_WATCHED: Error = Error::new(
-    "ERR nothing was run: under WATCH a transaction cannot have KEYS and the like, COPY to another database, or MSETNX, RENAME and COPY \
-     between shards; send those outside of it",
+    "ERR transaction not executed: with WATCH, it cannot contain keyspace-wide commands such as KEYS, COPY to another \
+     database, or MSETNX, RENAME or COPY across shards; send those outside the transaction",
 );
 
-const SEVERAL_NAMESPACES: Error = Error::new(
-    "ERR nothing was run: under WATCH all commands of a transaction work on one database; SELECT it before MULTI",
-);
+const SEVERAL_NAMESPACES: Error =
+    Error::new("ERR transaction not executed: with WATCH, all commands must use one database; SELECT it before MULTI");
 
 /// Checks that one shard has all keys. Clients of a cluster expect the same as from Redis: one slot.
 fn check_together(run: &Run<'_>, watched: &[(Key, Option<Version>)], planned: &[Planned]) -> Result<(), Error> {
@@ -323,7 +322,7 @@ fn tell_all(run: &mut Run<'_>, planned: Vec<Planned>, outcomes: Vec<Result<Outco
                 let answers = outcomes.by_ref().map(|outcome| match outcome? {
                     Outcome::Record(view) => Ok(Answer::Record(view)),
                     Outcome::Refused(refusal) => Err(Unavailable::Refused(refusal.to_string())),
-                    _ => Err(Unavailable::Refused("a read was answered by something else".to_owned())),
+                    _ => Err(Unavailable::Refused("unexpected response type for a read".to_owned())),
                 });
                 reply_from_reads(stats, reply, answers, step_count, on)
             }

@@ -94,7 +94,7 @@ fn is_refused_alone(large: usize) {
     input.resize(value_from + large, b'x');
     let value_to = input.len();
     input.extend_from_slice(b"\r\n$2\r\nNX\r\n*1\r\n$4\r\nPING\r\n");
-    let reason = format!("an argument of this command has {large} bytes, and a node takes at most {BULK_BYTES_MAX}");
+    let reason = format!("argument too large: {large} bytes exceeds the limit of {BULK_BYTES_MAX}");
     let requests = [b"PING".as_slice(), reason.as_bytes(), b"PING"].map(|word| vec![word.to_vec()]);
     for cuts in
         [vec![], vec![value_from - 3], vec![value_from, value_to], vec![value_from + 9, value_to + 1, value_to + 4]]

@@ -114,7 +114,8 @@ fn cat(call: &mut Call<'_>) -> Planned {
 
 fn elsewhere(_call: &mut Call<'_>) -> Planned {
     Err(Error::new(
-        "ERR users are managed with `sojourn user create|set|drop`, so that every node and region knows them",
+        "ERR ACL changes are not supported: manage users with `sojourn user create|set|drop`, which applies to all \
+         nodes and regions",
     ))
 }
 

@@ -57,6 +57,6 @@ pub const COMMANDS: &[Spec] = &[
 fn refuse(call: &mut Call<'_>) -> Planned {
     let name = call.spec.name.to_ascii_uppercase();
     let instead = name.trim_start_matches('B');
-    Err(format!("ERR {name} is not supported, because Sojourn lets no command wait: ask with {instead} every so often")
+    Err(format!("ERR {name} is not supported, because Sojourn has no blocking commands: poll with {instead} instead")
         .into())
 }

@@ -16,7 +16,8 @@ use sojourn_core::{Expiry, Key, Projection};
 use std::sync::Arc;
 
 const WOULD_LEAVE: Error = Error::new(
-    "ERR the session stays in its area: copy it through a region there, to a database whose sessions stay in their area, too",
+    "ERR the session is pinned to its area: run COPY in a region of that area, with a destination database that also \
+     uses data residency",
 );
 
 /// Plans to copy the session whose id is the first argument to the id that is the second one, in database `number`.

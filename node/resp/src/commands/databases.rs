@@ -22,7 +22,7 @@ pub const SELECT: Spec = CONNECTION.command("select", 2, select).flags(LOADING |
     "Goes to the namespace that has this number.",
 );
 
-const UNUSED: Error = Error::new("ERR nobody has used this database yet: SELECT it once before MULTI");
+const UNUSED: Error = Error::new("ERR this database has not been created yet: SELECT it once before MULTI");
 
 /// Refuses to queue a `SELECT` of a database that is still to be made: what follows would be done in another one.
 ///

@@ -144,7 +144,7 @@ fn expire_condition(call: &Call<'_>) -> Result<ExpireCondition, Error> {
         // A key without a deadline never satisfies GT, so XX would not change anything.
         (_, _, true, _) => Ok(ExpireCondition::IfLater),
         (_, true, _, true) if call.server.backend.written_format() < SOME_EARLIER_SINCE => {
-            Err(Error::new("ERR XX and LT options at the same time are not supported before all nodes are upgraded"))
+            Err(Error::new("ERR XX and LT options at the same time are not supported until all nodes are upgraded"))
         }
         (_, true, _, true) => Ok(ExpireCondition::IfSomeEarlier),
         (_, _, _, true) => Ok(ExpireCondition::IfEarlier),

@@ -23,7 +23,7 @@ fn revoke_user(call: &mut Call<'_>) -> Planned {
     let (server, namespace) = (Arc::clone(call.server), Arc::clone(call.namespace()?));
     let user = call.args.at(1).to_vec();
     if user.is_empty() {
-        return Err(Error::new("ERR a user has a name: nobody was logged out"));
+        return Err(Error::new("ERR the user name must not be empty; no sessions were revoked"));
     }
     Ok(Plan::task(async move {
         let revoked = revoke(&*server.backend, (namespace.id, namespace.policy.rules(true)), &user, WAIT).await?;

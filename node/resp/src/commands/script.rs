@@ -105,7 +105,7 @@ fn check_keys(call: &Call<'_>) -> Result<(), Error> {
 }
 
 fn fcall(_: &mut Call<'_>) -> Planned {
-    Err(Error::new("ERR Function not found: Sojourn keeps none; send the script with EVAL or SCRIPT LOAD"))
+    Err(Error::new("ERR Function not found: Sojourn does not support functions; use EVAL or SCRIPT LOAD"))
 }
 
 fn load(call: &mut Call<'_>) -> Planned {

@@ -222,7 +222,7 @@ fn config_resetstat(call: &mut Call<'_>) -> Planned {
 }
 
 fn config_rewrite(_: &mut Call<'_>) -> Planned {
-    Err(Error::new("ERR The node's configuration file is changed by its operator, not by Redis clients"))
+    Err(Error::new("ERR CONFIG REWRITE is not supported: edit the node's configuration file instead"))
 }
 
 const CONFIG_HELP: Help = &[
@@ -238,9 +238,9 @@ fn time(call: &mut Call<'_>) -> Planned {
 }
 
 fn debug(_: &mut Call<'_>) -> Planned {
-    Err(Error::new("ERR DEBUG command not allowed. No client may hold up a node that others share."))
+    Err(Error::new("ERR DEBUG command not allowed. It could block a node that other clients share."))
 }
 
 fn function_load(_: &mut Call<'_>) -> Planned {
-    Err(Error::new("ERR Sojourn keeps no functions: send scripts with EVAL or SCRIPT LOAD"))
+    Err(Error::new("ERR Sojourn does not support functions: use EVAL or SCRIPT LOAD"))
 }

@@ -51,7 +51,8 @@ pub const COMMANDS: &[Spec] = &[
 ];
 
 const MAY_BE_REFUSED: Error = Error::new(
-    "ERR SMOVE needs a destination that exists, because this namespace does not take the ids of destroyed sets again",
+    "ERR SMOVE requires an existing destination, because this namespace does not allow the ids of deleted sets to be \
+     reused",
 );
 
 fn smove(call: &mut Call<'_>) -> Planned {

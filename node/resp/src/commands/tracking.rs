@@ -50,8 +50,8 @@ fn tracking(call: &mut Call<'_>) -> Planned {
     }
     if call.session.protocol == Protocol::Resp2 && modes.redirect.is_none() {
         return Err(Error::new(
-            "ERR only RESP3 can tell the connection that reads: send HELLO 3 first, or REDIRECT to one that has subscribed to \
-             __redis__:invalidate",
+            "ERR tracking without REDIRECT requires RESP3: send HELLO 3 first, or REDIRECT to a connection that is \
+             subscribed to __redis__:invalidate",
         ));
     }
     if call.session.tracking.as_ref().is_some_and(|old| old.prefixes.is_some() != modes.prefixes.is_some()) {
@@ -63,13 +63,15 @@ fn tracking(call: &mut Call<'_>) -> Planned {
     let topology = call.server.topology();
     if modes.prefixes.is_some() && !Tracking::can_hear_all(&topology) {
         return Err(Error::new(
-            "ERR this node has no replica of some shards, so BCAST would miss changes; track without it",
+            "ERR BCAST would miss changes, because this node does not have a replica of every shard; enable tracking \
+             without BCAST",
         ));
     }
     let namespace = call.namespace()?.id;
     if modes.prefixes.is_some() && Horizon::of(&*call.server.backend, namespace).is_some() {
         return Err(Error::new(
-            "ERR sessions of this namespace stay in their areas, so BCAST would miss the changes in others; track without it",
+            "ERR BCAST would miss changes in other areas, because this namespace uses data residency; enable tracking \
+             without BCAST",
         ));
     }
     call.server.hub.track(&call.server.backend, &call.session.client, namespace, &modes, &topology);
@@ -133,7 +135,11 @@ fn joined(call: &Call<'_>, given: Vec<Bytes>) -> Result<Vec<Bytes>, Error> {
         }
         all.push(prefix);
     }
-    if all.len() > PREFIXES_MAX { Err(Error::new("ERR too many prefixes of one connection")) } else { Ok(all) }
+    if all.len() > PREFIXES_MAX {
+        Err(Error::new("ERR too many tracking prefixes on this connection"))
+    } else {
+        Ok(all)
+    }
 }
 
 fn caching(call: &mut Call<'_>) -> Planned {

@@ -19,7 +19,7 @@ use sojourn_cluster::drafting::Attempt;
 use sojourn_core::{Condition, Expiry, Key, Kind, Op, Outcome, Owner, Projection, Refusal, Version, View};
 use std::iter;
 
-const TOO_BUSY: Error = Error::new("TRYAGAIN other clients keep changing this session, so it was not saved; try again");
+const TOO_BUSY: Error = Error::new("TRYAGAIN session not saved: other clients keep modifying it; retry");
 
 /// What a `SET` says besides key and value.
 #[derive(Clone, Copy, Debug)]

@@ -30,8 +30,8 @@ const ARITY: Error = Error::new("ERR Wrong number of args calling Redis command 
 const NOT_ALLOWED: Error = Error::new("ERR This Redis command is not allowed from script");
 const ONLY_READS: Error = Error::new("ERR Write commands are not allowed from read-only scripts.");
 const CROSS_SHARD: Error = Error::new(
-    "CROSSSLOT Keys in request don't hash to the same slot: a script works on keys that one shard has, and a common {tag} in \
-     their names puts them there",
+    "CROSSSLOT Keys in request don't hash to the same slot: a script requires all keys to be in one shard; give them a \
+     common hash {tag}",
 );
 
 /// The commands of one run of a script, or of all scripts in one run of a transaction.
@@ -154,7 +154,7 @@ impl Commands {
             }
             Plan::Task(_) if is_of_all => Err(NOT_ALLOWED),
             Plan::Task(_) if spec.has(flag::READONLY) => {
-                Err(format!("ERR one command of a script reads at most {READS_MAX} keys").into())
+                Err(format!("ERR a command in a script can read at most {READS_MAX} keys").into())
             }
             Plan::Task(_) | Plan::Apart(..) | Plan::Script(_) | Plan::Exec => self.refuse(CROSS_SHARD),
         }
@@ -173,7 +173,8 @@ impl Commands {
     fn check_written(&mut self) -> Result<(), Error> {
         let count = self.draft.step_count() + self.messages.len();
         if count > QUEUED_COMMANDS_MAX || self.written_bytes > QUEUED_BYTES_MAX {
-            return self.refuse(Error::new("ERR the script writes more than one MULTI may; nothing was written"));
+            return self
+                .refuse(Error::new("ERR the script's writes exceed the transaction size limit; nothing was written"));
         }
         Ok(())
     }
@@ -203,7 +204,8 @@ impl Commands {
         }
         self.has_strayed |= lacking.iter().any(|key| !self.declared.contains(key));
         if self.draft.session_count() + lacking.len() > SESSIONS_MAX {
-            return self.refuse(format!("ERR a script uses at most {SESSIONS_MAX} keys; nothing was written").into());
+            return self
+                .refuse(format!("ERR a script can use at most {SESSIONS_MAX} keys; nothing was written").into());
         }
         let views = self.runtime.block_on(self.server.views(&lacking, &Projection::Whole));
         for (key, view) in lacking.into_iter().zip(views) {
@@ -213,7 +215,7 @@ impl Commands {
         }
         if self.read_bytes > READ_BYTES_MAX {
             return self
-                .refuse(format!("ERR a script reads at most {READ_BYTES_MAX} bytes; nothing was written").into());
+                .refuse(format!("ERR a script can read at most {READ_BYTES_MAX} bytes; nothing was written").into());
         }
         Ok(())
     }

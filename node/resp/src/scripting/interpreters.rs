@@ -105,7 +105,7 @@ impl Interpreters {
             return Ok(idle.swap_remove(at).1);
         }
         drop(idle);
-        Interpreter::new().map_err(|error| format!("ERR Lua does not start: {error}").into())
+        Interpreter::new().map_err(|error| format!("ERR cannot start the Lua interpreter: {error}").into())
     }
 
     fn keep(&self, namespace: NamespaceId, interpreter: Interpreter) {

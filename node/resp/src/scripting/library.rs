@@ -80,7 +80,7 @@ pub fn log(words: &MultiValue, stays: bool) -> Result<()> {
         Some(0..=3) if stays => Ok(()),
         Some(0..=3) => {
             let text: Vec<Vec<u8>> = words.filter_map(word).collect();
-            tracing::debug!(text = %String::from_utf8_lossy(&text.join(&b' ')), "a script logs");
+            tracing::debug!(text = %String::from_utf8_lossy(&text.join(&b' ')), "script log message");
             Ok(())
         }
         Some(_) => Err(reply_error(Error::new("ERR Invalid log level."))),

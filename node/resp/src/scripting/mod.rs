@@ -41,10 +41,9 @@ use sojourn_cluster::drafting::{Attempt, Draft};
 use sojourn_core::{Key, NamespaceId};
 use std::sync::Arc;
 
-const TOO_BUSY: Error = Error::new(
-    "TRYAGAIN other clients keep changing the keys of this script, so it was not run; try again, or let it use fewer keys",
-);
-const STOPPED: Error = Error::new("ERR the script ended without a result; this is a bug of Sojourn");
+const TOO_BUSY: Error =
+    Error::new("TRYAGAIN script not executed: other clients keep modifying its keys; retry, or use fewer keys");
+const STOPPED: Error = Error::new("ERR the script ended without a result; this is a bug in Sojourn");
 
 /// A script that a client wants to run.
 pub struct Invocation {

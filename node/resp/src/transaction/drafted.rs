@@ -27,8 +27,8 @@ use std::{
 /// After which time no further script of a transaction is run. Others wait for their turn meanwhile.
 const SCRIPTS_TIME_MAX: Duration = Duration::from_secs(5);
 
-const TOO_MUCH: Error = Error::new("ERR too many or too large results in one MULTI; nothing was written");
-const TOO_LONG: Error = Error::new("ERR the scripts of one MULTI ran longer than 5 s together; nothing was written");
+const TOO_MUCH: Error = Error::new("ERR the results of this MULTI are too many or too large; nothing was written");
+const TOO_LONG: Error = Error::new("ERR the scripts in this MULTI ran longer than 5 s in total; nothing was written");
 
 /// What commands have come to on a draft.
 #[derive(Default)]
