@@ -64,7 +64,7 @@ where
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         if !is_call_of(S::NAME, request.uri().path()) {
             // Only after this answer do clients go on without the health checks or the reflection that they have asked for.
-            let status = Status::unimplemented(format!("there is only the service {} here", S::NAME));
+            let status = Status::unimplemented(format!("unknown service: this server implements only {}", S::NAME));
             return Box::pin(ready(Ok(status.into_http())));
         }
         // Tower guarantees readiness only for the instance that was polled, so this call uses that one and leaves the
@@ -153,7 +153,7 @@ impl Pipelined {
 /// # Errors
 /// The call did not pass through [`AuthLayer`], which is a bug.
 pub fn let_in<T: Send + Sync + 'static>(extensions: &mut Extensions) -> Result<T, Status> {
-    extensions.remove().ok_or_else(|| Status::internal("the call came in without being let in"))
+    extensions.remove().ok_or_else(|| Status::internal("the call bypassed authentication; this is a bug in Sojourn"))
 }
 
 /// Whether a path is `/service/call`.
@@ -281,7 +281,7 @@ async fn enter_as_user(
     }
     if !gate.may_ask(&login) {
         let most = login.user.requests_per_s_max;
-        let text = format!("the user {} may send {most} requests a second to this node", login.name);
+        let text = format!("rate limit exceeded: user {} may send {most} requests per second to this node", login.name);
         return Err(Status::resource_exhausted(text));
     }
     let open = login.user.namespaces(&login.name, region.namespaces.values());
@@ -289,7 +289,7 @@ async fn enter_as_user(
     let Some(namespace) = open.iter().find(wanted) else {
         let name = caller.who.namespace.as_deref().unwrap_or("any");
         return Err(Status::permission_denied(format!(
-            "the user {} may not use the namespace {name}; `sojourn user set {} --grant` changes that",
+            "user {} has no access to namespace {name}; grant it with `sojourn user set {} --grant`",
             login.name, login.name
         )));
     };
@@ -297,7 +297,7 @@ async fn enter_as_user(
         return Ok((namespace.id, Some(login.name.clone())));
     }
     Err(Status::permission_denied(format!(
-        "the user {} may only read sessions of {}: {call} changes them",
+        "user {} has read-only access to namespace {}, but {call} requires write access",
         login.name, namespace.name
     )))
 }

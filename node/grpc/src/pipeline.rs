@@ -108,7 +108,7 @@ pub fn serve(both: Arc<(SessionsService, Pipelined)>, call: v1::Call) -> BoxFutu
             Some(Asked::Rename(message)) => serve!("Rename", message, rename, Rename),
             Some(Asked::Destroy(message)) => serve!("Destroy", message, destroy, Destroy),
             Some(Asked::ReadUser(message)) => serve!("ReadUser", message, read_user, ReadUser),
-            None => Err(Status::unimplemented("this version does not know the call: upgrade the node")),
+            None => Err(Status::unimplemented("this node's version does not support the call: upgrade the node")),
         };
         reply(id, response)
     })
