@@ -171,7 +171,7 @@ async fn not_ready(State(endpoint): State<Arc<Endpoint>>) -> (StatusCode, String
 
 async fn not_yet(State(endpoint): State<Arc<Endpoint>>) -> HttpError {
     let error = format!("the node is starting: {}", endpoint.missing.lock());
-    HttpError::new(StatusCode::SERVICE_UNAVAILABLE, &error, "ask another node, or again")
+    HttpError::new(StatusCode::SERVICE_UNAVAILABLE, &error, "try again shortly, or use another node")
 }
 
 /// Answers in gRPC, whose clients make nothing of other answers.

@@ -19,7 +19,7 @@ async fn metrics(node: Node) -> Result<impl IntoResponse, HttpError> {
 /// The response with the metrics' text.
 pub(super) fn written(text: prometheus::Result<String>) -> Result<impl IntoResponse, HttpError> {
     let text = text.map_err(|error| {
-        HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, &format!("the figures cannot be written: {error}"), "")
+        HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, &format!("cannot encode the metrics: {error}"), "")
     })?;
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text))
 }

@@ -94,11 +94,13 @@ pub(super) fn readiness(missing: &[String]) -> (StatusCode, String) {
 fn missing(topology: &Topology) -> Vec<String> {
     if topology.region.world == 0 {
         return vec![
-            "the region is not founded, or this node has not heard of it: do most of its nodes run?".to_owned(),
+            "the region is not bootstrapped, or this node has not learned of it yet: check that a majority of its \
+             nodes are running"
+                .to_owned(),
         ];
     }
     let without = topology.shards.iter().filter(|(_, place)| place.leader.is_none());
-    without.map(|(shard, _)| format!("shard {} has no leader that this node knows", shard.0)).collect()
+    without.map(|(shard, _)| format!("shard {} has no leader known to this node", shard.0)).collect()
 }
 
 #[cfg(test)]
@@ -119,13 +121,13 @@ mod tests {
             elsewhere: BTreeMap::new(),
         };
         assert!(missing(&topology(7, &led)).is_empty());
-        assert_eq!(missing(&topology(7, &ShardPlace::default())), ["shard 1 has no leader that this node knows"]);
+        assert_eq!(missing(&topology(7, &ShardPlace::default())), ["shard 1 has no leader known to this node"]);
         let mut leaderless = topology(7, &ShardPlace::default());
         assert_eq!(judged(&leaderless, Duration::ZERO).0, StatusCode::SERVICE_UNAVAILABLE, "it has just started");
-        let partly = "ready for other shards:\n  shard 1 has no leader that this node knows\n";
+        let partly = "ready for other shards:\n  shard 1 has no leader known to this node\n";
         assert_eq!(judged(&leaderless, LEADERS_PATIENCE), (StatusCode::OK, partly.to_owned()));
         leaderless.shards.remove(&ShardId(0));
         assert_eq!(judged(&leaderless, LEADERS_PATIENCE).0, StatusCode::SERVICE_UNAVAILABLE);
-        assert!(missing(&topology(0, &led))[0].contains("not founded"));
+        assert!(missing(&topology(0, &led))[0].contains("not bootstrapped"));
     }
 }

@@ -20,16 +20,18 @@ pub async fn show(node: Node) -> Json<Areas> {
 }
 
 pub async fn set(node: Node, Body(SetAreas { areas, leave_area }): Body<SetAreas>) -> Answer<Done> {
-    tracing::info!(target: "audit", ?areas, leave_area, "the areas are named");
+    tracing::info!(target: "audit", ?areas, leave_area, "setting residency areas");
     let (control, state) = world(&node)?;
     let areas = by_region(&state, &areas)?;
     if areas.is_empty() && state.is_confined() {
-        let error =
-            format!("the areas are needed: sessions of {} stay in theirs", Areas::of(&state).staying.join(", "));
+        let error = format!(
+            "cannot clear the areas: these namespaces use data residency: {}",
+            Areas::of(&state).staying.join(", ")
+        );
         return Err(HttpError::new(
             StatusCode::CONFLICT,
             &error,
-            "end that first: sojourn namespace set NAME --stay anywhere",
+            "disable residency first: sojourn namespace set NAME --stay anywhere",
         ));
     }
     check_formats(&node).await?;
@@ -53,7 +55,7 @@ fn by_region(
         for region in regions {
             if let Some(other) = found.insert(named(state, region)?.id, area.clone()).filter(|other| other != area) {
                 let error = format!("region {region} cannot be in both {other} and {area}");
-                return Err(HttpError::new(StatusCode::BAD_REQUEST, &error, "name each region once"));
+                return Err(HttpError::new(StatusCode::BAD_REQUEST, &error, "list each region in only one area"));
             }
         }
     }
@@ -64,13 +66,17 @@ fn by_region(
 async fn check_formats(node: &Node) -> Result<(), HttpError> {
     for formats in node.admin.formats().await {
         let formats = formats.map_err(|error| {
-            let error = format!("areas can be named only while all regions answer: {error}");
-            HttpError::new(StatusCode::SERVICE_UNAVAILABLE, &error, "`sojourn region status` shows which is missing")
+            let error = format!("areas can be changed only while all regions are reachable: {error}");
+            HttpError::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                &error,
+                "run `sojourn region status` to find the unreachable region",
+            )
         })?;
         if formats.written < AREAS_SINCE {
             let (region, written) = (formats.region, formats.written);
-            let error = format!("region {region} writes format {written}, and areas need format {AREAS_SINCE}");
-            let mend = "bring all nodes to this version, then run `sojourn cluster upgrade finalize`";
+            let error = format!("region {region} uses data format {written}, but areas require format {AREAS_SINCE}");
+            let mend = "upgrade all nodes to this version, then run `sojourn cluster upgrade finalize`";
             return Err(HttpError::new(StatusCode::CONFLICT, &error, mend));
         }
     }

@@ -82,8 +82,8 @@ pub(super) async fn record(
 
 /// The log has to say what a request concerns.
 fn nameless() -> HttpError {
-    let error = "the request has a list of values where an object is expected";
-    HttpError::new(StatusCode::UNPROCESSABLE_ENTITY, error, "give each value with the name of its field")
+    let error = "the request contains a JSON array where an object is expected";
+    HttpError::new(StatusCode::UNPROCESSABLE_ENTITY, error, "send a JSON object with named fields")
 }
 
 async fn carry_out(

@@ -19,25 +19,25 @@ pub async fn status(node: Node, Extension(watcher): Extension<Arc<Watcher>>) -> 
 }
 
 pub async fn add(node: Node, Body(AddMember { node: name, addresses }): Body<AddMember>) -> Answer<Added> {
-    tracing::info!(target: "audit", node = name, "a node is added");
+    tracing::info!(target: "audit", node = name, "adding node");
     let id = node.admin.add_node(name, addresses.into()).await?;
     Ok(Json(Added { id: id.0 }))
 }
 
 pub async fn drain(node: Node, Body(Drain { node: name, draining }): Body<Drain>) -> Answer<Done> {
-    tracing::info!(target: "audit", node = name, draining, "a node is drained, or no longer");
+    tracing::info!(target: "audit", node = name, draining, "setting node drain state");
     node.admin.drain(node_id(&node, &name)?, draining).await?;
     Ok(DONE)
 }
 
 pub async fn remove(node: Node, Body(Remove { node: name, force }): Body<Remove>) -> Answer<Done> {
-    tracing::info!(target: "audit", node = name, force, "a node is removed");
+    tracing::info!(target: "audit", node = name, force, "removing node");
     node.admin.remove_node(node_id(&node, &name)?, force).await?;
     Ok(DONE)
 }
 
 pub async fn transfer(node: Node, Body(Transfer { group, to }): Body<Transfer>) -> Answer<Done> {
-    tracing::info!(target: "audit", group, to, "a lead is handed over");
+    tracing::info!(target: "audit", group, to, "transferring leadership");
     node.admin.transfer_leader(group_name(&group)?, node_id(&node, &to)?).await?;
     Ok(DONE)
 }
@@ -54,7 +54,7 @@ pub async fn plan_rebalance(node: Node, Body(WhatIf { drained, joining, removed 
 
 pub async fn set_rebalancing(node: Node, Body(body): Body<SetRebalancing>) -> Answer<Done> {
     let SetRebalancing { paused, bytes_per_s_max } = body;
-    tracing::info!(target: "audit", ?paused, ?bytes_per_s_max, "how replicas are moved is changed");
+    tracing::info!(target: "audit", ?paused, ?bytes_per_s_max, "changing rebalancing settings");
     node.admin.set_rebalancing(paused, bytes_per_s_max).await?;
     Ok(DONE)
 }
@@ -72,8 +72,8 @@ fn node_id(node: &Node, name: &str) -> Result<NodeId, HttpError> {
     let is_it = |member: &&Member| member.name == name || member.id.0.to_string() == name;
     members.values().find(is_it).map(|member| member.id).ok_or_else(|| {
         let names: Vec<&str> = members.values().map(|member| member.name.as_str()).collect();
-        let error = format!("no node {name} in this region: it has {}", names.join(", "));
-        HttpError::new(StatusCode::NOT_FOUND, &error, "`sojourn cluster members` lists them")
+        let error = format!("node {name} not found in this region; its nodes are {}", names.join(", "));
+        HttpError::new(StatusCode::NOT_FOUND, &error, "list the nodes with `sojourn cluster members`")
     })
 }
 
@@ -82,8 +82,8 @@ fn group_name(name: &str) -> Result<GroupName, HttpError> {
         return Ok(GroupName::System);
     }
     let refused = || {
-        let error = format!("{name:?} is no group: say system, or the number of a shard");
-        HttpError::new(StatusCode::BAD_REQUEST, &error, "`sojourn cluster status` lists them")
+        let error = format!("invalid Raft group {name:?}: use system or a shard number");
+        HttpError::new(StatusCode::BAD_REQUEST, &error, "list the groups with `sojourn cluster status`")
     };
     name.parse().map(|shard| GroupName::Shard(ShardId(shard))).map_err(|_| refused())
 }

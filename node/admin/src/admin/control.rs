@@ -56,7 +56,7 @@ pub(super) async fn homes(node: &Node) -> Option<SessionsByHome> {
 }
 
 pub async fn fail_over(node: Node, Body(FailOver { region, force }): Body<FailOver>) -> Answer<Done> {
-    tracing::info!(target: "audit", region, force, "a region is failed over");
+    tracing::info!(target: "audit", region, force, "failing over region");
     let (control, state) = world(&node)?;
     let lost = named(&state, &region)?.id;
     // With force it is also how the rest of the world goes on without a whole area.
@@ -73,8 +73,12 @@ pub async fn fail_over(node: Node, Body(FailOver { region, force }): Body<FailOv
 fn check_heirs(plan: &FailOverPlan) -> Result<(), HttpError> {
     let waiting = plan.homes.iter().find_map(|home| Some((&home.region, home.waits_for_area.as_ref()?)));
     let Some((region, area)) = waiting else { return Ok(()) };
-    let error = format!("only a region of the area {area} may take over the sessions of {region}, and none can now");
-    let mend = "bring one of them back first; with --force nobody writes these sessions until then";
+    let error = format!(
+        "data residency allows only a region in area {area} to take over the sessions of {region}, and none is \
+         available"
+    );
+    let mend =
+        "bring back a region of that area first; with --force, these sessions cannot be written until one returns";
     Err(HttpError::new(StatusCode::CONFLICT, &error, mend))
 }
 
@@ -86,7 +90,7 @@ pub async fn plan_failover(node: Node, Body(FailOverWhatIf { region }): Body<Fai
 }
 
 pub async fn fail_back(node: Node, Body(FailBack { region }): Body<FailBack>) -> Answer<Done> {
-    tracing::info!(target: "audit", region, "a region is failed back");
+    tracing::info!(target: "audit", region, "failing back region");
     let agreed = agree(&node, &region, |region| ControlCommand::Failback { region, at: node.backend.now_ms() }).await;
     agreed.map_err(|refused| cannot_take_over(&node, &region).unwrap_or(refused))
 }
@@ -96,14 +100,16 @@ fn cannot_take_over(node: &Node, region: &str) -> Option<HttpError> {
     let (_, state) = world(node).ok()?;
     let home = named(&state, region).ok()?;
     let (error, mend) = match home.phase {
-        Phase::Serving => ("writes its sessions itself", "there is nothing to do"),
-        Phase::Open(_) => ("is not back yet", "`sojourn region status --watch` shows when it is returning"),
+        Phase::Serving => ("is already primary for its own sessions", "no failback is needed"),
+        Phase::Open(_) => {
+            ("has not rejoined the cluster yet", "wait until `sojourn region status --watch` shows it as returning")
+        }
         Phase::Fenced(_) | Phase::Gathering(_) | Phase::CatchingUp { .. } => {
-            ("changes hands just now", "`sojourn region status --watch` shows how far that is")
+            ("has a failover or failback in progress", "follow the progress with `sojourn region status --watch`")
         }
         Phase::Returning(_) if !home.may_act_again() => (
-            "still settles what it had written last, which usually takes seconds",
-            "try again in a moment; `sojourn region status --watch` shows how far it is",
+            "is still reconciling its unreplicated writes, which usually takes seconds",
+            "try again shortly; follow the progress with `sojourn region status --watch`",
         ),
         Phase::Returning(_) => return None,
     };
@@ -111,7 +117,7 @@ fn cannot_take_over(node: &Node, region: &str) -> Option<HttpError> {
 }
 
 pub async fn drain(node: Node, Body(DrainRegion { region, draining }): Body<DrainRegion>) -> Answer<Done> {
-    tracing::info!(target: "audit", region, draining, "a region is drained, or no longer");
+    tracing::info!(target: "audit", region, draining, "setting region drain state");
     agree(&node, &region, |region| ControlCommand::Drain { region, draining }).await
 }
 
@@ -123,20 +129,20 @@ pub async fn plan_drain(node: Node, Body(DrainWhatIf { region }): Body<DrainWhat
 }
 
 pub async fn forget(node: Node, Body(ForgetRegion { region }): Body<ForgetRegion>) -> Answer<Done> {
-    tracing::info!(target: "audit", region, "a region is forgotten");
+    tracing::info!(target: "audit", region, "forgetting region");
     agree(&node, &region, |region| ControlCommand::Forget { region, at: node.backend.now_ms() }).await
 }
 
 pub async fn set_policy(node: Node, Body(body): Body<LossPolicy>) -> Answer<Done> {
     let LossPolicy { failover, lease_ms, tombstones_max } = body;
-    tracing::info!(target: "audit", failover, lease_ms, tombstones_max, "how losses of regions are met is changed");
+    tracing::info!(target: "audit", failover, lease_ms, tombstones_max, "changing failover policy");
     let (control, state) = world(&node)?;
     let mode = match failover.as_deref() {
         None => state.failover.mode,
         Some("automatic") => FailoverMode::Automatic,
         Some("operator") => FailoverMode::Operator,
         Some(other) => {
-            let error = format!("{other:?} says nobody who could decide over losses");
+            let error = format!("invalid failover mode {other:?}");
             return Err(HttpError::new(StatusCode::BAD_REQUEST, &error, "use automatic or operator"));
         }
     };
@@ -167,8 +173,8 @@ async fn agree(node: &Node, name: &str, command: impl FnOnce(RegionId) -> Contro
 pub(super) fn named<'a>(state: &'a ControlState, name: &str) -> Result<&'a Region, HttpError> {
     state.regions.values().find(|region| region.name == name).ok_or_else(|| {
         let names: Vec<&str> = state.regions.values().map(|region| region.name.as_str()).collect();
-        let error = format!("no region {name} in this world: it has {}", names.join(", "));
-        HttpError::new(StatusCode::NOT_FOUND, &error, "`sojourn region status` shows them")
+        let error = format!("region {name} not found in this cluster; its regions are {}", names.join(", "));
+        HttpError::new(StatusCode::NOT_FOUND, &error, "list the regions with `sojourn region status`")
     })
 }
 
@@ -181,8 +187,8 @@ pub(super) async fn propose(control: &Control, known: &ControlState, command: Co
 
 pub(super) fn world(node: &Node) -> Result<(&Control, Arc<ControlState>), HttpError> {
     let control = node.control.as_ref().ok_or_else(|| {
-        let error = "this world has one region: there is no other";
-        HttpError::new(StatusCode::CONFLICT, error, "list the others in `world.regions` of every node")
+        let error = "this operation requires multiple regions, but the cluster has only one";
+        HttpError::new(StatusCode::CONFLICT, error, "add the other regions to `world.regions` on every node")
     })?;
     let state = control.watch().borrow().clone().ok_or(NotAgreed::NotFounded)?;
     Ok((control, state))
@@ -194,11 +200,13 @@ impl From<NotAgreed> for HttpError {
             NotAgreed::Refused(_) => (StatusCode::CONFLICT, ""),
             NotAgreed::NoLeader => (
                 StatusCode::SERVICE_UNAVAILABLE,
-                "`sojourn region status` shows whether it was done meanwhile. If the others are lost, `sojourn region failover NAME \
-                 --force` has these go on without them",
+                "check with `sojourn region status` whether the change was applied. If the other regions are lost, \
+                 `sojourn region failover NAME --force` continues without them",
             ),
             NotAgreed::HasQuorum => (StatusCode::SERVICE_UNAVAILABLE, "try again in a moment"),
-            NotAgreed::NotFounded => (StatusCode::SERVICE_UNAVAILABLE, "`sojourn region status` shows who is missing"),
+            NotAgreed::NotFounded => {
+                (StatusCode::SERVICE_UNAVAILABLE, "run `sojourn region status` to see which regions are missing")
+            }
         };
         Self::new(status, &error.to_string(), mend)
     }

@@ -54,14 +54,14 @@ impl IntoResponse for HttpError {
 pub fn other_version() -> HttpError {
     HttpError::new(
         StatusCode::BAD_GATEWAY,
-        "a node of another version answered with something else",
-        "bring all nodes to the same version",
+        "unexpected response from a node that runs a different version",
+        "upgrade all nodes to the same version",
     )
 }
 
 /// Answers requests for unknown paths.
 pub async fn unknown_path(uri: Uri) -> HttpError {
-    HttpError::new(StatusCode::NOT_FOUND, &format!("there is no {}", uri.path()), "GET / lists what there is")
+    HttpError::new(StatusCode::NOT_FOUND, &format!("there is no {} endpoint", uri.path()), "GET / lists the endpoints")
 }
 
 impl From<Unavailable> for HttpError {
@@ -71,18 +71,18 @@ impl From<Unavailable> for HttpError {
                 (StatusCode::SERVICE_UNAVAILABLE, "`sojourn cluster status` shows which nodes are missing")
             }
             Unavailable::NotCopied { .. } => {
-                (StatusCode::SERVICE_UNAVAILABLE, "look whether the other regions are up, then try again")
+                (StatusCode::SERVICE_UNAVAILABLE, "check that the other regions are up, then try again")
             }
             Unavailable::NotActing { .. } => {
-                (StatusCode::SERVICE_UNAVAILABLE, "`sojourn region status` shows who acts for whom")
+                (StatusCode::SERVICE_UNAVAILABLE, "`sojourn region status` shows the acting primary of each region")
             }
             Unavailable::OldStore { .. } => {
-                (StatusCode::SERVICE_UNAVAILABLE, "`sojourn migrate status` shows what the old store says")
+                (StatusCode::SERVICE_UNAVAILABLE, "`sojourn migrate status` shows the old store's error")
             }
-            Unavailable::DiskFull => (StatusCode::INSUFFICIENT_STORAGE, "make room on the nodes' disks"),
+            Unavailable::DiskFull => (StatusCode::INSUFFICIENT_STORAGE, "free disk space on the nodes"),
             Unavailable::Overloaded { .. } => (StatusCode::TOO_MANY_REQUESTS, ""),
             Unavailable::Undecided(_) => {
-                (StatusCode::SERVICE_UNAVAILABLE, "`sojourn region status` shows which regions are there")
+                (StatusCode::SERVICE_UNAVAILABLE, "`sojourn region status` shows which regions are reachable")
             }
             Unavailable::Refused(_) => (StatusCode::CONFLICT, ""),
         };

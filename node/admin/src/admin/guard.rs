@@ -60,15 +60,16 @@ pub async fn caller(node: &Node, headers: &HeaderMap, address: IpAddr) -> Result
     if !is_first && !node.gate.trusts(address) {
         return Err(HttpError::new(
             StatusCode::UNAUTHORIZED,
-            "administration from this machine needs a login",
-            "say who asks with --as, or SOJOURN_TOKEN. On the node itself no login is needed through 127.0.0.1, if `listen.http` covers that",
+            "admin requests from this address require authentication",
+            "authenticate with --as or SOJOURN_TOKEN. On the node itself, requests to 127.0.0.1 need no login if \
+             `listen.http` includes that address",
         ));
     }
     if !is_local(text(header::HOST).unwrap_or_default()) {
         return Err(HttpError::new(
             StatusCode::FORBIDDEN,
-            "the request was made for another host",
-            "ask for 127.0.0.1 or localhost: a web page must not reach the administration through a name of its own",
+            "the Host header of an unauthenticated request must be a loopback address",
+            "use 127.0.0.1 or localhost; other host names are rejected to prevent DNS rebinding",
         ));
     }
     Ok(Caller { name: None, role: Role::Admin, address })
@@ -87,8 +88,12 @@ pub async fn need(
     let name = caller.name.as_deref().unwrap_or_default();
     Err(HttpError::new(
         StatusCode::FORBIDDEN,
-        &format!("the user {name} is {}, and this takes the role {}", caller.role.name(), role.name()),
-        &format!("an admin can change that: sojourn user set {name} --role {}", role.name()),
+        &format!(
+            "permission denied: user {name} has the role {}, but this request requires the role {}",
+            caller.role.name(),
+            role.name()
+        ),
+        &format!("an admin can change the role: sojourn user set {name} --role {}", role.name()),
     ))
 }
 
@@ -104,7 +109,7 @@ impl From<NotLoggedIn> for HttpError {
 
 impl From<TooManyConnections> for HttpError {
     fn from(error: TooManyConnections) -> Self {
-        Self::new(StatusCode::TOO_MANY_REQUESTS, &error.to_string(), "close some of them, or raise the limit")
+        Self::new(StatusCode::TOO_MANY_REQUESTS, &error.to_string(), "close some connections, or raise the limit")
     }
 }
 

@@ -42,11 +42,16 @@ async fn live(
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Result<Response, HttpError> {
     if !is_same_origin(&headers) {
-        let error = "a page of another host must not look at this region";
-        return Err(HttpError::new(StatusCode::FORBIDDEN, error, "open the dashboard of the node itself"));
+        let error = "cross-origin WebSocket requests are not allowed";
+        return Err(HttpError::new(StatusCode::FORBIDDEN, error, "open the dashboard at the node's own address"));
     }
-    let not_one =
-        |_| HttpError::new(StatusCode::UPGRADE_REQUIRED, "this is a WebSocket", "`GET /v1/stats` has figures");
+    let not_one = |_| {
+        HttpError::new(
+            StatusCode::UPGRADE_REQUIRED,
+            "this endpoint requires a WebSocket connection",
+            "use `GET /v1/stats` for statistics over plain HTTP",
+        )
+    };
     let upgrade = upgrade.map_err(not_one)?.max_message_size(MESSAGE_BYTES_MAX);
     let watcher = Arc::downgrade(&watcher);
     Ok(upgrade.on_upgrade(move |socket| tell(socket, watcher)))

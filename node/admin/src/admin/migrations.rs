@@ -31,7 +31,7 @@ pub async fn check(
 
 pub async fn begin(node: Node, Body(body): Body<BeginMigration>) -> Answer<MigrationStatus> {
     let BeginMigration { namespace, store, phase, force } = body;
-    tracing::info!(target: "audit", namespace, phase, force, "a migration is to begin");
+    tracing::info!(target: "audit", namespace, phase, force, "starting migration");
     Ok(Json(node.migrations.begin(&namespace, store, phase_of(phase)?, force).await?))
 }
 
@@ -40,13 +40,13 @@ pub async fn advance(
     Path(name): Path<String>,
     Body(AdvanceMigration { percent, force }): Body<AdvanceMigration>,
 ) -> Answer<MigrationStatus> {
-    tracing::info!(target: "audit", namespace = name, percent, force, "a migration is to advance");
+    tracing::info!(target: "audit", namespace = name, percent, force, "advancing migration");
     Ok(Json(node.migrations.advance(&name, percent, force).await?))
 }
 
 pub async fn roll_back(node: Node, Path(name): Path<String>, Body(body): Body<RollBack>) -> Answer<MigrationStatus> {
     let RollBack { to } = body;
-    tracing::info!(target: "audit", namespace = name, to, "a migration is to return");
+    tracing::info!(target: "audit", namespace = name, to, "rolling back migration");
     Ok(Json(node.migrations.roll_back(&name, to.map(phase_of).transpose()?).await?))
 }
 
@@ -71,13 +71,13 @@ pub async fn unreadable(
 }
 
 pub async fn end(node: Node, Path(name): Path<String>) -> Answer<Done> {
-    tracing::info!(target: "audit", namespace = name, "a migration is to end");
+    tracing::info!(target: "audit", namespace = name, "finishing migration");
     node.migrations.end(&name).await?;
     Ok(DONE)
 }
 
 fn phase_of(number: u8) -> Result<Phase, HttpError> {
-    let unknown = || HttpError::new(StatusCode::BAD_REQUEST, "there are the phases 1 to 5", "");
+    let unknown = || HttpError::new(StatusCode::BAD_REQUEST, "invalid migration phase: use 1 to 5", "");
     Phase::of(number).ok_or_else(unknown)
 }
 

@@ -25,7 +25,7 @@ pub async fn show(node: Node, Path(name): Path<String>) -> Answer<Namespace> {
 
 pub async fn create(node: Node, Body(body): Body<Create>) -> Answer<Created> {
     let Create { namespace: name, settings, password_hash } = body;
-    tracing::info!(target: "audit", namespace = name, "a namespace is created");
+    tracing::info!(target: "audit", namespace = name, "creating namespace");
     let policy = changed(Policy::default(), &settings, password_hash)?;
     free_database(&node, &name, &policy).await?;
     match agree(&node, RegionCommand::CreateNamespace { name, policy }).await? {
@@ -37,7 +37,7 @@ pub async fn create(node: Node, Body(body): Body<Create>) -> Answer<Created> {
 pub async fn set(node: Node, Path(name): Path<String>, Body(body): Body<Change>) -> Answer<Namespace> {
     let Change { settings, password_hash } = body;
     let old = node.namespace(&name)?;
-    tracing::info!(target: "audit", namespace = name, settings = ?settings.keys(), "a namespace is changed");
+    tracing::info!(target: "audit", namespace = name, settings = ?settings.keys(), "updating namespace");
     let policy = changed(old.policy, &settings, password_hash)?;
     free_database(&node, &name, &policy).await?;
     agree(&node, RegionCommand::SetNamespace { name: name.clone(), policy: policy.clone() }).await?;
@@ -51,15 +51,15 @@ async fn free_database(node: &Node, name: &str, policy: &Policy) -> Result<(), H
         return Ok(());
     };
     if node.backend.count_sessions(owner.id, Filter::default()).await?.sessions > 0 {
-        let error = format!("clients use that database already: the namespace {unnamed} has their sessions");
-        let mend = format!("use {unnamed}, or take the number from it: sojourn namespace set {unnamed} --db none");
+        let error = format!("that database number is in use: the namespace {unnamed} has it and contains sessions");
+        let mend = format!("use {unnamed}, or release the number: sojourn namespace set {unnamed} --db none");
         return Err(HttpError::new(StatusCode::CONFLICT, &error, &mend));
     }
     agree(node, RegionCommand::DropNamespace { name: unnamed }).await.map(drop)
 }
 
 pub async fn forget(node: Node, Path(name): Path<String>) -> Answer<Done> {
-    tracing::info!(target: "audit", namespace = name, "a namespace is dropped");
+    tracing::info!(target: "audit", namespace = name, "dropping namespace");
     let namespace = node.namespace(&name)?;
     agree(&node, RegionCommand::DropNamespace { name }).await?;
     // Nobody can use its sessions any more. To destroy many of them takes long, and must not end with the client's patience.

@@ -21,7 +21,7 @@ pub async fn move_session(node: Node, Body(body): Body<MoveSession>) -> Answer<M
     let (_, state) = world(&node)?;
     let to = named(&state, &to)?;
     check(&state, to, key.slot())?;
-    let leaving = if leave_area { ", also if that is in another area" } else { "" };
+    let leaving = if leave_area { " (may leave its area)" } else { "" };
     audit(&node, &namespace, &id, &format!("moved to region {}{leaving}", to.name));
     match node.admin.move_session(key, to.id, leave_area).await {
         Ok(moved) => Ok(Json(MovedSession { moved: moved == Moved::Arrived })),
@@ -34,12 +34,12 @@ fn check(state: &ControlState, to: &Region, slot: Slot) -> Result<(), HttpError>
     let name = &to.name;
     let refuse = |error: String, mend: &str| Err(HttpError::new(StatusCode::CONFLICT, &error, mend));
     if to.draining {
-        let mend = format!("name another region, or end that with `sojourn region drain {name} --undo`");
-        return refuse(format!("region {name} is being drained: homes move away from it"), &mend);
+        let mend = format!("choose another region, or stop the drain with `sojourn region drain {name} --undo`");
+        return refuse(format!("region {name} is being drained and does not accept sessions"), &mend);
     }
     if state.acting(to.id, slot).is_none_or(|acting| acting.region != to.id) {
-        let error = format!("region {name} does not write its own sessions now");
-        return refuse(error, "`sojourn region status` shows who does; wait, or name another region");
+        let error = format!("region {name} is not currently primary for its own sessions");
+        return refuse(error, "`sojourn region status` shows the acting primary; wait, or choose another region");
     }
     Ok(())
 }
@@ -47,24 +47,27 @@ fn check(state: &ControlState, to: &Region, slot: Slot) -> Result<(), HttpError>
 fn refused(to: &str, error: NotMoved) -> HttpError {
     match error {
         NotMoved::Gone => {
-            let mend = "--namespace looks in another one; `sojourn session list --show-ids` lists ids";
+            let mend = "use --namespace if it is in another namespace; `sojourn session list --show-ids` lists ids";
             HttpError::new(StatusCode::NOT_FOUND, &error.to_string(), mend)
         }
         NotMoved::Busy => {
-            let mend = "try again in a moment; a client that writes nothing more is waited for at most five minutes";
+            let mend = "try again shortly; an idle client blocks the move for at most five minutes";
             HttpError::new(StatusCode::CONFLICT, &error.to_string(), mend)
         }
         NotMoved::OnItsWay(_) => {
-            let error = format!("the session is on its way to region {to}, which has not taken it in yet");
-            let mend = "it arrives once the regions hear of each other: `sojourn region status`; asking again is safe";
+            let error = format!("the move is still in progress: region {to} has not received the session yet");
+            let mend = "it completes once the regions can reach each other (see `sojourn region status`); it is safe \
+                        to try again";
             HttpError::new(StatusCode::SERVICE_UNAVAILABLE, &error, mend)
         }
         NotMoved::Refused(Refusal::Stays) => {
-            let error = format!("sessions of this namespace stay in their area, and region {to} is in another");
+            let error = format!(
+                "data residency pins this namespace's sessions to their area, and region {to} is in another area"
+            );
             HttpError::new(
                 StatusCode::CONFLICT,
                 &error,
-                "name a region of its area, or add --leave-area if it is to leave",
+                "choose a region in the session's area, or add --leave-area to move it out",
             )
         }
         NotMoved::Refused(refusal) => refusal.into(),
@@ -90,12 +93,12 @@ mod tests {
         let mut state = sample_world(ControlState::default(), &["na", "eu", "apac"], Some(NodeId(1)));
         assert_eq!(says(&state, "eu"), Ok(()));
         let has = |said: Result<(), String>, text: &str| said.is_err_and(|said| said.contains(text));
-        assert!(has(says(&state, "sa"), "it has na, eu, apac"));
+        assert!(has(says(&state, "sa"), "its regions are na, eu, apac"));
         state.apply(ControlCommand::Drain { region: RegionId(1), draining: true });
         assert!(has(says(&state, "eu"), "sojourn region drain eu --undo"));
         let cause = Cause::Operator { force: true };
         state.apply(ControlCommand::Fence { region: RegionId(0), cause, at: 5 });
-        assert!(has(says(&state, "na"), "does not write its own sessions"));
+        assert!(has(says(&state, "na"), "is not currently primary for its own sessions"));
     }
 
     #[test]

@@ -60,16 +60,20 @@ pub async fn revoke(node: Node, Body(body): Body<RevokeUser>) -> Answer<RevokedU
     let (user, namespace) = (unescape(&user), node.namespace(&namespace)?);
     let wait_ms = wait_ms.unwrap_or(WAIT_MS);
     if user.is_empty() || wait_ms > WAIT_MS_MAX {
-        let mend = format!("name a user, and wait at most {WAIT_MS_MAX} ms for other regions");
-        return Err(HttpError::new(StatusCode::BAD_REQUEST, "nobody to revoke, or too long a wait", &mend));
+        let mend = format!("specify a user, and a wait of at most {WAIT_MS_MAX} ms for other regions");
+        return Err(HttpError::new(StatusCode::BAD_REQUEST, "the user is empty or the wait is too long", &mend));
     }
     let hashed = node.backend.topology().region.mint_key.pseudonym(namespace.id, &user);
-    tracing::info!(target: "audit", namespace = namespace.name, user = hashed, "a user's sessions are revoked");
+    tracing::info!(target: "audit", namespace = namespace.name, user = hashed, "revoking a user's sessions");
     let (wait, at) = (Duration::from_millis(wait_ms), (namespace.id, namespace.policy.rules(true)));
     let revoking = revocations::revoke(&*node.backend, at, &user, wait);
     let late = |_| {
-        let error = "not every shard of this region has logged the revocation";
-        HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error, "ask again; `sojourn cluster status` shows its shards")
+        let error = "timed out before every shard in this region committed the revocation";
+        HttpError::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            error,
+            "try again; check the shards with `sojourn cluster status`",
+        )
     };
     let revoked = tokio::time::timeout(wait + REVOKE_TIMEOUT, revoking).await.map_err(late)??;
     let Revoked { epoch, destroyed, acknowledged, pending, bound_ms } = revoked;
@@ -86,7 +90,7 @@ pub async fn revoke_others(node: Node, Body(body): Body<RevokeOthers>) -> Answer
     let RevokeOthers { namespace, user, except } = body;
     let (user, namespace) = (unescape(&user), node.namespace(&namespace)?);
     if user.is_empty() {
-        return Err(HttpError::new(StatusCode::BAD_REQUEST, "nobody to revoke", "name a user"));
+        return Err(HttpError::new(StatusCode::BAD_REQUEST, "the user to revoke is empty", "specify a user"));
     }
     let except: Vec<Vec<u8>> = except.iter().map(|id| unescape(id)).collect();
     let scan = Scan::new(&node, namespace.id, Filter { user: Some(user.into()), ..Filter::default() });
@@ -110,15 +114,15 @@ pub async fn revoke_others(node: Node, Body(body): Body<RevokeOthers>) -> Answer
 pub async fn ttl(node: Node, Body(SetTtl { namespace, id, ttl_ms }): Body<SetTtl>) -> Answer<Found> {
     let at = node.namespace(&namespace)?;
     let op = Op::SetExpiry { expiry: Expiry::After { ms: ttl_ms.max(1) }, condition: ExpireCondition::Always };
-    write(&node, &at, &unescape(&id), "given another deadline", op).await?;
+    write(&node, &at, &unescape(&id), "given a new expiry time", op).await?;
     get(node, Body(Find { namespace, id, values: false })).await
 }
 
 pub async fn count(node: Node, Extension(caller): Extension<Caller>, Body(which): Body<Which>) -> Answer<Counted> {
     // Whoever may try patterns finds whole ids, letter by letter, and ids are credentials.
     if which.pattern.is_some() && caller.role < Role::Operator {
-        let error = "to count sessions by a pattern of their ids takes the role operator";
-        return Err(HttpError::new(StatusCode::FORBIDDEN, error, "count by user, label or deadline"));
+        let error = "counting sessions by id pattern requires the role operator";
+        return Err(HttpError::new(StatusCode::FORBIDDEN, error, "count by user, label or expiry instead"));
     }
     let namespace = node.namespace(&which.namespace)?.id;
     let counted = node.backend.count_sessions(namespace, filter(&node, which)).await?;
@@ -183,5 +187,5 @@ async fn write(node: &Node, namespace: &Namespace, id: &[u8], what: &str, op: Op
 
 pub(super) fn audit(node: &Node, namespace: &Namespace, id: &[u8], what: &str) {
     let session = node.backend.topology().region.mint_key.pseudonym(namespace.id, id);
-    tracing::info!(target: "audit", namespace = namespace.name, session, "a session is {what}");
+    tracing::info!(target: "audit", namespace = namespace.name, session, "session is being {what}");
 }

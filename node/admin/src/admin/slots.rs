@@ -11,7 +11,7 @@ use sojourn_core::{
 
 pub async fn move_slots(node: Node, Body(wanted): Body<MoveSlots>) -> Answer<SlotsWanted> {
     let MoveSlots { from, to, first, last } = wanted;
-    tracing::info!(target: "audit", from, to, first, last, "slots are moved");
+    tracing::info!(target: "audit", from, to, first, last, "moving slots");
     let number = node.admin.move_slots(ShardId(from), ShardId(to), slots(wanted)?).await?;
     Ok(Json(SlotsWanted { number }))
 }
@@ -22,7 +22,7 @@ pub async fn plan(node: Node, Body(wanted): Body<MoveSlots>) -> Answer<SlotsPlan
 }
 
 pub async fn spread(node: Node, Body(SpreadSlots { over }): Body<SpreadSlots>) -> Answer<Done> {
-    tracing::info!(target: "audit", over, "slots are spread");
+    tracing::info!(target: "audit", over, "spreading slots across shards");
     node.admin.spread_slots(over).await?;
     Ok(DONE)
 }
@@ -38,7 +38,7 @@ fn preview(node: &Node, wanted: RegionCommand) -> Answer<SlotsPlan> {
 }
 
 pub async fn stop(node: Node, Body(StopSlots { number }): Body<StopSlots>) -> Answer<Done> {
-    tracing::info!(target: "audit", number, "a move of slots is stopped");
+    tracing::info!(target: "audit", number, "cancelling slot move");
     node.admin.give_slots_up(number).await?;
     Ok(DONE)
 }

@@ -32,7 +32,7 @@ async fn history(
     Extension(watcher): Extension<Arc<Watcher>>,
     query: Result<Query<Span>, QueryRejection>,
 ) -> Answer<StatsHistory> {
-    let unknown = || HttpError::new(StatusCode::BAD_REQUEST, "no such span", "say ?span=hour, day or month");
+    let unknown = || HttpError::new(StatusCode::BAD_REQUEST, "missing or invalid span", "use ?span=hour, day or month");
     let Query(Span { span }) = query.map_err(|_| unknown())?;
     Ok(Json(watcher.history(&span).ok_or_else(unknown)?))
 }

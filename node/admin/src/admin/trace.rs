@@ -43,7 +43,7 @@ pub async fn show(node: Node, Body(TraceSession { namespace, id }): Body<TraceSe
         ));
     }
     let silent = traces.iter().filter_map(|(region, trace)| Some((name(*region), trace.as_ref().err()?)));
-    notes.extend(silent.map(|(region, error)| format!("What region {region} knows is missing: {error}.")));
+    notes.extend(silent.map(|(region, error)| format!("No data from region {region}: {error}.")));
     notes.extend(namespace.policy.moving.migration.as_ref().map(|migration| {
         format!("Its namespace moves between Sojourn and another store. {}", migration.phase.meaning())
     }));
@@ -51,7 +51,7 @@ pub async fn show(node: Node, Body(TraceSession { namespace, id }): Body<TraceSe
         Ok(Ok(conflicts)) => conflicts,
         // That hides nothing else.
         Ok(Err(_)) | Err(_) => {
-            notes.push("The journal of conflicts cannot be read: does the session's shard have a leader?".to_owned());
+            notes.push("Cannot read the conflict log: check that the session's shard has a leader.".to_owned());
             Vec::new()
         }
     };

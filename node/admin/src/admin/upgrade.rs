@@ -18,9 +18,9 @@ pub async fn show(node: Node) -> Json<Upgrade> {
                 regions.push(RegionUpgrade { region: formats.region, written_format, known_format });
             }
             Err(Unavailable::HomeAway { region, .. }) => {
-                blocked_by.push(format!("region {} does not answer", node.region_name(RegionId(region))));
+                blocked_by.push(format!("region {} is unreachable", node.region_name(RegionId(region))));
             }
-            Err(error) => blocked_by.push(format!("a region does not say what it knows: {error}")),
+            Err(error) => blocked_by.push(format!("a region did not report its data format: {error}")),
         }
     }
     let is_written = |region: &RegionUpgrade| region.written_format >= newest_format;
@@ -29,7 +29,7 @@ pub async fn show(node: Node) -> Json<Upgrade> {
 }
 
 pub async fn finalize(node: Node, Body(FinalizeUpgrade {}): Body<FinalizeUpgrade>) -> Answer<Done> {
-    tracing::info!(target: "audit", "an upgrade is finalized");
+    tracing::info!(target: "audit", "finalizing upgrade");
     node.admin.finalize_upgrade().await?;
     Ok(DONE)
 }

@@ -14,7 +14,7 @@ pub async fn list(node: Node) -> Json<UserList> {
 }
 
 pub async fn create(node: Node, Body(mut wish): Body<SetUser>) -> Answer<api::User> {
-    let name = wish.name.take().ok_or_else(|| invalid("a user needs a name: say `name`"))?;
+    let name = wish.name.take().ok_or_else(|| invalid("the field `name` is required to create a user"))?;
     put(&node, name, User::default(), wish).await
 }
 
@@ -52,7 +52,7 @@ fn changed(mut user: User, wish: SetUser, region: &RegionState) -> Result<User, 
     if let Some(role) = role {
         let known = || Role::ALL.map(|(_, name)| name).join(", ");
         user.role =
-            Role::named(&role).ok_or_else(|| invalid(&format!("{role:?} is no role: use one of {}", known())))?;
+            Role::named(&role).ok_or_else(|| invalid(&format!("invalid role {role:?}: use one of {}", known())))?;
     }
     for (namespace, right) in grants {
         if namespace != ALL_NAMESPACES && !right.eq("none") {
@@ -62,7 +62,7 @@ fn changed(mut user: User, wish: SetUser, region: &RegionState) -> Result<User, 
             "read" => drop(user.grants.insert(namespace, Right::Read)),
             "write" => drop(user.grants.insert(namespace, Right::Write)),
             "none" => drop(user.grants.remove(&namespace)),
-            other => return Err(invalid(&format!("{other:?} is no right: use read, write or none"))),
+            other => return Err(invalid(&format!("invalid permission {other:?}: use read, write or none"))),
         }
     }
     if let Some(hash) = password_hash {

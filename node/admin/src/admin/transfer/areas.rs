@@ -48,15 +48,18 @@ pub fn check_staying(node: &Node, namespace: &Namespace, sessions: &[PortableSes
     let own = of_node(node);
     for area in sessions.iter().filter_map(|session| session.area.as_deref()) {
         let name = &namespace.name;
-        let everywhere =
-            || format!("{name} keeps its sessions in every region: `sojourn namespace set {name} --stay area`");
+        let everywhere = || {
+            format!(
+                "namespace {name} replicates sessions to every region: run `sojourn namespace set {name} --stay area`"
+            )
+        };
         let why = AreaOfNode::mismatch(own.as_ref(), area);
         if let Some(why) = why.or_else(|| (namespace.policy.stay == Stay::Anywhere).then(everywhere)) {
-            let error = format!("the sessions stay in the area {area}, but {why}");
+            let error = format!("the sessions are pinned to area {area}, but {why}");
             return Err(HttpError::new(
                 StatusCode::UNPROCESSABLE_ENTITY,
                 &error,
-                "if they may leave it, add --leave-area",
+                "to allow them to leave the area, add --leave-area",
             ));
         }
     }
@@ -75,8 +78,8 @@ pub fn check_settled(node: &Node, namespace: &Namespace) -> Result<(), HttpError
 
 fn unsettled(namespace: &Namespace) -> HttpError {
     let mend = format!(
-        "that needs all regions and their nodes: `sojourn namespace where {}` says how far it is",
+        "the change needs all regions and their nodes to be up; check its progress with `sojourn namespace where {}`",
         namespace.name
     );
-    HttpError::new(StatusCode::SERVICE_UNAVAILABLE, "the regions are still changing where sessions are kept", &mend)
+    HttpError::new(StatusCode::SERVICE_UNAVAILABLE, "a data residency change is still in progress", &mend)
 }

@@ -12,7 +12,7 @@ use sojourn_core::{Answer, Query, policy::Stay, query::RevocationsOf, residency:
 const PARTS_PER_PAGE: u8 = 16;
 
 pub async fn head(node: Node) -> Json<BackupHead> {
-    tracing::info!(target: "audit", "a backup begins, with the hashes of all passwords");
+    tracing::info!(target: "audit", "starting backup, which includes password hashes");
     let region = node.backend.region();
     let namespaces = region.namespaces.values().map(|known| {
         let Namespace { namespace, mut settings, .. } = Namespace::from(known);

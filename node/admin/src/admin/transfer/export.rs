@@ -39,13 +39,13 @@ pub async fn export(node: Node, Body(body): Body<ExportSessions>) -> Result<Json
         Some(number) => Cursor::from_number(number).ok_or_else(|| {
             HttpError::new(
                 StatusCode::BAD_REQUEST,
-                "`from` is no position of an export",
-                "pass `next` of the last page",
+                "`from` is not a valid export cursor",
+                "pass the `next` value of the previous page",
             )
         })?,
     });
     if from.is_none() {
-        tracing::info!(target: "audit", namespace = namespace.name, sealed, "sessions are exported");
+        tracing::info!(target: "audit", namespace = namespace.name, sealed, "exporting sessions");
     }
     let backend: &dyn Backend = if sealed { &node.admin } else { &*node.backend };
     let (mut sessions, mut looked) = (Vec::new(), 0);

@@ -46,7 +46,7 @@ pub async fn import(node: Node, Body(body): Body<ImportSessions>) -> Result<Json
         areas::check_settled(&node, &namespace)?;
     }
     let count = sessions.len();
-    tracing::info!(target: "audit", namespace = namespace.name, count, replace, leave_area, "sessions are imported");
+    tracing::info!(target: "audit", namespace = namespace.name, count, replace, leave_area, "importing sessions");
     let region = node.backend.region();
     let world = node.world();
     let now = node.backend.now_ms();

@@ -38,30 +38,30 @@ pub struct Arrival {
 /// Why a session is not imported.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Reason {
-    #[error("its time is over")]
+    #[error("the session has expired")]
     Ended,
     #[error(transparent)]
     Id(#[from] KeyError),
     #[error(
-        "the id was minted by another world or for another namespace, and nodes refuse such ids; a world with the same \
-         `world.secret`, or with that one as its `world.secret_before`, accepts them"
+        "the id was minted by another cluster or for another namespace; another cluster's ids are accepted only if its \
+         secret is configured here as `world.secret` or `world.secret_before`"
     )]
     Forged,
-    #[error("the namespace takes only minted ids (`foreign_ids`)")]
+    #[error("the namespace does not accept client-supplied ids (`foreign_ids`)")]
     Foreign,
-    #[error("the id was minted by region {0}, which this world does not have")]
+    #[error("the id was minted by region {0}, which is not in this cluster")]
     UnknownRegion(u16),
     #[error(transparent)]
     Unreadable(#[from] Unreadable),
-    #[error("it has {bytes} bytes, the namespace allows {bytes_max} (`size_max`)")]
+    #[error("session too large: {bytes} bytes exceeds the namespace limit of {bytes_max} (`size_max`)")]
     TooLarge { bytes: u64, bytes_max: u64 },
-    #[error("the namespace is full (`max_sessions`, `max_bytes`)")]
+    #[error("the namespace has reached its quota (`max_sessions`, `max_bytes`)")]
     Full,
-    #[error("the user was logged out everywhere, and nothing shows that this login was later")]
+    #[error("the user's sessions were revoked, and the session has no `revocation_epoch` that shows a later login")]
     Revoked,
-    #[error("the id was destroyed or has expired in this world")]
+    #[error("the id was deleted or has expired in this cluster")]
     Destroyed,
-    #[error("a session with this id stays in another area; with --leave-area this one replaces it there")]
+    #[error("a session with this id is pinned to another area; use --leave-area to replace it there")]
     Abroad,
     #[error("{0}")]
     Refused(String),

@@ -46,19 +46,20 @@ impl AreaOfNode {
     pub fn mismatch(own: Option<&Self>, wanted: &str) -> Option<String> {
         let Some(Self { name, others }) = own else {
             return Some(format!(
-                "this world has no areas: name them, as in `sojourn region areas set {wanted}=REGION,REGION OTHER=REGION`"
+                "this cluster has no areas: define them with `sojourn region areas set {wanted}=REGION,REGION \
+                 OTHER=REGION`"
             ));
         };
         (name != wanted).then(|| match others.get(wanted) {
             Some(regions) => {
                 format!(
-                    "this node is in the area {name}: for {wanted}, ask one of region {} (--node)",
+                    "this node is in area {name}: for area {wanted}, use --node with a node in region {}",
                     regions.join(" or ")
                 )
             }
-            None => format!(
-                "this node is in the area {name}, and the world has no area {wanted}: see `sojourn region areas`"
-            ),
+            None => {
+                format!("this node is in area {name}, and the cluster has no area {wanted}: see `sojourn region areas`")
+            }
         })
     }
 }

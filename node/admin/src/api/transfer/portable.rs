@@ -63,16 +63,19 @@ pub struct PortableSession {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unreadable {
     /// The type is none of those that there are.
-    #[error("`type` is none of string, hash, set, sorted_set and list")]
+    #[error("`type` must be string, hash, set, sorted_set or list")]
     Type,
     /// Contents that are not of the type: a string without a value, say.
-    #[error("a string has a `value`, a list has `elements`, everything else has `fields`")]
+    #[error(
+        "the contents do not match `type`: a string needs `value`, a list needs `elements`, and other types need \
+         `fields`"
+    )]
     Contents,
     /// A score that is not a number.
-    #[error("the fields of a sorted set are its members with their scores, such as {{\"a\": \"1.5\"}}")]
+    #[error("the `fields` of a sorted set must map members to numeric scores, such as {{\"a\": \"1.5\"}}")]
     Score,
     /// The member of a set has a value.
-    #[error("the fields of a set are its members with empty values, such as {{\"a\": \"\"}}")]
+    #[error("the `fields` of a set must map members to empty values, such as {{\"a\": \"\"}}")]
     Member,
 }
 

@@ -44,7 +44,7 @@ impl<'de> Visitor<'de> for TextVisitor {
     type Value = Text;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("text in quotes (JSON too), or {\"base64\": \"...\"} for other bytes")
+        f.write_str("a string (JSON must be quoted too), or {\"base64\": \"...\"} for binary data")
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Text, E> {
@@ -58,7 +58,7 @@ impl<'de> Visitor<'de> for TextVisitor {
     fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Text, A::Error> {
         // Neither the key nor the value is named in errors: both may be part of a session.
         let unexpected =
-            || A::Error::custom("an object that is not {\"base64\": \"...\"}: write JSON as text in quotes");
+            || A::Error::custom("the only object allowed here is {\"base64\": \"...\"}: encode JSON as a string");
         if object.next_key::<String>()?.as_deref() != Some(BASE64) {
             return Err(unexpected());
         }
@@ -66,7 +66,7 @@ impl<'de> Visitor<'de> for TextVisitor {
         if object.next_key::<String>()?.is_some() {
             return Err(unexpected());
         }
-        let bytes = STANDARD.decode(encoded).map_err(|_| A::Error::custom("this is not base64"))?;
+        let bytes = STANDARD.decode(encoded).map_err(|_| A::Error::custom("invalid base64"))?;
         Ok(Text(bytes.into()))
     }
 }

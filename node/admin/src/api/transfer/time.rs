@@ -30,7 +30,7 @@ impl Serialize for Time {
 
 impl<'de> Deserialize<'de> for Time {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let form = "a time is a number of ms or seconds since 1970, or a date such as 2026-12-31T23:59:59Z";
+        let form = "invalid time: expected Unix seconds, Unix milliseconds, or a date such as 2026-12-31T23:59:59Z";
         let ms = match deserializer.deserialize_any(Scalar)? {
             Given::Number(number) if number < MS_MIN => ms(number * 1e3),
             Given::Number(number) => ms(number),
@@ -52,7 +52,8 @@ impl<'de> Deserialize<'de> for Lifetime {
             Given::Number(seconds) => ms(seconds * 1e3),
             Given::Text(text) => parse_duration(&text),
         };
-        ms.map(Self).ok_or_else(|| D::Error::custom("a lifetime is a number of seconds, or a duration such as \"30m\""))
+        ms.map(Self)
+            .ok_or_else(|| D::Error::custom("invalid TTL: expected a number of seconds, or a duration such as \"30m\""))
     }
 }
 
@@ -74,7 +75,7 @@ impl serde::de::Visitor<'_> for Scalar {
     type Value = Given;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a number or text")
+        f.write_str("a number or a string")
     }
 
     fn visit_u64<E: Error>(self, number: u64) -> Result<Given, E> {
