@@ -207,7 +207,7 @@ impl TryFrom<v1::CreateRequest> for Create {
         let v1::CreateRequest { request: name, id, fields: pairs, expiry: ends, owner, made_at_ms, slot } = message;
         let slot = slot.map(|number| {
             let slot = u16::try_from(number).ok().and_then(Slot::new);
-            slot.ok_or_else(|| Malformed(format!("slot {number}: slots are numbered 0 to 16383")))
+            slot.ok_or_else(|| Malformed(format!("invalid slot {number}: slots are numbered 0 to 16383")))
         });
         Ok(Self {
             request: request(name)?,
@@ -228,7 +228,9 @@ impl TryFrom<v1::GetRequest> for Get {
         let v1::GetRequest { id, fields, summary, token, stale_ms } = message;
         let projection = match (summary, fields.is_empty()) {
             (true, true) => Projection::Summary,
-            (true, false) => return Err(Malformed("a summary has no fields: ask for one or the other".to_owned())),
+            (true, false) => {
+                return Err(Malformed("`summary` and `fields` are mutually exclusive: set only one".to_owned()));
+            }
             (false, true) => Projection::Whole,
             (false, false) => Projection::Fields(fields.iter().map(boxed).collect()),
         };
@@ -311,7 +313,7 @@ impl TryFrom<v1::RenameRequest> for Rename {
 
 fn user(user: bytes::Bytes) -> Result<User, Malformed> {
     if user.is_empty() {
-        return Err(Malformed("no user: sessions without one are not indexed; name one".to_owned()));
+        return Err(Malformed("a user is required: sessions without a user are not indexed".to_owned()));
     }
     Ok(User { user: owner_text("the user", &user)? })
 }
@@ -331,7 +333,7 @@ impl TryFrom<v1::RevokeRequest> for Revoke {
         let User { user } = user(name)?;
         let wait_ms = wait_ms.unwrap_or(WAIT_MS_DEFAULT);
         if wait_ms > WAIT_MS_MAX {
-            return Err(Malformed(format!("a wait of {wait_ms} ms for other regions: use at most {WAIT_MS_MAX}")));
+            return Err(Malformed(format!("`wait_ms` of {wait_ms} is too long: use at most {WAIT_MS_MAX}")));
         }
         Ok(Self { user, wait: Duration::from_millis(wait_ms.into()) })
     }
@@ -345,7 +347,9 @@ impl TryFrom<v1::ListRequest> for List {
         let page_size = match page_size {
             0 => PAGE_SIZE_DEFAULT,
             1..=PAGE_SIZE_MAX => page_size,
-            _ => return Err(Malformed(format!("a page of {page_size} sessions: use at most {PAGE_SIZE_MAX}"))),
+            _ => {
+                return Err(Malformed(format!("`page_size` of {page_size} is too large: use at most {PAGE_SIZE_MAX}")));
+            }
         };
         let filter = Box::new(filter(given)?);
         Ok(Self { filter, page_size: page_size.into(), page_token: boxed(&page_token) })
@@ -383,14 +387,16 @@ impl TryFrom<v1::WatchRequest> for Watch {
         let v1::WatchRequest { ids, resume_token, keep_alive_ms } = message;
         if ids.len() > WATCHED_IDS_MAX {
             let count = ids.len();
-            return Err(Malformed(format!("{count} ids: watch at most {WATCHED_IDS_MAX}, or all of the namespace")));
+            return Err(Malformed(format!(
+                "too many ids ({count}): watch at most {WATCHED_IDS_MAX}, or the whole namespace"
+            )));
         }
         let keep_alive_ms = match keep_alive_ms {
             0 => KEEP_ALIVE_MS_DEFAULT,
             KEEP_ALIVE_MS_MIN..=KEEP_ALIVE_MS_MAX => keep_alive_ms,
             _ => {
                 let range = format!("{KEEP_ALIVE_MS_MIN} to {KEEP_ALIVE_MS_MAX}");
-                return Err(Malformed(format!("a sign of life every {keep_alive_ms} ms: use {range}")));
+                return Err(Malformed(format!("`keep_alive_ms` of {keep_alive_ms} is out of range: use {range}")));
             }
         };
         Ok(Self {

@@ -31,24 +31,27 @@ pub enum Failure {
     BadId(#[from] KeyError),
     /// The id looks like a minted one, but its MAC is wrong.
     #[error(
-        "the id has the form of a minted one but was never minted for this namespace; treat the caller as logged out"
+        "invalid session id: it has the format of a minted id, but was not generated for this namespace; treat the \
+         caller as logged out"
     )]
     ForgedId,
     /// The namespace accepts minted ids only.
-    #[error("this namespace takes minted ids only: leave the id out and use the one that is answered")]
+    #[error("this namespace does not accept client-supplied ids: omit the id and use the one in the response")]
     ForeignId,
     /// The caller has no access to a namespace with this name.
     #[error(
-        "no namespace of that name is open to this caller: send its name as `sojourn-namespace` and its password as \
-         `sojourn-password`; one without a password is open to the node's own machine only, and \
-         `sojourn namespace create NAME` makes one"
+        "the namespace does not exist or access is denied: send its name as `sojourn-namespace` and its password as \
+         `sojourn-password`. A namespace without a password accepts only clients on the node's own machine. Create one \
+         with `sojourn namespace create NAME`"
     )]
     Locked,
     /// The operation was refused.
     #[error("{0}")]
     Refused(#[from] Refusal),
     /// A conflict together with the session's id, which is needed to return the record.
-    #[error("the session was changed meanwhile; read the current record that came with this and try again")]
+    #[error(
+        "version conflict: the session was modified concurrently; merge with the current record in this error and retry"
+    )]
     Conflict {
         /// The id that the caller sent.
         id: Box<[u8]>,
@@ -56,16 +59,21 @@ pub enum Failure {
         current: Box<View>,
     },
     /// The namespace has reached its limit of sessions or bytes.
-    #[error("the namespace {namespace} holds as many sessions or bytes as its policy allows; raise it or end some")]
+    #[error(
+        "namespace {namespace} has reached its quota (`max_sessions` or `max_bytes`); raise the quota or delete \
+         sessions"
+    )]
     NamespaceFull {
         /// Its name.
         namespace: String,
     },
     /// The token was not issued by any node.
-    #[error("the {0} token is none that was given out by this version; begin anew without it")]
+    #[error("the {0} token is invalid or from an incompatible version; start again without it")]
     BadToken(&'static str),
     /// The `made_at_ms` of the request is too far from the node's time.
-    #[error("made_at_ms is {apart_ms} ms from the node's clock: count from the `now_ms` that `Topology` answers")]
+    #[error(
+        "made_at_ms differs from the node's clock by {apart_ms} ms: derive it from the `now_ms` that `Topology` returns"
+    )]
     ClocksApart {
         /// The difference, in ms.
         apart_ms: u64,
@@ -74,7 +82,8 @@ pub enum Failure {
     },
     /// The shard has no leader that responds.
     #[error(
-        "shard {shard} has no leader that answers; repeat the request, with the same request id, in {retry_after_ms} ms"
+        "shard {shard} has no leader, or its leader is unreachable; retry with the same request id in {retry_after_ms} \
+         ms"
     )]
     NoLeader {
         /// The shard.
@@ -84,8 +93,7 @@ pub enum Failure {
     },
     /// The session's home region does not respond.
     #[error(
-        "region {region} keeps the session and does not answer; repeat the request, with the same request id, in \
-         {retry_after_ms} ms"
+        "the session's primary region {region} is unreachable; retry with the same request id in {retry_after_ms} ms"
     )]
     HomeAway {
         /// The home region.
@@ -95,8 +103,8 @@ pub enum Failure {
     },
     /// The write is on disk in its region, but fewer other regions have it than the namespace requires.
     #[error(
-        "the write is on the disks of its region, but only {reached} other regions have it yet, fewer than its namespace \
-         wants; repeat it, with the same request id, in {retry_after_ms} ms"
+        "the write is durable in its region, but has reached only {reached} other regions, fewer than the namespace's \
+         `ack` requires; retry with the same request id in {retry_after_ms} ms"
     )]
     NotCopied {
         /// How many other regions have it.
@@ -106,8 +114,8 @@ pub enum Failure {
     },
     /// No region may write the session now: the right to act for its home region is in doubt or changing hands.
     #[error(
-        "nobody may write the sessions of region {region} now; repeat the request, with the same request id, in \
-         {retry_after_ms} ms"
+        "no region is currently primary for the sessions of region {region} (failover, failback or expired lease); \
+         retry with the same request id in {retry_after_ms} ms"
     )]
     NotActing {
         /// The home region.
@@ -116,36 +124,34 @@ pub enum Failure {
         retry_after_ms: u64,
     },
     /// The disks of a quorum are full.
-    #[error("no room on the disks of a quorum: writes are refused until there is some, reads go on")]
+    #[error("disk full on a quorum of replicas: writes are rejected until space is freed; reads still work")]
     DiskFull,
     /// The node has too many requests in progress.
-    #[error("the node has {requests_max} requests under way and takes no more; try again shortly")]
+    #[error("the node is overloaded: it has reached its limit of {requests_max} in-flight requests; retry shortly")]
     Overloaded {
         /// The maximum number of requests.
         requests_max: u64,
     },
     /// A user is logged out here, but a region that may still answer for the user's sessions has not heard of it.
     #[error(
-        "the user is logged out except in a region that does not answer, which follows when it is reached; ask again to know when"
+        "the user's sessions are revoked except in an unreachable region, which will apply the revocation when it \
+         reconnects; retry to confirm"
     )]
     NotEverywhere,
     /// The node is starting and has not caught up.
-    #[error("the node is starting; ask another one or try again shortly")]
+    #[error("the node is starting; use another node or retry shortly")]
     Loading,
     /// The node is stopping.
-    #[error("the node is stopping; go on at another one")]
+    #[error("the node is shutting down; use another node")]
     Stopping,
     /// The caller's deadline passed before the answer came.
-    #[error("the deadline came before the answer; the write may have happened: repeat it with the same request id")]
+    #[error("deadline exceeded; the write may have been applied: retry with the same request id")]
     Deadline,
     /// Only the session's present home remembers the answer to a write that may be repeated.
-    #[error(
-        "the session stays where it is, as somebody may still ask again what became of a write in its slot; ask again later, with \
-         a new request id"
-    )]
+    #[error("session not moved: a client may still retry a write in its slot; retry later with a new request id")]
     Busy,
     /// The answer remembered for this request id belongs to another operation.
-    #[error("this request id was used for another operation; use a new sequence for each write")]
+    #[error("this request id was already used for a different operation; use a new sequence number for each write")]
     RequestReused,
 }
 

@@ -23,7 +23,7 @@ pub fn reply(id: u64, response: Result<v1::reply::Response, Status>) -> (v1::Rep
     if bytes <= MESSAGE_BYTES_MAX - REST_BYTES {
         return (replied, bytes);
     }
-    let text = format!("the answer has {bytes} bytes, more than a message can carry: ask for less of the session");
+    let text = format!("the response of {bytes} bytes exceeds the maximum message size: request fewer fields");
     let refused = reply(failed(&Status::out_of_range(text)));
     let bytes = refused.encoded_len();
     (refused, bytes)
@@ -46,7 +46,7 @@ pub fn response(reply: Option<v1::reply::Response>) -> Result<v1::reply::Respons
             Err(Status::with_details(Code::from(status.code), status.message, details.into()))
         }
         Some(response) => Ok(response),
-        None => Err(Status::internal("the node gave an answer that this version does not know")),
+        None => Err(Status::internal("the node sent a response type that this version does not support")),
     }
 }
 

@@ -61,7 +61,7 @@ fn kind(number: i32) -> Result<Option<Kind>, Malformed> {
         Ok(v1::Kind::Set) => Ok(Some(Kind::Set)),
         Ok(v1::Kind::SortedSet) => Ok(Some(Kind::SortedSet)),
         Ok(v1::Kind::List) => Ok(Some(Kind::List)),
-        Err(_) => Err(Malformed(format!("kind {number} is unknown to this version: leave it out, or use 1 to 5"))),
+        Err(_) => Err(Malformed(format!("kind {number} is not supported by this version: omit it, or use 1 to 5"))),
     }
 }
 
@@ -77,10 +77,13 @@ impl TryFrom<v1::Owner> for OwnerGiven {
 
     fn try_from(v1::Owner { user, revocation_epoch, labels }: v1::Owner) -> Result<Self, Malformed> {
         if labels.len() > LABELS_MAX {
-            return Err(Malformed(format!("{} labels: a session has at most {LABELS_MAX}", labels.len())));
+            return Err(Malformed(format!(
+                "too many labels ({}): a session can have at most {LABELS_MAX}",
+                labels.len()
+            )));
         }
         let labels = labels.into_iter().map(|v1::Label { name, value }| {
-            Ok((owner_text("a label's name", &name)?, owner_text("a label's value", &value)?))
+            Ok((owner_text("a label name", &name)?, owner_text("a label value", &value)?))
         });
         let labels: Result<BTreeMap<_, _>, Malformed> = labels.collect();
         Ok(Self { user: owner_text("the user", &user)?, revocation_epoch, labels: labels? })
@@ -91,7 +94,7 @@ pub(super) fn owner_text(what: &str, text: &Bytes) -> Result<Box<[u8]>, Malforme
     if text.len() <= OWNER_TEXT_BYTES_MAX {
         return Ok(boxed(text));
     }
-    Err(Malformed(format!("{what} has {} bytes: use at most {OWNER_TEXT_BYTES_MAX}", text.len())))
+    Err(Malformed(format!("{what} is too long ({} bytes): use at most {OWNER_TEXT_BYTES_MAX}", text.len())))
 }
 
 /// The message for a session. It does not contain the home region.
@@ -131,12 +134,14 @@ pub(super) fn expiry(given: Option<v1::Expiry>, absent: Expiry) -> Result<Expiry
     use v1::expiry::{NamespaceDefault, Never, When};
     let Some(v1::Expiry { when }) = given else { return Ok(absent) };
     match when {
-        Some(When::AfterMs(0)) => Err(Malformed("an expiry after 0 ms: use at least 1, or `Destroy`".to_owned())),
+        Some(When::AfterMs(0)) => {
+            Err(Malformed("`after_ms` must be at least 1; to delete the session, use `Destroy`".to_owned()))
+        }
         Some(When::AfterMs(ms)) => Ok(Expiry::After { ms }),
         Some(When::AtMs(ms)) => Ok(Expiry::At { ms }),
         Some(When::NamespaceDefault(NamespaceDefault {})) => Ok(Expiry::Default),
         Some(When::Never(Never {})) => Ok(Expiry::Never),
-        None => Err(Malformed("an expiry that says nothing: leave it out, or say when".to_owned())),
+        None => Err(Malformed("the expiry is empty: omit it, or set one of its fields".to_owned())),
     }
 }
 
@@ -144,9 +149,9 @@ pub(super) fn expiry(given: Option<v1::Expiry>, absent: Expiry) -> Result<Expiry
 pub(super) fn request(given: Option<v1::RequestId>) -> Result<Option<Request>, Malformed> {
     let Some(v1::RequestId { origin, sequence, settled }) = given else { return Ok(None) };
     if origin == 0 || sequence == 0 || settled > sequence {
-        let mend = "draw a random origin, count from 1, and settle only what was answered";
+        let mend = "origin must be random and nonzero, sequence must start at 1, and settled must not exceed sequence";
         return Err(Malformed(format!(
-            "a request id of origin {origin}, sequence {sequence}, settled {settled}: {mend}"
+            "invalid request id (origin {origin}, sequence {sequence}, settled {settled}): {mend}"
         )));
     }
     Ok(Some(Request { origin, sequence, settled }))

@@ -45,7 +45,7 @@ fn what_makes_no_sense_is_refused_with_the_mend() {
     };
     for (origin, sequence, settled) in [(0, 1, 1), (1, 0, 0), (1, 1, 2)] {
         let refused = calls::One::try_from(request(origin, sequence, settled)).err().expect("refused");
-        assert!(refused.0.contains("draw a random origin"), "{refused}");
+        assert!(refused.0.contains("origin must be random and nonzero"), "{refused}");
     }
     let when = |when| Some(v1::Expiry { when });
     for expiry in [when(None), when(Some(v1::expiry::When::AfterMs(0)))] {

@@ -21,7 +21,7 @@ impl Wire for Successors {
     }
     fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
         let ranges: Vec<(Slot, RegionId)> = Wire::take(input)?;
-        Self::from_ranges(ranges).ok_or(WireError::Invalid("a region for every slot"))
+        Self::from_ranges(ranges).ok_or(WireError::Invalid("a slot-to-region map"))
     }
 }
 
@@ -31,8 +31,8 @@ impl Wire for Coordinates {
         i64::from(self.longitude_mdeg()).put(out);
     }
     fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
-        let mut degrees = || i32::try_from(i64::take(input)?).map_err(|_| WireError::Invalid("a place"));
-        Self::new(degrees()?, degrees()?).ok_or(WireError::Invalid("a place"))
+        let mut degrees = || i32::try_from(i64::take(input)?).map_err(|_| WireError::Invalid("coordinates"));
+        Self::new(degrees()?, degrees()?).ok_or(WireError::Invalid("coordinates"))
     }
 }
 

@@ -38,10 +38,10 @@ pub const FORMAT_VERSION_MIN: u8 = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     /// The bytes end within a value.
-    #[error("the bytes end in the middle of a value")]
+    #[error("the data is truncated in the middle of a value")]
     Cut,
     /// Bytes remain after the value.
-    #[error("{0} bytes are left after the value")]
+    #[error("{0} unexpected bytes follow the value")]
     Trailing(usize),
     /// The tag is not known to this version.
     #[error("tag {tag} of {of} is unknown to this version")]
@@ -56,13 +56,14 @@ pub enum WireError {
     TooDeep,
     /// The container is of a version that this program does not read.
     #[error(
-        "format {0}, and this program reads {FORMAT_VERSION_MIN} to {FORMAT_VERSION}: use the version that wrote it, or a later one"
+        "unsupported data format {0}: this version reads formats {FORMAT_VERSION_MIN} to {FORMAT_VERSION}; use the \
+         version that wrote it, or a later one"
     )]
     UnknownVersion(u8),
     /// The value has something that the version in which it is written does not have.
     #[error(
-        "this needs format {needed}, and the region still writes format {written}, which its earlier nodes read: bring all nodes to \
-         this version, then run `sojourn cluster upgrade finalize`"
+        "this requires data format {needed}, but the region still writes format {written} for compatibility with older \
+         nodes: upgrade all nodes to this version, then run `sojourn cluster upgrade finalize`"
     )]
     NotYet {
         /// The version that has it.
@@ -71,7 +72,7 @@ pub enum WireError {
         written: u8,
     },
     /// The type does not allow this number or text.
-    #[error("a value that {0} does not allow")]
+    #[error("invalid value for {0}")]
     Invalid(&'static str),
 }
 

@@ -147,10 +147,10 @@ fn the_format_of_control_is_pinned() {
     assert_eq!(encode(&Coordinates::new(-1, 90)), [1, 1, 180, 1]);
     assert_eq!(
         decode_all::<Coordinates>(&[1, 192, 164, 22]),
-        Err(WireError::Invalid("a place")),
+        Err(WireError::Invalid("coordinates")),
         "181.408 degrees east"
     );
-    assert_eq!(decode_all::<Successors>(&[1, 5, 4]), Err(WireError::Invalid("a region for every slot")));
+    assert_eq!(decode_all::<Successors>(&[1, 5, 4]), Err(WireError::Invalid("a slot-to-region map")));
 }
 
 proptest! {
