@@ -26,7 +26,7 @@ tests:
         exp_alerts:
           - exp_labels: { node_region: na, kind: node_down, about: na-1, severity: warning }
             exp_annotations:
-              summary: na-1 does not answer
+              summary: na-1 is unreachable
               runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/nodes.md
     promql_expr_test:
       - eval_time: 12m

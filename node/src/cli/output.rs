@@ -109,7 +109,7 @@ pub fn first_line(error: &anyhow::Error) -> String {
 
 /// A line for each thing that could not be looked at.
 pub fn not_looked_at(unseen: &[String]) -> String {
-    unseen.iter().map(|what| format!("Not looked at: {what}\n")).collect()
+    unseen.iter().map(|what| format!("Not checked: {what}\n")).collect()
 }
 
 /// Formats a value as a document of YAML.

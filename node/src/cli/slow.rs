@@ -159,6 +159,6 @@ mod tests {
         let lines: Vec<&str> = page.lines().collect();
         let words: Vec<&str> = lines[1].split_whitespace().collect();
         assert_eq!(words.join(" "), "2026-05-14T14:00:00.000Z na-1 71 ms redis SET default #1 - the log 70 ms");
-        assert_eq!(lines[2], "Not looked at: na-2 does not answer");
+        assert_eq!(lines[2], "Not checked: na-2 does not answer");
     }
 }

@@ -212,7 +212,7 @@ mod tests {
         }
         healthy::stop(&mut seen, "na-1");
         let text = page(&seen, &judge(&seen, &Thresholds::usual()), &rates);
-        assert!(text.contains("8 of 9 nodes ready") && text.contains("\n\nwarning   na-1 does not answer."), "{text}");
+        assert!(text.contains("8 of 9 nodes ready") && text.contains("\n\nwarning   na-1 is unreachable."), "{text}");
     }
 
     #[test]

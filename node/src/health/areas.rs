@@ -15,26 +15,28 @@ pub fn finding(
 ) -> Option<Finding> {
     let (name, residency, staying) = (&region.region, &region.residency, world.staying.join(", "));
     if residency.heirless {
-        let area = residency.area.as_ref().map_or_else(|| "its area".to_owned(), |area| format!("the area {area}"));
-        let problem =
-            format!("Nobody writes the sessions of {name}: only a region of {area} may take over, and none can.");
+        let area = residency.area.as_ref().map_or_else(|| "its area".to_owned(), |area| format!("area {area}"));
+        let problem = format!(
+            "The sessions of {name} have no primary: only a region in {area} may take over, and none is available."
+        );
         return Some(kinds::AREA_LOST.critical(name, problem, bring_back(name)));
     }
     let about = format!("sessions of {name}");
     if residency.closed {
         let problem = format!(
-            "Nobody serves the sessions of {staying} that are at home in {name} until it writes again: they stay there."
+            "Sessions of {staying} with home region {name} are unavailable until it is primary again: data residency \
+             pins them to its area."
         );
         let remedy = if region.away { bring_back(name) } else { remedy::sojourn("region status --watch", asked) };
         return Some(kinds::AREA_CLOSED.critical(&about, problem, remedy));
     }
     if residency.stage != Stage::Done {
         let rest = match residency.stage {
-            Stage::Erasing => "its files may still have sessions of other areas",
-            Stage::Sorting | Stage::Done => "it may lack sessions, or have some of other areas",
+            Stage::Erasing => "its data files may still contain sessions of other areas",
+            Stage::Sorting | Stage::Done => "it may be missing sessions, or still hold some of other areas",
         };
         let problem = format!(
-            "{name} has not finished the change of where sessions stay: {rest}. It needs all regions and their nodes."
+            "{name} has not completed the data residency change: {rest}. The change needs every node of every region."
         );
         let members = seen.region(name).into_iter().flat_map(|known| &known.status.members);
         let down = members.filter(|member| member.state == "down").map(|member| remedy::start(member, seen)).next();
@@ -43,8 +45,9 @@ pub fn finding(
     }
     // It may be meant and last for years, so nodes raise no alert for it.
     (residency.only_holder && !seen.is_from_within).then(|| {
-        let problem =
-            format!("{name} is alone in its area: if it is lost, nobody takes over its sessions of {staying}.");
+        let problem = format!(
+            "{name} is the only region in its area: if it fails, its sessions of {staying} have no failover target."
+        );
         kinds::AREA_ALONE.warning(&about, problem, remedy::sojourn("region areas", asked))
     })
 }

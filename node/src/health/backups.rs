@@ -11,9 +11,9 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
     let (backup, region) = (seen.backup.as_ref()?, seen.regions.first()?);
     let path = &backup.path;
     let (severity, problem) = match &backup.head {
-        Err(error) => (Severity::Critical, format!("There is no backup that can be read: {error}")),
+        Err(error) => (Severity::Critical, format!("No readable backup was found: {error}")),
         Ok((world, _)) if *world != region.status.world => {
-            (Severity::Critical, format!("The newest backup, {path}, is of another world."))
+            (Severity::Critical, format!("The newest backup, {path}, belongs to another cluster."))
         }
         Ok((_, at)) => {
             let age_ms = seen.now_ms.saturating_sub(*at);
@@ -42,7 +42,7 @@ mod tests {
         let old = judged(&|now| Ok(("7".to_owned(), now - 3 * DAY_MS)));
         assert_eq!(old[0].problem, "The newest backup, /backup/world, is 3d old.");
         assert_eq!(old[0].remedy, "sojourn backup /backup/world --node 10.0.0.1:7402");
-        assert!(judged(&|now| Ok(("8".to_owned(), now)))[0].problem.ends_with("is of another world."));
+        assert!(judged(&|now| Ok(("8".to_owned(), now)))[0].problem.ends_with("belongs to another cluster."));
         assert_eq!(judged(&|_| Err("no such file".to_owned()))[0].severity, Severity::Critical);
     }
 }

@@ -34,13 +34,13 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
 fn ending(seen: &Seen, node: &SeenNode, figure: &Figure, levels: Levels) -> Option<Finding> {
     let left_ms = ((figure.value * 1_000.0) as u64).saturating_sub(seen.now_ms);
     let (warning, clients) = match is_authority(figure) {
-        true => (levels.warning.max(AUTHORITY_WARNED_MS), " Clients need the renewed one, too."),
+        true => (levels.warning.max(AUTHORITY_WARNED_MS), " Distribute the renewed CA certificate to clients too."),
         false => (levels.warning, ""),
     };
     let severity = Levels { warning, ..levels }.worst(|level| left_ms < level)?;
     let certificate = figure.label("certificate");
-    let ends = if left_ms == 0 { "has ended".to_owned() } else { format!("ends in {}", about(left_ms)) };
-    let problem = format!("The certificate {certificate} of {} {ends}.{clients}", node.node);
+    let ends = if left_ms == 0 { "has expired".to_owned() } else { format!("expires in {}", about(left_ms)) };
+    let problem = format!("Certificate {certificate} on {} {ends}.{clients}", node.node);
     let within_ms = levels.warning.max(levels.critical);
     let remedy = renew(node, figure, seen.authority.as_deref().unwrap_or(AUTHORITY), within_ms);
     Some(kinds::CERTIFICATE.found(severity, &format!("{} {certificate}", node.node), problem, remedy))
@@ -93,9 +93,9 @@ mod tests {
         let found = judge(&seen, &Thresholds::usual()).expect("known");
         let said: Vec<_> = found.iter().map(|it| (it.severity, it.problem.as_str())).collect();
         let expected = [
-            (Severity::Warning, "The certificate tls of na-0 ends in 10d."),
-            (Severity::Critical, "The certificate client_tls of na-0 ends in 2d."),
-            (Severity::Critical, "The certificate tls of na-1 has ended."),
+            (Severity::Warning, "Certificate tls on na-0 expires in 10d."),
+            (Severity::Critical, "Certificate client_tls on na-0 expires in 2d."),
+            (Severity::Critical, "Certificate tls on na-1 has expired."),
         ];
         assert_eq!(said, expected);
         assert_eq!(

@@ -59,9 +59,9 @@ fn filling(on_it: &[&SeenNode], levels: Levels) -> Option<Finding> {
     let names: Vec<&str> = on_it.iter().map(|node| node.node.as_str()).collect();
     let stays = match on_it {
         [only] => what_must_stay(&only.figures),
-        _ => " Make room, but delete nothing in their data directories.".to_owned(),
+        _ => " Free up disk space, but do not delete files in their data directories.".to_owned(),
     };
-    let left = format!("{} left, {:.0} %", about_bytes(disk.free as u64), disk.percent());
+    let left = format!("{} free ({:.0}%)", about_bytes(disk.free as u64), disk.percent());
     let problem = format!("The disk of {} has {left}.{stays}", names.join(", "));
     Some(kinds::DISK_FILLS.found(severity, &first.node, problem, what_takes_room(&first.http, &first.figures)))
 }
@@ -91,13 +91,13 @@ fn full_log(node: &str, http: &str, figures: &Figures, levels: Levels) -> Findin
     let is_disk_well = Disk::of(figures).is_some_and(|disk| disk.severity(levels).is_none());
     if let Some(segments) = figures.sum("sojourn_log_segments").filter(|_| is_disk_well) {
         let more = (2 * segments as u64 * SEGMENT_BYTES).next_power_of_two();
-        let problem = format!("The log of {node} may not become larger (limits.log_bytes_max) and refuses writes.");
+        let problem = format!("{node} is rejecting writes: its log has reached limits.log_bytes_max.");
         let raise = format!(
             "sudo systemctl set-environment SOJOURN_LIMITS_LOG_BYTES_MAX={more} && sudo systemctl restart sojourn"
         );
         return kinds::DISK_FULL.critical(node, problem, remedy::on_machine(http, &raise));
     }
-    let problem = format!("{node} has no room for its log and refuses writes.{}", what_must_stay(figures));
+    let problem = format!("{node} is rejecting writes: it has no disk space for its log.{}", what_must_stay(figures));
     kinds::DISK_FULL.critical(node, problem, what_takes_room(http, figures))
 }
 
@@ -107,7 +107,8 @@ fn places(figures: &Figures) -> Option<(&str, &str)> {
 }
 
 fn what_must_stay(figures: &Figures) -> String {
-    places(figures).map_or_else(String::new, |(data, _)| format!(" Make room, but delete nothing in {data}."))
+    places(figures)
+        .map_or_else(String::new, |(data, _)| format!(" Free up disk space, but do not delete files in {data}."))
 }
 
 /// Lists the large files and directories of the disk.
@@ -130,7 +131,7 @@ mod tests {
 
     #[test]
     fn disks_are_judged_by_what_is_left() {
-        const STAYS: &str = " Make room, but delete nothing in /var/lib/sojourn.";
+        const STAYS: &str = " Free up disk space, but do not delete files in /var/lib/sojourn.";
         let mut seen = healthy::world();
         for (node, free) in [107_374_182, 10_737_418, 0].into_iter().enumerate() {
             seen.nodes[node].figures = disk(free);
@@ -139,9 +140,9 @@ mod tests {
         let found = judge(&seen, &Thresholds::usual()).expect("known");
         let said: Vec<_> = found.iter().map(|finding| (finding.severity, finding.problem.as_str())).collect();
         let expected = [
-            (Severity::Critical, format!("na-2 has no room for its log and refuses writes.{STAYS}")),
-            (Severity::Warning, format!("The disk of na-0 has 102.4 MiB left, 10 %.{STAYS}")),
-            (Severity::Critical, format!("The disk of na-1 has 10.2 MiB left, 1 %.{STAYS}")),
+            (Severity::Critical, format!("na-2 is rejecting writes: it has no disk space for its log.{STAYS}")),
+            (Severity::Warning, format!("The disk of na-0 has 102.4 MiB free (10%).{STAYS}")),
+            (Severity::Critical, format!("The disk of na-1 has 10.2 MiB free (1%).{STAYS}")),
         ];
         assert_eq!(said, expected.each_ref().map(|(severity, problem)| (*severity, problem.as_str())));
         assert_eq!(found[0].remedy, "ssh 10.0.0.3 'sudo du -ahx -t 100M /var'");
@@ -155,7 +156,7 @@ mod tests {
         }
         let found = judge(&seen, &Thresholds::usual()).expect("known");
         assert!(found.len() == 1 && found[0].problem.starts_with("The disk of na-0, na-1, na-2, eu-0, "), "{found:?}");
-        assert!(found[0].problem.ends_with(" delete nothing in their data directories."), "{found:?}");
+        assert!(found[0].problem.ends_with(" do not delete files in their data directories."), "{found:?}");
         seen.nodes.truncate(1);
         seen.nodes[0].figures = Figures::parse("sojourn_disk_free_bytes 1e11\nsojourn_disk_bytes 1e12\n");
         assert_eq!(judge(&seen, &Thresholds::usual()), Some(vec![]));
@@ -167,7 +168,7 @@ mod tests {
         seen.nodes[0].figures = disk(800 << 20);
         seen.regions[0].status.members[0].log.as_mut().expect("a log").space_refused = true;
         let found = judge(&seen, &Thresholds::usual()).expect("known");
-        assert!(found[0].problem.contains("may not become larger"), "{found:?}");
+        assert!(found[0].problem.contains("has reached limits.log_bytes_max"), "{found:?}");
         assert!(found[0].remedy.contains("SOJOURN_LIMITS_LOG_BYTES_MAX=8589934592 &&"), "{found:?}");
     }
 }

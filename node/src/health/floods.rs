@@ -32,7 +32,8 @@ fn of_region(region: &SeenRegion, stats: &Stats, flood: f64) -> Option<Finding> 
     let callers = stats.callers.iter().filter(|caller| caller.namespace == *name && caller.saves_per_s > 0.0);
     let who = callers.max_by(|one, other| one.saves_per_s.total_cmp(&other.saves_per_s)).map(who).unwrap_or_default();
     let problem = format!(
-        "{name} gains {gained_per_s:.0} sessions a second in {}: a crawler, an attack, or a release that loses its cookies.{who}",
+        "Namespace {name} is growing by {gained_per_s:.0} sessions per second in {}. Likely causes: a crawler, an \
+         attack, or an application release that loses its cookies.{who}",
         region.name()
     );
     let remedy = remedy::sojourn(&format!("session prune --namespace {name} --begun-within 1h"), region);
@@ -41,10 +42,10 @@ fn of_region(region: &SeenRegion, stats: &Stats, flood: f64) -> Option<Finding> 
 
 /// A limit holds for all that a user asks, so a person has to decide on it.
 fn who(CallerLoad { address, user, saves_per_s, .. }: &CallerLoad) -> String {
-    let Some(user) = user else { return format!(" Most saves come from {address}, {saves_per_s:.0} a second.") };
+    let Some(user) = user else { return format!(" Most saves come from {address} ({saves_per_s:.0} per second).") };
     format!(
-        " Most saves come from {user} at {address}, {saves_per_s:.0} a second; `sojourn user set {} --requests-per-second 10` \
-         slows down all that {user} asks.",
+        " Most saves come from user {user} at {address} ({saves_per_s:.0} per second); `sojourn user set {} \
+         --requests-per-second 10` rate-limits all of that user's requests.",
         remedy::word(user)
     )
 }
@@ -72,8 +73,8 @@ mod tests {
     #[test]
     fn a_flood_is_said_where_it_comes_in_and_locks_nobody_out() {
         let Finding { problem, remedy, .. } = found(400.0, 100, None).expect("a flood");
-        assert!(problem.starts_with("shop gains 100 sessions a second in na: "), "{problem}");
-        assert!(problem.ends_with(" Most saves come from 10.9.0.2, 380 a second."), "{problem}");
+        assert!(problem.starts_with("Namespace shop is growing by 100 sessions per second in na. "), "{problem}");
+        assert!(problem.ends_with(" Most saves come from 10.9.0.2 (380 per second)."), "{problem}");
         assert_eq!(remedy, "sojourn session prune --namespace shop --begun-within 1h --node 10.0.0.1:7402");
         assert_eq!(found(300.0, 100, None), None, "these are copies");
         assert!(found(330.0, 30, Some(300.0)).is_none() && found(330.0, 30, Some(20.0)).is_some());

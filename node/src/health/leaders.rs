@@ -17,12 +17,12 @@ fn of_region(seen: &Seen, region: &SeenRegion) -> Vec<Finding> {
         let (are, have) = if shards.len() == 1 { ("Shard", "has") } else { ("Shards", "have") };
         let numbers = shards.iter().map(|group| group.group.as_str()).collect::<Vec<_>>().join(", ");
         let problem =
-            format!("{are} {numbers} of {name} {have} no leader: their sessions can be neither read nor written.");
+            format!("{are} {numbers} of {name} {have} no leader: the affected sessions cannot be read or written.");
         findings.push(kinds::NO_LEADER.critical(&format!("shards of {name}"), problem, mend(seen, region, &shards)));
     }
     if !system.is_empty() {
         let about = format!("system group of {name}");
-        let problem = format!("The {about} has no leader: neither nodes nor namespaces can be changed.");
+        let problem = format!("The {about} has no leader: nodes and namespaces cannot be changed.");
         findings.push(kinds::NO_SYSTEM_LEADER.critical(&about, problem, mend(seen, region, &system)));
     }
     findings

@@ -20,8 +20,8 @@ pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
 fn of_region(region: &SeenRegion, rebalance: &Rebalance) -> Vec<Finding> {
     let name = region.name();
     if rebalance.paused {
-        let (waiting, noun) = (rebalance.moves.len(), if rebalance.moves.len() == 1 { "move" } else { "moves" });
-        let problem = format!("Rebalancing of {name} is paused, and {waiting} {noun} of replicas wait.");
+        let (waiting, noun) = (rebalance.moves.len(), if rebalance.moves.len() == 1 { "move is" } else { "moves are" });
+        let problem = format!("Rebalancing is paused in {name}; {waiting} replica {noun} pending.");
         let remedy = remedy::sojourn("cluster rebalance --resume", region);
         return vec![kinds::REBALANCE_PAUSED.warning(&format!("rebalancing of {name}"), problem, remedy)];
     }
@@ -31,8 +31,9 @@ fn of_region(region: &SeenRegion, rebalance: &Rebalance) -> Vec<Finding> {
         return drained;
     }
     let found = rebalance.leads.iter().map(|Lead { group, from, to }| {
-        let from = from.as_deref().unwrap_or("nobody");
-        let problem = format!("Leads are unbalanced: {to} should lead shard {group} of {name}, and {from} does.");
+        let from = from.as_deref().unwrap_or("none");
+        let problem =
+            format!("Leadership is unbalanced: {to} should lead shard {group} of {name} (current leader: {from}).");
         let remedy = remedy::sojourn(&format!("cluster transfer-leader {group} {}", remedy::word(to)), region);
         kinds::LEADS.warning(&format!("lead of shard {group} of {name}"), problem, remedy)
     });
@@ -45,7 +46,8 @@ fn drained(region: &SeenRegion, rebalance: &Rebalance) -> Vec<Finding> {
     let is_over = rebalance.moves.is_empty() && rebalance.coming.is_empty();
     let stays = |member: &&Member| is_over && member.draining && member.leads.is_empty() && !member.votes_in.is_empty();
     let found = region.status.members.iter().filter(stays).map(|Member { node, .. }| {
-        let problem = format!("Leads are unbalanced: {node} leads nothing, because it is being drained.");
+        let problem =
+            format!("Leadership is unbalanced: {node} leads no shards because it is still marked as draining.");
         let remedy = remedy::sojourn(&format!("cluster drain {} --undo", remedy::word(node)), region);
         kinds::LEADS.warning(&format!("leads of {node}"), problem, remedy)
     });
@@ -74,6 +76,6 @@ mod tests {
         seen.regions[0].status.members[1].draining = true;
         assert_eq!(judged(&seen)[0].remedy, "sojourn cluster drain na-1 --undo --node 10.0.0.1:7402");
         seen.regions[0].rebalance.as_mut().expect("known").paused = true;
-        assert!(judged(&seen)[0].problem.ends_with("is paused, and 0 moves of replicas wait."));
+        assert!(judged(&seen)[0].problem.ends_with("is paused in na; 0 replica moves are pending."));
     }
 }

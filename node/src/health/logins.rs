@@ -17,7 +17,8 @@ pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
         }
         let (address, most) = by_address.into_iter().max_by_key(|(_, most)| *most).filter(|_| count > GUESSES_MAX)?;
         let problem = format!(
-            "{} has refused {count} logins, {most} of them from {address}: an application has an old password, or somebody tries some.",
+            "{} rejected {count} logins, {most} of them from {address}: an application has an outdated password, or \
+             someone is guessing passwords.",
             region.name()
         );
         // Among many, the first is another one at each look.

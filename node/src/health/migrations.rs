@@ -41,19 +41,22 @@ fn of_migration(
     if let Some((node, trouble)) = migration.trouble.iter().find(|(node, _)| is_up(node)) {
         let answers = migration.current_phase <= OLD_STORE_ANSWERS;
         let (severity, effect) =
-            if answers { (Severity::Critical, ", so logins fail") } else { (Severity::Warning, "") };
-        let problem = format!("{node} has trouble with the old store of {name}{effect}: {trouble}");
+            if answers { (Severity::Critical, ", so application logins fail") } else { (Severity::Warning, "") };
+        let problem = format!("{node} reports errors from the old store of namespace {name}{effect}: {trouble}");
         return Some(kinds::MIGRATION_TROUBLE.found(severity, about_it, problem, act("status")));
     }
     if migration.behind > BEHIND_MAX {
-        let problem = format!("{} sessions of {name} wait to be written to the other store.", migration.behind);
+        let problem = format!(
+            "The migration of {name} has a backlog of {} sessions to write to the other store.",
+            migration.behind
+        );
         return Some(kinds::MIGRATION_TROUBLE.warning(about_it, problem, act("status")));
     }
     if !migration.is_copying() {
         return None;
     }
     if migration.paused {
-        let problem = format!("Copying the sessions of {name} is paused.");
+        let problem = format!("The migration of {name} is paused; no sessions are being copied.");
         return Some(kinds::MIGRATION_PAUSED.warning(about_it, problem, act("resume")));
     }
     let quiet_ms = now_ms.saturating_sub(progress.saved_at.max(migration.since));
@@ -61,7 +64,7 @@ fn of_migration(
         return None;
     }
     let why = progress.trouble.as_ref().map_or_else(String::new, |trouble| format!(": {trouble}"));
-    let problem = format!("Nothing of {name} has been copied for {}{why}", about(quiet_ms));
+    let problem = format!("The migration of {name} has made no progress for {}{why}", about(quiet_ms));
     Some(kinds::MIGRATION_STUCK.warning(about_it, problem, act("status")))
 }
 
@@ -100,7 +103,7 @@ mod tests {
             migration.progress.saved_at -= 1_200_000;
             migration.progress.trouble = Some("no answer".to_owned());
         });
-        assert_eq!(stuck[0].problem, "Nothing of shop has been copied for 21m: no answer");
+        assert_eq!(stuck[0].problem, "The migration of shop has made no progress for 21m: no answer");
     }
 
     #[test]

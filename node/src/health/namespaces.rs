@@ -63,21 +63,25 @@ fn full(region: &SeenRegion, name: &str, policy: &Policy, held: NamespaceStats) 
     let limits = [
         is_near(sessions, sessions_max).then(|| {
             let more = format!("--max-sessions {}", 2 * sessions.max(sessions_max));
-            (sessions >= sessions_max, format!("{sessions} sessions, and may have {sessions_max}"), more)
+            (sessions >= sessions_max, format!("{sessions} of at most {sessions_max} sessions"), more)
         }),
         is_near(bytes, bytes_max).then(|| {
             let more = format!("--max-bytes {}", show_size((2 * bytes.max(bytes_max)).next_power_of_two()));
-            (bytes >= bytes_max, format!("{}, and may have {}", about_bytes(bytes), about_bytes(bytes_max)), more)
+            (bytes >= bytes_max, format!("{} of at most {}", about_bytes(bytes), about_bytes(bytes_max)), more)
         }),
     ];
     let (is_full, has, more) = limits.into_iter().flatten().max_by_key(|(is_full, ..)| *is_full)?;
     let remedy = remedy::sojourn(&format!("namespace set {name} {more}"), region);
-    let (severity, nobody) = if is_full { (Severity::Critical, "Nobody") } else { (Severity::Warning, "Soon nobody") };
+    let (severity, state) = if is_full {
+        (Severity::Critical, "is full and rejects new sessions")
+    } else {
+        (Severity::Warning, "is almost full and will soon reject new sessions")
+    };
     let place = if policy.stay == Stay::Area { format!(" in {}", region.name()) } else { String::new() };
     Some(kinds::NAMESPACE_FULL.found(
         severity,
         name,
-        format!("{nobody} can log in to {name}{place}: it has {has}."),
+        format!("Namespace {name}{place} {state}: it holds {has}."),
         remedy,
     ))
 }
@@ -87,16 +91,18 @@ fn refused(
     RefusedSave { namespace, user, bytes, largest }: &RefusedSave,
     policy: &Policy,
 ) -> Finding {
-    let whose = user.as_ref().map_or_else(|| "A save".to_owned(), |user| format!("A save of the user {user}"));
+    let whose = user.as_ref().map_or_else(|| "A save".to_owned(), |user| format!("A save for user {user}"));
     let fields: Vec<String> =
         largest.iter().take(3).map(|(name, bytes)| format!("{name} ({})", about_bytes(*bytes))).collect();
-    let fields = if fields.is_empty() { String::new() } else { format!(" Its largest fields: {}.", fields.join(", ")) };
+    let fields = if fields.is_empty() { String::new() } else { format!(" Largest fields: {}.", fields.join(", ")) };
     let (size, most) = (about_bytes(*bytes), about_bytes(policy.size_bytes_max.min(VALUE_BYTES_MAX)));
-    let mut problem = format!("{whose} in {namespace} was refused: it had {size}, and {most} are allowed.{fields}");
+    let mut problem = format!(
+        "{whose} in namespace {namespace} was rejected: its size of {size} exceeds the limit of {most}.{fields}"
+    );
     let act = if *bytes <= VALUE_BYTES_MAX {
         format!("namespace set {namespace} --size-max {}", show_size(bytes.next_power_of_two()))
     } else {
-        problem += " The application has to keep less in it.";
+        problem += " The application must store less data in the session.";
         let user = user.as_ref().map(|user| format!(" --user={}", remedy::word(user)));
         format!("session list --namespace {namespace}{}", user.unwrap_or_default())
     };
@@ -106,7 +112,7 @@ fn refused(
 fn large(region: &SeenRegion, name: &str, policy: &Policy, held: NamespaceStats) -> Option<Finding> {
     let bytes = held.average_bytes.filter(|bytes| *bytes > policy.size_warn_bytes && held.sessions >= SESSIONS_MIN)?;
     let problem =
-        format!("The sessions of {name} have {} on average, which is more than its size_warn.", about_bytes(bytes));
+        format!("The average session size in namespace {name} is {}, which exceeds its size_warn.", about_bytes(bytes));
     let remedy = remedy::sojourn(&format!("session list --namespace {name} --limit 20"), region);
     Some(kinds::GROWTH.warning(&format!("sessions of {name}"), problem, remedy))
 }
@@ -115,7 +121,7 @@ fn doubled(region: &SeenRegion, stats: &Stats) -> Option<Finding> {
     let now = stats.average_bytes? as f64;
     let usual = stats.usual.average_bytes.filter(|usual| now > GROWTH_BYTES_MIN && now > 2.0 * usual)?;
     let [now, usual] = [now, usual].map(|bytes| about_bytes(bytes as u64));
-    let problem = format!("Sessions have grown to {now} on average, from {usual} in the last day.");
+    let problem = format!("The average session size has grown to {now}, from {usual} over the last day.");
     Some(kinds::GROWTH.warning("sessions", problem, remedy::sojourn("session stats", region)))
 }
 
@@ -136,7 +142,10 @@ mod tests {
         let found = |most| found(healthy::world(), "max_sessions", most);
         assert!(found("100000").is_empty() && found("85000")[0].severity == Severity::Warning);
         let [full] = &found("80000")[..] else { panic!("{:?}", found("80000")) };
-        assert_eq!(full.problem, "Nobody can log in to shop: it has 80000 sessions, and may have 80000.");
+        assert_eq!(
+            full.problem,
+            "Namespace shop is full and rejects new sessions: it holds 80000 of at most 80000 sessions."
+        );
         assert_eq!(full.remedy, "sojourn namespace set shop --max-sessions 160000 --node 10.0.0.1:7402");
     }
 
@@ -152,7 +161,10 @@ mod tests {
         assert!(refused(300_000, "200KiB").expect("found").remedy.contains(" --size-max 512KiB "));
         assert_eq!(refused(300_000, "512KiB"), None);
         let huge = refused(3 << 20, "8MiB").expect("found");
-        assert!(huge.problem.starts_with("A save of the user it's in shop was refused: it had 3.0 MiB, "), "{huge:?}");
+        assert!(
+            huge.problem.starts_with("A save for user it's in namespace shop was rejected: its size of 3.0 MiB "),
+            "{huge:?}"
+        );
         assert!(huge.problem.contains("cart (3.0 MiB)") && huge.remedy.contains(r"--user='it'\''s' "), "{huge:?}");
     }
 
@@ -162,6 +174,8 @@ mod tests {
         let mut seen = healthy::world();
         let stats = healthy::stats(&mut seen);
         (stats.average_bytes, stats.usual.average_bytes) = (Some(9_000), Some(4_000.0));
-        assert!(found(seen, "size_warn", "50KiB")[0].problem.starts_with("Sessions have grown to 8.8 KiB"));
+        assert!(
+            found(seen, "size_warn", "50KiB")[0].problem.starts_with("The average session size has grown to 8.8 KiB")
+        );
     }
 }

@@ -7,7 +7,7 @@ use sojourn_gateway::health::Finding;
 pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
     let lone = seen.nodes.iter().filter(|node| node.region.is_none());
     let waiting = lone.filter(|node| node.figures.sum("sojourn_ready") == Some(0.0)).map(|node| {
-        let problem = format!("The node at {} runs, but cannot serve sessions yet.", node.http);
+        let problem = format!("The node at {} is running but not ready to serve sessions.", node.http);
         kinds::NODE_STARTING.critical(&node.node, problem, remedy::what_it_waits_for(&node.http))
     });
     let findings: Vec<Finding> =
@@ -21,7 +21,7 @@ fn of_region(seen: &Seen, region: &SeenRegion) -> Vec<Finding> {
         String::new()
     } else {
         let needed: Vec<&str> = needed.into_iter().collect();
-        format!(" Until that is over, {} must not be lost.", needed.join(" and "))
+        format!(" Until it recovers, quorum depends on {}.", needed.join(" and "))
     };
     let unwell = region.status.members.iter().filter(|member| member.state != "ready");
     unwell.map(|member| of_member(seen, region, member, &until_then)).collect()
@@ -30,15 +30,15 @@ fn of_region(seen: &Seen, region: &SeenRegion) -> Vec<Finding> {
 fn of_member(seen: &Seen, region: &SeenRegion, member: &Member, until_then: &str) -> Finding {
     let Member { node, state, addresses, votes_in, learns, .. } = member;
     if state != "down" {
-        let problem = format!("{node} runs, but cannot serve sessions yet.{until_then}");
+        let problem = format!("{node} is running but not ready to serve sessions.{until_then}");
         return kinds::NODE_STARTING.warning(node, problem, remedy::what_it_waits_for(&addresses.http));
     }
     if votes_in.is_empty() && learns.is_empty() {
-        let problem = format!("{node} does not answer and has no replicas: it can be forgotten, or was never started.");
+        let problem = format!("{node} is unreachable and holds no replicas: remove it, or start it if it is new.");
         let remedy = remedy::sojourn(&format!("cluster remove-node {}", remedy::word(node)), region);
         return kinds::NODE_DOWN.warning(node, problem, remedy);
     }
-    kinds::NODE_DOWN.warning(node, format!("{node} does not answer.{until_then}"), remedy::start(member, seen))
+    kinds::NODE_DOWN.warning(node, format!("{node} is unreachable.{until_then}"), remedy::start(member, seen))
 }
 
 #[cfg(test)]
@@ -54,11 +54,11 @@ mod tests {
         healthy::stop(&mut seen, "na-1");
         let found = judge(&seen, &Thresholds::usual()).expect("known");
         assert_eq!(found.len(), 1);
-        assert_eq!(found[0].problem, "na-1 does not answer. Until that is over, na-0 and na-2 must not be lost.");
+        assert_eq!(found[0].problem, "na-1 is unreachable. Until it recovers, quorum depends on na-0 and na-2.");
         assert_eq!(found[0].remedy, "ssh 10.0.0.2 sudo systemctl start sojourn");
         healthy::stop(&mut seen, "na-2");
         let found = judge(&seen, &Thresholds::usual()).expect("known");
-        assert_eq!(found[1].problem, "na-2 does not answer.", "the majority is lost already");
+        assert_eq!(found[1].problem, "na-2 is unreachable.", "the majority is lost already");
     }
 
     #[test]

@@ -14,7 +14,7 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
     let (asked, world) = seen.world()?;
     let refused = seen.regions.iter().filter_map(|region| {
         let problem = region.world.as_ref()?.problem.as_ref()?;
-        let problem = format!("The world does not take region {} in: {problem}", region.name());
+        let problem = format!("Region {} cannot join the cluster: {problem}", region.name());
         Some(kinds::NOT_IN_WORLD.critical(region.name(), problem, remedy::sojourn("region status", region)))
     });
     let view = View { seen, asked, world };
@@ -53,7 +53,9 @@ impl View<'_> {
     fn agreement(&self) -> Option<Finding> {
         let Self { seen, asked, world } = self;
         if world.version == 0 && world.regions.is_empty() {
-            let problem = "The regions of the world have not all met yet: none could take over for another.".to_owned();
+            let problem = "The cluster has not bootstrapped, because not all regions have connected yet: failover is \
+                           unavailable."
+                .to_owned();
             return Some(kinds::UNGUARDED.warning("control group", problem, self.look()));
         }
         if world.version == 0 || world.control.is_some() {
@@ -64,10 +66,10 @@ impl View<'_> {
         let remedy =
             lost.map_or_else(|| remedy::connect_regions(seen, asked), |name| remedy::start_region(name, seen, asked));
         let (severity, effect) = match is_automatic(world) {
-            true => (Severity::Critical, "regions stop answering when their leases end"),
-            false => (Severity::Warning, "neither namespaces nor regions can be changed"),
+            true => (Severity::Critical, "regions stop serving when their leases expire"),
+            false => (Severity::Warning, "namespaces and regions cannot be changed"),
         };
-        let problem = format!("The control group has no leader that answers {}: {effect}.", asked.name());
+        let problem = format!("{} cannot reach a control group leader: {effect}.", asked.name());
         Some(kinds::NO_CONTROL_LEADER.found(severity, "control group", problem, remedy))
     }
 
@@ -78,43 +80,51 @@ impl View<'_> {
             |node: &&SeenNode| node.figures.named("sojourn_lease_remaining_seconds").any(|lease| lease.value == 0.0);
         let node = &self.seen.nodes.iter().filter(has_none).find(|node| leads(&node.node))?.node;
         let problem =
-            format!("{node} has no valid lease: the sessions of its shards cannot be used until other regions answer.");
+            format!("{node} has no valid lease: the shards that it leads are unavailable until other regions respond.");
         Some(kinds::NO_LEASE.critical(region.name(), problem, remedy::connect_regions(self.seen, region)))
     }
 
     fn of_region(&self, region: &RegionStatus, silence_ms: u64) -> Option<Finding> {
         let (name, world) = (&region.region, self.world);
         let settles = || {
-            let problem = format!("{name} is back and settles what it had written last; others write its sessions.");
+            let problem = format!(
+                "{name} is back and is reconciling its unreplicated writes; its sessions are still failed over."
+            );
             Some(kinds::REGION_SETTLES.warning(name, problem, self.look()))
         };
         match region.phase.as_str() {
             "serving" => self.silence(region, silence_ms).or_else(|| {
                 let has_none = world.version > 0 && is_automatic(world) && !region.leased;
-                let problem = format!("{name} does not write under leases yet, so nobody would take over for it.");
+                let problem = format!("{name} does not hold a lease yet, so it would not fail over automatically.");
                 has_none.then(|| kinds::UNGUARDED.warning(name, problem, self.look()))
             }),
             // That is said with its area.
             "gathering" if region.residency.heirless => None,
             "fenced" | "gathering" | "catching_up" => {
-                let problem = format!("Nobody writes the sessions of {name} until another region has taken over.");
+                let problem =
+                    format!("The sessions of {name} have no primary until the failover or failback completes.");
                 Some(kinds::REGION_CHANGES.critical(name, problem, self.look()))
             }
             "open" if self.is_back(region, silence_ms) => settles(),
             "open" => {
                 let mut writers: Vec<&str> = region.acting.iter().map(|acts| acts.region.as_str()).collect();
                 writers.dedup();
-                let risk = if may_lose_another(world) { "" } else { " No other region may be lost until it is back." };
-                let state = match self.seen.region(name) {
-                    Some(_) => "runs, but the other regions do not hear it",
-                    None => "is lost",
+                let risk = if may_lose_another(world) {
+                    ""
+                } else {
+                    " Until it is back, the cluster cannot tolerate another region failure."
                 };
-                let problem = format!("{name} {state}; {} writes its sessions.{risk}", writers.join(" and "));
+                let state = match self.seen.region(name) {
+                    Some(_) => "is running, but unreachable from the other regions",
+                    None => "is down or unreachable",
+                };
+                let problem =
+                    format!("{name} {state}; its sessions have failed over to {}.{risk}", writers.join(" and "));
                 Some(kinds::REGION_AWAY.critical(name, problem, self.bring_back(name)))
             }
             "returning" if region.diverged || region.way_back == "copying" => settles(),
             "returning" => {
-                let problem = format!("{name} is back, and others still write its sessions.");
+                let problem = format!("{name} is back and ready for failback; its sessions are still failed over.");
                 let failback = remedy::sojourn(&format!("region failback {}", remedy::word(name)), self.asked);
                 Some(kinds::REGION_BACK.warning(name, problem, failback))
             }
@@ -136,13 +146,15 @@ impl View<'_> {
         let Some(here) = self.seen.region(name) else {
             // Who writes without leases may still do so, whatever the others have agreed on.
             if is_automatic(self.world) && region.leased {
-                let problem =
-                    format!("The control group has not heard {name} for {since}: no other region may be lost.");
+                let problem = format!(
+                    "The control group has had no contact with {name} for {since}: another region failure could cause \
+                     quorum loss."
+                );
                 return Some(kinds::REGION_UNHEARD.warning(name, problem, self.bring_back(name)));
             }
             let problem = format!(
-                "{name} has not been heard for {since}, and nobody takes over unless you say so. Make sure that it is \
-                 down."
+                "{name} has been unreachable for {since} and will not fail over automatically. Confirm that it is \
+                 down before you force a failover."
             );
             let failover = format!("region failover {} --force", remedy::word(name));
             return Some(kinds::REGION_SILENT.critical(name, problem, remedy::sojourn(&failover, self.asked)));
@@ -150,13 +162,15 @@ impl View<'_> {
         let voter = here.status.members.iter().find(|member| Some(member.id) == region.voter);
         if let Some(voter) = voter.filter(|voter| voter.state == "down") {
             let problem = format!(
-                "The control group has not heard {}, which votes for {name}, for {since}: no region may be lost.",
+                "{}, the control group voter for {name}, has been unreachable for {since}: a region failure could \
+                 cause quorum loss.",
                 voter.node
             );
             return Some(kinds::REGION_UNHEARD.warning(name, problem, remedy::start(voter, self.seen)));
         }
         let problem = format!(
-            "{name} runs, but the other regions have not heard it for {since}: the connection between them is cut."
+            "{name} is running, but has been unreachable from the other regions for {since}: the network is \
+             partitioned."
         );
         // Without leases it goes on serving its users.
         let severity = if is_automatic(self.world) { Severity::Critical } else { Severity::Warning };
@@ -198,10 +212,14 @@ mod tests {
                 apac.acting[0].region = "eu".to_owned();
             })
         };
-        assert!(phase("gathering", false)[0].problem.starts_with("Nobody writes the sessions of apac"));
+        assert!(phase("gathering", false)[0].problem.starts_with("The sessions of apac have no primary"));
         let open = &phase("open", true)[0];
         assert_eq!(open.severity, Severity::Critical);
-        assert_eq!(open.problem, "apac is lost; eu writes its sessions. No other region may be lost until it is back.");
+        assert_eq!(
+            open.problem,
+            "apac is down or unreachable; its sessions have failed over to eu. Until it is back, the cluster cannot \
+             tolerate another region failure."
+        );
         assert!(phase("returning", true)[0].remedy.starts_with("sojourn region status --watch"));
         assert_eq!(phase("returning", false)[0].remedy, "sojourn region failback apac --node 10.0.0.1:7402");
         assert!(phase("forgotten", false).is_empty());
@@ -217,7 +235,7 @@ mod tests {
         };
         let automatic = &silent("automatic")[0];
         assert_eq!(automatic.severity, Severity::Warning);
-        assert!(automatic.problem.contains("has not heard apac for 42s"), "{automatic:?}");
+        assert!(automatic.problem.contains("no contact with apac for 42s"), "{automatic:?}");
         let operator = &silent("operator")[0];
         assert_eq!(operator.severity, Severity::Critical);
         assert!(operator.remedy.starts_with("sojourn region failover apac --force "), "{operator:?}");
@@ -237,7 +255,10 @@ mod tests {
         seen.regions[0].world.as_mut().expect("known").regions[1].silent_ms = Some(6_000);
         let judged = |seen: &Seen| judge(seen, &Thresholds::usual()).expect("known").remove(0);
         let cut = judged(&seen);
-        assert!(cut.problem.starts_with("eu runs, but the other regions have not heard it for 6s"), "{cut:?}");
+        assert!(
+            cut.problem.starts_with("eu is running, but has been unreachable from the other regions for 6s"),
+            "{cut:?}"
+        );
         assert_eq!(cut.remedy, "sojourn dev wan heal");
         healthy::stop(&mut seen, "eu-0");
         assert_eq!(judged(&seen).remedy, "ssh 10.1.0.1 sudo systemctl start sojourn");
@@ -254,10 +275,15 @@ mod tests {
         apac.acting[0].region = "eu".to_owned();
         let judged = |seen: &Seen| judge(seen, &Thresholds::usual()).expect("known").remove(0);
         let cut = judged(&seen);
-        assert!(cut.problem.starts_with("apac runs, but the other regions do not hear it; eu writes"), "{cut:?}");
+        assert!(
+            cut.problem.starts_with(
+                "apac is running, but unreachable from the other regions; its sessions have failed over to eu"
+            ),
+            "{cut:?}"
+        );
         assert_eq!((cut.severity, cut.remedy.as_str()), (Severity::Critical, "sojourn dev wan heal"));
         seen.regions[0].world.as_mut().expect("known").regions[2].silent_ms = Some(20);
-        assert!(judged(&seen).problem.starts_with("apac is back and settles"));
+        assert!(judged(&seen).problem.starts_with("apac is back and is reconciling"));
     }
 
     #[test]
@@ -267,6 +293,6 @@ mod tests {
             world.regions[2].phase = "returning".to_owned();
         });
         assert_eq!((found[0].severity, found.len()), (Severity::Critical, 1));
-        assert!(found[0].problem.contains("when their leases end"), "{found:?}");
+        assert!(found[0].problem.contains("when their leases expire"), "{found:?}");
     }
 }

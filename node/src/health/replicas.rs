@@ -26,7 +26,8 @@ fn missing(region: &SeenRegion) -> Option<Finding> {
     let groups: Vec<&str> = region.status.groups.iter().filter(lacks_one).map(|group| group.group.as_str()).collect();
     let name = region.name();
     let problem = format!(
-        "The groups {} of {name} lack a replica that no node is there to take: none of their nodes may be lost.",
+        "Under-replicated Raft groups in {name}: {}. No node is available for the missing replica, so another node \
+         failure could cause quorum loss.",
         groups.join(", ")
     );
     (!groups.is_empty())
@@ -51,9 +52,15 @@ fn slow(region: &SeenRegion, thresholds: &Thresholds) -> Vec<Finding> {
         let group =
             if group.group == "system" { "the system group".to_owned() } else { format!("shard {}", group.group) };
         let problem = match replica.silent_ms.filter(|_| is_silent(replica)) {
-            Some(silent) => format!("{node} runs, but the leader of {group} has not heard it for {}.", about(silent)),
+            Some(silent) => format!(
+                "{node} is running, but the leader of {group} has had no contact with it for {}.",
+                about(silent)
+            ),
             None => {
-                format!("{node} is {} entries behind in {group}.", replica.behind_entries.unwrap_or_default())
+                format!(
+                    "{node} is {} log entries behind the leader of {group}.",
+                    replica.behind_entries.unwrap_or_default()
+                )
             }
         };
         kinds::REPLICA_BEHIND.warning(node, problem, remedy::sojourn("cluster status --watch", region))
@@ -73,7 +80,7 @@ mod tests {
         status.members.remove(1);
         status.groups.iter_mut().for_each(|group| group.replicas.retain(|replica| replica.node != "na-1"));
         let found = judge(&seen, &Thresholds::usual()).expect("known");
-        assert!(found[0].problem.contains("groups system, 0, 1"), "{found:?}");
+        assert!(found[0].problem.contains("groups in na: system, 0, 1"), "{found:?}");
         assert_eq!(
             found[0].remedy,
             "ssh NEW_NODE 'sudo systemctl set-environment SOJOURN_JOIN=10.0.0.1:7403 && sudo systemctl start sojourn'"
@@ -97,8 +104,8 @@ mod tests {
         assert_eq!(
             problems,
             [
-                "na-1 is 20000 entries behind in the system group.",
-                "na-2 runs, but the leader of the system group has not heard it for 1m1s."
+                "na-1 is 20000 log entries behind the leader of the system group.",
+                "na-2 is running, but the leader of the system group has had no contact with it for 1m1s."
             ]
         );
     }

@@ -22,9 +22,11 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
             ..1.0 => (Severity::Warning, "under 1".to_owned()),
             _ => (Severity::Critical, percent.to_string()),
         };
-        let (name, requests) = (region.name(), if count == 1 { "request has" } else { "requests have" });
-        let problem =
-            format!("{count} {requests} failed in {name} in the last ten seconds, {share} % of all: {}.", most.why);
+        let (name, requests) = (region.name(), if count == 1 { "request" } else { "requests" });
+        let problem = format!(
+            "{count} {requests} failed in {name} in the last 10 seconds ({share}% of all requests): {}.",
+            most.why
+        );
         let (causes, look): (&[Judge], _) = match most.cause {
             Cause::Leader => (&[leaders::judge, nodes::judge], "cluster status"),
             Cause::Region => (&[regions::judge, settings::judge], "region status"),
@@ -54,7 +56,7 @@ mod tests {
         healthy::stats(&mut seen).all.reads.per_s = 20.0;
         let judged = |seen: &Seen| judge(seen, &Thresholds::usual()).expect("known").remove(0);
         let Finding { severity, problem, remedy, .. } = judged(&seen);
-        assert_eq!(problem, "50 requests have failed in na in the last ten seconds, 25 % of all: says na-0.");
+        assert_eq!(problem, "50 requests failed in na in the last 10 seconds (25% of all requests): says na-0.");
         assert_eq!((severity, remedy.as_str()), (Severity::Critical, "sojourn cluster status --node 10.0.0.1:7402"));
         healthy::stop(&mut seen, "na-1");
         healthy::stats(&mut seen).all.reads.per_s = 20_000.0;

@@ -17,17 +17,19 @@ fn of_region(region: &SeenRegion, now_ms: u64) -> Option<Finding> {
     let name = region.name();
     let problem = if region.status.other_secret.as_deref()? == "next" {
         format!(
-            "Sessions of {name} still get ids by the former `world.secret`: the next one is not on all nodes of all regions, or some have \
-             it as a variable or a flag and need a restart."
+            "{name} still signs session ids with the old `world.secret`: the new secret is not on every node of every \
+             region, or some nodes take it from a variable or flag and need a restart."
         )
     } else {
         let ended_at = region.status.secret_since.map(|since| since.saturating_add(lifetime_ms(region)));
         let until = match ended_at {
-            Some(at) if at > now_ms => format!("in {}, when all sessions from then have ended", about(at - now_ms)),
-            Some(_) => "now, as all sessions from then have ended".to_owned(),
-            None => "when all sessions from then have ended".to_owned(),
+            Some(at) if at > now_ms => {
+                format!("in {}, when all sessions signed with it have expired", about(at - now_ms))
+            }
+            Some(_) => "now, because all sessions signed with it have expired".to_owned(),
+            None => "when all sessions signed with it have expired".to_owned(),
         };
-        format!("{name} still accepts the former `world.secret`. Remove `world.secret_before` from its nodes {until}.")
+        format!("{name} still accepts the old `world.secret`. Remove `world.secret_before` from its nodes {until}.")
     };
     Some(kinds::SECRET.warning(&format!("secret of {name}"), problem, remedy::sojourn("cluster members", region)))
 }
@@ -58,6 +60,6 @@ mod tests {
         settings.insert("absolute_timeout".to_owned(), "7d".to_owned());
         assert!(judged(&seen)[0].problem.contains(" now, "));
         seen.regions[1].status.other_secret = Some("next".to_owned());
-        assert!(judged(&seen)[0].problem.contains("not on all nodes"));
+        assert!(judged(&seen)[0].problem.contains("not on every node"));
     }
 }

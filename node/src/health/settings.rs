@@ -24,7 +24,7 @@ pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
     let regions = world.regions.iter().filter(|region| region.phase != "forgotten").count();
     if world.version > 0 && world.failover == "automatic" && regions < AUTOMATIC_REGIONS_MIN {
         let problem =
-            format!("Losses shall be met by leases, but with {regions} regions nobody can take over by itself.");
+            format!("Automatic failover needs at least {AUTOMATIC_REGIONS_MIN} regions; this cluster has {regions}.");
         let remedy = remedy::sojourn("region policy --failover operator", asked);
         findings.push(kinds::CONTRADICTION.warning("region policy", problem, remedy));
     }
@@ -41,22 +41,22 @@ fn of_namespace(namespace: &Namespace, others: usize, asked: &SeenRegion) -> Vec
     let rules = [
         (
             idle_timeout_ms_max > 0 && idle_timeout_ms > idle_timeout_ms_max,
-            "idle_timeout is longer than idle_timeout_max allows",
+            "idle_timeout exceeds idle_timeout_max",
             format!("--idle-timeout {}", show_duration(idle_timeout_ms_max)),
         ),
         (
             size_warn_bytes >= size_bytes_max,
-            "sessions are refused before anybody is warned, because size_warn is not below size_max",
+            "size_warn is not below size_max, so large sessions are rejected without a prior warning",
             format!("--size-warn {}", show_size(size_bytes_max / 2)),
         ),
         (
             reads_json && policy.fields == FieldsFormat::Opaque,
-            "user and labels are looked for in JSON, but fields is opaque",
+            "the user and label paths need JSON values, but fields is set to opaque",
             "--fields json".to_owned(),
         ),
         (
             usize::from(policy.ack_regions) > others,
-            "writes wait for more other regions than there are, because of ack, and fail",
+            "writes fail because ack requires more remote regions than the cluster has",
             format!("--ack {}", if others == 0 { "local" } else { "geo" }),
         ),
     ];

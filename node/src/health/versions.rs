@@ -23,10 +23,10 @@ pub fn judge(seen: &Seen, _: &Thresholds) -> Option<Vec<Finding>> {
     let writes_earlier = upgrade.regions.iter().find(|region| region.written_format < upgrade.newest_format);
     let unfinished = writes_earlier.map(|earlier| {
         let (problem, act) = match upgrade.blocked_by.first() {
-            Some(why) => (format!("An upgrade cannot be ended yet: {why}."), "status"),
+            Some(why) => (format!("The rolling upgrade cannot be finalized yet: {why}."), "status"),
             None => (
                 format!(
-                    "An upgrade is not ended: {} writes format {}, and all nodes know {}.",
+                    "The rolling upgrade is not finalized: {} writes data format {}, but all nodes support format {}.",
                     earlier.region, earlier.written_format, upgrade.newest_format
                 ),
                 "finalize",
@@ -52,6 +52,6 @@ mod tests {
         seen.regions[0].upgrade.as_mut().expect("known").regions[1].written_format = 4;
         assert_eq!(judged(&seen).remedy, "sojourn cluster upgrade finalize --node 10.0.0.1:7402");
         seen.regions[0].upgrade.as_mut().expect("known").blocked_by.push("na-1 does not answer".to_owned());
-        assert_eq!(judged(&seen).problem, "An upgrade cannot be ended yet: na-1 does not answer.");
+        assert_eq!(judged(&seen).problem, "The rolling upgrade cannot be finalized yet: na-1 does not answer.");
     }
 }

@@ -93,12 +93,12 @@ fn until_said(what: &str, arguments: &[&str], is_it: impl Fn(&Said) -> bool, wor
 fn nothing_is_said_of_a_healthy_world(world: &World) {
     // Regions that have just met may still compare their copies. It finds the other regions by itself.
     let is_well = |said: &Said| {
-        let begins = said.out.starts_with("All is well: leaders, regions, nodes, ");
-        said.code == 0 && begins && !said.out.contains("Not looked at")
+        let begins = said.out.starts_with("All checks passed: leaders, regions, nodes, ");
+        said.code == 0 && begins && !said.out.contains("Not checked")
     };
     until_said("all is well", &[], is_well, world);
     let nobody = world.run(&["doctor", "--node", "127.0.0.1:1"]);
-    assert!(nobody.code == 3 && nobody.out.starts_with("No region could be looked at."), "{nobody:?}");
+    assert!(nobody.code == 3 && nobody.out.starts_with("No region could be checked."), "{nobody:?}");
 }
 
 fn a_page_shows_the_world(world: &World) {
@@ -145,7 +145,7 @@ fn a_lost_node_is_said(world: &World) -> String {
     let status = world.json(&["region", "status"]);
     let node = if status["regions"][0]["voter"] == 2 { "na-2" } else { "na-1" };
     world.dev(&["kill", node]).done();
-    let first = format!("SOJOURN WARNING - {node} does not answer. Until that is over, na-0 and ");
+    let first = format!("SOJOURN WARNING - {node} is unreachable. Until it recovers, quorum depends on na-0 and ");
     let is_alone =
         |said: &Said| said.code == 1 && said.out.starts_with(&first) && said.out.contains(" | critical=0 warning=1\n");
     until_said("only the node is missed", &["-o", "nagios"], is_alone, world);

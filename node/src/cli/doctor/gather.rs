@@ -54,7 +54,7 @@ pub async fn gather(client: &Client, patience: Duration) -> Seen {
     for (known, (node, region, http)) in told.into_iter().zip(nodes) {
         match known {
             Ok(figures) => seen.nodes.push(SeenNode { node, region, http, figures }),
-            Err(error) if region.is_some() => seen.unseen.push(format!("figures of {node}: {}", first_line(&error))),
+            Err(error) if region.is_some() => seen.unseen.push(format!("metrics of {node}: {}", first_line(&error))),
             Err(_) => {}
         }
     }
@@ -64,7 +64,7 @@ pub async fn gather(client: &Client, patience: Duration) -> Seen {
     }
     // Nobody expects an answer of a region that is away.
     let unnamed = regions_without_answer(&seen).into_iter().filter(|region| !region.away);
-    let note = |region: &RegionStatus| format!("nodes of {}: name one of them with --node", region.region);
+    let note = |region: &RegionStatus| format!("nodes of {}: pass one of them with --node", region.region);
     let unnamed: Vec<String> = unnamed.map(note).collect();
     seen.unseen.extend(unnamed);
     seen
@@ -119,20 +119,18 @@ impl Asking<'_> {
             unseen.push(format!("{what} of {name}: {}", first_line(&error)));
         };
         let region = SeenRegion {
-            world: world.map_err(|error| note("the world", error)).ok(),
-            upgrade: upgrade.map_err(|error| note("formats", error)).ok(),
+            world: world.map_err(|error| note("cluster metadata", error)).ok(),
+            upgrade: upgrade.map_err(|error| note("data formats", error)).ok(),
             migrations: migrations.map_err(|error| note("migrations", error)).ok().map(|list| list.migrations),
             namespaces: namespaces.map_err(|error| note("namespaces", error)).ok().map(|list| list.namespaces),
-            rebalance: rebalance.map_err(|error| note("rebalancing", error)).ok(),
-            stats: stats.map_err(|error| note("numbers of sessions", error)).ok(),
+            rebalance: rebalance.map_err(|error| note("rebalancing status", error)).ok(),
+            stats: stats.map_err(|error| note("session statistics", error)).ok(),
             who: self.client.who().flags().map(|(flag, value)| format!(" {flag} {}", word(&value))).collect(),
             asked,
             status,
         };
         if !tells_troubles(&region) {
-            unseen.push(format!(
-                "what fails for the clients of {name}: its nodes tell each other once the upgrade is ended"
-            ));
+            unseen.push(format!("client errors in {name}: its nodes report them only after the upgrade is finalized"));
         }
         (region, unseen)
     }
@@ -155,7 +153,7 @@ impl Asking<'_> {
 
     async fn in_time<T>(&self, address: &str, answer: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
         let answer = timeout(self.patience, answer).await;
-        answer.with_context(|| format!("{address} did not answer within {:?}", self.patience))?
+        answer.with_context(|| format!("{address} did not respond within {:?}", self.patience))?
     }
 }
 

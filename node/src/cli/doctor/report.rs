@@ -105,23 +105,23 @@ fn table(state: State, found: &Judgement, unseen: &[String]) -> String {
     let mut text = problems(found.findings().map(|(_, finding)| finding));
     let runbooks: BTreeSet<&str> = found.findings().map(|(_, finding)| finding.runbook.as_str()).collect();
     if !text.is_empty() {
-        text += &format!("\nMore: {}\n", Vec::from_iter(runbooks).join(", "));
+        text += &format!("\nRunbooks: {}\n", Vec::from_iter(runbooks).join(", "));
     }
     let well = found.well().join(", ");
     match state {
         State::Unknown => text.push_str(NOBODY),
-        State::Well => text += &format!("All is well: {well}.\n"),
-        State::Warning | State::Critical => text += &format!("Well: {well}.\n"),
+        State::Well => text += &format!("All checks passed: {well}.\n"),
+        State::Warning | State::Critical => text += &format!("Passed: {well}.\n"),
     }
     let unknown = found.unknown();
     if state != State::Unknown && !unknown.is_empty() {
-        text += &format!("Nothing is known of: {}.\n", unknown.join(", "));
+        text += &format!("No data for: {}.\n", unknown.join(", "));
     }
     text + &output::not_looked_at(unseen)
 }
 
-const NOBODY: &str =
-    "No region could be looked at. Name running nodes by their HTTP addresses with --node or SOJOURN_NODE.\n";
+const NOBODY: &str = "No region could be checked. Pass the HTTP addresses of running nodes with --node or \
+                      SOJOURN_NODE.\n";
 
 /// Each problem, followed by its remedy in a line of its own.
 pub fn problems<'a>(findings: impl Iterator<Item = &'a Finding>) -> String {
@@ -137,10 +137,10 @@ fn count(found: &Judgement, severity: Severity) -> usize {
 
 fn prometheus(state: State, found: &Judgement) -> String {
     let mut text = format!(
-        "# HELP sojourn_doctor_state 0: all is well, 1: warnings, 2: something is critical, 3: no region could be looked at.\n\
+        "# HELP sojourn_doctor_state 0: healthy, 1: warnings, 2: critical problems, 3: no region could be checked.\n\
          # TYPE sojourn_doctor_state gauge\n\
          sojourn_doctor_state {}\n\
-         # HELP sojourn_doctor_findings How much is unwell, by topic and severity.\n\
+         # HELP sojourn_doctor_findings Number of problems, by topic and severity.\n\
          # TYPE sojourn_doctor_findings gauge\n",
         state.code()
     );
@@ -162,7 +162,7 @@ fn nagios(state: State, found: &Judgement, unseen: &[String]) -> String {
         State::Critical => "CRITICAL",
         State::Unknown => "UNKNOWN",
     };
-    let otherwise = if state == State::Unknown { "no region could be looked at" } else { "nothing is unwell" };
+    let otherwise = if state == State::Unknown { "no region could be checked" } else { "all checks passed" };
     let worst = found.findings().next().map_or(otherwise, |(_, finding)| finding.problem.as_str());
     let (critical, warnings) = (count(found, Severity::Critical), count(found, Severity::Warning));
     let no_numbers = |text: &str| text.replace('|', "/");
@@ -190,7 +190,7 @@ mod tests {
         let mut seen = healthy::world();
         healthy::stop(&mut seen, "na-1");
         seen.backup = None;
-        seen.unseen.push("nodes of apac: name one of them with --node".to_owned());
+        seen.unseen.push("nodes of apac: pass one of them with --node".to_owned());
         seen
     }
 
@@ -198,18 +198,18 @@ mod tests {
     fn people_read_what_to_do_and_what_is_well() {
         let text = shown(Form::Table, &unwell());
         let expected = "\
-warning   na-1 does not answer. Until that is over, na-0 and na-2 must not be lost.
+warning   na-1 is unreachable. Until it recovers, quorum depends on na-0 and na-2.
           ssh 10.0.0.2 sudo systemctl start sojourn
 
-More: docs/runbooks/nodes.md
-Well: leaders, regions, replicas, disks, certificates, secrets, clocks, lag, requests, latency, namespaces, floods, logins, \
+Runbooks: docs/runbooks/nodes.md
+Passed: leaders, regions, replicas, disks, certificates, secrets, clocks, lag, requests, latency, namespaces, floods, logins, \
 migrations, leads, versions, settings.
-Nothing is known of: backups.
-Not looked at: nodes of apac: name one of them with --node
+No data for: backups.
+Not checked: nodes of apac: pass one of them with --node
 ";
         assert_eq!(text, expected);
         let well = shown(Form::Table, &healthy::world());
-        assert!(well.starts_with("All is well: leaders, ") && well.lines().count() == 1, "{well}");
+        assert!(well.starts_with("All checks passed: leaders, ") && well.lines().count() == 1, "{well}");
         assert_eq!(shown(Form::Table, &Seen::default()), NOBODY);
     }
 
@@ -218,7 +218,8 @@ Not looked at: nodes of apac: name one of them with --node
         let json: serde_json::Value = serde_json::from_str(&shown(Form::Json, &unwell())).expect("JSON");
         assert_eq!((&json["state"], &json["findings"][0]["topic"]), (&"warning".into(), &"nodes".into()));
         let nagios = shown(Form::Nagios, &unwell());
-        let first = "SOJOURN WARNING - na-1 does not answer. Until that is over, na-0 and na-2 must not be lost. | critical=0 warning=1\n";
+        let first = "SOJOURN WARNING - na-1 is unreachable. Until it recovers, quorum depends on na-0 and na-2. | \
+                     critical=0 warning=1\n";
         assert!(nagios.starts_with(first), "{nagios}");
         assert!(shown(Form::Nagios, &Seen::default()).starts_with("SOJOURN UNKNOWN - no region "));
         let metrics = shown(Form::Prometheus, &unwell());

@@ -78,7 +78,7 @@ fn a_namespace_is_full(ward: &Ward, limit: &str, most: &str) {
     until("nobody can log in", || log_in().starts_with("-OOM"));
     ward.mend(
         ("critical", "namespace_full"),
-        "Nobody can log in to default",
+        "Namespace default is full and rejects new sessions",
         &format!("sojourn namespace set default {limit} "),
     );
     until("a user can log in", || log_in() == "+OK");
@@ -88,14 +88,15 @@ fn a_namespace_is_full(ward: &Ward, limit: &str, most: &str) {
 fn a_save_is_huge(ward: &Ward) {
     let save = |bytes| ask(ward, &["SET", "ada's", &format!(r#"{{"user":"ada","cart":"{}"}}"#, "x".repeat(bytes))]);
     assert!(save(10) == "+OK" && save(3_000_000).starts_with("-ERR"));
-    let problem = "of the user ada in default was refused: it had 2.9 MiB, and 1.0 MiB are allowed. Its largest fields: cart (2.9 MiB)";
+    let problem = "for user ada in namespace default was rejected: its size of 2.9 MiB exceeds the limit of 1.0 MiB. \
+                   Largest fields: cart (2.9 MiB)";
     assert!(ward.mend(("warning", "saves_refused"), problem, "sojourn session list ").contains(" ada "));
     // The application keeps less now, though more than the namespace wants.
     set(ward, &["--size-max", "200KiB"]);
     assert!(save(300_000).starts_with("-ERR"));
     ward.mend(
         ("warning", "saves_refused"),
-        "of the user ada in default was refused: it had 293",
+        "for user ada in namespace default was rejected: its size of 293",
         "sojourn namespace set ",
     );
     assert_eq!(save(300_000), "+OK");
@@ -115,18 +116,14 @@ fn a_hash_outgrows_its_limit(ward: &Ward) {
 
 fn timeouts_contradict(ward: &Ward) {
     set(ward, &["--idle-timeout", "3h", "--idle-timeout-max", "2h"]);
-    ward.mend(
-        ("warning", "contradiction"),
-        "idle_timeout is longer",
-        "sojourn namespace set default --idle-timeout 2h ",
-    );
+    ward.mend(("warning", "contradiction"), "idle_timeout exceeds", "sojourn namespace set default --idle-timeout 2h ");
 }
 
 fn sizes_contradict(ward: &Ward) {
     set(ward, &["--size-warn", "2MiB"]);
     ward.mend(
         ("warning", "contradiction"),
-        "refused before anybody is warned",
+        "rejected without a prior warning",
         "sojourn namespace set default --size-warn ",
     );
 }
@@ -140,7 +137,7 @@ fn sessions_flood_in(ward: &Ward) {
     }
     let login = format!("AUTH crawler {token}\r\n");
     let _flood = Visits::begin(ward.world.base_port + 1, &login, |visit| format!("SET visit:{visit} {{}} EX 3600\r\n"));
-    let said = ward.named(("warning", "flood"), " Most saves come from crawler at 127.0.0.1, ");
+    let said = ward.named(("warning", "flood"), " Most saves come from user crawler at 127.0.0.1 (");
     assert_eq!(
         [ask(ward, &["EXPIRE", "guest", "3600"]), ask(ward, &["SET", "buyer", r#"{"cart":1}"#, "KEEPTTL"])],
         [":1", "+OK"]
@@ -162,7 +159,7 @@ fn logins_fail(ward: &Ward) {
             scope.spawn(|| assert!(world.redis_at(1, "AUTH crawler outdated").starts_with("-WRONGPASS")));
         }
     });
-    let said = ward.named(("warning", "guessing"), "refused 25 logins, 25 of them from 127.0.0.1");
+    let said = ward.named(("warning", "guessing"), "rejected 25 logins, 25 of them from 127.0.0.1");
     // They share a line, which takes up to ten seconds.
     until("the audit log says as whom", || ward.paste(said["remedy"].as_str().expect("a line")).contains("crawler"));
 }

@@ -228,23 +228,23 @@ impl Ward {
 
 fn a_node_is_silent(ward: &Ward, how: &str) {
     ward.world.dev(&[how, "na-2"]).done();
-    let problem = "na-2 does not answer. Until that is over, na-0 and na-1 must not be lost.";
+    let problem = "na-2 is unreachable. Until it recovers, quorum depends on na-0 and na-1.";
     ward.mend(("warning", "node_down"), problem, "sojourn dev start na-2");
 }
 
 fn a_clock_is_wrong(ward: &Ward) {
     ward.world.dev(&["clock", "na-1", "--ahead", "2h"]).done();
-    ward.mend(("warning", "clock_off"), "The clock of na-1 is ", "sojourn dev clock na-1");
+    ward.mend(("warning", "clock_off"), "The clock on na-1 is ", "sojourn dev clock na-1");
 }
 
 fn rebalancing_is_paused(ward: &Ward) {
     ward.world.done(&["cluster", "rebalance", "--pause"]);
-    ward.mend(("warning", "rebalance_paused"), "Rebalancing of na is paused", "sojourn cluster rebalance --resume ");
+    ward.mend(("warning", "rebalance_paused"), "Rebalancing is paused in na", "sojourn cluster rebalance --resume ");
 }
 
 fn leads_are_unbalanced(ward: &Ward) {
     ward.world.done(&["cluster", "drain", "na-1"]);
-    let problem = "Leads are unbalanced: na-1 leads nothing";
+    let problem = "Leadership is unbalanced: na-1 leads no shards";
     ward.mend(("warning", "leads"), problem, "sojourn cluster drain na-1 --undo --node ");
     until("na-1 leads again", || {
         let status = ward.world.json(&["cluster", "members"]);
@@ -257,10 +257,10 @@ fn a_quorum_is_lost(ward: &Ward) {
     ward.world.dev(&["kill", "na-1"]).done();
     ward.world.dev(&["kill", "na-2"]).done();
     let visits = clients::Visits::begin(ward.world.base_port + 1, "", |_| "SET visit v\r\n".to_owned());
-    ward.named(("critical", "no_leader"), "of na have no leader: their sessions can be neither read nor written");
-    ward.mend(("critical", "requests_fail"), "% of all: shard ", "sojourn dev start na-1");
+    ward.named(("critical", "no_leader"), "of na have no leader: the affected sessions cannot be read or written");
+    ward.mend(("critical", "requests_fail"), "% of all requests): shard ", "sojourn dev start na-1");
     drop(visits);
-    ward.mend(("warning", "node_down"), "na-2 does not answer", "sojourn dev start na-2");
+    ward.mend(("warning", "node_down"), "na-2 is unreachable", "sojourn dev start na-2");
 }
 
 /// The file that fills the disk of `na-0`, as one does that nobody rotates.
@@ -300,18 +300,22 @@ fn a_log_is_full(ward: &Ward) {
     });
     let refused = ward.world.redis_at(1, "SOJOURN.REVOKE alice");
     assert!(refused.starts_with('-') && refused.contains("disk"), "a revocation does not wait for space: {refused}");
-    delete(&ward.mend(("critical", "disk_full"), "na-0 has no room for its log and refuses writes", "du -ahx "));
+    delete(&ward.mend(
+        ("critical", "disk_full"),
+        "na-0 is rejecting writes: it has no disk space for its log",
+        "du -ahx ",
+    ));
     until("writes are taken again", || write().iter().all(|answer| answer == "+OK"));
 }
 
 fn a_certificate_ends_soon(ward: &Ward) {
     certify(&ward.directory, &["node", "world", "--days", "2"]);
-    ward.mend(("critical", "certificate"), "The certificate tls of na-0 ends in ", "sojourn certs renew --dir /");
+    ward.mend(("critical", "certificate"), "Certificate tls on na-0 expires in ", "sojourn certs renew --dir /");
 }
 
 fn the_authority_ends_soon(ward: &Ward) {
     certify(&ward.directory, &["renew", "--within", "40000d", "--days", "20"]);
-    ward.mend(("warning", "certificate"), "The certificate authority of na-0 ends in ", "sojourn certs renew --dir /");
+    ward.mend(("warning", "certificate"), "Certificate authority on na-0 expires in ", "sojourn certs renew --dir /");
 }
 
 /// The regions, that of the control group's leader first.
@@ -344,7 +348,7 @@ fn a_region_is_cut_off(ward: &Ward) {
     ward.region.set(cut);
     ward.named(("critical", "no_lease"), "has no valid lease");
     ward.region.set(leader);
-    ward.mend(("critical", "region_away"), " writes its sessions.", "sojourn dev wan heal");
+    ward.mend(("critical", "region_away"), "; its sessions have failed over to ", "sojourn dev wan heal");
 }
 
 fn a_region_is_lost(ward: &Ward) {
@@ -353,6 +357,14 @@ fn a_region_is_lost(ward: &Ward) {
     let lost = others.into_iter().find(|region| *region != "na").expect("one");
     ward.region.set(leader);
     ward.world.dev(&["kill", lost]).done();
-    ward.mend(("critical", "region_away"), &format!("{lost} is lost; "), &format!("sojourn dev start {lost}"));
-    ward.mend(("warning", "region_back"), &format!("{lost} is back, "), &format!("sojourn region failback {lost}"));
+    ward.mend(
+        ("critical", "region_away"),
+        &format!("{lost} is down or unreachable; "),
+        &format!("sojourn dev start {lost}"),
+    );
+    ward.mend(
+        ("warning", "region_back"),
+        &format!("{lost} is back and ready for failback"),
+        &format!("sojourn region failback {lost}"),
+    );
 }
