@@ -52,7 +52,7 @@ is "the node's user" "$(on node ps -o user= -p "$(process)")" sojourn
 is "the answer to SET" "$(on node redis-cli -p 7401 SET cart apples EX 600)" OK
 on node systemctl start sojourn-backup
 backup=$(on node sh -c 'ls /var/backups/sojourn/*')
-on node sojourn backup verify "$backup" | grep -q ' 1 sessions' || fail "$backup lacks the session"
+on node sojourn backup verify "$backup" | grep -q ' 1 session,' || fail "$backup lacks the session"
 is "the backup's owner" "$(owner "$backup")" "sojourn:sojourn 600"
 
 echo "upgraded"

@@ -141,7 +141,7 @@ pub async fn nodes(client: Client, all: bool) -> anyhow::Result<(Vec<Client>, Ve
 async fn sources(client: Client, all: bool, queries: &[Wanted]) -> anyhow::Result<Vec<Source>> {
     let (clients, missing) = nodes(client, all).await?;
     if !missing.is_empty() {
-        output::say(&format!("Without the lines of {}, which does not answer.\n", missing.join(", ")));
+        output::say(&format!("Entries from unreachable nodes are missing: {}.\n", missing.join(", ")));
     }
     let asked = clients.iter().flat_map(|client| queries.iter().map(move |query| (client, query)));
     Ok(asked.map(|(client, query)| Source::new(client.clone(), query.clone())).collect())
@@ -198,7 +198,7 @@ async fn export(mut sources: Vec<Source>, csv: bool) -> anyhow::Result<()> {
 
 async fn verify(client: Client, all: bool) -> anyhow::Result<()> {
     let (clients, missing) = nodes(client, all).await?;
-    let mut flaws: Vec<String> = missing.iter().map(|node| format!("{node} does not answer")).collect();
+    let mut flaws: Vec<String> = missing.iter().map(|node| format!("{node} is unreachable")).collect();
     for client in clients {
         let verified: VerifiedAudit = client.get("/v1/audit/verify").await?;
         match &verified.report.flaw {

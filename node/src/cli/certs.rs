@@ -3,7 +3,7 @@
 use super::{
     flags::duration,
     machine::now_ms,
-    output::{Format, table},
+    output::{Format, counted, table},
 };
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
@@ -128,11 +128,12 @@ pub fn run(args: &CertsArgs) -> anyhow::Result<()> {
         }
         Command::Server { name, host, place } => {
             if let Some(other) = host.iter().find(|host| !is_host(host)) {
-                bail!("{other:?} is no name or address of a machine: leave out `https://` and the port");
+                bail!("{other:?} is not a host name or IP address: omit `https://` and the port");
             }
             ensure!(
                 host.iter().all(|host| host != NODE_NAME),
-                "{NODE_NAME} is the name of nodes among themselves: give names by which clients reach the node"
+                "{NODE_NAME} is reserved for connections between nodes: pass the host names that clients use to reach \
+                 the node"
             );
             certify(name, host, vec![ExtendedKeyUsagePurpose::ServerAuth], place)
         }
@@ -163,7 +164,7 @@ fn pem_files(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
 
 fn describe(file: &Path) -> anyhow::Result<Description> {
     let pem = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    Description::of_pem(&pem).with_context(|| format!("{} holds no certificate in PEM form", file.display()))
+    Description::of_pem(&pem).with_context(|| format!("{} contains no PEM certificate", file.display()))
 }
 
 /// The days until a certificate ends; negative once it has.
@@ -198,7 +199,7 @@ fn show(files: Vec<PathBuf>, output: Format) -> anyhow::Result<()> {
     };
     let all: Vec<Shown> = files.into_iter().map(read).collect::<anyhow::Result<_>>()?;
     output.print(&all, |all| {
-        let columns = ["FILE", "FOR", "NAMES", ">DAYS LEFT"];
+        let columns = ["FILE", "PURPOSE", "NAMES", ">DAYS LEFT"];
         let row = |Shown { file, purpose, names, days_left }: &Shown| {
             vec![file.clone(), (*purpose).to_owned(), names.join(", "), days_left.to_string()]
         };
@@ -216,12 +217,17 @@ fn renew((within_ms, all): (u64, bool), place: &OutputDirectory) -> anyhow::Resu
         match (certificate.is_authority, ends_soon || all && !certificate.is_authority) {
             (true, true) if name == "authority" && certificate.name == AUTHORITY_NAME => renew_authority(&file, place)?,
             (true, true) => tell(&format!(
-                "{} ends in {} days. `docs/security.md` says how to change to another authority without a pause",
+                "{} is near or past its expiry (days left: {}). `docs/security.md` describes how to replace the CA \
+                 without downtime",
                 file.display(),
                 days_left(&certificate)
             ))?,
             (false, true) if certificate.issuer != format!("CN={AUTHORITY_NAME}") => {
-                tell(&format!("{} stays: it is for {} to renew it", file.display(), certificate.issuer))?;
+                tell(&format!(
+                    "{} was not renewed: it was issued by another CA ({})",
+                    file.display(),
+                    certificate.issuer
+                ))?;
             }
             (false, true) => {
                 let purposes = [
@@ -238,8 +244,8 @@ fn renew((within_ms, all): (u64, bool), place: &OutputDirectory) -> anyhow::Resu
     if all || left == 0 {
         return Ok(());
     }
-    let (are, stay) = if left == 1 { ("certificate is", "stays") } else { ("certificates are", "stay") };
-    tell(&format!("{left} {are} good for {within} days or more and {stay}"))
+    let (are, stay) = if left == 1 { ("certificate is", "was") } else { ("certificates are", "were") };
+    tell(&format!("{left} {are} valid for at least {} and {stay} not renewed", counted(within, "day")))
 }
 
 fn init(OutputDirectory { dir, days }: &OutputDirectory) -> anyhow::Result<()> {
@@ -247,15 +253,21 @@ fn init(OutputDirectory { dir, days }: &OutputDirectory) -> anyhow::Result<()> {
     for file in [&certificate, &key] {
         ensure!(
             !file.exists(),
-            "{} exists: nodes that it has certified would be refused; move it away first",
+            "{} already exists: a new CA would not accept the certificates that this one issued; move the file away \
+             first",
             file.display()
         );
     }
-    fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
+    fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let authority = CertifiedIssuer::self_signed(authority_params(*days), KeyPair::generate()?)?;
     write(&key, KEY_MODE, &authority.key().serialize_pem())?;
     write(&certificate, CERTIFICATE_MODE, &authority.pem())?;
-    tell(&format!("{} and {} are good for {days} days", certificate.display(), key.display()))
+    tell(&format!(
+        "Created {} and {}, valid for {}",
+        certificate.display(),
+        key.display(),
+        counted(u64::from(*days), "day")
+    ))
 }
 
 /// Certifies the authority's key anew. With the same name and key, whoever trusts either certificate trusts all that the authority
@@ -265,7 +277,11 @@ fn renew_authority(file: &Path, OutputDirectory { dir, days }: &OutputDirectory)
     let before = fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
     let others = before.split_once("-----END CERTIFICATE-----").map_or("", |(_, others)| others.trim_start());
     write(file, CERTIFICATE_MODE, &(renewed + others))?;
-    tell(&format!("{} is good for {days} days: give it to all clients, then to all nodes", file.display()))
+    tell(&format!(
+        "Renewed {}, valid for {}: distribute it to all clients, then to all nodes",
+        file.display(),
+        counted(u64::from(*days), "day")
+    ))
 }
 
 fn authority_params(days: u32) -> CertificateParams {
@@ -278,9 +294,9 @@ fn authority_params(days: u32) -> CertificateParams {
 fn authority_key(dir: &Path) -> anyhow::Result<KeyPair> {
     let file = dir.join("authority.key");
     let pem = fs::read_to_string(&file).with_context(|| {
-        format!("cannot read {}: `sojourn certs init --dir {}` makes it", file.display(), dir.display())
+        format!("cannot read {}: create a CA with `sojourn certs init --dir {}`", file.display(), dir.display())
     })?;
-    KeyPair::from_pem(&pem).with_context(|| format!("{} holds no private key", file.display()))
+    KeyPair::from_pem(&pem).with_context(|| format!("{} contains no private key", file.display()))
 }
 
 /// Makes a certificate for these hosts and purposes.
@@ -293,14 +309,17 @@ fn certify(
     let plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
     ensure!(
         !name.is_empty() && name.chars().all(plain) && !name.starts_with('.') && name != "authority",
-        "{name:?} cannot be the name of files here: use letters, digits, `-`, `_` and `.`, such as na-1"
+        "{name:?} is not a valid certificate name: use letters, digits, `-`, `_` and `.`, such as na-1; `authority` \
+         is reserved"
     );
     // A signature needs only the authority's name and key, so its certificate is not read.
     let authority = Issuer::new(authority_params(*days), authority_key(dir)?);
     let mut params = params(name, *days);
     let named = |host: &String| match host.parse() {
         Ok(address) => Ok(SanType::IpAddress(address)),
-        Err(_) => Ok(SanType::DnsName(host.as_str().try_into().with_context(|| format!("{host:?} is no host name"))?)),
+        Err(_) => Ok(SanType::DnsName(
+            host.as_str().try_into().with_context(|| format!("{host:?} is not a valid host name"))?,
+        )),
     };
     params.subject_alt_names = hosts.iter().map(named).collect::<anyhow::Result<_>>()?;
     params.extended_key_usages = purposes;
@@ -311,7 +330,12 @@ fn certify(
     let (certificate_file, key_file) = (dir.join(format!("{name}.pem")), dir.join(format!("{name}.key")));
     write(&key_file, KEY_MODE, &key.serialize_pem())?;
     write(&certificate_file, CERTIFICATE_MODE, &certificate.pem())?;
-    tell(&format!("{} and {} are good for {days} days", certificate_file.display(), key_file.display()))
+    tell(&format!(
+        "Created {} and {}, valid for {}",
+        certificate_file.display(),
+        key_file.display(),
+        counted(u64::from(*days), "day")
+    ))
 }
 
 /// The parameters of a certificate that is valid from now on.

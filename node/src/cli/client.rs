@@ -177,7 +177,7 @@ impl Client {
         let request = Request::builder().uri(path).header(header::HOST, host).body(Full::new(Bytes::new()))?;
         let answered = tokio::time::timeout(ANSWER_TIMEOUT, exchange(stream, request)).await;
         let answered = answered.with_context(|| format!("node {node} did not answer within {ANSWER_TIMEOUT:?}"))?;
-        let (status, bytes) = answered.with_context(|| format!("node {node} broke off"))?;
+        let (status, bytes) = answered.with_context(|| format!("the connection to node {node} was lost"))?;
         if !status.is_success() {
             bail!(answered_oddly(&node, status, &bytes));
         }
@@ -245,8 +245,12 @@ impl Client {
         let answered = answered.with_context(|| format!("node {node} did not answer within {ANSWER_TIMEOUT:?}"))?;
         let (status, bytes) = answered.map_err(|error| broke_off(&node, error))?;
         if status.is_success() {
-            return serde_json::from_slice(&bytes)
-                .with_context(|| format!("node {node} answers as another version: use its own `sojourn`"));
+            return serde_json::from_slice(&bytes).with_context(|| {
+                format!(
+                    "cannot parse the reply of node {node}, which may run another version: use the matching `sojourn` \
+                     binary"
+                )
+            });
         }
         let text = match serde_json::from_slice::<Problem>(&bytes) {
             Ok(Problem { error, mend }) if mend.is_empty() => error,
@@ -292,7 +296,7 @@ impl Client {
                     continue;
                 }
                 Err(_) => {
-                    reasons.insert(format!("nothing within {CONNECT_TIMEOUT:?}"));
+                    reasons.insert(format!("timed out after {CONNECT_TIMEOUT:?}"));
                     continue;
                 }
             };
@@ -302,23 +306,24 @@ impl Client {
             let name = ServerName::try_from(host(&address).to_owned())?;
             match tokio::time::timeout(CONNECT_TIMEOUT, access.connector()?.connect(name, stream)).await {
                 Ok(Ok(stream)) => return Ok((address, host_name, Box::new(stream))),
-                Ok(Err(error)) => disbelief = Some(format!("{address} was not believed: {error}")),
-                Err(_) => disbelief = Some(format!("{address} does not speak TLS")),
+                Ok(Err(error)) => disbelief = Some(format!("TLS handshake with {address} failed: {error}")),
+                Err(_) => disbelief = Some(format!("TLS handshake with {address} timed out")),
             }
         }
         if let Some(disbelief) = disbelief {
             bail!(
-                "{disbelief}\n  name who certifies the nodes with --authority, or the names in their certificates with --node; \
-                 http:// before an address does without TLS"
+                "{disbelief}\n  pass the CA certificate with --ca-cert, and a host name from the node's certificate \
+                 with --node; prefix the address with http:// to connect without TLS"
             );
         }
         let mend = if self.nodes.join(",") == NODES {
-            "start a world with `sojourn dev`, or name a running node's HTTP address with --node or SOJOURN_NODE"
+            "start a local cluster with `sojourn dev`, or pass a running node's HTTP address with --node or \
+             SOJOURN_NODE"
         } else {
-            "look whether a node runs there, and whether its HTTP port can be reached from here (`listen.http`)"
+            "check that a node is running there, and that its HTTP port (`listen.http`) is reachable from this machine"
         };
         let reasons = reasons.into_iter().collect::<Vec<_>>().join("; ");
-        bail!("no node answers at {}: {reasons}\n  {mend}", self.nodes.join(", "))
+        bail!("cannot connect to a node at {}: {reasons}\n  {mend}", self.nodes.join(", "))
     }
 }
 
@@ -350,11 +355,9 @@ fn broke_off(node: &str, error: anyhow::Error) -> anyhow::Error {
     // A gRPC port begins to speak by itself. The library has no better name for that.
     let speaks_first = || format!("{error:#}").contains("received unexpected message");
     if error.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_parse) || speaks_first() {
-        return anyhow!(
-            "{node} does not speak HTTP: name the HTTP port of a node, which is {PORT} unless it says otherwise"
-        );
+        return anyhow!("{node} does not speak HTTP: use the node's HTTP port ({PORT} by default)");
     }
-    error.context(format!("node {node} broke off; what it did is unknown"))
+    error.context(format!("the connection to node {node} was lost; the request may or may not have been executed"))
 }
 
 /// The error of an answer that is not in JSON. Nodes tell those who need TLS in a line of text.
@@ -362,9 +365,12 @@ fn answered_oddly(node: &str, status: StatusCode, bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     match text.lines().next().filter(|line| status == StatusCode::BAD_REQUEST && !line.starts_with('<')) {
         Some(told) => {
-            format!("node {node} says: {told}\n  name a world with a login (--world), or say --as and --authority")
+            format!(
+                "node {node} rejected the request: {told}\n  select a profile with credentials (--world), or pass \
+                 --as and --ca-cert"
+            )
         }
-        None => format!("node {node} answered {status}: is that the HTTP port of a Sojourn node?"),
+        None => format!("unexpected reply from {node} ({status}): check that this is the HTTP port of a Sojourn node"),
     }
 }
 

@@ -103,7 +103,8 @@ pub async fn run(args: ClusterArgs) -> anyhow::Result<()> {
             let body = AddMember { node: name.clone(), addresses: Addresses { peers, resp, grpc, http } };
             let Added { id } = client.post("/v1/members", &body).await?;
             output::print(&format!(
-                "{name} will be node {id}. Start it on its machine, with certificates or `--insecure` as the others have:\n  {}\n",
+                "{name} will be node {id}. Start it on its machine, with TLS certificates or `--insecure` to match \
+                 the other nodes:\n  {}\n",
                 joining(&client, &name, &body.addresses).await?
             ))
         }
@@ -182,19 +183,19 @@ fn follower(replica: &Replica) -> String {
     let Replica { node, votes, applied: _, behind_entries, silent_ms } = replica;
     let mut notes = Vec::new();
     if !votes {
-        notes.push("learns".to_owned());
+        notes.push("learner".to_owned());
     }
     if let Some(behind) = behind_entries.filter(|behind| *behind > 0) {
         notes.push(format!("{behind} behind"));
     }
     if let Some(silent) = silent_ms.filter(|silent| *silent > SILENT_MS_MAX) {
-        notes.push(format!("silent for {}", about(silent)));
+        notes.push(format!("no contact for {}", about(silent)));
     }
     if notes.is_empty() { node.clone() } else { format!("{node} ({})", notes.join(", ")) }
 }
 
 fn members(status: &Status) -> String {
-    let columns = ["NODE", ">ID", "STATE", ">UP", ">BUSY", "LEADS", ">VOTES", "DISK", "REDIS CLIENTS", "GRPC", "HTTP"];
+    let columns = ["NODE", ">ID", "STATE", ">UP", ">CPU", "LEADS", ">VOTES", "DISK", "REDIS CLIENTS", "GRPC", "HTTP"];
     let rows = status.members.iter().map(|member| {
         let Member { node, id, draining, addresses, up_ms, busy_percent, leads, votes_in, log, .. } = member;
         let notes = [draining.then(|| "draining".to_owned()), member.clock_ahead_ms.and_then(wrong_clock)];
@@ -270,7 +271,10 @@ mod tests {
     fn groups_say_who_lags() {
         let text = groups(&status());
         assert!(text.starts_with("Region na: 1 of 2 nodes ready; not ready: na-1\n"), "{text}");
-        assert!(text.contains("shard 0  na-0       2       10   4096  na-1 (4 behind, silent for 1m15s)\n"), "{text}");
+        assert!(
+            text.contains("shard 0  na-0       2       10   4096  na-1 (4 behind, no contact for 1m15s)\n"),
+            "{text}"
+        );
     }
 
     #[test]
@@ -284,8 +288,8 @@ mod tests {
     fn members_line_up() {
         let text = members(&status());
         let lines: Vec<&str> = text.lines().skip(2).collect();
-        assert_eq!(lines[0], "NODE  ID  STATE    UP  BUSY  LEADS  VOTES  DISK  REDIS CLIENTS  GRPC  HTTP");
-        assert_eq!(lines[2], "na-1   2  down      -     -  -          1  -     a:1            a:0   a:2");
+        assert_eq!(lines[0], "NODE  ID  STATE    UP  CPU  LEADS  VOTES  DISK  REDIS CLIENTS  GRPC  HTTP");
+        assert_eq!(lines[2], "na-1   2  down      -    -  -          1  -     a:1            a:0   a:2");
     }
 
     #[test]

@@ -64,7 +64,7 @@ pub fn run(args: ConfigArgs) -> anyhow::Result<()> {
     match args.act {
         Act::Check { file } => {
             let file = file.or_else(installed);
-            ensure!(file.is_some(), "there is no {INSTALLED}: say which file to check");
+            ensure!(file.is_some(), "{INSTALLED} does not exist: pass the file to check");
             let given = Given::read(Texts::new(), file.as_deref())?;
             output::print(&summary(&given, &given.node()?))
         }
@@ -83,17 +83,18 @@ pub fn run(args: ConfigArgs) -> anyhow::Result<()> {
 /// What a good configuration means, so that people see whether it is what they meant.
 fn summary(given: &Given, config: &NodeConfig) -> String {
     let node = config.join.is_none().then(|| config.founder_id());
-    let mut lines = vec![format!("In order: {} of region {}.", config.name_of(node), config.region.1)];
+    let mut lines =
+        vec![format!("The configuration is valid: {} of region {}.", config.name_of(node), config.region.1)];
     match &config.join {
         Some(member) => lines.push(format!("It joins the region through {member}.")),
         None => {
             let names: Vec<&str> = config.founders.iter().map(|Member { name, .. }| name.as_str()).collect();
-            lines.push(format!("The region is founded by {}.", names.join(", ")));
+            lines.push(format!("Initial members of the region: {}.", names.join(", ")));
         }
     }
     let others: Vec<&str> = config.other_regions.neighbours.values().map(|region| region.name.as_str()).collect();
     if !others.is_empty() {
-        lines.push(format!("The other regions are {}.", others.join(", ")));
+        lines.push(format!("Other regions: {}.", others.join(", ")));
     }
     let listen = config.listen;
     lines.push(format!(
@@ -112,7 +113,7 @@ fn missing_files(given: &Given) -> impl Iterator<Item = String> {
     files.filter_map(move |key| {
         let file = sources.iter().find_map(|texts| texts.get(key.name))?;
         let is_there = Path::new(file).exists();
-        (!is_there).then(|| format!("Note: {file} (`{}`) is not on this machine.", key.name))
+        (!is_there).then(|| format!("Note: {file} (`{}`) does not exist on this machine.", key.name))
     })
 }
 
@@ -131,9 +132,12 @@ mod tests {
         let texts: Texts = texts.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         let given = Given::from(texts);
         let told = summary(&given, &given.node().expect("a good configuration"));
-        for part in
-            ["na-2 of region na", "founded by na-1, na-2", "0.0.0.0:7401 for Redis", "/nowhere/keys (`sealing.keys`)"]
-        {
+        for part in [
+            "na-2 of region na",
+            "Initial members of the region: na-1, na-2",
+            "0.0.0.0:7401 for Redis",
+            "/nowhere/keys (`sealing.keys`)",
+        ] {
             assert!(told.contains(part), "{part}: {told}");
         }
     }

@@ -67,8 +67,8 @@ impl ConsentArgs {
             return Ok(());
         }
         let question = match name {
-            None => format!("{foreseen}Go on? [y/N] "),
-            Some(name) => format!("{foreseen}This cannot be undone. Type {name} to go on: "),
+            None => format!("{foreseen}Continue? [y/N] "),
+            Some(name) => format!("{foreseen}This cannot be undone. Type {name} to continue: "),
         };
         match stdout().is_terminal() {
             true => output::print(&question)?,
@@ -106,7 +106,7 @@ impl PlanArgs {
 pub fn or_why_not(told: anyhow::Result<String>) -> anyhow::Result<String> {
     match told {
         Err(error) if error.downcast_ref::<Refused>().is_some_and(Refused::is_hopeless) => Err(error),
-        told => Ok(told.unwrap_or_else(|error| format!("What it will do cannot be foreseen: {error:#}\n"))),
+        told => Ok(told.unwrap_or_else(|error| format!("Cannot preview the effect of this command: {error:#}\n"))),
     }
 }
 

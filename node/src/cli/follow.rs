@@ -66,7 +66,7 @@ impl FollowArgs {
         let (mut client, mut answered, mut said) = (client.with_members().await, Instant::now(), String::new());
         let (is_bar, mut most) = (stdout().is_terminal(), 0);
         if is_bar {
-            output::print("Ctrl-C ends the watching, not the work.\n")?;
+            output::print("Ctrl-C stops waiting; the operation continues in the background.\n")?;
         }
         loop {
             let looked = look(&client).await;
@@ -83,11 +83,11 @@ impl FollowArgs {
                     line(done, most, what, is_bar)
                 }
                 Err(error) if answered.elapsed() > PATIENCE => {
-                    return Err(error).context("how far it is has not been known for minutes");
+                    return Err(error).context("no progress information for five minutes");
                 }
                 Err(error) => {
                     client.turn_to_another();
-                    format!("asking another node: {}", first_line(&error))
+                    format!("trying another node: {}", first_line(&error))
                 }
             };
             if is_bar {

@@ -4,7 +4,7 @@ use super::{
     certs,
     client::{Client, NodeArgs},
     machine::{now_ms, random},
-    output::{self, joined, table},
+    output::{self, counted, joined, table},
     watch::Shown,
 };
 use anyhow::{Context, ensure};
@@ -70,7 +70,8 @@ pub async fn run(args: KeysArgs) -> anyhow::Result<()> {
         Act::New { file, name } => {
             let name = add(&file, name)?;
             output::print(&format!(
-                "{} has the key {name}. Copy the file to every node; they read it anew, and encrypt with the key once all have it.\n",
+                "Added the key {name} to {}. Copy the file to every node; the nodes reload it, and encrypt with the \
+                 new key once all of them have it.\n",
                 file.display()
             ))
         }
@@ -97,12 +98,12 @@ pub fn add(file: &Path, name: Option<String>) -> anyhow::Result<String> {
     let present = if text.trim().is_empty() {
         Keys::default()
     } else {
-        Keys::parse(&text).with_context(|| format!("{shown} is no key ring, and stays as it is"))?
+        Keys::parse(&text).with_context(|| format!("{shown} is not a valid key file and was left unchanged"))?
     };
     let today = || rfc3339(now_ms()).split('T').next().unwrap_or_default().to_owned();
     let name = name.unwrap_or_else(|| free(&present, &today()));
-    ensure!(is_name(&name), "{name:?} cannot be the name of a key: use 1 to 32 letters, digits, `_`, `-` and `.`");
-    ensure!(present.get(&name).is_none(), "{shown} has a key {name} already");
+    ensure!(is_name(&name), "{name:?} is not a valid key name: use 1 to 32 letters, digits, `_`, `-` and `.`");
+    ensure!(present.get(&name).is_none(), "{shown} already has a key named {name}");
     let secret = random::<KEY_BYTES>()?;
     certs::write(file, mode, &format!("{name} {}\n{text}", STANDARD.encode(secret)))?;
     Ok(name)
@@ -117,26 +118,32 @@ fn free(keys: &Keys, name: &str) -> String {
 
 fn shown(SealingKeys { keys, waiting, is_done }: &SealingKeys) -> String {
     if keys.is_empty() {
-        return "No node has a key. `sojourn keys new FILE` makes one; name the file in `sealing.keys` on every node.\n".to_owned();
+        return "No node has an encryption key. Create one with `sojourn keys new FILE`, and set `sealing.keys` to \
+                that file on every node.\n"
+            .to_owned();
     }
     let columns = ["KEY", "ENCRYPTS", ">SESSIONS", "NODES"];
     let row = |SealingKey { key, seals, sessions, missing_at, differs_at }: &SealingKey| {
         let nodes = match (missing_at.is_empty(), differs_at.is_empty()) {
             (true, true) => "all".to_owned(),
-            (false, true) => format!("missing at {}", missing_at.join(", ")),
-            (_, false) => format!("another key of this name at {}", differs_at.join(", ")),
+            (false, true) => format!("missing on {}", missing_at.join(", ")),
+            (_, false) => format!("a different key has this name on {}", differs_at.join(", ")),
         };
         vec![key.clone(), joined(seals, ", "), sessions.to_string(), nodes]
     };
     let mut text = table(&columns, keys.iter().map(row));
     if *waiting > 0 {
         text.push_str(&format!(
-            "\n{waiting} sessions could not be encrypted anew yet; nodes try that again and again.\n"
+            "\n{} could not be re-encrypted yet; the nodes keep retrying.\n",
+            counted(*waiting, "session")
         ));
     }
     text.push_str(match is_done {
-        true => "\nAll is done. A key that encrypts nothing and that no session needs may be removed, if no backup needs it.\n",
-        false => "\nSessions are still being counted and encrypted anew: keep all keys until that has ended.\n",
+        true => {
+            "\nRe-encryption is complete. You can remove a key that encrypts no namespace and that no session or \
+             backup needs.\n"
+        }
+        false => "\nCounting and re-encryption are still in progress: keep all keys until they complete.\n",
     });
     text
 }
@@ -178,7 +185,7 @@ mod tests {
             differs_at: Vec::new(),
         };
         let text = shown(&SealingKeys { keys: vec![key], waiting: 3, is_done: false });
-        for part in ["2027-01-31", "shop", "12", "missing at na-2", "3 sessions", "keep all keys"] {
+        for part in ["2027-01-31", "shop", "12", "missing on na-2", "3 sessions", "keep all keys"] {
             assert!(text.contains(part), "{part}: {text}");
         }
     }

@@ -13,6 +13,6 @@ pub fn now_ms() -> u64 {
 /// Bytes that nobody can guess.
 pub fn random<const BYTES: usize>() -> anyhow::Result<[u8; BYTES]> {
     let mut random = [0; BYTES];
-    rand::rngs::OsRng.try_fill_bytes(&mut random).context("the operating system has no random numbers")?;
+    rand::rngs::OsRng.try_fill_bytes(&mut random).context("cannot get random bytes from the operating system")?;
     Ok(random)
 }

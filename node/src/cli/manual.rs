@@ -57,5 +57,5 @@ fn write_pages(command: &clap::Command, directory: &Path) -> std::io::Result<()>
 }
 
 fn make(directory: &Path) -> anyhow::Result<()> {
-    fs::create_dir_all(directory).with_context(|| format!("cannot make {}", directory.display()))
+    fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))
 }

@@ -229,7 +229,7 @@ pub async fn run(args: MigrateArgs) -> anyhow::Result<()> {
             let now: MigrationStatus = client.get(&path(&namespace, "")).await?;
             consent.ask(&show::end(&now))?;
             let Done { .. } = client.delete(&path(&namespace, "")).await?;
-            return output::print(&format!("The migration of {namespace} has ended.\n"));
+            return output::print(&format!("The migration of {namespace} is finished.\n"));
         }
     };
     output::print(&show::status(&status))

@@ -139,18 +139,18 @@ pub async fn run(args: NamespaceArgs) -> anyhow::Result<()> {
             let open = body.password_hash.is_none();
             let Created { id } = client.post("/v1/namespaces", &body).await?;
             let note = if open {
-                "\nIt has no password, so only users with a grant and clients on its nodes' machines are let in."
+                "\nIt has no password, so it accepts only users with a grant and clients on a node's own machine."
             } else {
                 ""
             };
-            output::print(&format!("Namespace {name} is created, with number {id}.{note}\n"))?;
+            output::print(&format!("Created namespace {name} with id {id}.{note}\n"))?;
             if stays { stay::wait(&client, wait, &name, true).await } else { Ok(()) }
         }
         Act::Set { name, settings: Flags { given: settings, .. }, password, no_password, consent, wait } => {
             let password_hash = if no_password { Some(String::new()) } else { password.hash()? };
             anyhow::ensure!(
                 !settings.is_empty() || password_hash.is_some(),
-                "nothing to change: name a setting; `sojourn namespace set --help` lists them"
+                "nothing to change: pass at least one setting; `sojourn namespace set --help` lists them"
             );
             let stays = stay::wanted(&settings);
             if let Some(stays) = stays
@@ -184,7 +184,7 @@ pub async fn run(args: NamespaceArgs) -> anyhow::Result<()> {
                 consent.ask_for_name(&name, &or_why_not(counted.map(|counted| dropped(&name, counted)))?)?;
             }
             let Done { .. } = client.delete(&path(&name)).await?;
-            output::print(&format!("Namespace {name} is dropped.\n"))
+            output::print(&format!("Dropped namespace {name}.\n"))
         }
     }
 }
@@ -213,12 +213,15 @@ async fn foreseen(
 fn dropped(name: &str, Counted { sessions, bytes }: Counted) -> String {
     let ended = match sessions {
         0 => "It has no sessions.".to_owned(),
-        1 => "Its session ends in all regions.".to_owned(),
+        1 => "Its only session will be deleted in all regions.".to_owned(),
         count => {
-            format!("Its {count} sessions ({}) end in all regions: their users are logged out.", about_bytes(bytes))
+            format!(
+                "Its {count} sessions ({}) will be deleted in all regions, which logs their users out.",
+                about_bytes(bytes)
+            )
         }
     };
-    format!("{name} will be gone with its settings and its password. {ended}\n")
+    format!("Namespace {name} will be deleted with its settings and password. {ended}\n")
 }
 
 fn path(name: &str) -> String {
@@ -245,7 +248,7 @@ fn lines(namespaces: &[Namespace]) -> String {
 
 fn details(namespace: &Namespace) -> String {
     let password =
-        if namespace.has_password { "set" } else { "none: only users with a grant and this machine are let in" };
+        if namespace.has_password { "set" } else { "none: only users with a grant and local clients are accepted" };
     let facts = [("namespace", namespace.namespace.as_str()), ("password", password)];
     let settings = SETTINGS.iter().filter_map(|setting| {
         let value = namespace.settings.get(setting.name)?;
@@ -284,7 +287,7 @@ mod tests {
     fn who_drops_a_namespace_reads_whom_that_logs_out() {
         let text = dropped("shop", Counted { sessions: 12, bytes: 24 << 10 });
         assert!(
-            text.ends_with("Its 12 sessions (24.0 KiB) end in all regions: their users are logged out.\n"),
+            text.ends_with("Its 12 sessions (24.0 KiB) will be deleted in all regions, which logs their users out.\n"),
             "{text}"
         );
         assert!(dropped("shop", Counted { sessions: 0, bytes: 0 }).ends_with("It has no sessions.\n"));

@@ -95,6 +95,11 @@ pub fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
+/// A region's phase as tables show it. JSON has the names that the API uses.
+pub fn phase_label(phase: &str) -> String {
+    if phase == "open" { "failed over".to_owned() } else { phase.replace('_', " ") }
+}
+
 /// A bar that is as full as the work is done.
 pub fn bar(done: u64, of: u64) -> String {
     const WIDTH: u64 = 30;

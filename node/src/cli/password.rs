@@ -42,7 +42,7 @@ pub fn new_secret(variable: &str) -> anyhow::Result<String> {
         Err(_) if stdin().is_terminal() => ask()?,
         Err(_) => line()?,
     };
-    ensure!(!password.is_empty(), "the password is empty: give one, or leave out --password");
+    ensure!(!password.is_empty(), "the password is empty: enter one, or omit --password");
     Ok(password)
 }
 
@@ -52,12 +52,12 @@ pub fn new_secret(variable: &str) -> anyhow::Result<String> {
 /// There is nobody to ask.
 pub fn ask_for(user: &str) -> anyhow::Result<String> {
     ensure!(stdin().is_terminal(), "no password for {user}: set SOJOURN_PASSWORD or SOJOURN_TOKEN");
-    hidden(&format!("Password of {user}: "))
+    hidden(&format!("Password for {user}: "))
 }
 
 fn ask() -> anyhow::Result<String> {
     let password = hidden("Password: ")?;
-    ensure!(password == hidden("Again: ")?, "the two passwords differ: try again");
+    ensure!(password == hidden("Repeat password: ")?, "the passwords do not match: try again");
     Ok(password)
 }
 

@@ -77,7 +77,7 @@ impl WhoArgs {
     /// The flags that say the same once more, with their values.
     pub fn flags(&self) -> impl Iterator<Item = (&'static str, String)> {
         let authority = self.authority.as_ref().map(|file| file.display().to_string());
-        let flags = [("--world", self.world.clone()), ("--as", self.user.clone()), ("--authority", authority)];
+        let flags = [("--world", self.world.clone()), ("--as", self.user.clone()), ("--ca-cert", authority)];
         flags.into_iter().filter_map(|(flag, value)| Some((flag, value?)))
     }
 
@@ -112,7 +112,7 @@ impl WhoArgs {
         let identity = match (profile.certificate, profile.key) {
             (Some(certificate), Some(key)) => Some((directory.join(certificate), directory.join(key))),
             (None, None) => None,
-            _ => bail!("a world needs both `certificate` and `key`, or neither"),
+            _ => bail!("a profile needs both `certificate` and `key`, or neither"),
         };
         let nodes = self.world.is_some().then_some(profile.nodes);
         let is_secure = nodes.is_some() || authority.is_some();
@@ -150,11 +150,11 @@ impl Access {
         let mut roots = RootCertStore::empty();
         match &self.authority {
             Some(file) => {
-                let cannot = || format!("cannot read the authority's certificate {}", file.display());
+                let cannot = || format!("cannot read the CA certificate {}", file.display());
                 for certificate in CertificateDer::pem_file_iter(file).with_context(cannot)? {
                     roots.add(certificate.with_context(cannot)?)?;
                 }
-                ensure!(!roots.is_empty(), "{} has no certificate in PEM", file.display());
+                ensure!(!roots.is_empty(), "{} contains no PEM certificate", file.display());
             }
             None => drop(roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs)),
         }
@@ -185,15 +185,18 @@ fn profile(world: &str) -> anyhow::Result<(Profile, PathBuf)> {
     let file = place();
     let text = std::fs::read_to_string(&file).with_context(|| {
         format!(
-            "cannot read {}, which should say where the world {world} is:\n  [{world}]\n  nodes = [\"10.0.0.1:7402\"]",
+            "cannot read {}, which should define the profile {world}, for example:\n  [{world}]\n  nodes = \
+             [\"10.0.0.1:7402\"]",
             file.display()
         )
     })?;
     let mut worlds: BTreeMap<String, Profile> =
-        toml::from_str(&text).with_context(|| format!("{} is not as it should be", file.display()))?;
+        toml::from_str(&text).with_context(|| format!("{} is not a valid profile file", file.display()))?;
     let known = worlds.keys().cloned().collect::<Vec<_>>().join(", ");
-    let Some(profile) = worlds.remove(world) else { bail!("{} has no world {world}; it has {known}", file.display()) };
-    ensure!(!profile.nodes.is_empty(), "the world {world} in {} has no `nodes`", file.display());
+    let Some(profile) = worlds.remove(world) else {
+        bail!("{} has no profile {world}; it has {known}", file.display())
+    };
+    ensure!(!profile.nodes.is_empty(), "the profile {world} in {} has no `nodes`", file.display());
     Ok((profile, file.parent().unwrap_or(Path::new("")).to_owned()))
 }
 
@@ -201,7 +204,7 @@ fn profile(world: &str) -> anyhow::Result<(Profile, PathBuf)> {
 fn read_secret(file: &Path) -> anyhow::Result<String> {
     let cannot = || format!("cannot read {}", file.display());
     let mode = std::fs::metadata(file).with_context(cannot)?.mode();
-    ensure!(mode & 0o077 == 0, "others may read the secret in {0}: chmod 600 {0}", file.display());
+    ensure!(mode & 0o077 == 0, "the secret in {0} is accessible to other users: run chmod 600 {0}", file.display());
     Ok(std::fs::read_to_string(file).with_context(cannot)?.trim().to_owned())
 }
 

@@ -23,7 +23,7 @@ pub struct RebalanceArgs {
 }
 
 fn size(text: &str) -> Result<u64, String> {
-    parse_size(text).ok_or_else(|| "say a size, such as 10MiB".to_owned())
+    parse_size(text).ok_or_else(|| "give a size such as 10MiB".to_owned())
 }
 
 /// Changes the given settings, then shows what is being moved.
@@ -50,21 +50,22 @@ pub async fn advise(client: &Client, shown: Shown) -> anyhow::Result<()> {
 
 fn advised(advice: Option<&Advice>) -> String {
     let Some(advice) = advice else {
-        return "The load is not judged yet. The leader of the system group does that every five minutes, anew after it changes.\n"
+        return "No recommendation yet. The leader of the system group evaluates the load every five minutes, and \
+                starts over after a leader change.\n"
             .to_owned();
     };
-    let busy =
-        advice.busy_percent.map_or_else(|| "unknown".to_owned(), |busy| format!("{busy:.1} % of its processors"));
+    let busy = advice.busy_percent.map_or_else(|| "unknown".to_owned(), |busy| format!("{busy:.1}%"));
     format!(
-        "{} nodes wanted, {} there ({}). The average node used {busy} in the minute before.\n",
+        "Recommended nodes: {}; current nodes: {} ({}). Average CPU usage in the minute before the evaluation: \
+         {busy}.\n",
         advice.wanted,
         advice.nodes,
         match advice.reason.as_str() {
-            "busy" => "above 70 %: one more",
-            "idle" => "below 20 % five times in a row: one less",
-            "settling" => "waiting until replicas are where they should be and all nodes have told their load",
-            "least" => "no fewer than a group has replicas",
-            _ => "as it should be",
+            "busy" => "CPU above 70%: add one",
+            "idle" => "CPU below 20% five times in a row: remove one",
+            "settling" => "waiting for rebalancing to finish and for all nodes to report their load",
+            "least" => "the replication factor is the minimum",
+            _ => "no change needed",
         },
     )
 }
@@ -72,13 +73,13 @@ fn advised(advice: Option<&Advice>) -> String {
 /// What moves and what stays, line by line.
 pub(super) fn page(rebalance: &Rebalance) -> String {
     let Rebalance { paused, bytes_per_s_max, coming, moves, leads, slot_moves, kept, spare_nodes: _ } = rebalance;
-    let state = if *paused { "held up (`sojourn cluster rebalance --resume` goes on)" } else { "going on" };
-    let limit = bytes_per_s_max.map_or_else(String::new, |bytes| format!(", {} a second at most", show_size(bytes)));
+    let state = if *paused { "paused (continue with `sojourn cluster rebalance --resume`)" } else { "active" };
+    let limit = bytes_per_s_max.map_or_else(String::new, |bytes| format!(", limited to {}/s", show_size(bytes)));
     let mut rows = Vec::new();
     rows.extend(coming.iter().map(|Coming { group, node, behind_entries }| {
         let lacks =
             behind_entries.map_or_else(|| "catching up".to_owned(), |behind| format!("{behind} entries behind"));
-        vec!["now".to_owned(), group_label(group), format!("{node} joins it, {lacks}")]
+        vec!["now".to_owned(), group_label(group), format!("{node} is joining, {lacks}")]
     }));
     rows.extend(moves.iter().map(|Move { group, from, to, bytes: _ }| {
         let only_in = |nodes: &[String], others: &[String]| {
@@ -87,15 +88,15 @@ pub(super) fn page(rebalance: &Rebalance) -> String {
         };
         let (gone, new) = (only_in(from, to), only_in(to, from));
         let text = match (gone.as_str(), new.as_str()) {
-            ("", new) => format!("a replica more, at {new}"),
-            (gone, "") => format!("a replica less, at {gone}"),
-            (gone, new) => format!("a replica from {gone} to {new}"),
+            ("", new) => format!("add a replica on {new}"),
+            (gone, "") => format!("remove the replica on {gone}"),
+            (gone, new) => format!("move a replica from {gone} to {new}"),
         };
         vec!["next".to_owned(), group_label(group), text]
     }));
     rows.extend(leads.iter().map(|Lead { group, from, to }| {
         let from = from.as_ref().map_or_else(String::new, |from| format!("from {from} "));
-        vec!["then".to_owned(), group_label(group), format!("the lead {from}to {to}")]
+        vec!["then".to_owned(), group_label(group), format!("move leadership {from}to {to}")]
     }));
     rows.extend(slot_moves.iter().map(|SlotMove { number, from, to, slots, left, stopped: _, waits }| {
         let when = if *waits || *paused { "waits" } else { "now" };
@@ -103,17 +104,17 @@ pub(super) fn page(rebalance: &Rebalance) -> String {
         vec![
             when.to_owned(),
             format!("shard {from}"),
-            format!("move {number}: {gone} of {slots} slots are at shard {to}"),
+            format!("move {number}: {gone} of {slots} slots moved to shard {to}"),
         ]
     }));
     for Kept { node, groups } in kept {
         let line = |group: &String| {
-            vec!["never".to_owned(), group_label(group), format!("no other node can take what {node} has")]
+            vec!["never".to_owned(), group_label(group), format!("no other node can take the replica on {node}")]
         };
         rows.extend(groups.iter().map(line));
     }
     if rows.is_empty() {
-        return format!("Rebalancing: {state}{limit}. All is where it should be.\n");
+        return format!("Rebalancing: {state}{limit}. Nothing needs to move.\n");
     }
     let columns = ["WHEN", "GROUP", "WHAT"];
     format!("Rebalancing: {state}{limit}.\n\n{}", table(&columns, rows.into_iter()))
@@ -146,17 +147,17 @@ mod tests {
         };
         let text = page(&rebalance);
         assert!(text.starts_with(
-            "Rebalancing: held up (`sojourn cluster rebalance --resume` goes on), 10MiB a second at most.\n"
+            "Rebalancing: paused (continue with `sojourn cluster rebalance --resume`), limited to 10MiB/s.\n"
         ));
         for line in [
-            "now    shard 2  na-3 joins it, 7 entries behind",
-            "next   shard 0  a replica from na-0 to na-3",
-            "then   shard 0  the lead from na-0 to na-3",
-            "waits  shard 0  move 5: 7 of 9 slots are at shard 2",
-            "never  system   no other node can take what na-1 has",
+            "now    shard 2  na-3 is joining, 7 entries behind",
+            "next   shard 0  move a replica from na-0 to na-3",
+            "then   shard 0  move leadership from na-0 to na-3",
+            "waits  shard 0  move 5: 7 of 9 slots moved to shard 2",
+            "never  system   no other node can take the replica on na-1",
         ] {
             assert!(text.contains(line), "{text}");
         }
-        assert_eq!(page(&Rebalance::default()), "Rebalancing: going on. All is where it should be.\n");
+        assert_eq!(page(&Rebalance::default()), "Rebalancing: active. Nothing needs to move.\n");
     }
 }

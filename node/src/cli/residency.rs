@@ -31,7 +31,7 @@ impl WaitArgs {
     pub async fn run(self, client: &Client, is_made: impl Fn(&Regions) -> bool, done: &str) -> anyhow::Result<()> {
         if self.no_wait {
             return output::print(
-                "The regions follow by themselves; `sojourn region status` shows how far they are.\n",
+                "The regions apply the change in the background; `sojourn region status` shows the progress.\n",
             );
         }
         let began = Instant::now();
@@ -47,12 +47,12 @@ fn progress(status: &Regions, is_made: bool, is_slow: bool, done: &str) -> Progr
     let all = status.regions.iter();
     let of = 2 * all.len() as u64;
     if !is_made {
-        let what = format!("{} has not heard of the change yet, or somebody has undone it", status.here);
+        let what = format!("{} has not received the change yet, or the change was reverted", status.here);
         return Progress::Going { done: 0, of, what };
     }
     let at = |stage| all.clone().filter(move |region| region.residency.stage == stage);
     let parts =
-        [(Stage::Sorting, "sorting sessions in"), (Stage::Erasing, "erasing files in")].map(|(stage, doing)| {
+        [(Stage::Sorting, "redistributing sessions in"), (Stage::Erasing, "erasing files in")].map(|(stage, doing)| {
             let names: Vec<&str> = at(stage).map(|region| region.region.as_str()).collect();
             (!names.is_empty()).then(|| format!("{doing} {}", names.join(", ")))
         });
@@ -68,12 +68,14 @@ fn progress(status: &Regions, is_made: bool, is_slow: bool, done: &str) -> Progr
 /// What a change waits for, if anything.
 fn obstacle(status: &Regions, is_slow: bool) -> Option<String> {
     if status.control.is_none() {
-        return Some("waits for a leader of the control group".to_owned());
+        return Some("waiting for a control group leader".to_owned());
     }
     let is_missing = |region: &&RegionStatus| region.away || region.silent_ms.is_some_and(|ms| ms > SILENT_MS_MAX);
     match status.regions.iter().filter(|region| region.phase != "forgotten").find(is_missing) {
-        Some(region) => Some(format!("waits for {}, which is not heard", region.region)),
-        None => is_slow.then(|| "it needs all their nodes: `sojourn doctor` says if one is missing".to_owned()),
+        Some(region) => Some(format!("waiting for {}, which is unreachable", region.region)),
+        None => is_slow.then(|| {
+            "the change needs every node of every region: `sojourn doctor` shows whether one is down".to_owned()
+        }),
     }
 }
 
@@ -81,7 +83,7 @@ fn obstacle(status: &Regions, is_slow: bool) -> Option<String> {
 pub fn lone_areas<'a>(areas: impl IntoIterator<Item = (&'a String, &'a Vec<String>)>) -> String {
     let line = |(area, regions): (&String, &Vec<String>)| match regions.as_slice() {
         [one] => Some(format!(
-            "The area {area} has only {one}: if that is lost, nobody takes over its sessions that stay until it is back.\n"
+            "Area {area} has only {one}: if that region fails, its pinned sessions are unavailable until it is back.\n"
         )),
         _ => None,
     };
@@ -123,7 +125,8 @@ pub mod tests {
         comply(&mut view, 1, Erasing);
         comply(&mut view, 2, Done);
         view.figures.as_mut().expect("a leader").silent_ms.insert(RegionId(0), 9_000);
-        let what = "sorting sessions in na; erasing files in eu; waits for na, which is not heard".to_owned();
+        let what =
+            "redistributing sessions in na; erasing files in eu; waiting for na, which is unreachable".to_owned();
         assert_eq!(at(&view, true), Progress::Going { done: 3, of: 6, what });
         comply(&mut view, 0, Done);
         comply(&mut view, 1, Done);

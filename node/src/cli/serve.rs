@@ -88,9 +88,9 @@ pub fn run(args: &ServeArgs) -> anyhow::Result<()> {
 /// Lets the kernel kill this process when its parent ends, however that happens.
 fn die_with(parent: i32) -> anyhow::Result<()> {
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))
-        .context("cannot ask to be ended with the parent")?;
+        .context("cannot set the parent death signal")?;
     // The parent may have ended before the request to the kernel.
     let now = rustix::process::getppid().map(|pid| pid.as_raw_nonzero().get());
-    anyhow::ensure!(now == Some(parent), "the parent, process {parent}, has ended");
+    anyhow::ensure!(now == Some(parent), "the parent process {parent} has exited");
     Ok(())
 }

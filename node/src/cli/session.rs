@@ -229,12 +229,13 @@ pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
             let body = Find { namespace: namespace.clone(), id, values: false };
             let Destroyed { destroyed } = client.post("/v1/sessions/destroy", &body).await?;
             ensure!(destroyed > 0, no_session(&namespace));
-            output::print("The session is destroyed.\n")
+            output::print("Session deleted.\n")
         }
         Act::Revoke { user, except, output, .. } if !except.is_empty() => {
             let body = RevokeOthers { namespace, user, except };
             let destroyed: Destroyed = client.post("/v1/sessions/revoke-others", &body).await?;
-            output.print(&destroyed, |destroyed| format!("{} other sessions ended.\n", destroyed.destroyed))
+            output
+                .print(&destroyed, |destroyed| format!("Deleted {}.\n", counted(destroyed.destroyed, "other session")))
         }
         Act::Revoke { user, except: _, wait, output } => {
             let body = RevokeUser { namespace: namespace.clone(), user, wait_ms: wait };
@@ -247,8 +248,8 @@ pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
             let body = MoveSession { namespace, id, to: to.clone(), leave_area };
             let MovedSession { moved } = client.post("/v1/sessions/move", &body).await?;
             output::print(&match moved {
-                true => format!("The session is at home in {to} now.\n"),
-                false => format!("The session was at home in {to} already.\n"),
+                true => format!("The session's home region is now {to}.\n"),
+                false => format!("The session's home region was already {to}.\n"),
             })
         }
         Act::Ttl { id, set, output } => {
@@ -280,8 +281,9 @@ async fn knows_no_users(client: &Client, namespace: &str) -> Option<String> {
     let Page { sessions, .. } = client.post("/v1/sessions/list", &List { which, ..List::default() }).await.ok()?;
     (!sessions.is_empty() && sessions.iter().all(|session| session.user.is_none())).then(|| {
         format!(
-            "No session of this user was found. {namespace} has sessions, but does not know whose they are, so they live on. For Redis clients:\n  \
-             sojourn namespace set {namespace} --fields json --user-path passport.user   # or wherever they name the user; from their next save on\n"
+            "No session of this user was found, so none was deleted. Namespace {namespace} has sessions, but does not \
+             know which users they belong to. For Redis clients:\n  sojourn namespace set {namespace} --fields json \
+             --user-path passport.user   # the path of the user id; applies from each session's next save\n"
         )
     })
 }
@@ -292,8 +294,8 @@ fn living(Found { session }: Found, namespace: &str) -> anyhow::Result<Session> 
 
 fn no_session(namespace: &str) -> String {
     format!(
-        "no session with this id lives in namespace {namespace}: it was destroyed, has expired, or never existed\n  \
-         --namespace looks in another one; `sojourn session list --show-ids` lists ids"
+        "no session with this id in namespace {namespace}: it was deleted, has expired, or never existed\n  \
+         --namespace selects another namespace; `sojourn session list --show-ids` lists ids"
     )
 }
 
@@ -315,7 +317,7 @@ fn lines(page: &Page) -> String {
     if page.sessions.is_empty() {
         return "No sessions.\n".to_owned();
     }
-    let columns = ["SESSION", "USER", "LABELS", "KIND", ">SIZE", ">AGE", ">ENDS IN"];
+    let columns = ["SESSION", "USER", "LABELS", "KIND", ">SIZE", ">AGE", ">EXPIRES IN"];
     let rows = page.sessions.iter().map(|session| {
         let now = session.ends_at.saturating_sub(session.ttl_ms);
         vec![
@@ -328,7 +330,7 @@ fn lines(page: &Page) -> String {
             about(session.ttl_ms),
         ]
     });
-    let more = if page.next.is_some() { "There are more: give a larger --limit, or 0 for all.\n" } else { "" };
+    let more = if page.next.is_some() { "More sessions exist: raise --limit, or use 0 for all.\n" } else { "" };
     format!("{}{more}", table(&columns, rows))
 }
 
@@ -345,26 +347,27 @@ fn count_line(Counted { sessions, bytes }: Counted) -> String {
 fn revocation(revoked: &RevokedUser) -> String {
     let RevokedUser { revocation_epoch: _, destroyed, acknowledged, pending, bound_ms } = revoked;
     let sessions = counted(*destroyed, "session");
-    let ended = format!("{sessions} ended. The user is logged out in {}.\n", acknowledged.join(", "));
+    let ended = format!("Deleted {sessions}. The user is logged out in {}.\n", acknowledged.join(", "));
     if pending.is_empty() {
         return ended;
     }
     let until = match bound_ms {
-        Some(ms) => format!("they answer for the user's sessions for {} at most", about(*ms)),
-        None => "until then they may go on serving the user".to_owned(),
+        Some(0) => "The lease there has expired, so the sessions are no longer served".to_owned(),
+        Some(ms) => format!("Until then, the sessions may still be served there, for at most {}", about(*ms)),
+        None => "Until then, the sessions may still be served there, with no time limit".to_owned(),
     };
-    format!("{ended}Not in {} yet, as soon as they can be reached: {until}.\n", pending.join(", "))
+    format!("{ended}Pending in {} (unreachable) until contact is restored. {until}.\n", pending.join(", "))
 }
 
 fn ends(session: &Session) -> String {
     let latest = session.ends_at_latest.saturating_sub(session.ends_at);
     let idle = session.idle_timeout_ms.map(|ms| format!(" unless it is used (idle timeout {})", about(ms)));
     let latest = if idle.is_some() && latest > 0 {
-        format!(", at the latest in {}", about(session.ttl_ms.saturating_add(latest)))
+        format!(", and in {} at the latest", about(session.ttl_ms.saturating_add(latest)))
     } else {
         String::new()
     };
-    format!("ends in {}{}{latest}", about(session.ttl_ms), idle.unwrap_or_default())
+    format!("expires in {}{}{latest}", about(session.ttl_ms), idle.unwrap_or_default())
 }
 
 fn details(session: &Session) -> String {
@@ -378,7 +381,7 @@ fn details(session: &Session) -> String {
         ("size", format!("{} in {}", about_bytes(session.bytes), counted(session.field_count, "field"))),
         ("created", ago(session.created_at)),
         ("written", ago(session.written_at)),
-        ("life", ends(session)),
+        ("expiry", ends(session)),
         ("version", session.version.clone()),
         ("home", session.home.clone()),
     ];
@@ -422,18 +425,18 @@ mod tests {
         let page = Page { sessions: vec![session()], next: Some(sojourn_admin::api::Place::default()) };
         assert_eq!(
             lines(&page),
-            "SESSION  USER  LABELS      KIND     SIZE    AGE  ENDS IN\n\
-             #00ff    7     role=admin  hash  1.5 KiB  2m26s   29m14s\n\
-             There are more: give a larger --limit, or 0 for all.\n"
+            "SESSION  USER  LABELS      KIND     SIZE    AGE  EXPIRES IN\n\
+             #00ff    7     role=admin  hash  1.5 KiB  2m26s      29m14s\n\
+             More sessions exist: raise --limit, or use 0 for all.\n"
         );
     }
 
     #[test]
     fn an_end_says_whether_use_moves_it() {
         let mut session = session();
-        assert_eq!(ends(&session), "ends in 29m14s unless it is used (idle timeout 30m), at the latest in 1d");
+        assert_eq!(ends(&session), "expires in 29m14s unless it is used (idle timeout 30m), and in 1d at the latest");
         session.idle_timeout_ms = None;
-        assert_eq!(ends(&session), "ends in 29m14s");
+        assert_eq!(ends(&session), "expires in 29m14s");
     }
 
     #[test]
@@ -445,13 +448,16 @@ mod tests {
             pending: Vec::new(),
             bound_ms: Some(0),
         };
-        assert_eq!(revocation(&everywhere), "1 session ended. The user is logged out in na, eu.\n");
+        assert_eq!(revocation(&everywhere), "Deleted 1 session. The user is logged out in na, eu.\n");
         let bounded = RevokedUser { pending: vec!["apac".to_owned()], bound_ms: Some(20_000), ..everywhere };
         assert!(revocation(&bounded).ends_with(
-            "Not in apac yet, as soon as they can be reached: they answer for the user's sessions for 20s at most.\n"
+            "Pending in apac (unreachable) until contact is restored. Until then, the sessions may still be served \
+             there, for at most 20s.\n"
         ));
+        let expired = RevokedUser { bound_ms: Some(0), ..bounded.clone() };
+        assert!(revocation(&expired).ends_with("The lease there has expired, so the sessions are no longer served.\n"));
         let unbounded = RevokedUser { bound_ms: None, ..bounded };
-        assert!(revocation(&unbounded).contains("may go on serving the user"));
+        assert!(revocation(&unbounded).contains("may still be served there, with no time limit"));
     }
 
     #[test]

@@ -106,50 +106,51 @@ fn reckon(args: &SizingArgs) -> anyhow::Result<Sizing> {
     match nodes {
         Some(nodes) => Ok(with_nodes(&demand, cores, nodes)),
         None => smallest(&demand, Machine { cores, memory_bytes: memory }).with_context(|| {
-            format!("a region has no work for more than {NODES_MAX} nodes\n  take larger ones: --cores and --memory")
+            format!(
+                "a region would need more than the maximum of {NODES_MAX} nodes\n  use larger machines: raise --cores \
+                 and --memory"
+            )
         }),
     }
 }
 
 fn page(args: &SizingArgs, sizing: &Sizing) -> String {
     let Sizing { nodes, decided_by, shards, busy_shards, nodes_max, limited_by, node, .. } = sizing;
-    let machine = format!("{} processors and {}", args.cores, about_bytes(args.memory));
+    let machine = format!("{} and {}", counted(args.cores, "core"), about_bytes(args.memory));
     let why = match decided_by {
-        Decision::Replicas => format!("{nodes} nodes with {machine}, the fewest that survive the loss of one"),
-        Decision::Memory => format!("{nodes} nodes with {machine}: fewer have too little memory"),
-        Decision::Processors => format!("{nodes} nodes with {machine}: fewer are too busy"),
+        Decision::Replicas => format!("{nodes} nodes with {machine}, the minimum that tolerates a node failure"),
+        Decision::Memory => format!("{nodes} nodes with {machine}, determined by memory"),
+        Decision::Processors => format!("{nodes} nodes with {machine}, determined by CPU"),
         Decision::Given => {
             let nodes = counted(*nodes, "node");
-            let risk = if sizing.nodes < REPLICAS { ", too few to survive the loss of one" } else { "" };
-            format!("{nodes} with {} processors, as you say{risk}", args.cores)
+            let risk = if sizing.nodes < REPLICAS { ", too few to tolerate a node failure" } else { "" };
+            format!("{nodes} with {}, as requested{risk}", counted(args.cores, "core"))
         }
     };
     let regions =
         if args.regions() == 1 { "The region".to_owned() } else { format!("Each of {} regions", args.regions()) };
     let of_node = [
         ("sessions", about_count(node.sessions)),
-        ("memory, at least", about_bytes(node.memory_bytes_min)),
-        ("memory that holds all contents", about_bytes(node.memory_bytes_full)),
+        ("minimum memory", about_bytes(node.memory_bytes_min)),
+        ("memory to cache all contents", about_bytes(node.memory_bytes_full)),
         ("disk", about_bytes(node.disk_bytes)),
-        ("processors in use", format!("{:.0} %", node.busy_percent)),
-        ("time to start", about((node.start_s * 1e3) as u64)),
+        ("CPU usage", format!("{:.0} %", node.busy_percent)),
+        ("startup time", about((node.start_s * 1e3) as u64)),
     ];
     let of_region = [
-        ("region.shards, when it is founded", shards.to_string()),
+        ("region.shards at bootstrap", shards.to_string()),
         ("shards that share the sessions", busy_shards.to_string()),
-        ("to each other region", per_s(sizing.to_each_region_bytes_per_s)),
-        ("between its nodes", per_s(sizing.between_nodes_bytes_per_s)),
+        ("traffic to each other region", per_s(sizing.to_each_region_bytes_per_s)),
+        ("traffic between its nodes", per_s(sizing.between_nodes_bytes_per_s)),
     ];
     let all = nodes * args.regions();
     let limit = if all > WORLD_NODES_MAX {
-        format!(
-            "\n{all} nodes are more than a world can have, which is {WORLD_NODES_MAX}: take fewer and larger ones.\n"
-        )
+        format!("\n{all} nodes exceed the cluster limit of {WORLD_NODES_MAX}: use fewer, larger nodes.\n")
     } else {
         let region = if args.regions() == 1 { "It" } else { "Each region" };
         let because = match limited_by {
-            Limit::Shards => format!("its {shards} shards are on {REPLICAS} nodes each"),
-            Limit::Connections => format!("a world can have {WORLD_NODES_MAX}"),
+            Limit::Shards => format!("its {shards} shards have {REPLICAS} replicas each"),
+            Limit::Connections => format!("a cluster is limited to {WORLD_NODES_MAX} nodes"),
         };
         format!("\n{region} can grow to {nodes_max} nodes: {because}.\n")
     };
@@ -168,11 +169,12 @@ fn areas(args: &SizingArgs) -> String {
     }
     let (most, all) = (args.area_regions(), args.regions());
     let mut text = format!(
-        "\nA region needs room for the sessions of its own area only, and sends writes only to the regions there.\n\
-         This is reckoned for the largest area, with {most} of {all} equal parts of all sessions and writes.\n"
+        "\nA region stores only the sessions of its own area, and replicates writes only to the regions in it.\n\
+         This estimate is for the largest area, assumed to have {most}/{all} of all sessions and writes.\n"
     );
     if args.areas.contains(&1) {
-        text += "An area of one region has nobody to take over: while that is lost, its sessions are closed.\n";
+        text += "A single-region area has no failover target: its sessions are unavailable while that region is \
+                 down.\n";
     }
     text
 }
@@ -207,15 +209,14 @@ mod tests {
 
     #[test]
     fn a_world_that_is_too_large_is_said() {
-        assert!(said("sojourn sizing --sessions 1G --nodes 100").contains("300 nodes are more than a world can have"));
-        assert!(!said("sojourn sizing --sessions 1G --nodes 50").contains("more than a world can have"));
+        assert!(said("sojourn sizing --sessions 1G --nodes 100").contains("300 nodes exceed the cluster limit"));
+        assert!(!said("sojourn sizing --sessions 1G --nodes 50").contains("exceed the cluster limit"));
     }
 
     #[test]
     fn a_region_that_loses_sessions_with_a_node_is_said() {
         assert!(
-            said("sojourn sizing --sessions 1M --nodes 1")
-                .contains(": 1 node with 4 processors, as you say, too few to")
+            said("sojourn sizing --sessions 1M --nodes 1").contains(": 1 node with 4 cores, as requested, too few to")
         );
         assert!(!said("sojourn sizing --sessions 1M --nodes 3").contains("too few"));
     }
@@ -223,8 +224,8 @@ mod tests {
     #[test]
     fn a_region_holds_the_sessions_of_its_area() {
         let text = said("sojourn sizing --sessions 9M --areas 2,1");
-        assert!(text.contains(" 6.0M\n") && text.contains("nobody to take over"), "{text}");
-        assert!(!said("sojourn sizing --sessions 9M --areas 2,2").contains("nobody"));
+        assert!(text.contains(" 6.0M\n") && text.contains("no failover target"), "{text}");
+        assert!(!said("sojourn sizing --sessions 9M --areas 2,2").contains("no failover target"));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use super::{
     client::Client,
     consent::{ConsentArgs, PlanArgs},
     follow::{FollowArgs, Progress},
-    output::{self, table},
+    output::{self, counted, table},
 };
 use clap::Args;
 use sojourn_admin::api::{
@@ -38,7 +38,7 @@ fn range(text: &str) -> Result<(u16, u16), String> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let numbers = first.parse().ok().zip(last.parse().ok());
     let told = |(first, last): &(u16, u16)| first <= last && *last < sojourn_core::ids::SLOTS;
-    numbers.filter(told).ok_or_else(|| "say a range of slots between 0 and 16383, such as 0-4095".to_owned())
+    numbers.filter(told).ok_or_else(|| "give a range of slots between 0 and 16383, such as 0-4095".to_owned())
 }
 
 /// Requests a move of slots, or shows what it would change.
@@ -49,7 +49,9 @@ pub async fn run(client: &Client, args: MoveSlotsArgs) -> anyhow::Result<()> {
     let MoveSlotsArgs { from, to, slots, stop, plan, consent, follow } = args;
     if let Some(number) = stop {
         let Done { .. } = client.post("/v1/slots/stop", &StopSlots { number }).await?;
-        return output::print(&format!("move {number} is stopped; what has arrived stays where it is\n"));
+        return output::print(&format!(
+            "Move {number} was cancelled; slots that have already moved stay on the target shard\n"
+        ));
     }
     // Clap requires all three unless `--stop` is given.
     let (from, to) = (from.unwrap_or_default(), to.unwrap_or_default());
@@ -62,8 +64,8 @@ pub async fn run(client: &Client, args: MoveSlotsArgs) -> anyhow::Result<()> {
     consent.ask(&foreseen(&shards))?;
     let SlotsWanted { number } = client.post("/v1/slots/move", &wanted).await?;
     output::print(&format!(
-        "Slots {first} to {last} go from shard {from} to shard {to} as move {number}; `sojourn cluster status --watch` shows how \
-         far they are, and `sojourn cluster rebalance --pause` holds them up.\n"
+        "Started move {number}: slots {first} to {last} from shard {from} to shard {to}. `sojourn cluster status \
+         --watch` shows the progress, and `sojourn cluster rebalance --pause` pauses it.\n"
     ))?;
     follow_moves(client, follow, |one| one.number == number).await
 }
@@ -82,14 +84,14 @@ fn progress(Rebalance { paused, slot_moves, .. }: &Rebalance) -> Progress {
     let of: u64 = slot_moves.iter().map(|one| u64::from(one.slots)).sum();
     let left: u64 = slot_moves.iter().map(|one| u64::from(one.left)).sum();
     if left == 0 {
-        return Progress::Over("all slots are where they should be".to_owned());
+        return Progress::Over("no slots left to move".to_owned());
     }
     let why = match (paused, slot_moves.iter().any(|one| one.waits)) {
-        (true, _) => "; rebalancing is paused, `sojourn cluster rebalance --resume` goes on",
-        (false, true) => "; they wait until every region acts for itself (`sojourn region status`)",
+        (true, _) => "; rebalancing is paused, continue with `sojourn cluster rebalance --resume`",
+        (false, true) => "; waiting until every region is primary for its own sessions (`sojourn region status`)",
         (false, false) => "",
     };
-    Progress::Going { done: of - left, of, what: format!("{left} slots are left{why}") }
+    Progress::Going { done: of - left, of, what: format!("{} left to move{why}", counted(left, "slot")) }
 }
 
 /// The arguments of `spread`.
@@ -118,12 +120,13 @@ pub async fn spread(client: &Client, args: SpreadArgs) -> anyhow::Result<()> {
         return plan.print(&shards, page);
     }
     if shards.shards.iter().all(|ShardSlots { now, then, .. }| now == then) {
-        return output::print("Slots are spread like that already.\n");
+        return output::print("The slots are already spread this way.\n");
     }
     consent.ask(&foreseen(&shards))?;
     let Done { .. } = client.post("/v1/slots/spread", &wanted).await?;
     output::print(
-        "Slots move; `sojourn cluster status --watch` shows how far they are, and `sojourn cluster rebalance --pause` holds them up.\n",
+        "Started moving slots. `sojourn cluster status --watch` shows the progress, and `sojourn cluster rebalance \
+         --pause` pauses it.\n",
     )?;
     follow_moves(client, follow, |_| true).await
 }
@@ -132,7 +135,11 @@ pub async fn spread(client: &Client, args: SpreadArgs) -> anyhow::Result<()> {
 fn foreseen(plan: &SlotsPlan) -> String {
     let moved: u32 = plan.shards.iter().map(|shard| shard.now.saturating_sub(shard.then)).sum();
     let share = f64::from(moved) * 100.0 / f64::from(sojourn_core::ids::SLOTS);
-    format!("{}\n{moved} slots move, with {share:.0} % of the sessions, which can be used all the time.\n", page(plan))
+    format!(
+        "{}\n{} will move, with about {share:.0}% of the sessions. Sessions remain available throughout.\n",
+        page(plan),
+        counted(u64::from(moved), "slot")
+    )
 }
 
 fn page(SlotsPlan { shards }: &SlotsPlan) -> String {
@@ -145,14 +152,13 @@ fn page(SlotsPlan { shards }: &SlotsPlan) -> String {
 pub(super) fn moves(moves: &[SlotMove]) -> String {
     let line = |SlotMove { number, from, to, slots, left, stopped, waits }: &SlotMove| {
         let why = match (stopped, waits) {
-            (true, _) => "; stopped, the others stay",
-            (false, true) => "; the others wait until every region acts for itself (`sojourn region status`)",
+            (true, _) => "; cancelled, the rest will not move",
+            (false, true) => {
+                "; the rest wait until every region is primary for its own sessions (`sojourn region status`)"
+            }
             (false, false) => "",
         };
-        format!(
-            "Slots on their way, move {number}: {} of {slots} from shard {from} to shard {to} have arrived{why}\n",
-            slots - left
-        )
+        format!("Slot move {number} from shard {from} to shard {to}: {} of {slots} moved{why}\n", slots - left)
     };
     moves.iter().map(line).collect()
 }
@@ -173,21 +179,17 @@ mod tests {
     #[test]
     fn a_move_says_how_far_it_is() {
         let one = SlotMove { number: 3, from: 0, to: 1, slots: 10, left: 4, stopped: true, waits: true };
-        let text =
-            "Slots on their way, move 3: 6 of 10 from shard 0 to shard 1 have arrived; stopped, the others stay\n";
+        let text = "Slot move 3 from shard 0 to shard 1: 6 of 10 moved; cancelled, the rest will not move\n";
         assert_eq!(moves(std::slice::from_ref(&one)), text);
         let waiting = moves(&[SlotMove { stopped: false, ..one }]);
-        assert!(
-            waiting.ends_with(
-                "have arrived; the others wait until every region acts for itself (`sojourn region status`)\n"
-            )
-        );
+        assert!(waiting.ends_with(
+            "moved; the rest wait until every region is primary for its own sessions (`sojourn region status`)\n"
+        ));
         let plan = SlotsPlan { shards: vec![ShardSlots { shard: 0, now: 4_096, then: 0 }] };
         assert!(page(&plan).contains("    0       4096     0"), "{}", page(&plan));
-        assert!(
-            foreseen(&plan)
-                .ends_with("\n4096 slots move, with 25 % of the sessions, which can be used all the time.\n")
-        );
+        assert!(foreseen(&plan).ends_with(
+            "\n4096 slots will move, with about 25% of the sessions. Sessions remain available throughout.\n"
+        ));
     }
 
     #[test]
@@ -195,12 +197,9 @@ mod tests {
         let one = |left| SlotMove { number: 3, from: 0, to: 1, slots: 10, left, stopped: false, waits: false };
         let moves = |slot_moves, paused| Rebalance { paused, slot_moves, ..Rebalance::default() };
         let going = |what: &str| Progress::Going { done: 12, of: 20, what: what.to_owned() };
-        assert_eq!(progress(&moves(vec![one(0), one(8)], false)), going("8 slots are left"));
-        let held = "8 slots are left; rebalancing is paused, `sojourn cluster rebalance --resume` goes on";
+        assert_eq!(progress(&moves(vec![one(0), one(8)], false)), going("8 slots left to move"));
+        let held = "8 slots left to move; rebalancing is paused, continue with `sojourn cluster rebalance --resume`";
         assert_eq!(progress(&moves(vec![one(0), one(8)], true)), going(held));
-        assert_eq!(
-            progress(&moves(Vec::new(), false)),
-            Progress::Over("all slots are where they should be".to_owned())
-        );
+        assert_eq!(progress(&moves(Vec::new(), false)), Progress::Over("no slots left to move".to_owned()));
     }
 }

@@ -54,7 +54,7 @@ pub async fn run(args: SlowArgs) -> anyhow::Result<()> {
     let client = Client::new(&node);
     let answer = async || {
         let (clients, down) = nodes(client.clone(), true).await?;
-        let mut missing: Vec<String> = down.iter().map(|node| format!("{node} does not answer")).collect();
+        let mut missing: Vec<String> = down.iter().map(|node| format!("{node} is unreachable")).collect();
         let asked = clients.iter().map(async |client| client.get::<SlowOperations>("/v1/slow").await);
         let (mut lines, mut is_answered) = (Vec::new(), false);
         for answer in join_all(asked).await {
@@ -66,7 +66,7 @@ pub async fn run(args: SlowArgs) -> anyhow::Result<()> {
                 Err(error) => missing.push(first_line(&error)),
             }
         }
-        ensure!(is_answered, "no node tells what was slow\n  {}", missing.join("\n  "));
+        ensure!(is_answered, "no node returned its slow request log\n  {}", missing.join("\n  "));
         if output != Format::Table {
             // The list for programs has no place for it.
             say(&not_looked_at(&missing));
@@ -79,7 +79,7 @@ pub async fn run(args: SlowArgs) -> anyhow::Result<()> {
 }
 
 fn page(lines: &[Line], missing: &[String]) -> String {
-    let columns = ["ENDED", "NODE", ">TOOK", "OPERATION", "NAMESPACE", "SESSION", "CLIENT", "WAITED FOR"];
+    let columns = ["FINISHED", "NODE", ">TOOK", "OPERATION", "NAMESPACE", "SESSION", "CLIENT", "WAITED FOR"];
     let rows = lines.iter().map(|Line { node, slow }| {
         vec![
             rfc3339(slow.at),
@@ -93,7 +93,7 @@ fn page(lines: &[Line], missing: &[String]) -> String {
             waited(node, &slow.waits),
         ]
     });
-    let lines = if lines.is_empty() { "Nothing was slow.\n".to_owned() } else { table(&columns, rows) };
+    let lines = if lines.is_empty() { "No slow requests.\n".to_owned() } else { table(&columns, rows) };
     lines + &not_looked_at(missing)
 }
 
@@ -106,16 +106,16 @@ fn waited(served_by: &str, waits: &[Wait]) -> String {
             None => node.clone(),
         };
         let what = match reason.as_str() {
-            "disk" => "fields on disk",
+            "disk" => "a disk read",
             "leader" => "a leader",
-            "turn" => "its turn",
+            "turn" => "the write queue",
             "log" => "the log",
             "quorum" => "a quorum",
             "node" => return format!("node {node} {ms} ms"),
             "region" => return format!("{place} {ms} ms"),
-            "copies" => "copies in other regions",
+            "copies" => "remote replicas",
             "old_store" => "the old store",
-            "room" => "room",
+            "room" => "backpressure",
             other => other,
         };
         let at = if region.is_none() && node == served_by { String::new() } else { format!(" at {place}") };
@@ -155,10 +155,10 @@ mod tests {
             waits: vec![wait("log", "na-1", None, 70)],
             trace: None,
         };
-        let page = page(&[Line { node: "na-1".to_owned(), slow }], &["na-2 does not answer".to_owned()]);
+        let page = page(&[Line { node: "na-1".to_owned(), slow }], &["na-2 is unreachable".to_owned()]);
         let lines: Vec<&str> = page.lines().collect();
         let words: Vec<&str> = lines[1].split_whitespace().collect();
         assert_eq!(words.join(" "), "2026-05-14T14:00:00.000Z na-1 71 ms redis SET default #1 - the log 70 ms");
-        assert_eq!(lines[2], "Not checked: na-2 does not answer");
+        assert_eq!(lines[2], "Not checked: na-2 is unreachable");
     }
 }

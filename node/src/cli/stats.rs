@@ -34,7 +34,8 @@ pub async fn run(client: &Client, shown: Shown) -> anyhow::Result<()> {
         let (told, all) = (stats.turnover.shards, stats.turnover.shards_of);
         ensure!(
             stats.sessions.is_some(),
-            "only {told} of {all} shards tell how many sessions they have\n  `sojourn cluster status` shows which have no leader"
+            "only {told} of {all} shards reported their session count\n  `sojourn cluster status` shows which have no \
+             leader"
         );
         Ok(Shares { lines: lines(&stats), operations: operations(&stats) })
     };
@@ -51,10 +52,9 @@ fn lines(stats: &Stats) -> Vec<Line> {
 
 /// What clients ask of the region, and which nodes are not counted in it.
 fn operations(Stats { all, silent, .. }: &Stats) -> String {
-    let latency = |ms: Option<f64>| ms.map_or_else(String::new, |ms| format!(", 99 % within {ms:.1} ms"));
-    let [reads, writes] =
-        [all.reads, all.writes].map(|one| format!("{:.0} a second{}", one.per_s, latency(one.p99_ms)));
-    let without = if silent.is_empty() { String::new() } else { format!("Without {}, silent.\n", silent.join(", ")) };
+    let latency = |ms: Option<f64>| ms.map_or_else(String::new, |ms| format!(", p99 {ms:.1} ms"));
+    let [reads, writes] = [all.reads, all.writes].map(|one| format!("{:.0}/s{}", one.per_s, latency(one.p99_ms)));
+    let without = if silent.is_empty() { String::new() } else { format!("No data from {}.\n", silent.join(", ")) };
     format!("Reads: {reads}. Writes: {writes}.\n{without}")
 }
 
@@ -90,8 +90,8 @@ mod tests {
 NAMESPACE  SESSIONS     SIZE  AVERAGE
 shop              4  4.0 KiB  1.0 KiB
 
-Reads: 1240 a second, 99 % within 2.1 ms. Writes: 0 a second.
-Without na-2, silent.
+Reads: 1240/s, p99 2.1 ms. Writes: 0/s.
+No data from na-2.
 ";
         assert_eq!(page(&shares), expected);
         let json = serde_json::to_value(&shares).expect("JSON");

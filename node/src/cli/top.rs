@@ -5,7 +5,7 @@
 use super::{
     client::{Client, NodeArgs},
     doctor::{gather::gather, problems, rates::Rates},
-    output::{counted, joined, not_looked_at, or_dash, table, terminal_size},
+    output::{counted, joined, not_looked_at, or_dash, phase_label, table, terminal_size},
     watch::WatchArgs,
 };
 use crate::health::{Judgement, judge, thresholds::Thresholds};
@@ -75,13 +75,13 @@ fn page(seen: &Seen, found: &Judgement, rates: &AllRates) -> String {
 
 fn headline(seen: &Seen, rates: &AllRates) -> String {
     if seen.regions.is_empty() {
-        return "No region answers.\n".to_owned();
+        return "No region is reachable.\n".to_owned();
     }
     let members = seen.regions.iter().flat_map(|region| &region.status.members);
     let ready = members.clone().filter(|member| member.state == "ready").count();
     let all = rates.values().fold(Rates::default(), Rates::and);
     format!(
-        "{}, {ready} of {} ready, {:.0} operations a second\n",
+        "{}, {ready} of {} ready, {:.0} operations per second\n",
         counted(seen.regions.len() as u64, "region"),
         counted(members.count() as u64, "node"),
         all.operations
@@ -99,7 +99,7 @@ fn regions(seen: &Seen, rates: &AllRates) -> String {
         let phase = region.world.iter().flat_map(|world| &world.regions).find(|known| known.region == name);
         vec![
             name.to_owned(),
-            or_dash(phase.map(|known| known.phase.replace('_', " "))),
+            or_dash(phase.map(|known| phase_label(&known.phase))),
             format!("{:.0}", sum("sojourn_sessions")),
             about_bytes(sum("sojourn_session_bytes") as u64),
             format!("{:.0}", rate.operations),
@@ -112,7 +112,7 @@ fn regions(seen: &Seen, rates: &AllRates) -> String {
 }
 
 fn nodes(seen: &Seen, rates: &AllRates) -> String {
-    let columns = ["NODE", "STATE", ">UP", ">BUSY", ">MEMORY", ">CLIENTS", ">OPS/S", ">P99", "LEADS"];
+    let columns = ["NODE", "STATE", ">UP", ">CPU", ">MEMORY", ">CLIENTS", ">OPS/S", ">P99", "LEADS"];
     let rows = seen.regions.iter().flat_map(|region| &region.status.members).map(|member| {
         let Member { node, state, up_ms, busy_percent, leads, .. } = member;
         let figures = seen.nodes.iter().find(|known| known.node == *node).map(|known| &known.figures);
@@ -202,7 +202,7 @@ mod tests {
         seen.nodes[1].figures = figures(300);
         let rates = rates(&before, &seen, Duration::from_secs(2));
         let text = page(&seen, &judge(&seen, &Thresholds::usual()), &rates);
-        assert!(text.starts_with("3 regions, 9 of 9 nodes ready, 100 operations a second\n\nREGION"), "{text}");
+        assert!(text.starts_with("3 regions, 9 of 9 nodes ready, 100 operations per second\n\nREGION"), "{text}");
         let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
         let lines: Vec<String> = text.lines().map(words).collect();
         for line in

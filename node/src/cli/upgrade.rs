@@ -33,24 +33,30 @@ pub async fn run(client: &Client, args: UpgradeArgs) -> anyhow::Result<()> {
         Act::Status(shown) => shown.run(client, async |client: &Client| client.get("/v1/upgrade").await, page).await,
         Act::Finalize(consent) => {
             consent.ask(
-                "All regions will write the newest format. No node can go back to an earlier build after that.\n",
+                "All regions will switch to the newest data format. After that, no node can be rolled back to an \
+                 earlier version.\n",
             )?;
             let Done { .. } = client.post("/v1/upgrade/finalize", &FinalizeUpgrade {}).await?;
-            output::print("All regions write the newest format now. Earlier builds cannot take part any more.\n")
+            output::print(
+                "Upgrade finalized: all regions write the newest data format. Earlier versions can no longer join the \
+                 cluster.\n",
+            )
         }
     }
 }
 
 fn page(upgrade: &Upgrade) -> String {
-    let columns = ["REGION", ">WRITES FORMAT", ">NODES KNOW"];
+    let columns = ["REGION", ">WRITES FORMAT", ">SUPPORTS FORMAT"];
     let rows = upgrade
         .regions
         .iter()
         .map(|region| vec![region.region.clone(), region.written_format.to_string(), region.known_format.to_string()]);
     let next = match (upgrade.finalized, upgrade.blocked_by.as_slice()) {
-        (true, _) => "Nothing is left to do.\n".to_owned(),
-        (false, []) => "All nodes know the newest format: sojourn cluster upgrade finalize\n".to_owned(),
-        (false, blocked) => blocked.iter().map(|why| format!("Before it can be finalized: {why}\n")).collect(),
+        (true, _) => "The upgrade is finalized; nothing is left to do.\n".to_owned(),
+        (false, []) => {
+            "All nodes support the newest data format. To finalize: sojourn cluster upgrade finalize\n".to_owned()
+        }
+        (false, blocked) => blocked.iter().map(|why| format!("Cannot finalize yet: {why}\n")).collect(),
     };
     format!("{}\n{next}", table(&columns, rows))
 }
@@ -75,7 +81,9 @@ fn order(turns: &[Turn]) -> String {
         vec![turn.node.clone(), format!("{}{}", turn.leads, if turn.leads_system { ", system" } else { "" })]
     });
     format!(
-        "{}\nRestart one node at a time, in this order, each once `sojourn cluster members` shows all of them as ready.\n",
+        "{}\n\
+         Restart one node at a time, in this order. Before each restart, wait until `sojourn cluster members` shows \
+         all nodes as ready.\n",
         table(&columns, rows)
     )
 }

@@ -114,7 +114,7 @@ const VARIABLE: &str = "SOJOURN_NEW_PASSWORD";
 fn grant(text: &str) -> Result<(String, String), String> {
     match text.rsplit_once(':') {
         Some((namespace, right @ ("read" | "write" | "none"))) => Ok((namespace.to_owned(), right.to_owned())),
-        Some(_) | None => Err("say a namespace and read, write or none, such as shop:write".to_owned()),
+        Some(_) | None => Err("expected a namespace and read, write or none, such as shop:write".to_owned()),
     }
 }
 
@@ -148,14 +148,14 @@ pub async fn run(args: UserArgs) -> anyhow::Result<()> {
         }
         Act::Set { name, rights, only_new_password } => {
             let wish = SetUser { drop_old_passwords: only_new_password, ..rights.wish()? };
-            ensure!(wish != SetUser::default(), "nothing to change: `sojourn user set --help` says what can be");
+            ensure!(wish != SetUser::default(), "nothing to change: `sojourn user set --help` lists the options");
             let user: User = client.patch(&path(&name), &wish).await?;
             output::print(&table_of(&[user]))
         }
         Act::Token { user, name, drop: true, .. } => {
             let wish = SetUser { drop_token: Some(name.clone()), ..SetUser::default() };
             let _: User = client.patch(&path(&user), &wish).await?;
-            output::print(&format!("The token {name} of {user} does not work any more.\n"))
+            output::print(&format!("Revoked token {name} of user {user}.\n"))
         }
         Act::Token { user, name, lifetime_ms, drop: false } => {
             let token = user_secrets::token(&user, &random()?);
@@ -171,7 +171,7 @@ pub async fn run(args: UserArgs) -> anyhow::Result<()> {
         }
         Act::Drop { name } => {
             let Done { .. } = client.delete(&path(&name)).await?;
-            output::print(&format!("The user {name} is removed.\n"))
+            output::print(&format!("Deleted user {name}.\n"))
         }
     }
 }
@@ -181,11 +181,13 @@ fn path(name: &str) -> String {
 }
 
 fn next_steps(name: &str) -> String {
-    format!("\nWithout a password or a token nobody can log in as {name}: sojourn user set {name} --password\n")
+    format!(
+        "\n{name} cannot log in without a password or token. To set a password: sojourn user set {name} --password\n"
+    )
 }
 
 fn table_of(users: &[User]) -> String {
-    let columns = ["USER", "ROLE", "SESSIONS", ">PASSWORDS", "TOKENS", ">REQUESTS/S", ">CONNECTIONS"];
+    let columns = ["USER", "ROLE", "GRANTS", ">PASSWORDS", "TOKENS", ">REQUESTS/S", ">CONNECTIONS"];
     let rows = users.iter().map(|user| {
         let grants = user.grants.iter().map(|(namespace, right)| format!("{namespace}:{right}"));
         let tokens = user.tokens.keys().cloned().collect::<Vec<_>>();

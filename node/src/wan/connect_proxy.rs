@@ -65,15 +65,15 @@ impl Inner {
         from: usize,
         head: &str,
     ) -> Result<(SocketAddr, Arc<SharedLink>, Arc<SharedLink>), (&'static str, String)> {
-        let bad = || ("400 Bad Request", "ask with CONNECT address:port".to_owned());
+        let bad = || ("400 Bad Request", "expected CONNECT address:port".to_owned());
         let target = head.strip_prefix("CONNECT ").and_then(|rest| rest.split(' ').next()).ok_or_else(bad)?;
         let address: SocketAddr = target.parse().map_err(|_| bad())?;
         let forbidden = |reason: String| ("403 Forbidden", reason);
         let to = self.ports.lock().get(&address.port()).copied().filter(|_| address.ip().is_loopback());
-        let to = to.ok_or_else(|| forbidden(format!("no region of this world listens at {address}")))?;
+        let to = to.ok_or_else(|| forbidden(format!("no region of this cluster listens at {address}")))?;
         let ways = self.ways.get(&(from, to)).cloned().zip(self.ways.get(&(to, from)).cloned());
         let (out, back) =
-            ways.ok_or_else(|| forbidden(format!("{address} is in {}, where the caller is", self.names[to])))?;
+            ways.ok_or_else(|| forbidden(format!("{address} is in the caller's own region, {}", self.names[to])))?;
         Ok((address, out, back))
     }
 }

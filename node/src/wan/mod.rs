@@ -71,7 +71,7 @@ pub struct Report {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoPair {
     /// There is no region of this name.
-    #[error("no region {name} in this world: it has {known}")]
+    #[error("no region {name} in this cluster: it has {known}")]
     Unknown {
         /// The unknown name.
         name: String,
@@ -79,7 +79,7 @@ pub enum NoPair {
         known: String,
     },
     /// Both names are the same region.
-    #[error("{0} and {0} are one region: name two")]
+    #[error("{0} is given twice: a link needs two different regions")]
     Same(String),
 }
 

@@ -120,7 +120,7 @@ fn new_lines_are_followed(world: &World) {
 }
 
 fn a_changed_line_is_found(world: &World, log: &Path) {
-    world.run(&["audit", "verify", "--all"]).says(0, &["are in order"]);
+    world.run(&["audit", "verify", "--all"]).says(0, &["is intact"]);
     let content = fs::read_to_string(log.join(FILE)).expect("a file");
     fs::write(log.join(FILE), content.replacen("session.get", "session.ttl", 1)).expect("written");
     world.run(&["audit", "verify"]).says(1, &["line 3 was changed after it had been written"]);

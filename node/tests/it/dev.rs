@@ -59,7 +59,7 @@ impl World {
         command.args(["dev", "--base-port", &base_port.to_string(), "--data-dir"]).arg(data_dir).args(more);
         let mut process = Attended::start(command.stdout(Stdio::piped()));
         let mut lines = BufReader::new(process.0.stdout.take().expect("piped")).lines();
-        let ready = lines.by_ref().map_while(Result::ok).any(|line| line == "Ctrl-C ends all of it.");
+        let ready = lines.by_ref().map_while(Result::ok).any(|line| line == "Ctrl-C stops all nodes.");
         assert!(ready, "dev ended before it was ready");
         // What it says later must not fill the pipe.
         std::thread::spawn(move || lines.for_each(drop));
@@ -271,11 +271,11 @@ fn a_world_is_started_broken_mended_and_ended() {
     assert_eq!(pids.len(), 3);
     world.signal(Signal::KILL);
     until("the nodes end with their world", || pids.iter().all(|pid| !is_running(*pid)));
-    world.dev(&["status"]).reports(1, &["no world runs in"]);
+    world.dev(&["status"]).reports(1, &["no development cluster is running in"]);
 }
 
 fn only_one_world_at_a_time(world: &World) {
-    world.dev(&[]).reports(1, &["a world runs in"]);
+    world.dev(&[]).reports(1, &["a development cluster is already running in"]);
     let elsewhere = tempfile::tempdir().expect("a directory");
     let mut command = crate::sojourn();
     command.args(["dev", "--base-port", &world.base_port.to_string(), "--data-dir"]).arg(elsewhere.path());
@@ -379,11 +379,11 @@ fn moves_are_shown_and_held_up(world: &World) {
     assert!(planned.out.contains("Nothing was changed") && planned.out.contains("to na-3"), "{planned:?}");
     assert_eq!(world.json(&["cluster", "members"])["members"].as_array().expect("a list").len(), 3);
     let drained = world.run(&["cluster", "drain", "na-2", "--dry-run"]);
-    assert!(drained.out.contains("the lead from na-2 to na-"), "{drained:?}");
+    assert!(drained.out.contains("move leadership from na-2 to na-"), "{drained:?}");
     let held = world.json(&["cluster", "rebalance", "--pause", "--limit", "10MiB"]);
     assert_eq!((&held["paused"], &held["bytes_per_s_max"]), (&true.into(), &(10 << 20).into()));
     assert_eq!(world.json(&["cluster", "rebalance", "--resume", "--limit", "0"])["paused"], false);
-    world.run(&["cluster", "advice"]).prints(0, &["not judged yet"]);
+    world.run(&["cluster", "advice"]).prints(0, &["No recommendation yet"]);
 }
 
 fn misuse_is_told_apart_from_failure(world: &World) {
@@ -391,7 +391,8 @@ fn misuse_is_told_apart_from_failure(world: &World) {
     assert_eq!(world.run(&["sesion"]).code, 2);
     world.run(&["cluster", "drain", "na-9"]).reports(1, &["no node na-9"]);
     world.dev(&["kill", "na-9"]).reports(1, &["it has na-0, na-1, na-2"]);
-    said(crate::sojourn().args(["cluster", "status", "--node", "127.0.0.1:1"])).reports(1, &["no node answers"]);
+    said(crate::sojourn().args(["cluster", "status", "--node", "127.0.0.1:1"]))
+        .reports(1, &["cannot connect to a node"]);
 }
 
 /// Founder `number` of three, whose ports follow `base`.

@@ -153,10 +153,10 @@ fn what_lost_is_shown_in_every_region(world: &World) {
         let values = (&entry["mine"]["fields"][""], &entry["theirs"]["fields"][""]);
         assert_eq!(values, (&"unheard".into(), &"meanwhile".into()));
         let lines = conflicts(world, port, &["--namespace", "default"]);
-        assert!(lines.contains('#') && !lines.contains("sess:4") && lines.contains("what the others had"), "{lines}");
+        assert!(lines.contains('#') && !lines.contains("sess:4") && lines.contains("other version"), "{lines}");
         assert_eq!(conflicts(world, port, &["--user", "nobody"]), "No conflicts.\n");
         assert_eq!(conflicts(world, port, &["--user", "nobody", "-o", "json"]), "[]\n");
     }
-    until("it is counted", || world.run(&["region", "status"]).out.contains("1 conflict lies in the journal"));
+    until("it is counted", || world.run(&["region", "status"]).out.contains("The conflict log has 1 entry"));
     assert_eq!(world.answer_at(na(1), "GET sess:4"), "meanwhile");
 }

@@ -43,12 +43,12 @@ fn a_script_is_told_and_goes_on(world: &World) {
     assert!(!is_draining(world, "na-2"));
 
     let drained = world.run(&["cluster", "drain", "na-2"]);
-    assert!(drained.code == 0 && drained.out.starts_with("na-2 is being drained; "), "{drained:?}");
-    assert!(drained.err.contains("stay at na-2, because no other node can take"), "{drained:?}");
+    assert!(drained.code == 0 && drained.out.starts_with("Draining na-2; "), "{drained:?}");
+    assert!(drained.err.contains("stay on na-2, because every other eligible node"), "{drained:?}");
     until("the node has heard of it", || is_draining(world, "na-2"));
     // It would never hold nothing, and says so instead of waiting for that.
     let waited = world.done(&["cluster", "drain", "na-2", "--wait"]);
-    assert!(waited.out.contains("na-2 leads nothing any more and keeps "), "{waited:?}");
+    assert!(waited.out.contains("na-2 is no longer a leader and keeps "), "{waited:?}");
     world.done(&["cluster", "drain", "na-2", "--undo"]);
 
     let yaml = world.run(&["cluster", "status", "-o", "yaml"]);
@@ -57,41 +57,47 @@ fn a_script_is_told_and_goes_on(world: &World) {
 
 fn a_person_is_asked_and_watches(world: &World) {
     let refused = at_terminal(world, "sojourn cluster drain na-1", "n\n");
-    refused.prints(1, &["Go on? [y/N]"]);
+    refused.prints(1, &["Continue? [y/N]"]);
     assert!(refused.out.contains("nothing was changed") && !is_draining(world, "na-1"), "{refused:?}");
 
     let drained = at_terminal(world, "sojourn cluster drain na-1", "y\n");
-    drained.prints(0, &["Ctrl-C ends the watching, not the work.", "na-1 leads nothing any more and keeps "]);
+    drained.prints(
+        0,
+        &["Ctrl-C stops waiting; the operation continues in the background.", "na-1 is no longer a leader and keeps "],
+    );
     until("the node has heard of it", || is_draining(world, "na-1"));
     let undone = at_terminal(world, "sojourn cluster drain na-1 --undo", "");
-    assert!(undone.code == 0 && !undone.out.contains("Go on?"), "{undone:?}");
+    assert!(undone.code == 0 && !undone.out.contains("Continue?"), "{undone:?}");
     until("the node has heard of it", || !is_draining(world, "na-1"));
 }
 
 fn what_destroys_takes_a_name(world: &World) {
     world.done(&["namespace", "create", "shop"]);
-    at_terminal(world, "sojourn namespace drop shop", "y\n").prints(1, &["Type shop to go on"]);
+    at_terminal(world, "sojourn namespace drop shop", "y\n").prints(1, &["Type shop to continue"]);
     let piped = at_terminal(world, "set -m; sojourn namespace drop shop 2>&1 | cat >/dev/null", "\n");
-    assert!(piped.out.contains("Type shop to go on"), "{piped:?}");
+    assert!(piped.out.contains("Type shop to continue"), "{piped:?}");
     assert_eq!(world.json(&["namespace", "show", "shop"])["namespace"], "shop");
     let default = world.run(&["namespace", "drop", "default"]);
-    assert!(default.code == 1 && !default.err.contains("gone"), "{default:?}");
+    assert!(default.code == 1 && !default.err.contains("will be deleted"), "{default:?}");
     world.done(&["namespace", "create", "script"]);
     let script = at_terminal(world, "sojourn namespace drop script | cat", "");
-    assert!(script.out.contains("script is dropped"), "a script is not asked: {script:?}");
+    assert!(script.out.contains("Dropped namespace script"), "a script is not asked: {script:?}");
     assert_eq!(at_terminal(world, "sojourn namespace drop shop", "shop\n").code, 0);
     until("the node has heard of it", || world.run(&["namespace", "show", "shop"]).code == 1);
 }
 
 fn sessions_are_ended_as_they_are_listed(world: &World) {
     let unknown = world.done(&["session", "revoke", "8"]).out;
-    assert!(unknown.contains("does not know whose they are") && !unknown.contains("logged out"), "{unknown}");
+    assert!(
+        unknown.contains("does not know which users they belong to") && !unknown.contains("logged out"),
+        "{unknown}"
+    );
     let listed = world.json(&["session", "list", "--pattern", "a"])[0]["id"].as_str().expect("a hash").to_owned();
 
     // A node that is frozen takes connections, as this does.
     let frozen = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let nodes = format!("{},127.0.0.1:{}", frozen.local_addr().expect("an address"), world.base_port + 2);
-    assert_eq!(world.done(&["session", "destroy", &listed, "--node", &nodes]).out, "The session is destroyed.\n");
+    assert_eq!(world.done(&["session", "destroy", &listed, "--node", &nodes]).out, "Session deleted.\n");
     assert_eq!(world.answer_at(1, "EXISTS a"), ":0");
 }
 
@@ -113,5 +119,5 @@ fn figures_are_those_of_all_nodes(world: &World) {
     until("the others lead all shards", || world.run(&["cluster", "status"]).out.contains("not ready: na-2"));
     let told = stats(world, &["na-2"]);
     assert_eq!(told["all"]["operations"]["set"]["ok"], 2, "{told}");
-    until("only that one is missed", || world.run(&["session", "stats"]).out.contains("Without na-2, silent."));
+    until("only that one is missed", || world.run(&["session", "stats"]).out.contains("No data from na-2."));
 }

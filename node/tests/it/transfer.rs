@@ -77,7 +77,7 @@ async fn sessions_that_stay_come_back_in_their_area() {
     world.done(&["backup", &backup, "--area", "europe", "--node", &eu]);
     assert_eq!(version(), 3, "earlier programs would restore it anywhere");
     let verified = world.done(&["backup", "verify", &backup]).out;
-    assert!(verified.contains("1 sessions, 0 revoked users") && verified.contains("area europe"), "{verified}");
+    assert!(verified.contains("1 session, 0 revoked users") && verified.contains("area europe"), "{verified}");
 
     world.done(&["namespace", "create", "everywhere"]);
     let restore = ["restore", &backup, "--accept-revived"];
@@ -87,7 +87,7 @@ async fn sessions_that_stay_come_back_in_their_area() {
         world.run(&["namespace", "show", "everywhere", "--node", &eu]).code == 0
     });
     world.run(&["import", &lines, "-n", "everywhere", "--node", &eu]).reports(1, &["--stay area", "--leave-area"]);
-    world.run(&["import", &lines, "-n", "everywhere", "--leave-area"]).reports(0, &["Imported 1 sessions"]);
+    world.run(&["import", &lines, "-n", "everywhere", "--leave-area"]).reports(0, &["Imported 1 session into"]);
     until("the audit log has it", || world.done(&["audit", "show"]).out.contains("leave_area"));
     drop(world);
     a_new_world_needs_its_areas_first(&backup);
@@ -98,7 +98,7 @@ fn a_new_world_needs_its_areas_first(backup: &str) {
     let restore = || world.run(&["restore", backup, "--accept-revived", "--node", &world.at(EU_HTTP)]);
     restore().reports(1, &["nothing was restored", "has no areas", "sojourn region areas set europe="]);
     world.done_at(EU_HTTP, &["region", "areas", "set", "americas=na", "europe=eu"]);
-    restore().reports(0, &["Restored 1 sessions"]);
+    restore().reports(0, &["Restored 1 session in"]);
     assert_eq!(world.get("/v1/regions/areas")["stage"], "done", "nothing was written before");
     assert_eq!([world.answer_at(1, "GET european"), world.answer_at(1, "DBSIZE")], ["v", ":0"]);
 }
@@ -111,11 +111,11 @@ fn shown(world: &World, node: &str, namespace: &str, id: &str) -> Value {
 
 fn what_was_ended_stays_so(world: &World, lines: &str) {
     let again = world.run(&["import", lines]);
-    again.reports(1, &["Imported 0 sessions", "7 were there already", "2 lines were not accepted"]);
+    again.reports(1, &["Imported 0 sessions", "7 already existed", "2 lines rejected"]);
     let rejected = fs::read_to_string(format!("{lines}.rejected")).expect("written");
     assert_eq!(rejected.matches("destroyed").count(), 2, "{rejected}");
     // Not even if live sessions are overwritten.
-    world.run(&["import", lines, "--replace"]).reports(1, &["Imported 7 sessions", "2 lines were not accepted"]);
+    world.run(&["import", lines, "--replace"]).reports(1, &["Imported 7 sessions", "2 lines rejected"]);
     for id in [DESTROYED, REVOKED] {
         assert_eq!(world.answer_at(1, &format!("GET {id}")), "$-1", "{id}");
     }
@@ -130,7 +130,7 @@ fn another_region_gets_the_same(world: &World, lines: &str) {
     let import = || world.run(&["import", lines, "-n", "copy", "--node", &eu]);
     // Users are revoked in one namespace, and ids are destroyed in one.
     import().reports(0, &["Imported 9 sessions into copy"]);
-    import().reports(0, &["Imported 0 sessions", "9 were there already"]);
+    import().reports(0, &["Imported 0 sessions", "9 already existed"]);
     for (id, _) in SESSIONS.iter().filter(|(id, _)| ![DESTROYED, REVOKED].contains(id)) {
         assert_eq!(shown(world, &eu, "copy", id), shown(world, &na, "default", id), "{id}");
     }
@@ -145,7 +145,7 @@ fn what_people_write_is_read(world: &World, path: &str) {
         r#"{"id":"hand:5","fields":{"a":"1"}}"#,
     ];
     fs::write(path, lines.join("\n")).expect("written");
-    world.run(&["import", path]).reports(1, &["Imported 2 sessions", "1 had ended", "2 lines were not accepted"]);
+    world.run(&["import", path]).reports(1, &["Imported 2 sessions", "1 had expired", "2 lines rejected"]);
     let rejected = fs::read_to_string(format!("{path}.rejected")).expect("written");
     let numbers: Vec<u64> = rejected
         .lines()
@@ -173,5 +173,6 @@ fn another_world_gets_the_same(world: &World, other: &Process, backup: &str) {
     }
     // This world finds users in values, too, since nobody had changed its settings.
     world.done(&["session", "destroy", "others", "--node", &node]);
-    restore(backup, &["--accept-revived"]).reports(0, &["Restored 0 sessions", "8 were there", "1 stay ended"]);
+    restore(backup, &["--accept-revived"])
+        .reports(0, &["Restored 0 sessions", "8 already existed", "1 skipped as deleted"]);
 }

@@ -77,7 +77,7 @@ fn figures_tell_how_far_copies_are_behind(world: &World, fresh: bool) {
 }
 
 fn what_is_cut_is_unavailable_until_it_is_healed(world: &World) {
-    world.dev(&["wan", "cut", "na-eu"]).prints(0, &["na-eu is cut"]);
+    world.dev(&["wan", "cut", "na-eu"]).prints(0, &["na-eu is partitioned"]);
     let carried = link(world, "na")["bytes_total"].clone();
     until("the copy is too old", || {
         world.redis_at(EU, "GET sess:1").starts_with("-CLUSTERDOWN region 0 keeps the session")
@@ -85,7 +85,7 @@ fn what_is_cut_is_unavailable_until_it_is_healed(world: &World) {
     assert_eq!(world.answer_at(NA, "SET sess:1 third EX 3600"), "+OK", "its home goes on");
     assert_eq!(link(world, "na")["bytes_total"], carried, "nothing gets across");
     figures_tell_how_far_copies_are_behind(world, false);
-    world.dev(&["wan", "heal"]).prints(0, &["nothing is cut"]);
+    world.dev(&["wan", "heal"]).prints(0, &["no link is partitioned"]);
     until("the copy has followed", || is_answered_nearby(world, "GET sess:1", "third"));
 }
 
@@ -107,7 +107,7 @@ fn broken_connections_are_opened_again(world: &World) {
 }
 
 fn regions_that_there_are_not_are_refused(world: &World) {
-    world.dev(&["wan", "cut", "na-apac"]).reports(1, &["no region apac in this world: it has na, eu"]);
+    world.dev(&["wan", "cut", "na-apac"]).reports(1, &["no region apac in this cluster: it has na, eu"]);
     assert_eq!(world.dev(&["wan", "set", "na-eu"]).code, 2, "nothing to set");
     assert_eq!(world.dev(&["wan", "cut", "naeu"]).code, 2);
     let elsewhere = tempfile::tempdir().expect("a directory");

@@ -74,7 +74,7 @@ fn a_session_moves_by_command(world: &World) {
     until("all regions have met", || !moved("sess:7", "na").err.contains("have not all met yet"));
     let there = world.done(&["session", "move", "sess:7", "--to", "eu"]);
     // Whoever has to ask again may find it there.
-    assert!(there.out.contains("at home in eu now") || there.out.contains("already"), "{there:?}");
+    assert!(there.out.contains("home region is now eu") || there.out.contains("already"), "{there:?}");
     until("it is at home there", || world.json(&["session", "get", "sess:7"])["home"] == "eu");
     assert_eq!(world.answer_at(na(1), "GET sess:7"), "there");
     assert_eq!(world.answer_at(na(0), "SET sess:7 moved EX 3600"), "+OK");

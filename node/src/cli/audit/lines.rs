@@ -106,11 +106,12 @@ fn cell(text: &str) -> String {
 pub fn checked(VerifiedAudit { node, report }: &VerifiedAudit) -> String {
     let Report { lines, first, since, last, hash, is_begin_known, flaw: _ } = report;
     if *lines == 0 {
-        return format!("{node}: there are no lines yet.\n");
+        return format!("{node}: the audit log is empty.\n");
     }
-    let begin = if *is_begin_known { "" } else { " Earlier ones are not there." };
+    let begin = if *is_begin_known { "" } else { " Earlier entries are not available." };
     format!(
-        "{node}: lines {first} to {last} are in order. The first is of {since}.{begin}\n  The SHA-256 of line {last} is {hash}\n"
+        "{node}: the hash chain of entries {first} to {last} is intact. The first entry is from {since}.{begin}\n  \
+         The SHA-256 of entry {last} is {hash}\n"
     )
 }
 

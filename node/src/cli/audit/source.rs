@@ -37,12 +37,14 @@ impl Source {
     pub async fn page(&mut self) -> anyhow::Result<Vec<Found>> {
         let AuditPage { node, lines, last, more } = self.client.get(&path(&self.query)).await?;
         let known = self.node.get_or_insert_with(|| node.clone());
-        ensure!(*known == node, "{known} does not answer any more: name another node with --node");
+        ensure!(*known == node, "{known} is no longer reachable: select another node with --node");
         self.query.after = Some(last);
         self.is_at_end = !more;
         let found = lines.into_iter().map(|text| {
-            let line =
-                serde_json::from_str(text.get()).context("the node has another version: use its own `sojourn`")?;
+            let line = serde_json::from_str(text.get()).context(
+                "cannot parse the audit log, probably because the node runs another version: use the matching \
+                 `sojourn` binary",
+            )?;
             Ok(Found { text: text.get().to_owned(), line })
         });
         found.collect()

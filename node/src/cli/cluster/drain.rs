@@ -51,7 +51,7 @@ pub async fn drain(client: &Client, args: DrainArgs) -> anyhow::Result<()> {
     let node = member(&status, &name).map_or(name, |member| member.node.clone());
     if undo {
         let Done { .. } = client.post("/v1/members/drain", &Drain { node: node.clone(), draining: false }).await?;
-        return output::print(&format!("{node} takes leads and replicas again\n"));
+        return output::print(&format!("Drain cancelled: {node} accepts leaderships and replicas again\n"));
     }
     let what_if = WhatIf { drained: Some(node.clone()), ..WhatIf::default() };
     let moves: Rebalance = client.post("/v1/rebalance/plan", &what_if).await?;
@@ -61,7 +61,7 @@ pub async fn drain(client: &Client, args: DrainArgs) -> anyhow::Result<()> {
     }
     consent.ask(&foreseen)?;
     let Done { .. } = client.post("/v1/members/drain", &Drain { node: node.clone(), draining: true }).await?;
-    output::print(&format!("{node} is being drained; `sojourn cluster members --watch` shows what is left\n"))?;
+    output::print(&format!("Draining {node}; `sojourn cluster members --watch` shows what is left\n"))?;
     let kept = kept(&node, &moves);
     let all = member(&status, &node).map_or(0, |member| left(member, &kept));
     let look = async |client: &Client| Ok(progress(&client.status().await?, &node, &kept, all));
@@ -82,7 +82,7 @@ pub async fn remove(client: &Client, RemoveArgs { name, force, consent }: Remove
         consent.ask(&or_why_not(moves.map(|moves| foreseen_without(&name, &moves)))?)?;
     }
     let Done { .. } = client.post("/v1/members/remove", &Remove { node: name.clone(), force }).await?;
-    output::print(&format!("{name} is forgotten; its number is never used again\n"))
+    output::print(&format!("{name} was removed; its node id will not be reused\n"))
 }
 
 /// The member of this name or number.
@@ -101,24 +101,25 @@ fn left(member: &Member, kept: &BTreeSet<String>) -> u64 {
 }
 
 fn progress(status: &Status, node: &str, kept: &BTreeSet<String>, all: u64) -> Progress {
-    let Some(member) = member(status, node) else { return Progress::Over(format!("{node} is no member any more")) };
+    let Some(member) = member(status, node) else { return Progress::Over(format!("{node} is no longer a member")) };
     if !member.draining {
-        return Progress::Over(format!("{node} is not drained any more"));
+        return Progress::Over(format!("{node} is no longer draining"));
     }
     match left(member, kept) {
         0 if kept.is_empty() => Progress::Over(format!(
-            "{node} holds nothing any more: stop it, then forget it with `sojourn cluster remove-node {node}`"
+            "{node} is drained: stop it, then remove it with `sojourn cluster remove-node {node}`"
         )),
         0 => {
-            Progress::Over(format!("{node} leads nothing any more and keeps {}", counted(kept.len() as u64, "replica")))
+            Progress::Over(format!("{node} is no longer a leader and keeps {}", counted(kept.len() as u64, "replica")))
         }
         left => {
             let replicas = member.votes_in.iter().filter(|group| !kept.contains(*group)).count();
-            let what = [counted(member.leads.len() as u64, "lead"), counted(replicas as u64, "replica")].join(" and ");
+            let what =
+                [counted(member.leads.len() as u64, "leadership"), counted(replicas as u64, "replica")].join(" and ");
             let leaves = |group: &str| !kept.contains(group) && member.votes_in.iter().any(|voted| voted == group);
             let what = match remains::of(status, &member.node, leaves).as_str() {
-                "" => format!("{what} left at {node}"),
-                remains => format!("{what} left at {node}: {remains}"),
+                "" => format!("{what} left on {node}"),
+                remains => format!("{what} left on {node}: {remains}"),
             };
             Progress::Going { done: all.saturating_sub(left), of: all, what }
         }
@@ -131,38 +132,46 @@ fn foreseen(node: &str, moves: &Rebalance, status: &Status) -> String {
     let leads: Vec<&str> =
         moves.leads.iter().filter(|lead| lead.from.as_deref() == Some(node)).map(|lead| lead.to.as_str()).collect();
     let mut lines = vec![match (leads.as_slice(), is_led("system")) {
-        ([], false) => format!("{node} leads nothing."),
-        ([], true) => format!("{node} hands over the lead of the system group."),
-        (heirs, _) => format!("{node} hands {} to {}, at once.", counted(heirs.len() as u64, "lead"), names(heirs)),
+        ([], false) => format!("{node} is not the leader of any group."),
+        ([], true) => format!("{node} will transfer the leadership of the system group."),
+        (heirs, _) => format!(
+            "{node} will transfer {} to {} immediately.",
+            counted(heirs.len() as u64, "leadership"),
+            names(heirs)
+        ),
     }];
     let leaving: Vec<&Move> = moves.moves.iter().filter(|one| one.from.iter().any(|from| from == node)).collect();
     let takers: Vec<&str> = leaving.iter().flat_map(|one| new_in(one)).collect();
     if !takers.is_empty() {
         let moved = replicas(takers.len(), ["moves", "move"]);
-        lines.push(format!("{moved} from it to {}, one after the other{}.", names(&takers), size(&leaving)));
+        lines.push(format!("{moved} from it to {}, one at a time{}.", names(&takers), size(&leaving)));
     }
     match kept(node, moves).len() {
         0 => {}
         kept => lines.push(format!(
-            "{} at {node}, because no other node can take what it has: each has a replica already. Add a node to move them \
-             (`sojourn cluster add-node`).",
+            "{} on {node}, because every other eligible node already has a replica of the same group. To move them, \
+             add a node (`sojourn cluster add-node`).",
             replicas(kept, ["stays", "stay"])
         )),
     }
     if moves.paused && !takers.is_empty() {
-        lines.push("Rebalancing is paused: replicas wait for `sojourn cluster rebalance --resume`.".to_owned());
+        lines.push(
+            "Rebalancing is paused: replicas will not move until you run `sojourn cluster rebalance --resume`."
+                .to_owned(),
+        );
     }
     let down: Vec<&str> =
         status.members.iter().filter(|member| member.state == "down").map(|member| member.node.as_str()).collect();
     if takers.iter().any(|taker| down.contains(taker)) {
-        lines.push(format!("What moves to a node that does not answer waits for it: {}.", names(&down)));
+        lines.push(format!("Moves to an unreachable node wait until it is back: {}.", names(&down)));
     }
-    lines.extend(moves.spare_nodes.map(|spare| spare_line(spare, "after it")));
+    lines.extend(moves.spare_nodes.map(|spare| spare_line(spare, "after the drain")));
     lines.extend(to_spread(node, moves, status));
     let has_leaders = status.groups.iter().all(|group| group.leader.is_some() || group.group == "system");
     lines.push(match has_leaders {
-        true => "Sessions can be used all the time.".to_owned(),
-        false => "Some shards have no leader, and their sessions cannot be used: `sojourn doctor` says what to start."
+        true => "Sessions remain available throughout.".to_owned(),
+        false => "Some shards have no leader, so their sessions are unavailable: `sojourn doctor` shows which nodes \
+                  to start."
             .to_owned(),
     });
     lines.join("\n") + "\n"
@@ -174,8 +183,8 @@ fn to_spread(node: &str, moves: &Rebalance, status: &Status) -> Option<String> {
     let stay = status.members.iter().filter(|member| !member.draining && member.node != node).count();
     (shared > stay && kept(node, moves).is_empty()).then(|| {
         format!(
-            "{shared} shards share the sessions. If {node} does not come back, let as many share them afterwards as a third of the \
-             nodes has threads: `sojourn cluster spread --over NUMBER`."
+            "The sessions are spread over {shared} shards. If {node} is leaving permanently, run `sojourn cluster \
+             spread --over NUMBER` afterwards, with one third of the remaining nodes' total threads as NUMBER."
         )
     })
 }
@@ -184,12 +193,12 @@ fn to_spread(node: &str, moves: &Rebalance, status: &Status) -> Option<String> {
 fn foreseen_without(name: &str, moves: &Rebalance) -> String {
     let taken: Vec<&Move> = moves.moves.iter().filter(|one| new_in(one).next().is_some()).collect();
     let takers: Vec<&str> = taken.iter().flat_map(|one| new_in(one)).collect();
-    let mut lines = vec![format!("{name} can never come back with the data that it has.")];
+    let mut lines = vec![format!("{name} can never rejoin with its current data.")];
     if !takers.is_empty() {
         let made = replicas(takers.len(), ["is", "are"]);
-        lines.push(format!("{made} made at {}, one after the other{}.", names(&takers), size(&taken)));
+        lines.push(format!("{made} created on {}, one at a time{}.", names(&takers), size(&taken)));
     }
-    lines.extend(moves.spare_nodes.map(|spare| spare_line(spare, "without it")));
+    lines.extend(moves.spare_nodes.map(|spare| spare_line(spare, "after the removal")));
     lines.join("\n") + "\n"
 }
 
@@ -206,9 +215,12 @@ fn size(moves: &[&Move]) -> String {
 
 fn spare_line(spare: u64, when: &str) -> String {
     match spare {
-        0 => format!("No node may fail {when}: some sessions could not be used until it is back."),
-        1 => format!("One node may fail at any time {when}."),
-        spare => format!("{spare} nodes may fail at the same time {when}."),
+        0 => format!(
+            "The region tolerates no node failure {when}: some sessions would be unavailable until the failed node is \
+             back."
+        ),
+        1 => format!("The region tolerates one node failure {when}."),
+        spare => format!("The region tolerates {spare} simultaneous node failures {when}."),
     }
 }
 

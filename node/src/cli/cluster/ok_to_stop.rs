@@ -47,7 +47,7 @@ pub async fn run(client: &Client, OkToStopArgs { wait, then }: OkToStopArgs) -> 
             return Ok(());
         };
         if !wait {
-            bail!("{node} is needed: {need}. `--wait` waits until it is not");
+            bail!("{node} is needed: {need}. Use `--wait` to wait until it can be stopped");
         }
         if said.as_ref() != Some(&need) {
             output::print(&format!("Waiting: {need}.\n"))?;
@@ -73,7 +73,7 @@ fn need_of_region(status: &Status) -> Option<String> {
         let missing: Vec<&str> = voters().filter(is_missing).map(|replica| &*replica.node).collect();
         let votes = voters().any(|replica| replica.node == status.answered_by);
         (votes && is_decisive(voters().count(), missing.len())).then(|| {
-            format!("{} has no majority without it, until {} is back", group_label(&group.group), missing.join(" or "))
+            format!("{} would lose quorum without it until {} is back", group_label(&group.group), missing.join(" or "))
         })
     })
 }
@@ -87,13 +87,13 @@ fn need_of_world(status: &Status, world: &Regions, now: Option<u64>) -> Option<S
     let missing: Vec<&str> = missing.map(|voter| &*voter.region).collect();
     if is_decisive(voters.len(), missing.len()) {
         return Some(format!(
-            "the regions have no majority without it, until the voter of {} is back",
+            "the control group would lose quorum without it until the voter of {} is back",
             missing.join(" or ")
         ));
     }
     let in_round = now.filter(|_| voters.len() > 2)? % (TURN_SECONDS * voters.len() as u64);
     let has_turn = in_round / TURN_SECONDS == place as u64 && in_round % TURN_SECONDS < GOING_SECONDS;
-    (!has_turn).then(|| "it votes for its region, and the voters of all regions take turns".to_owned())
+    (!has_turn).then(|| "it is a control group voter, and voters stop one region at a time".to_owned())
 }
 
 #[cfg(test)]

@@ -7,12 +7,12 @@ use sojourn_admin::api::{Group, Replica, Status};
 pub(super) fn lines(status: &Status) -> String {
     let drained = status.members.iter().filter(|member| member.draining);
     let remains = drained.map(|member| (&member.node, of(status, &member.node, |_| true)));
-    let line = |(node, remains): (&String, String)| format!("{node} is being drained and still has {remains}\n");
+    let line = |(node, remains): (&String, String)| format!("{node} is draining and still has {remains}\n");
     remains.filter(|(_, remains)| !remains.is_empty()).map(line).collect()
 }
 
 /// The groups in which a node still has a vote, of those that count, each with what it waits for:
-/// `shard 1 (na-0 is copying it); shard 3, shard 4 (it waits for its turn)`. Empty if there are none.
+/// `shard 1 (copying to na-0); shard 3, shard 4 (queued)`. Empty if there are none.
 pub(super) fn of(status: &Status, node: &str, counts: impl Fn(&str) -> bool) -> String {
     let has = |group: &&Group| group.replicas.iter().any(|replica| replica.votes && replica.node == node);
     let mut by_reason: Vec<(String, Vec<String>)> = Vec::new();
@@ -34,11 +34,11 @@ fn reason(status: &Status, group: &Group) -> String {
     let is_taker = |replica: &&Replica| group.group != "system" && !replica.votes && stays(&replica.node);
     let can_take = |node: &str| stays(node) && !group.replicas.iter().any(|one| one.votes && one.node == node);
     match group.replicas.iter().find(is_taker) {
-        _ if group.leader.is_none() => "nobody leads it".to_owned(),
-        Some(Replica { node, silent_ms: Some(..=SILENT_MS_MAX), .. }) => format!("{node} is copying it"),
-        Some(Replica { node, .. }) => format!("{node} takes it, but does not answer"),
-        None if group.changing => "its voters are changing".to_owned(),
-        None if status.members.iter().any(|member| can_take(&member.node)) => "it waits for its turn".to_owned(),
+        _ if group.leader.is_none() => "no leader".to_owned(),
+        Some(Replica { node, silent_ms: Some(..=SILENT_MS_MAX), .. }) => format!("copying to {node}"),
+        Some(Replica { node, .. }) => format!("target {node} is unreachable"),
+        None if group.changing => "membership change in progress".to_owned(),
+        None if status.members.iter().any(|member| can_take(&member.node)) => "queued".to_owned(),
         None => "no other node can take it".to_owned(),
     }
 }
@@ -61,16 +61,17 @@ mod tests {
     #[test]
     fn each_replica_that_is_left_says_what_it_waits_for() {
         let mut status = region();
-        let all = "system, shard 0, shard 1 (it waits for its turn)";
-        assert_eq!(lines(&status), format!("na-2 is being drained and still has {all}\n"));
+        let all = "system, shard 0, shard 1 (queued)";
+        assert_eq!(lines(&status), format!("na-2 is draining and still has {all}\n"));
         let coming = Replica { node: "na-3".to_owned(), votes: false, ..status.groups[1].replicas[0].clone() };
         status.groups[1].replicas.push(coming.clone());
         status.groups[2].replicas.push(Replica { silent_ms: None, ..coming });
         status.groups[0].changing = true;
-        let each = "system (its voters are changing); shard 0 (na-3 is copying it); shard 1 (na-3 takes it, but does not answer)";
+        let each = "system (membership change in progress); shard 0 (copying to na-3); shard 1 (target na-3 is \
+                    unreachable)";
         assert_eq!(of(&status, "na-2", |_| true), each);
         status.groups[1].leader = None;
-        assert_eq!(of(&status, "na-2", |group| group == "0"), "shard 0 (nobody leads it)");
+        assert_eq!(of(&status, "na-2", |group| group == "0"), "shard 0 (no leader)");
     }
 
     #[test]

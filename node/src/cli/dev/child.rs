@@ -23,7 +23,7 @@ pub fn start(plan: &Plan, node: &PlannedNode) -> anyhow::Result<Child> {
     let path = plan.log_file(node);
     let log = fs::OpenOptions::new().create(true).append(true).open(&path);
     let log = log.with_context(|| format!("cannot write {}", path.display()))?;
-    let program = std::env::current_exe().context("cannot find this program's file")?;
+    let program = std::env::current_exe().context("cannot find the path of this executable")?;
     Command::new(program)
         .args(["serve", "--parent", &std::process::id().to_string(), "--clock"])
         .arg(plan.clock_file(node))
@@ -84,11 +84,11 @@ pub fn set_clock(path: &Path, ahead_ms: i64) -> io::Result<()> {
 pub fn ending(status: ExitStatus) -> String {
     use std::os::unix::process::ExitStatusExt;
     match (status.code(), status.signal()) {
-        (Some(0), _) => "ended by itself".to_owned(),
+        (Some(0), _) => "exited normally".to_owned(),
         (Some(code), _) => format!("failed with exit code {code}"),
         (None, Some(9)) => "was killed".to_owned(),
-        (None, Some(signal)) => format!("was ended by signal {signal}"),
-        (None, None) => "ended".to_owned(),
+        (None, Some(signal)) => format!("was terminated by signal {signal}"),
+        (None, None) => "exited".to_owned(),
     }
 }
 

@@ -94,7 +94,9 @@ async fn converse(stream: tokio::net::UnixStream, asked: mpsc::Sender<Asked>) {
     }
     let reply = match serde_json::from_str(&line) {
         Ok(request) => ask_world(request, &asked).await,
-        Err(error) => vec![Err(format!("a request of another version: {error}"))],
+        Err(error) => {
+            vec![Err(format!("cannot parse the request, which may come from another version of sojourn: {error}"))]
+        }
     };
     if let Ok(mut bytes) = serde_json::to_vec(&reply) {
         bytes.push(b'\n');
@@ -107,7 +109,7 @@ async fn ask_world(request: Request, asked: &mpsc::Sender<Asked>) -> Vec<Reply> 
     let (sender, reply) = oneshot::channel();
     // Then the sender is dropped.
     let _ending = asked.send((request, sender)).await;
-    reply.await.unwrap_or_else(|_| vec![Err("the world is ending".to_owned())])
+    reply.await.unwrap_or_else(|_| vec![Err("the cluster is shutting down".to_owned())])
 }
 
 /// Sends a request to the world that runs in `data_dir`, and prints what it answers.
@@ -118,18 +120,18 @@ pub fn ask(data_dir: &Path, request: &Request) -> anyhow::Result<()> {
     let stream = match UnixStream::connect(control_socket(data_dir)) {
         Ok(stream) => stream,
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => bail!(
-            "no world runs in {}: start one there with `sojourn dev`, or say which with --data-dir",
+            "no development cluster is running in {}: start one with `sojourn dev`, or select another with --data-dir",
             data_dir.display()
         ),
-        Err(error) => return Err(error).context("cannot reach the running world"),
+        Err(error) => return Err(error).context("cannot connect to the development cluster"),
     };
     let mut bytes = serde_json::to_vec(request)?;
     bytes.push(b'\n');
     (&stream).write_all(&bytes)?;
     let mut line = String::new();
     BufReader::new(stream).read_line(&mut line)?;
-    let replies: Vec<Reply> =
-        serde_json::from_str(&line).context("the world gave no answer that this build understands")?;
+    let replies: Vec<Reply> = serde_json::from_str(&line)
+        .context("cannot parse the reply of the development cluster, which may run another version of sojourn")?;
     replies.iter().flatten().try_for_each(|text| output::print(&format!("{}\n", text.trim_end_matches('\n'))))?;
     let refused: Vec<String> = replies.into_iter().filter_map(Result::err).collect();
     ensure!(refused.is_empty(), refused.join("\n"));

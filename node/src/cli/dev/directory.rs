@@ -41,14 +41,14 @@ impl DataDir {
     /// # Errors
     /// It cannot be made, or another world runs in it.
     pub fn take(path: &Path) -> anyhow::Result<Self> {
-        fs::create_dir_all(path).with_context(|| format!("cannot make the directory {}", path.display()))?;
+        fs::create_dir_all(path).with_context(|| format!("cannot create directory {}", path.display()))?;
         let path = fs::canonicalize(path)?;
         let lock = fs::File::create(path.join("lock"))?;
         match rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Self { path, _lock: lock }),
             Err(rustix::io::Errno::WOULDBLOCK) => bail!(
-                "a world runs in {} already: end it with Ctrl-C where it was started, or choose another --data-dir and \
-                 --base-port",
+                "a development cluster is already running in {}: stop it with Ctrl-C in its terminal, or choose \
+                 another --data-dir and --base-port",
                 path.display()
             ),
             Err(error) => Err(io::Error::from(error).into()),
@@ -69,7 +69,7 @@ impl DataDir {
         match fs::read(&record) {
             Ok(bytes) => Ok(Some(
                 serde_json::from_slice(&bytes)
-                    .with_context(|| format!("{} is damaged: start with --fresh", record.display()))?,
+                    .with_context(|| format!("{} is corrupt: start with --fresh", record.display()))?,
             )),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error).with_context(|| format!("cannot read {}", record.display())),
@@ -115,8 +115,8 @@ pub fn check_same(founded: &Founded, asked: &Founded, data_dir: &Path) -> anyhow
     let Founded { world: _, regions, base_port, nodes } = founded;
     ensure!(
         (regions, base_port, nodes) == (&asked.regions, &asked.base_port, &asked.nodes),
-        "the world in {} was founded with --regions {} --nodes {nodes} --base-port {base_port}: start it so, start \
-         with --fresh to throw it away, or choose another --data-dir",
+        "the cluster in {} was created with --regions {} --nodes {nodes} --base-port {base_port}: use the same \
+         options, pass --fresh to delete its data, or choose another --data-dir",
         data_dir.display(),
         regions.join(","),
     );
@@ -136,7 +136,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let first = DataDir::take(directory.path()).expect("free");
         let error = DataDir::take(directory.path()).map(drop).expect_err("taken").to_string();
-        assert!(error.contains("runs in") && error.contains("--data-dir"), "{error}");
+        assert!(error.contains("already running in") && error.contains("--data-dir"), "{error}");
         drop(first);
         assert!(DataDir::take(directory.path()).is_ok());
     }

@@ -108,17 +108,21 @@ fn start(args: &DevArgs) -> anyhow::Result<()> {
 fn check_regions(names: &[String]) -> anyhow::Result<()> {
     for (at, name) in names.iter().enumerate() {
         let letters = name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
-        ensure!(!name.is_empty() && letters, "--regions {name}: use small letters and digits for a region's name");
-        ensure!(!names[..at].contains(name), "--regions names {name} twice");
+        ensure!(
+            !name.is_empty() && letters,
+            "--regions {name}: a region name may contain only lowercase letters and digits"
+        );
+        ensure!(!names[..at].contains(name), "--regions lists {name} twice");
     }
     Ok(())
 }
 
 fn planned(founded: &Founded, data_dir: &DataDir) -> anyhow::Result<Plan> {
     let Founded { world, regions, base_port, nodes } = founded;
-    let world = u128::from_str_radix(world, 16).context("the world's number is damaged: start with --fresh")?;
-    Plan::new(data_dir.path(), world, regions, *base_port, *nodes)
-        .with_context(|| format!("--base-port {base_port} leaves no room for {nodes} nodes below port 65536"))
+    let world = u128::from_str_radix(world, 16).context("the stored cluster id is corrupt: start with --fresh")?;
+    Plan::new(data_dir.path(), world, regions, *base_port, *nodes).with_context(|| {
+        format!("--base-port {base_port} is too high: the ports of the nodes (--nodes {nodes}) would exceed 65535")
+    })
 }
 
 fn fresh_world() -> anyhow::Result<String> {

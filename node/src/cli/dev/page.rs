@@ -43,26 +43,28 @@ pub fn welcome(plan: &Plan, nodes: &[NodeLine], program: &str, took: Duration) -
     let count = plan.nodes.len();
     let seconds = took.as_secs_f64();
     format!(
-        "{what} ready: {count} node{s}, after {seconds:.1} s. Data and logs are in {data_dir}\n\n\
+        "{what} ready: {count} node{s}, after {seconds:.1} s. Data and logs are in {data_dir}\n\
+         \n\
          {nodes}\n\
-         Keep sessions in it\n\
+         Store a session\n\
          \x20 REDIS_URL=redis://127.0.0.1:{resp}\n\
          \x20 redis-cli -p {resp} SET sess:1 '{{\"user\":7}}' EX 3600\n\
-         \x20 redis-cli -p {resp} GET sess:1\n\n\
-         Look at it\n\
+         \x20 redis-cli -p {resp} GET sess:1\n\
+         \n\
+         Inspect the cluster\n\
          \x20 {program} namespace create shop --idle-timeout 30m{node}\n\
          \x20 {program} session list{node}\n\
          \x20 {program} cluster status{node}\n\
-         \x20 curl http://127.0.0.1:{http}/\n\n\
-         Kill a node, see what is wrong, and start it; freeze it, and let it go on\n\
+         \x20 curl http://127.0.0.1:{http}/\n\
+         \n\
+         Kill a node, diagnose the failure and restart it; then pause and resume it\n\
          \x20 {program} dev kill {last}{at}\n\
          \x20 {program} doctor{node}\n\
          \x20 {program} dev start {last}{at}\n\
          \x20 {program} dev stop {last}{at}\n\
          \x20 {program} dev cont {last}{at}\n\
          {wan}\n\
-         {path}\
-         Ctrl-C ends all of it.\n",
+         {path}Ctrl-C stops all nodes.\n",
         what = what(plan),
         path = path(program),
         s = if count == 1 { "" } else { "s" },
@@ -76,7 +78,7 @@ fn path(program: &str) -> String {
     let directory = Path::new(program).parent().filter(|directory| *directory != Path::new(""));
     let Some(directory) = directory.and_then(|directory| absolute(directory).ok()) else { return String::new() };
     format!(
-        "To call it `sojourn`, as the doctor and the manual do\n  export PATH={}:\"$PATH\"\n\n",
+        "To run it as `sojourn`, as the manual and suggested fixes do\n  export PATH={}:\"$PATH\"\n\n",
         word(&directory.to_string_lossy())
     )
 }
@@ -84,7 +86,7 @@ fn path(program: &str) -> String {
 /// The message if the regions did not find each other in time.
 pub fn unmet(plan: &Plan, program: &str) -> String {
     let node = plan.nodes.first().map(|node| node_flag(node.ports.http)).unwrap_or_default();
-    format!("the regions have not all met yet, so none is written for while it is lost: {program} region status{node}")
+    format!("not all regions have connected yet, so failover is unavailable; check with: {program} region status{node}")
 }
 
 /// The flag that makes a command use this node; empty if it is the default.
@@ -103,28 +105,23 @@ fn ways(plan: &Plan, program: &str, at: &str) -> String {
     };
     let (one, other) = (&first.name, &second.name);
     let (who, elsewhere) = match rest.is_empty() {
-        true => (
-            "Of two regions, a person says that the other one takes over".to_owned(),
-            format!("failover {one} --force"),
-        ),
-        false => (
-            format!("In a quarter of a minute others write the sessions of {one}; Ctrl-C ends the look"),
-            "status --watch".to_owned(),
-        ),
+        true => ("With two regions, failover is manual".to_owned(), format!("failover {one} --force")),
+        false => (format!("{one} fails over in about 15 seconds; Ctrl-C stops watching"), "status --watch".to_owned()),
     };
     format!(
-        "\nDelay a link, cut it, and heal it\n\
+        "\nAdd latency to a link, partition it and heal it\n\
          \x20 {program} dev wan set {one}-{other} --delay 80ms{at}\n\
          \x20 {program} dev wan cut {one}-{other}{at}\n\
-         \x20 {program} dev wan heal{at}\n\n\
-         Lose a region\n\
+         \x20 {program} dev wan heal{at}\n\
+         \n\
+         Simulate a region outage\n\
          \x20 redis-cli -p {here} SET sess:1 '{{\"user\":7}}' EX 3600\n\
          \x20 redis-cli -p {there} GET sess:1\n\
          \x20 {program} dev kill {one}{at}\n\
          {who}\n\
          \x20 {program} region {elsewhere} --node 127.0.0.1:{there_http}\n\
          \x20 redis-cli -p {there} SET sess:1 '{{\"user\":8}}' EX 3600\n\
-         Get it back, see what became of its last writes, and let it write again\n\
+         Restart the region, check how its last writes were reconciled, and fail back\n\
          \x20 {program} dev start {one}{at}\n\
          \x20 {program} region status --node 127.0.0.1:{there_http}\n\
          \x20 {program} region failback {one} --node 127.0.0.1:{there_http}\n"

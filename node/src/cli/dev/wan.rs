@@ -25,7 +25,7 @@ impl FromStr for PairName {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let names = text.split_once('-').filter(|(from, to)| !from.is_empty() && !to.is_empty());
-        let (from, to) = names.ok_or("name two regions, such as na-eu")?;
+        let (from, to) = names.ok_or("expected two regions, such as na-eu")?;
         Ok(Self { from: from.to_owned(), to: to.to_owned() })
     }
 }
@@ -47,7 +47,7 @@ impl FromStr for PairDelay {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (pair, delay) = text.split_once('=').ok_or("say two regions and a delay, such as na-eu=80ms")?;
+        let (pair, delay) = text.split_once('=').ok_or("expected two regions and a delay, such as na-eu=80ms")?;
         Ok(Self { pair: pair.parse()?, delay_ms: duration(delay)? })
     }
 }
@@ -58,7 +58,7 @@ pub fn duration(text: &str) -> Result<u64, String> {
 }
 
 fn size(text: &str) -> Result<u64, String> {
-    parse_size(text).ok_or_else(|| "give bytes a second such as 10MiB, or 0 for no limit".to_owned())
+    parse_size(text).ok_or_else(|| "give bytes per second, such as 10MiB, or 0 for no limit".to_owned())
 }
 
 /// What the running world is asked about its links.
@@ -151,7 +151,7 @@ impl From<Report> for LinkLine {
 
 /// The output of `dev wan show`.
 pub fn links(lines: &[LinkLine]) -> String {
-    let columns = ["FROM", "TO", ">DELAY", ">JITTER", ">LIMIT", "STATE", ">CONNECTIONS", ">CARRIED"];
+    let columns = ["FROM", "TO", ">DELAY", ">JITTER", ">LIMIT", "STATE", ">CONNECTIONS", ">TRANSFERRED"];
     let rows = lines.iter().map(|line| {
         vec![
             line.from.clone(),
@@ -176,7 +176,7 @@ pub fn check(delays: &[PairDelay], regions: &[String]) -> anyhow::Result<()> {
     let mut known: Vec<Pair> = Vec::new();
     for PairDelay { pair, .. } in delays {
         let found = wan.pair(&pair.from, &pair.to).with_context(|| format!("--wan-delay {pair}=..."))?;
-        ensure!(!known.contains(&found), "--wan-delay names {pair} twice: its delay is that of each way");
+        ensure!(!known.contains(&found), "--wan-delay lists {pair} twice: one entry sets the delay in both directions");
         known.extend([found, found.back()]);
     }
     Ok(())
@@ -199,7 +199,8 @@ pub async fn open(plan: &Plan, delays: &[PairDelay]) -> anyhow::Result<Option<Wa
     }
     for region in &plan.regions {
         wan.place(&region.name, plan.ports_of(region))?;
-        let port = plan.proxy_port(region).context("no port is left for the ways between regions")?;
+        let port =
+            plan.proxy_port(region).context("no port is left for the proxy between regions: lower --base-port")?;
         let listener = TcpListener::bind(("127.0.0.1", port)).await;
         let listener = listener.with_context(|| format!("cannot listen on port {port}"))?;
         let (wan, name) = (wan.clone(), region.name.clone());
@@ -213,7 +214,7 @@ pub async fn open(plan: &Plan, delays: &[PairDelay]) -> anyhow::Result<Option<Wa
 /// # Errors
 /// It names no link of this world.
 pub fn act(wan: Option<&Wan>, ask: &Ask) -> anyhow::Result<String> {
-    let wan = wan.context("this world has one region: start it with --regions na,eu,apac")?;
+    let wan = wan.context("this cluster has only one region: start it with --regions na,eu,apac")?;
     let pair_of = |PairName { from, to }: &PairName| wan.pair(from, to);
     let ways = |pair: Pair, one_way: bool| if one_way { vec![pair] } else { vec![pair, pair.back()] };
     let said = match ask {
@@ -240,25 +241,25 @@ pub fn act(wan: Option<&Wan>, ask: &Ask) -> anyhow::Result<String> {
         }
         Ask::Cut { pair, one_way } => {
             ways(pair_of(pair)?, *one_way).into_iter().for_each(|way| wan.change(way, |link| link.cut = true));
-            format!("{} is cut until: sojourn dev wan heal {pair}", shown(pair, *one_way))
+            format!("{} is partitioned; to heal it: sojourn dev wan heal {pair}", shown(pair, *one_way))
         }
         Ask::Heal { pair, fully } => {
             let healed = pair.as_ref().map(pair_of).transpose()?.map_or_else(|| wan.pairs(), |pair| ways(pair, false));
             let heal = |link: &mut Link| *link = if *fully { Link::default() } else { Link { cut: false, ..*link } };
             healed.into_iter().for_each(|way| wan.change(way, heal));
-            let wounds = if *fully { "cut, delayed or limited" } else { "cut" };
-            pair.as_ref().map_or_else(|| format!("nothing is {wounds}"), |pair| format!("{pair} is not {wounds}"))
+            let wounds = if *fully { "partitioned, delayed or limited" } else { "partitioned" };
+            pair.as_ref().map_or_else(|| format!("no link is {wounds}"), |pair| format!("{pair} is not {wounds}"))
         }
         Ask::Drop { pair } => {
             wan.break_connections(pair_of(pair)?);
-            format!("the connections between {} and {} are broken; nodes open others", pair.from, pair.to)
+            format!("the connections between {} and {} were dropped; the nodes will reconnect", pair.from, pair.to)
         }
     };
     Ok(said)
 }
 
 fn shown(pair: &PairName, one_way: bool) -> String {
-    if one_way { format!("the way from {} to {}", pair.from, pair.to) } else { pair.to_string() }
+    if one_way { format!("the link from {} to {}", pair.from, pair.to) } else { pair.to_string() }
 }
 
 #[cfg(test)]
@@ -288,7 +289,7 @@ mod tests {
         let regions = ["na", "eu"].map(str::to_owned);
         check(std::slice::from_ref(&delay), &regions).expect("both are there");
         let unknown = check(&["na-apac=1ms".parse().expect("read")], &regions).expect_err("unknown");
-        assert!(format!("{unknown:#}").contains("no region apac in this world: it has na, eu"), "{unknown:#}");
+        assert!(format!("{unknown:#}").contains("no region apac in this cluster: it has na, eu"), "{unknown:#}");
         let twice = check(&[delay, "eu-na=1ms".parse().expect("read")], &regions).expect_err("twice").to_string();
         assert!(twice.contains("eu-na twice"), "{twice}");
     }
@@ -331,7 +332,7 @@ mod tests {
         assert!(wan.report().iter().all(|report| !report.link.cut));
         assert_eq!(line(&wan, "na", "eu").delay_ms, 1_000);
         let healed = act(Some(&wan), &Ask::Heal { pair: None, fully: true }).expect("done");
-        assert_eq!(healed, "nothing is cut, delayed or limited");
+        assert_eq!(healed, "no link is partitioned, delayed or limited");
         assert!(wan.report().iter().all(|report| report.link == Link::default()));
     }
 
@@ -340,7 +341,7 @@ mod tests {
         let refused = |wan: Option<&Wan>, ask: &Ask| act(wan, ask).expect_err("refused").to_string();
         let unknown = refused(Some(&world()), &Ask::Cut { pair: pair("na-mars"), one_way: false });
         assert!(unknown.contains("no region mars") && unknown.contains("na, eu, apac"), "{unknown}");
-        assert!(refused(Some(&world()), &Ask::Drop { pair: pair("na-na") }).contains("name two"));
+        assert!(refused(Some(&world()), &Ask::Drop { pair: pair("na-na") }).contains("two different regions"));
         assert!(refused(None, &Ask::Show { output: Format::Table }).contains("one region"));
     }
 }

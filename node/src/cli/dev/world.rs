@@ -133,7 +133,7 @@ pub async fn run(plan: Plan, wan: Option<Wan>, restart_after: Option<Duration>) 
             _ = hang_up.recv() => break,
         }
     }
-    output::print("\nEnding the nodes; once more Ctrl-C kills them.\n")?;
+    output::print("\nStopping the nodes; press Ctrl-C again to kill them.\n")?;
     world
         .end(async move {
             tokio::select! {
@@ -222,9 +222,9 @@ impl World {
         let next = match self.restart_after {
             Some(pause) => {
                 self.restarts.push(tokio::time::sleep(pause).map(move |()| index).boxed());
-                format!("starts again in {} s", pause.as_secs())
+                format!("restarting in {} s", pause.as_secs())
             }
-            None => format!("stays down until: sojourn dev start {name}{}", page::at(&self.plan.data_dir)),
+            None => format!("to restart it: sojourn dev start {name}{}", page::at(&self.plan.data_dir)),
         };
         self.tell(&format!("{name} (process {pid}) {ended}; {next}"))
     }
@@ -233,7 +233,7 @@ impl World {
         if self.nodes[index].pid.is_some() {
             return Ok(());
         }
-        self.tell(&format!("{} starts again", self.nodes[index].planned.name))?;
+        self.tell(&format!("restarting {}", self.nodes[index].planned.name))?;
         self.start(index)
     }
 
@@ -272,7 +272,7 @@ impl World {
         let meant: Vec<usize> = (0..nodes.len()).filter(is_meant).collect();
         if meant.is_empty() {
             let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
-            return Ok(vec![now(Err(format!("no node {name} in this world: it has {}", names.join(", "))))]);
+            return Ok(vec![now(Err(format!("no node {name} in this cluster: it has {}", names.join(", "))))]);
         }
         meant.into_iter().map(|index| act(self, index)).collect()
     }
@@ -282,7 +282,10 @@ impl World {
         let Some(pid) = node.pid else { return is_down(node) };
         child::signal(pid, Signal::KILL);
         let name = node.planned.name.clone();
-        Ok(node.settled().map(move |_| Ok(format!("{name} is down until: sojourn dev start {name}{at}"))).boxed())
+        Ok(node
+            .settled()
+            .map(move |_| Ok(format!("{name} is down; to restart it: sojourn dev start {name}{at}")))
+            .boxed())
     }
 
     fn freeze(&mut self, index: usize) -> Acted {
@@ -294,7 +297,7 @@ impl World {
         child::signal(pid, Signal::STOP);
         let name = &self.plan.nodes[index].name;
         self.tell(&format!("{name} is frozen"))?;
-        Ok(now(Ok(format!("{name} is frozen until: sojourn dev cont {name}{at}"))))
+        Ok(now(Ok(format!("{name} is frozen; to resume it: sojourn dev cont {name}{at}"))))
     }
 
     fn thaw(&mut self, index: usize) -> Acted {
@@ -304,7 +307,7 @@ impl World {
             node.state = if was_ready { State::Ready } else { State::Starting };
         }
         child::signal(pid, Signal::CONT);
-        self.done(format!("{} goes on", self.plan.nodes[index].name))
+        self.done(format!("{} resumed", self.plan.nodes[index].name))
     }
 
     fn start_again(&mut self, index: usize) -> Acted {
@@ -312,8 +315,8 @@ impl World {
         let (name, http, log_file) = (planned.name.clone(), planned.ports.http, self.plan.log_file(planned));
         match (state, pid) {
             (State::Frozen { .. }, _) => return self.thaw(index),
-            (_, Some(pid)) => return Ok(now(Err(format!("{name} runs already, as process {pid}")))),
-            (_, None) => self.tell(&format!("{name} starts, as asked"))?,
+            (_, Some(pid)) => return Ok(now(Err(format!("{name} is already running as process {pid}")))),
+            (_, None) => self.tell(&format!("starting {name} on request"))?,
         }
         self.start(index)?;
         let shown = page::shown(&log_file);
@@ -323,9 +326,9 @@ impl World {
                 Err(format!("{name} {ended}; its log {shown} ends with:\n{}", child::last_words(&log_file, LAST_WORDS)))
             }
             Ok(_) => Ok(format!("{name} was started; its log is {shown}")),
-            Err(_) => Ok(format!(
-                "{name} runs but is not ready yet; `curl http://127.0.0.1:{http}/readyz` says what is missing"
-            )),
+            Err(_) => {
+                Ok(format!("{name} is running but not ready yet; `curl http://127.0.0.1:{http}/readyz` shows why"))
+            }
         });
         Ok(said.boxed())
     }
@@ -338,8 +341,8 @@ impl World {
         }
         let (off, side) = (about(ahead_ms.unsigned_abs()), if ahead_ms > 0 { "ahead" } else { "behind" });
         self.done(match ahead_ms {
-            0 => format!("the clock of {name} is right"),
-            _ => format!("the clock of {name} is {off} {side} until: sojourn dev clock {name}{at}"),
+            0 => format!("the clock of {name} is reset"),
+            _ => format!("the clock of {name} is {off} {side}; to reset it: sojourn dev clock {name}{at}"),
         })
     }
 

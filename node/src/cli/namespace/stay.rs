@@ -20,16 +20,20 @@ pub fn wanted(settings: &BTreeMap<String, String>) -> Option<bool> {
 pub fn tightening(name: &str, areas: &Areas) -> Option<String> {
     areas.others.is_empty().then(|| {
         let lone = lone_areas(&areas.areas);
-        format!("Sessions of {name} will be kept only in the area of their home region, and erased elsewhere.\n{lone}")
+        format!(
+            "Sessions of {name} will be stored only in the area of their home region, and erased elsewhere.\n{lone}"
+        )
     })
 }
 
 /// What it means that they no longer do, in a namespace with this `ack`.
 pub fn loosening(name: &str, ack: Option<&String>) -> String {
-    let mut text = format!("Sessions of {name} will be copied to all regions, in every area.\n");
+    let mut text = format!("Sessions of {name} will be replicated to all regions, in every area.\n");
     if let Some(ack) = ack.filter(|ack| !["local", "0"].contains(&ack.as_str())) {
-        text +=
-            &format!("It has ack = {ack}: writes that wait for other regions fail until the copies are complete.\n");
+        text += &format!(
+            "The namespace has ack = {ack}: writes that wait for other regions will fail until the resync is \
+             complete.\n"
+        );
     }
     text
 }
@@ -38,9 +42,12 @@ pub fn loosening(name: &str, ack: Option<&String>) -> String {
 pub async fn wait(client: &Client, wait: WaitArgs, name: &str, stays: bool) -> anyhow::Result<()> {
     let done = match stays {
         true => {
-            format!("Sessions of {name} stay in their area: their contents are gone from memory and disks elsewhere.")
+            format!(
+                "Sessions of {name} are pinned to their area: their contents have been erased from memory and disk \
+                 elsewhere."
+            )
         }
-        false => format!("Every region has all sessions of {name}."),
+        false => format!("Every region now stores all sessions of {name}."),
     };
     wait.run(client, |status: &Regions| status.staying.iter().any(|staying| staying == name) == stays, &done).await
 }
@@ -53,8 +60,8 @@ mod tests {
     #[test]
     fn an_area_of_one_region_and_writes_that_will_fail_are_said_before() {
         let text = tightening("blog", &Areas::of(&staying().state.expect("a world"))).expect("all are in areas");
-        assert!(text.contains("The area americas has only na") && !text.contains("europe"), "{text}");
+        assert!(text.contains("Area americas has only na") && !text.contains("europe"), "{text}");
         let with = |ack: &str| loosening("shop", Some(&ack.to_owned()));
-        assert!(with("geo").contains("fail until the copies are complete") && !with("local").contains("fail"));
+        assert!(with("geo").contains("fail until the resync is complete") && !with("local").contains("fail"));
     }
 }

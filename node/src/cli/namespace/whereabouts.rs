@@ -10,16 +10,17 @@ pub fn page(known: &Whereabouts) -> String {
             keeper.region.clone(),
             or_dash(keeper.area.as_ref()),
             keeper.stage.map_or("forgotten", Stage::name).to_owned(),
-            if keeper.successors.is_empty() { "nobody".to_owned() } else { joined(&keeper.successors, " or ") },
+            if keeper.successors.is_empty() { "none".to_owned() } else { joined(&keeper.successors, " or ") },
             keeper.keeps.clone(),
         ]
     });
-    let regions = table(&["REGION", "AREA", "STAGE", "IF LOST", "KEEPS"], rows);
+    let regions = table(&["REGION", "AREA", "STAGE", "FAILOVER TO", "STORES"], rows);
     let mut text = format!("{}\n{regions}\n{}", verdict(known), held(known));
     if known.stays {
-        text += "\nBetween areas go:\n";
+        text += "\nData that crosses between areas:\n";
         text.extend(known.crosses.iter().map(|what| format!("- {what}\n")));
-        text += "\nBackups and exports are files of their own: those made before it began to stay have sessions of all areas.\n";
+        text += "\nBackups and exports are not affected: those made before data residency was enabled contain \
+                 sessions of all areas.\n";
     }
     text
 }
@@ -31,33 +32,36 @@ fn verdict(Whereabouts { namespace, stays, stage, here, is_current, held_here, r
     let is_whole = regions.iter().all(|keeper| keeper.stage.is_some());
     let verdict = match (stays, stage) {
         (true, Stage::Done) if has_strays => format!(
-            "Sessions of {namespace} stay in the area of their home region. {here} still has some that were just moved to another."
+            "Sessions of {namespace} are pinned to the area of their home region. {here} still holds some that were \
+             just moved to another area."
         ),
         (true, Stage::Done) => {
-            let but = if is_whole { "" } else { ", except perhaps from forgotten regions" };
+            let but = if is_whole { "" } else { ", except possibly in removed regions" };
             format!(
-                "Sessions of {namespace} stay in the area of their home region. Their contents are gone elsewhere{but}."
+                "Sessions of {namespace} are pinned to the area of their home region. Their contents have been erased \
+                 elsewhere{but}."
             )
         }
         (true, Stage::Sorting | Stage::Erasing) => format!(
-            "Sessions of {namespace} are to stay in the area of their home region. Not all regions are done: contents may still be \
-             elsewhere."
+            "Sessions of {namespace} are being pinned to the area of their home region. Not all regions have \
+             finished, so contents may still exist elsewhere."
         ),
         (false, _) => format!(
-            "Sessions of {namespace} are kept in every region, with their contents and users (stay = anywhere)."
+            "Sessions of {namespace} are stored in every region, including their contents and user ids (stay = \
+             anywhere)."
         ),
     };
     match is_current {
         true => format!("{verdict}\n"),
-        false => format!("No leader of the control group answers; this is what region {here} last heard.\n{verdict}\n"),
+        false => format!("No control group leader is reachable; showing the last state known to {here}.\n{verdict}\n"),
     }
 }
 
 fn held(Whereabouts { here, held_here, stays, .. }: &Whereabouts) -> String {
-    let Some(held) = held_here else { return format!("The sessions in {here} cannot be counted at the moment.\n") };
-    let counts: Vec<String> = held.iter().map(|(area, count)| format!("{count} at home in {area}")).collect();
+    let Some(held) = held_here else { return format!("The sessions in {here} cannot be counted right now.\n") };
+    let counts: Vec<String> = held.iter().map(|(area, count)| format!("{count} with their home in {area}")).collect();
     let counts = if counts.is_empty() { "none".to_owned() } else { counts.join(", ") };
-    let others = if *stays { " Each region counts its own: ask a node there, with --node." } else { "" };
+    let others = if *stays { " For the count in another region, query a node there with --node." } else { "" };
     format!("Sessions in {here}: {counts}.{others}\n")
 }
 
@@ -80,15 +84,15 @@ mod tests {
     fn nothing_is_called_gone_before_all_regions_are_done() {
         let mut view = staying();
         for (region, stage) in [(0, Stage::Done), (1, Stage::Done), (2, Stage::Erasing), (2, Stage::Done)] {
-            assert!(!said(&view, "shop").contains("gone"));
+            assert!(!said(&view, "shop").contains("have been erased"));
             comply(&mut view, region, stage);
         }
         let text = said(&view, "shop");
         let parts = [
-            "are gone elsewhere.",
-            "na americas done nobody the sessions at home in na,",
+            "have been erased elsewhere.",
+            "na americas done none the sessions at home in na,",
             "eu europe done uk the sessions at home in eu, uk,",
-            "Sessions in eu: 6 at home in europe.",
+            "Sessions in eu: 6 with their home in europe.",
         ];
         assert!(parts.iter().all(|part| text.contains(part)), "{text}");
     }
@@ -96,7 +100,7 @@ mod tests {
     #[test]
     fn a_namespace_that_does_not_stay_is_everywhere() {
         let text = said(&staying(), "default");
-        assert!(text.contains("kept in every region") && !text.contains("Between areas"), "{text}");
+        assert!(text.contains("stored in every region") && !text.contains("crosses between areas"), "{text}");
         assert!(text.contains("na americas sorting eu or uk all sessions"), "{text}");
     }
 }

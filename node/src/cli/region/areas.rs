@@ -41,7 +41,7 @@ enum Act {
 
 fn area(text: &str) -> Result<(String, Vec<String>), String> {
     let parts = text.split_once('=').filter(|(_, regions)| !regions.split(',').any(str::is_empty));
-    let (area, regions) = parts.ok_or("write an area and its regions, such as europe=eu-west,eu-north")?;
+    let (area, regions) = parts.ok_or("expected an area and its regions, such as europe=eu-west,eu-north")?;
     Ok((area.to_owned(), regions.split(',').map(str::to_owned).collect()))
 }
 
@@ -54,7 +54,7 @@ pub async fn run(client: &Client, AreasArgs { shown, act }: AreasArgs) -> anyhow
         None => shown.run(client, async |client: &Client| client.get(PATH).await, page).await,
         Some(Act::Clear) => {
             let Done { .. } = client.post(PATH, &SetAreas { areas: BTreeMap::new(), leave_area: false }).await?;
-            output::print("No region is in an area any more.\n")
+            output::print("All areas were removed.\n")
         }
         Some(Act::Set { areas: given, leave_area, consent, wait }) => {
             let mut areas = BTreeMap::<_, Vec<_>>::new();
@@ -69,7 +69,7 @@ pub async fn run(client: &Client, AreasArgs { shown, act }: AreasArgs) -> anyhow
             if is_idle {
                 return output::print(&page(&client.get(PATH).await?));
             }
-            let done = "The areas are named, and each region has only the sessions that it may hold.";
+            let done = "The areas are set, and each region now stores only the sessions that it is allowed to.";
             wait.run(client, |status| is_named(status, &wanted), done).await
         }
     }
@@ -88,12 +88,16 @@ fn is_named(status: &Regions, wanted: &SetAreas) -> bool {
 /// What the change means while sessions stay.
 fn foreseen(now: &Areas, wanted: &SetAreas) -> String {
     let staying = now.staying.join(", ");
-    let mut text =
-        format!("Regions will copy the sessions of {staying} that are at home in their area, and erase the others.\n");
+    let mut text = format!(
+        "Each region will replicate the sessions of {staying} whose home region is in its area, and erase the \
+         others.\n"
+    );
     for (area, regions) in &wanted.areas {
         for (before, members) in now.areas.iter().filter(|(before, _)| *before != area) {
             let leaving = regions.iter().filter(|region| members.contains(region));
-            text.extend(leaving.map(|region| format!("{region} would take its sessions from {before} to {area}.\n")));
+            text.extend(leaving.map(|region| {
+                format!("{region} will move from area {before} to area {area}, together with its sessions.\n")
+            }));
         }
     }
     text + &lone_areas(&wanted.areas)
@@ -101,18 +105,18 @@ fn foreseen(now: &Areas, wanted: &SetAreas) -> String {
 
 fn page(Areas { areas, others, staying, stage }: &Areas) -> String {
     if areas.is_empty() {
-        return "No areas are named: every region keeps all sessions. `sojourn region areas set` names them.\n"
+        return "No areas are defined: every region stores all sessions. Define them with `sojourn region areas set`.\n"
             .to_owned();
     }
     let others = (!others.is_empty()).then(|| vec!["-".to_owned(), others.join(", ")]);
     let rows = areas.iter().map(|(area, regions)| vec![area.clone(), regions.join(", ")]).chain(others);
     let staying = match (staying.join(", "), stage) {
-        (none, _) if none.is_empty() => {
-            "No namespace stays in its area: `sojourn namespace set NAME --stay area` has one do so.".to_owned()
-        }
-        (names, Stage::Done) => format!("Sessions of {names} stay in their area."),
+        (none, _) if none.is_empty() => "No namespace uses data residency. Enable it with `sojourn namespace set NAME \
+                                         --residency area`."
+            .to_owned(),
+        (names, Stage::Done) => format!("Sessions of {names} are pinned to their area."),
         (names, _) => {
-            format!("Sessions of {names} are to stay in their area; `sojourn region status` shows who is not done.")
+            format!("Sessions of {names} are being pinned to their area; `sojourn region status` shows the progress.")
         }
     };
     format!("{}\n{staying}\n{}", table(&["AREA", "REGIONS"], rows), lone_areas(areas))
@@ -129,7 +133,10 @@ mod tests {
         let areas = ["americas=na,uk", "europe=eu"].map(|text| area(text).expect("an area")).into();
         let text = foreseen(&now, &SetAreas { areas, leave_area: true });
         assert!(
-            text.contains("\nuk would take its sessions from europe to americas.\nThe area europe has only eu"),
+            text.contains(
+                "\nuk will move from area europe to area americas, together with its sessions.\n\
+                 Area europe has only eu"
+            ),
             "{text}"
         );
         assert!(["europe", "europe=", "europe=eu,"].iter().all(|text| area(text).is_err()));

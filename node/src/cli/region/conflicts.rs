@@ -103,7 +103,7 @@ fn lines(mut page: Conflicts) -> String {
     // The entries are in order within each shard only.
     page.conflicts.sort_by_key(|conflict| conflict.at);
     let rows = page.conflicts.iter().map(|conflict| row(page.now, conflict));
-    let more = if page.next.is_some() { "There are more: give a larger --limit, or 0 for all.\n" } else { "" };
+    let more = if page.next.is_some() { "More entries exist: raise --limit, or use 0 for all.\n" } else { "" };
     format!("{}{more}", table(&columns, rows))
 }
 
@@ -120,7 +120,7 @@ fn row(now: u64, conflict: &Conflict) -> Vec<String> {
         namespace.clone(),
         session.clone(),
         mine.user.clone().or(theirs_user).unwrap_or_else(|| "-".to_owned()),
-        if kept == "mine" { format!("what {home} had") } else { "what the others had".to_owned() },
+        if kept == "mine" { format!("{home}'s version") } else { "other version".to_owned() },
         if names.is_empty() { "-".to_owned() } else { names },
     ]
 }
@@ -152,10 +152,10 @@ mod tests {
         let page = Conflicts { conflicts, now: 61_000, next: Some(Place::default()) };
         assert_eq!(
             lines(page),
-            "  WHEN  HOME  NAMESPACE  SESSION  USER  KEPT                 DIFFERS\n\
-             1m ago  na    default    #00ff    7     what the others had  a, b, c, d and 2 more\n\
-             1s ago  na    default    #00ff    7     what na had          value\n\
-             There are more: give a larger --limit, or 0 for all.\n"
+            "  WHEN  HOME  NAMESPACE  SESSION  USER  KEPT           DIFFERS\n\
+             1m ago  na    default    #00ff    7     other version  a, b, c, d and 2 more\n\
+             1s ago  na    default    #00ff    7     na's version   value\n\
+             More entries exist: raise --limit, or use 0 for all.\n"
         );
         assert_eq!(lines(Conflicts { conflicts: Vec::new(), now: 1, next: None }), "No conflicts.\n");
     }

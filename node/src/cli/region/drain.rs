@@ -34,7 +34,9 @@ pub async fn run(client: &Client, args: DrainArgs) -> anyhow::Result<()> {
     let wanted = DrainRegion { region: name.clone(), draining: !undo };
     if undo {
         let Done { .. } = client.post("/v1/regions/drain", &wanted).await?;
-        return output::print(&format!("{name} keeps its homes and takes new ones again\n"));
+        return output::print(&format!(
+            "Drain cancelled: {name} keeps its remaining sessions and accepts new ones again\n"
+        ));
     }
     let what_if = DrainWhatIf { region: name.clone() };
     let homes: anyhow::Result<Draining> = client.post("/v1/regions/drain/plan", &what_if).await;
@@ -43,10 +45,10 @@ pub async fn run(client: &Client, args: DrainArgs) -> anyhow::Result<()> {
     }
     let all = homes.as_ref().map_or(0, moving);
     let text = or_why_not(homes.map(|homes| foreseen(&name, &homes)))?;
-    consent.ask(&format!("{text}New sessions begin in other regions. Nobody is logged out.\n"))?;
+    consent.ask(&format!("{text}New sessions will get other home regions. No user is logged out.\n"))?;
     let Done { .. } = client.post("/v1/regions/drain", &wanted).await?;
     output::print(&format!(
-        "{name} is being drained: homes move away from it; `sojourn region status` shows how many are left\n"
+        "Draining {name}: its sessions are moving to other regions; `sojourn region status` shows how many are left\n"
     ))?;
     follow.run(client, async |client: &Client| Ok(progress(&client.get("/v1/regions").await?, &name, all))).await
 }
@@ -60,7 +62,7 @@ fn progress(status: &Regions, name: &str, all: u64) -> Progress {
     let region = status.regions.iter().find(|region| region.region == name);
     match region.map(|region| (region.draining, region.drain.as_ref())) {
         Some((true, None)) => {
-            let what = format!("the homes of {name} cannot be counted at the moment");
+            let what = format!("the sessions of {name} cannot be counted right now");
             Progress::Going { done: 0, of: all, what }
         }
         Some((true, Some(homes))) if moving(homes) > 0 => {
@@ -68,7 +70,7 @@ fn progress(status: &Regions, name: &str, all: u64) -> Progress {
             Progress::Going { done: all.saturating_sub(moving), of: all.max(moving), what }
         }
         Some((true, Some(homes))) => Progress::Over(left(name, homes).trim_end().to_owned()),
-        Some((false, _)) | None => Progress::Over(format!("{name} is not drained any more")),
+        Some((false, _)) | None => Progress::Over(format!("{name} is no longer draining")),
     }
 }
 
@@ -76,22 +78,22 @@ fn progress(status: &Regions, name: &str, all: u64) -> Progress {
 pub fn left(name: &str, draining: &Draining) -> String {
     let homes = match draining.sessions() {
         0 if !draining.uncounted.is_empty() => return staying(name, draining, ["stays", "stay"]),
-        0 => return format!("{name}: no homes are left\n"),
-        1 => "1 home is".to_owned(),
-        count => format!("{count} homes are"),
+        0 => return format!("{name}: no sessions left to move\n"),
+        1 => "1 session".to_owned(),
+        count => format!("{count} sessions"),
     };
-    let going = going(&draining.goes, "goes", "go").map(|going| format!(": {going}")).unwrap_or_default();
+    let going = going(&draining.goes, "moves", "move").map(|going| format!(": {going}")).unwrap_or_default();
     format!("{name}: {homes} left{going}\n") + &staying(name, draining, ["stays", "stay"])
 }
 
 /// The forecast for a region: how many sessions would go where.
 fn foreseen(name: &str, draining: &Draining) -> String {
-    let going = going(&draining.goes, "would go", "would go").unwrap_or_else(|| "none would go".to_owned());
-    let homes = output::counted(draining.sessions(), "home");
-    format!("{name} has {homes}: {going}\n") + &staying(name, draining, ["would stay", "would stay"])
+    let going = going(&draining.goes, "would move", "would move").unwrap_or_else(|| "none would move".to_owned());
+    let homes = output::counted(draining.sessions(), "session");
+    format!("{name} is the home region of {homes}: {going}\n") + &staying(name, draining, ["would stay", "would stay"])
 }
 
-/// Formats `3 go to eu, 1 goes to apac`; `None` if no session goes anywhere.
+/// Formats `3 move to eu, 1 moves to apac`; `None` if no session goes anywhere.
 fn going(goes: &[Goes], goes_one: &str, go: &str) -> Option<String> {
     let part = |Goes { region, sessions }: &Goes| {
         format!("{sessions} {} to {region}", if *sessions == 1 { goes_one } else { go })
@@ -104,15 +106,18 @@ fn staying(name: &str, draining: &Draining, [stays, stay]: [&str; 2]) -> String 
     let line = |Stays { namespace, sessions, why }: &Stays| {
         let verb = if *sessions == 1 { stays } else { stay };
         let why = match why.as_str() {
-            "residency" => "its residency allows no other region".to_owned(),
-            "not_acting" => format!("others act for {name}, and do not move its homes"),
-            _ => "none of the regions that it allows takes homes now".to_owned(),
+            "residency" => "data residency allows no other region".to_owned(),
+            "not_acting" => format!("{name} is failed over, and an acting primary does not move its sessions"),
+            _ => "no permitted region is accepting sessions".to_owned(),
         };
-        format!("{name}: {sessions} of namespace {namespace} {verb}: {why}\n")
+        format!("{name}: {sessions} in namespace {namespace} {verb}: {why}\n")
     };
     let uncounted = (!draining.uncounted.is_empty()).then(|| {
         let namespaces = draining.uncounted.join(", ");
-        format!("{name}: its sessions of {namespaces} stay in its area and are not counted here: ask a node there, with --node\n")
+        format!(
+            "{name}: sessions of {namespaces} are pinned to its area and not counted here; query a node in that area \
+             with --node\n"
+        )
     });
     draining.stays.iter().map(line).chain(uncounted).collect()
 }
@@ -133,20 +138,21 @@ mod tests {
 
     #[test]
     fn what_is_left_is_said_with_where_it_goes_and_why_it_stays() {
-        assert_eq!(left("na", &Draining::default()), "na: no homes are left\n");
+        assert_eq!(left("na", &Draining::default()), "na: no sessions left to move\n");
         let abroad = left("na", &Draining { uncounted: vec!["bank".to_owned()], ..Draining::default() });
-        assert!(abroad.contains("not counted here") && !abroad.contains("no homes"), "{abroad}");
+        assert!(abroad.contains("not counted here") && !abroad.contains("no sessions left"), "{abroad}");
         let mixed = draining(&[("eu", 5), ("apac", 1)], &[("bank", 2, "residency"), ("shop", 1, "no_region")]);
         let expected = "\
-na: 9 homes are left: 5 go to eu, 1 goes to apac
-na: 2 of namespace bank stay: its residency allows no other region
-na: 1 of namespace shop stays: none of the regions that it allows takes homes now
+na: 9 sessions left: 5 move to eu, 1 moves to apac
+na: 2 in namespace bank stay: data residency allows no other region
+na: 1 in namespace shop stays: no permitted region is accepting sessions
 ";
         assert_eq!(left("na", &mixed), expected);
         let stuck = left("na", &draining(&[], &[("bank", 1, "not_acting")]));
         assert_eq!(
             stuck,
-            "na: 1 home is left\nna: 1 of namespace bank stays: others act for na, and do not move its homes\n"
+            "na: 1 session left\n\
+             na: 1 in namespace bank stays: na is failed over, and an acting primary does not move its sessions\n"
         );
     }
 
@@ -158,19 +164,20 @@ na: 1 of namespace shop stays: none of the regions that it allows takes homes no
             (status.regions[0].draining, status.regions[0].drain) = (draining, homes);
             progress(&status, "na", 10)
         };
-        let what = "na: 4 homes are left: 4 go to eu".to_owned();
+        let what = "na: 4 sessions left: 4 move to eu".to_owned();
         assert_eq!(at(true, Some(draining(&[("eu", 4)], &[]))), Progress::Going { done: 6, of: 10, what });
         let rest =
-            "na: 2 homes are left\nna: 2 of namespace bank stay: its residency allows no other region".to_owned();
+            "na: 2 sessions left\nna: 2 in namespace bank stay: data residency allows no other region".to_owned();
         assert_eq!(at(true, Some(draining(&[], &[("bank", 2, "residency")]))), Progress::Over(rest));
-        assert_eq!(at(false, None), Progress::Over("na is not drained any more".to_owned()));
+        assert_eq!(at(false, None), Progress::Over("na is no longer draining".to_owned()));
     }
 
     #[test]
     fn what_would_go_is_foreseen() {
         let text = foreseen("na", &draining(&[("eu", 5)], &[("bank", 1, "residency")]));
-        let expected = "na has 6 homes: 5 would go to eu\nna: 1 of namespace bank would stay: its residency allows no other region\n";
+        let expected = "na is the home region of 6 sessions: 5 would move to eu\n\
+                        na: 1 in namespace bank would stay: data residency allows no other region\n";
         assert_eq!(text, expected);
-        assert_eq!(foreseen("na", &Draining::default()), "na has 0 homes: none would go\n");
+        assert_eq!(foreseen("na", &Draining::default()), "na is the home region of 0 sessions: none would move\n");
     }
 }

@@ -65,7 +65,7 @@ pub async fn fail_over(client: &Client, args: FailOverArgs) -> anyhow::Result<()
     }
     consent.ask(&text)?;
     let Done { .. } = client.post("/v1/regions/failover", &FailOver { region: name.clone(), force }).await?;
-    output::print(&format!("{name} is failed over; `sojourn region status --watch` shows who takes over\n"))?;
+    output::print(&format!("Failover of {name} started; `sojourn region status --watch` shows the new primary\n"))?;
     follow.run(client, async |client: &Client| Ok(handover(&client.get("/v1/regions").await?, &name))).await
 }
 
@@ -76,10 +76,11 @@ pub async fn fail_over(client: &Client, args: FailOverArgs) -> anyhow::Result<()
 pub async fn fail_back(client: &Client, args: FailBackArgs) -> anyhow::Result<()> {
     let FailBackArgs { name, consent, follow } = args;
     consent.ask(&format!(
-        "{name} will write its own sessions again. While they change hands, for a second or a few, writes to them wait.\n"
+        "{name} will become primary for its own sessions again. Writes to them wait for a few seconds during the \
+         failback.\n"
     ))?;
     let Done { .. } = client.post("/v1/regions/failback", &FailBack { region: name.clone() }).await?;
-    output::print(&format!("{name} takes over again; `sojourn region status --watch` shows how far it is\n"))?;
+    output::print(&format!("Failback of {name} started; `sojourn region status --watch` shows the progress\n"))?;
     follow.run(client, async |client: &Client| Ok(handover(&client.get("/v1/regions").await?, &name))).await
 }
 
@@ -88,12 +89,13 @@ pub async fn fail_back(client: &Client, args: FailBackArgs) -> anyhow::Result<()
 /// # Errors
 /// The region is not gone, or somebody who was asked says no.
 pub async fn forget(client: &Client, ForgetArgs { name, consent }: ForgetArgs) -> anyhow::Result<()> {
-    let mut foreseen = format!("{name} can never come back with its data, and what only it had written is lost.\n");
+    let mut foreseen = format!("{name} can never rejoin with its data, and its unreplicated writes will be lost.\n");
     foreseen += &or_why_not(client.get("/v1/regions").await.map(|status| lost_with(&status, &name)))?;
     consent.ask_for_name(&name, &foreseen)?;
     let Done { .. } = client.post("/v1/regions/forget", &ForgetRegion { region: name.clone() }).await?;
     output::print(&format!(
-        "{name} is forgotten. Remove it from `world.regions` of every node when you next change the configuration.\n"
+        "{name} was removed from the cluster. Delete it from `world.regions` on every node at the next configuration \
+         change.\n"
     ))
 }
 
@@ -106,7 +108,8 @@ fn lost_with(status: &Regions, name: &str) -> String {
     }
     let staying = status.staying.join(", ");
     format!(
-        "No other region has its sessions of {staying}, which stay in its area: all are lost, and their users logged out.\n"
+        "Its sessions of {staying} are pinned to its area and have no replica in another region: all of them will be \
+         lost, and their users logged out.\n"
     )
 }
 
@@ -114,40 +117,49 @@ fn lost_with(status: &Regions, name: &str) -> String {
 fn foreseen(name: &str, force: bool, plan: &FailOverPlan) -> String {
     let FailOverPlan { homes, lease_ms, silent_ms } = plan;
     if homes.is_empty() {
-        return format!("{name} writes no sessions at present.\n");
+        return format!("{name} is not primary for any sessions.\n");
     }
     let line = |HandedOver { region, to, sessions, closed, waits_for_area }: &HandedOver| {
         let sessions = sessions.map_or_else(String::new, |count| format!(" ({count})"));
         match (to, waits_for_area) {
-            (Some(to), _) if closed.is_empty() => format!("{to} will write the sessions of {region}{sessions}.\n"),
+            (Some(to), _) if closed.is_empty() => {
+                format!("{to} will become primary for the sessions of {region}{sessions}.\n")
+            }
             (Some(to), _) => format!(
-                "{to} will write the sessions of {region}, except those of {}: they stay in its area, and nobody serves them \
-                 until it is back.\n",
+                "{to} will become primary for the sessions of {region}, except those of {}: they are pinned to its \
+                 area and will be unavailable until it is back.\n",
                 closed.join(", ")
             ),
             (None, Some(area)) => format!(
-                "Only a region of the area {area} may take the sessions of {region}{sessions}, and none can: nobody will write \
-                 them until one is back.\n"
+                "Only a region in area {area} may take over the sessions of {region}{sessions}, and none is \
+                 available: they will have no primary until one is back.\n"
             ),
             (None, None) => format!(
-                "No region can take the sessions of {region}{sessions}: nobody will write them until one can.\n"
+                "No region can take over the sessions of {region}{sessions}: they will have no primary until one \
+                 can.\n"
             ),
         }
     };
     let mut text: String = homes.iter().map(line).collect();
     match (force, lease_ms) {
         (true, _) => text.push_str(&format!(
-            "{name} is not waited for. If it is up, what it writes until it hears of this is settled when it returns.\n"
+            "The failover will not wait for {name}. If it is still running, it accepts writes until it learns of the \
+             failover (split brain); they are reconciled when it returns.\n"
         )),
         (false, Some(ms)) => {
-            text.push_str(&format!("Until its lease is over, for {} at most, nobody writes them.\n", about(*ms)));
+            text.push_str(&format!(
+                "The sessions cannot be written until its lease expires, for at most {}.\n",
+                about(*ms)
+            ));
         }
-        (false, None) => text.push_str(&format!("{name} has to answer and give up the right to write them.\n")),
+        (false, None) => {
+            text.push_str(&format!("The failover waits for {name} to respond and step down as primary.\n"))
+        }
     }
     if let Some(ms) = silent_ms.filter(|ms| *ms > 1_000) {
-        text.push_str(&format!("{name} was last heard {} ago.\n", about(ms)));
+        text.push_str(&format!("The last contact with {name} was {} ago.\n", about(ms)));
     }
-    text + &format!("What {name} wrote in its last moments may be missing until it is back.\n")
+    text + &format!("The most recent writes in {name} may be missing until it is back.\n")
 }
 
 /// What it means that regions go on although too few of them answer to agree on anything.
@@ -155,9 +167,10 @@ fn warning(status: &Regions) -> Option<String> {
     let is_parted = status.control.is_none() && status.regions.len() > 1;
     is_parted.then(|| {
         format!(
-            "No majority of the regions answers. So the regions that {here} can reach go on without the others, as a new control \
-             group.\nA region that returns joins them. What it agreed on without them since does not count, and what it wrote is \
-             settled: `sojourn region conflicts` shows what had to give way.\n",
+            "No quorum of regions is reachable. The regions that {here} can reach will form a new control group \
+             without the others.\n\
+             A region that returns joins the new group. Its metadata changes since the partition are discarded, and \
+             its writes are reconciled: `sojourn region conflicts` shows those that conflicted.\n",
             here = status.here
         )
     })
@@ -165,27 +178,27 @@ fn warning(status: &Regions) -> Option<String> {
 
 /// The steps of a handover, by the phases that are through with them.
 const STEPS: [(&str, &str); 3] = [
-    ("fenced", "leases of those who wrote are running out"),
-    ("gathering", "regions say how much they have"),
-    ("catching_up", "the next writer fetches what others have beyond it"),
+    ("fenced", "waiting for the old primary to step down or its lease to expire"),
+    ("gathering", "collecting the regions' replication positions"),
+    ("catching_up", "the new primary is catching up from the other regions"),
 ];
 
 /// How far the right to write the sessions of a region is on its way.
 fn handover(status: &Regions, name: &str) -> Progress {
     let Some(region) = status.regions.iter().find(|region| region.region == name) else {
-        return Progress::Over(format!("no region {name} is known here any more"));
+        return Progress::Over(format!("region {name} is no longer known to this node"));
     };
     let RegionStatus { phase, acting, residency, .. } = region;
     if residency.heirless {
-        return Progress::Over(format!("nobody writes the sessions of {name} until a region of its area is back"));
+        return Progress::Over(format!("the sessions of {name} have no primary until a region in its area is back"));
     }
     if let Some(at) = STEPS.iter().position(|(step, _)| step == phase) {
-        let what = format!("the sessions of {name} change hands: {}", STEPS[at].1);
+        let what = format!("changing the primary for {name}: {}", STEPS[at].1);
         return Progress::Going { done: at as u64, of: STEPS.len() as u64, what };
     }
     let writers: Vec<&str> = acting.iter().map(|acts| acts.region.as_str()).collect();
-    let except = if residency.closed { ", except those that stay in its area" } else { "" };
-    Progress::Over(format!("{} writes the sessions of {name}{except}", writers.join(" and ")))
+    let except = if residency.closed { ", except those pinned to its area" } else { "" };
+    Progress::Over(format!("the sessions of {name} are now served by {}{except}", writers.join(" and ")))
 }
 
 #[cfg(test)]
@@ -208,7 +221,7 @@ mod tests {
         let (view, here) = (view(), RegionId(1));
         let warning_of = |view: &View| warning(&Regions::new("eu", here, Some(view)));
         let text = warning_of(&view).expect("na may be writing");
-        assert!(text.contains("the regions that eu can reach go on without the others"), "{text}");
+        assert!(text.contains("The regions that eu can reach will form a new control group"), "{text}");
         let figures = Figures { leader: NodeId(1), term: 3, ..Figures::default() };
         assert_eq!(warning_of(&View { figures: Some(figures), ..view }), None);
         assert_eq!(warning(&Regions::new("eu", here, None)), None, "there is no other region");
@@ -224,14 +237,14 @@ mod tests {
         }];
         let plan = FailOverPlan { homes, lease_ms: Some(10_000), silent_ms: Some(60_000) };
         let expected = "\
-eu will write the sessions of na (42).
-Until its lease is over, for 10s at most, nobody writes them.
-na was last heard 1m ago.
-What na wrote in its last moments may be missing until it is back.
+eu will become primary for the sessions of na (42).
+The sessions cannot be written until its lease expires, for at most 10s.
+The last contact with na was 1m ago.
+The most recent writes in na may be missing until it is back.
 ";
         assert_eq!(foreseen("na", false, &plan), expected);
-        assert!(foreseen("na", true, &plan).contains("na is not waited for."));
-        assert_eq!(foreseen("na", false, &FailOverPlan::default()), "na writes no sessions at present.\n");
+        assert!(foreseen("na", true, &plan).contains("The failover will not wait for na."));
+        assert_eq!(foreseen("na", false, &FailOverPlan::default()), "na is not primary for any sessions.\n");
     }
 
     #[test]
@@ -241,10 +254,10 @@ What na wrote in its last moments may be missing until it is back.
         let said = |name, lost, figures| {
             foreseen(name, false, &FailOverPlan::of(state, RegionId(lost), view.here, figures, None))
         };
-        assert!(said("eu", 1, None).starts_with("uk will write the sessions of eu.\n"));
+        assert!(said("eu", 1, None).starts_with("uk will become primary for the sessions of eu.\n"));
         assert!(said("na", 0, None).contains("of na, except those of shop"));
         let without_uk = Figures { silent_ms: [(RegionId(2), 60_000)].into(), ..Figures::default() };
-        assert!(said("eu", 1, Some(&without_uk)).starts_with("Only a region of the area europe may"));
+        assert!(said("eu", 1, Some(&without_uk)).starts_with("Only a region in area europe may"));
         let status = Regions::new("eu", view.here, Some(&view));
         assert!(lost_with(&status, "na").contains("sessions of shop") && lost_with(&status, "uk").is_empty());
     }
@@ -253,10 +266,11 @@ What na wrote in its last moments may be missing until it is back.
     fn a_handover_is_over_once_somebody_writes() {
         let mut view = view();
         let at = |view: &View| handover(&Regions::new("eu", RegionId(1), Some(view)), "na");
-        assert_eq!(at(&view), Progress::Over("na writes the sessions of na".to_owned()));
+        assert_eq!(at(&view), Progress::Over("the sessions of na are now served by na".to_owned()));
         let state = Arc::make_mut(view.state.as_mut().expect("a world"));
         state.apply(ControlCommand::Fence { region: RegionId(0), cause: Cause::Operator { force: false }, at: 5 });
-        let what = "the sessions of na change hands: leases of those who wrote are running out".to_owned();
+        let what =
+            "changing the primary for na: waiting for the old primary to step down or its lease to expire".to_owned();
         assert_eq!(at(&view), Progress::Going { done: 0, of: 3, what });
     }
 }

@@ -39,13 +39,13 @@ pub async fn run(client: &Client, args: PolicyArgs) -> anyhow::Result<()> {
     let PolicyArgs { failover, lease, tombstones, consent } = args;
     ensure!(
         failover.is_some() || lease.is_some() || tombstones.is_some(),
-        "nothing to change\n  say --failover automatic or operator, --lease with a duration, or --tombstones with a count"
+        "nothing to change\n  pass --failover automatic or operator, --lease DURATION, or --tombstones COUNT"
     );
     let policy = LossPolicy { failover, lease_ms: lease, tombstones_max: tombstones };
     let now: anyhow::Result<Regions> = client.get("/v1/regions").await;
     consent.ask(&or_why_not(now.map(|now| foreseen(&now, &policy)))?)?;
     let Done { .. } = client.post("/v1/regions/policy", &policy).await?;
-    output::print("changed; `sojourn region status` shows it\n")
+    output::print("Policy changed; `sojourn region status` shows it\n")
 }
 
 /// What the change means, in sentences.
@@ -55,25 +55,23 @@ fn foreseen(now: &Regions, LossPolicy { failover, lease_ms, tombstones_max }: &L
     let mut text = match (decides.as_str(), now.failover == *decides) {
         ("automatic", true) if lease_ms == now.lease_ms => String::new(),
         ("automatic", true) => format!(
-            "A region that cannot reach the others goes on writing for {lease}, instead of {before}; a lost one is replaced after that.\n"
+            "A partitioned region will keep accepting writes for {lease}, instead of {before}; a lost region fails \
+             over after that time.\n"
         ),
         ("automatic", false) => format!(
-            "Others take over for a lost region by themselves. One that cannot reach the others stops after {lease}, reads included.\n"
+            "A lost region will fail over automatically. A partitioned region stops serving after {lease}, including \
+             reads.\n"
         ),
         (_, true) => String::new(),
-        (_, false) => {
-            "A region that cannot reach the others goes on. Nobody takes over for a lost one until a person says so: \
-                       `sojourn region failover`.\n"
-                .to_owned()
-        }
+        (_, false) => "A partitioned region will keep serving. A lost region does not fail over until an operator \
+                       runs `sojourn region failover`.\n"
+            .to_owned(),
     };
     if let Some(count) = tombstones_max {
         let before = now.tombstones_max;
-        text.push_str(&format!(
-            "{count} ended sessions are remembered for a region that is away, instead of {before}.\n"
-        ));
+        text.push_str(&format!("The tombstone limit for an absent region will be {count}, instead of {before}.\n"));
     }
-    if text.is_empty() { "That is how it is already.\n".to_owned() } else { text }
+    if text.is_empty() { "These settings are already in effect.\n".to_owned() } else { text }
 }
 
 #[cfg(test)]
@@ -86,11 +84,11 @@ mod tests {
         let now = Regions { failover: "automatic".to_owned(), ..Regions::new("na", RegionId(0), None) };
         let text = |policy: LossPolicy| foreseen(&now, &policy);
         let by_hand = text(LossPolicy { failover: Some("operator".to_owned()), ..LossPolicy::default() });
-        assert!(by_hand.contains("until a person says so"), "{by_hand}");
+        assert!(by_hand.contains("until an operator runs"), "{by_hand}");
         let shorter = text(LossPolicy { lease_ms: Some(4_000), ..LossPolicy::default() });
-        assert!(shorter.contains("writing for 4s, instead of 10s"), "{shorter}");
-        assert_eq!(text(LossPolicy::default()), "That is how it is already.\n");
+        assert!(shorter.contains("accepting writes for 4s, instead of 10s"), "{shorter}");
+        assert_eq!(text(LossPolicy::default()), "These settings are already in effect.\n");
         let kept = text(LossPolicy { tombstones_max: Some(7), ..LossPolicy::default() });
-        assert!(kept.starts_with("7 ended sessions are remembered"), "{kept}");
+        assert!(kept.starts_with("The tombstone limit for an absent region will be 7,"), "{kept}");
     }
 }

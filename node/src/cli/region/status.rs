@@ -1,14 +1,14 @@
 //! The output of `sojourn region status`.
 
 use super::drain;
-use crate::cli::output::{or_dash, table};
+use crate::cli::output::{or_dash, phase_label, table};
 use sojourn_admin::api::{Acts, Cut, Orphans, RegionStatus, Regions, Stage, Stray, Voter};
 use sojourn_gateway::notation::{about, show_duration};
 use std::collections::BTreeMap;
 
 /// A table with one line per region, followed by details about some of them.
 pub fn regions(status: &Regions) -> String {
-    let mut columns = vec!["REGION", "PHASE", ">EPOCH", "WRITTEN BY", "LEASES", "HEARD", "VOTER", "NOTES"];
+    let mut columns = vec!["REGION", "PHASE", ">EPOCH", "PRIMARY", "LEASES", "LAST SEEN", "VOTER", "NOTES"];
     let mut rows: Vec<Vec<String>> = status.regions.iter().map(|region| row(status, region)).collect();
     if status.regions.iter().any(|region| region.residency.area.is_some()) {
         // Before the notes, so that the other columns keep their places.
@@ -33,33 +33,34 @@ pub fn regions(status: &Regions) -> String {
 fn conflicts(count: Option<u64>) -> String {
     match count {
         None | Some(0) => String::new(),
-        Some(1) => "1 conflict lies in the journal: `sojourn region conflicts` shows it\n".to_owned(),
-        Some(count) => format!("{count} conflicts lie in the journal: `sojourn region conflicts` shows them\n"),
+        Some(1) => "The conflict log has 1 entry: see `sojourn region conflicts`\n".to_owned(),
+        Some(count) => format!("The conflict log has {count} entries: see `sojourn region conflicts`\n"),
     }
 }
 
 fn headline(status: &Regions) -> String {
     let Regions { here, version, failover, lease_ms, control, problem, .. } = status;
     if let Some(problem) = problem {
-        return format!("The world does not take region {here} in: {problem}\n");
+        return format!("Region {here} cannot join the cluster: {problem}\n");
     }
     let decides = match failover.as_str() {
-        "automatic" => format!("losses are met by leases of {}", show_duration(*lease_ms)),
-        _ => "a person decides over losses".to_owned(),
+        "automatic" => format!("automatic failover, lease {}", show_duration(*lease_ms)),
+        _ => "manual failover".to_owned(),
     };
     match (version, control) {
         (0, _) if status.regions.is_empty() => {
-            "The regions of `world.regions` have not all met yet: nothing is agreed on\n".to_owned()
+            "The cluster has not bootstrapped: not all regions in `world.regions` have connected yet\n".to_owned()
         }
-        (0, _) => "A world of one region\n".to_owned(),
+        (0, _) => "Single-region cluster\n".to_owned(),
         (_, Some(control)) => {
             let name = |voter: &Voter| voter_name(status, &voter.region, voter.node);
             let voters: Vec<String> = control.voters.iter().map(name).collect();
             let (leader, term) = (name(&control.leader), control.term);
-            format!("Control group: {leader} leads in term {term}, voters {}; {decides}\n", voters.join(", "))
+            format!("Control group: leader {leader}, term {term}, voters {}; {decides}\n", voters.join(", "))
         }
         (_, None) => format!(
-            "Control group: no leader answers, nothing can change; this is what region {here} last heard; {decides}\n"
+            "Control group: no leader reachable, so metadata cannot change; showing the last state known to {here}; \
+             {decides}\n"
         ),
     }
 }
@@ -72,8 +73,8 @@ fn voter_name(status: &Regions, region: &str, node: u64) -> String {
 
 fn row(status: &Regions, region: &RegionStatus) -> Vec<String> {
     let marks = [
-        (region.region == status.here, "answers"),
-        (region.away, "away"),
+        (region.region == status.here, "queried"),
+        (region.away, "absent"),
         (region.diverged, "diverged"),
         (region.draining, "draining"),
     ];
@@ -85,7 +86,7 @@ fn row(status: &Regions, region: &RegionStatus) -> Vec<String> {
     };
     vec![
         region.region.clone(),
-        region.phase.replace('_', " "),
+        phase_label(&region.phase),
         region.epoch.to_string(),
         written_by(&region.acting),
         leases.to_owned(),
@@ -101,7 +102,7 @@ fn heard(silent_ms: u64) -> String {
 
 fn written_by(acting: &[Acts]) -> String {
     match acting {
-        [] => "nobody".to_owned(),
+        [] => "none".to_owned(),
         [one] => one.region.clone(),
         ranges => {
             let range = |acts: &Acts| format!("{} {}-{}", acts.region, acts.first, acts.last);
@@ -115,29 +116,30 @@ fn details(region: &RegionStatus) -> String {
     let mut lines = Vec::new();
     if let Some(cause) = &region.cause {
         let why = match cause.as_str() {
-            "lost" => "its leases were not renewed",
-            "operator" => "a person moves it",
-            "operator_force" => "a person gave it up",
-            _ => "it takes over again",
+            "lost" => "lease expired",
+            "operator" => "manual failover",
+            "operator_force" => "forced failover",
+            _ => "failback",
         };
-        let answered = if region.answered.is_empty() { "nobody".to_owned() } else { region.answered.join(", ") };
-        lines.push(format!("{name}: who writes is decided anew, because {why}; answered: {answered}"));
+        let answered = if region.answered.is_empty() { "none".to_owned() } else { region.answered.join(", ") };
+        lines.push(format!("{name}: changing primary ({why}); regions that have reported: {answered}"));
     }
     if !region.unheard.is_empty() {
-        lines.push(format!("{name}: not heard when others began to write: {}", region.unheard.join(", ")));
+        lines.push(format!("{name}: regions that did not report during the failover: {}", region.unheard.join(", ")));
     }
     lines.extend(missing(&region.cut).into_iter().map(|what| format!("{name}: {what}")));
     lines.extend(way_back(region).map(|how| format!("{name}: {how}")));
     if let Some(orphans) = &region.orphans {
-        lines.push(format!("{name}: of what only it had written, {}", became(orphans)));
+        lines.push(format!("{name}: unreplicated writes: {}", became(orphans)));
     }
     for Stray { region: stray, orphans } in &region.strays {
         lines.push(match orphans {
             Some(orphans) => {
-                format!("{name}: of what only {stray} had written for it when that was lost, {}", became(orphans))
+                format!("{name}: unreplicated writes from {stray}, its former acting primary: {}", became(orphans))
             }
             None => format!(
-                "{name}: what {stray} wrote for it when that was lost is not settled yet; it is once {stray} is back"
+                "{name}: unreplicated writes from {stray}, its former acting primary, will be reconciled when {stray} \
+                 is back"
             ),
         });
     }
@@ -149,17 +151,21 @@ fn details(region: &RegionStatus) -> String {
 fn residency(status: &Regions, RegionStatus { region: name, residency, .. }: &RegionStatus) -> String {
     let staying = status.staying.join(", ");
     let loss = if residency.heirless {
-        Some("nobody writes its sessions until a region of its area is back: no other may take over".to_owned())
+        Some(
+            "its sessions have no primary until a region in its area is back; no other region may take over".to_owned(),
+        )
     } else if residency.closed {
-        Some(format!("its sessions of {staying} stay in its area, and are closed until it writes again"))
+        Some(format!("its sessions of {staying} are pinned to its area and unavailable until it is primary again"))
     } else {
         residency
             .only_holder
-            .then(|| format!("alone in its area: if it is lost, nobody takes over its sessions of {staying}"))
+            .then(|| format!("only region in its area: if it fails, its sessions of {staying} have no failover target"))
     };
     let change = match residency.stage {
-        Stage::Sorting => Some("where sessions stay has changed: it copies what it may hold, and drops the rest"),
-        Stage::Erasing => Some("where sessions stay has changed: its nodes erase from their files what it has dropped"),
+        Stage::Sorting => {
+            Some("data residency change in progress: copying the sessions that it may store and dropping the rest")
+        }
+        Stage::Erasing => Some("data residency change in progress: erasing dropped sessions from its data files"),
         Stage::Done => None,
     };
     loss.as_deref().into_iter().chain(change).map(|line| format!("{name}: {line}\n")).collect()
@@ -167,14 +173,14 @@ fn residency(status: &Regions, RegionStatus { region: name, residency, .. }: &Re
 
 /// Says how a region comes back, if not with its own data.
 fn way_back(region: &RegionStatus) -> Option<String> {
-    const COPY: &str = "so it returns with a copy of what they have, and what only it had written goes to the journal";
+    const COPY: &str = "so it needs a full resync, and its unreplicated writes go to the conflict log";
     match (region.way_back.as_str(), region.tombstones) {
         ("copy", Some(count)) => {
-            Some(format!("others remembered {count} ended sessions for it, which is more than they keep, {COPY}"))
+            Some(format!("the other regions accumulated {count} tombstones for it, more than the limit, {COPY}"))
         }
-        ("copying", _) => Some("it copies what the others have; then it may take over again".to_owned()),
+        ("copying", _) => Some("full resync in progress; failback is possible when it completes".to_owned()),
         (way_back, _) if way_back == "copy" || region.outlasted => {
-            Some(format!("it was away for longer than the others remember what was destroyed, {COPY}"))
+            Some(format!("it was absent for longer than tombstones are retained, {COPY}"))
         }
         _ => None,
     }
@@ -182,23 +188,24 @@ fn way_back(region: &RegionStatus) -> Option<String> {
 
 fn became(orphans: &Orphans) -> String {
     let Orphans { already_applied, merged, fast_forwarded, journaled } = orphans;
-    format!("{already_applied} had arrived, {merged} merged, {fast_forwarded} went on, {journaled} lie in the journal")
+    format!(
+        "{already_applied} already replicated, {merged} merged, {fast_forwarded} applied, {journaled} in the conflict \
+         log"
+    )
 }
 
 /// Describes which writes of each shard may be missing. Shards with the same text share a line.
 fn missing(cuts: &[Cut]) -> Vec<String> {
     let mut alike: BTreeMap<(&str, &str, String), Vec<String>> = BTreeMap::new();
     for Cut { region, shard, at, entries, ms, since_ms: _ } in cuts {
-        let entries = if *entries == 0 { String::new() } else { format!(", {entries} entries at least") };
+        let entries = if *entries == 0 { String::new() } else { format!(" (log entries: at least {entries})") };
         let (before, after) = match *ms {
-            0 => ("nothing of ", format!("is missing; {at} has it all")),
-            EVER_MS.. => {
-                ("", "had never told of a write; if there was one, right before the loss, it is missing".to_owned())
-            }
+            0 => ("no writes to ", format!("are missing; {at} has them all")),
+            EVER_MS.. => ("", "never replicated a write; any write just before the failure is missing".to_owned()),
             ms => (
-                "what ",
+                "writes to ",
                 format!(
-                    "wrote in the last {} before the loss may be missing{entries}; {at} has most",
+                    "in the last {} before the failure may be missing{entries}; {at} is the most up to date",
                     about(ms.next_multiple_of(1_000))
                 ),
             ),
@@ -251,12 +258,12 @@ mod tests {
         };
         let text = regions(&Regions::new("eu", RegionId(1), Some(&View { figures: Some(figures), ..view(false) })));
         let expected = "\
-Control group: apac/1 leads in term 4, voters na/1, eu/1, apac/1; losses are met by leases of 10s
+Control group: leader apac/1, term 4, voters na/1, eu/1, apac/1; automatic failover, lease 10s
 
-REGION  PHASE    EPOCH  WRITTEN BY  LEASES   HEARD   VOTER   NOTES
-na      serving      2  na          not yet  1m ago  na/1
-eu      serving      3  eu          not yet  -       eu/1    answers
-apac    serving      4  apac        not yet  now     apac/1
+REGION  PHASE    EPOCH  PRIMARY  LEASES   LAST SEEN  VOTER   NOTES
+na      serving      2  na       not yet  1m ago     na/1
+eu      serving      3  eu       not yet  -          eu/1    queried
+apac    serving      4  apac     not yet  now        apac/1
 ";
         assert_eq!(text, expected);
     }
@@ -266,15 +273,15 @@ apac    serving      4  apac        not yet  now     apac/1
         let known = Regions::new("eu", RegionId(1), Some(&view(true)));
         let text = regions(&Regions { conflicts: Some(2), ..known });
         let expected = "\
-Control group: no leader answers, nothing can change; this is what region eu last heard; losses are met by leases of 10s
+Control group: no leader reachable, so metadata cannot change; showing the last state known to eu; automatic failover, lease 10s
 
-REGION  PHASE    EPOCH  WRITTEN BY  LEASES   HEARD  VOTER   NOTES
-na      fenced       5  nobody      not yet  -      na/1    away
-eu      serving      3  eu          not yet  -      eu/1    answers
-apac    serving      4  apac        not yet  -      apac/1
+REGION  PHASE    EPOCH  PRIMARY  LEASES   LAST SEEN  VOTER   NOTES
+na      fenced       5  none     not yet  -          na/1    absent
+eu      serving      3  eu       not yet  -          eu/1    queried
+apac    serving      4  apac     not yet  -          apac/1
 
-na: who writes is decided anew, because a person gave it up; answered: nobody
-2 conflicts lie in the journal: `sojourn region conflicts` shows them
+na: changing primary (forced failover); regions that have reported: none
+The conflict log has 2 entries: see `sojourn region conflicts`
 ";
         assert_eq!(text, expected);
     }
@@ -290,17 +297,25 @@ na: who writes is decided anew, because a person gave it up; answered: nobody
             Regions::new("eu", RegionId(1), Some(&view)).with_homes(Some(&view), Some(&homes))
         };
         let text = regions(&with(&[(0, 40), (9, 2)]));
-        assert!(text.ends_with("\n\nna: 42 homes are left: 42 go to eu\n") && text.contains("draining"), "{text}");
-        assert!(regions(&with(&[])).ends_with("na: no homes are left\n"));
+        assert!(text.ends_with("\n\nna: 42 sessions left: 42 move to eu\n") && text.contains("draining"), "{text}");
+        assert!(regions(&with(&[])).ends_with("na: no sessions left to move\n"));
         let homes: Vec<Option<u64>> = with(&[(0, 1)]).regions.iter().map(|region| region.homes).collect();
         assert_eq!(homes, [Some(1), Some(7), Some(0)]);
     }
 
     #[test]
+    fn the_open_phase_is_shown_as_failed_over() {
+        let mut status = Regions::new("eu", RegionId(1), Some(&view(false)));
+        status.regions[0].phase = "open".to_owned();
+        let text = regions(&status);
+        assert!(text.contains("\nna      failed over  "), "{text}");
+    }
+
+    #[test]
     fn areas_are_shown_with_who_has_nobody() {
         let text = regions(&Regions::new("eu", RegionId(1), Some(&crate::cli::residency::tests::staying())));
-        assert!(text.contains("VOTER  AREA      NOTES") && text.contains("europe    answers"), "{text}");
-        assert!(text.contains("\nna: alone in its area") && !text.contains("eu: alone"), "{text}");
+        assert!(text.contains("VOTER  AREA      NOTES") && text.contains("europe    queried"), "{text}");
+        assert!(text.contains("\nna: only region in its area") && !text.contains("eu: only region"), "{text}");
     }
 
     #[test]
@@ -318,11 +333,12 @@ na: who writes is decided anew, because a person gave it up; answered: nobody
             .map(|(region, shard, ms)| cut(region, shard, ms));
         status.regions[0].cut = cuts.into();
         let text = regions(&status);
-        let missing = "if there was one, right before the loss, it is missing";
+        let missing = "any write just before the failure is missing";
         let expected = format!(
-            "na: shard 1 of apac had never told of a write; {missing}\n\
-             na: shards 1, 2 of na had never told of a write; {missing}\n\
-             na: what shards 0, 3 of na wrote in the last 2s before the loss may be missing; eu has most\n"
+            "na: shard 1 of apac never replicated a write; {missing}\n\
+             na: shards 1, 2 of na never replicated a write; {missing}\n\
+             na: writes to shards 0, 3 of na in the last 2s before the failure may be missing; eu is the most up to \
+             date\n"
         );
         assert!(text.ends_with(&expected), "{text}");
     }
@@ -335,8 +351,8 @@ na: who writes is decided anew, because a person gave it up; answered: nobody
         (home.diverged, home.cut) = (true, BTreeMap::from([((RegionId(0), ShardId(0)), gap)]));
         let view = View { state: Some(Arc::new(state)), ..view(true) };
         let text = |now| regions(&Regions::new("eu", RegionId(1), Some(&view)).at(Some(&view), now));
-        assert!(!text(400 * DAY_MS).contains("a copy of what they have"), "the others remember it all");
-        assert!(text(401 * DAY_MS).contains("na: it was away for longer than the others remember"));
+        assert!(!text(400 * DAY_MS).contains("needs a full resync"), "the others remember it all");
+        assert!(text(401 * DAY_MS).contains("na: it was absent for longer than tombstones are retained"));
     }
 
     #[test]
@@ -349,11 +365,13 @@ na: who writes is decided anew, because a person gave it up; answered: nobody
     #[test]
     fn a_region_that_is_alone_or_not_taken_in_says_so() {
         let text = regions(&Regions::new("na", RegionId(0), None));
-        assert!(text.starts_with("A world of one region\n") && text.contains("na      serving      1  na"), "{text}");
+        assert!(text.starts_with("Single-region cluster\n") && text.contains("na      serving      1  na"), "{text}");
         let unmet = View { here: RegionId(0), state: None, figures: None, complaint: None };
-        assert!(regions(&Regions::new("na", RegionId(0), Some(&unmet))).starts_with("The regions of `world.regions`"));
+        assert!(
+            regions(&Regions::new("na", RegionId(0), Some(&unmet))).starts_with("The cluster has not bootstrapped")
+        );
         let refused = View { complaint: Some("because".to_owned()), ..view(false) };
         let text = regions(&Regions::new("eu", RegionId(1), Some(&refused)));
-        assert!(text.starts_with("The world does not take region eu in: because\n"), "{text}");
+        assert!(text.starts_with("Region eu cannot join the cluster: because\n"), "{text}");
     }
 }

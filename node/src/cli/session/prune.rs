@@ -1,6 +1,11 @@
 //! `sojourn session prune`: ends the sessions that a flood has left.
 
-use crate::cli::{client::Client, consent::ConsentArgs, flags::duration, output};
+use crate::cli::{
+    client::Client,
+    consent::ConsentArgs,
+    flags::duration,
+    output::{self, counted},
+};
 use clap::Args;
 use sojourn_admin::api::{Prune, Pruned};
 use sojourn_gateway::notation::show_duration;
@@ -26,20 +31,24 @@ pub async fn run(client: &Client, namespace: String, args: PruneArgs) -> anyhow:
         Prune { namespace: namespace.clone(), begun_within_ms: begun_within, pattern, dry_run: true, from: None };
     let Pruned { sessions, with_user, .. } = all(client, prune.clone()).await?;
     let mut foreseen = format!(
-        "{sessions} sessions of {namespace} began within {}, name no user, were saved once and never used again.\n",
+        "Found {} in {namespace} created within the last {}, without a user, saved once and never used again.\n",
+        counted(sessions, "session"),
         show_duration(begun_within)
     );
     if sessions > 0 && with_user == 0 {
-        foreseen += "No session names a user here. So whoever has logged in and opened no page since is among them.\n";
+        foreseen += "No session in this namespace has a user id, so this includes users who logged in and have loaded \
+                     no page since.\n";
     }
     if dry_run || sessions == 0 {
         return output::print(&foreseen);
     }
     consent.ask(
-        &(foreseen + "They will end, and so will locks and cached values of that kind; --pattern spares those.\n"),
+        &(foreseen
+            + "They will be deleted, including any locks and cached values that match; use --pattern to exclude \
+               those.\n"),
     )?;
     let ended = all(client, Prune { dry_run: false, ..prune }).await?.sessions;
-    output::print(&format!("{ended} sessions have ended.\n"))
+    output::print(&format!("Deleted {}.\n", counted(ended, "session")))
 }
 
 /// Goes through all sessions.

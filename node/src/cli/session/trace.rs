@@ -38,11 +38,11 @@ pub async fn run(client: &Client, namespace: String, id: String, format: Format)
     let known = Known { trace: &trace, audit: found.iter().map(|found| &found.line).collect() };
     format.print(&known, |_| {
         let logged = match found.as_slice() {
-            [] => "The audit log of this region has nothing about it.\n".to_owned(),
+            [] => "This region's audit log has no entries about the session.\n".to_owned(),
             found => Table::default().add(found),
         };
         let elsewhere = match is_unknown(&trace) {
-            true => format!("Only namespace {namespace} was looked into; --namespace names another one.\n"),
+            true => format!("Only namespace {namespace} was searched; --namespace selects another one.\n"),
             false => String::new(),
         };
         format!("{}\n{logged}{elsewhere}", page(&trace))
@@ -86,7 +86,7 @@ fn row(region: &TracedRegion, replica: &TracedReplica, ago: &impl Fn(u64) -> Str
     let lacks = behind_entries.filter(|lacks| *lacks > 0).map(|lacks| format!("{lacks} entries"));
     vec![
         region.region.clone(),
-        format!("{node}{}", if *leads { " (leads)" } else { "" }),
+        format!("{node}{}", if *leads { " (leader)" } else { "" }),
         state.clone(),
         or_dash(version.clone()),
         or_dash(home.clone()),
@@ -101,7 +101,7 @@ fn conflict_line(conflict: &Conflict, ago: &impl Fn(u64) -> String) -> String {
     let Conflict { at, home, kept, differs, .. } = conflict;
     let kept = if kept == "mine" { "was kept" } else { "was replaced" };
     let (when, differs) = (ago(*at), differs.join(", "));
-    format!("Conflict {when}: what region {home} wrote apart from the others {kept} ({differs}).\n")
+    format!("Conflict {when}: the unreplicated write of region {home} {kept} ({differs}).\n")
 }
 
 #[cfg(test)]
@@ -152,7 +152,7 @@ mod tests {
             page.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
         let facts = ["Ended.", "Region eu is silent.", "", "session #1", "user 7", "created 1h ago", ""];
         assert_eq!(lines[..7], facts);
-        assert_eq!(lines[8], "na na-1 (leads) destroyed 1.0.5 na 10m ago - -");
+        assert_eq!(lines[8], "na na-1 (leader) destroyed 1.0.5 na 10m ago - -");
         assert!(lines[9].ends_with("7 entries"), "{page}");
     }
 

@@ -164,15 +164,15 @@ impl<R: Read> Reader<R> {
     pub fn new(mut input: R) -> anyhow::Result<(BackupHead, Self)> {
         let mut magic = [0; MAGIC.len()];
         let read = input.read_exact(&mut magic);
-        ensure!(read.is_ok() && magic[..7] == MAGIC[..7], "it is no backup of Sojourn");
+        ensure!(read.is_ok() && magic[..7] == MAGIC[..7], "it is not a Sojourn backup");
         ensure!(
             [MAGIC[7], SEALED_VERSION, STAYING_VERSION].contains(&magic[7]),
-            "its format is of another version: use the `sojourn` that wrote it"
+            "its format version is not supported: use the `sojourn` version that wrote it"
         );
         let mut reader = Self { input, totals: Totals::default(), is_over: false };
         match reader.block()? {
             Some(Block::Head(head)) => Ok((head, reader)),
-            _other => bail!("it is damaged: it does not begin with a head"),
+            _other => bail!("it is corrupt: it does not begin with a header block"),
         }
     }
 
@@ -187,12 +187,12 @@ impl<R: Read> Reader<R> {
         let read = self.input.by_ref().take(word(0).into()).read_to_end(&mut stored)?;
         ensure!(read == word(0) as usize, cut(number));
         let is_sound = checksum(&header[..8], &stored) == word(8) && word(4) <= CONTENTS_BYTES_MAX;
-        ensure!(is_sound, "it is damaged: the checksum of block {number} does not match");
+        ensure!(is_sound, "it is corrupt: the checksum of block {number} does not match");
         let contents = zstd::bulk::decompress(&stored, word(4) as usize)?;
         let block = serde_json::from_slice(&contents).context("it was written by a later version of `sojourn`")?;
         if let Block::End(totals) = block {
-            ensure!(totals == self.totals, "it is damaged: blocks are missing");
-            ensure!(self.input.read(&mut [0])? == 0, "it is damaged: something follows its end");
+            ensure!(totals == self.totals, "it is corrupt: blocks are missing");
+            ensure!(self.input.read(&mut [0])? == 0, "it is corrupt: there is data after the last block");
             return Ok(None);
         }
         self.totals.add(&block);
@@ -206,7 +206,7 @@ impl<R: Read> Reader<R> {
 }
 
 fn cut(block: u64) -> anyhow::Error {
-    anyhow::anyhow!("it is incomplete: it ends in block {block}")
+    anyhow::anyhow!("it is incomplete: truncated in block {block}")
 }
 
 fn checksum(lengths: &[u8], stored: &[u8]) -> u32 {

@@ -11,7 +11,7 @@ use super::{
 use crate::cli::{
     client::{Client, NodeArgs},
     machine::now_ms,
-    output,
+    output::{self, counted},
 };
 use clap::{Args, Subcommand};
 use sojourn_admin::api::{AreaOfNode, BackupHead, ListRevocations, Revocations};
@@ -106,8 +106,9 @@ async fn back_up(client: &Client, path: &Path, area: Option<String>, quiet: Quie
     let bytes = about_bytes(file.finish()?);
     let took = progress.finish();
     quiet.say(&format!(
-        "Backed up {sessions} sessions of {} namespaces {took}: {bytes} in {}.\n",
-        names.len(),
+        "Backed up {} from {} {took}: {bytes} in {}.\n",
+        counted(sessions, "session"),
+        counted(names.len() as u64, "namespace"),
         path.display()
     ));
     if let (Some(own), None) = (&own, area) {
@@ -126,11 +127,13 @@ fn verify(path: &Path) -> anyhow::Result<()> {
     let staying = Vec::from_iter(head.namespaces.iter().filter(|known| stays(known)).map(|known| &*known.namespace));
     let area = head.area.as_ref().filter(|_| !staying.is_empty());
     let only =
-        area.map(|area| format!(" Of {} it has only the sessions of the area {}.", staying.join(", "), area.name));
+        area.map(|area| format!(" For {}, it contains only the sessions of area {}.", staying.join(", "), area.name));
     output::print(&format!(
-        "{} is complete: {}, {sessions} sessions, {revocations} revoked users, namespaces {}.{}\n",
+        "{} is complete: {}, {}, {}, namespaces {}.{}\n",
         path.display(),
         origin(&head),
+        counted(sessions, "session"),
+        counted(revocations, "revoked user"),
         names.join(", "),
         only.unwrap_or_default()
     ))
@@ -138,5 +141,5 @@ fn verify(path: &Path) -> anyhow::Result<()> {
 
 /// When and where a backup was begun, in words.
 pub fn origin(head: &BackupHead) -> String {
-    format!("begun {} ago in region {}", about(now_ms().saturating_sub(head.at)), head.region)
+    format!("started {} ago in region {}", about(now_ms().saturating_sub(head.at)), head.region)
 }

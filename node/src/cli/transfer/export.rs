@@ -5,7 +5,7 @@ use super::{
 };
 use crate::cli::{
     client::{Client, NodeArgs},
-    output,
+    output::{self, counted},
 };
 use clap::Args;
 use sojourn_admin::api::PortableSession;
@@ -56,7 +56,7 @@ pub async fn run(args: ExportArgs) -> anyhow::Result<()> {
     .await?;
     file.map(PrivateFile::finish).transpose()?;
     let of_area = staying.as_ref().map(|area| format!(" in {}", area.name)).unwrap_or_default();
-    quiet.say(&format!("Exported {exported} sessions of {namespace}{of_area} {}.\n", progress.finish()));
+    quiet.say(&format!("Exported {} of {namespace}{of_area} {}.\n", counted(exported, "session"), progress.finish()));
     if let (Some(staying), None) = (&staying, area) {
         tell_of_areas(&namespace, staying, &format!("export -n {namespace}"));
     }

@@ -7,7 +7,10 @@ use super::{
     progress::Progress,
     tally::Tally,
 };
-use crate::cli::client::{Client, NodeArgs};
+use crate::cli::{
+    client::{Client, NodeArgs},
+    output::counted,
+};
 use anyhow::{Context, bail};
 use clap::Args;
 use sojourn_admin::api::{ImportSessions, Imported};
@@ -77,10 +80,14 @@ pub async fn run(args: ImportArgs) -> anyhow::Result<()> {
     })
     .await?;
     let took = progress.finish();
-    quiet.say(&format!("Imported {} sessions into {namespace} {took}.\n{}", tally.written, tally.summary()));
+    quiet.say(&format!("Imported {} into {namespace} {took}.\n{}", counted(tally.written, "session"), tally.summary()));
     match tally.rejected() + tally.over() {
         0 => Ok(()),
-        count => bail!("{count} lines were not accepted: {} says which and why", rejects.path.display()),
+        count => bail!(
+            "{} rejected: see {} for the line numbers and reasons",
+            counted(count, "line"),
+            rejects.path.display()
+        ),
     }
 }
 

@@ -86,7 +86,7 @@ impl<R: BufRead> Iterator for Pages<R> {
         }
         let page = self.page();
         self.is_over |= page.is_err();
-        Some(page.map_err(|error| anyhow::Error::new(error).context("the file cannot be read to its end")))
+        Some(page.map_err(|error| anyhow::Error::new(error).context("cannot read the rest of the file")))
     }
 }
 
@@ -97,7 +97,7 @@ pub fn other_form(begin: &[u8], file: &str, namespace: &str) -> Option<String> {
         [0x1f, 0x8b, ..] => ("compressed", piped("gunzip -c")),
         [0x28, 0xb5, 0x2f, 0xfd, ..] => ("compressed", piped("zstdcat")),
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => ("UTF-16", piped("iconv -f UTF-16 -t UTF-8")),
-        [b'[', ..] => ("one list, and not a session a line", piped("jq -c '.[]'")),
+        [b'[', ..] => ("a JSON array, not JSON Lines", piped("jq -c '.[]'")),
         backup if backup.starts_with(b"SOJOURN") => ("a backup", format!("sojourn restore '{file}'")),
         _ => return None,
     };
@@ -122,7 +122,7 @@ fn parse(line: &[u8]) -> Result<Option<PortableSession>, String> {
         return Ok(None);
     }
     if !line.starts_with(b"{") {
-        return Err(r#"it is no JSON object, such as {"id":"sess:1","value":"text"}"#.to_owned());
+        return Err(r#"not a JSON object such as {"id":"sess:1","value":"text"}"#.to_owned());
     }
     serde_json::from_slice(line).map(Some).map_err(|error| {
         let text = error.to_string();
@@ -167,7 +167,7 @@ mod tests {
     fn lines_of_a_table_are_told_what_is_wanted() {
         let pages = pages("id,value\n\"sess:1\",\"v\"\n{\"id\":\"a\",\"ttl\":\"x\"}");
         let reasons: Vec<&str> = pages[0].1.unreadable.iter().map(|(_, reason)| without_column(reason)).collect();
-        assert!(reasons[0].contains("no JSON object") && reasons[0] == reasons[1], "{reasons:?}");
+        assert!(reasons[0].contains("not a JSON object") && reasons[0] == reasons[1], "{reasons:?}");
         assert!(reasons[2].starts_with("a lifetime is"), "{reasons:?}");
     }
 

@@ -56,8 +56,9 @@ fn tell_of_areas(namespaces: &str, AreaOfNode { name, others }: &AreaOfNode, com
     for (other, regions) in others {
         let regions = regions.join(" or ");
         output::say(&format!(
-            "Mind: the sessions of {namespaces} stay in their areas, and this has only those of {name}. Those of {other} are missing: \
-             run `sojourn {command} --area {other}` with a node of region {regions}.\n"
+            "Warning: the sessions of {namespaces} are pinned to their areas, and the output contains only those of \
+             {name}. Those of {other} are missing: run `sojourn {command} --area {other}` against a node in region \
+             {regions}.\n"
         ));
     }
 }
@@ -70,7 +71,8 @@ async fn tell_of_moves(client: &Client, is_meant: impl Fn(&str) -> bool) {
         let (name, phase, url) =
             (&status.namespace, status.current_phase, status.store.get("url").map_or("", String::as_str));
         output::say(&format!(
-            "Mind: {name} is in phase {phase} of a migration, and its sessions are in {url}. This has only those that were copied so far.\n"
+            "Warning: {name} is in phase {phase} of a migration, and its sessions are in {url}. The output contains \
+             only those copied so far.\n"
         ));
     }
 }
@@ -84,7 +86,7 @@ async fn repeated<T>(ask: impl AsyncFn() -> anyhow::Result<T>) -> anyhow::Result
             Err(error) if may_pass(&error) && begun.elapsed() < PATIENCE => {
                 if !is_told && begun.elapsed() > UNTOLD {
                     is_told = true;
-                    output::say(&format!("Trying again: {error:#}\n"));
+                    output::say(&format!("Retrying: {error:#}\n"));
                 }
                 tokio::time::sleep(PAUSE).await;
             }

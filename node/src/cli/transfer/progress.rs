@@ -1,7 +1,7 @@
 //! A line on the terminal that says how far a long run is.
 
 use super::QuietArgs;
-use crate::cli::output::OVERWRITE;
+use crate::cli::output::{OVERWRITE, counted};
 use sojourn_gateway::notation::about;
 use std::{
     io::{IsTerminal, stderr},
@@ -43,7 +43,7 @@ impl Progress {
             self.quiet.say(OVERWRITE);
         }
         let took = self.began.elapsed();
-        format!("in {:.1} s ({} a second)", took.as_secs_f64(), rate(self.sessions, took))
+        format!("in {:.1} s ({}/s)", took.as_secs_f64(), rate(self.sessions, took))
     }
 }
 
@@ -56,7 +56,7 @@ fn line(sessions: u64, took: Duration, share: Option<f64>) -> String {
         let left_s = took.as_secs_f64() * (1.0 - share.min(1.0)) / share;
         format!(", {:.0}%, about {} left", 100.0 * share.min(1.0), about(1_000 * left_s.ceil() as u64))
     });
-    format!("{sessions} sessions, {} a second{}", rate(sessions, took), left.unwrap_or_default())
+    format!("{}, {}/s{}", counted(sessions, "session"), rate(sessions, took), left.unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -66,8 +66,8 @@ mod tests {
     #[test]
     fn the_line_says_what_is_left() {
         let took = Duration::from_secs(30);
-        assert_eq!(line(6_000, took, Some(0.25)), "6000 sessions, 200 a second, 25%, about 1m30s left");
-        assert_eq!(line(0, Duration::ZERO, None), "0 sessions, 0 a second");
-        assert_eq!(line(60, took, Some(1.5)), "60 sessions, 2 a second, 100%, about 0 left");
+        assert_eq!(line(6_000, took, Some(0.25)), "6000 sessions, 200/s, 25%, about 1m30s left");
+        assert_eq!(line(0, Duration::ZERO, None), "0 sessions, 0/s");
+        assert_eq!(line(60, took, Some(1.5)), "60 sessions, 2/s, 100%, about 0 left");
     }
 }

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::cli::{
     client::{Client, NodeArgs},
-    output,
+    output::{self, counted},
 };
 use anyhow::{Context, bail, ensure};
 use clap::Args;
@@ -64,7 +64,7 @@ pub async fn run(args: RestoreArgs) -> anyhow::Result<()> {
     let wanted = |name: &str| namespace.as_deref().is_none_or(|only| only == name);
     let mut namespaces: Vec<Create> =
         head.namespaces.iter().filter(|known| wanted(&known.namespace)).cloned().collect();
-    ensure!(!namespaces.is_empty(), "the backup has no such namespace; `sojourn backup verify` shows those it has");
+    ensure!(!namespaces.is_empty(), "the backup has no such namespace; `sojourn backup verify` lists its namespaces");
     let here = check_importing(&client).await?;
     if !leave_area {
         check_area(&head, &namespaces, here.as_ref())?;
@@ -72,7 +72,7 @@ pub async fn run(args: RestoreArgs) -> anyhow::Result<()> {
         for namespace in namespaces.iter_mut().filter(|namespace| stays(namespace)) {
             namespace.settings.retain(|name, _| !["stay", "abroad"].contains(&name.as_str()));
             output::say(&format!(
-                "Mind: this world has no areas, so {} is kept in every region.\n",
+                "Warning: this cluster has no areas, so {} will be stored in every region.\n",
                 namespace.namespace
             ));
         }
@@ -102,18 +102,19 @@ pub async fn run(args: RestoreArgs) -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
-    let mut summary = format!("Restored {} sessions {}.\n{}", tally.written, progress.finish(), tally.summary());
+    let mut summary =
+        format!("Restored {} {}.\n{}", counted(tally.written, "session"), progress.finish(), tally.summary());
     if left_out > 0 {
-        summary.push_str(&format!("  {left_out} stay ended: their users were logged out during the backup\n"));
+        summary.push_str(&format!("  {left_out} skipped: the user was logged out during the backup\n"));
     }
     for name in kept {
-        summary.push_str(&format!("  namespace {name} keeps the settings that it has here\n"));
+        summary.push_str(&format!("  namespace {name} keeps its current settings, which differ from the backup's\n"));
     }
     quiet.say(&summary);
     match tally.rejected() {
         0 => Ok(()),
-        count if quiet.quiet => bail!("{count} sessions were not accepted; without --quiet, the reasons are shown"),
-        count => bail!("{count} sessions were not accepted"),
+        count if quiet.quiet => bail!("{} rejected; run without --quiet to see the reasons", counted(count, "session")),
+        count => bail!("{} rejected", counted(count, "session")),
     }
 }
 
@@ -136,7 +137,8 @@ fn check_area(head: &BackupHead, namespaces: &[Create], here: Option<&AreaOfNode
     let Some(AreaOfNode { name, .. }) = head.area.as_ref().filter(|_| !staying.is_empty()) else { return Ok(()) };
     let Some(why) = AreaOfNode::mismatch(here, name) else { return Ok(()) };
     bail!(
-        "nothing was restored: the sessions of {} stay in the area {name}, but {why}\n  if they may leave it, add --leave-area",
+        "nothing was restored: the sessions of {} are pinned to area {name}, but {why}\n  if they may leave that \
+         area, add --leave-area",
         staying.join(", ")
     )
 }
@@ -156,10 +158,10 @@ fn not_revoked(epochs: &Epochs, namespace: &str, mut sessions: Vec<PortableSessi
 /// Asks whether to go on.
 fn confirm(origin: &str) -> anyhow::Result<()> {
     let warning = format!(
-        "The backup was {origin}. Sessions that were ended since then live again if this world does not know of it any more: \
-         it remembers destroyed ids for five minutes at least, and revoked users for a day at least."
+        "The backup was {origin}. Sessions deleted since then will come back unless this cluster still has a record \
+         of the deletion. It keeps deleted ids for at least five minutes, and user revocations for at least a day."
     );
-    ensure!(stdin().is_terminal(), "{warning}\n  add --accept-revived if that is what you want");
+    ensure!(stdin().is_terminal(), "{warning}\n  add --accept-revived to restore it anyway");
     output::say(&format!("{warning}\nRestore it? [y/N] "));
     let mut answer = String::new();
     stdin().lock().read_line(&mut answer)?;
@@ -177,7 +179,10 @@ async fn create_missing(client: &Client, namespaces: Vec<Create>) -> anyhow::Res
             None => {
                 let created = client.post::<Created>("/v1/namespaces", &wanted).await;
                 created.with_context(|| {
-                    format!("namespace {name} cannot be created as it was; create it with other settings, then restore again")
+                    format!(
+                        "cannot create namespace {name} with the backup's settings; create it with other settings, \
+                         then restore again"
+                    )
                 })?;
             }
             Some(known) if is_untouched(known) => {

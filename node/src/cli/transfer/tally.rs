@@ -59,9 +59,9 @@ impl Tally {
             lines.chain([count(others, &format!("{what} for other reasons"))]).collect::<String>()
         };
         [
-            count(self.present, "were there already and stay as they are"),
-            count(self.ended, "had ended by themselves"),
-            reasons(&self.over, "stay ended"),
+            count(self.present, "already existed (left unchanged)"),
+            count(self.ended, "had expired"),
+            reasons(&self.over, "skipped as deleted"),
             reasons(&self.rejected, "rejected"),
         ]
         .concat()
@@ -81,7 +81,7 @@ mod tests {
         tally.add(&Imported { written: 3, present: 2, ended: 0, rejected: rejected.collect(), area: None });
         let summary = tally.summary();
         assert!(
-            summary.starts_with("  2 were there already and stay as they are\n  1 stay ended: 07 bytes\n"),
+            summary.starts_with("  2 already existed (left unchanged)\n  1 skipped as deleted: 07 bytes\n"),
             "{summary}"
         );
         assert!(summary.contains("  2 rejected: 05 bytes\n"), "{summary}");

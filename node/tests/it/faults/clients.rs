@@ -144,7 +144,8 @@ fn sessions_flood_in(ward: &Ward) {
     );
     let slower = said["problem"].as_str().and_then(|problem| problem.split('`').nth(1)).expect("a line");
     ward.paste(&format!("{slower} --node {}", ward.world.at(ward.port())));
-    assert!(ward.paste(said["remedy"].as_str().expect("a line")).ends_with(" sessions have ended.\n"));
+    let pruned = ward.paste(said["remedy"].as_str().expect("a line"));
+    assert!(pruned.starts_with("Deleted ") && pruned.ends_with(" sessions.\n"), "{pruned}");
     assert_eq!(
         [ask(ward, &["EXISTS", "user", "guest", "buyer"]), ask(ward, &["EXISTS", "visit:0", "visit:99"])],
         [":3", ":0"]
