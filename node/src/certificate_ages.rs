@@ -31,7 +31,7 @@ fn files(NodeConfig { tls, client_tls, .. }: &NodeConfig) -> Vec<(&'static str, 
 pub fn measure(config: &NodeConfig, registry: &Registry) -> anyhow::Result<()> {
     let options = Opts::new(
         "certificate_expires_seconds",
-        "When a certificate of this node ends, in seconds since the Unix epoch.",
+        "Expiry time of a certificate of this node, in seconds since the Unix epoch.",
     );
     let ends = GaugeVec::new(options, &["certificate", "file"])?;
     registry.register(Box::new(ends.clone()))?;

@@ -16,9 +16,13 @@ const LOOK_EVERY: Duration = Duration::from_secs(3);
 /// There are such metrics already.
 pub fn measure(directory: PathBuf, registry: &Registry) -> anyhow::Result<()> {
     let all =
-        IntGauge::new("disk_bytes", "The size of the disk that holds the data directory, without what is reserved.")?;
-    let free = IntGauge::new("disk_free_bytes", "The bytes of it that the node could still fill.")?;
-    let place = Opts::new("data_directory", "1, for the data directory and for where its disk is mounted.");
+        IntGauge::new("disk_bytes", "Size of the disk that holds the data directory, excluding reserved blocks.")?;
+    let free = IntGauge::new(
+        "disk_free_bytes",
+        "Free space available to the node on the disk that holds the data directory.",
+    )?;
+    let place =
+        Opts::new("data_directory", "Always 1; the labels give the data directory and the mount point of its disk.");
     let place = IntGaugeVec::new(place, &["mounted_on", "path"])?;
     registry.register(Box::new(all.clone()))?;
     registry.register(Box::new(free.clone()))?;

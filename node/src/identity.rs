@@ -75,7 +75,7 @@ pub async fn identify_and_connect(
     // A joining node must receive its number before other nodes can connect to it.
     let joined = match (&known, &config.join) {
         (None, Some(address)) => {
-            endpoint.set_waiting_for(format!("{address} has not let it join yet"));
+            endpoint.set_waiting_for(format!("waiting for {address} to accept its join request"));
             let (name, addresses) = (config.name_of(None), config.addresses_of(None));
             let question = JoinQuestion::Join { region: region_name, name, addresses, disk };
             Some(join::join(&enquiry, address, question, disk).await?)
@@ -107,7 +107,8 @@ pub async fn identify_and_connect(
             let founders = &config.founders;
             endpoint.set_waiting_for(founders_wanted(founders));
             let entered = enter_as_founder(&enquiry, founders, region, node, disk).await;
-            let later = "this node starts as one of the first of its region; one that comes later says `join`";
+            let later = "this node is starting as an initial member of its region; to add a node to a running region, \
+                         set `join`";
             let (identity, members) = entered.context(later)?;
             members.iter().for_each(|member| roster.expect(member.id, member.addresses.peers.clone()));
             identity
@@ -115,7 +116,12 @@ pub async fn identify_and_connect(
     };
     if known.is_none() {
         directory.write(&identity).await?;
-        tracing::info!(node = node.0, region = identity.region_name, founder = identity.founder, "came in");
+        tracing::info!(
+            node = node.0,
+            region = identity.region_name,
+            founder = identity.founder,
+            "node identity initialized"
+        );
     }
     Ok(ConnectedNode { identity, rpc, peers })
 }
@@ -123,7 +129,10 @@ pub async fn identify_and_connect(
 fn founders_wanted(founders: &[Member]) -> String {
     let all: Vec<String> =
         founders.iter().map(|member| format!("{} at {}", member.name, member.addresses.peers)).collect();
-    format!("a majority of the founders has not come yet; they are {}: do most of them run?", all.join(", "))
+    format!(
+        "waiting for a quorum of the initial members ({}): check that a majority of them is running",
+        all.join(", ")
+    )
 }
 
 /// Records the number of the world once the region has been founded, and checks it against the configuration. Keeps
@@ -137,7 +146,8 @@ pub async fn remember_world(
     let world = node.founded().await;
     if let Some(expected) = expected.filter(|expected| *expected != world) {
         anyhow::bail!(
-            "the region is of world {world:032x}, the configuration says {expected:032x}: correct `region.world`"
+            "the region belongs to cluster {world:032x}, but the configuration has {expected:032x}: correct \
+             `region.world`"
         );
     }
     if let Some(said) = said_name
@@ -145,17 +155,18 @@ pub async fn remember_world(
     {
         // It can be that node without harm, as long as no other one is.
         tracing::warn!(
-            "the data directory is of node {owner}, so this is {owner}; the configuration says {said}, which is another node of the region: \
-             correct `node.name`, or choose another `node.data_dir`"
+            "the data directory belongs to node {owner}, so this node runs as {owner}; the configured name {said} is \
+             another node of the region: correct `node.name`, or choose another `node.data_dir`"
         );
     }
     if let Some(said) = said_keys.filter(|said| !said.fit(&node.region())) {
         node.until_ready().await;
         if tokio::time::timeout(HEARS_WITHIN, node.until_keys_fit(&said)).await.is_err() {
             anyhow::bail!(
-                "the region has another `world.secret`, or was founded without one: say that one, and also in `world.secret_before` if it \
-                 is to be changed. A region without one has to be founded anew with empty data directories, since its ids would be \
-                 unknown to the others"
+                "the region uses a different `world.secret`, or was bootstrapped without one: configure the region's \
+                 secret or, to rotate it, put it in `world.secret_before`. A region without a secret must be \
+                 bootstrapped again with empty data directories, because other regions could not verify its session \
+                 ids"
             );
         }
     }

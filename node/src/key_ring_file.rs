@@ -39,9 +39,12 @@ fn read(path: &Path) -> anyhow::Result<Keys> {
     let file = path.display();
     let mode = fs::metadata(path).with_context(|| format!("cannot read `sealing.keys` ({file})"))?.mode();
     // A group may read it, because that is how Kubernetes hands out secrets.
-    ensure!(mode & 0o007 == 0, "others may read the keys in `sealing.keys` ({file}): chmod o= {file}");
+    ensure!(
+        mode & 0o007 == 0,
+        "the key file `sealing.keys` ({file}) is accessible to other users: run chmod o= {file}"
+    );
     let text = fs::read_to_string(path).with_context(|| format!("cannot read `sealing.keys` ({file})"))?;
-    Keys::parse(&text).with_context(|| format!("`sealing.keys` ({file}) cannot be used"))
+    Keys::parse(&text).with_context(|| format!("`sealing.keys` ({file}) is not a valid key file"))
 }
 
 async fn watch(ring: Weak<KeyRing>, path: PathBuf, mut watched: WatchedFiles) {
@@ -50,10 +53,12 @@ async fn watch(ring: Weak<KeyRing>, path: PathBuf, mut watched: WatchedFiles) {
         match read(&path) {
             Ok(keys) => {
                 let names: Vec<String> = keys.marks().into_iter().map(|key| key.name).collect();
-                tracing::info!(keys = names.join(","), "the keys that encrypt sessions are read anew");
+                tracing::info!(keys = names.join(","), "encryption keys reloaded");
                 ring.replace(keys);
             }
-            Err(error) => tracing::error!(error = format!("{error:#}"), "the keys in memory go on"),
+            Err(error) => {
+                tracing::error!(error = format!("{error:#}"), "cannot reload encryption keys; keeping the current keys")
+            }
         }
     }
 }

@@ -19,7 +19,7 @@ pub async fn follow(node: RegionNode, started: Given, mut watched: WatchedFiles)
         if watched.look().await
             && let Err(error) = read(&node, &started, &mut said)
         {
-            tracing::error!(%error, "the configuration has changed and cannot be used: the former one goes on");
+            tracing::error!(%error, "cannot reload the configuration; keeping the current one");
         }
     }
 }
@@ -30,18 +30,18 @@ fn read(node: &RegionNode, started: &Given, said: &mut Option<SaidKeys>) -> Resu
     set_levels(&config.log.level);
     let waiting: Vec<&str> = changed_keys(started, &given).filter(|key| !AT_ONCE.contains(key)).collect();
     if waiting.is_empty() {
-        tracing::info!("the configuration is read anew");
+        tracing::info!("configuration reloaded");
     } else {
-        tracing::warn!(keys = waiting.join(","), "the configuration is read anew; these keys wait for a restart");
+        tracing::warn!(keys = waiting.join(","), "configuration reloaded; these keys need a restart to take effect");
     }
     // Where none is said any more, the region keeps the one that it has.
     let Some(keys) = config.other_regions.mint_keys().filter(|keys| said.as_ref() != Some(keys)) else { return Ok(()) };
     if keys.fit(&node.region()) {
-        tracing::info!("`world.secret` is read anew");
+        tracing::info!("`world.secret` reloaded");
     } else {
         tracing::error!(
-            "the region has another `world.secret` and keeps it: say that one in `world.secret_before`. Otherwise this node cannot \
-             start again"
+            "the region uses a different `world.secret` and keeps it: put that one in `world.secret_before`, or this \
+             node will fail to restart"
         );
     }
     node.follow_secret(keys.clone());

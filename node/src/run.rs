@@ -58,7 +58,7 @@ use tokio::{
 };
 
 /// What a starting node is reported to wait for at first.
-const READING: &str = "it is reading its log and its state";
+const READING: &str = "loading its log and state";
 
 /// Runs a node until SIGTERM or SIGINT. `given` is what its configuration was made of: that is read anew on SIGHUP, as
 /// certificates and keys are.
@@ -92,7 +92,7 @@ pub async fn serve(env: Env, config: NodeConfig, given: Given) -> anyhow::Result
         error = running.failed() => return Err(error),
     }
     notify::tell(notify::STOPPING);
-    tracing::info!("stopping: leaderships go to other nodes, then clients finish");
+    tracing::info!("shutting down: transferring leadership, then draining client connections");
     running.stop().await
 }
 
@@ -124,9 +124,9 @@ impl Listeners {
 }
 
 async fn bind(key: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
-    TcpListener::bind(address)
-        .await
-        .with_context(|| format!("cannot listen on {address}: is another node running there? Change `{key}`"))
+    TcpListener::bind(address).await.with_context(|| {
+        format!("cannot listen on {address}: check whether another process uses it, or change `{key}`")
+    })
 }
 
 /// A node with its endpoints.
@@ -189,8 +189,8 @@ impl Running {
         if let Some(file_system) = copies_on_write(&config.data_dir) {
             tracing::warn!(
                 directory = %config.data_dir.display(),
-                "{file_system} does not keep reserved space: if the disk becomes full, this node stops instead of refusing writes. \
-                 Use ext4 or XFS, or leave room on the disk"
+                "{file_system} does not honour preallocated space: if the disk fills up, this node exits instead of \
+                 rejecting writes. Use ext4 or XFS, or keep enough space free"
             );
         }
         let log_options =
@@ -228,7 +228,8 @@ impl Running {
             tracing::warn!(
                 founded,
                 said,
-                "this region was founded with another number than `world.regions` or `region.id` says: correct it"
+                "this region was bootstrapped with a different id than `world.regions` or `region.id` gives: correct \
+                 the configuration"
             );
         }
         let own = own_region(&config, &identity);
@@ -347,7 +348,7 @@ impl Running {
             ended = self.node.ended() => ended.into(),
             failed = &mut self.world_recorder => match failed {
                 Ok(Err(error)) => error,
-                Ok(Ok(())) => anyhow::anyhow!("the data directory was let go"),
+                Ok(Ok(())) => anyhow::anyhow!("the lock on the data directory was released unexpectedly"),
                 Err(error) => error.into(),
             },
         }
@@ -388,7 +389,7 @@ fn own_region(config: &NodeConfig, identity: &NodeIdentity) -> Region {
 }
 
 fn stop_at_once(failure: LogFailure) {
-    tracing::error!(error = %failure, "the log failed; the node stops at once");
+    tracing::error!(error = %failure, "write-ahead log failed; exiting immediately");
     std::process::exit(74);
 }
 

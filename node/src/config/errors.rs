@@ -74,7 +74,7 @@ impl fmt::Display for Faults {
         if let [one] = &self.0[..] {
             return write!(f, "{one}");
         }
-        write!(f, "{} things are wrong in the configuration:", self.0.len())?;
+        write!(f, "the configuration has {} errors:", self.0.len())?;
         self.0.iter().try_for_each(|fault| write!(f, "\n  {fault}"))
     }
 }

@@ -62,8 +62,9 @@ impl ConfigFile {
 
     /// Takes the values of a table whose keys begin with `within`. `place` names the place of a byte.
     fn take(&mut self, within: &str, table: &DeTable<'_>, place: &dyn Fn(usize) -> String) {
-        let misshapen =
-            |key: &str, at, mend: &str| Fault::of_file(Some(place(at)), format!("`{key}` is not understood; {mend}"));
+        let misshapen = |key: &str, at, mend: &str| {
+            Fault::of_file(Some(place(at)), format!("`{key}` has an invalid value; {mend}"))
+        };
         for (name, value) in table {
             let mut key = format!("{within}{}", name.get_ref());
             // `node = "na-1"` is its name.
@@ -108,9 +109,9 @@ fn unreadable(file: &str, reason: &str) -> Fault {
 fn reason(file: &str, error: &io::Error) -> String {
     match error.kind() {
         ErrorKind::NotFound => "there is no such file".to_owned(),
-        ErrorKind::IsADirectory => format!("it is a directory; name the file in it, such as {file}/node.toml"),
+        ErrorKind::IsADirectory => format!("it is a directory; pass a file, such as {file}/node.toml"),
         ErrorKind::PermissionDenied => {
-            format!("this user may not; for the service, `chgrp sojourn {file}` and `chmod 640 {file}` allow it")
+            format!("permission denied; to let the service read it, run `chgrp sojourn {file}` and `chmod 640 {file}`")
         }
         _ => error.to_string(),
     }
@@ -147,13 +148,13 @@ const UNQUOTED: [&str; 8] = [
 fn explain(message: &str, line: &str, at: &str) -> String {
     let is_unquoted = UNQUOTED.iter().any(|beginning| message.starts_with(beginning));
     if message.starts_with("duplicate key") && line.trim_start().starts_with('[') {
-        format!("`{at}` is there already; write its keys in one place, all with `{at}.` or all below `[{at}]`")
+        format!("`{at}` is already defined; write its keys in one place, all with `{at}.` or all below `[{at}]`")
     } else if message.starts_with("duplicate key") {
-        format!("`{at}` is there twice; keep one")
+        format!("`{at}` is set twice; keep one")
     } else if message.starts_with("cannot extend value") {
-        format!("`{at}` has a value already, so it has no keys; if that is its name, say `{at}.name`")
+        format!("`{at}` already has a value, so it cannot also have keys; if the value is its name, use `{at}.name`")
     } else if is_unquoted {
-        "a text needs quotes, such as \"na-1\"; only numbers, true and false have none".to_owned()
+        "a string needs quotes, such as \"na-1\"; only numbers, true and false are unquoted".to_owned()
     } else {
         message.to_owned()
     }
@@ -226,7 +227,7 @@ mod tests {
             (1, ["`region.nmae`", "did you mean `region.name`?"]),
             (2, ["`lease`", "did you mean `world.lease`?"]),
             (3, ["`listen`", "listen.resp"]),
-            (4, ["`region.name`", "use a text"]),
+            (4, ["`region.name`", "use a string"]),
             (7, ["`members.na-2`", "na-1=10.0.0.1"]),
             (8, ["`members.na-3`", "{ host = \"10.0.0.1\", peers = 7503 }"]),
             (10, ["`log.insecure`", "above the first [section]"]),
@@ -241,12 +242,12 @@ mod tests {
     #[test]
     fn files_that_are_no_toml_are_told_what_they_look_like() {
         for (text, parts) in [
-            ("region.id = 1\nregion.id = 2\n", ["node.toml:2", "`id` is there twice"]),
+            ("region.id = 1\nregion.id = 2\n", ["node.toml:2", "`id` is set twice"]),
             ("region.id = 1\n[region]\nname = \"na\"\n", ["node.toml:2", "all below `[region]`"]),
-            ("node = \"na-1\"\nnode.threads = 2\n", ["node.toml:2", "say `node.name`"]),
-            ("\nregion.name = na\n", ["node.toml:2", "a text needs quotes"]),
-            ("listen.resp = 127.0.0.1:7401\n", ["node.toml:1", "a text needs quotes"]),
-            ("world.lease = 10s\n", ["node.toml:1", "a text needs quotes"]),
+            ("node = \"na-1\"\nnode.threads = 2\n", ["node.toml:2", "use `node.name`"]),
+            ("\nregion.name = na\n", ["node.toml:2", "a string needs quotes"]),
+            ("listen.resp = 127.0.0.1:7401\n", ["node.toml:1", "a string needs quotes"]),
+            ("world.lease = 10s\n", ["node.toml:1", "a string needs quotes"]),
             ("world.secret = “hidden”\n", ["node.toml:1", "typographic quotes"]),
             ("node:\n  name: na-1\n", ["node.toml:1", "YAML"]),
             ("{\n  \"node\": {\"name\": \"na-1\"}\n}\n", ["node.toml:1", "JSON"]),
@@ -262,7 +263,7 @@ mod tests {
     fn files_that_cannot_be_read_say_why() {
         let directory = tempfile::tempdir().expect("a directory");
         let told = |path: &Path| ConfigFile::read(path).expect_err("nothing to read").to_string();
-        assert!(told(directory.path()).contains("it is a directory; name the file in it"));
+        assert!(told(directory.path()).contains("it is a directory; pass a file"));
         assert!(told(&directory.path().join("nothing.toml")).contains("there is no such file"));
     }
 }

@@ -136,7 +136,7 @@ impl fmt::Display for Form {
     /// What to use, in words.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let fixed = match *self {
-            Self::Secret(letters_min) => return write!(f, "a text of at least {letters_min} letters"),
+            Self::Secret(letters_min) => return write!(f, "a string of at least {letters_min} characters"),
             Self::Number(0, u64::MAX) => "a whole number",
             Self::Duration(0, u64::MAX) => "a duration, such as 30m",
             Self::Number(min, max) => return write!(f, "a whole number from {min} to {max}"),
@@ -147,9 +147,9 @@ impl fmt::Display for Form {
                 return write!(f, "a duration from {} to {}, such as 10s", show_duration(min), show_duration(max));
             }
             Self::Word(words) => return f.write_str(&words.join(" or ")),
-            Self::Listener(port) => return write!(f, "an address and a port, or one of both, such as 0.0.0.0:{port}"),
+            Self::Listener(port) => return write!(f, "an address, a port or both, such as 0.0.0.0:{port}"),
             Self::Place(0) => "an address and a port, such as 10.0.0.1:3128",
-            Self::Text => "a text",
+            Self::Text => "a string",
             Self::File => "the path of a file",
             Self::Switch => "true or false",
             Self::Size => "a size, such as 4GiB",

@@ -38,7 +38,7 @@ impl Listen {
         let mut later = all.iter().enumerate().skip(1);
         later.find_map(|(at, &(key, address))| {
             let (first, _) = all[..at].iter().find(|(_, other)| is_taken(address, *other))?;
-            let mend = format!("`{first}` has that port already: use another one for each");
+            let mend = format!("`{first}` already uses that port: give each listener its own");
             Some(Fault::bad_value(key, &address.to_string(), &mend))
         })
     }
@@ -56,8 +56,8 @@ fn open_listeners(listeners: &[(&'static str, SocketAddr)], mend: &'static str) 
     let (key, _) = *open.first()?;
     let listeners: Vec<String> = open.iter().map(|(key, address)| format!("{key} on {address}")).collect();
     let said = format!(
-        "{} can be reached from other machines, beyond the loopback, without TLS; say {mend}, listen on 127.0.0.1, or say \
-         `insecure = true` if another layer protects them",
+        "{} would be reachable from other machines without TLS; set {mend}, listen on 127.0.0.1, or set `insecure = \
+         true` if another layer protects the connections",
         listeners.join(", ")
     );
     Some(Fault::of_key(key, said))

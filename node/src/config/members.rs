@@ -59,9 +59,10 @@ impl Source<'_> {
         let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
         let names = names.join(", ");
         match self.text("node.name") {
-            None => Fault::missing("node.name", &format!("say which of the members this node is: {names}")),
+            None => Fault::missing("node.name", &format!("set it to this node's entry in the member list: {names}")),
             Some(value) => {
-                let mend = format!("the members are {names}: add this node, or say `join` if the region runs already");
+                let mend =
+                    format!("the members are {names}: add this node, or set `join` if the region is already running");
                 Fault::bad_value("node.name", &value, &mend)
             }
         }

@@ -206,7 +206,7 @@ impl NodeConfig {
         if let (Some(id), None) = (self.id, &self.join)
             && !self.founders.iter().any(|member| member.id == id)
         {
-            let mend = "give a number that the list of members has, or `join` a region";
+            let mend = "use an id from the member list, or set `join` to join a running region";
             found.push(Fault::bad_value("node.id", &id.0.to_string(), mend));
         }
         found
@@ -222,7 +222,7 @@ impl Source<'_> {
             return Ok(None);
         }
         let file = |at: usize| {
-            let mend = "say all of `tls.certificate`, `tls.key` and `tls.authority`, or none";
+            let mend = "set all of `tls.certificate`, `tls.key` and `tls.authority`, or none";
             texts[at].as_ref().map(PathBuf::from).ok_or_else(|| Fault::missing(keys[at], mend))
         };
         Ok(Some(Files { certificate: file(0)?, key: file(1)?, authority: file(2)? }))
@@ -238,7 +238,7 @@ impl Source<'_> {
             (None, None) if authority.is_none() => Ok(None),
             (certificate, _) => {
                 let key = if certificate.is_none() { "client_tls.certificate" } else { "client_tls.key" };
-                Err(Fault::missing(key, "say both `client_tls.certificate` and `client_tls.key`, or neither"))
+                Err(Fault::missing(key, "set both `client_tls.certificate` and `client_tls.key`, or neither"))
             }
         }
     }
@@ -255,7 +255,7 @@ impl Source<'_> {
     fn spread(&self, founders: usize) -> Result<u32, Fault> {
         let (given, shards): (u32, u32) = (self.number("region.spread"), self.number("region.shards"));
         if given > shards {
-            let mend = format!("there are {shards} shards (region.shards): use 1 to {shards}, or 0 for one a thread");
+            let mend = format!("`region.shards` is {shards}: use 1 to {shards}, or 0 for one shard per worker thread");
             return Err(Fault::bad_value("region.spread", &given.to_string(), &mend));
         }
         if given > 0 {

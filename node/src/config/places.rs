@@ -74,7 +74,8 @@ pub(super) fn addresses(text: &str) -> Option<Addresses> {
 /// What to write instead.
 pub(super) fn members(text: &str) -> Result<Vec<Listed>, String> {
     let listed = text.split(',').map(|one| {
-        let wrong = || format!("{:?} is no node: write its name and its address, such as na-1=10.0.0.1", one.trim());
+        let wrong =
+            || format!("{:?} is not a valid member: write its name and its address, such as na-1=10.0.0.1", one.trim());
         member(one.trim()).ok_or_else(wrong)
     });
     let listed: Vec<Listed> = listed.collect::<Result<_, _>>()?;
@@ -83,7 +84,7 @@ pub(super) fn members(text: &str) -> Result<Vec<Listed>, String> {
     let numbered = listed.iter().filter(|one| one.id.is_some()).count();
     // Where all have numbers, those tell them apart.
     if numbers.len() < listed.len() && (names.len() < listed.len() || numbers.len() < numbered) {
-        return Err("give each node a name of its own, and a number of its own if it has one".to_owned());
+        return Err("node names must be unique, and so must node ids where given".to_owned());
     }
     Ok(listed)
 }

@@ -20,14 +20,14 @@ pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
 fn utf8(bytes: &[u8]) -> Result<String, String> {
     let text = std::str::from_utf8(bytes).map_err(|error| {
         let line = line_at(bytes, error.valid_up_to());
-        format!("line {line} has letters that are not in UTF-8; save the file as UTF-8")
+        format!("line {line} is not valid UTF-8; save the file as UTF-8")
     })?;
     Ok(text.to_owned())
 }
 
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
     let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-    String::from_utf16(&units).map_err(|_| "it looks like UTF-16, but is damaged; save the file as UTF-8".to_owned())
+    String::from_utf16(&units).map_err(|_| "it looks like UTF-16, but is not valid; save the file as UTF-8".to_owned())
 }
 
 /// The number of the line in which a byte is.
@@ -42,15 +42,15 @@ pub(super) fn cause(line: &str) -> Option<&'static str> {
         |letter: char| letter.is_whitespace() && !letter.is_ascii() || "\u{200b}\u{feff}".contains(letter);
     let has_sign = |sign: &str| line.contains(sign);
     if line.contains(['“', '”', '„', '«', '»', '‘', '’']) {
-        Some("there are typographic quotes; type plain ones: \"")
+        Some("the line has typographic quotes; use plain ones: \"")
     } else if line.contains(is_odd_space) {
-        Some("there is a special space, as text from web pages has them; type it anew")
+        Some("the line has a non-ASCII space, often copied from a web page; retype it")
     } else if line.starts_with("```") {
-        Some("this is from around the text on a web page; remove the line")
+        Some("this is a Markdown code fence, probably copied from a web page; remove the line")
     } else if line.starts_with(['{', '}']) || has_sign("\":") {
-        Some("this looks like JSON; the file is in TOML: `node.name = \"na-1\"`")
+        Some("this looks like JSON, but the file must be TOML: `node.name = \"na-1\"`")
     } else if line.starts_with("---") || line.starts_with("- ") || (has_sign(":") && !has_sign("=")) {
-        Some("this looks like YAML; the file is in TOML: `node.name = \"na-1\"`")
+        Some("this looks like YAML, but the file must be TOML: `node.name = \"na-1\"`")
     } else if line.starts_with([';', '/']) {
         Some("comments begin with #")
     } else {
@@ -89,7 +89,7 @@ mod tests {
     fn what_happens_to_texts_is_recognised() {
         for (line, found) in [
             ("name = “na-1”", "typographic quotes"),
-            ("name =\u{a0}\"na-1\"", "special space"),
+            ("name =\u{a0}\"na-1\"", "non-ASCII space"),
             ("```toml", "web page"),
             ("{", "JSON"),
             ("  \"node\": {", "JSON"),

@@ -19,7 +19,7 @@ impl Source<'_> {
         let fault = |key: &keys::Key| {
             let value = self.given(key.name)?;
             let mend = key.form.check(value).err()?;
-            let value = if key.is_secret() { format!("{} letters", value.len()) } else { value.clone() };
+            let value = if key.is_secret() { format!("{} characters", value.len()) } else { value.clone() };
             Some(Fault::bad_value(key.name, &value, &mend))
         };
         Faults(KEYS.iter().filter_map(fault).collect())

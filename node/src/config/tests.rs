@@ -68,8 +68,10 @@ fn a_first_file_is_short_and_the_same_on_all_nodes() {
     let later = of(&[("node.name", "na-2"), ("join", "10.0.0.1")]).expect("a configuration");
     assert_eq!((later.join.as_deref(), later.founders.len()), (Some("10.0.0.1:7403"), 0));
     assert_eq!(later.addresses_of(None).peers, "10.0.0.2:7403");
-    let wrong: [(&[(&str, &str)], &str); 2] =
-        [(&[], "say which of the members"), (&[("node.name", "na-4")], "add this node, or say `join`")];
+    let wrong: [(&[(&str, &str)], &str); 2] = [
+        (&[], "set it to this node's entry in the member list"),
+        (&[("node.name", "na-4")], "add this node, or set `join`"),
+    ];
     for (pairs, mend) in wrong {
         let error = of(pairs).expect_err(mend).to_string();
         assert!(error.contains("node.name") && error.contains(mend) && error.contains("na-1, na-2, na-3"), "{error}");
@@ -101,10 +103,10 @@ fn all_that_is_wrong_is_told_at_once_and_where() {
         "listen.respp = \"127.0.0.1:1\"\nregion.shards = 300\nworld.secret = \"hidden\"\nlog.format = \"xml\"\n";
     let error = told(values, &[("node.threads", "many")]);
     for part in [
-        "5 things",
+        "has 5 errors",
         "node.toml:1: unknown key `listen.respp`; did you mean `listen.resp`?",
         "node.toml:2: `region.shards` is \"300\"; use a whole number from 1 to 256",
-        "node.toml:3: `world.secret` is \"6 letters\"; use a text of at least 32 letters",
+        "node.toml:3: `world.secret` is \"6 characters\"; use a string of at least 32 characters",
         "node.toml:4: `log.format` is \"xml\"; use text or json",
         "--node-threads: `node.threads` is \"many\"; use a whole number",
     ] {
@@ -128,11 +130,11 @@ fn bad_values_name_the_key_and_the_mend() {
     for (key, value, mend) in [
         ("region.shards", "many", "use a whole number"),
         ("region.replicas", "2", "use 1 or 3 or 5"),
-        ("listen.http", "http", "an address and a port"),
-        ("node.id", "9", "the list of members has"),
+        ("listen.http", "http", "an address, a port or both"),
+        ("node.id", "9", "an id from the member list"),
         ("region.founders", "1", "write its name and its address"),
-        ("listen.peers", "0.0.0.0:7403", "beyond the loopback"),
-        ("listen.http", "127.0.0.1:7401", "`listen.resp` has that port already"),
+        ("listen.peers", "0.0.0.0:7403", "reachable from other machines without TLS"),
+        ("listen.http", "127.0.0.1:7401", "`listen.resp` already uses that port"),
         ("limits.log_bytes_max", "100MiB", "use at least 128MiB"),
         ("log.level", "info,raft=inof", "use error, warn, info"),
         ("region.coordinates", "Frankfurt", "use degrees north and east"),

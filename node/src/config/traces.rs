@@ -19,8 +19,9 @@ pub struct TracingConfig {
 impl Source<'_> {
     pub(super) fn tracing(&self) -> Result<TracingConfig, Fault> {
         let value = self.text("tracing.share").unwrap_or_default();
-        let share = share(&value)
-            .ok_or_else(|| Fault::bad_value("tracing.share", &value, "use a share from 0% to 100%, such as 0.5%"))?;
+        let share = share(&value).ok_or_else(|| {
+            Fault::bad_value("tracing.share", &value, "use a percentage from 0% to 100%, such as 0.5%")
+        })?;
         Ok(TracingConfig {
             slow_after: Duration::from_millis(self.duration("log.slow_after")),
             collector: self.understood("tracing.otlp")?,

@@ -114,8 +114,9 @@ impl Source<'_> {
             None if enough => Ok(FailoverMode::Automatic),
             Some("automatic") if enough => Ok(FailoverMode::Automatic),
             Some(few @ "automatic") => {
-                let mend = "that needs three regions or more in `world.regions`, this one among them: with fewer a loss cannot be \
-                            told from a cut, so use operator";
+                let mend = "automatic failover needs at least three regions in `world.regions`, including this one: \
+                            with fewer, a region failure cannot be distinguished from a network partition, so use \
+                            operator";
                 Err(Fault::bad_value("world.failover", few, mend))
             }
             // Its form allows no other word.
@@ -138,14 +139,20 @@ pub(super) fn regions(text: &str) -> Result<BTreeMap<RegionId, Neighbour>, Strin
     let mut regions: BTreeMap<RegionId, Neighbour> = BTreeMap::new();
     for one in text.split(',').map(str::trim).filter(|one| !one.is_empty()) {
         let (id, neighbour) = region(one).ok_or_else(|| {
-            format!("{one:?} is no region: write its name and the addresses of some of its nodes, such as eu=10.1.0.1/10.1.0.2")
+            format!(
+                "{one:?} is not a valid region: write its name and the addresses of some of its nodes, such as \
+                 eu=10.1.0.1/10.1.0.2"
+            )
         })?;
         let name = &neighbour.name;
         let id = id.or_else(|| usual_number(name)).ok_or_else(|| {
-            format!("give {name} a number that no other region has or had, such as `{name} = {{ id = 3, nodes = [\"10.3.0.1\"] }}`")
+            format!(
+                "give {name} an id that no other region has ever had, such as `{name} = {{ id = 3, nodes = \
+                 [\"10.3.0.1\"] }}`"
+            )
         })?;
         if regions.values().any(|known| known.name == *name) || regions.contains_key(&id) {
-            return Err(format!("{name} has the number {}: give each region a number and a name of its own", id.0));
+            return Err(format!("region {name} (id {}) is a duplicate: region names and ids must be unique", id.0));
         }
         regions.insert(id, neighbour);
     }
@@ -172,11 +179,14 @@ pub(super) fn areas(text: &str) -> Result<BTreeMap<String, String>, String> {
     for one in text.split(',').map(str::trim).filter(|one| !one.is_empty()) {
         let parts = one.split_once('=').filter(|(area, regions)| is_namespace_name(area.trim()) && !regions.is_empty());
         let (area, regions) = parts.ok_or_else(|| {
-            format!("{one:?} is no area: write a name of letters, digits, `_` or `-` and its regions, such as europe=eu-west/eu-north")
+            format!(
+                "{one:?} is not a valid area: write a name of letters, digits, `_` or `-` and its regions, such as \
+                 europe=eu-west/eu-north"
+            )
         })?;
         for region in regions.split('/').map(str::trim) {
             if areas.insert(region.to_owned(), area.trim().to_owned()).is_some() {
-                return Err(format!("name {region} in one area only"));
+                return Err(format!("list {region} in one area only"));
             }
         }
     }
@@ -199,7 +209,11 @@ impl WorldConfig {
         let unknown = self.areas.keys().find(|name| !names.contains(name)).map(|name| format!("with {name}"));
         let missing = names.iter().find(|name| !self.areas.is_empty() && !self.areas.contains_key(**name));
         let wrong = unknown.or(missing.map(|name| format!("without {name}")))?;
-        Some(Fault::bad_value("world.areas", &wrong, "name each region of `world.regions` in one area, and no others"))
+        Some(Fault::bad_value(
+            "world.areas",
+            &wrong,
+            "list each region of `world.regions` in exactly one area, and no other regions",
+        ))
     }
 
     /// The keys for minted ids, if a secret is configured.
@@ -218,11 +232,12 @@ impl WorldConfig {
             return vec![Fault::bad_value(
                 "region.name",
                 &value,
-                "`world.regions` says otherwise: correct one of both",
+                "this contradicts `world.regions`: correct one of the two",
             )];
         }
-        let missing =
-            |key, draws: &str| Fault::missing(key, &format!("say it, the same in all regions: `{draws}` draws one"));
+        let missing = |key, draws: &str| {
+            Fault::missing(key, &format!("set it to the same value in all regions; generate one with `{draws}`"))
+        };
         let (has_others, has_former) = (!self.neighbours.is_empty(), self.secret_before.is_some());
         let is_same = has_former && self.secret == self.secret_before;
         let found = [
@@ -234,7 +249,7 @@ impl WorldConfig {
                 Fault::bad_value(
                     "world.secret_before",
                     "the same as `world.secret`",
-                    "say the former one, or leave this out",
+                    "set it to the previous secret, or remove it",
                 )
             }),
         ];
@@ -323,12 +338,12 @@ mod tests {
             (vec![REGIONS, WORLD], "world.secret", "openssl rand"),
             (vec![REGIONS, WORLD, ("world.secret", "short")], "world.secret", "at least 32"),
             (vec![SECRET, ("world.secret_before", "short")], "world.secret_before", "at least 32"),
-            (vec![SECRET, ("world.secret_before", SECRET.1)], "world.secret_before", "say the former one"),
+            (vec![SECRET, ("world.secret_before", SECRET.1)], "world.secret_before", "set it to the previous secret"),
             (vec![("world.secret_before", SECRET.1)], "world.secret` is missing", "openssl rand"),
             (vec![REGIONS, SECRET, WORLD, ("world.proxy", "10.0.0.1")], "world.proxy", "and a port"),
             (vec![("world.regions", "na"), SECRET, WORLD], "world.regions", "write its name and the addresses"),
-            (vec![("world.regions", "asia=10.3.0.1"), SECRET, WORLD], "world.regions", "give asia a number"),
-            (vec![("world.regions", "1:eu=a:1,1:apac=b:1"), SECRET, WORLD], "world.regions", "of its own"),
+            (vec![("world.regions", "asia=10.3.0.1"), SECRET, WORLD], "world.regions", "give asia an id"),
+            (vec![("world.regions", "1:eu=a:1,1:apac=b:1"), SECRET, WORLD], "world.regions", "must be unique"),
             (vec![("world.regions", "1:na=a:1"), ("region.id", "0"), SECRET, WORLD], "region.name", "world.regions"),
             (vec![("world.regions", "0:eu=a:1"), SECRET, WORLD], "region.name", "world.regions"),
             (vec![REGIONS, SECRET, WORLD, ("world.failover", "automatic")], "world.failover", "three regions"),
@@ -336,7 +351,7 @@ mod tests {
             (vec![REGIONS, SECRET, WORLD, ("world.areas", "west=na")], "world.areas", "without eu"),
             (vec![REGIONS, SECRET, WORLD, ("world.areas", "west=na/eu/sa")], "world.areas", "with sa"),
             (vec![("world.areas", "west=na,east=na")], "world.areas", "in one area only"),
-            (vec![("world.areas", "na")], "world.areas", "is no area"),
+            (vec![("world.areas", "na")], "world.areas", "is not a valid area"),
             (vec![("world.lease", "10ms")], "world.lease", "from 1s to 10m"),
             (vec![("world.digest_interval", "10ms")], "world.digest_interval", "at least 1s"),
             (vec![("world.sweep_interval", "soon")], "world.sweep_interval", "at least 1s"),

@@ -21,7 +21,7 @@ pub const STOPPING: &str = "STOPPING=1";
 pub fn tell(state: &str) {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else { return };
     if let Err(error) = send(&socket.to_string_lossy(), state) {
-        tracing::warn!(%error, state, "cannot tell whoever started this node how it is");
+        tracing::warn!(%error, state, "cannot notify the service manager");
     }
 }
 

@@ -48,8 +48,8 @@ impl FromStr for Collector {
 
     /// Reads a base such as `http://127.0.0.1:4318`, as OpenTelemetry's tools write it.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const MEND: &str =
-            "use an address such as http://127.0.0.1:4318; a collector beside the node can pass traces on with TLS";
+        const MEND: &str = "use an address such as http://127.0.0.1:4318; for TLS, forward traces through a local \
+                            collector";
         let uri: hyper::Uri = text.parse().map_err(|_| MEND)?;
         let authority = uri.authority().filter(|_| uri.scheme_str() == Some("http") && uri.query().is_none());
         let authority = authority.filter(|authority| !authority.as_str().contains('@')).ok_or(MEND)?;
@@ -95,13 +95,17 @@ async fn run(collector: Collector, mut spans: Spans, sender: Sender, mut stopped
         }
         for some in parts.chunks(PARTS_MAX) {
             let message = otlp::message(&sender, Moment::now(), some).to_string();
-            let sent = timeout(SEND_TIMEOUT, send(&collector, message)).await.context("it does not answer in time");
+            let sent = timeout(SEND_TIMEOUT, send(&collector, message)).await.context("the collector timed out");
             match sent.and_then(|sent| sent) {
                 Ok(()) => is_failing = false,
                 // One line is enough until it works again.
                 Err(error) if !is_failing => {
                     is_failing = true;
-                    tracing::warn!(collector = collector.address, error = format!("{error:#}"), "traces are lost");
+                    tracing::warn!(
+                        collector = collector.address,
+                        error = format!("{error:#}"),
+                        "trace export failed; dropping spans"
+                    );
                 }
                 Err(_) => {}
             }
@@ -109,7 +113,7 @@ async fn run(collector: Collector, mut spans: Spans, sender: Sender, mut stopped
         parts.clear();
         let lost = spans.lost.swap(0, Relaxed);
         if lost > 0 {
-            tracing::debug!(lost, "parts of traces are lost: the collector is too slow, or `tracing.share` too large");
+            tracing::debug!(lost, "spans dropped: the collector is too slow, or `tracing.share` is too high");
         }
     }
 }
@@ -136,7 +140,7 @@ async fn send(Collector { address, path }: &Collector, message: String) -> anyho
     let request = request.body(Full::new(Bytes::from(message)))?;
     let status = sender.send_request(request).await?.status();
     if !status.is_success() {
-        bail!("it answers {status}");
+        bail!("the collector returned {status}");
     }
     Ok(())
 }

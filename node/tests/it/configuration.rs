@@ -40,7 +40,7 @@ async fn nodes_found_a_region_by_one_file() {
 
     let ask = |name: Option<&str>, words: &[&str]| said(sojourn(name).arg("config").args(words).arg(&file));
     ask(Some("na-2"), &["check"]).says(0, &["na-2 of region na"]);
-    ask(None, &["check"]).says(1, &["say which of the members this node is: na-1, na-2, na-3"]);
+    ask(None, &["check"]).says(1, &["set it to this node's entry in the member list: na-1, na-2, na-3"]);
     let listens = format!("# resp = \"127.0.0.1:{}\"\n", first + PORTS_PER_NODE + 1);
     let effective = ask(Some("na-2"), &["show", "--effective"]);
     effective.says(0, &[&listens, "name = \"na-2\" # SOJOURN_NODE_NAME\n", "node.toml:2\n"]);

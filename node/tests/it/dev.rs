@@ -434,7 +434,7 @@ fn a_founder_says_what_it_waits_for_and_then_what_it_is() {
         assert!(figures.contains(name), "{name} in {figures}");
     }
     let status = get("/v1/status").expect("answered");
-    assert!(status.status == 503 && status.body.contains("a majority of the founders"), "{status:?}");
+    assert!(status.status == 503 && status.body.contains("a quorum of the initial members"), "{status:?}");
 
     let _other = founder(1, base, directory.path());
     until("two of three found the region", || is("/readyz", 200));
