@@ -6,7 +6,7 @@
 {{- $names = append $names .name -}}
 {{- $here := or (empty $.Values.here) (has .name $.Values.here) -}}
 {{- if not (or $here .domain) -}}
-{{- fail (printf "regions: %s runs elsewhere, so say its `domain`: what follows the names of its pods" .name) -}}
+{{- fail (printf "regions: %s is not run by this release, so set its `domain`: the DNS suffix of its pod names" .name) -}}
 {{- end -}}
 {{- $nodes := int (default 3 .nodes) -}}
 {{- $founders := int (ternary .founders 3 (hasKey . "founders")) -}}
@@ -15,7 +15,7 @@
 {{- fail (printf "regions: %s has %d nodes, which is more than its `nodesMax`" .name $nodes) -}}
 {{- end -}}
 {{- if gt $founders $nodes -}}
-{{- fail (printf "regions: %s has %d nodes, so say `founders: %d`, or 0 if it runs already" .name $nodes $nodes) -}}
+{{- fail (printf "regions: %s has %d nodes, so set `founders: %d`, or 0 if the region is already running" .name $nodes $nodes) -}}
 {{- end -}}
 {{- $service := printf "%s-%s" $.Release.Name .name -}}
 {{- $inside := printf "%s-nodes.%s.svc.%s" $service $.Release.Namespace $.Values.clusterDomain -}}
@@ -26,14 +26,14 @@
 {{- end -}}
 {{- range .Values.here -}}
 {{- if not (has . $names) -}}
-{{- fail (printf "here: %s is none of the regions" .) -}}
+{{- fail (printf "here: %s is not listed in `regions`" .) -}}
 {{- end -}}
 {{- end -}}
 {{- if and (gt (len $all) 1) (not .Values.worldSecret) -}}
-{{- fail "worldSecret: several regions need one; values.yaml says how to make it" -}}
+{{- fail "worldSecret: required with several regions; values.yaml shows how to create it" -}}
 {{- end -}}
 {{- if and (hasKey .Values.config "client_tls.authority") (ne .Values.certificates.from "none") -}}
-{{- fail "config: with `client_tls.authority` the probes would need a certificate, which Kubernetes does not give them" -}}
+{{- fail "config: with `client_tls.authority` the probes would need a client certificate, which Kubernetes probes cannot present" -}}
 {{- end -}}
 {{- toJson $all -}}
 {{- end -}}
