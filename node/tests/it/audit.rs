@@ -88,7 +88,7 @@ fn a_full_disk_stops_administration_and_no_session(world: &World, full: &Path) {
     let run = |arguments: &[&str]| world.run_at(12, arguments);
     login(world, "kept");
     run(&["session", "destroy", "kept"]).says(1, &["the disk is full"]);
-    run(&["session", "get", "kept", "--values"]).says(1, &["make room"]);
+    run(&["session", "get", "kept", "--values"]).says(1, &["free space on that disk"]);
     assert_eq!(run(&["session", "get", "kept"]).code, 0, "this shows no contents");
     assert!(world.answer_at(11, "GET kept").contains(USER), "it was not destroyed");
     assert_eq!(world.answer_at(11, "SET more v EX 3600"), "+OK");
@@ -105,7 +105,7 @@ fn lines_of_all_nodes_come_in_one_order_and_can_be_checked(world: &World, direct
     fs::write(&file, &text).expect("written");
     world.run(&["audit", "verify", "--file", &file]).prints(0, &["na-0: ", "na-1: "]);
     fs::write(&file, text.replacen("session.destroy", "session.get", 1)).expect("written");
-    world.run(&["audit", "verify", "--file", &file]).says(1, &["line 4 was changed after it had been written"]);
+    world.run(&["audit", "verify", "--file", &file]).says(1, &["line 4 was modified after it was written"]);
     world.run(&["audit", "export", "--csv"]).says(0, &["\"namespace.set\""]);
 }
 
@@ -123,5 +123,5 @@ fn a_changed_line_is_found(world: &World, log: &Path) {
     world.run(&["audit", "verify", "--all"]).says(0, &["is intact"]);
     let content = fs::read_to_string(log.join(FILE)).expect("a file");
     fs::write(log.join(FILE), content.replacen("session.get", "session.ttl", 1)).expect("written");
-    world.run(&["audit", "verify"]).says(1, &["line 3 was changed after it had been written"]);
+    world.run(&["audit", "verify"]).says(1, &["line 3 was modified after it was written"]);
 }

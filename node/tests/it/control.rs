@@ -135,8 +135,8 @@ fn the_loss_of_a_voter_is_survived(world: &World) {
 
 fn wishes_that_cannot_be_are_refused_with_what_to_do(world: &World) {
     for (wish, says) in [
-        (["failback", "eu"], "eu writes its sessions itself"),
-        (["failover", "mars"], "no region mars in this world: it has na, eu, apac"),
+        (["failback", "eu"], "eu is already primary for its own sessions"),
+        (["failover", "mars"], "region mars not found in this cluster; its regions are na, eu, apac"),
     ] {
         until(says, || {
             let refused = world.run(&[&["region"], &wish[..]].concat());

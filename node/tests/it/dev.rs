@@ -389,7 +389,7 @@ fn moves_are_shown_and_held_up(world: &World) {
 fn misuse_is_told_apart_from_failure(world: &World) {
     assert_eq!(world.run(&["session", "list", "--label", "x"]).code, 2);
     assert_eq!(world.run(&["sesion"]).code, 2);
-    world.run(&["cluster", "drain", "na-9"]).reports(1, &["no node na-9"]);
+    world.run(&["cluster", "drain", "na-9"]).reports(1, &["node na-9 not found"]);
     world.dev(&["kill", "na-9"]).reports(1, &["it has na-0, na-1, na-2"]);
     said(crate::sojourn().args(["cluster", "status", "--node", "127.0.0.1:1"]))
         .reports(1, &["cannot connect to a node"]);

@@ -10,14 +10,17 @@ fn a_dry_run_names_what_speaks_against_a_migration() {
     let tried = |namespace: &str| world.done(&["migrate", "start", namespace, "--url", &url, "--dry-run"]).out;
 
     let empty = tried("default");
-    assert!(empty.contains("compare the directory and extension") && !empty.contains("can begin there"), "{empty}");
+    assert!(
+        empty.contains("check the directory and --extension") && !empty.contains("Cannot start a migration"),
+        "{empty}"
+    );
     assert!(tried("nobody").contains("no namespace nobody"));
     assert_eq!(world.answer_at(1, "SET own v"), "+OK");
-    assert!(tried("default").contains("the namespace default has 1 sessions of its own"));
+    assert!(tried("default").contains("namespace default is not empty: it has 1 sessions"));
 
     world.done(&["namespace", "create", "shop"]);
     world.done(&["migrate", "start", "shop", "--url", &url]);
     let back = world.run(&["migrate", "rollback", "shop", "--to", "1"]);
-    back.reports(1, &["name an earlier one"]);
+    back.reports(1, &["can only roll back to an earlier phase"]);
     assert!(!back.err.contains("from phase"), "nothing is foretold that does not happen: {back:?}");
 }

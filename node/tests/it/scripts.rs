@@ -444,7 +444,7 @@ async fn scripts_end_in_time_and_without_a_trace(region: &Region) {
         ),
         (
             "local large = string.rep('x', 1e6) while true do redis.call('publish', 'news', large) end",
-            "writes more than",
+            "writes exceed the transaction size limit",
         ),
     ] {
         let mut reply = String::new();

@@ -68,7 +68,7 @@ async fn sessions_that_stay_come_back_in_their_area() {
     assert_eq!([world.answer_at(1, "SET american v"), world.answer_at(101, "SET european v")], ["+OK", "+OK"]);
     world.done(&["session", "revoke", "7"]);
     for command in [&["export"][..], &["backup", &backup]] {
-        world.run(&[command, &["--area", "europe"]].concat()).reports(1, &["in the area americas", "region eu"]);
+        world.run(&[command, &["--area", "europe"]].concat()).reports(1, &["in area americas", "region eu"]);
         world.run(&[command, &["-q"]].concat()).reports(0, &["Those of europe are missing", "--area europe"]);
     }
     assert_eq!(world.done(&["export", "-q", "--to", &lines, "--area", "europe", "--node", &eu]).err, "");
@@ -82,7 +82,7 @@ async fn sessions_that_stay_come_back_in_their_area() {
     world.done(&["namespace", "create", "everywhere"]);
     let restore = ["restore", &backup, "--accept-revived"];
     world.run(&restore).reports(1, &["nothing was restored", "region eu", "--leave-area"]);
-    world.run(&["import", &lines]).reports(1, &["stay in the area europe", "region eu", "--leave-area"]);
+    world.run(&["import", &lines]).reports(1, &["pinned to area europe", "region eu", "--leave-area"]);
     until("the other region knows the namespace", || {
         world.run(&["namespace", "show", "everywhere", "--node", &eu]).code == 0
     });

@@ -34,7 +34,7 @@ async fn create_admin(node: &Process, name: &str, password: &str) {
     loop {
         let created = sojourn(node, None, password, &["user", "create", name, "--role", "admin", "--password"]);
         // Once there is an admin, nobody gets in without a login.
-        if created.code == 0 || created.err.contains("needs a login") {
+        if created.code == 0 || created.err.contains("require authentication") {
             return;
         }
         assert!(began.elapsed() < ANSWER_TIMEOUT, "{created:?}");
@@ -48,8 +48,8 @@ const ROOT: Option<(&str, &str)> = Some(("root", "r00t"));
 async fn each_user_may_do_what_the_role_and_the_grants_say() {
     let node = Process::start_with(&["--trust-loopback", "false"]).await;
     create_admin(&node, "root", "r00t").await;
-    sojourn(&node, None, "", &["user", "list"]).reports(1, &["needs a login"]);
-    sojourn(&node, Some(("root", "root")), "", &["user", "list"]).reports(1, &["is wrong"]);
+    sojourn(&node, None, "", &["user", "list"]).reports(1, &["require authentication"]);
+    sojourn(&node, Some(("root", "root")), "", &["user", "list"]).reports(1, &["invalid user name or password"]);
     for (name, rights) in [("ann", "viewer"), ("ada", "operator")] {
         sojourn(&node, ROOT, "pw", &["user", "create", name, "--role", rights, "--password"]).done();
     }
@@ -61,14 +61,14 @@ async fn each_user_may_do_what_the_role_and_the_grants_say() {
     let (ann, ada) = (Some(("ann", "pw")), Some(("ada", "pw")));
     assert!(sojourn(&node, ann, "", &["cluster", "status"]).done().contains("alone"));
     let revoke = ["session", "revoke", "7"];
-    sojourn(&node, ann, "", &revoke).reports(1, &["takes the role operator"]);
+    sojourn(&node, ann, "", &revoke).reports(1, &["requires the role operator"]);
     assert!(sojourn(&node, ada, "", &revoke).done().contains("logged out"));
     let guess = ["session", "count", "--pattern", "a*"];
-    sojourn(&node, ann, "", &guess).reports(1, &["takes the role operator"]);
+    sojourn(&node, ann, "", &guess).reports(1, &["requires the role operator"]);
     sojourn(&node, ann, "", &guess[..2]).done();
     sojourn(&node, ada, "", &guess).done();
-    sojourn(&node, ada, "", &["user", "list"]).reports(1, &["takes the role admin"]);
-    sojourn(&node, Some(("shop", "pw")), "", &["cluster", "status"]).reports(1, &["takes the role viewer"]);
+    sojourn(&node, ada, "", &["user", "list"]).reports(1, &["requires the role admin"]);
+    sojourn(&node, Some(("shop", "pw")), "", &["cluster", "status"]).reports(1, &["requires the role viewer"]);
 
     // Grants, over the Redis protocol.
     let mut shop = Client::connect(node.resp).await;
@@ -98,7 +98,7 @@ async fn each_user_may_do_what_the_role_and_the_grants_say() {
     // As many connections as permitted.
     sojourn(&node, ROOT, "", &["user", "set", "report", "--connections", "1"]).done();
     let mut second = Client::connect(node.resp).await;
-    second.expect_start("AUTH report pw", "-ERR the user report has as many connections").await;
+    second.expect_start("AUTH report pw", "-ERR user report has reached the limit of 1 connections").await;
     report.expect("AUTH report pw", "+OK").await;
     sojourn(&node, ROOT, "", &["user", "set", "report", "--connections", "0"]).done();
 
@@ -127,7 +127,7 @@ async fn each_user_may_do_what_the_role_and_the_grants_say() {
     let reader = reader.connect().await.expect("logged in");
     assert!(reader.get(&created.id).await.expect("report may read").is_some());
     let refused_write = reader.destroy(&created.id).await.expect_err("report may only read").to_string();
-    assert!(refused_write.contains("may only read"), "{refused_write}");
+    assert!(refused_write.contains("has read-only access"), "{refused_write}");
     assert!(nodes().token("sojourn_shop_00").expect("a text").connect().await.is_err());
     sojourn(&node, ROOT, "", &["user", "token", "shop", "deploys", "--drop"]).done();
     let mut later = Client::connect(node.resp).await;

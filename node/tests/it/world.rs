@@ -82,7 +82,7 @@ fn a_session_moves_by_command(world: &World) {
     assert!((0..3).all(|node| world.answer_at(na(node), "GET sess:7") == "moved"), "who wrote it");
     let again = world.done(&["session", "move", "sess:7", "--to", "eu"]);
     assert!(again.out.contains("already"), "{again:?}");
-    moved("sess:7", "mars").reports(1, &["it has na, eu"]);
+    moved("sess:7", "mars").reports(1, &["its regions are na, eu"]);
     until("what is over is not found", || {
         let none = moved("sess:0", "eu");
         assert_eq!(none.code, 1, "{none:?}");

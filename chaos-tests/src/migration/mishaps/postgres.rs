@@ -35,7 +35,7 @@ pub fn time_zones(stage: &mut Stage<'_>) -> anyhow::Result<()> {
         stage.clear()?;
     }
     stage.store.sql(&format!("SET timezone = 'Asia/Tokyo'; {SAVE}"))?;
-    stage.refuses(&stage.start(), "Sessions would end 3.5 h too late")
+    stage.refuses(&stage.start(), "Sessions would expire 3.5 h too late")
 }
 
 pub fn other_frameworks(stage: &mut Stage<'_>) -> anyhow::Result<()> {
@@ -48,12 +48,12 @@ pub fn other_frameworks(stage: &mut Stage<'_>) -> anyhow::Result<()> {
         ("Rails", "id int8 PRIMARY KEY, session_id text, data text, created_at timestamp, updated_at timestamp"),
     ] {
         stage.store.sql(&format!(r#"CREATE TABLE "{framework}" ({columns})"#))?;
-        stage.refuses(&format!("{} --table {framework}", stage.start()), &format!("a table of {framework}"))?;
+        stage.refuses(&format!("{} --table {framework}", stage.start()), &format!("a {framework} session table"))?;
     }
     stage
         .store
         .sql("ALTER TABLE session ALTER sess TYPE text; INSERT INTO session VALUES ('a', 'gAWVBQ', now() + '1 day')")?;
-    stage.refuses(&stage.start(), "No session there is a JSON object")
+    stage.refuses(&stage.start(), "No session in the old store is a JSON object")
 }
 
 pub fn pooled(stage: &mut Stage<'_>) -> anyhow::Result<()> {

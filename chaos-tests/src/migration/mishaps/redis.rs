@@ -9,13 +9,13 @@ pub fn wrong_starts(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     let (start, mut redis) = (stage.start(), stage.store.connect()?);
     stage.refuses(
         &format!("migrate start default --url redis://{}", stage.region.nodes()[2].resp),
-        "this very namespace",
+        "points to this namespace itself",
     )?;
     redis.say("SET shop:a {}")?;
-    stage.refuses(&start, r#"there are others: about 1 with "shop:""#)?;
+    stage.refuses(&start, r#"other keys exist: about 1 with "shop:""#)?;
 
     stage.says("namespace set default --size-max 100KiB", "")?;
-    for (bytes, mend) in [(1_500_000, "Make them smaller"), (300_000, "namespace set default --size-max 1MiB")] {
+    for (bytes, mend) in [(1_500_000, "Shrink them first"), (300_000, "namespace set default --size-max 1MiB")] {
         stage.store.add("cart", &format!(r#"{{"cart":"{}"}}"#, "x".repeat(bytes)), LIFETIME)?;
         stage.refuses(&start, mend)?;
     }
@@ -24,11 +24,11 @@ pub fn wrong_starts(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     // A replica of itself is one, and asks nobody else.
     let own = stage.store.url();
     redis.say(&format!("REPLICAOF {}", own.trim_start_matches("redis://").replace(':', " ")))?;
-    stage.says(&format!("{start} --dry-run"), "Obstacle: It is a replica")?;
-    stage.refuses(&start, "nothing was begun")?;
+    stage.says(&format!("{start} --dry-run"), "Obstacle: The old store is a replica")?;
+    stage.refuses(&start, "migration not started")?;
     redis.say("REPLICAOF NO ONE")?;
 
-    stage.says(&start, "look empty through Sojourn")?;
+    stage.says(&start, "read as missing through Sojourn")?;
     let cart = stage.app.get("sess:cart")?.context("the cart is gone")?;
     stage.ask(&format!("SET sess:cart {}", cart.replace('{', "{\"more\":1,")))?;
     stage.says("export --quiet", &format!("its sessions are in {own}"))
@@ -73,7 +73,7 @@ pub fn is_full(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     ensure!(stage.app.say("SET sess:new {}").is_err(), "a full Redis takes a login");
     stage.are_logged_in("before", 20, 20)?;
     stage.says("migrate status default", "LOGINS FAIL")?;
-    stage.refuses("doctor", "its memory is full")?;
+    stage.refuses("doctor", "it is out of memory")?;
     stage.store.connect()?.say("CONFIG SET maxmemory 0")?;
     stage.log_in("after", 40)?;
     stage.status_until(|status| !status.contains("LOGINS FAIL"))

@@ -168,7 +168,7 @@ mod tests {
         let pages = pages("id,value\n\"sess:1\",\"v\"\n{\"id\":\"a\",\"ttl\":\"x\"}");
         let reasons: Vec<&str> = pages[0].1.unreadable.iter().map(|(_, reason)| without_column(reason)).collect();
         assert!(reasons[0].contains("not a JSON object") && reasons[0] == reasons[1], "{reasons:?}");
-        assert!(reasons[2].starts_with("a lifetime is"), "{reasons:?}");
+        assert!(reasons[2].starts_with("invalid TTL"), "{reasons:?}");
     }
 
     #[test]

@@ -89,7 +89,8 @@ async fn forged_ids_are_refused(region: &Region) {
         format!("EVAL {LOCK} {id} x 60000"),
         format!("EVAL {LOCK_OR_EXTEND} {id} x 60000 yes"),
     ] {
-        let reply = "-ERR the session id has the form of a minted one but was never minted here";
+        let reply =
+            "-ERR invalid session id: it has the format of a minted id, but was not generated for this namespace";
         client.expect(&way, reply).await;
     }
 }
@@ -101,7 +102,7 @@ async fn nothing_is_lost_on_its_way_to_a_destroyed_set(region: &Region) {
     client.expect("SADD {f}b z", ":1").await;
     client.expect("SMOVE {f}a {f}b x", ":1").await;
     client.expect("DEL {f}b", ":1").await;
-    client.expect_start("SMOVE {f}a {f}b y", "-ERR SMOVE needs a destination that exists").await;
+    client.expect_start("SMOVE {f}a {f}b y", "-ERR SMOVE requires an existing destination").await;
     client.expect("SISMEMBER {f}a y", ":1").await;
     client.expect("SUNIONSTORE {f}b {f}a", DESTROYED).await;
     client.queue(&["SET {f}b v", "SADD {f}a w", "SINTERCARD 1 {f}a"]).await;

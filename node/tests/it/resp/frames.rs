@@ -102,7 +102,7 @@ async fn ids_have_1_to_512_bytes(region: &Region) {
         }
     }
     let reply = client.ask("SET big @1048577").await;
-    assert!(reply.contains("the namespace allows 1048576"), "{reply}");
+    assert!(reply.contains("exceeds the namespace limit of 1048576"), "{reply}");
     client.expect("EXISTS big", ":0").await;
 }
 
@@ -129,12 +129,12 @@ async fn an_argument_that_is_too_large_harms_no_neighbour(region: &Region) {
     client.send_raw(&neighbours.concat()).await;
     assert_eq!(client.reply().await, b"+OK\r\n");
     let refusal = shown(&client.reply().await);
-    assert!(refusal.starts_with("-ERR an argument of this command has 3000000 bytes"), "{refusal}");
-    assert!(refusal.ends_with("at most 1114112"), "{refusal}");
+    assert!(refusal.starts_with("-ERR argument too large: 3000000 bytes"), "{refusal}");
+    assert!(refusal.ends_with("the limit of 1114112"), "{refusal}");
     assert_eq!(client.reply().await, b"$1\r\n1\r\n");
     client.expect("EXISTS huge", ":0").await;
     client.expect("MULTI", "+OK").await;
-    client.expect_start(&format!("SET huge @{LARGE}"), "-ERR an argument").await;
+    client.expect_start(&format!("SET huge @{LARGE}"), "-ERR argument too large").await;
     client.expect_start("EXEC", "-EXECABORT").await;
 }
 
@@ -157,7 +157,7 @@ async fn a_collection_takes_thousands_at_once(region: &Region) {
     }
     client.expect("HSET many:hash large @1000000", ":1").await;
     let again_and_again = format!("HMGET many:hash{}", " large".repeat(100));
-    client.expect(&again_and_again, "-ERR the reply is longer than a client may have unread").await;
+    client.expect(&again_and_again, "-ERR the reply exceeds the client output buffer limit").await;
     client.expect("DEL many:hash many:list", ":2").await;
 }
 

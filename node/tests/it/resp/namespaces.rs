@@ -43,7 +43,7 @@ async fn passwords_and_numbers_choose_the_namespace(region: &Region) {
     client.expect("SELECT 16", "-ERR DB index is out of range").await;
     // A transaction that cannot go to its database writes nothing to another one.
     client.expect("MULTI", "+OK").await;
-    client.expect("SELECT 10", "-ERR nobody has used this database yet: SELECT it once before MULTI").await;
+    client.expect("SELECT 10", "-ERR this database has not been created yet: SELECT it once before MULTI").await;
     client.expect("SET mine 10", "+QUEUED").await;
     client.expect("EXEC", "-EXECABORT Transaction discarded because of previous errors.").await;
     client.expect("GET mine", r"$7\r\ndefault").await;
@@ -85,7 +85,9 @@ async fn only_ids_of_ours_where_the_policy_says_so(region: &Region) {
     let policy = Policy { database: Some(3), foreign_ids: false, ..Policy::default() };
     let mut client = Client::in_new_namespace(region, 0, "minted", policy).await;
     for command in ["SET id v", "HSET id f v", "SADD id m", "ZADD id 1 m", "INCR id", "APPEND id v"] {
-        client.expect(command, "-ERR this namespace takes only session ids that Sojourn minted").await;
+        client
+            .expect(command, "-ERR this namespace does not accept client-supplied session ids (`foreign_ids` is false)")
+            .await;
     }
     client.expect("GET id", "$-1").await;
 }
@@ -107,7 +109,7 @@ async fn sizes_are_refused_with_the_largest_keys(region: &Region) {
     let refused = client.call(&[b"SET", b"sized", json(300).as_bytes()]).await;
     assert_eq!(
         String::from_utf8_lossy(&refused),
-        "-ERR the session would have 320 bytes, the namespace allows 300; largest: cart 306, user 5\r\n"
+        "-ERR session too large: 320 bytes exceeds the namespace limit of 300; largest: cart 306, user 5\r\n"
     );
     let reply = client.ask("HSET hash small @20 large @290").await;
     assert!(reply.ends_with("largest: large 295, small 25"), "{reply}");

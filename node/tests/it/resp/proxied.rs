@@ -47,7 +47,7 @@ async fn a_client_is_who_the_balancer_says() {
     // Each of them has one address, though all come through the balancer's.
     let mut second = through_a_balancer(region.resp(0), [81, 2, 69, 142], 51_236).await;
     let refused = shown(&second.reply().await);
-    assert!(refused.starts_with("-ERR max number of clients reached: 81.2.69.142 has as many"), "{refused}");
+    assert!(refused.starts_with("-ERR max number of clients reached: 81.2.69.142 has reached its limit"), "{refused}");
     through_a_balancer(region.resp(0), [81, 2, 69, 143], 51_235).await.expect_start("PING", "-NOAUTH").await;
     // Others can end its connection.
     local.expect("CLIENT KILL ADDR 81.2.69.142:51235", ":1").await;
@@ -62,7 +62,7 @@ async fn a_client_is_who_the_balancer_says() {
     done(async || by_grpc.clear(ClearRequest {}).await).await;
     by_grpc.revoke(RevokeRequest::default()).await.expect_err("a user has a name");
     done(async || by_grpc.revoke(RevokeRequest { user: b"amy".as_slice().into(), wait_ms: None }).await).await;
-    local.expect("SOJOURN.REVOKE \"\"", "-ERR a user has a name: nobody was logged out").await;
+    local.expect("SOJOURN.REVOKE \"\"", "-ERR the user name must not be empty; no sessions were revoked").await;
     region.stop_node(0).await;
     what_clients_do_to_others_is_recorded(region.data_dir(0));
     region.stop().await;
