@@ -9,23 +9,24 @@ use crate::Error;
 pub(crate) fn parsed(text: &str, has_tls: bool) -> Result<String, Error> {
     let (scheme, rest) = text.trim().split_once("://").unwrap_or(("", text.trim()));
     let trouble = match scheme {
-        "http" if has_tls => Some("this client speaks TLS with nodes, because it has a certificate: write https://"),
-        "https" if !has_tls => Some("https needs the authority of the nodes' certificates: `Builder::authority`"),
+        "http" if has_tls => Some("a certificate is configured, so this client uses TLS: use https://"),
+        "https" if !has_tls => Some("https requires the CA certificate of the nodes: set it with `Builder::authority`"),
         "" | "http" | "https" => None,
-        "redis" | "rediss" => Some("that is for Redis clients; this one needs a node's port for gRPC"),
-        _ => Some("write `host:port`"),
+        "redis" | "rediss" => Some("this is a Redis URL, but the client needs a node's gRPC port"),
+        _ => Some("expected `host:port`"),
     };
     if let Some(why) = trouble {
         return Err(refused(rest, why));
     }
     let address = rest.strip_suffix('/').unwrap_or(rest);
-    let (host, port) = address.rsplit_once(':').ok_or_else(|| refused(rest, "it has no port, such as `:7400`"))?;
+    let (host, port) =
+        address.rsplit_once(':').ok_or_else(|| refused(rest, "the port is missing; add one, such as `:7400`"))?;
     let is_bracketed = host.starts_with('[') && host.ends_with(']');
     if host.is_empty() || port.parse::<u16>().is_err() || host.contains(['/', '?', '@', ' ']) {
-        return Err(refused(rest, "write `host:port`"));
+        return Err(refused(rest, "expected `host:port`"));
     }
     if host.contains(':') && !is_bracketed {
-        return Err(refused(rest, "write an IPv6 address in brackets, such as `[::1]:7400`"));
+        return Err(refused(rest, "put an IPv6 address in brackets, such as `[::1]:7400`"));
     }
     Ok(address.to_owned())
 }
@@ -33,7 +34,7 @@ pub(crate) fn parsed(text: &str, has_tls: bool) -> Result<String, Error> {
 /// A URL may have a password before its `@`, which is left out.
 fn refused(address: &str, why: &str) -> Error {
     let shown = address.rsplit('@').next().unwrap_or_default();
-    Error::malformed(format!("{shown:?} is no address of a node: {why}"))
+    Error::malformed(format!("invalid node address {shown:?}: {why}"))
 }
 
 #[cfg(test)]
@@ -51,7 +52,7 @@ mod tests {
             assert_eq!(parsed(text, has_tls).as_deref(), Ok(address));
         }
         for (text, has_tls, mend) in [
-            ("localhost", false, "no port"),
+            ("localhost", false, "port is missing"),
             ("localhost:grpc", false, "host:port"),
             (":7400", false, "host:port"),
             ("::1:7400", false, "brackets"),

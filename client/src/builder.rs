@@ -131,7 +131,7 @@ impl Builder {
     /// # Errors
     /// [`Error::Refused`] if the name is not printable ASCII.
     pub fn namespace(self, name: &str) -> Result<Self, Error> {
-        self.with_metadata(NAMESPACE_METADATA, "the namespace's name", name)
+        self.with_metadata(NAMESPACE_METADATA, "the namespace name", name)
     }
 
     /// Authenticates as this user. Set the password with [`Builder::password`].
@@ -139,7 +139,7 @@ impl Builder {
     /// # Errors
     /// [`Error::Refused`] if the name is not printable ASCII.
     pub fn user(self, name: &str) -> Result<Self, Error> {
-        self.with_metadata(USER_METADATA, "the user's name", name)
+        self.with_metadata(USER_METADATA, "the user name", name)
     }
 
     /// Authenticates with a bearer token from `sojourn user token`.
@@ -214,7 +214,7 @@ impl Builder {
     }
 
     fn with_metadata(mut self, key: &'static str, what: &str, text: &str) -> Result<Self, Error> {
-        let refused = |_| Error::malformed(format!("{what} must be of printable ASCII characters"));
+        let refused = |_| Error::malformed(format!("{what} must contain only printable ASCII characters"));
         self.metadata.insert(key, text.parse::<AsciiMetadataValue>().map_err(refused)?);
         Ok(self)
     }
@@ -244,13 +244,14 @@ impl Builder {
         let Error::Locked(_) = error else { return error };
         let name = self.metadata.get(NAMESPACE_METADATA).and_then(|name| name.to_str().ok()).unwrap_or("default");
         let password = match self.metadata.get(PASSWORD_METADATA) {
-            Some(_) => "has another password",
+            Some(_) => "the password is wrong",
             None => {
-                "wants a login: `Builder::password`. One without a password is open to the nodes' own machines only"
+                "it requires authentication: use `Builder::password`. A namespace without a password accepts only \
+                 clients on a node's own machine"
             }
         };
         Error::Locked(format!(
-            "the namespace {name} does not exist (`sojourn namespace create {name}` makes it), or {password}"
+            "the namespace {name} does not exist (create it with `sojourn namespace create {name}`), or {password}"
         ))
     }
 }

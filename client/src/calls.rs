@@ -29,7 +29,7 @@ const REGION_PATIENCE: Duration = Duration::from_secs(1);
 /// How long a call must have waited for a node's answer for it to be strange that none came.
 const DOUBT_AFTER: Duration = Duration::from_millis(250);
 
-const NO_NODE: &str = "there is no node to ask";
+const NO_NODE: &str = "no node is available";
 
 type Answered<R> = BoxFuture<'static, Result<Response<R>, Status>>;
 
@@ -269,7 +269,7 @@ impl Client {
         call: impl Future<Output = Result<Response<S>, Status>>,
     ) -> Result<S, Tried> {
         let answer = tokio::time::timeout(self.retry().try_time, call).await;
-        let response = answer.map_err(|_| Tried::unreachable("no answer in time"))??;
+        let response = answer.map_err(|_| Tried::unreachable("request timed out"))??;
         self.nodes().on_answer(address);
         Ok(response.into_inner())
     }
@@ -278,7 +278,7 @@ impl Client {
         let mut awaited = Awaited { nodes: self.nodes(), address, since: boot_time(), is_over: false };
         let answer = tokio::time::timeout(time + ANSWER_MARGIN, self.ask_node(address, message, time)).await;
         awaited.is_over = true;
-        answer.map_err(|_| Tried::unreachable(format!("no answer within {} ms", time.as_millis())))?
+        answer.map_err(|_| Tried::unreachable(format!("request timed out after {} ms", time.as_millis())))?
     }
 
     /// Asks a node, on the stream of calls to it if it takes one.
@@ -286,7 +286,7 @@ impl Client {
         if let Some(request) = message.clone().pipelined() {
             let pipeline = self.nodes().pipeline(address, || self.request(()))?;
             if let Some(response) = pipeline.ask(request, time, self.end_user.as_ref()).await {
-                let stray = || Status::internal("the node answered something else than it was asked");
+                let stray = || Status::internal("the node's response does not match the request type");
                 return Ok(Q::answer(response?).ok_or_else(stray)?);
             }
         }

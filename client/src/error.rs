@@ -23,20 +23,23 @@ use tonic::{Code, Status};
 pub enum Error {
     /// The session was deleted, has expired or never existed. Treat the user as logged out. Updates never recreate a
     /// session.
-    #[error("the session is gone: it was destroyed, has expired, or never existed")]
+    #[error("session not found: it was deleted, has expired, or never existed")]
     Gone,
     /// A conditional write failed because the session changed. Merge your change into `current` and retry with its
     /// version.
-    #[error("the session was changed meanwhile; merge with the current record and write over its version")]
+    #[error(
+        "version conflict: the session was modified concurrently; merge with the current record and retry with its \
+         version"
+    )]
     Conflict {
         /// The current state of the session.
         current: Box<Session>,
     },
     /// The id is in use. Choose another, or let Sojourn generate one.
-    #[error("a session with this id lives; use another id")]
+    #[error("a session with this id already exists; use another id")]
     Exists,
     /// The session would exceed the size limit. Store less in it; `largest` lists its largest fields.
-    #[error("the session would have {bytes} bytes, the namespace allows {bytes_max}: shrink or move {}", sizes(.largest))]
+    #[error("session too large: {bytes} bytes exceeds the namespace limit of {bytes_max}; shrink or move {}", sizes(.largest))]
     TooLarge {
         /// The size that the session would have had.
         bytes: u64,
@@ -52,7 +55,7 @@ pub enum Error {
         revocation_epoch: u64,
     },
     /// The id is forged or belongs to another namespace. Treat the user as logged out.
-    #[error("the id was never minted for this namespace")]
+    #[error("invalid session id: it is forged or was generated for another namespace")]
     ForgedId,
     /// Authentication failed: the namespace does not exist, or the credentials are wrong.
     #[error("{0}")]
@@ -66,7 +69,7 @@ pub enum Error {
         text: String,
     },
     /// The call did not complete before its deadline. A write may or may not have been applied.
-    #[error("no node answered within {deadline_ms} ms, {tries} tries, at last: {last}")]
+    #[error("request did not complete within {deadline_ms} ms (attempts: {tries}); last error: {last}")]
     Unavailable {
         /// The call's deadline.
         deadline_ms: u64,

@@ -179,9 +179,9 @@ impl Listing {
                 self.stream = Some((address, stream));
                 return Ok(());
             }
-            Ok(Ok(None)) => Tried::unreachable("the listing ended early"),
+            Ok(Ok(None)) => Tried::unreachable("the listing stream closed before the last page"),
             Ok(Err(status)) => status.into(),
-            Err(_) => Tried::unreachable("no page came in time"),
+            Err(_) => Tried::unreachable("timed out waiting for the next page"),
         };
         Err(self.noted(&address, tried))
     }

@@ -48,7 +48,7 @@ impl Client {
                 return Err(unavailable(
                     waited,
                     tries,
-                    "another client may still repeat a write in the session's slot",
+                    "cannot move the session yet: another client may still retry a write in its slot",
                 ));
             }
             tokio::time::sleep(BUSY_PAUSE).await;

@@ -126,7 +126,7 @@ impl State {
 }
 
 fn lost() -> Status {
-    Status::unavailable("the node has ended the connection")
+    Status::unavailable("the node closed the connection")
 }
 
 #[cfg(test)]

@@ -43,7 +43,7 @@ impl Client {
     pub(crate) async fn get_anywhere(&self, id: &SessionId, max_age: Duration) -> Result<Option<Session>, Error> {
         let regions = self.nodes().answering_regions();
         if regions.is_empty() {
-            return Err(crate::calls::unavailable(Duration::ZERO, 0, "no region answers"));
+            return Err(crate::calls::unavailable(Duration::ZERO, 0, "no region is reachable"));
         }
         let asked = regions.iter().map(|region| {
             let mut client = self.reads(Read::Stale { max_age });

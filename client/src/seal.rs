@@ -93,7 +93,9 @@ impl Seal {
 
 fn key(secret: &[u8]) -> Result<hmac::Key, Error> {
     if secret.len() < SECRET_BYTES_MIN {
-        let text = format!("a secret that seals values needs {SECRET_BYTES_MIN} bytes: openssl rand -hex 32");
+        let text = format!(
+            "the encryption secret must be at least {SECRET_BYTES_MIN} bytes; generate one with `openssl rand -hex 32`"
+        );
         return Err(Error::malformed(text));
     }
     Ok(hmac::Key::new(hmac::HMAC_SHA256, secret))
@@ -126,7 +128,9 @@ fn opened(secret: &hmac::Key, name: &[u8], rest: &[u8]) -> Option<Bytes> {
 
 fn refused(name: &[u8]) -> Error {
     let name = String::from_utf8_lossy(name);
-    let text = format!("the value of {name:?} was not sealed with a secret that this application has, or was altered");
+    let text = format!(
+        "cannot decrypt field {name:?}: it was not encrypted with any of this application's secrets, or it was altered"
+    );
     Error::Refused { reason: Reason::Other, text }
 }
 

@@ -65,7 +65,7 @@ impl Token {
 
 /// The text is not a valid consistency token. Continue without one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the text is no token; go on without it")]
+#[error("invalid consistency token; continue without it")]
 pub struct BadToken;
 
 impl fmt::Display for Token {

@@ -173,9 +173,9 @@ impl Changes {
                 self.take(message);
                 return Ok(());
             }
-            Ok(Ok(None)) => Tried::unreachable("the watch ended"),
+            Ok(Ok(None)) => Tried::unreachable("the watch stream closed"),
             Ok(Err(status)) => status.into(),
-            Err(_) => Tried::unreachable("no sign of life came"),
+            Err(_) => Tried::unreachable("timed out waiting for a keep-alive on the watch stream"),
         };
         let address = address.clone();
         self.stream = None;

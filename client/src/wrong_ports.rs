@@ -18,7 +18,7 @@ const LOOK_FOR: Duration = Duration::from_secs(1);
 /// How HTTP/2 begins: RFC 9113, section 3.4.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-const USUAL: &str = "nodes take gRPC at their `listen.grpc`, usually port 7400";
+const USUAL: &str = "use the node's `listen.grpc` port, usually 7400";
 
 impl Client {
     /// An error if something else than a node's port for gRPC answers at each of the addresses. Of those where nothing does, the
@@ -40,7 +40,7 @@ impl Client {
         let answer = timeout(LOOK_FOR, first_answer(address)).await.ok().flatten();
         let wrong = answer.and_then(|answer| self.meaning(&answer));
         if wrong.is_none() {
-            tracing::warn!(address, cause, "no node of Sojourn answers there; trying again");
+            tracing::warn!(address, cause, "no Sojourn node is responding at this address; retrying");
         }
         wrong.map(|wrong| format!("{address}: {wrong}"))
     }

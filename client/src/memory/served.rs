@@ -22,7 +22,11 @@ type Many<T> = BoxStream<'static, Result<T, Status>>;
 
 impl Served {
     fn check_up(&self) -> Result<(), Status> {
-        if self.0.is_down.load(Relaxed) { Err(Status::unavailable("the store is set down")) } else { Ok(()) }
+        if self.0.is_down.load(Relaxed) {
+            Err(Status::unavailable("the in-memory store is simulating an outage"))
+        } else {
+            Ok(())
+        }
     }
 
     fn ask<Q, C, A>(&self, request: Request<Q>, ask: fn(&mut Shard<'_>, C) -> Result<A, Failure>) -> Result<A, Status>
@@ -119,6 +123,6 @@ impl Sessions for Served {
     }
 
     async fn pipeline(&self, _: Request<Streaming<v1::PipelineRequest>>) -> Answer<Self::PipelineStream> {
-        Err(Status::unimplemented("calls cost nothing here on their own"))
+        Err(Status::unimplemented("the in-memory store does not support pipelining"))
     }
 }

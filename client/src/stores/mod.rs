@@ -82,7 +82,7 @@ impl SojournStore {
         match written {
             // As if the save had come just before the end. These middlewares make an empty 500 of any error.
             Err(Error::Gone) => {
-                tracing::info!(session = %id, "a request has changed a session that ended meanwhile; nothing is saved");
+                tracing::info!(session = %id, "session changes discarded: the session was deleted or expired during the request");
                 Ok(())
             }
             written => written.map(drop),

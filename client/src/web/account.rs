@@ -86,7 +86,7 @@ impl Session {
     /// Fails if the store is unreachable or no user is logged in.
     pub async fn impersonate(&self, user: impl AsRef<[u8]>) -> Result<(), SessionError> {
         let mut state = self.shared.read_at_home().await?;
-        let nobody = || Error::malformed("only a user who is logged in can act as another one");
+        let nobody = || Error::malformed("impersonation requires a logged-in user");
         let owner = state.owner().cloned().ok_or_else(nobody)?;
         if state.is_answered {
             return Err(SessionError::TooLate);

@@ -36,13 +36,13 @@ impl CookieStyle {
     pub fn set_name(&mut self, name: &str) -> Result<(), Error> {
         let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(letter);
         name.clone_into(&mut self.name);
-        checked("a cookie's name", name, is_allowed)
+        checked("cookie name", name, is_allowed)
     }
 
     /// Sets the domain whose hosts all get the cookie.
     pub fn set_domain(&mut self, domain: &str) -> Result<(), Error> {
         self.domain = Some(domain.to_owned());
-        checked("a cookie's domain", domain, |letter| letter.is_ascii_alphanumeric() || "-.".contains(letter))
+        checked("cookie domain", domain, |letter| letter.is_ascii_alphanumeric() || "-.".contains(letter))
     }
 
     /// The full name of the cookie, or of another one with an `addition` to its name. The prefix makes browsers refuse
@@ -93,7 +93,7 @@ fn checked(what: &str, text: &str, is_allowed: impl Fn(char) -> bool) -> Result<
     if !text.is_empty() && text.chars().all(is_allowed) {
         return Ok(());
     }
-    Err(Error::malformed(format!("{what} cannot be {text:?}: leave out special letters")))
+    Err(Error::malformed(format!("invalid {what} {text:?}: it must not be empty or contain special characters")))
 }
 
 #[cfg(test)]

@@ -54,7 +54,7 @@ impl Saved {
 pub(super) fn tell(before: &BTreeMap<Bytes, Bytes>, changes: &Changes) {
     let Saved { added, changed, removed, bytes, largest } = Saved::new(before, changes);
     match bytes {
-        ERROR_BYTES.. => tracing::error!(?added, ?changed, ?removed, bytes, ?largest, "saved a far too large session"),
+        ERROR_BYTES.. => tracing::error!(?added, ?changed, ?removed, bytes, ?largest, "saved a very large session"),
         WARN_BYTES.. => tracing::warn!(?added, ?changed, ?removed, bytes, ?largest, "saved a large session"),
         _ => tracing::info!(?added, ?changed, ?removed, bytes, ?largest, "saved a session"),
     }

@@ -82,7 +82,10 @@ impl Degraded {
     /// # Errors
     /// [`Error::Refused`] if the secret is shorter.
     pub fn new(secret: impl AsRef<[u8]>) -> Result<Self, Error> {
-        let text = format!("the secret for degraded sessions needs {SECRET_BYTES_MIN} bytes: openssl rand -hex 32");
+        let text = format!(
+            "the secret for degraded sessions must be at least {SECRET_BYTES_MIN} bytes; generate one with `openssl \
+             rand -hex 32`"
+        );
         let refused = Error::malformed(text);
         if secret.as_ref().len() < SECRET_BYTES_MIN {
             return Err(refused);
@@ -124,10 +127,12 @@ impl Degraded {
         let copy = async {
             let copy = client.get_anywhere(id, self.copy_age_max).await?;
             let is_old = copy.as_ref().is_some_and(|copy| copy.age_ms > FRESH_MS_MAX);
-            Ok((copy, is_old.then(|| self.silence(1, "the session's home does not answer"))))
+            Ok((copy, is_old.then(|| self.silence(1, "the session's home region is not responding"))))
         };
         if !self.begin_try(home) {
-            return timeout(head_start, copy).await.unwrap_or_else(|_| Err(self.silence(1, "no region has a copy")));
+            return timeout(head_start, copy)
+                .await
+                .unwrap_or_else(|_| Err(self.silence(1, "no region returned a replica of the session in time")));
         }
         let fresh = pin!(async { Ok((client.get(id).await?, None)) });
         let copy = pin!(async {
@@ -155,7 +160,7 @@ impl Degraded {
     ) -> Result<T, Error> {
         let home = home_of(id);
         if !self.begin_try(home) {
-            return Err(self.silence(0, "the store did not answer a moment ago"));
+            return Err(self.silence(0, "request not sent: the session store was unavailable a moment ago"));
         }
         let answer = self.patiently(call).await;
         self.note(home, matches!(answer, Err(Error::Unavailable { .. })));
@@ -163,7 +168,7 @@ impl Degraded {
     }
 
     async fn patiently<T>(&self, call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        timeout(self.patience, call).await.unwrap_or_else(|_| Err(self.silence(1, "the store did not answer in time")))
+        timeout(self.patience, call).await.unwrap_or_else(|_| Err(self.silence(1, "the session store timed out")))
     }
 
     fn silence(&self, tries: u32, text: &str) -> Error {

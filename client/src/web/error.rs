@@ -20,7 +20,7 @@ pub enum SessionError {
     Store(#[from] Error),
     /// The value under `key` cannot be deserialized as the requested type, or the given value cannot be serialized as
     /// JSON.
-    #[error("the session's value {key:?} does not fit: {cause}")]
+    #[error("cannot serialize or deserialize the session value {key:?}: {cause}")]
     Value {
         /// The key.
         key: String,
@@ -28,7 +28,7 @@ pub enum SessionError {
         cause: String,
     },
     /// The change needs to set a cookie, but the response was already sent.
-    #[error("a session cannot begin after the response was sent: change it before the handler returns")]
+    #[error("cannot set the session cookie after the response was sent: change the session before the handler returns")]
     TooLate,
 }
 
@@ -57,12 +57,14 @@ impl SessionError {
                 "Your session cannot be reached at the moment. Please try again shortly.\n"
             }
             StatusCode::CONFLICT => {
-                "You have logged in or out meanwhile, so this was not saved. Please load the page again.\n"
+                "You logged in or out in the meantime, so this change was not saved. Please reload the page.\n"
             }
-            StatusCode::UNAUTHORIZED => "You were logged out everywhere meanwhile. Please log in again.\n",
+            StatusCode::UNAUTHORIZED => "You have been logged out on all devices. Please log in again.\n",
             StatusCode::FORBIDDEN => "This form is no longer valid. Please load the page again.\n",
-            _ if matches!(self, Self::Store(Error::TooLarge { .. })) => "This is more than your session can hold.\n",
-            _ => "This site has made a mistake with your session.\n",
+            _ if matches!(self, Self::Store(Error::TooLarge { .. })) => {
+                "This change was not saved because your session would be too large.\n"
+            }
+            _ => "An internal error occurred while handling your session.\n",
         }
     }
 
@@ -85,7 +87,7 @@ impl SessionError {
 impl IntoResponse for SessionError {
     fn into_response(self) -> Response {
         if self.status().is_server_error() {
-            tracing::warn!(error = %self, "a request has failed for its session");
+            tracing::warn!(error = %self, "request failed with a session error");
         }
         self.response()
     }

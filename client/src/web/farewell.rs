@@ -55,7 +55,7 @@ impl Shared {
         }
         cookies.extend(state.forms_secret.as_ref().and_then(|secret| self.options.cookie.set(FORMS, secret, None)));
         if let Some(error) = error {
-            tracing::warn!(%error, "a request's changes to its session are not saved");
+            tracing::warn!(%error, "failed to save the request's session changes");
             if response.status().as_u16() < 400 {
                 response = error.response();
             } else {

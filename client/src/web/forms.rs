@@ -47,7 +47,7 @@ impl Session {
         if ids.chain(secrets.map(String::as_bytes)).any(|secret| hmac::verify(&key(secret), nonce, mac).is_ok()) {
             return Ok(());
         }
-        let text = "the form has no token of this session: it is from before a login, or from another site".to_owned();
+        let text = "invalid CSRF token: the form predates a login or was submitted from another site".to_owned();
         Err(Error::Refused { reason: Reason::ForgedForm, text }.into())
     }
 }

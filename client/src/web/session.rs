@@ -206,7 +206,7 @@ impl<S: Sync> FromRequestParts<S> for Session {
     type Rejection = (StatusCode, &'static str);
 
     async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Self::Rejection> {
-        const MISSING: &str = "there are no sessions here: add `SojournLayer` to the router, after this route";
+        const MISSING: &str = "session middleware is missing: add `SojournLayer` to the router, after this route";
         parts.extensions.get::<Self>().cloned().ok_or((StatusCode::INTERNAL_SERVER_ERROR, MISSING))
     }
 }

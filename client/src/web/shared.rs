@@ -141,7 +141,7 @@ impl Shared {
                 SessionError::Store(Error::Gone) => state.live = None,
                 // Trying it with each request would fail them all.
                 error => {
-                    tracing::warn!(%error, "what a browser has kept does not go into its session");
+                    tracing::warn!(%error, "failed to merge the changes that the browser kept during an outage into the session");
                     let lost =
                         |(key, change): (&String, &Change)| (key.clone(), Change { has_lost: true, ..change.clone() });
                     return state.waiting = state.brought.iter().map(lost).collect();

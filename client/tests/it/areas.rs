@@ -125,7 +125,7 @@ impl Connection {
 async fn redis_clients_keep_only_what_they_hear_of(na: &Region, eu: &Region, in_na: &Client) {
     assert_eq!([na.redis(0, &["SET own 1"]), eu.redis(0, &["SET abroad 2"])], [["+OK"], ["+OK"]]);
     let mut tracking = Connection::to(na);
-    assert!(tracking.ask("CLIENT TRACKING ON BCAST").contains("stay in their areas"));
+    assert!(tracking.ask("CLIENT TRACKING ON BCAST").contains("uses data residency"));
     assert_eq!(tracking.ask("CLIENT TRACKING ON"), "+OK ");
     assert_eq!(tracking.ask("GET abroad"), "2 invalidate abroad ");
     assert_eq!(tracking.ask("GET nowhere"), "_ invalidate nowhere ", "another area may create it");
@@ -163,7 +163,7 @@ fn commands_take_no_session_out_of_its_area(na: &Region, eu: &Region) {
             assert!(refused.starts_with("-ERR ") && refused.contains("area"), "{command}: {refused}");
         }
     }
-    assert!(na.redis(0, &["COPY source other DB 1"]).concat().contains("stays in its area"));
+    assert!(na.redis(0, &["COPY source other DB 1"]).concat().contains("pinned to its area"));
 }
 
 fn saves_are_merged(na: &Region, eu: &Region) {

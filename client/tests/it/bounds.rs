@@ -113,7 +113,7 @@ async fn requests_without_sense_are_told_the_mend() {
     let refused = node.touch(request("mended", touch)).await.expect_err("no origin");
     let reason = detail_of(&refused).map(|detail| detail.reason());
     assert_eq!((refused.code(), reason), (Code::InvalidArgument, Some(v1::Reason::Malformed)));
-    assert!(refused.message().contains("draw a random origin"));
+    assert!(refused.message().contains("origin must be random and nonzero"));
 
     let late = v1::CreateRequest { made_at_ms: Some(1), ..Default::default() };
     let refused = node.create(request("mended", late)).await.expect_err("long ago");

@@ -67,7 +67,7 @@ async fn a_listing_goes_on_from_its_token() {
         assert_eq!(found, all);
     }
     let bad = client.list(Filter::all()).resume("nonsense".into()).next().await.expect("an answer");
-    assert!(bad.expect_err("a bad token").to_string().contains("begin anew"));
+    assert!(bad.expect_err("a bad token").to_string().contains("start again without it"));
 }
 
 #[tokio::test]

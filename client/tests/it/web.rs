@@ -247,7 +247,7 @@ async fn what_was_not_saved_is_not_passed_off_as_done() {
     let too_large = browser.get(&format!("/set/b/{}", "x".repeat(3_000))).await;
     assert_eq!(
         (too_large.status, &*too_large.text),
-        (StatusCode::INTERNAL_SERVER_ERROR, "This is more than your session can hold.\n")
+        (StatusCode::INTERNAL_SERVER_ERROR, "This change was not saved because your session would be too large.\n")
     );
     let error = too_large.response.extensions().get::<SessionError>();
     assert!(matches!(error, Some(SessionError::Store(Error::TooLarge { .. }))), "{error:?}");

@@ -7,7 +7,7 @@ use sojourn_client::{Client, Error};
 async fn a_wrong_port_names_the_right_one() {
     let region = shared().await;
     let right = region.address(0);
-    let port = format!("at port {}", right.rsplit(':').next().expect("a port"));
+    let port = format!("gRPC port is {}", right.rsplit(':').next().expect("a port"));
     for (wrong, clients) in
         [region.resp(0), region.http(0)].map(|address| address.to_string()).into_iter().zip(["Redis clients", "HTTP"])
     {
