@@ -1,35 +1,41 @@
 // What the dashboard is told of a region too large for a test machine: a thousand nodes, a hundred namespaces, three regions.
 
-const NOW = Date.now();
+/** Fixed, so that tests know which clock times the charts show. */
+const NOW = Date.UTC(2026, 2, 3, 14, 5);
 const MINUTE = 60_000;
 
 const listed = (count, make) => Object.fromEntries(Array.from({ length: count }, (_, at) => make(at)));
 
 const operation = (per_s, p50_ms) => ({ ok: per_s * 86_400, refused: 12, unavailable: 0, per_s, p50_ms, p99_ms: p50_ms * 7 });
 
-const region = (id, name, more) => ({
+export const region = (id, name, more) => ({
   id, region: name, phase: "serving", epoch: id + 2, acting: [{ region: name, first: 0, last: 16_383 }], answered: [], leased: true,
   away: false, diverged: false, way_back: "merge", draining: false, silent_ms: 0, unheard: [], cut: [], strays: [], homes: 4_200_000, ...more,
 });
 
+/** na-412 is down, na-5 fails requests, and na-3 runs an older release, which does not report its memory. */
+const usage = (at) => (at === 412 ? {} : {
+  memory: at === 3 ? undefined : { resident_mib: 3_072 + at, limit_mib: 16_384 }, disk: { used_percent: 40 + (at % 30), free_mib: 102_400 }, failed_per_s: at === 5 ? 31 : 0,
+});
+
 const node = (at) => [
   `na-${at}`,
-  { state: at === 412 ? "down" : "ready", draining: at === 7, leads: at < 256 ? 1 : 0, votes: at < 768 ? 1 : 0, busy_percent: (at * 7) % 60, clock_ahead_ms: 0, is_full: false, version: "0.2.0", up_minutes: 9_000 + at, load: at === 412 ? undefined : { per_s: at % 90, p99_ms: 1 + (at % 7) }, http: `10.0.${at >> 8}.${at & 255}:7402` },
+  { ...usage(at), state: at === 412 ? "down" : "ready", draining: at === 7, leads: at < 256 ? 1 : 0, votes: at < 768 ? 1 : 0, busy_percent: (at * 7) % 60, clock_ahead_ms: 0, is_full: false, version: "0.2.0", up_minutes: 9_000 + at, load: at === 412 ? undefined : { per_s: at % 90, p99_ms: 1 + (at % 7) }, http: `10.0.${at >> 8}.${at & 255}:7402` },
 ];
 
 const shard = (at) => [String(at), { leader: `na-${at}`, slots: 64, replicas: [`na-${at}`, `na-${at + 256}`, `na-${at + 512}`], behind: at === 9 ? { "na-265": 41_200 } : {} }];
 
-const alert = (kind, about, severity, what, mend, ago) => ({ kind, about, severity, what, mend, runbook: "docs/runbooks/nodes.md", began_at: NOW - ago * MINUTE });
+export const alert = (kind, about, severity, what, mend, ago) => ({ kind, about, severity, what, mend, runbook: "docs/runbooks/nodes.md", began_at: NOW - ago * MINUTE });
 
 export const picture = () => ({
   at: NOW,
   node: "na-0",
   alerts: [
-    alert("region_silent", "apac", "critical", "apac has not been heard for 42s: nobody else may write its sessions yet.", "sojourn region failover apac", 1),
-    alert("node_down", "na-412", "warning", "na-412 does not answer. Until that is over, na-156 and na-668 must not be lost.", "ssh 10.0.1.156 sudo systemctl start sojourn", 4),
+    alert("region_silent", "apac", "critical", "apac has been unreachable for 42 s and needs a manual failover.", "sojourn region failover apac", 1),
+    alert("node_down", "na-412", "warning", "na-412 is down. Losing na-156 or na-668 as well would break quorum.", "ssh 10.0.1.156 sudo systemctl start sojourn", 4),
   ],
   past: Array.from({ length: 30 }, (_, at) => ({
-    ...alert("node_down", `na-${at}`, "warning", `No answer from na-${at}.`, "", 600 + at * 90), ended_at: NOW - (590 + at * 90) * MINUTE,
+    ...alert("node_down", `na-${at}`, "warning", `na-${at} is down.`, "", 600 + at * 90), ended_at: NOW - (590 + at * 90) * MINUTE,
   })),
   stats: {
     region: "na", sessions: 12_600_431, average_bytes: 1_140,
@@ -63,12 +69,17 @@ export const picture = () => ({
   certificates: [{ file: "/etc/sojourn/na-0.pem", ends_at: NOW + 200 * 24 * 60 * MINUTE }],
 });
 
-/** How each figure went: `count` values around what is usual, with a busy evening. */
-export function history(count = 360) {
+/** How each figure went: values around what is usual, with a busy evening. Includes the series of `nodes`. */
+export function history(span, nodes) {
+  const [step_ms, count] = { hour: [10_000, 360], day: [120_000, 720], month: [3_600_000, 720] }[span];
   const wave = (usual, unrest) =>
     Array.from({ length: count }, (_, at) => usual * (1 + 0.35 * Math.sin((at * 6.3) / count) + unrest * Math.abs(Math.sin(at * 12.9898) * 43_758.5453 % 1)));
   return {
-    step_ms: 10_000, from: NOW - count * 10_000,
+    step_ms, from: NOW - count * step_ms,
+    lags_ms: span === "month" ? {} : { eu: Array(count).fill(80), apac: wave(200, 0.3) },
+    nodes: Object.fromEntries(nodes.map((name) => [name, {
+      requests_per_s: wave(40, 0.3), failed_per_s: wave(0, 0), p99_ms: wave(4, 0.5), busy_percent: wave(30, 0.2), memory_mib: wave(3_000, 0), disk_percent: wave(50, 0),
+    }])),
     figures: {
       sessions: wave(12_000_000, 0.01), average_bytes: wave(1_100, 0.02), created_per_s: wave(400, 0.3), expired_per_s: wave(390, 0.3),
       destroyed_per_s: wave(11, 0.5), reads_per_s: wave(8_000, 0.2), writes_per_s: wave(1_900, 0.2), read_p50_ms: wave(0.2, 0.2),

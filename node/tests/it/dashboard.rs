@@ -35,6 +35,13 @@ fn somebody_who_is_woken_sees_what_is_wrong_and_mends_it() {
         let hour = world.get("/v1/stats/history?span=hour");
         hour["figures"]["sessions"].as_array().expect("values").contains(&4.0.into())
     });
+    until("another node's memory and disk are in the history", || {
+        let hour = world.get("/v1/stats/history?span=hour&nodes=na-1,unknown");
+        let nodes = hour["nodes"].as_object().expect("nodes");
+        let has_values =
+            |name: &str| nodes["na-1"][name].as_array().expect("values").iter().any(|value| value.is_f64());
+        nodes.keys().eq(["na-1"]) && has_values("memory_mib") && has_values("disk_percent")
+    });
 
     let mut clicks = Command::new(node);
     clicks.arg(scripts.join("dashboard.mjs")).env("CHROMIUM", chromium).env("DATA_DIR", &world.data_dir);

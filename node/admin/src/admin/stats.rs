@@ -26,6 +26,9 @@ async fn stats(Extension(watcher): Extension<Arc<Watcher>>) -> Json<Stats> {
 #[derive(Debug, Deserialize)]
 struct Span {
     span: String,
+    /// Comma-separated node names. A large region has too many to return them all.
+    #[serde(default)]
+    nodes: String,
 }
 
 async fn history(
@@ -33,6 +36,6 @@ async fn history(
     query: Result<Query<Span>, QueryRejection>,
 ) -> Answer<StatsHistory> {
     let unknown = || HttpError::new(StatusCode::BAD_REQUEST, "missing or invalid span", "use ?span=hour, day or month");
-    let Query(Span { span }) = query.map_err(|_| unknown())?;
-    Ok(Json(watcher.history(&span).ok_or_else(unknown)?))
+    let Query(Span { span, nodes }) = query.map_err(|_| unknown())?;
+    Ok(Json(watcher.history(&span, &nodes.split(',').collect()).ok_or_else(unknown)?))
 }

@@ -115,5 +115,14 @@ pub struct StatsHistory {
     /// When the first value was taken, in ms since the Unix epoch.
     pub from: u64,
     /// The values of each figure, one a step; `null` where nothing is known.
-    pub figures: BTreeMap<String, Vec<Option<f32>>>,
+    pub figures: BTreeMap<String, Series>,
+    /// Replication lag in ms, by source region. Empty for `month`.
+    #[serde(default)]
+    pub lags_ms: BTreeMap<String, Series>,
+    /// The series of each node named in `&nodes=`, by node and series name. Empty for `month`.
+    #[serde(default)]
+    pub nodes: BTreeMap<String, BTreeMap<String, Series>>,
 }
+
+/// One value per step; `None` where it is unknown.
+pub type Series = Vec<Option<f32>>;

@@ -3,6 +3,7 @@
 //! They take 125 KB together, whatever happens. They are a help and no data: nothing waits for the disk, and records that a crash
 //! has damaged or a full disk refused are missing.
 
+use super::ring::{DAY, HOUR, MONTH, Record, Ring};
 use crate::api::stats::StatsHistory;
 use sojourn_storage::env::{Disk, DiskFile};
 use std::{path::Path, sync::Arc};
@@ -35,11 +36,8 @@ pub type Values = [f32; FIGURES.len()];
 /// A record is its time in ms, then the values, all little-endian.
 const RECORD_BYTES: usize = 8 + 4 * FIGURES.len();
 
-/// The name, the time of a step in ms, and how many steps are kept.
-const SPANS: [(&str, u64, usize); 3] = [("hour", 10_000, 360), ("day", 120_000, 720), ("month", 3_600_000, 720)];
-
 /// How often [`History::add`] is called, in ms.
-pub const STEP_MS: u64 = SPANS[0].1;
+pub const STEP_MS: u64 = HOUR.step_ms;
 
 /// Bytes that belong into a file at this place.
 pub struct Unwritten {
@@ -52,63 +50,58 @@ impl Unwritten {
     /// Writes them. This may block.
     pub fn write(self) {
         if let Err(error) = self.file.write_at(self.offset, &self.bytes) {
-            tracing::debug!(%error, "figures for the dashboard are not kept");
+            tracing::debug!(%error, "failed to write the dashboard history");
         }
     }
 }
 
 /// The rings.
-pub struct History([Ring; SPANS.len()]);
+pub struct History([StoredRing; 3]);
 
-struct Ring {
-    name: &'static str,
-    step_ms: u64,
-    records: Vec<(u64, Values)>,
+struct StoredRing {
+    ring: Ring<{ FIGURES.len() }>,
     file: Option<Arc<dyn DiskFile>>,
-    /// The sums of the present step, and of how many values each is.
-    sums: [(f64, u32); FIGURES.len()],
 }
 
 impl History {
     /// Reads what the directory has. Without a disk to write to, it is kept in memory only.
     pub fn open(disk: &dyn Disk, directory: &Path) -> Self {
-        Self(SPANS.map(|(name, step_ms, count)| {
-            let (mut records, mut file) = (vec![(0, [f32::NAN; FIGURES.len()]); count], None);
+        Self([HOUR, DAY, MONTH].map(|span| {
+            let (mut ring, mut file) = (Ring::new(span), None);
             for (prefix, figures) in FILES {
                 let is_written = figures == FIGURES.len();
                 file = disk
-                    .open(&directory.join(format!("{prefix}{name}")), is_written)
+                    .open(&directory.join(format!("{prefix}{}", span.name)), is_written)
                     .ok()
                     .map(Arc::<dyn DiskFile>::from);
-                let mut bytes = vec![0; count * (8 + 4 * figures)];
+                let mut bytes = vec![0; span.steps * (8 + 4 * figures)];
                 let read = file.as_ref().and_then(|file| file.read_at(0, &mut bytes).ok()).unwrap_or_default();
-                for (place, record) in bytes[..read].chunks_exact(8 + 4 * figures).map(decode).enumerate() {
-                    // A record that is not where its time belongs was written only in part.
-                    if (record.0 / step_ms) as usize % count == place && record.0 > 0 {
-                        records[place] = record;
-                    }
+                for (position, record) in bytes[..read].chunks_exact(8 + 4 * figures).map(decode).enumerate() {
+                    ring.restore(position, record);
                 }
             }
             if file.is_none() {
-                tracing::warn!(directory = %directory.display(), "figures for the dashboard are kept in memory only");
+                let directory = directory.display();
+                tracing::warn!(%directory, "cannot open the dashboard history file; keeping history in memory only");
             }
-            Ring { name, step_ms, records, file, sums: [(0.0, 0); FIGURES.len()] }
+            StoredRing { ring, file }
         }))
     }
 
     /// Adds the values of `now`. What it returns has to be written.
     pub fn add(&mut self, now: u64, values: Values) -> Vec<Unwritten> {
-        self.0.iter_mut().filter_map(|ring| ring.add(now, values)).collect()
+        let add = |StoredRing { ring, file }: &mut StoredRing| {
+            let (position, record) = ring.add(now, values);
+            Some(Unwritten { file: file.clone()?, offset: (position * RECORD_BYTES) as u64, bytes: encode(record) })
+        };
+        self.0.iter_mut().filter_map(add).collect()
     }
 
     /// One span until `now`; `None` if there is none of this name.
     pub fn read(&self, span: &str, now: u64) -> Option<StatsHistory> {
-        let ring = self.0.iter().find(|ring| ring.name == span)?;
-        let records = ring.until(now);
-        let known = |value: f32| Some(value).filter(|value| value.is_finite());
-        let figure = |at: usize| records.iter().map(|(_, values)| known(values[at])).collect();
-        let figures = FIGURES.iter().enumerate().map(|(at, name)| ((*name).to_owned(), figure(at))).collect();
-        Some(StatsHistory { step_ms: ring.step_ms, from: records.first().map_or(now, |(at, _)| *at), figures })
+        let StoredRing { ring, .. } = self.0.iter().find(|stored| stored.ring.span.name == span)?;
+        let figures = FIGURES.iter().enumerate().map(|(at, name)| ((*name).to_owned(), ring.series(at, now))).collect();
+        Some(StatsHistory { step_ms: ring.span.step_ms, from: ring.start(now), figures, ..StatsHistory::default() })
     }
 
     /// What a figure was on average in the last day, without the last half hour; `None` with less than an hour of that.
@@ -116,46 +109,17 @@ impl History {
         const LATELY: usize = 15;
         const LEAST: usize = 30;
         let at = FIGURES.iter().position(|name| *name == figure)?;
-        let day = self.0[1].until(now);
-        let values = day[..day.len() - LATELY].iter().map(|(_, values)| f64::from(values[at]));
-        let known: Vec<f64> = values.filter(|value| value.is_finite()).collect();
+        let day = self.0[1].ring.series(at, now);
+        let known: Vec<f64> = day[..day.len() - LATELY].iter().flatten().copied().map(f64::from).collect();
         (known.len() >= LEAST).then(|| known.iter().sum::<f64>() / known.len() as f64)
     }
 }
 
-impl Ring {
-    fn add(&mut self, now: u64, values: Values) -> Option<Unwritten> {
-        let (step, count) = (now / self.step_ms, self.records.len());
-        let place = step as usize % count;
-        if self.records[place].0 != step * self.step_ms {
-            self.sums = [(0.0, 0); FIGURES.len()];
-        }
-        for (sum, value) in self.sums.iter_mut().zip(values).filter(|(_, value)| value.is_finite()) {
-            *sum = (sum.0 + f64::from(value), sum.1 + 1);
-        }
-        let means = self.sums.map(|(sum, count)| if count == 0 { f32::NAN } else { (sum / f64::from(count)) as f32 });
-        self.records[place] = (step * self.step_ms, means);
-        let bytes = encode(self.records[place]);
-        Some(Unwritten { file: self.file.clone()?, offset: (place * RECORD_BYTES) as u64, bytes })
-    }
-
-    /// The records in order, the last of them that of `now`. Those of steps in which nothing was added hold nothing.
-    fn until(&self, now: u64) -> Vec<(u64, Values)> {
-        let (last, count) = (now / self.step_ms, self.records.len() as u64);
-        let steps = (last + 1).saturating_sub(count)..=last;
-        let record = |step: u64| {
-            let record = self.records[(step % count) as usize];
-            if record.0 == step * self.step_ms { record } else { (step * self.step_ms, [f32::NAN; FIGURES.len()]) }
-        };
-        steps.map(record).collect()
-    }
-}
-
-fn encode((at, values): (u64, Values)) -> Vec<u8> {
+fn encode((at, values): Record<{ FIGURES.len() }>) -> Vec<u8> {
     at.to_le_bytes().into_iter().chain(values.iter().flat_map(|value| value.to_le_bytes())).collect()
 }
 
-fn decode(bytes: &[u8]) -> (u64, Values) {
+fn decode(bytes: &[u8]) -> Record<{ FIGURES.len() }> {
     let (at, values) = bytes.split_at(8);
     let mut record = (at.try_into().map_or(0, u64::from_le_bytes), [f32::NAN; FIGURES.len()]);
     for (value, bytes) in record.1.iter_mut().zip(values.chunks_exact(4)) {

@@ -3,12 +3,15 @@
 //! The page is plain HTML, CSS and JavaScript modules, without a build step and without other hosts. It holds nothing secret;
 //! figures come from `/v1/live`, and the first one with the page, behind the guard.
 
+mod breakdown;
 mod history;
+mod manual;
 mod page;
 mod patch;
 mod picture;
 mod rates;
 mod region_stats;
+mod ring;
 mod sources;
 mod watcher;
 
@@ -25,11 +28,13 @@ use axum::{
 const HTML: &str = "text/html; charset=utf-8";
 const CSS: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
+const MARKDOWN: &str = "text/markdown; charset=utf-8";
 const SVG: &str = "image/svg+xml";
 
 /// The path, the media type and the text of each file.
-const FILES: [(&str, &str, &str); 20] = [
+const FILES: [(&str, &str, &str); 26] = [
     ("/dashboard", HTML, include_str!("assets/index.html")),
+    ("/dashboard/manual", HTML, include_str!("assets/manual.html")),
     ("/dashboard/style.css", CSS, include_str!("assets/style.css")),
     ("/dashboard/icon.svg", SVG, include_str!("assets/icon.svg")),
     ("/dashboard/main.js", SCRIPT, include_str!("assets/main.js")),
@@ -42,8 +47,13 @@ const FILES: [(&str, &str, &str); 20] = [
     ("/dashboard/dom.js", SCRIPT, include_str!("assets/dom.js")),
     ("/dashboard/figures.js", SCRIPT, include_str!("assets/figures.js")),
     ("/dashboard/format.js", SCRIPT, include_str!("assets/format.js")),
+    ("/dashboard/health.js", SCRIPT, include_str!("assets/health.js")),
+    ("/dashboard/history.js", SCRIPT, include_str!("assets/history.js")),
     ("/dashboard/land.js", SCRIPT, include_str!("assets/land.js")),
     ("/dashboard/load.js", SCRIPT, include_str!("assets/load.js")),
+    ("/dashboard/manual.js", SCRIPT, include_str!("assets/manual.js")),
+    ("/dashboard/markdown.js", SCRIPT, include_str!("assets/markdown.js")),
+    ("/dashboard/node-charts.js", SCRIPT, include_str!("assets/node-charts.js")),
     ("/dashboard/nodes.js", SCRIPT, include_str!("assets/nodes.js")),
     ("/dashboard/overview.js", SCRIPT, include_str!("assets/overview.js")),
     ("/dashboard/table.js", SCRIPT, include_str!("assets/table.js")),
@@ -56,9 +66,10 @@ const FILES: [(&str, &str, &str); 20] = [
 const SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                                form-action 'none'; base-uri 'none'; frame-ancestors 'none'";
 
-/// The files that the page needs. Everybody may have them, also while the node starts.
+/// The files that the page needs, and the runbooks. Everybody may have them, also while the node starts.
 pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
-    FILES.into_iter().skip(1).fold(Router::new(), |router, (path, media_type, text)| {
+    let manual = manual::PAGES.into_iter().map(|(path, text)| (path, MARKDOWN, text));
+    FILES.into_iter().skip(1).chain(manual).fold(Router::new(), |router, (path, media_type, text)| {
         let tag = tag(text);
         router.route(path, get(async move |headers: HeaderMap| file(&headers, media_type, &tag, text)))
     })
@@ -141,7 +152,11 @@ mod tests {
                     FILES.iter().any(|(other, ..)| *other == format!("/dashboard/{name}")),
                     "{path} imports {name}"
                 );
-                assert!(FILES[0].2.contains(&format!("href=\"dashboard/{name}\"")), "{name} is not preloaded");
+                let (page, link) = match path {
+                    "/dashboard/manual.js" | "/dashboard/markdown.js" => (FILES[1].2, format!("href=\"{name}\"")),
+                    _ => (FILES[0].2, format!("href=\"dashboard/{name}\"")),
+                };
+                assert!(page.contains(&link), "{name} is not preloaded");
             }
         }
     }

@@ -13,7 +13,7 @@ use sojourn_gateway::connections::Peer;
 use std::sync::Arc;
 
 /// Where the page's scripts put figures. They replace what is there.
-const EMPTY: &str = "<section id=\"figures\" aria-label=\"Figures\"></section>";
+const EMPTY: &str = "<section id=\"figures\" aria-label=\"Statistics\"></section>";
 
 /// `GET /dashboard`.
 pub async fn page(
@@ -29,7 +29,8 @@ pub async fn page(
 
 fn with_number(page: &str, sessions: u64) -> String {
     let figure = format!("<div class=\"figure\"><dt>Sessions</dt><dd>{}</dd></div>", grouped(sessions));
-    let section = format!("<section id=\"figures\" aria-label=\"Figures\"><dl class=\"grid\">{figure}</dl></section>");
+    let section =
+        format!("<section id=\"figures\" aria-label=\"Statistics\"><dl class=\"grid\">{figure}</dl></section>");
     page.replace(EMPTY, &section)
 }
 

@@ -1,7 +1,7 @@
 //! What the dashboard shows, as `GET /v1/live` tells it. What is not known (yet) is left out.
 
 use crate::api::{Advice, Degrees, MigrationStatus, Rebalance, Regions, Replica, Status, Upgrade, stats::Stats};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use sojourn_cluster::region::admin::activity::OperationActivity;
 use sojourn_gateway::health::{Alert, Figures};
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,6 +72,38 @@ pub struct NodeLine {
     pub http: String,
     /// What it does, if it tells.
     pub load: Option<Load>,
+    /// Its memory, disk and errors.
+    #[serde(flatten)]
+    pub usage: NodeUsage,
+}
+
+/// What a node reports about itself. A field is `None` if the node is unreachable or its release does not report it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+pub struct NodeUsage {
+    /// The memory of its process.
+    pub memory: Option<MemoryUse>,
+    /// The disk that holds its data directory.
+    pub disk: Option<DiskUse>,
+    /// Requests per second that it failed to serve.
+    pub failed_per_s: Option<f64>,
+}
+
+/// The memory of a node's process. In whole MiB, so that viewers get few updates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemoryUse {
+    /// Resident set size.
+    pub resident_mib: u64,
+    /// The machine's memory or the cgroup's limit, whichever is lower, when the node started.
+    pub limit_mib: u64,
+}
+
+impl MemoryUse {
+    /// Reads the resident size from a node's `/metrics`; `None` if the operating system does not report it.
+    pub fn of(metrics: &str, limit_bytes: u64) -> Option<Self> {
+        let resident = metrics.lines().find_map(|line| line.strip_prefix("sojourn_process_resident_memory_bytes "))?;
+        let resident_bytes = resident.parse::<u64>().ok().filter(|bytes| *bytes > 0)?;
+        Some(Self { resident_mib: resident_bytes >> 20, limit_mib: limit_bytes >> 20 })
+    }
 }
 
 /// Operations in two numbers, rounded so that they change seldom.
@@ -115,12 +147,20 @@ pub struct ShardLine {
 }
 
 /// A disk.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct DiskUse {
     /// How much of it is used.
     pub used_percent: u64,
     /// How much is left, in MiB.
     pub free_mib: u64,
+}
+
+impl DiskUse {
+    /// The disk according to a node's metrics, if they include it.
+    pub fn of(figures: &Figures) -> Option<Self> {
+        let (all, free) = (figures.sum("sojourn_disk_bytes")?, figures.sum("sojourn_disk_free_bytes")?);
+        (all > 0.0).then(|| Self { used_percent: (100.0 * (all - free) / all) as u64, free_mib: free as u64 >> 20 })
+    }
 }
 
 /// When a certificate ends.
@@ -140,11 +180,7 @@ const BEHIND_ENTRIES_MIN: u64 = 1_000;
 impl Picture {
     /// Takes over the disk and the certificates from the figures of the answering node.
     pub fn learn_own(&mut self, figures: &Figures) {
-        let disk = figures.sum("sojourn_disk_bytes").zip(figures.sum("sojourn_disk_free_bytes"));
-        self.disk = disk.filter(|(all, _)| *all > 0.0).map(|(all, free)| DiskUse {
-            used_percent: (100.0 * (all - free) / all) as u64,
-            free_mib: free as u64 >> 20,
-        });
+        self.disk = DiskUse::of(figures);
         let ends = figures.named("sojourn_certificate_expires_seconds").map(|figure| CertificateEnd {
             file: figure.label("file").to_owned(),
             ends_at: figure.value as u64 * 1_000,
@@ -172,6 +208,7 @@ impl Picture {
                 http: member.addresses.http,
                 state: member.state,
                 load: None,
+                usage: NodeUsage::default(),
             };
             (member.node, line)
         });

@@ -1,6 +1,9 @@
 //! Adds up what the nodes of a region do.
 
-use super::{picture::Load, rates::RATE_OVER};
+use super::{
+    picture::{DiskUse, Load, MemoryUse, NodeUsage},
+    rates::RATE_OVER,
+};
 use crate::{
     SeenNode,
     api::stats::{NamespaceStats, NodeStats, OperationStats, Stats, TurnoverStats},
@@ -29,6 +32,8 @@ pub struct Told {
     pub callers: Vec<CallerLoad>,
     /// Requests a second, by namespace.
     pub requests: BTreeMap<String, f64>,
+    /// Older releases neither send nor read it.
+    pub memory: Option<MemoryUse>,
 }
 
 /// What is known of a region's nodes and shards.
@@ -151,6 +156,16 @@ impl Activity {
         self.each(region, |operations| Load::of(&sum(operations, &|_| true)))
     }
 
+    /// The memory, disk and errors of each node that reports its health, by node name.
+    pub fn usages(&self, region: &RegionState) -> BTreeMap<String, NodeUsage> {
+        let usage = |Told { figures, troubles, memory, .. }: &Told| {
+            let failed = troubles.failed.as_ref().map_or(0, |failed| failed.count);
+            let failed_per_s = Some(failed as f64 / RATE_OVER.as_secs_f64());
+            NodeUsage { memory: *memory, disk: DiskUse::of(figures), failed_per_s }
+        };
+        self.told.iter().map(|(node, told)| (region.node_name(*node), usage(told))).collect()
+    }
+
     fn each<T>(&self, region: &RegionState, show: impl Fn(&Operations) -> T) -> BTreeMap<String, T> {
         let told = region.members.values().filter_map(|member| {
             let operations = self.nodes.get(&member.id)?.as_ref()?;
@@ -228,6 +243,22 @@ mod tests {
         let loads = known.loads(&region);
         assert_eq!(loads.keys().collect::<Vec<_>>(), ["na-1", "na-2"]);
         assert_eq!(known.nodes(&region)["na-2"].operations["set"].per_s, 30.0);
+    }
+
+    #[test]
+    fn usage_that_a_node_does_not_report_is_unknown() {
+        let (region, mut known) = (region(), Activity::default());
+        let reporting = |health: String| Some(NodeActivity { health, ..NodeActivity::default() });
+        let figures = Figures::parse("sojourn_disk_bytes 4194304\nsojourn_disk_free_bytes 1048576\n");
+        let memory = Some(MemoryUse { resident_mib: 70, limit_mib: 1_024 });
+        let older = serde_json::json!({ "figures": figures }).to_string();
+        let current = serde_json::to_string(&Told { figures, memory, ..Told::default() }).expect("JSON");
+        let members = [(NodeId(1), reporting(current)), (NodeId(2), reporting(older)), (NodeId(3), None)];
+        known.take(members.into(), &BTreeSet::new());
+        let (usages, disk) = (known.usages(&region), Some(DiskUse { used_percent: 75, free_mib: 1 }));
+        assert_eq!(usages["na-1"], NodeUsage { memory, disk, failed_per_s: Some(0.0) });
+        assert_eq!(usages["na-2"], NodeUsage { memory: None, disk, failed_per_s: Some(0.0) });
+        assert!(!usages.contains_key("na-3"));
     }
 
     #[test]

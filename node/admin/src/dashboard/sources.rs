@@ -1,7 +1,7 @@
 //! Where the picture comes from, and how often each source is asked.
 
 use super::{
-    picture::{Load, RegionLoad},
+    picture::{Load, MemoryUse, RegionLoad},
     rates::Sample,
     region_stats::{CALLERS_TOLD, Told, shards},
     watcher::{Watcher, write},
@@ -79,7 +79,9 @@ impl Watcher {
         let (region, now) = (self.region.region(), self.node.backend.now_ms());
         let (_, _, this) = self.region.identity();
         let name = region.members.get(&this).map_or_else(String::new, |member| member.name.clone());
-        let figures = Figures::judged(&self.node.metrics.text().unwrap_or_default());
+        let metrics = self.node.metrics.text().unwrap_or_default();
+        let figures = Figures::judged(&metrics);
+        *self.memory.lock() = MemoryUse::of(&metrics, self.memory_limit_bytes);
         self.figures.lock().clone_from(&figures);
         let (own, mut records) = (self.own_activity(), Vec::new());
         self.learn(|known| {
@@ -124,7 +126,8 @@ impl Watcher {
         let (loads, mut requests) = (symptoms.callers.loads(&region), BTreeMap::new());
         loads.iter().for_each(|load| *requests.entry(load.namespace.clone()).or_default() += load.per_s);
         let callers = CallerLoad::busiest(loads.iter(), CALLERS_TOLD);
-        Told { figures: self.figures.lock().clone(), troubles, callers, requests }
+        let memory = *self.memory.lock();
+        Told { figures: self.figures.lock().clone(), troubles, callers, requests, memory }
     }
 
     /// Asks all nodes of the region how they are and what they do.

@@ -4,9 +4,10 @@
 //! its like ask, and so seldom that a large region is not kept busy by nodes that look at each other.
 
 use super::{
+    breakdown::Breakdown,
     history::{History, STEP_MS, Unwritten, Values},
     patch::{difference, without_nulls},
-    picture::Picture,
+    picture::{MemoryUse, Picture},
     rates::Rates,
     region_stats::Activity,
     sources::Source,
@@ -24,7 +25,9 @@ use serde_json::Value;
 use sojourn_cluster::region::{RegionNode, backend::Backend};
 use sojourn_core::region::RegionState;
 use sojourn_gateway::health::{Alert, Alerts, Figures};
+use sojourn_storage::env::machine_memory_bytes;
 use std::{
+    collections::BTreeSet,
     path::PathBuf,
     sync::{Arc, Weak},
     time::{Duration, Instant},
@@ -44,6 +47,9 @@ pub struct Watcher {
     judge: Judge,
     /// Those of the node's own metrics that are judged.
     pub(super) figures: Mutex<Figures>,
+    /// The node's own memory, as last measured.
+    pub(super) memory: Mutex<Option<MemoryUse>>,
+    pub(super) memory_limit_bytes: u64,
     /// The node's own counters in the last minute.
     pub(super) rates: Mutex<Rates>,
     /// When all other regions last told the names of their nodes.
@@ -62,6 +68,7 @@ pub(super) struct Known {
     /// What the nodes of the region do.
     pub activity: Activity,
     pub history: History,
+    breakdown: Breakdown,
     usual: Usual,
     /// The region's nodes and groups, once they were asked.
     status: Option<Status>,
@@ -77,8 +84,10 @@ impl Known {
     pub fn add_up(&mut self, region: &RegionState, now: u64) {
         self.picture.stats = Stats { usual: self.usual, ..self.activity.stats(region) };
         self.activity.note_gains(&mut self.picture.stats, now);
-        let mut loads = self.activity.loads(region);
-        self.picture.nodes.iter_mut().for_each(|(name, line)| line.load = loads.remove(name));
+        let (mut loads, mut usages) = (self.activity.loads(region), self.activity.usages(region));
+        for (name, line) in &mut self.picture.nodes {
+            (line.load, line.usage) = (loads.remove(name), usages.remove(name).unwrap_or_default());
+        }
     }
 
     /// Takes over what the region says about its nodes and groups.
@@ -115,6 +124,7 @@ impl Known {
         let [created_per_s, average_bytes] =
             ["created_per_s", "average_bytes"].map(|figure| self.history.usual(figure, now));
         self.usual = Usual { created_per_s, average_bytes };
+        self.breakdown.add(now, &self.picture);
         self.history.add(now, figures(&self.picture))
     }
 }
@@ -150,7 +160,7 @@ impl Watcher {
         let directory = region.control_file().with_file_name("dashboard");
         let disk = &region.env().disk;
         if let Err(error) = disk.create_directory(&directory) {
-            tracing::warn!(%error, "the dashboard's history is not kept");
+            tracing::warn!(%error, "cannot create the dashboard history directory");
         }
         let alerts_file = directory.join("alerts");
         let alerts = disk.read(&alerts_file, 1 << 20).map(|text| Alerts::read(&text)).unwrap_or_default();
@@ -158,6 +168,7 @@ impl Watcher {
             picture: Picture::default(),
             activity: Activity::default(),
             history: History::open(&**disk, &directory),
+            breakdown: Breakdown::default(),
             usual: Usual::default(),
             status: None,
             alerts,
@@ -165,8 +176,20 @@ impl Watcher {
             told: Value::Null,
         };
         let (news, _) = broadcast::channel(BEHIND_MAX);
-        let (known, (figures, rates, named_at, wake)) = (Mutex::new(known), Default::default());
-        let watcher = Arc::new(Self { node, region, judge, figures, rates, named_at, known, news, wake, alerts_file });
+        let watcher = Arc::new(Self {
+            node,
+            region,
+            judge,
+            figures: Mutex::default(),
+            memory: Mutex::default(),
+            memory_limit_bytes: machine_memory_bytes(),
+            rates: Mutex::default(),
+            named_at: Mutex::default(),
+            known: Mutex::new(known),
+            news,
+            wake: Arc::default(),
+            alerts_file,
+        });
         let counter = Arc::downgrade(&watcher);
         watcher.region.set_activity_counter(counter);
         for source in Source::ALL {
@@ -215,9 +238,12 @@ impl Watcher {
         self.known.lock().picture.stats.sessions
     }
 
-    /// How the figures went; `None` if there is no span of this name.
-    pub fn history(&self, span: &str) -> Option<StatsHistory> {
-        self.known.lock().history.read(span, self.node.backend.now_ms())
+    /// The history of the region and of those `nodes` that are members; `None` if there is no span of this name.
+    pub fn history(&self, span: &str, nodes: &BTreeSet<&str>) -> Option<StatsHistory> {
+        let (now, known) = (self.node.backend.now_ms(), self.known.lock());
+        let nodes = nodes.iter().filter_map(|&name| Some((name.to_owned(), known.breakdown.node(name, span, now)?)));
+        let lags_ms = known.breakdown.lags_ms(span, now);
+        Some(StatsHistory { nodes: nodes.collect(), lags_ms, ..known.history.read(span, now)? })
     }
 
     /// Whether somebody looks.
@@ -266,7 +292,7 @@ impl Watcher {
                 disk.rename(&draft, &file)
             });
             if let Err(error) = written {
-                tracing::debug!(%error, "the dashboard's alerts are not kept");
+                tracing::debug!(%error, "failed to write the alert history");
             }
         }));
     }

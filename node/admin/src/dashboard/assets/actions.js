@@ -18,7 +18,7 @@ function button(label, needed, { of, title = label, verb = label, explain, act }
   const onclick = explain
     ? () => confirm({ title, verb, explain, act })
     : () => act().then(say, ({ message, mend }) => say(`${message} ${mend ?? ""}`));
-  return h("button", { type: "button", "aria-label": of && `${label} ${of}`, onclick }, explain ? `${label} …` : label);
+  return h("button", { type: "button", "aria-label": of && `${label} ${of}`, onclick }, explain ? `${label}…` : label);
 }
 
 export const drainNode = (node) =>
@@ -31,30 +31,30 @@ export const drainNode = (node) =>
       const away = leads.filter(({ from }) => from === node);
       const to = [...new Set(away.map((lead) => lead.to))];
       return [
-        away.length ? `${node} hands the lead of ${many(away.length, "shard")} to ${list(to)}, at once.` : `${node} leads nothing.`,
-        moves.length ? `${many(moves.length, "replica")} then move to other nodes, one after the other.` : "Its replicas stay until another node can take them.",
-        "Sessions can be used all the time.",
+        away.length ? `Leadership of ${many(away.length, "shard")} transfers to ${list(to)} immediately.` : `${node} is not the leader of any shard.`,
+        moves.length ? `${many(moves.length, "replica")} will then move to other nodes, one at a time.` : "Its replicas stay in place until another node can take them.",
+        "Sessions remain available during the drain.",
       ];
     },
-    act: () => ask("members/drain", { node, draining: true }).then(() => `${node} is being drained.`),
+    act: () => ask("members/drain", { node, draining: true }).then(() => `Draining ${node}.`),
   });
 
 export const undrainNode = (node) =>
   button("Stop draining", "operator", {
     of: node,
-    act: () => ask("members/drain", { node, draining: false }).then(() => `${node} takes part again.`),
+    act: () => ask("members/drain", { node, draining: false }).then(() => `Stopped draining ${node}.`),
   });
 
 export const removeNode = (node) =>
-  button("Remove for good", "operator", {
+  button("Remove permanently", "operator", {
     of: node,
-    title: `Remove ${node} for good?`,
+    title: `Remove ${node} permanently?`,
     verb: `Remove ${node}`,
     explain: async () => [
-      `Other nodes take over the votes and replicas of ${node}. It can never come back with the data that it has.`,
-      "Do this if its machine or its disk is lost. If it can be started again, start it instead.",
+      `The replicas of ${node} are rebuilt on other nodes, if enough remain. ${node} can never rejoin with its current data.`,
+      "Do this only if its machine or disk is lost. If the node can be restarted, restart it instead.",
     ],
-    act: () => ask("members/remove", { node, force: true }).then(() => `${node} is removed.`),
+    act: () => ask("members/remove", { node, force: true }).then(() => `Removed ${node}.`),
   });
 
 export const failOver = (region) =>
@@ -66,21 +66,21 @@ export const failOver = (region) =>
       const { homes } = await ask("regions/failover/plan", { region }).catch(() => ({ homes: [] }));
       const closed = homes.filter(({ closed }) => closed.length > 0);
       return [
-        `Other regions write the sessions of ${region} from then on, and ${region} may not.`,
-        ...closed.map((home) => `The sessions of ${list(home.closed)} stay in the area of ${home.region}: nobody serves them until it is back.`),
-        `What it wrote in its last moments may be missing until it is back; nothing of it is lost for good.`,
+        `Other regions become primary for the sessions of ${region}, and ${region} is fenced.`,
+        ...closed.map((home) => `Sessions in ${list(home.closed)} are pinned to the area of ${home.region} and are unavailable until it returns.`),
+        `Writes that ${region} has not replicated, including logouts, are missing until it returns. If it never returns, they are lost.`,
       ];
     },
-    act: () => ask("regions/failover", { region, force: false }).then(() => `Others take over for ${region}.`),
+    act: () => ask("regions/failover", { region, force: false }).then(() => `Failover of ${region} started.`),
   });
 
 export const failBack = (region) =>
   button("Fail back", "operator", {
     of: region,
-    title: `Give ${region} its sessions back?`,
+    title: `Fail back ${region}?`,
     verb: `Fail back ${region}`,
-    explain: async () => [`${region} writes its own sessions again. While they change hands, writes to them wait for a moment.`],
-    act: () => ask("regions/failback", { region }).then(() => `${region} takes its sessions back.`),
+    explain: async () => [`${region} becomes primary for its own sessions again. Writes to them pause briefly during the transfer.`],
+    act: () => ask("regions/failback", { region }).then(() => `Failback of ${region} started.`),
   });
 
 export const drainRegion = (region) =>
@@ -92,25 +92,25 @@ export const drainRegion = (region) =>
       const { goes, stays, uncounted } = await ask("regions/drain/plan", { region });
       const staying = stays.reduce((sum, { sessions }) => sum + sessions, 0);
       return [
-        goes.length ? `${list(goes.map(({ region, sessions }) => `${many(sessions, "session")} to ${region}`))} will move.` : "There is nothing to move.",
-        staying > 0 && `${many(staying, "session")} will stay, because no other region may or can take them.`,
-        uncounted.length > 0 && `The sessions of ${list(uncounted)} stay in the area of ${region}, and are not counted here.`,
-        `New sessions begin in other regions. Nobody is logged out.`,
+        goes.length ? `This moves ${list(goes.map(({ region, sessions }) => `${many(sessions, "session")} to ${region}`))}.` : "There are no sessions to move.",
+        staying > 0 && `${many(staying, "session")} will stay, because no other region is both allowed and available.`,
+        uncounted.length > 0 && `Sessions in ${list(uncounted)} are pinned to the area of ${region} and are not included in these counts.`,
+        `New sessions are created in other regions. No user is logged out.`,
       ].filter(Boolean);
     },
-    act: () => ask("regions/drain", { region, draining: true }).then(() => `${region} is being drained.`),
+    act: () => ask("regions/drain", { region, draining: true }).then(() => `Draining ${region}.`),
   });
 
 export const undrainRegion = (region) =>
   button("Stop draining", "operator", {
     of: region,
-    act: () => ask("regions/drain", { region, draining: false }).then(() => `${region} takes sessions again.`),
+    act: () => ask("regions/drain", { region, draining: false }).then(() => `Stopped draining ${region}.`),
   });
 
 export const pauseRebalancing = (paused) =>
   button(paused ? "Pause" : "Resume", "operator", {
     of: "rebalancing",
-    act: () => ask("rebalance", { paused }).then(() => (paused ? "Replicas stay where they are." : "Replicas move again.")),
+    act: () => ask("rebalance", { paused }).then(() => (paused ? "Rebalancing paused." : "Rebalancing resumed.")),
   });
 
 const migration = (name, step) => `migrations/${encodeURIComponent(name)}/${step}`;
@@ -118,48 +118,48 @@ const migration = (name, step) => `migrations/${encodeURIComponent(name)}/${step
 export const pauseMigration = (name, paused) =>
   button(paused ? "Pause" : "Resume", "operator", {
     of: name,
-    act: () => ask(migration(name, "pause"), { paused }).then(() => (paused ? `Copying of ${name} is paused.` : `${name} is copied on.`)),
+    act: () => ask(migration(name, "pause"), { paused }).then(() => `Migration of ${name} ${paused ? "paused" : "resumed"}.`),
   });
 
 /** What becomes different in each phase. */
 const PHASES = [
-  "Half of the sessions are written to both stores.",
-  "All sessions are written to both stores, and older ones are copied.",
-  "All sessions are compared first. If none differs, Sojourn answers, and the old store is kept up to date.",
-  "Sojourn answers alone. The old store gets nothing but logouts any more.",
+  "Partial dual write: some sessions (by default half) are written to both stores.",
+  "Backfill: all sessions are written to both stores, and existing sessions are copied.",
+  "Cutover: all sessions are verified first. If they match, Sojourn serves reads, and writes still go to both stores.",
+  "Sojourn only: the old store receives only logouts.",
 ];
 
 export const advanceMigration = ({ namespace, currentPhase }) =>
   button("Next phase", "operator", {
-    title: `Begin phase ${currentPhase + 1} of ${namespace}?`,
-    verb: `Begin phase ${currentPhase + 1}`,
-    explain: async () => [PHASES[currentPhase - 1], "Nobody is logged out, and each phase can be undone."],
-    act: () => ask(migration(namespace, "advance"), {}).then(() => `${namespace} is in phase ${currentPhase + 1}.`),
+    title: `Advance the migration of ${namespace} to phase ${currentPhase + 1}?`,
+    verb: `Start phase ${currentPhase + 1}`,
+    explain: async () => [PHASES[currentPhase - 1], "You can roll back from any phase with sojourn migrate rollback."],
+    act: () => ask(migration(namespace, "advance"), {}).then(() => `The migration of ${namespace} is in phase ${currentPhase + 1}.`),
   });
 
 export const finalize = (format) =>
   button("Finalize", "admin", {
-    title: "End the upgrade?",
-    verb: "End the upgrade",
+    title: "Finalize the upgrade?",
+    verb: "Finalize upgrade",
     explain: async () => [
-      `All regions write format ${format} from then on.`,
-      "Earlier builds cannot take part any more, and no node can go back to one.",
+      `All regions switch to data format ${format}.`,
+      "This cannot be undone: older releases can no longer join, and nodes cannot be downgraded.",
     ],
-    act: () => ask("upgrade/finalize", {}).then(() => "The upgrade is over."),
+    act: () => ask("upgrade/finalize", {}).then(() => "Upgrade finalized."),
   });
 
 export const logOut = (namespace, user, written, sessions, done) =>
   button("Log out everywhere", "operator", {
-    title: `Log ${user} out everywhere?`,
+    title: `Log out ${user} everywhere?`,
     verb: "Log out",
     explain: async () => [
-      `${sessions === 1 ? "The session" : `All ${count(sessions)} sessions`} of ${user} in ${namespace} will end, in all regions and on all devices.`,
-      "To go on, the user has to log in again.",
+      `This deletes ${sessions === 1 ? "the session" : `all ${count(sessions)} sessions`} of ${user} in namespace ${namespace}, in every region.`,
+      "The user has to log in again on every device.",
     ],
     async act() {
       const { destroyed, pending, bound_ms } = await ask("sessions/revoke", { namespace, user: written });
       done();
-      const later = bound_ms === null ? "as soon as they can be reached" : `within ${Math.ceil(bound_ms / 1000)} s`;
-      return `${many(destroyed, "session")} of ${user} ended.${pending.length ? ` ${list(pending)} will follow ${later}.` : ""}`;
+      const later = bound_ms === null ? "may be served there until the deletion arrives" : `can be served there for at most ${Math.ceil(bound_ms / 1000)} s`;
+      return `Deleted ${many(destroyed, "session")} of ${user}.${pending.length ? ` Pending in ${list(pending)}: the sessions ${later}.` : ""}`;
     },
   });

@@ -1,14 +1,15 @@
-// What is wrong, in plain words, with what mends it; and what was wrong before.
+// The headline, one card per active alert with its fix and runbook, and the alert history.
 
 import { failBack, failOver, pauseMigration, pauseRebalancing, removeNode } from "./actions.js";
 import { say } from "./dialog.js";
 import { h } from "./dom.js";
-import { count, list, many, named, span, time } from "./format.js";
-import { overview } from "./overview.js";
+import { count, list, many, span, time } from "./format.js";
+import { activeAlerts } from "./health.js";
+import { leastHealthy, overview } from "./overview.js";
 import { Table } from "./table.js";
 
-/** The button that mends it, where one can. */
-const MENDS = {
+/** Buttons for the kinds of alerts that can be fixed from here. */
+const FIXES = {
   node_down: (about) => removeNode(about),
   region_silent: failOver,
   region_back: failBack,
@@ -16,96 +17,110 @@ const MENDS = {
   rebalance_paused: () => pauseRebalancing(false),
 };
 
+const SEVERITY = { critical: "Critical", warning: "Warning" };
+
+/** Further alerts of the same kind start collapsed, so that they do not push other kinds off the screen. */
+const EXPANDED_PER_KIND = 3;
+
+const OTHER_NODES_MAX = 3;
+
 async function copy(text) {
   try {
     await navigator.clipboard.writeText(text);
     say("Copied.");
   } catch {
     // Browsers allow it on secure pages only.
-    say("Select the command to copy it.");
+    say("The browser blocked clipboard access. Select the command and copy it.");
   }
 }
 
-const SEVERITY = { critical: "Users notice it", warning: "To look after" };
+/** Opens in a new tab, so that the dashboard stays visible during an incident. */
+const runbookLink = (page, label = "Runbook") => page && h("a", { class: "runbook", href: `dashboard/manual?page=${encodeURI(page)}`, target: "_blank" }, label);
 
-const alert = ({ kind, about, severity, what, mend, runbook, began_at }, now) =>
+export const allRunbooks = () => runbookLink("docs/runbooks/README.md", "Runbooks");
+
+const card = ({ kind, about, severity, what, mend, runbook, began_at }, now) =>
   h("li", { key: `${kind} ${about}`, class: severity },
     h("p", { class: "what" }, what),
-    h("p", { class: "soft" }, `${SEVERITY[severity]} · since ${time(began_at)}, for ${span(Math.max(now - began_at, 0))}`, runbook && ` · ${runbook}`),
+    h("p", { class: "soft" },
+      h("b", null, SEVERITY[severity]),
+      began_at !== undefined && ` · since ${time(began_at)} (${span(Math.max(now - began_at, 0))})`,
+      runbook && [" · ", runbookLink(runbook)]),
     h("div", { class: "mend" },
       h("code", null, mend),
       h("button", { type: "button", "aria-label": `Copy: ${mend}`, onclick: () => copy(mend) }, "Copy"),
-      MENDS[kind]?.(about)));
+      FIXES[kind]?.(about)));
 
-/** So many alerts of one kind are shown. */
-const ALIKE = 3;
-
-function listed({ alerts, at }) {
-  const seen = {};
-  const shown = alerts.filter(({ kind }) => (seen[kind] = (seen[kind] ?? 0) + 1) <= ALIKE);
+function cards(alerts, now) {
+  const [perKind, expanded, collapsed] = [{}, [], []];
+  for (const alert of alerts) {
+    perKind[alert.kind] = (perKind[alert.kind] ?? 0) + 1;
+    (perKind[alert.kind] <= EXPANDED_PER_KIND ? expanded : collapsed).push(card(alert, now));
+  }
   return [
-    h("ul", { class: "alerts" }, shown.map((each) => alert(each, at))),
-    shown.length < alerts.length && h("p", { class: "risks" }, `${count(alerts.length - shown.length)} more are like these: `, h("code", null, "sojourn doctor")),
+    h("ul", { key: "alerts", class: "alerts" }, expanded),
+    collapsed.length > 0 && h("details", { key: "more" },
+      h("summary", null, many(collapsed.length, "more similar alert")),
+      h("ul", { class: "alerts" }, collapsed)),
   ];
 }
 
-/** In place of all else, when the node has stopped telling. Nothing that it has said may be true by now. */
+/** Replaces the alerts when the node stops sending updates: they may no longer be true. */
 export function lost({ node, nodes, at }) {
-  const others = Object.entries(nodes).filter(([name, { state }]) => name !== node && state === "ready").slice(0, ALIKE);
+  const others = Object.entries(nodes).filter(([name, { state }]) => name !== node && state === "ready").slice(0, OTHER_NODES_MAX);
   return [
-    h("h1", { "aria-live": "polite" }, `${node} does not answer.`),
-    h("p", { class: "soft lead" }, `What is below is as of ${time(at)}.`, others.length > 0 && " These nodes were well then:"),
-    h("p", { class: "buttons others" }, others.map(([name, { http }]) => h("a", { href: `//${http}/dashboard` }, `Look from ${name}`))),
+    h("h1", { "aria-live": "polite" }, `${node} is not responding`),
+    h("p", { class: "soft lead" }, `The data below is from ${time(at)} and may be out of date.`, others.length > 0 && " Try a node that was ready then:"),
+    h("p", { class: "buttons others" }, others.map(([name, { http }]) => h("a", { href: `//${http}/dashboard` }, `Open ${name}`))),
   ];
 }
 
-/** The nodes of other regions that do not answer. Their own dashboards say more. */
-const silentElsewhere = ({ elsewhere }) => Object.values(elsewhere).flatMap(({ silent }) => silent);
-
-/** How the region is, in a few words. */
+/** Counts the cards below it. It never says "healthy": a node cannot check everything. */
 export function headline(picture) {
-  const { alerts, nodes } = picture;
-  if (Object.keys(nodes).length === 0) return "Looking …";
-  if (alerts.length === 0) return silentElsewhere(picture).length ? "All is well here." : "All is well.";
+  const alerts = activeAlerts(picture);
+  if (alerts.length === 0) {
+    if (Object.keys(picture.nodes).length === 0) return "Loading…";
+    // A problem has to last a few seconds before it becomes an alert.
+    const unhealthy = leastHealthy(picture);
+    return unhealthy ? `No alerts yet, but check ${unhealthy.key}` : "No active alerts";
+  }
   const critical = alerts.filter(({ severity }) => severity === "critical").length;
-  if (critical > 0) return critical === 1 ? "Something is wrong." : `${critical} things are wrong.`;
-  return alerts.length === 1 ? "One thing to look after." : `${alerts.length} things to look after.`;
+  if (critical === 0) return many(alerts.length, "warning");
+  if (critical === alerts.length) return many(critical, "critical alert");
+  return `${count(alerts.length)} alerts: ${count(critical)} critical, ${many(alerts.length - critical, "warning")}`;
 }
 
-export function now(picture) {
-  const nodes = Object.values(picture.nodes);
-  const ready = nodes.filter(({ state }) => state === "ready").length;
-  const regions = picture.world?.regions.length ?? 1;
-  const shards = Object.keys(picture.shards).length - 1;
-  const summary = nodes.length === 0 ? "This node has not heard from its region yet." : [
-    ready === nodes.length ? many(ready, "node") : `${count(ready)} of ${many(nodes.length, "node")}`,
-    ` ${ready === 1 ? "keeps" : "keep"} ${picture.stats.sessions === undefined ? "the sessions" : many(picture.stats.sessions, "session")}`,
-    ` in ${many(shards, "shard")}`,
-    regions > 1 && `, with ${many(regions - 1, "other region")}`,
-    ".",
-    picture.world?.staying?.length > 0 && ` Of ${list(picture.world.staying)}, they keep only those of their own area.`,
-  ];
-  const silent = silentElsewhere(picture);
+function summary({ nodes, shards, stats, world }) {
+  const states = Object.values(nodes).map(({ state }) => state);
+  if (states.length === 0) return "This node has no status from its region yet.";
+  const ready = states.filter((state) => state === "ready").length;
+  const sessions = stats.sessions === undefined ? "session count unknown" : many(stats.sessions, "session");
   return [
-    h("h1", { "aria-live": "polite" }, headline(picture)),
-    h("p", { class: "soft lead" }, summary),
-    silent.length > 0 && h("p", { class: "risks" }, `In other regions, no answer comes from ${named(silent)}.`),
-    overview(picture),
-    listed(picture),
+    `Region ${stats.region}: ${count(ready)} of ${many(states.length, "node")} ready, ${many(Object.keys(shards).length - 1, "shard")}, ${sessions}.`,
+    world?.staying?.length > 0 && ` Data residency applies to ${list(world.staying)}: only this area's sessions are stored here.`,
   ];
 }
 
-const before = new Table("What was not as it should be", [
-  ["What", ({ what }) => what],
-  ["Began", ({ began_at }) => time(began_at), true],
-  ["Lasted", ({ began_at, ended_at }) => span(ended_at - began_at), true],
-], () => before.changed());
+export const now = (picture) => [
+  h("h1", { "aria-live": "polite" }, headline(picture)),
+  h("p", { class: "soft lead" }, summary(picture)),
+  overview(picture),
+  cards(activeAlerts(picture), picture.at),
+];
+
+const resolved = new Table("Resolved alerts", [
+  ["Alert", ({ what }) => what],
+  ["Severity", ({ severity }) => SEVERITY[severity]],
+  ["Started", ({ began_at }) => time(began_at), true],
+  ["Duration", ({ began_at, ended_at }) => span(ended_at - began_at), true],
+  ["Help", ({ runbook }) => runbookLink(runbook) || null],
+]);
 
 export function past(picture, redraw) {
-  before.changed = redraw;
+  resolved.redraw = redraw;
   const rows = picture.past.map((each) => ({ ...each, key: `${each.what} ${each.began_at}` }));
   return [
-    h("h2", { id: "past-title" }, "Past alerts"),
-    rows.length ? before.view(rows) : h("p", { class: "soft" }, "Nothing was wrong as far back as this node remembers."),
+    h("h2", { id: "past-title" }, "Alert history"),
+    rows.length ? resolved.view(rows) : h("p", { class: "soft" }, "This node has recorded no resolved alerts."),
   ];
 }

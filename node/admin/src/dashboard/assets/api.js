@@ -18,9 +18,9 @@ export async function ask(path, body, method = body ? "POST" : "GET") {
   try {
     response = await fetch(new URL(path, BASE), { method, ...sent });
   } catch {
-    throw new Problem(0, { error: "The node does not answer.", mend: "Open the dashboard of another one." });
+    throw new Problem(0, { error: "The node is not responding.", mend: "Open the dashboard of another node." });
   }
-  const answer = await response.json().catch(() => ({ error: `The node answered ${response.status}.` }));
+  const answer = await response.json().catch(() => ({ error: `The node returned HTTP status ${response.status}.` }));
   if (!response.ok) throw new Problem(response.status, answer);
   return answer;
 }

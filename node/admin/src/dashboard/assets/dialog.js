@@ -39,11 +39,11 @@ export async function confirm({ title, verb, explain, act }) {
   const show = () =>
     render(dialog,
       h("h2", { id: "ask-title" }, title),
-      paragraphs ? paragraphs.map((text) => h("p", null, text)) : h("p", { class: "soft" }, "Looking what that would do …"),
+      paragraphs ? paragraphs.map((text) => h("p", null, text)) : h("p", { class: "soft" }, "Loading the plan…"),
       trouble && problem(trouble),
       h("div", { class: "buttons" },
         h("button", { type: "button", autofocus: true, onclick: close }, "Cancel"),
-        h("button", { type: "button", class: "primary", disabled: busy || !paragraphs, onclick: go }, busy ? "One moment …" : verb)));
+        h("button", { type: "button", class: "primary", disabled: busy || !paragraphs, onclick: go }, busy ? "Working…" : verb)));
   show();
   dialog.showModal();
   try {

@@ -1,104 +1,63 @@
-// Sessions and operations: the numbers now, and how they went.
+// The region's statistics: current values and charts.
 
-import { ask } from "./api.js";
 import { chart, sparkline } from "./charts.js";
 import { h } from "./dom.js";
-import { bytes, count, latency, named, rate, span } from "./format.js";
+import { bytes, count, latency, named, rate, timeZone } from "./format.js";
+import { byName } from "./health.js";
+import { RANGES, history, range, selectRange } from "./history.js";
 
-const SPANS = { hour: ["Hour", "an hour ago"], day: ["Day", "a day ago"], month: ["Month", "a month ago"] };
-
-/** Fewer values than this make no chart. */
-const VALUES_MIN = 30;
-
-/** How figures went, and since when. */
-let [chosen, history, ago, since, redraw] = ["hour", {}, SPANS.hour[1], Infinity, () => {}];
-
-/** A node that runs since lately knows little: its charts begin where its memory does. */
-function remember({ figures, step_ms, from: began }) {
-  const { length } = figures.sessions;
-  const first = figures.sessions.findIndex((value) => value !== null);
-  const from = Math.max(Math.min(first, length - VALUES_MIN), 0);
-  history = Object.fromEntries(Object.entries(figures).map(([name, values]) => [name, values.slice(from)]));
-  since = began + from * step_ms;
-  ago = from ? `${span((length - from) * step_ms)} ago` : SPANS[chosen][1];
-}
-
-async function load() {
-  const wanted = chosen;
-  const answer = await ask(`stats/history?span=${wanted}`).catch(() => null);
-  if (answer && wanted === chosen) {
-    remember(answer);
-    redraw();
-  }
-}
-
-/** Loads how the figures went, now and then again. */
-export function follow(changed) {
-  redraw = changed;
-  load();
-  setInterval(() => document.hidden || load(), 10_000);
-}
-
-function choose(name) {
-  chosen = name;
-  redraw();
-  load();
-}
-
-const figure = (name, value, went) =>
-  h("div", { class: "figure" }, h("dt", null, name), h("dd", null, value), sparkline(history[went]));
-
-/** What is missing in the figures. */
-const missing = (silent) =>
-  silent.length > 0 && `Without ${named(silent)}, which ${silent.length > 1 ? "do" : "does"} not tell. `;
-
-/** When alerts lasted, in shares of the charts' time. */
+/** The periods in which alerts were active. */
 const marks = ({ at, alerts, past }) =>
-  [...alerts, ...past].filter(({ ended_at = at }) => ended_at > since).map(({ what, severity, began_at, ended_at = at }) => {
-    const [from, to] = [began_at, ended_at].map((time) => Math.max(time - since, 0) / (at - since));
-    return { title: what, kind: severity, from, to };
-  });
+  [...alerts, ...past].map(({ what, severity, began_at, ended_at = at }) => ({ title: what, kind: severity, from: began_at, to: ended_at }));
 
-export function figures(picture) {
-  const { stats } = picture;
+/** One line per remote region. Where the node has no history per region (30 days, or before a restart), it has the maximum. */
+function lagLines({ world, lags_ms }) {
+  const remote = (world?.regions ?? []).filter(({ region, phase }) => region !== world.here && phase !== "forgotten");
+  // The lag from a failed-over region grows until it returns, and would flatten the other lines.
+  const anyServes = remote.some(({ phase }) => phase === "serving");
+  const lines = remote.sort((one, other) => byName(one.region, other.region)).map(({ region, phase }) =>
+    ({ name: `from ${region}`, values: history.lags_ms?.[region], now: lags_ms[region], mayClip: anyServes && phase === "open" }));
+  const maximum = history.figures.lag_ms ?? [];
+  const firstByRegion = maximum.findIndex((_, step) => lines.some(({ values }) => typeof values?.[step] === "number"));
+  const earlier = firstByRegion < 0 ? maximum : maximum.slice(0, firstByRegion);
+  if (lines.length === 0 || earlier.every((value) => value === null)) return lines;
+  if (range !== "month") return [...lines, { name: "maximum (earlier)", values: earlier }];
+  const current = Object.values(lags_ms);
+  return [{ name: "maximum", values: maximum, now: current.length > 0 ? Math.max(...current) : undefined }];
+}
+
+export function figures(picture, redraw) {
+  const { stats, at: now } = picture;
   const { all } = stats;
   const { created_per_s, expired_per_s, destroyed_per_s, shards, shards_of } = stats.turnover;
-  const times = (title, kind) =>
-    chart({
-      title,
-      from: ago,
-      to: "now",
-      write: latency,
-      lines: [
-        { name: "p50", values: history[`${kind}_p50_ms`] ?? [], now: all[`${kind}s`].p50_ms },
-        { name: "p99", values: history[`${kind}_p99_ms`] ?? [], now: all[`${kind}s`].p99_ms },
-      ],
-    });
+  const figure = (name, value, series) =>
+    h("div", { class: "figure" }, h("dt", null, name), h("dd", null, value), sparkline(history.figures[series], now));
+  const latencies = (title, kind) => {
+    const lines = ["p99", "p50"].map((name) => ({ name, values: history.figures[`${kind}_${name}_ms`], now: all[`${kind}s`][`${name}_ms`] }));
+    return chart({ title, lines, format: latency, now, redraw });
+  };
+  const failed = [{ name: "all nodes", values: history.figures.failed_per_s, now: stats.failed_per_s }];
+  const lags = lagLines(picture);
   return [
-    h("div", { class: "spans", role: "group", "aria-label": "How far back" },
-      Object.entries(SPANS).map(([name, [label]]) =>
-        h("button", { type: "button", "aria-pressed": String(name === chosen), onclick: () => choose(name) }, label))),
+    h("div", { class: "spans", role: "group", "aria-label": "Time range" },
+      h("span", { class: "soft" }, `Times are in ${timeZone(now)}`),
+      Object.entries(RANGES).map(([name, label]) =>
+        h("button", { type: "button", "aria-pressed": String(name === range), onclick: () => selectRange(name) }, label))),
     h("dl", { class: "grid" },
       figure("Sessions", count(stats.sessions), "sessions"),
-      figure("New per second", rate(created_per_s), "created_per_s"),
-      figure("Expired per second", rate(expired_per_s), "expired_per_s"),
+      figure("Created/s", rate(created_per_s), "created_per_s"),
+      figure("Expired/s", rate(expired_per_s), "expired_per_s"),
       figure("Average size", bytes(stats.average_bytes), "average_bytes"),
-      figure("Reads per second", rate(all.reads.per_s), "reads_per_s"),
-      figure("Writes per second", rate(all.writes.per_s), "writes_per_s")),
-    h("div", { class: "charts" },
-      chart({
-        title: "Failed requests",
-        from: ago,
-        to: "now",
-        write: rate,
-        lines: [{ name: "a second", values: history.failed_per_s ?? [], now: stats.failed_per_s }],
-        marks: marks(picture),
-      }),
-      times("Reads", "read"),
-      times("Writes", "write")),
+      figure("Reads/s", rate(all.reads.per_s), "reads_per_s"),
+      figure("Writes/s", rate(all.writes.per_s), "writes_per_s")),
+    h("div", { class: lags.length > 0 ? "charts four" : "charts three" },
+      chart({ title: "Failed requests/s", lines: failed, format: rate, now, redraw, marks: marks(picture) }),
+      latencies("Read latency", "read"),
+      latencies("Write latency", "write"),
+      lags.length > 0 && chart({ title: "Replication lag", lines: lags, format: latency, now, redraw })),
     h("p", { class: "soft" },
-      missing(stats.silent),
-      destroyed_per_s > 0 && `${rate(destroyed_per_s)} sessions a second are logged out. `,
-      shards < shards_of && `Sessions begin and expire in ${count(shards_of)} shards; ${count(shards)} of them have told how many.`),
+      stats.silent.length > 0 && `No data from ${named(stats.silent)}: request rates and latencies are incomplete. `,
+      destroyed_per_s > 0 && `Sessions deleted per second: ${rate(destroyed_per_s)}. `,
+      shards < shards_of && `Only ${count(shards)} of ${count(shards_of)} shards have reported created and expired sessions.`),
   ];
 }

@@ -1,19 +1,20 @@
 // Puts the page together: who is looking, what the node tells, and what becomes of it.
 
 import { be } from "./actions.js";
-import { headline, lost, now, past } from "./alerts.js";
+import { allRunbooks, headline, lost, now, past } from "./alerts.js";
 import { ask, watch, whoami } from "./api.js";
 import { changes } from "./changes.js";
 import { problem } from "./dialog.js";
 import { h, render } from "./dom.js";
-import { figures, follow } from "./figures.js";
+import { figures } from "./figures.js";
 import { time } from "./format.js";
+import { followHistory } from "./history.js";
 import { load } from "./load.js";
 import { nodes } from "./nodes.js";
 import { users } from "./users.js";
 import { world } from "./world.js";
 
-const PANELS = { now, figures, load, world, nodes, changes, users, past };
+const PANELS = { now, figures, nodes, world, load, changes, users, past };
 
 /** How long to wait before the node is asked again, in ms. */
 const [WAIT, WAIT_MAX] = [250, 8_000];
@@ -33,9 +34,10 @@ function show() {
   drawn = 0;
   render(section("top"),
     h("a", { class: "name", href: "#now" }, "Sojourn"),
-    picture && h("span", null, picture.stats.region, h("span", { class: "soft" }, ` seen from ${picture.node}`)),
-    picture && h("span", { class: isLive ? "live" : "lost", role: "status" }, isLive ? "live" : `as of ${time(picture.at)}, connecting …`),
-    me?.user && h("button", { type: "button", onclick: leave }, `Log ${me.user} out`));
+    picture && h("span", null, h("span", { class: "soft" }, "Node "), picture.node),
+    allRunbooks(),
+    picture && h("span", { class: isLive ? "live" : "lost", role: "status" }, isLive ? "Live" : `Last update ${time(picture.at)}, reconnecting…`),
+    me?.user && h("button", { type: "button", onclick: leave }, `Log out ${me.user}`));
   if (!picture) return;
   document.body.classList.toggle("stale", !isLive);
   for (const [name, panel] of Object.entries(isLive ? PANELS : { ...PANELS, now: lost })) render(section(name), folded(panel(picture, draw)));
@@ -49,7 +51,7 @@ let drawn = 0;
 
 /** Draws soon, once for all that comes until then. Pages in the background draw when somebody looks again. */
 function draw() {
-  if (picture) document.title = `${isLive ? headline(picture) : "No answer"} – Sojourn ${picture.stats.region}`;
+  if (picture) document.title = `${isLive ? headline(picture) : "Not responding"} – Sojourn ${picture.stats.region}`;
   drawn ||= requestAnimationFrame(show);
 }
 
@@ -73,7 +75,7 @@ function askToLogIn(trouble) {
     }
   };
   showAlone(
-    h("h1", null, "Who is there?"),
+    h("h1", null, "Log in to Sojourn"),
     h("form", { class: "login", onsubmit: submit },
       h("label", null, "User", h("input", { name: "user", autocomplete: "username", required: true, autofocus: true })),
       h("label", null, "Password", h("input", { name: "password", type: "password", autocomplete: "current-password", required: true })),
@@ -98,7 +100,7 @@ async function start() {
   } catch (error) {
     me = null;
     if (error.status === 401) return askToLogIn();
-    if (!picture) showAlone(h("h1", null, "This node cannot say how it is."), problem(error));
+    if (!picture) showAlone(h("h1", null, "Node status is unavailable"), problem(error));
     return again();
   }
   be(me.role);
@@ -119,5 +121,5 @@ async function start() {
 }
 
 start();
-follow(draw);
+followHistory(draw);
 narrow.onchange = draw;

@@ -1,64 +1,72 @@
-// The nodes of the region and its shards, those first with which something is wrong.
+// The region's nodes and shards, least healthy first.
 
 import { drainNode, undrainNode } from "./actions.js";
 import { h } from "./dom.js";
-import { bytes, count, latency, rate, span, time } from "./format.js";
+import { count, latency, mebibytes, percent, rate, span, time } from "./format.js";
+import { byName, nodeStatus, worstFirst } from "./health.js";
+import { CHARTED_MAX, nodeCharts } from "./node-charts.js";
 import { Table } from "./table.js";
 
-const ORDER = ["down", "starting", "ready"];
+/** For nodes that are down, or whose release does not report the value. */
+const unknown = () => h("span", { class: "unknown" }, "unknown");
 
-const disk = ({ key, is_full }, { node, disk: own }) => {
-  if (is_full) return "full";
-  return key === node && own ? `${own.used_percent} % used` : is_full === undefined ? "–" : "has room";
-};
+const withDetail = (value, detail) => [value, " ", h("small", null, detail)];
 
-const clock = ({ clock_ahead_ms: ms }) =>
-  ms === undefined ? "–" : Math.abs(ms) < 1000 ? "right" : `${span(Math.abs(ms))} ${ms > 0 ? "ahead" : "behind"}`;
+const memory = ({ memory }) => (memory ? withDetail(mebibytes(memory.resident_mib), `of ${mebibytes(memory.limit_mib)}`) : unknown());
+
+function disk({ disk, is_full }) {
+  // The log's size limit also stops writes, however much of the disk is free.
+  const full = is_full && h("span", { class: "critical" }, "rejecting writes");
+  return disk ? withDetail(percent(disk.used_percent), full || `${mebibytes(disk.free_mib)} free`) : full || unknown();
+}
+
+const skew = ({ clock_ahead_ms: ms }) =>
+  ms === undefined ? "–" : Math.abs(ms) < 1000 ? "< 1 s" : h("span", { class: "warning" }, `${span(Math.abs(ms))} ${ms > 0 ? "ahead" : "behind"}`);
+
+const uptime = ({ up_minutes }) => (up_minutes === 0 ? "< 1 min" : span(up_minutes * 60_000));
 
 const nodesTable = new Table("Nodes", [
-  ["Node", ({ row, picture }) =>
-    row.key === picture.node ? row.key : h("a", { href: `//${row.http}/dashboard`, title: `The dashboard of ${row.key}` }, row.key)],
-  ["State", ({ row }) => h("span", { class: row.state }, row.draining ? "draining" : row.state)],
-  ["Ops/s", ({ row }) => rate(row.load?.per_s), true],
-  ["p99", ({ row }) => latency(row.load?.p99_ms), true],
-  ["Leads", ({ row }) => count(row.leads), true],
-  ["Replicas", ({ row }) => count(row.votes), true],
-  ["CPU", ({ row }) => (row.busy_percent === undefined ? "–" : `${row.busy_percent} %`), true],
-  ["Disk", ({ row, picture }) => disk(row, picture)],
-  ["Clock", ({ row }) => clock(row)],
-  ["Up for", ({ row }) => (row.up_minutes === 0 ? "under 1 min" : row.up_minutes === undefined ? "–" : span(row.up_minutes * 60_000)), true],
-  ["Version", ({ row }) => row.version ?? "–"],
-  ["Actions", ({ row }) => (row.draining ? undrainNode(row.key) : row.state === "ready" && drainNode(row.key))],
+  ["Node", ({ key, http, isLocal }) => (isLocal ? key : h("a", { href: `//${http}/dashboard`, title: `Open the dashboard of ${key}` }, key))],
+  ["State", ({ level, label }) => h("span", { class: level }, label)],
+  ["Requests/s", ({ load }) => rate(load?.per_s), true],
+  ["p99", ({ load }) => latency(load?.p99_ms), true],
+  ["CPU", ({ busy_percent }) => percent(busy_percent), true],
+  ["Memory", memory, true],
+  ["Disk", disk, true],
+  ["Shards", ({ votes, leads }) => withDetail(count(votes), `leader of ${count(leads)}`), true],
+  ["Clock skew", skew, true],
+  ["Uptime", uptime, true],
+  ["Version", ({ version }) => version ?? "–"],
+  ["Actions", ({ key, draining, state }) => (draining ? undrainNode(key) : state === "ready" && drainNode(key))],
 ]);
+
+// The filter also selects the charted nodes.
+nodesTable.filterAbove = Math.min(nodesTable.filterAbove, CHARTED_MAX);
+
+function followers({ leader, replicas, behind, nodes }) {
+  const note = (node) => (nodes[node]?.state === "down" ? " (down)" : behind[node] ? ` (${count(behind[node])} entries behind)` : "");
+  return replicas.filter((node) => node !== leader).map((node) => node + note(node)).join(", ");
+}
 
 const shardsTable = new Table("Shards", [
-  ["Shard", ({ row }) => row.key],
-  ["Led by", ({ row }) => row.leader ?? h("span", { class: "down" }, "nobody")],
-  ["Other replicas", ({ row }) => replicas(row)],
-  ["Sessions' share", ({ row }) => (row.key === "system" ? "–" : `${((row.slots * 100) / 16_384).toFixed(row.slots % 164 ? 1 : 0)} %`), true],
+  ["Shard", ({ key }) => key],
+  ["Leader", ({ leader }) => leader ?? h("span", { class: "critical" }, "no leader")],
+  ["Followers", followers],
+  ["Hash slots", ({ key, slots }) => (key === "system" ? "–" : count(slots)), true],
 ]);
-
-const replicas = ({ leader, replicas: all, behind }) =>
-  all
-    .filter((node) => node !== leader)
-    .map((node) => (behind[node] ? `${node} (lacks ${count(behind[node])})` : node))
-    .join(", ");
-
-const natural = new Intl.Collator("en", { numeric: true });
 
 export function nodes(picture, redraw) {
   [nodesTable.redraw, shardsTable.redraw] = [redraw, redraw];
-  const rows = (lines) => Object.entries(lines).map(([key, line]) => ({ key, ...line }));
-  const worst = (one, other) => ORDER.indexOf(one.state) - ORDER.indexOf(other.state) || natural.compare(one.key, other.key);
-  const shards = rows(picture.shards).sort((one, other) => Boolean(one.leader) - Boolean(other.leader) || natural.compare(one.key, other.key));
-  const shown = (row) => ({ key: row.key, row, picture });
-  const { disk: own, certificates } = picture;
+  const rows = Object.entries(picture.nodes).map(([key, node]) => ({ key, ...node, ...nodeStatus(key, picture), isLocal: key === picture.node }));
+  const shards = Object.entries(picture.shards).map(([key, shard]) => ({ key, ...shard, nodes: picture.nodes }));
+  rows.sort(worstFirst);
+  shards.sort((one, other) => Boolean(one.leader) - Boolean(other.leader) || byName(one.key, other.key));
   return [
-    h("h2", { id: "nodes-title" }, "Nodes"),
-    nodesTable.view(rows(picture.nodes).sort(worst).map(shown)),
-    h("p", { class: "soft" },
-      own && `The disk of ${picture.node} has ${bytes(own.free_mib * 1024 ** 2)} left. `,
-      certificates.map(({ file, ends_at }) => `The certificate ${file} is good until ${time(ends_at)}. `)),
-    h("details", null, h("summary", null, "Shards"), shardsTable.view(shards.map(shown))),
+    h("h2", { id: "nodes-title" }, `Nodes in ${picture.stats.region}`),
+    nodesTable.view(rows),
+    h("div", { key: "charts" }, nodeCharts(nodesTable.matching(rows).map(({ key }) => key), picture, redraw)),
+    h("p", { key: "certificates", class: "soft" },
+      picture.certificates.map(({ file, ends_at }) => `Certificate ${file} on ${picture.node} ${ends_at > picture.at ? "expires" : "expired"} ${time(ends_at)}. `)),
+    h("details", { key: "shards" }, h("summary", null, "Shards"), shardsTable.view(shards)),
   ];
 }

@@ -14,17 +14,22 @@ const isEmpty = (cell) => cell === null || cell === undefined || cell === false 
  */
 export class Table {
   constructor(caption, columns, redraw) {
-    Object.assign(this, { caption, columns, redraw, wanted: "", all: false });
+    Object.assign(this, { caption, columns, redraw, wanted: "", all: false, filterAbove: ROWS });
+  }
+
+  /** The rows that pass the filter. A filter whose field is no longer shown does not apply. */
+  matching(rows) {
+    return rows.length > this.filterAbove ? rows.filter(({ key }) => key.toLowerCase().includes(this.wanted)) : rows;
   }
 
   view(rows) {
-    const found = rows.filter(({ key }) => key.toLowerCase().includes(this.wanted));
+    const found = this.matching(rows);
     const shown = this.all ? found : found.slice(0, ROWS);
-    const isLong = rows.length > ROWS;
+    const isLong = rows.length > this.filterAbove;
     // Who may do nothing needs no column for it.
     const columns = this.columns.filter(([, cell]) => shown.some((row) => !isEmpty(cell(row))));
     return [
-      isLong && h("input", { key: "find", type: "search", "aria-label": `Find in: ${this.caption}`, placeholder: `Find one of ${count(rows.length)}`, oninput: (event) => this.find(event.target.value) }),
+      isLong && h("input", { key: "find", type: "search", "aria-label": `Filter: ${this.caption}`, placeholder: `Filter ${count(rows.length)} rows`, oninput: (event) => this.find(event.target.value) }),
       h("div", { key: "rows", class: "scrolls", tabindex: isLong ? 0 : null, role: isLong ? "region" : null, "aria-label": isLong ? `${this.caption}, table` : null },
         h("table", null,
           h("caption", null, this.caption),
@@ -32,7 +37,7 @@ export class Table {
           h("tbody", null, shown.map((row) => h("tr", { key: row.key }, columns.map((column, at) => this.cell(column, at, row))))))),
       found.length > shown.length &&
         h("button", { key: "more", type: "button", onclick: () => this.showAll() }, `Show all ${count(found.length)}`),
-      found.length === 0 && h("p", { key: "none", class: "soft" }, "There is none."),
+      found.length === 0 && h("p", { key: "none", class: "soft" }, rows.length > 0 ? "No matches." : "No data."),
     ];
   }
 

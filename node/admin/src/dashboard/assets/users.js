@@ -43,17 +43,17 @@ function submit(event) {
 const sessions = new Table("Sessions", [
   ["Session", ({ id }) => h("code", null, id)],
   ["User", ({ user }) => user ?? "–"],
-  ["Began", ({ created_at }) => time(created_at), true],
-  ["Last written", ({ written_at }) => time(written_at), true],
-  ["Ends in", ({ ttl_ms }) => span(ttl_ms), true],
+  ["Created", ({ created_at }) => time(created_at), true],
+  ["Last write", ({ written_at }) => time(written_at), true],
+  ["Expires in", ({ ttl_ms }) => span(ttl_ms), true],
   ["Size", ({ bytes: size }) => bytes(size), true],
-  ["Home", ({ home }) => home],
+  ["Home region", ({ home }) => home],
   ["Labels", ({ labels }) => Object.entries(labels).map(([name, value]) => `${name}: ${value}`).join(", ") || "–"],
 ], () => redraw());
 
 function summary({ namespace, user, total, one }) {
-  if (one) return `This session lives in ${namespace}.`;
-  return total ? `${user} has ${many(total, "session")} in ${namespace}. ` : `${user} has no session in ${namespace}, and none has this id.`;
+  if (one) return `Found this session in namespace ${namespace}.`;
+  return total ? `${user} has ${many(total, "session")} in namespace ${namespace}. ` : `No session in namespace ${namespace} has the user or id ${user}.`;
 }
 
 export function users({ stats }, changed) {
@@ -66,12 +66,12 @@ export function users({ stats }, changed) {
     found.sessions.length > 0 && sessions.view(found.sessions.map((session) => ({ key: session.id, ...session }))),
   ];
   return [
-    h("h2", { id: "users-title" }, "Find a user or a session"),
+    h("h2", { id: "users-title" }, "Session search"),
     h("form", { onsubmit: submit, role: "search" },
       h("label", null, "User or session id", h("input", { name: "user", type: "search", autocomplete: "off", spellcheck: "false", required: true })),
       h("label", null, "Namespace", h("input", { name: "namespace", list: "namespaces", value: "default", autocomplete: "off", spellcheck: "false" })),
       h("datalist", { id: "namespaces" }, namespaces.map((name) => h("option", { key: name, value: name }))),
-      h("button", { class: "primary" }, "Find")),
+      h("button", { class: "primary" }, "Search")),
     trouble && problem(trouble),
     answer,
   ];

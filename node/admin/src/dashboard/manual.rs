@@ -1,0 +1,63 @@
+//! The runbooks and the manual pages they link to, built into the binary so that they work without internet access and match
+//! the running release. They are served as Markdown; `assets/manual.js` renders them.
+
+macro_rules! pages {
+    ($($name:literal,)*) => {
+        [$((concat!("/dashboard/docs/", $name), include_str!(concat!("../../../../docs/", $name))),)*]
+    };
+}
+
+/// The URL path and the text of each page.
+pub const PAGES: [(&str, &str); 28] = pages![
+    "runbooks/README.md",
+    "runbooks/areas.md",
+    "runbooks/certificates.md",
+    "runbooks/clocks.md",
+    "runbooks/disks.md",
+    "runbooks/flood.md",
+    "runbooks/lag.md",
+    "runbooks/latency.md",
+    "runbooks/leaders.md",
+    "runbooks/logins.md",
+    "runbooks/migrations.md",
+    "runbooks/nodes.md",
+    "runbooks/regions.md",
+    "runbooks/replicas.md",
+    "runbooks/session-size.md",
+    "runbooks/unfinished.md",
+    "audit.md",
+    "backup.md",
+    "configuration.md",
+    "deploy.md",
+    "guarantees.md",
+    "migration.md",
+    "namespaces.md",
+    "regions.md",
+    "residency.md",
+    "security.md",
+    "tracing.md",
+    "upgrade.md",
+];
+
+#[cfg(test)]
+mod tests {
+    use super::PAGES;
+    use std::fs;
+
+    fn assert_served(name: &str) {
+        let path = format!("/dashboard/docs/{name}");
+        assert!(PAGES.iter().any(|(served, _)| *served == path), "add {name} to PAGES");
+    }
+
+    #[test]
+    fn every_runbook_and_every_page_it_links_to_is_served() {
+        for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/runbooks")).expect("the runbooks") {
+            let file = file.expect("a runbook");
+            assert_served(&format!("runbooks/{}", file.file_name().to_string_lossy()));
+            let text = fs::read_to_string(file.path()).expect("text");
+            let links = text.split("](../").skip(1).filter_map(|rest| rest.split([')', '#']).next());
+            // Files outside the manual are shown by their path.
+            links.filter(|link| !link.starts_with("../")).for_each(assert_served);
+        }
+    }
+}
