@@ -29,6 +29,13 @@ impl State {
         self.given.get(key).copied().filter(|_| !self.plants.has(Bug::ReleasesHideOrphans)).unwrap_or(record.home)
     }
 
+    /// Whether this shard moved a session away from a home region that has changed hands since, and has not caught up with
+    /// its new primary.
+    pub(crate) fn may_have_moved_too_late(&self, key: &Key, record: &Record) -> bool {
+        let left = self.written_for(key, record);
+        left != record.home && self.acts_for(left).is_none()
+    }
+
     /// Whether a session that was released to another home region has stayed: this shard acts for the old home region
     /// now, did not learn of the release in time, and has written to the session since.
     pub(super) fn has_stayed(&self, known: &Record, record: &Record) -> bool {

@@ -266,6 +266,19 @@ fn what_was_given_away_is_not_replaced_before_it_is_settled() {
 }
 
 #[test]
+fn what_a_fenced_region_gave_away_answers_no_read_before_it_has_caught_up() {
+    use crate::replica_reads::{ReplicaStatus, replica_status};
+    let (mut na, ..) = parted();
+    does(&mut na, T + 7, "s", Op::Release { to: AP, leaves_area: false });
+    let status = |na: &State| replica_status(na, &key("s"), None, T + 9);
+    assert_eq!(status(&na), ReplicaStatus::Usable(AP));
+    run(&mut na, T + 8, "any", promise(NA, 5));
+    assert_eq!(status(&na), ReplicaStatus::Stale);
+    run(&mut na, T + 9, "any", Op::CaughtUp { home: NA, epoch: 5 });
+    assert_eq!(status(&na), ReplicaStatus::Usable(AP));
+}
+
+#[test]
 fn a_region_that_goes_on_writing_to_what_it_was_given_keeps_no_other_waiting() {
     let (mut na, _, mut ap, _) = parted();
     let told = does(&mut na, T + 6, "t", Op::Release { to: AP, leaves_area: false });
