@@ -43,6 +43,12 @@ pub async fn regions(node: &Node, with_counts: bool) -> Regions {
     for region in &mut regions.regions {
         region.voter_name = region.voter.and_then(|voter| node.name_of(RegionId(region.id), NodeId(voter)));
     }
+    if let Some(control) = &mut regions.control {
+        for voter in control.voters.iter_mut().chain([&mut control.leader]) {
+            let region = regions.regions.iter().find(|region| region.region == voter.region);
+            voter.name = region.and_then(|region| node.name_of(RegionId(region.id), NodeId(voter.node)));
+        }
+    }
     if !with_counts {
         return regions;
     }

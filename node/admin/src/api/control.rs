@@ -62,9 +62,19 @@ pub struct Voter {
     pub region: String,
     /// The node's number in that region.
     pub node: u64,
+    /// The node's name, if the answering node knows it.
+    #[serde(default)]
+    pub name: Option<String>,
     /// Whether it does not answer the leader.
     #[serde(default)]
     pub silent: bool,
+}
+
+impl Voter {
+    /// The node's name, or else its region and number.
+    pub fn label(&self) -> String {
+        self.name.clone().unwrap_or_else(|| format!("{}/{}", self.region, self.node))
+    }
 }
 
 /// The name of a failover mode: `automatic` or `operator`.
@@ -134,6 +144,7 @@ impl ControlGroup {
         let voter = |number: &NodeId| Voter {
             region: RemoteRoster::region_of(*number).map_or_else(String::new, |region| name_of(state, region)),
             node: RemoteRoster::node_of(*number).0,
+            name: None,
             silent: figures.silent_voters.contains(number),
         };
         let voters = figures.voters.iter().map(voter).collect();

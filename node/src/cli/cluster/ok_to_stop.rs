@@ -7,7 +7,7 @@ use crate::{
 };
 use anyhow::bail;
 use clap::Args;
-use sojourn_admin::api::{Regions, Replica, Status};
+use sojourn_admin::api::{Regions, Replica, Status, Voter};
 use sojourn_consensus::raft::{BEHIND_ENTRIES_MAX, SILENT_MS_MAX};
 use std::time::{Duration, SystemTime};
 use tokio::time::sleep;
@@ -81,18 +81,24 @@ fn need_of_region(status: &Status) -> Option<String> {
 /// `now` is the Unix time, if the node takes turns with others.
 fn need_of_world(status: &Status, world: &Regions, now: Option<u64>) -> Option<String> {
     let id = status.members.iter().find(|member| member.node == status.answered_by)?.id;
-    let voters = &world.control.as_ref()?.voters;
-    let place = voters.iter().position(|voter| voter.region == world.here && voter.node == id)?;
-    let missing = voters.iter().filter(|voter| voter.silent && voter.region != world.here);
-    let missing: Vec<&str> = missing.map(|voter| &*voter.region).collect();
+    need_of_control_group(&world.control.as_ref()?.voters, (&world.here, id), now)
+}
+
+fn need_of_control_group(voters: &[Voter], (here, id): (&str, u64), now: Option<u64>) -> Option<String> {
+    let is_this = |voter: &Voter| voter.region == here && voter.node == id;
+    voters.iter().find(|voter| is_this(voter))?;
+    let missing: Vec<String> =
+        voters.iter().filter(|voter| voter.silent && !is_this(voter)).map(Voter::label).collect();
     if is_decisive(voters.len(), missing.len()) {
-        return Some(format!(
-            "the control group would lose quorum without it until the voter of {} is back",
-            missing.join(" or ")
-        ));
+        return Some(format!("the control group would lose quorum without it until {} is back", missing.join(" or ")));
     }
-    let in_round = now.filter(|_| voters.len() > 2)? % (TURN_SECONDS * voters.len() as u64);
-    let has_turn = in_round / TURN_SECONDS == place as u64 && in_round % TURN_SECONDS < GOING_SECONDS;
+    let mut regions: Vec<&str> = voters.iter().map(|voter| &*voter.region).collect();
+    regions.dedup();
+    // Regions need no turns if each can stop a voter at the same time.
+    let can_spare_one_each = voters.len().saturating_sub(missing.len() + regions.len()) > voters.len() / 2;
+    let in_round = now.filter(|_| voters.len() > 2 && !can_spare_one_each)? % (TURN_SECONDS * regions.len() as u64);
+    let has_turn =
+        regions.get((in_round / TURN_SECONDS) as usize) == Some(&here) && in_round % TURN_SECONDS < GOING_SECONDS;
     (!has_turn).then(|| "it is a control group voter, and voters stop one region at a time".to_owned())
 }
 
@@ -104,5 +110,24 @@ mod tests {
     fn only_who_makes_the_majority_is_needed() {
         let needed = |voters| (0..voters).filter(|missing| is_decisive(voters, *missing)).collect::<Vec<_>>();
         assert_eq!([1, 2, 3, 4, 5].map(needed), [vec![], vec![], vec![1], vec![1], vec![2]]);
+    }
+
+    #[test]
+    fn regions_take_turns_only_if_the_control_group_cannot_spare_a_voter_of_each() {
+        let need = |nodes: u64, silent: usize, now: u64| {
+            let all = ["na", "eu", "apac"].into_iter().flat_map(|region| (1..=nodes).map(move |node| (region, node)));
+            let voter = |(at, (region, node)): (usize, (&str, u64))| Voter {
+                region: region.to_owned(),
+                node,
+                name: None,
+                silent: at < silent,
+            };
+            need_of_control_group(&Vec::from_iter(all.enumerate().map(voter)), ("apac", 1), Some(now))
+        };
+        for (nodes, silent, takes_turns) in [(1, 0, true), (3, 0, false), (3, 1, false), (3, 2, true)] {
+            assert_eq!(need(nodes, silent, 0).is_some(), takes_turns, "{nodes} nodes, {silent} silent");
+            assert_eq!(need(nodes, silent, 2 * TURN_SECONDS), None, "in its turn");
+        }
+        assert!(need(3, 4, 2 * TURN_SECONDS).is_some_and(|need| need.contains("until na/1 or na/2 or na/3 or eu/1")));
     }
 }

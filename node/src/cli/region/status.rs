@@ -53,7 +53,8 @@ fn headline(status: &Regions) -> String {
         }
         (0, _) => "Single-region cluster\n".to_owned(),
         (_, Some(control)) => {
-            let name = |voter: &Voter| voter_name(status, &voter.region, voter.node);
+            let name =
+                |voter: &Voter| voter.name.clone().unwrap_or_else(|| voter_name(status, &voter.region, voter.node));
             let voters: Vec<String> = control.voters.iter().map(name).collect();
             let (leader, term) = (name(&control.leader), control.term);
             format!("Control group: leader {leader}, term {term}, voters {}; {decides}\n", voters.join(", "))
