@@ -1,4 +1,4 @@
-//! Copies of other regions' sessions that are old.
+//! Replication lag between regions. A stream that never starts has a lag too, counted from when it was first expected.
 
 use super::{kinds, remedy, thresholds::Thresholds};
 use sojourn_admin::{Seen, api::RegionStatus};
@@ -21,7 +21,7 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
     let between_serving = oldest.into_iter().filter(|((here, of), _)| serves(here) && serves(of));
     let found = between_serving.filter_map(|((here, of), age_ms)| {
         let severity = thresholds.lag.worst(|level| age_ms >= level)?;
-        let problem = format!("{here} has copies of {of}'s sessions that are {} old.", about(age_ms));
+        let problem = format!("Replication from {of} to {here} is behind by {}.", about(age_ms));
         let asked = seen.region(here).or_else(|| seen.regions.first())?;
         Some(kinds::LAG.found(severity, &format!("{of} in {here}"), problem, remedy::hurry(of, here, seen, asked)))
     });
@@ -46,8 +46,8 @@ mod tests {
         let found = judged(&seen);
         let said: Vec<_> = found.iter().map(|it| (it.severity, it.problem.as_str())).collect();
         let expected = [
-            (Severity::Critical, "eu has copies of apac's sessions that are 1m30s old."),
-            (Severity::Warning, "eu has copies of na's sessions that are 6s old."),
+            (Severity::Critical, "Replication from apac to eu is behind by 1m30s."),
+            (Severity::Warning, "Replication from na to eu is behind by 6s."),
         ];
         assert_eq!(said, expected);
         let mut found_after = |change: fn(&mut Regions)| {

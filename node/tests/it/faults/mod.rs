@@ -334,7 +334,7 @@ fn a_stream_lags(ward: &Ward) {
     for (from, to) in [(one, leader), (middle, other), (one, other)] {
         ward.world.dev(&["wan", "cut", &format!("{from}-{to}")]).done();
     }
-    let problem = format!("{other} has copies of {one}'s sessions that are ");
+    let problem = format!("Replication from {one} to {other} is behind by ");
     ward.mend(("warning", "lag"), &problem, &format!("sojourn dev wan heal {one}-{other} --fully"));
     ward.is_well("with two links cut");
     ward.world.dev(&["wan", "heal"]).done();
