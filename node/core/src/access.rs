@@ -104,17 +104,18 @@ pub type Users = BTreeMap<String, User>;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UserRefusal {
     /// Not a valid name.
-    #[error("{0:?} is no name for a user: 1 to 64 letters, digits or any of `_ - . @`, and not `default`")]
+    #[error("{0:?} is not a valid user name: use 1 to 64 letters, digits or any of `_ - . @`; `default` is reserved")]
     BadName(String),
     /// No such user.
     #[error("no user {0}; `sojourn user list` shows them")]
     Unknown(String),
     /// The user exists, or was changed in the meantime.
-    #[error("the user {0} exists, or somebody else has just changed it: `sojourn user list` shows it")]
+    #[error("the user {0} exists or was modified concurrently: check with `sojourn user list`")]
     Changed(String),
     /// There are too many.
     #[error(
-        "a world has at most {USERS_MAX} users, each with at most {PASSWORDS_MAX} passwords and {TOKENS_MAX} tokens"
+        "a cluster can have at most {USERS_MAX} users, each with at most {PASSWORDS_MAX} passwords and {TOKENS_MAX} \
+         tokens"
     )]
     TooMany,
 }

@@ -78,15 +78,17 @@ impl Phase {
     /// What the phase means, in a sentence.
     pub fn meaning(self) -> &'static str {
         match self {
-            Self::Relayed => "The old store answers everything; Sojourn passes requests on and keeps nothing.",
-            Self::Sampled => "The old store answers; a share of the sessions is written to both stores.",
+            Self::Relayed => "The old store serves all requests; Sojourn proxies them and stores nothing.",
+            Self::Sampled => "The old store serves reads; a percentage of sessions is written to both stores.",
             Self::Copied => {
-                "The old store answers; all sessions are written to both stores, and the older ones are copied."
+                "The old store serves reads; all sessions are written to both stores, and existing sessions are \
+                 backfilled."
             }
             Self::Switched => {
-                "Sojourn answers; the old store is kept up to date and asked for sessions that Sojourn has never seen."
+                "Sojourn serves reads; the old store is kept up to date and is the fallback for sessions that \
+                 Sojourn has never seen."
             }
-            Self::Alone => "Sojourn answers alone; only logouts are still told to the old store.",
+            Self::Alone => "Sojourn serves all requests; only logouts are still sent to the old store.",
         }
     }
 }
@@ -256,7 +258,7 @@ fn span(seconds: u64) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Blocker {
     /// The migration returns to an earlier phase.
-    #[error("it is returning to phase {to}; wait until it is there, or let it stay with `rollback --to {from}`")]
+    #[error("a rollback to phase {to} is in progress; wait for it to finish, or cancel it with `rollback --to {from}`")]
     Returns {
         /// The phase where it is.
         from: u8,
@@ -264,10 +266,10 @@ pub enum Blocker {
         to: u8,
     },
     /// Some node still serves by the phase before.
-    #[error("not all nodes have learned of the present phase yet; a node that is down for good has to be removed")]
+    #[error("not all nodes have applied the current phase yet; remove any node that is permanently down")]
     NotKnown,
     /// Older sessions are still being copied.
-    #[error("the copy of the older sessions is not complete")]
+    #[error("the backfill of existing sessions is not complete")]
     NotCopied,
     /// All sessions are being compared.
     #[error("the comparison of all sessions is not complete")]
@@ -284,7 +286,8 @@ pub enum Blocker {
         compared: u64,
     },
     /// A session that only the old store has may still come.
-    #[error("a session may still be in the old store only: wait {} more without one, until an idle timeout has passed", span(*.0))]
+    #[error("some sessions may still exist only in the old store: wait {} more, until a full idle timeout has passed \
+         without a fallback read", span(*.0))]
     FallbacksLately(u64),
     /// There is no further phase.
     #[error("this is the last phase")]

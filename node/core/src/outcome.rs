@@ -54,10 +54,10 @@ pub enum Refusal {
     #[error("no session with this id")]
     Missing,
     /// An update found a session destroyed, expired or never created.
-    #[error("the session is gone: it was destroyed, has expired, or never existed; an update never creates one")]
+    #[error("the session is gone: it was deleted, has expired, or never existed; an update never creates a session")]
     Gone,
     /// The write requires a version that is no longer current.
-    #[error("the session was changed meanwhile; read the current record that came with this and try again")]
+    #[error("the session was modified concurrently; use the current record returned with this error and try again")]
     Conflict {
         /// The current record.
         current: Box<View>,
@@ -66,7 +66,7 @@ pub enum Refusal {
     #[error("the target id is in use")]
     Busy,
     /// The session has another data type.
-    #[error("the operation does not fit a session of this kind")]
+    #[error("the operation is not valid for a session of this type")]
     WrongKind,
     /// The value is not an integer, or is out of range.
     #[error("the value is not an integer or out of range")]
@@ -87,7 +87,7 @@ pub enum Refusal {
     #[error("the result would be NaN or infinite")]
     NotFinite,
     /// The session would be larger than the namespace allows.
-    #[error("the session would have {bytes} bytes, the namespace allows {bytes_max}")]
+    #[error("the session would be {bytes} bytes, but the namespace allows at most {bytes_max}")]
     TooLarge {
         /// The size that it would have.
         bytes: u64,
@@ -109,11 +109,11 @@ pub enum Refusal {
     #[error("the keys of one atomic command must hash to the same slot")]
     CrossSlot,
     /// The session's fields are on disk only. They should have been loaded before; the request can be repeated.
-    #[error("the session's fields were not in memory; repeat the request")]
+    #[error("the session's fields were not loaded in memory; retry the request")]
     NotHere,
     /// Another shard of the region serves the slot, or soon will. The caller has to look it up in the slot table
     /// again.
-    #[error("the slot is on its way to another shard, or there")]
+    #[error("the slot is migrating or has moved to another shard")]
     SlotMoved {
         /// The shard that probably serves it.
         to: Option<ShardId>,
@@ -128,7 +128,7 @@ pub enum Refusal {
         home: RegionId,
     },
     /// The caller, or the region that wrote the data it sends, has lost the right to act for a home region.
-    #[error("nothing that is written for region {} under an epoch before {epoch} counts any more", home.0)]
+    #[error("write rejected: region {} is fenced at epoch {epoch}", home.0)]
     Fenced {
         /// The home region.
         home: RegionId,
@@ -136,28 +136,31 @@ pub enum Refusal {
         epoch: u32,
     },
     /// The request was carried out before, but its answer is not kept, mostly because it was too large.
-    #[error("the request was carried out before, but its answer is no longer kept; read the session")]
+    #[error(
+        "the request was already executed, but its response is no longer stored; read the session to see the result"
+    )]
     AnswerForgotten,
     /// The steps before this one in a transaction have answered so much that this one may not answer contents, too.
-    #[error("the commands of this transaction read more than 64 MiB together: read less in one")]
+    #[error("the commands of this transaction read more than 64 MiB in total: split the transaction")]
     AnswersTooLarge,
     /// The operation needs fields that only the edge can read, or the edge has prepared it from an earlier version. It has
     /// to be prepared from the session as it is now.
-    #[error("the session's values are stored in another form, or were changed in this moment; repeat the request")]
+    #[error("the session's values use a different encoding or were modified concurrently; retry the request")]
     Unprepared,
     /// The same, because the edge did not know that these ids must not be used again: reads do not tell that.
-    #[error("the request names ids that were used before; repeat it")]
+    #[error("the request uses ids that were used before; retry the request")]
     UsedBefore {
         /// The ids.
         keys: Vec<Key>,
     },
     /// The session must stay in its area, and the request would take it, or something that is written with it, to another one.
     #[error(
-        "sessions of this namespace stay in their area, and the request would take one to another area or joins two areas"
+        "data residency pins this namespace's sessions to their area, and the request would move one to another area \
+         or spans two areas"
     )]
     Stays,
     /// The session stays in another area, and its namespace refuses requests from elsewhere.
-    #[error("the session stays in another area: ask region {}", region.0)]
+    #[error("the session is pinned to another area: send the request to region {}", region.0)]
     Abroad {
         /// The region that orders its writes.
         region: RegionId,

@@ -331,7 +331,7 @@ pub enum RegionOutcome {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegionRefusal {
     /// The region was founded before.
-    #[error("the region was founded already, as {name}")]
+    #[error("the region has already been bootstrapped as {name}")]
     Founded {
         /// Its name.
         name: String,
@@ -340,16 +340,17 @@ pub enum RegionRefusal {
     #[error("no node {0:?} in this region; `sojourn cluster members` lists them")]
     UnknownNode(NodeId),
     /// Another node has this name.
-    #[error("the node name {0} is taken; give the new node another one")]
+    #[error("the node name {0} is already in use; give the new node a different name")]
     NodeNameTaken(String),
     /// The node has lost its disk, or another node uses its number.
     #[error(
-        "node {} was here with another data directory. If it has lost its disk, it must not vote as before: run `sojourn \
-         cluster remove-node {} --force`, then start it with an empty data directory and `--join`", .0.0, .0.0
+        "node {} was registered with another data directory. If it has lost its disk, it must not vote under its old \
+         identity: run `sojourn cluster remove-node {} --force`, then start it with an empty data directory and \
+         `--join`", .0.0, .0.0
     )]
     DiskChanged(NodeId),
     /// The plan was changed in the meantime, or one of the nodes is not a member.
-    #[error("the group's placement has changed meanwhile")]
+    #[error("the group's placement was changed concurrently")]
     Placement,
     /// No namespace has this name.
     #[error("no namespace {0}; `sojourn namespace list` shows them")]
@@ -358,7 +359,7 @@ pub enum RegionRefusal {
     #[error("the namespace {0} exists; change it with `sojourn namespace set`")]
     NamespaceExists(String),
     /// Not a valid namespace name.
-    #[error("{0:?} is no namespace name: 1 to 64 letters, digits, `_` or `-`")]
+    #[error("{0:?} is not a valid namespace name: use 1 to 64 letters, digits, `_` or `-`")]
     BadNamespaceName(String),
     /// Two namespaces cannot have the same database number.
     #[error("the namespace {owner} already has database {database}")]
@@ -369,7 +370,10 @@ pub enum RegionRefusal {
         owner: String,
     },
     /// Too many slot moves are waiting.
-    #[error("{SLOT_MOVES_MAX} moves of slots wait already; let some end first (`sojourn cluster status` shows them)")]
+    #[error(
+        "{SLOT_MOVES_MAX} slot migrations are already queued; wait for some to finish (`sojourn cluster status` \
+         shows them)"
+    )]
     SlotMovesWait,
     /// The region has fewer shards than this, or the number is 0.
     #[error("this region has {shards} shards: spread its slots over 1 to {shards} of them")]
@@ -381,15 +385,13 @@ pub enum RegionRefusal {
     #[error("no shard {} in this region; `sojourn cluster status` lists them", .0.0)]
     UnknownShard(ShardId),
     /// The request does not name two different shards and a valid range.
-    #[error(
-        "there is nothing to move: name two different shards and a range of slots from low to high, such as 0-4095"
-    )]
+    #[error("nothing to move: specify two different shards and an ascending slot range, such as 0-4095")]
     NoSlots,
     /// The shard would have no slots left.
-    #[error("a shard keeps one slot at least, and these are the last ones of shard {}", .0.0)]
+    #[error("a shard must keep at least one slot, and these are the last slots of shard {}", .0.0)]
     LastSlots(ShardId),
     /// Another shard has the slot.
-    #[error("slot {slot} is held by shard {}; `sojourn cluster status` shows who holds which", .shard.0)]
+    #[error("slot {slot} belongs to shard {}; `sojourn cluster status` shows the slots of each shard", .shard.0)]
     SlotElsewhere {
         /// The slot.
         slot: u16,
@@ -398,21 +400,22 @@ pub enum RegionRefusal {
     },
     /// The slot is being moved already.
     #[error(
-        "slot {slot} is on its way already; wait for that move, or stop it with `sojourn cluster move-slots --stop`"
+        "slot {slot} is already migrating; wait for that move, or stop it with `sojourn cluster move-slots --stop`"
     )]
     SlotMoves {
         /// The slot.
         slot: u16,
     },
     /// No slot move has this number.
-    #[error("no move {0} of slots; `sojourn cluster status` shows those that are under way")]
+    #[error("no slot migration {0}; `sojourn cluster status` shows those in progress")]
     UnknownSlotMove(u64),
     /// The default namespace cannot be dropped.
     #[error("the default namespace cannot be dropped")]
     DefaultNamespace,
     /// The change was decided on an older state.
     #[error(
-        "somebody else has changed the namespace {0} in the meantime: look at it again, then repeat the command if it still makes sense"
+        "the namespace {0} was modified concurrently: review its settings, then run the command again if it still \
+         applies"
     )]
     NamespaceChanged(String),
     /// A change of users.

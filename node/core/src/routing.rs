@@ -130,12 +130,12 @@ pub enum Why {
 pub enum Homeless {
     /// The session belongs to the area of this region, and no region there takes new ones.
     #[error(
-        "no region in the area of region {} takes new sessions at the moment, and the namespace's sessions must not leave it: try \
-         again later; `sojourn region status` shows what it waits for", .0.0
+        "no region in the area of region {} is accepting new sessions, and data residency pins the namespace's \
+         sessions to that area: try again later; `sojourn region status` shows why", .0.0
     )]
     Area(RegionId),
     /// No region takes new sessions.
-    #[error("no region takes new sessions at the moment: try again later; `sojourn region status` shows why")]
+    #[error("no region is accepting new sessions: try again later; `sojourn region status` shows why")]
     AllClosed,
 }
 

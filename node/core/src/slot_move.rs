@@ -120,25 +120,26 @@ pub enum SlotStep {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SlotRefusal {
     /// The step was taken before, or does not fit the slot's current state.
-    #[error("the step does not fit what the shard has to do with the slot")]
+    #[error("the migration step does not match the slot's state in this shard")]
     OutOfPlace,
     /// This move, or a later one, was settled here before.
-    #[error("move {settled} of the slot was settled here already")]
+    #[error("move {settled} of the slot has already been resolved in this shard")]
     Settled {
         /// The last move that was settled.
         settled: u64,
     },
     /// The shard does not act for its own region, or lacks writes of a home region that has changed hands.
     #[error(
-        "the shard does not act for its own region now, or lacks something of another one's; slots stay until that is settled"
+        "the shard is not the primary for its own region, or is missing writes of another region; slots cannot move \
+         until that is resolved"
     )]
     Unsettled,
     /// Only one of the two shards has logged a change of the right to act for a home region, or one logged it too
     /// late.
-    #[error("the shards do not stand alike to all regions; the slot stays where it was")]
+    #[error("the two shards disagree about the regions' primaries; the slot was not moved")]
     RightsDiffer,
     /// The received contents are not exactly the frozen ones.
-    #[error("what arrived is not what was frozen; the rest has to arrive first")]
+    #[error("the received slot data does not match the frozen source; the remainder must be transferred first")]
     Differs,
 }
 

@@ -79,7 +79,7 @@ const ENDED: &str = ".x";
 
 /// A text that is not a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the token is none that was given out by this version; begin anew without it")]
+#[error("the consistency token is malformed or was issued by another version; retry without it")]
 pub struct BadToken;
 
 impl FromStr for Token {

@@ -138,8 +138,8 @@ fn bad_values_name_the_key_and_the_mend() {
         ("limits.log_bytes_max", "100MiB", "use at least 128MiB"),
         ("log.level", "info,raft=inof", "use error, warn, info"),
         ("region.coordinates", "Frankfurt", "use degrees north and east"),
-        ("geo.countries", "USA=na", "use its two letters"),
-        ("geo.countries", "US", "is no row of the table"),
+        ("geo.countries", "USA=na", "use a two-letter"),
+        ("geo.countries", "US", "is not a valid routing table entry"),
     ] {
         let given = texts(&[(key, value)]);
         let base = texts(&[("region.founders", FOUNDERS)]);

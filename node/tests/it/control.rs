@@ -144,7 +144,7 @@ fn wishes_that_cannot_be_are_refused_with_what_to_do(world: &World) {
             refused.err.contains(says)
         });
     }
-    world.run(&["region", "policy", "--lease", "10ms"]).reports(1, &["leases last 1000 to"]);
+    world.run(&["region", "policy", "--lease", "10ms"]).reports(1, &["the lease must be 1000 to"]);
 }
 
 fn a_region_that_is_given_up_is_fenced_and_the_others_are_asked(world: &World) {

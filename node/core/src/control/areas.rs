@@ -37,27 +37,29 @@ pub enum Stage {
 pub enum AreaRefusal {
     /// The region with this name is in no area.
     #[error(
-        "region {0} is in no area. Name the areas of all regions, as in `sojourn region areas set europe=eu-west,eu-north americas=na`"
+        "region {0} is in no area. Assign every region to an area, as in `sojourn region areas set \
+         europe=eu-west,eu-north americas=na`"
     )]
     Missing(String),
     /// Not a valid name.
-    #[error("{0:?} is no name for an area: 1 to 64 letters, digits, `_` or `-`")]
+    #[error("{0:?} is not a valid area name: use 1 to 64 letters, digits, `_` or `-`")]
     BadName(String),
     /// The region with this name may have writes that nobody else has.
     #[error(
-        "where sessions stay can change only while every region writes its own sessions, and {0} does not: `sojourn region status` \
-         says what it waits for"
+        "data residency can only change while every region is the primary for its own sessions, and {0} is not: \
+         `sojourn region status` shows what it is waiting for"
     )]
     NotAtRest(String),
     /// The region with this name would take its sessions to another area.
     #[error(
-        "region {0} would take the sessions that are at home there out of their area; if that is meant, add `--leave-area`"
+        "this change would take the sessions whose home is region {0} out of their area; to confirm, add \
+         `--leave-area`"
     )]
     WouldLeave(String),
     /// Writes that wait for more regions than may hold them would never be acknowledged.
     #[error(
-        "writes to {namespace} would wait for more regions (`ack`) than the area {area} has besides their home: give it another \
-         region, or set `--ack local`"
+        "writes to {namespace} would need acknowledgements (`ack`) from more regions than the area {area} has \
+         besides their home region: add a region to the area, or set `--ack local`"
     )]
     TooFewForAck {
         /// The namespace.
@@ -66,7 +68,7 @@ pub enum AreaRefusal {
         area: String,
     },
     /// The region with this name could not copy its sessions from anywhere.
-    #[error("region {0} is still waited for: it alone has the sessions that stay in its area")]
+    #[error("region {0} is still needed: it holds the only copy of the sessions pinned to its area")]
     OnlyHolder(String),
 }
 

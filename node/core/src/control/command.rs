@@ -290,16 +290,18 @@ pub enum ControlOutcome {
 pub enum ControlRefusal {
     /// The world is another one, or was not founded yet.
     #[error(
-        "the world {0:032x} is not the one that was asked for; each region belongs to one world from its founding on"
+        "cluster {0:032x} is not the requested cluster; a region belongs permanently to the cluster that it was \
+         bootstrapped in"
     )]
     World(u128),
     /// No region has this number.
-    #[error("no region {} in this world; `sojourn region status` lists them", .0.0)]
+    #[error("no region {} in this cluster; `sojourn region status` lists them", .0.0)]
     UnknownRegion(RegionId),
     /// Another region has this number.
     #[error(
-        "region {} of this world is another one, called {name}: two regions were founded under one number, or one was founded \
-         anew with empty data directories. Found the one that is new under a `region.id` and a `region.name` of its own",
+        "region {} of this cluster is a different region, called {name}: two regions were bootstrapped with the same \
+         id, or one was bootstrapped a second time with empty data directories. Bootstrap the new region with a \
+         unique `region.id` and `region.name`",
         region.0
     )]
     RegionNumberTaken {
@@ -309,20 +311,21 @@ pub enum ControlRefusal {
         name: String,
     },
     /// Another region has this name.
-    #[error("another region is called {0} already; found the new region under another `region.name`")]
+    #[error("a region called {0} already exists; bootstrap the new region with a different `region.name`")]
     RegionNameTaken(String),
     /// Not a valid region name.
-    #[error("{0:?} is no region name: 1 to 32 lower case letters, digits or `-`")]
+    #[error("{0:?} is not a valid region name: use 1 to 32 lowercase letters, digits or `-`")]
     BadRegionName(String),
     /// The preferred successors must be other regions, each named once.
-    #[error("the heirs of a region are other regions of the world, each named once")]
+    #[error("the preferred successors of a region must be other regions of the cluster, each listed once")]
     BadHeirs,
     /// A lease that is too short to be renewed in time, or too long to wait for.
-    #[error("leases last {LEASE_MS_MIN} to {LEASE_MS_MAX} ms, not {0} ms")]
+    #[error("the lease must be {LEASE_MS_MIN} to {LEASE_MS_MAX} ms, not {0} ms")]
     BadLease(u64),
     /// A lease that a region far away could not renew in time.
     #[error(
-        "regions are up to {round_trip_ms} ms apart, there and back, so leases last at least {} ms, not {lease_ms} ms",
+        "the round-trip time between regions is up to {round_trip_ms} ms, so the lease must be at least {} ms, not \
+         {lease_ms} ms",
         shortest_ms(*.round_trip_ms)
     )]
     LeaseBelowDistance {
@@ -332,7 +335,7 @@ pub enum ControlRefusal {
         round_trip_ms: u64,
     },
     /// The version was changed in the meantime.
-    #[error("it was changed meanwhile and has version {now} now; read it and try again")]
+    #[error("it was modified concurrently and is now at version {now}; read it and try again")]
     Changed {
         /// The current version.
         now: u64,
@@ -344,10 +347,10 @@ pub enum ControlRefusal {
     #[error("the namespace {0} exists; change it with `sojourn namespace set`")]
     NamespaceExists(String),
     /// Not a valid namespace name.
-    #[error("{0:?} is no namespace name: 1 to 64 letters, digits, `_` or `-`")]
+    #[error("{0:?} is not a valid namespace name: use 1 to 64 letters, digits, `_` or `-`")]
     BadNamespaceName(String),
     /// Sessions refer to their namespace by its number, so numbers are not reused.
-    #[error("the namespace number {} was given out in this world before", .0.0)]
+    #[error("the namespace number {} has already been used in this cluster", .0.0)]
     NamespaceNumberUsed(NamespaceId),
     /// Two namespaces cannot have the same database number.
     #[error("the namespace {owner} already has database {database}")]
@@ -361,7 +364,7 @@ pub enum ControlRefusal {
     #[error("the default namespace cannot be dropped")]
     DefaultNamespace,
     /// The caller does not act for the home region, or not under its current epoch.
-    #[error("region {} is written under epoch {epoch}, and not by who asked", home.0)]
+    #[error("the caller is not the primary for region {} at its current epoch {epoch}", home.0)]
     NotActing {
         /// The home region.
         home: RegionId,
@@ -369,25 +372,27 @@ pub enum ControlRefusal {
         epoch: u32,
     },
     /// The step is not possible in the home region's current phase.
-    #[error("region {} is in another phase; `sojourn region status` shows it", .0.0)]
+    #[error("this step is not possible in the current failover phase of region {}; `sojourn region status` shows the \
+         phase", .0.0)]
     Phase(RegionId),
     /// Only an operator can fail this region over.
     #[error(
-        "region {} cannot be failed over without a person: that needs `failover = \"automatic\"`, three regions, its own \
-         consent to leases and more than half of the regions. `sojourn region failover {} --force` decides it", .0.0, .0.0
+        "region {} cannot be failed over automatically: that requires `failover = \"automatic\"`, at least three \
+         regions, the region's own adoption of leases, and a majority of regions. To fail over manually, run \
+         `sojourn region failover {} --force`", .0.0, .0.0
     )]
     NotAutomatic(RegionId),
     /// Leases that were granted may still be valid, or a region writes without leases and was not given up.
     #[error(
-        "region {} may still be writing: its lease is not over, or it needs none. Wait, or, if it is certainly down, \
-         `sojourn region failover {} --force`", .0.0, .0.0
+        "region {} may still be accepting writes: its lease has not expired, or it does not use leases. Wait or, if \
+         you are certain that it is down, run `sojourn region failover {} --force`", .0.0, .0.0
     )]
     MayStillWrite(RegionId),
     /// A named region has not answered, is fenced itself, or has writes that are not reconciled.
-    #[error("region {} cannot act for another now: it has not answered, or is being recovered itself", .0.0)]
+    #[error("region {} cannot become the acting primary now: it has not responded, or is itself being recovered", .0.0)]
     NotAble(RegionId),
     /// Not more than half of the regions have answered.
-    #[error("only {answered} of {regions} regions answered; more than half must")]
+    #[error("only {answered} of {regions} regions responded; a majority is required")]
     NoQuorum {
         /// How many have answered.
         answered: u64,
@@ -395,25 +400,25 @@ pub enum ControlRefusal {
         regions: u64,
     },
     /// The writes that the region made after the cut have not been settled.
-    #[error("region {} is not reconciled yet; `sojourn region status` shows how far it is", .0.0)]
+    #[error("region {} is not reconciled yet; `sojourn region status` shows the progress", .0.0)]
     NotReconciled(RegionId),
     /// Only a region for which others act can be forgotten.
     #[error(
-        "region {} is not gone: it writes its sessions, or nobody does yet. If it will never be back, have others act for it \
-         first: `sojourn region failover {} --force`", .0.0, .0.0
+        "region {} has not been failed over: it is still the primary for its sessions, or no region is yet. If it is \
+         permanently lost, first run `sojourn region failover {} --force`", .0.0, .0.0
     )]
     NotGone(RegionId),
     /// The region was forgotten.
     #[error(
-        "region {} was forgotten by this world and cannot come back. Found its nodes anew, with empty data directories, a \
-         `region.id` and a `region.name` of their own", .0.0
+        "region {} was permanently removed from this cluster and cannot rejoin. Bootstrap its nodes as a new region, \
+         with empty data directories and a new `region.id` and `region.name`", .0.0
     )]
     Forgotten(RegionId),
     /// The region may have a write that waited for other regions, and nobody else has it.
-    #[error("region {} is still waited for: writes that were acknowledged with `ack = geo` may exist only there", .0.0)]
+    #[error("region {} is still needed: writes that were acknowledged with `ack = geo` may exist only there", .0.0)]
     HasAwaitedWrites(RegionId),
     /// All 2^32 epochs have been used.
-    #[error("no epoch is left to draw")]
+    #[error("all epoch numbers have been used")]
     EpochsExhausted,
     /// A change of users.
     #[error(transparent)]

@@ -34,9 +34,10 @@ pub struct Adopted {
 pub enum Contradiction {
     /// Two namespaces cannot have the same number, name or database.
     #[error(
-        "the namespace {own} was created before this region joined the world, and has the number, the name or the database of the \
-         world's {theirs}, which is therefore missing here. Drop one of the two with `sojourn namespace drop`: {own} through a node \
-         of this region, {theirs} through a node of another one; its sessions end with it"
+        "the namespace {own} was created before this region joined the cluster and has the same number, name or \
+         database as the cluster's namespace {theirs}, which is therefore unavailable in this region. Drop one of \
+         them with `sojourn namespace drop`, which deletes its sessions: {own} through a node of this region, or \
+         {theirs} through a node of another region"
     )]
     InTheWay {
         /// The region's namespace.
@@ -46,9 +47,9 @@ pub enum Contradiction {
     },
     /// Numbers are never reused.
     #[error(
-        "the namespace {own} was created before this region joined the world, and has the number of one that the world has \
-         dropped, so other regions do not have it. Drop it here with `sojourn namespace drop {own}`, which ends its sessions, and \
-         create it again"
+        "the namespace {own} was created before this region joined the cluster and has the number of a namespace \
+         that the cluster has dropped, so other regions do not have it. Drop it here with `sojourn namespace drop \
+         {own}`, which deletes its sessions, and create it again"
     )]
     NumberUsed {
         /// The region's namespace.
@@ -56,8 +57,8 @@ pub enum Contradiction {
     },
     /// The password or another setting differs.
     #[error(
-        "the namespace {name} had other settings or another password in this region before it joined the world, and keeps them: \
-         say what shall hold everywhere with `sojourn namespace set {name}`"
+        "the namespace {name} had different settings or a different password in this region before it joined the \
+         cluster, and still has them: apply the same settings to all regions with `sojourn namespace set {name}`"
     )]
     Policy {
         /// The name of both.

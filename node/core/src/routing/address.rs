@@ -29,12 +29,12 @@ pub enum Placeless {
 impl fmt::Display for Placeless {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Unsaid => "nobody said the client's address",
+            Self::Unsaid => "unknown",
             Self::Loopback => "a loopback address",
             Self::Private => "a private address",
             Self::LinkLocal => "a link-local address",
-            Self::CarrierShared => "an address shared inside a provider's network",
-            Self::Documentation => "an address for documentation",
+            Self::CarrierShared => "a carrier-grade NAT address",
+            Self::Documentation => "an address reserved for documentation",
             Self::Multicast => "a multicast address",
             Self::Reserved => "a reserved address",
         })

@@ -13,7 +13,7 @@ pub struct Coordinates {
 
 /// A text that is not a pair of coordinates.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no place: use degrees north and east, such as 50.11,8.68 for Frankfurt")]
+#[error("{0:?} is not a valid location: use degrees north and east, such as 50.11,8.68 for Frankfurt")]
 pub struct BadCoordinates(pub String);
 
 const LATITUDE_MDEG_MAX: i32 = 90_000;

@@ -10,7 +10,7 @@ pub struct Country([u8; 2]);
 
 /// A text that is not a country code.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no country: use its two letters of ISO 3166, such as GB")]
+#[error("{0:?} is not a country code: use a two-letter ISO 3166 code, such as GB")]
 pub struct BadCountry(pub String);
 
 impl Country {

@@ -31,13 +31,13 @@ pub fn coordinates_of_region(name: &str) -> Option<Coordinates> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadCountries {
     /// A row without an equals sign or a region.
-    #[error("{0:?} is no row of the table: write a country and its region, such as US=na, separated by commas")]
+    #[error("{0:?} is not a valid routing table entry: use comma-separated pairs of country and region, such as US=na")]
     Row(String),
     /// The left side of a row is not a country code.
     #[error(transparent)]
     Country(#[from] BadCountry),
     /// A country has two rows.
-    #[error("{0} has two rows in the table: keep one")]
+    #[error("{0} appears twice in the routing table: remove one entry")]
     Twice(Country),
 }
 

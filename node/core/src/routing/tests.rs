@@ -188,11 +188,11 @@ fn tables_read_back_and_override_row_by_row() {
 #[test]
 fn what_is_no_table_is_refused_with_the_row() {
     for (text, expected) in [
-        ("US", "\"US\" is no row of the table"),
-        ("US=", "\"US=\" is no row of the table"),
-        ("USA=na", "\"USA\" is no country"),
-        ("=na", "\"\" is no country"),
-        ("US=na,us=eu", "US has two rows"),
+        ("US", "\"US\" is not a valid routing table entry"),
+        ("US=", "\"US=\" is not a valid routing table entry"),
+        ("USA=na", "\"USA\" is not a country code"),
+        ("=na", "\"\" is not a country code"),
+        ("US=na,us=eu", "US appears twice"),
     ] {
         let error = text.parse::<Countries>().expect_err(text).to_string();
         assert!(error.contains(expected), "{text}: {error}");

@@ -36,7 +36,7 @@ async fn a_founder_that_lost_its_disk_never_votes_again_under_its_number() {
     world.crash(3).await;
     world.lose_disk(3);
     let refused = world.start(3, By::Founding(3)).await.err().expect("refused").to_string();
-    assert!(refused.contains("node 3 was here with another data directory"), "{refused}");
+    assert!(refused.contains("node 3 was registered with another data directory"), "{refused}");
     // What the message says to do.
     world.until("two lead", |world| world.leads() == [2, 2]).await;
     world.node(1).remove_node(NodeId(3), true).await.expect("removed");

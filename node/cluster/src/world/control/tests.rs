@@ -258,7 +258,7 @@ async fn what_one_node_has_agreed_on_all_nodes_soon_know() {
     let (name, entrances) = ("eu".to_owned(), [].into());
     let twin = ControlCommand::Join { region: RegionId(1), mark: 1, name, entrances, place: None, voter: None };
     let refused = world.control(1).propose(twin).await.expect_err("another region under its number").to_string();
-    assert!(refused.contains("region 1 of this world is another one, called eu"), "{refused}");
+    assert!(refused.contains("region 1 of this cluster is a different region, called eu"), "{refused}");
     assert!(refused.contains("`region.id`"), "{refused}");
 }
 

@@ -35,7 +35,7 @@ async fn regions_on_opposite_sides_of_the_earth_agree_and_a_lost_one_is_replaced
     let leases = |lease_ms| ControlCommand::SetFailover { mode: FailoverMode::Automatic, lease_ms };
     let ControlOutcome::Refused(refused) = agree(&world, 13, leases(LEASE_MS)).await else { panic!("too short") };
     let refused = refused.to_string();
-    assert!(refused.contains("leases last at least") && refused.contains("not 2000 ms"), "{refused}");
+    assert!(refused.contains("the lease must be at least") && refused.contains("not 2000 ms"), "{refused}");
     assert_eq!(agree(&world, 13, leases(12_000)).await, ControlOutcome::Done);
 
     let mode_version = world.state(1).expect("known").failover.mode_version;
