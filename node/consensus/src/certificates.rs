@@ -47,7 +47,7 @@ pub const NODE_NAME: &str = "node.sojourn";
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// What to do about an expired certificate; part of the messages below.
-pub const RENEW: &str = "renew it, for example with `sojourn certs node`; nodes read a new one without a restart";
+pub const RENEW: &str = "renew it, for example with `sojourn certs node`; nodes reload certificates without a restart";
 
 /// The paths of the files, each in PEM format.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -164,26 +164,28 @@ fn explain(error: &rustls::Error) -> String {
                 format!("its certificate has expired: {RENEW}")
             }
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-                "its certificate is not valid yet: set the clock of one of both nodes, or wait".to_owned()
+                "its certificate is not valid yet: check the clocks of both nodes, or wait".to_owned()
             }
             CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-                "its certificate is of another authority than `tls.authority` names: have all nodes of the world certified \
-                 by one"
+                "its certificate is not signed by the CA in `tls.authority`: issue the certificates of all nodes in \
+                 the cluster from one CA"
                     .to_owned()
             }
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-                format!("its certificate is not for the name {NODE_NAME}, which those of all nodes have to be for")
+                format!(
+                    "its certificate is not valid for the name {NODE_NAME}, which every node certificate must include"
+                )
             }
-            other => format!("its certificate does not pass: {other}"),
+            other => format!("its certificate failed verification: {other}"),
         },
         rustls::Error::AlertReceived(CertificateExpired) => {
-            format!("the certificate of this node, `tls.certificate`, has expired: {RENEW}")
+            format!("this node's certificate (`tls.certificate`) has expired: {RENEW}")
         }
         rustls::Error::AlertReceived(alert @ (UnknownCA | BadCertificate | CertificateRequired)) => format!(
-            "it does not take the certificate of this node, `tls.certificate` ({alert:?}): have all nodes of the world \
-             certified by one authority, for the name {NODE_NAME}"
+            "it rejected this node's certificate, `tls.certificate` ({alert:?}): issue the certificates of all nodes \
+             in the cluster from one CA, for the name {NODE_NAME}"
         ),
-        other => format!("no secure connection: {other}"),
+        other => format!("TLS handshake failed: {other}"),
     }
 }
 
@@ -202,8 +204,8 @@ fn keep_loaded<T: Send + Sync + 'static>(
         while in_use.strong_count() > 0 {
             let Some(current) = watched.look().await.then(|| in_use.upgrade()).flatten() else { continue };
             match load(&machine).map(|new| *current.write() = new) {
-                Ok(()) => tracing::info!(file = %file.display(), "the certificate of this node is read anew"),
-                Err(error) => tracing::error!(%error, "the certificate in memory goes on"),
+                Ok(()) => tracing::info!(file = %file.display(), "reloaded this node's certificate"),
+                Err(error) => tracing::error!(%error, "cannot reload this node's certificate; keeping the loaded one"),
             }
         }
     });
@@ -217,7 +219,7 @@ fn load(env: &Env, files: &Files) -> Result<Ends, BadFiles> {
     let now = UnixTime::since_unix_epoch(Duration::from_millis(env.clock.wall_ms()));
     ends((chain, key), roots, now).map_err(|error| {
         let (file, reason) = (files.certificate.display(), explain(&error));
-        BadFiles(format!("no other node takes the certificate `tls.certificate` ({file}): {reason}"))
+        BadFiles(format!("other nodes would reject the certificate `tls.certificate` ({file}): {reason}"))
     })
 }
 
@@ -273,7 +275,7 @@ fn unreadable(key: &'static str, file: &Path, error: &io::Error) -> BadFiles {
     let file = file.display();
     let reason = match error.kind() {
         io::ErrorKind::PermissionDenied => {
-            format!("this user may not; for the service, `chgrp sojourn {file}` and `chmod 640 {file}` allow it")
+            format!("permission denied; to give the service access, run `chgrp sojourn {file}` and `chmod 640 {file}`")
         }
         _ => error.to_string(),
     };
@@ -281,7 +283,7 @@ fn unreadable(key: &'static str, file: &Path, error: &io::Error) -> BadFiles {
 }
 
 fn strange(key: &'static str, file: &Path, what: &'static str) -> BadFiles {
-    BadFiles(format!("`{key}` ({}) holds no {what} in PEM form: correct the file or the key", file.display()))
+    BadFiles(format!("`{key}` ({}) contains no {what} in PEM format: correct the file or the setting", file.display()))
 }
 
 #[cfg(test)]

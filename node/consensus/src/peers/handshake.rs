@@ -185,7 +185,10 @@ pub async fn read_message<T: for<'de> Deserialize<'de>>(stream: &mut (impl Async
     let (magic, mut length) = head.split_at(MAGIC.len());
     let length = length.get_u32_le() as usize;
     if magic != MAGIC || length > GREETING_BYTES_MAX {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "the other side is no Sojourn node of this version"));
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            "the peer is not a Sojourn node of a compatible version",
+        ));
     }
     let mut body = vec![0; length];
     stream.read_exact(&mut body).await?;

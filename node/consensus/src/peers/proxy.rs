@@ -34,7 +34,7 @@ impl OutboundProxy {
         if status.split(' ').nth(1).is_some_and(|code| code.starts_with('2')) {
             return Ok(stream);
         }
-        Err(io::Error::other(format!("the proxy {proxy} opens no connection to {address}: {status}")))
+        Err(io::Error::other(format!("the proxy {proxy} did not open a connection to {address}: {status}")))
     }
 }
 
@@ -46,7 +46,7 @@ pub async fn read_head(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Stri
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         if head.len() == HEAD_BYTES_MAX {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the head does not end"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the proxy's response header is too long"));
         }
         head.push(stream.read_u8().await?);
     }

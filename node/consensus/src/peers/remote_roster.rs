@@ -57,7 +57,8 @@ pub enum UnknownRemote {
     Starting,
     /// The caller belongs to another world.
     #[error(
-        "the caller is of world {theirs:032x}, this node of {ours:032x}: all regions of a world have the same `region.world`"
+        "the caller belongs to cluster {theirs:032x}, but this node belongs to {ours:032x}: all regions of a cluster \
+         must have the same `region.world`"
     )]
     World {
         /// The caller's world.
@@ -67,8 +68,8 @@ pub enum UnknownRemote {
     },
     /// The caller claims the number or the name of this region.
     #[error(
-        "the caller says that it is of region {}:{name}, which is this one: give each region of the world a `region.id` and \
-         a `region.name` of its own", id.0
+        "the caller claims to be from another region, but {}:{name} is this node's region: give each region of the \
+         cluster a unique `region.id` and `region.name`", id.0
     )]
     SameRegion {
         /// The number.
@@ -78,8 +79,8 @@ pub enum UnknownRemote {
     },
     /// The configuration of this node does not list the caller's region.
     #[error(
-        "the caller is of region {}:{name}, which `world.regions` of this node does not list: correct the one of both that is \
-         wrong", id.0
+        "the caller belongs to region {}:{name}, which is not in this node's `world.regions`: correct the \
+         configuration of the caller or of this node", id.0
     )]
     UnknownRegion {
         /// The number.
@@ -166,9 +167,11 @@ impl RemoteRoster {
             (false, true) => tracing::warn!(
                 region = name(region),
                 through = through.and_then(Self::region_of).and_then(name),
-                "a region cannot be reached directly, and is reached through another: check the network between them"
+                "a region is not directly reachable; relaying through another region: check the network between them"
             ),
-            (true, false) => tracing::info!(region = name(region), "a region is not reached through another any more"),
+            (true, false) => {
+                tracing::info!(region = name(region), "stopped relaying to a region through another region")
+            }
             (false, false) | (true, true) => {}
         }
     }

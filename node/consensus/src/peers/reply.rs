@@ -43,7 +43,7 @@ impl Reply {
         if let Some(rpc) = &self.rpc
             && !rpc.post(about, (self.to, self.lane), (Kind::Answer, self.call, 0), parts)
         {
-            self.refuse("too many bytes wait to be sent to the caller already");
+            self.refuse("the send queue to the caller is full");
         }
     }
 

@@ -30,8 +30,8 @@ struct Entry {
 pub enum UnknownPeer {
     /// The caller belongs to another world.
     #[error(
-        "the caller is of world {theirs:032x}, this node of {ours:032x}: check the addresses in both configurations; a \
-         node changes its world only with an empty data directory"
+        "the caller belongs to cluster {theirs:032x}, but this node belongs to {ours:032x}: check the addresses in \
+         both configurations; a node can only change clusters with an empty data directory"
     )]
     World {
         /// The caller's world.
@@ -41,13 +41,14 @@ pub enum UnknownPeer {
     },
     /// The caller is not a member of the region, or no longer.
     #[error(
-        "node {} is no member of the region: if it was removed, start it with an empty data directory and `--join`", .0.0
+        "node {} is not a member of the region: if it was removed, start it with an empty data directory and `--join`", .0.0
     )]
     NoMember(NodeId),
     /// The caller was a member with another disk.
     #[error(
-        "node {} was here with another data directory. If it has lost its disk, it must not vote as before: run `sojourn \
-         cluster remove-node {} --force`, then start it with an empty data directory and `--join`", .0.0, .0.0
+        "node {} was registered with another data directory. If it has lost its disk, it must not vote under its old \
+         identity: run `sojourn cluster remove-node {} --force`, then start it with an empty data directory and \
+         `--join`", .0.0, .0.0
     )]
     DiskChanged(NodeId),
 }

@@ -30,7 +30,7 @@ pub enum CallError {
     #[error("node {0} did not answer in time")]
     TimedOut(u64),
     /// Too many bytes wait to be sent to that node already; this call was not sent.
-    #[error("more than {outbox_bytes_max} bytes wait to be sent to node {node}")]
+    #[error("the send queue to node {node} is full (more than {outbox_bytes_max} bytes)")]
     Overloaded {
         /// The peer.
         node: u64,
@@ -381,7 +381,7 @@ impl Inner {
                 Err(frame::Malformed) => {
                     tracing::warn!(
                         from = from.0,
-                        "dropped a malformed frame from a peer; do both nodes run one version?"
+                        "dropped a malformed frame from a peer; check that both nodes run the same version"
                     );
                     return;
                 }

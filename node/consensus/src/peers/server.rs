@@ -38,14 +38,14 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(4);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 
 /// The answer to a node that connects without TLS where TLS is required.
-const WANTS_TLS: &str = "nodes of this world speak TLS with each other: set `tls.certificate`, `tls.key` and `tls.authority` \
-                         on the caller too";
+const WANTS_TLS: &str =
+    "this cluster requires TLS between nodes: set `tls.certificate`, `tls.key` and `tls.authority` on the caller too";
 
 /// The answer to this node itself, which would vote for others as well.
-const IS_ITSELF: &str = "this is the calling node itself: correct the address of that peer, or where each node listens";
+const IS_ITSELF: &str = "the node connected to itself: correct that peer's address, or the nodes' listen addresses";
 
 /// The answer to another node that says that it has this one's number.
-const HAS_ITS_NUMBER: &str = "both nodes say that they are the same one: give each its own `node.name`";
+const HAS_ITS_NUMBER: &str = "both nodes have the same identity: give each a unique `node.name`";
 
 /// Accepts connections from other nodes and passes their frames on.
 #[derive(Clone)]
@@ -106,7 +106,7 @@ impl PeersServer {
                 accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
                     Ok((stream, _)) => drop(connections.spawn(self.clone().connection(stream))),
                     Err(error) => {
-                        tracing::warn!(%error, "cannot accept a peer; raise the limit of open files if it says so");
+                        tracing::warn!(%error, "cannot accept a peer connection; if there are too many open files, raise the limit");
                         // The connection stays in the listener's queue, so without a pause the same error would
                         // return at once.
                         tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -125,7 +125,7 @@ impl PeersServer {
         };
         let (mut stream, Greeting { format, purpose }) = match tokio::time::timeout(GREETING_TIMEOUT, greeting).await {
             Ok(Ok(greeted)) => greeted,
-            Ok(Err(error)) => return tracing::debug!(%error, "a caller was not let in"),
+            Ok(Err(error)) => return tracing::debug!(%error, "incoming peer handshake failed"),
             Err(_late) => return,
         };
         let ((from, lane), receiver) = match self.check(format, purpose) {
@@ -146,7 +146,7 @@ impl PeersServer {
         };
         if write_message(&mut stream, &Welcome::Frames).await.is_ok() {
             if let Err(error) = take_frames(&*receiver, (from, lane), stream).await {
-                tracing::debug!(peer = from.0, %error, "a peer's connection broke");
+                tracing::debug!(peer = from.0, %error, "peer connection lost");
             }
             receiver.receive(Inbound::Ended { from, lane });
         }
@@ -163,7 +163,7 @@ impl PeersServer {
             // answer.
             read_message::<Greeting>(&mut stream).await?;
             write_message(&mut stream, &Welcome::Refused(WANTS_TLS.to_owned())).await?;
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, "it speaks without TLS"));
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, "the caller does not use TLS"));
         }
         Ok(Box::new(certificates.acceptor().accept(stream).await.map_err(explained)?))
     }
@@ -178,7 +178,7 @@ impl PeersServer {
             Purpose::Abroad { lane, identity } => {
                 let Some((roster, receiver)) = &self.abroad else {
                     return Err(
-                        "this node knows of no other region: say `world.regions` in its configuration".to_owned()
+                        "this node does not know any other region: set `world.regions` in its configuration".to_owned()
                     );
                 };
                 let from = roster.check(&identity).map_err(|stranger| stranger.to_string())?;
@@ -187,7 +187,10 @@ impl PeersServer {
             Purpose::Frames { lane, world, region, node, disk } => (lane, world, region, NodeId(node), disk),
         };
         if region != self.identity.region {
-            return Err(format!("the caller is of region {region:?}, this node of {:?}", self.identity.region));
+            return Err(format!(
+                "the caller belongs to region {region:?}, but this node belongs to {:?}",
+                self.identity.region
+            ));
         }
         if node == self.identity.node {
             let refusal = if disk == self.identity.disk { IS_ITSELF } else { HAS_ITS_NUMBER };
@@ -227,7 +230,7 @@ pub fn take_frame(input: &mut BytesMut) -> io::Result<Option<Bytes>> {
     };
     let length = u32::from_le_bytes(*length) as usize;
     if length > FRAME_BYTES_MAX {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "a frame above the bound"));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "the frame exceeds the size limit"));
     }
     if rest.len() < length {
         // A longer frame gets room as its bytes arrive, and not because its length promises them.

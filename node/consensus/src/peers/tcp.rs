@@ -132,7 +132,7 @@ impl PeerConnection {
                     // Logged once per reason, not at every attempt.
                     if reason != refused {
                         let address = self.directory.address(self.peer).unwrap_or_default();
-                        tracing::error!(peer = self.peer.0, address, reason = %error, "a peer and this node do not talk");
+                        tracing::error!(peer = self.peer.0, address, reason = %error, "peer handshake rejected");
                         refused = reason;
                     }
                 }
@@ -165,7 +165,7 @@ impl PeerConnection {
         match greet((&self.calling, &address), purpose, self.directory.timeout()).await? {
             (stream, Welcome::Frames) => Ok(stream),
             (_, Welcome::Refused(reason)) => Err(io::Error::new(io::ErrorKind::PermissionDenied, reason)),
-            (_, Welcome::Answer(_)) => Err(io::Error::other("the peer answered a question that was not asked")),
+            (_, Welcome::Answer(_)) => Err(io::Error::other("unexpected handshake response from the peer")),
         }
     }
 
@@ -220,7 +220,7 @@ impl Enquiry for TcpEnquiry {
             let reason = match greet((&calling, &address), Purpose::Question(question.into()), ASK_TIMEOUT).await {
                 Ok((_, Welcome::Answer(answer))) => return Ok(answer.into()),
                 Ok((_, Welcome::Refused(reason))) => reason,
-                Ok((_, Welcome::Frames)) => "it did not understand the question".to_owned(),
+                Ok((_, Welcome::Frames)) => "the peer did not understand the request".to_owned(),
                 Err(error) => error.to_string(),
             };
             Err(NoAnswer { address, reason })

@@ -43,8 +43,8 @@ impl ConnectOptions {
         match certificates.connector().connect(node_name(), stream).await {
             Ok(secured) => Ok(Box::new(secured)),
             Err(error) if is_cut(&error) => Err(refused(
-                "it does not speak TLS as this node does: set `tls.certificate`, `tls.key` and `tls.authority` on all nodes \
-                 of the world, or on none",
+                "its TLS settings do not match this node's: set `tls.certificate`, `tls.key` and `tls.authority` on \
+                 all nodes of the cluster, or on none",
             )),
             Err(error) => Err(explained(error)),
         }

@@ -119,7 +119,7 @@ pub fn encode_change<C: Wire>(version: u8, command: &C) -> Result<Proposal, Wire
 
 /// The version of a container, and its value.
 fn decode<T: Wire>(bytes: &[u8]) -> io::Result<(u8, T)> {
-    open_container(bytes).map_err(|error| malformed(&format!("agreed state: {error}")))
+    open_container(bytes).map_err(|error| malformed(&format!("cannot decode replicated metadata: {error}")))
 }
 
 /// The key of the state's only row in the engine.

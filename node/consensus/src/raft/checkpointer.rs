@@ -310,7 +310,9 @@ impl<M: Machine> Checkpointer<M> {
     /// Replaces the state machine and the engine's rows with a received snapshot. Waits while the disk is full: Raft cannot do
     /// without a snapshot that it has accepted.
     pub async fn install(&self, meta: &Position, snapshot: Snapshot) -> io::Result<()> {
-        let Snapshot::Arrived(file) = snapshot else { return Err(malformed("a snapshot that never arrived")) };
+        let Snapshot::Arrived(file) = snapshot else {
+            return Err(malformed("cannot install a snapshot that was not received"));
+        };
         let mut pause = NO_ROOM_PAUSE;
         let installed = loop {
             match self.install_file(meta, &file).await {
@@ -318,7 +320,7 @@ impl<M: Machine> Checkpointer<M> {
                     if pause == NO_ROOM_PAUSE {
                         tracing::warn!(
                             group = self.group,
-                            "no room on the disk for a snapshot; trying again until there is"
+                            "not enough disk space for a snapshot; retrying until space is freed"
                         );
                     }
                     tokio::time::sleep(pause).await;
@@ -359,7 +361,7 @@ impl<M: Machine> Checkpointer<M> {
         });
         let (written, replacement, loading) = read.await?;
         if written.last_log_id != meta.last_log_id {
-            return Err(malformed("a snapshot of another position than its sender says"));
+            return Err(malformed("the snapshot's log position differs from the one its sender announced"));
         }
         let commit = blocking(&self.env, "engine-commit", replacement.commit());
         self.machine.adopt(index_of(meta), loading, Box::pin(commit)).await?;

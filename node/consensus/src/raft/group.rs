@@ -307,9 +307,9 @@ impl<M: Machine> RunningGroup<M> {
 fn check_whole(group: GroupId, applied: u64, log: &Log) -> io::Result<()> {
     match log.group(group).state().purged {
         Some((purged, _)) if purged > applied => Err(malformed(&format!(
-            "group {group} lacks the entries {} to {purged}: the log let go of them, and the engine has none after \
-             {applied}; this node cannot go on with this data directory: remove the node from the region, and let it join \
-             again with an empty one",
+            "group {group} is missing log entries {} to {purged}: the log was truncated, and the storage engine has \
+             nothing after {applied}; this data directory is unusable: remove the node from the region, and rejoin \
+             it with an empty one",
             applied + 1
         ))),
         Some(_) | None => Ok(()),
@@ -333,7 +333,7 @@ async fn run_keeper<M: Machine>(group: Weak<RunningGroup<M>>) {
                 if !mem::replace(&mut is_full, true) {
                     tracing::warn!(
                         group = running.group,
-                        "no room on the disk for the engine; trying again until there is"
+                        "not enough disk space for the storage engine; retrying until space is freed"
                     );
                 }
                 tokio::time::sleep(NO_ROOM_PAUSE).await;
@@ -375,7 +375,7 @@ async fn watch_end<M: Machine>(group: Weak<RunningGroup<M>>, mut seldom_changed:
     let why = running.metrics().running_state.clone();
     if !matches!(why, Err(Fatal::Stopped)) && running.log.is_open() {
         let why = why.err().unwrap_or(Fatal::Panicked);
-        halt(&format!("Raft of group {} ended by itself: {why}", running.group));
+        halt(&format!("Raft group {} stopped unexpectedly: {why}", running.group));
     }
 }
 

@@ -22,16 +22,16 @@ const TELL_AGAIN_EVERY: Duration = Duration::from_millis(10);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotTransferred {
     /// This node does not lead the group.
-    #[error("this node does not lead the group; the leader has changed meanwhile: look again")]
+    #[error("this node is no longer the group's leader: check the current leader and try again")]
     NotLeader,
     /// The target is not a voter.
-    #[error("node {} has no vote in the group: only a voter can lead it", .node.0)]
+    #[error("node {} is not a voter in the group: only a voter can become leader", .node.0)]
     NotVoter {
         /// The node.
         node: NodeId,
     },
     /// The target does not answer.
-    #[error("node {} has not answered for {silent_ms} ms: start it, or choose another one", .node.0)]
+    #[error("node {} has not responded for {silent_ms} ms: start it, or choose another node", .node.0)]
     Silent {
         /// The node.
         node: NodeId,
@@ -39,7 +39,7 @@ pub enum NotTransferred {
         silent_ms: u64,
     },
     /// The target lacks too many entries.
-    #[error("node {} lacks {behind_entries} entries: wait until it has caught up", .node.0)]
+    #[error("node {} is {behind_entries} entries behind: wait until it has caught up", .node.0)]
     Behind {
         /// The node.
         node: NodeId,
@@ -47,7 +47,7 @@ pub enum NotTransferred {
         behind_entries: u64,
     },
     /// The target's clock is wrong.
-    #[error("the clock of node {} differs from the others' by {apart_ms} ms: set it first", .node.0)]
+    #[error("the clock of node {} differs from the other nodes' by {apart_ms} ms: correct it first", .node.0)]
     ClockOff {
         /// The node.
         node: NodeId,
@@ -55,7 +55,7 @@ pub enum NotTransferred {
         apart_ms: u64,
     },
     /// The target was asked but did not take over in time.
-    #[error("node {} did not take over in time; the group elects a leader by itself", .node.0)]
+    #[error("node {} did not take over in time; the group will elect a leader automatically", .node.0)]
     TimedOut {
         /// The node.
         node: NodeId,

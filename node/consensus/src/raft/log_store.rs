@@ -88,7 +88,7 @@ impl RaftLogReader<Types> for LogStore {
         while from < to_exclusive {
             let some = self.read(from, to_exclusive, READ_BYTES_MAX)?;
             if some.is_empty() {
-                return Err(io::Error::other(format!("the log lacks entry {from} although it ends at {last}")));
+                return Err(io::Error::other(format!("log entry {from} is missing although the log ends at {last}")));
             }
             from += some.len() as u64;
             entries.extend(some);

@@ -54,7 +54,9 @@ impl<M: Machine> RunningGroup<M> {
             Step::AddLearner(node) => ChangeMembers::AddNodes([(node.0, EmptyNode {})].into()),
             // openraft would remove it, let it lead for a while longer, and then fail an assertion at its next change.
             Step::RemoveLearner(node) if node == self.figures().node => {
-                return Err(NotChanged::NotNow("another replica has to lead before the leader is removed".to_owned()));
+                return Err(NotChanged::NotNow(
+                    "leadership must be transferred before the leader can be removed".to_owned(),
+                ));
             }
             Step::RemoveLearner(node) => ChangeMembers::RemoveNodes([node.0].into()),
             Step::ChangeVoters(voters) => {

@@ -245,7 +245,7 @@ const LENGTH_BYTES: usize = 4;
 /// # Errors
 /// It is cut, or written by another version.
 pub fn decode_append(body: &mut Bytes) -> io::Result<AppendEntriesRequest<Types>> {
-    const CUT: &str = "a cut message between nodes";
+    const CUT: &str = "truncated Raft message";
     let head = take_sized(body, CUT)?;
     let (vote, prev_log_id, leader_commit): (Vote, Option<LogId>, Option<LogId>) = decode(&head)?;
     let mut entries = Vec::new();

@@ -27,7 +27,7 @@ pub fn encode_position(position: &Position) -> io::Result<Vec<u8>> {
 pub fn decode_position(bytes: &[u8]) -> io::Result<Position> {
     match bytes.split_first() {
         Some((&POSITION_VERSION, rest)) => decode(rest),
-        Some(_) | None => Err(malformed("a checkpoint of another format")),
+        Some(_) | None => Err(malformed("unsupported checkpoint format")),
     }
 }
 
@@ -38,5 +38,5 @@ pub fn position_of(view: &dyn View) -> io::Result<Position> {
         found = Some(decode_position(value)?);
         Ok(())
     })?;
-    found.ok_or_else(|| malformed("a checkpoint without a position"))
+    found.ok_or_else(|| malformed("the checkpoint has no log position"))
 }

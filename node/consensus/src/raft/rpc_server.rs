@@ -102,12 +102,12 @@ impl RaftServer {
             return Some((body, reply));
         }
         if body.len() < 4 {
-            reply.refuse("a cut message");
+            reply.refuse("truncated message");
             return None;
         }
         let id = body.get_u32_le();
         let Some(group) = self.groups.lock().get(&id).and_then(Weak::upgrade) else {
-            reply.refuse("this node does not hold that group (yet)");
+            reply.refuse("this node has no replica of that group (yet)");
             return None;
         };
         match number {
@@ -129,7 +129,7 @@ impl RaftServer {
             Err(error) => return reply.refuse(&error.to_string()),
         };
         if !group.reserve_log_space(&mut request.entries) {
-            return reply.refuse("no room in the log");
+            return reply.refuse("not enough disk space for the log");
         }
         group.vote_history().note(request.vote.leader_id());
         let mut appends = self.appends.lock();
@@ -222,7 +222,7 @@ async fn take_over(group: &dyn Group, body: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 pub(super) async fn take_piece(group: &dyn Group, mut body: Bytes) -> io::Result<PieceAnswer> {
-    let head: PieceHead = decode(&take_sized(&mut body, "a cut piece of a snapshot")?)?;
+    let head: PieceHead = decode(&take_sized(&mut body, "truncated snapshot chunk")?)?;
     // Held until the file is gone, so that an erasure waits for that.
     let mut incoming = group.incoming().lock().await;
     let file = match incoming.take(&head, body).await? {

@@ -67,7 +67,9 @@ pub(super) async fn send(
 ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
     let transfer = async {
         let Snapshot::Promised(outgoing) = &snapshot.snapshot else {
-            return Err(StreamingError::from(network_error(&malformed("a snapshot of another node"))));
+            return Err(StreamingError::from(network_error(&malformed(
+                "cannot send a snapshot that was received from another node",
+            ))));
         };
         let failed = |error: io::Error| StreamingError::from(network_error(&error));
         let sending = outgoing.begin();

@@ -165,23 +165,23 @@ impl<'a> SnapshotReader<'a> {
     /// # Errors
     /// The file is damaged, or the disk fails.
     pub fn open(file: &'a SnapshotFile) -> io::Result<Self> {
-        let end = file.length().checked_sub(CHECKSUM_BYTES).ok_or_else(|| damaged(file, "cut short"))?;
+        let end = file.length().checked_sub(CHECKSUM_BYTES).ok_or_else(|| damaged(file, "truncated"))?;
         let (mut offset, mut crc) = (0, 0);
         while offset < end {
             let bytes = file.read(offset, gather(end - offset))?;
             if bytes.is_empty() {
-                return Err(damaged(file, "cut short"));
+                return Err(damaged(file, "truncated"));
             }
             crc = crc32c::crc32c_append(crc, &bytes);
             offset += bytes.len() as u64;
         }
         if file.read(end, CHECKSUM_BYTES as usize)? != crc.to_le_bytes() {
-            return Err(damaged(file, "damaged: its checksum does not fit"));
+            return Err(damaged(file, "corrupt (checksum mismatch)"));
         }
         let mut reader = Self { file, offset: 0, end, buffer: Vec::new(), taken: 0, meta: Position::default() };
         let length = reader.number()? as usize;
         if length > HEAD_BYTES_MAX {
-            return Err(malformed("a snapshot with an impossible head"));
+            return Err(malformed("invalid snapshot header"));
         }
         reader.meta = decode(reader.take(length)?)?;
         Ok(reader)
@@ -218,7 +218,7 @@ impl<'a> SnapshotReader<'a> {
         if left < length {
             let missing = (length - left) as u64;
             if missing > self.end - self.offset {
-                return Err(malformed("a snapshot whose rows are cut"));
+                return Err(malformed("truncated snapshot rows"));
             }
             self.buffer.drain(..self.taken);
             self.taken = 0;
@@ -229,7 +229,7 @@ impl<'a> SnapshotReader<'a> {
         }
         let from = self.taken;
         self.taken += length;
-        self.buffer.get(from..self.taken).ok_or_else(|| malformed("a snapshot whose rows are cut"))
+        self.buffer.get(from..self.taken).ok_or_else(|| malformed("truncated snapshot rows"))
     }
 }
 
@@ -238,7 +238,7 @@ fn gather(left: u64) -> usize {
 }
 
 fn damaged(file: &SnapshotFile, what: &str) -> io::Error {
-    let text = format!("the snapshot {} that arrived is {what}; it will be asked for again", file.name());
+    let text = format!("the received snapshot {} is {what}; it will be requested again", file.name());
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 

@@ -57,7 +57,7 @@ impl SnapshotReceiver {
     /// The error of the disk. Names that contain a path are refused.
     pub async fn take(&mut self, head: &PieceHead, piece: Bytes) -> io::Result<Result<SnapshotFile, u64>> {
         if head.name.is_empty() || head.name.contains(['/', '\\']) || head.name.starts_with('.') {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "a snapshot with an impossible name"));
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "invalid snapshot name"));
         }
         let mut partial = match &self.partial {
             Some(partial) if partial.name == head.name => partial.clone(),

@@ -117,12 +117,12 @@ pub fn payload_bytes(entry: &LogEntry) -> usize {
 /// Decodes an entry written by [`encode_entry`]; the proposal shares the memory of `bytes`.
 pub fn decode_entry(bytes: &Bytes) -> io::Result<LogEntry> {
     let (log_id, rest): (LogId, &[u8]) = postcard::take_from_bytes(bytes).map_err(io::Error::other)?;
-    let (kind, payload) = rest.split_first().ok_or_else(|| malformed("an entry without a kind"))?;
+    let (kind, payload) = rest.split_first().ok_or_else(|| malformed("log entry without a kind"))?;
     let payload = match *kind {
         BLANK => EntryPayload::Blank,
         NORMAL => EntryPayload::Normal(Proposal(bytes.slice_ref(payload))),
         MEMBERSHIP => EntryPayload::Membership(decode(payload)?),
-        other => return Err(malformed(&format!("an entry of unknown kind {other}"))),
+        other => return Err(malformed(&format!("log entry of unknown kind {other}"))),
     };
     Ok(LogEntry { log_id, payload })
 }
@@ -151,6 +151,7 @@ pub(crate) fn open_container<T: Wire>(bytes: &[u8]) -> Result<(u8, T), WireError
 
 /// An error for bytes that have a correct checksum but no meaning, because another version wrote them.
 pub fn malformed(what: &str) -> io::Error {
-    let mend = "if another version of Sojourn wrote it, start that one, or this one with an empty data directory";
+    let mend = "if another version of Sojourn wrote this data, run that version, or start this one with an empty data \
+         directory";
     io::Error::new(io::ErrorKind::InvalidData, format!("{what}: {mend}"))
 }

@@ -151,7 +151,7 @@ fn warm(state: &mut State, cold: &[ColdSession], fetched: Vec<Option<Fields>>) -
 }
 
 pub(super) fn lost() -> io::Error {
-    let text = "the engine lacks the fields of a session that it should have; stop the node, remove it from the region with \
-                `sojourn cluster remove-node`, and let it join again with an empty data directory";
+    let text = "the storage engine is missing the fields of a session; stop the node, remove it from the region with \
+         `sojourn cluster remove-node`, and rejoin it with an empty data directory";
     io::Error::new(io::ErrorKind::InvalidData, text)
 }

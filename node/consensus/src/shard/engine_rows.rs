@@ -40,7 +40,7 @@ pub(super) fn fields_of(value: &[u8]) -> io::Result<Fields> {
 }
 
 fn unreadable(error: WireError) -> io::Error {
-    malformed(&format!("a session in the engine cannot be read ({error})"))
+    malformed(&format!("cannot decode a session in the storage engine ({error})"))
 }
 
 fn user_key(namespace: NamespaceId, user: &[u8]) -> Vec<u8> {
@@ -48,7 +48,8 @@ fn user_key(namespace: NamespaceId, user: &[u8]) -> Vec<u8> {
 }
 
 fn key_of(bytes: &[u8]) -> io::Result<Key> {
-    let (namespace, id) = bytes.get(8..).and_then(<[u8]>::split_first_chunk).ok_or_else(|| malformed("a cut key"))?;
+    let (namespace, id) =
+        bytes.get(8..).and_then(<[u8]>::split_first_chunk).ok_or_else(|| malformed("truncated key"))?;
     let namespace = NamespaceId(u32::from_be_bytes(*namespace));
     Key::new(namespace, id).map_err(|error| malformed(&error.to_string()))
 }
@@ -113,7 +114,7 @@ impl Loading for LoadingSessions {
         match key.split_first() {
             Some((&META, [])) => self.meta = Some(open_container(value).map_err(unreadable)?),
             Some((&META, user)) => {
-                let (namespace, user) = user.split_first_chunk().ok_or_else(|| malformed("a cut key"))?;
+                let (namespace, user) = user.split_first_chunk().ok_or_else(|| malformed("truncated key"))?;
                 let revocation: Revocation = decode_container(value).map_err(unreadable)?;
                 let users = self.revocations.entry(NamespaceId(u32::from_be_bytes(*namespace))).or_default();
                 users.insert(user.into(), revocation);

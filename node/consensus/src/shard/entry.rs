@@ -186,6 +186,6 @@ pub fn encode<'a>(
 /// The entry has an unknown format.
 pub fn decode(proposal: &Proposal) -> io::Result<Entry> {
     let (version, (stamp, commands)) =
-        open_container(&proposal.0).map_err(|error| malformed(&format!("a log entry: {error}")))?;
+        open_container(&proposal.0).map_err(|error| malformed(&format!("cannot decode a log entry: {error}")))?;
     Ok(Entry { version, stamp, commands })
 }

@@ -172,8 +172,8 @@ async fn whoever_shows_no_certificate_of_the_authority_is_told_why_it_is_refused
     let plain = ask(None, &address).await.expect_err("refused");
     assert!(plain.contains("tls.certificate") && plain.contains("caller"), "{plain}");
     let stranger = ask(certified(&other), &address).await.expect_err("refused");
-    assert!(stranger.contains("another authority"), "{stranger}");
+    assert!(stranger.contains("not signed by the CA"), "{stranger}");
     let alone = ask(certified(&authority), &plain_address).await.expect_err("refused");
-    assert!(alone.contains("does not speak TLS"), "{alone}");
+    assert!(alone.contains("TLS settings do not match"), "{alone}");
     assert!(heard.try_recv().is_err(), "no frame came through");
 }
