@@ -74,7 +74,10 @@ async fn a_near_cache_keeps_only_what_it_hears_of(na: &Region, in_na: &Client, i
     assert!(got.session.is_some() && got.token.is_empty(), "{got:?}");
 
     let refused = in_na.move_session(&own, "eu").await;
-    assert!(matches!(&refused, Err(Error::Refused { text, .. }) if text.contains("stays in its area")), "{refused:?}");
+    assert!(
+        matches!(&refused, Err(Error::Refused { text, .. }) if text.contains("pins the session to its area")),
+        "{refused:?}"
+    );
     let refused = in_na.move_out_of_area(&own, "mars").await;
     assert!(matches!(&refused, Err(Error::Refused { text, .. }) if text.contains("na, eu")), "{refused:?}");
     // Whoever has written last may move it at once.

@@ -134,7 +134,7 @@ async fn what_a_region_had_before_it_joined_becomes_the_worlds() {
         RegionCommand::DropNamespace { name: "shop".to_owned() },
     ] {
         match refusal(&na, command).await {
-            Unavailable::Undecided(text) => assert!(text.contains("eu has not been met yet: start it"), "{text}"),
+            Unavailable::Undecided(text) => assert!(text.contains("eu has not connected yet: start it"), "{text}"),
             other => panic!("not left undecided: {other}"),
         }
     }

@@ -143,7 +143,7 @@ mod tests {
             region: Some("eu".to_owned()),
             why: "country".to_owned(),
             instead_of: None,
-            reason: "the table sends GB to eu".to_owned(),
+            reason: "the routing table maps GB to eu".to_owned(),
             regions: vec![candidate("na", Some(5_800)), candidate("eu", None)],
             database: GeoDatabase { file: None, kind: "country".to_owned(), built_ms: 1 },
         };
@@ -153,7 +153,7 @@ address      81.2.69.142
 country      GB
 coordinates  54.100,-2.000 (middle of the country)
 home         eu
-why          the table sends GB to eu
+why          the routing table maps GB to eu
 database     built in (country)
 
 REGION  DISTANCE  NEW SESSIONS

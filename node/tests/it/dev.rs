@@ -20,7 +20,7 @@ const REFUSED_MAX: Duration = Duration::from_secs(60);
 const FOR_NOW: [&str; 3] = ["-CLUSTERDOWN", "-TRYAGAIN", "-LOADING"];
 
 /// What the commands say of something that may succeed when it is done again.
-const AGAIN: [&str; 4] = ["again", "no leader", "have not all met", "did not answer within"];
+const AGAIN: [&str; 5] = ["again", "no leader", "have not all met", "have not all connected", "did not answer within"];
 
 /// Where the Redis port of a node of the first region is, from the first port on. Its HTTP port is the next one.
 pub const fn na(node: u16) -> u16 {

@@ -37,9 +37,9 @@ async fn an_operator_is_told_where_an_address_would_be_at_home() {
     // For people, too.
     let node_address = node.http.to_string();
     let text = sojourn(&["region", "route", "2001:630::1", "--node", &node_address]).done();
-    assert!(text.contains("why          the table sends GB to eu\n"), "{text}");
+    assert!(text.contains("why          the routing table maps GB to eu\n"), "{text}");
     let refused = sojourn(&["region", "route", "example.org", "--node", &node_address]);
-    refused.reports(1, &["\"example.org\" is no address"]);
+    refused.reports(1, &["\"example.org\" is not an IP address"]);
 }
 
 #[test]

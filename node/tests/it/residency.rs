@@ -224,7 +224,11 @@ impl Story {
         let world = &self.world;
         world.set_default(&[("abroad", "refuse")]);
         for command in ["GET sess:eu".to_owned(), format!("SET sess:eu {}", self.mark(&[]))] {
-            until_found("it is refused", || world.answer_at(NA, &command), |answer| answer.ends_with("ask region eu"));
+            until_found(
+                "it is refused",
+                || world.answer_at(NA, &command),
+                |answer| answer.ends_with("send the request to region eu"),
+            );
         }
         assert!(!world.answer_at(NORTH, "GET sess:eu").starts_with('-'));
         self.set(NA, "newcomer", &self.mark(AMERICAS));

@@ -80,7 +80,7 @@ fn what_is_cut_is_unavailable_until_it_is_healed(world: &World) {
     world.dev(&["wan", "cut", "na-eu"]).prints(0, &["na-eu is partitioned"]);
     let carried = link(world, "na")["bytes_total"].clone();
     until("the copy is too old", || {
-        world.redis_at(EU, "GET sess:1").starts_with("-CLUSTERDOWN region 0 keeps the session")
+        world.redis_at(EU, "GET sess:1").starts_with("-CLUSTERDOWN region 0 is the session's primary")
     });
     assert_eq!(world.answer_at(NA, "SET sess:1 third EX 3600"), "+OK", "its home goes on");
     assert_eq!(link(world, "na")["bytes_total"], carried, "nothing gets across");

@@ -71,7 +71,7 @@ fn a_session_moves_by_command(world: &World) {
         assert_eq!(world.answer_at(eu(node), "SET sess:7 there EX 3600"), "+OK");
     }
     // What comes before may be over before the regions have met.
-    until("all regions have met", || !moved("sess:7", "na").err.contains("have not all met yet"));
+    until("all regions have met", || !moved("sess:7", "na").err.contains("have not all connected yet"));
     let there = world.done(&["session", "move", "sess:7", "--to", "eu"]);
     // Whoever has to ask again may find it there.
     assert!(there.out.contains("home region is now eu") || there.out.contains("already"), "{there:?}");
@@ -86,7 +86,7 @@ fn a_session_moves_by_command(world: &World) {
     until("what is over is not found", || {
         let none = moved("sess:0", "eu");
         assert_eq!(none.code, 1, "{none:?}");
-        none.err.contains("no session with this id lives")
+        none.err.contains("no session with this id exists")
     });
 }
 
@@ -120,7 +120,7 @@ fn a_lost_region_takes_its_own_sessions_with_it_and_no_others(world: &World) {
     until("its home is named", || {
         let refused = world.redis_at(eu(2), "SET sess:5 no EX 3600");
         assert!(refused.starts_with("-CLUSTERDOWN"), "{refused}");
-        refused.starts_with("-CLUSTERDOWN region 0 keeps the session")
+        refused.starts_with("-CLUSTERDOWN region 0 is the session's primary")
     });
     until("it is said why nothing is decided", || {
         let lonely = world.run_at(102, &["namespace", "create", "shop"]);

@@ -16,7 +16,8 @@ impl Api {
         let MoveSession { request, id, region, leaves_area } = call;
         let key = scope.key(&id)?.0;
         if scope.policy().moving.migration.is_some() {
-            let text = "the namespace moves from another store: sessions can get other homes once that has ended";
+            let text = "the namespace is being migrated from another store: sessions cannot be rehomed until the migration \
+                 has finished";
             return Err(Malformed(text.to_owned()).into());
         }
         let to = self.destination(&region, key.slot()).map_err(Malformed)?;
@@ -30,9 +31,11 @@ impl Api {
             Outcome::Nothing => Ok(Moved(None)),
             Outcome::Refused(Refusal::Busy) => Err(Failure::Busy),
             Outcome::Refused(Refusal::Stays) => {
-                let mend = "name a region of its area, or say that it may leave (`leave_area`)";
-                Err(Malformed(format!("the session stays in its area, and region {region} is in another one: {mend}"))
-                    .into())
+                let mend = "choose a region in the session's area, or allow it to leave with `leave_area`";
+                Err(Malformed(format!(
+                    "data residency pins the session to its area, and region {region} is in another area: {mend}"
+                ))
+                .into())
             }
             Outcome::Refused(refusal) => Err(refusal.into()),
             _other => Err(Failure::RequestReused),
@@ -41,7 +44,7 @@ impl Api {
 
     /// The region with this name, or why it takes no sessions.
     fn destination(&self, name: &str, slot: Slot) -> Result<RegionId, String> {
-        let unknown = |names: &str| format!("the world has no region of that name: it has {names}");
+        let unknown = |names: &str| format!("the cluster has no region with that name; its regions are {names}");
         let Some(world) = self.backend.world() else {
             let here = self.backend.region();
             return if here.name == name { Ok(here.region) } else { Err(unknown(&here.name)) };
@@ -50,10 +53,12 @@ impl Api {
             return Err(unknown(&Vec::from_iter(world.members().map(|region| &*region.name)).join(", ")));
         };
         if to.draining {
-            return Err(format!("region {name} is being drained: name another one"));
+            return Err(format!("region {name} is being drained: choose another region"));
         }
         if world.acting(to.id, slot).is_none_or(|acting| acting.region != to.id) {
-            return Err(format!("region {name} does not write its own sessions now: wait, or name another one"));
+            return Err(format!(
+                "region {name} is not currently the primary for its own sessions: wait, or choose another region"
+            ));
         }
         Ok(to.id)
     }

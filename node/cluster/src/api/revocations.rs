@@ -112,7 +112,7 @@ async fn logged_here(
             Ok(BulkOutcome::EpochTooLow { highest }) => return Ok(Err(highest)),
             Err(error) if error == Unavailable::DiskFull || Instant::now() >= deadline => return Err(error),
             Err(error) => {
-                tracing::debug!(%error, "this region has not logged a revocation yet");
+                tracing::debug!(%error, "this region has not committed the revocation yet");
                 sleep(RETRY_PAUSE).await;
             }
         }
@@ -129,7 +129,7 @@ async fn acknowledgement(backend: &dyn Backend, region: RegionId, told: &BulkOpe
             Ok(BulkOutcome::Ended(ended)) => return Ok(ended),
             Ok(BulkOutcome::EpochTooLow { highest }) => return Err(highest),
             Err(error) => {
-                tracing::debug!(%error, region = region.0, "a region has not acknowledged a revocation yet");
+                tracing::debug!(%error, region = region.0, "a region has not acknowledged the revocation yet");
                 sleep(RETRY_PAUSE).await;
             }
         }

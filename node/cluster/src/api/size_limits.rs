@@ -52,11 +52,21 @@ impl Sizes {
         largest.truncate(if policy.stay == Stay::Area { 0 } else { LARGEST_NAMED_MAX });
         let namespace = scope.name();
         if bytes > policy.size_bytes_max {
-            tracing::error!(namespace, bytes, ?largest, "a session is too large and is refused, unless it was larger");
+            tracing::error!(
+                namespace,
+                bytes,
+                ?largest,
+                "session exceeds the size limit; the write is rejected unless it shrinks the session"
+            );
         } else if bytes > policy.size_error_bytes {
-            tracing::error!(namespace, bytes, ?largest, "a session is far too large, but kept");
+            tracing::error!(
+                namespace,
+                bytes,
+                ?largest,
+                "session size exceeds the error threshold; the write is accepted"
+            );
         } else {
-            tracing::warn!(namespace, bytes, ?largest, "a session is large");
+            tracing::warn!(namespace, bytes, ?largest, "session size exceeds the warning threshold");
         }
     }
 }

@@ -37,7 +37,7 @@ use tokio::sync::broadcast;
 /// How many commands of one call are prepared at the same time. Their sessions are in memory meanwhile.
 const PREPARED_AT_ONCE: usize = 64;
 
-const TOO_BUSY: &str = "other clients keep changing the sessions of this command, so it was not carried out; try again";
+const TOO_BUSY: &str = "the command was not executed because other clients keep modifying its sessions; try again";
 
 /// A region, seen from one of its nodes, whose values are hidden from everything behind it. Cheap to clone.
 #[derive(Clone)]

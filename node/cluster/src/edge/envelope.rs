@@ -32,21 +32,27 @@ const LEVEL: i32 = 1;
 pub enum EnvelopeError {
     /// This node does not have the key.
     #[error(
-        "the sessions concerned are encrypted with the key `{0}`, which this node does not have: put it into the file that \
-         `sealing.keys` names"
+        "the sessions are encrypted with the key `{0}`, which this node does not have: add it to the key ring file \
+         (`sealing.keys`)"
     )]
     NoKey(String),
     /// The region has not agreed on a key.
-    #[error("the region has not agreed on a key for this namespace yet: `sojourn keys show` says what is missing")]
+    #[error(
+        "the region has not activated an encryption key for this namespace yet: `sojourn keys show` reports what is \
+         missing"
+    )]
     NoneAgreed,
     /// The key does not open the value.
     #[error(
-        "the key `{0}` does not open a value: this node has another key under that name, or the value is damaged or was copied from \
-         another session; compare the files that `sealing.keys` names"
+        "cannot decrypt a value with the key `{0}`: this node has a different key under that name, or the value is \
+         corrupt or was copied from another session; compare the nodes' key ring files (`sealing.keys`)"
     )]
     Refused(String),
     /// The value was made by a later version, or is damaged.
-    #[error("a value is stored in a form that this node does not know, or is damaged: bring all nodes to one version")]
+    #[error(
+        "a stored value is corrupt or has an encoding that this node does not support: upgrade all nodes to the same \
+         version"
+    )]
     Unknown,
 }
 

@@ -24,15 +24,15 @@ pub const NAME_BYTES_MAX: usize = 32;
 pub enum BadRing {
     /// A line cannot be understood.
     #[error(
-        "line {0} is no key: write a name of 1 to {NAME_BYTES_MAX} letters, digits or any of `_ - .`, a space, and {KEY_BYTES} random \
-         bytes in base64; `sojourn keys new` does that"
+        "line {0} is not a valid key: expected a name of 1 to {NAME_BYTES_MAX} letters, digits or any of `_ - .`, a \
+         space, and {KEY_BYTES} random bytes in base64; generate one with `sojourn keys new`"
     )]
     Line(usize),
     /// Two keys have one name.
-    #[error("two keys are called `{0}`: give each a name of its own, and keep it as long as the key is in use")]
+    #[error("duplicate key name `{0}`: give each key a unique name, and do not rename a key while it is in use")]
     Twice(String),
     /// There are only comments.
-    #[error("there is no key in it; `sojourn keys new` makes one")]
+    #[error("the key ring contains no key; generate one with `sojourn keys new`")]
     Empty,
 }
 

@@ -156,7 +156,7 @@ pub(crate) async fn run_resealing(node: Weak<Inner>) {
                 continue;
             }
             if let Err(error) = go_on(&inner, &region, shard, round).await {
-                tracing::warn!(shard = id.0, %error, "sessions are stored anew later");
+                tracing::warn!(shard = id.0, %error, "re-encoding of stored sessions failed; will retry");
                 let rests_until = Some(Instant::now() + REST);
                 *round = Round { last: round.last.take(), rests_until, ..Round::default() };
             }

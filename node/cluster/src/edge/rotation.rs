@@ -58,13 +58,14 @@ impl RegionNode {
             let name = member.member.name;
             let Some(node) = member.node else {
                 return Err(Unavailable::Refused(format!(
-                    "it is not known whether node {name} has a key to encrypt with: start it, or remove it with `sojourn cluster remove-node`"
+                    "cannot check whether node {name} has an encryption key: start it, or remove it with `sojourn \
+                     cluster remove-node`"
                 )));
             };
             if node.sealing.keys.is_empty() {
                 return Err(Unavailable::Refused(format!(
-                    "node {name} has no key to encrypt with: make a ring with `sojourn keys new FILE`, copy it to every node, and name it in \
-                     `sealing.keys`"
+                    "node {name} has no encryption key: create a key ring with `sojourn keys new FILE`, copy it to \
+                     every node, and set `sealing.keys` to its path"
                 )));
             }
             shared.retain(|key| node.sealing.keys.contains(key));
@@ -111,7 +112,7 @@ impl RegionNode {
             if let RegionOutcome::Refused(refusal) = self.change_region(change).await? {
                 return Err(Unavailable::Refused(refusal.to_string()));
             }
-            tracing::info!(namespace = name, key = key.name, "a namespace is encrypted with another key from now on");
+            tracing::info!(namespace = name, key = key.name, "rotated the encryption key of a namespace");
         }
         Ok(())
     }
@@ -137,7 +138,7 @@ fn newer<'a>(keys: &'a [KeyMark], name: &str) -> &'a [KeyMark] {
 
 /// Looks for newer keys while this node leads the system group.
 pub(crate) async fn run_rotation(node: Weak<Inner>) {
-    let complain = |reason: &str| tracing::warn!(reason, "the first key of the ring does not encrypt yet");
+    let complain = |reason: &str| tracing::warn!(reason, "cannot activate the first key of the key ring yet");
     keep_trying(node, |node| Box::pin(node.rotate()), complain).await;
 }
 

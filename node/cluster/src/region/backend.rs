@@ -25,7 +25,7 @@ use tokio::sync::broadcast;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unavailable {
     /// No leader of the shard was found, or it answered too late.
-    #[error("shard {shard} has no leader that answers; try again in {retry_after_ms} ms")]
+    #[error("shard {shard} has no leader that responds; try again in {retry_after_ms} ms")]
     NoLeader {
         /// The shard's number.
         shard: u32,
@@ -33,7 +33,7 @@ pub enum Unavailable {
         retry_after_ms: u64,
     },
     /// The region that orders the session's writes does not answer.
-    #[error("region {region} keeps the session and does not answer; try again in {retry_after_ms} ms")]
+    #[error("region {region} is the session's primary and is unreachable; try again in {retry_after_ms} ms")]
     HomeAway {
         /// The region's number.
         region: u16,
@@ -42,8 +42,8 @@ pub enum Unavailable {
     },
     /// The write is on disk in its own region, but fewer other regions have logged it than its namespace requires.
     #[error(
-        "the write is on the disks of its region, but only {reached} other regions have it yet, fewer than its namespace \
-         wants; repeat it with the same request id in {retry_after_ms} ms"
+        "the write is durable in its own region, but only {reached} other regions have acknowledged it, fewer than \
+         the namespace's `ack` setting requires; retry with the same request id in {retry_after_ms} ms"
     )]
     NotCopied {
         /// How many other regions have logged it.
@@ -53,7 +53,10 @@ pub enum Unavailable {
     },
     /// No region may write the sessions of this home region now: the right to do so is changing hands, or it is not
     /// certain who has it.
-    #[error("nobody may write the sessions of region {region} now; try again in {retry_after_ms} ms")]
+    #[error(
+        "the sessions of region {region} currently have no primary that can accept writes; try again in \
+         {retry_after_ms} ms"
+    )]
     NotActing {
         /// The region's number.
         region: u16,
@@ -61,16 +64,16 @@ pub enum Unavailable {
         retry_after_ms: u64,
     },
     /// There is no disk space for writes; nothing was written. Reads go on.
-    #[error("no room on the disk of a quorum of the nodes: writes are refused until there is some")]
+    #[error("a quorum of nodes is out of disk space: writes are rejected until space is freed")]
     DiskFull,
     /// The node has as many requests in flight as it accepts; nothing was written.
-    #[error("the node has {requests_max} requests under way and takes no more; try again shortly")]
+    #[error("the node has reached its limit of {requests_max} requests in flight; try again shortly")]
     Overloaded {
         /// The bound.
         requests_max: u64,
     },
     /// The node has not caught up with its shards yet.
-    #[error("the node is starting: it is reading its log")]
+    #[error("the node is starting: it is replaying its log")]
     Loading,
     /// The change concerns all regions, and the control group cannot agree on it now.
     #[error("{0}")]

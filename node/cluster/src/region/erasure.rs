@@ -67,7 +67,7 @@ impl Inner {
         };
         timeout(READY_TIMEOUT, until(is_ready))
             .await
-            .map_err(|_| io::Error::other("its replicas are behind or moving"))?;
+            .map_err(|_| io::Error::other("this node's replicas are lagging or being moved"))?;
         for (_, shard) in self.shards.all() {
             shard.group.rewrite().await?;
         }
@@ -75,9 +75,9 @@ impl Inner {
         let is_gone = || !self.log.is_renewing() && !self.storage.engine().has_remains() || self.is_stopping();
         timeout(ERASE_TIMEOUT, until(is_gone)).await.map_err(|_| io::Error::other("old files are still in use"))?;
         if self.is_stopping() {
-            return Err(io::Error::other("it is stopping"));
+            return Err(io::Error::other("the node is shutting down"));
         }
-        tracing::info!("this node's files have nothing any more of sessions that stay in other areas");
+        tracing::info!("erased the sessions pinned to other areas from this node's files");
         *erased = Some((*version, placed));
         Ok(())
     }

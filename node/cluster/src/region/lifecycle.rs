@@ -195,8 +195,8 @@ async fn hand_over<M: Machine>(name: GroupName, group: &RunningGroup<M>, clocks:
     let heirs = group.figures().transfer_candidates();
     for heir in heirs.into_iter().filter(|heir| clocks.apart_ms(*heir).is_none()) {
         match group.transfer_to(heir).await {
-            Ok(()) => return tracing::info!(group = %name, to = heir.0, "handed the lead over"),
-            Err(error) => tracing::warn!(group = %name, to = heir.0, %error, "the lead was not handed over"),
+            Ok(()) => return tracing::info!(group = %name, to = heir.0, "transferred leadership"),
+            Err(error) => tracing::warn!(group = %name, to = heir.0, %error, "leadership transfer failed"),
         }
     }
 }

@@ -126,7 +126,7 @@ pub struct NodeOptions {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Ended {
     /// It was removed from the region.
-    #[error("this node was removed from the region; to join again, start it with an empty data directory and `--join`")]
+    #[error("this node was removed from the region; to rejoin, start it with an empty data directory and `--join`")]
     Removed,
     /// The region refuses it.
     #[error(transparent)]
@@ -346,7 +346,7 @@ impl Inner {
 
     /// Reports that this node cannot go on. Only the first reason is kept.
     pub fn end(&self, reason: Ended) {
-        tracing::error!(%reason, "this node cannot go on");
+        tracing::error!(%reason, "fatal error; stopping this node");
         self.ended.send_if_modified(|ended| ended.is_none() && ended.replace(reason).is_none());
     }
 }

@@ -146,7 +146,7 @@ impl Inner {
             return reply.send(&[&encode_answer::<Vec<Outcome>>(&Err(WriteError::Overloaded))]);
         }
         let (Some(shard), Some(count)) = (take_u32(&mut body), take_u32(&mut body)) else {
-            return reply.refuse("a cut message");
+            return reply.refuse("truncated message");
         };
         let batch = match WriteBatch::received(version, count, body) {
             Ok(batch) => batch,
@@ -163,7 +163,7 @@ impl Inner {
 
     fn handle_read(self: Arc<Self>, from: NodeId, version: u8, mut body: Bytes, reply: Reply) {
         let Some((shard, vote)) = take_u32(&mut body).zip(take_vote(&mut body)) else {
-            return reply.refuse("a cut message");
+            return reply.refuse("truncated message");
         };
         take(version, &body, reply, |queries: Vec<Query>, reply| {
             drop(spawn(reply.served("read").run(async move {

@@ -142,7 +142,9 @@ impl RegionDirectory {
                 }
                 // The node has not joined its region yet.
                 Ok(_) => {}
-                Err(error) => self.complain(region, address, format!("it does not answer as a node does ({error})")),
+                Err(error) => {
+                    self.complain(region, address, format!("its response is not that of a Sojourn node ({error})"))
+                }
             }
         }
         false
@@ -165,13 +167,14 @@ impl RegionDirectory {
         let world = self.roster.identity().map_or(0, |identity| identity.world);
         if told.world != world {
             return Err(format!(
-                "it is of world {:032x}, this node of {world:032x}: all regions of a world have the same `region.world`",
+                "it belongs to cluster {:032x}, but this node belongs to {world:032x}: all regions of a cluster must \
+                 have the same `region.world`",
                 told.world
             ));
         }
         if told.region != (region, neighbour.name.clone()) {
             return Err(format!(
-                "it is of region {}:{}, `world.regions` says {}:{}: correct the address or the region",
+                "it belongs to region {}:{}, but `world.regions` specifies {}:{}: correct the address or the region",
                 told.region.0.0, told.region.1, region.0, neighbour.name
             ));
         }
@@ -180,8 +183,9 @@ impl RegionDirectory {
         };
         if let Some((id, name)) = told.namespaces.iter().find(differs) {
             return Err(format!(
-                "its namespace {} is called {name}, which is the number of another one here. Start one of both regions without \
-                 `world.regions`, drop it there with `sojourn namespace drop`, which ends its sessions, and create it again",
+                "its namespace {} is called {name}, but a different namespace has that number in this region. Start \
+                 one of the two regions without `world.regions`, drop the namespace there with `sojourn namespace \
+                 drop`, which deletes its sessions, and create it again",
                 id.0
             ));
         }
@@ -198,7 +202,7 @@ impl RegionDirectory {
             return;
         }
         if earlier.is_none() {
-            tracing::info!(region = region.0, "met another region");
+            tracing::info!(region = region.0, "connected to another region");
         }
         known.insert(region, Arc::new(location));
         self.note(&known);
@@ -235,7 +239,12 @@ impl RegionDirectory {
     fn complain(&self, region: RegionId, address: &str, complaint: String) {
         let mut complaints = self.complaints.lock();
         if complaints.get(&region) != Some(&complaint) {
-            tracing::error!(region = region.0, address, reason = complaint, "not taken for a node of another region");
+            tracing::error!(
+                region = region.0,
+                address,
+                reason = complaint,
+                "rejected a peer configured for another region"
+            );
             complaints.insert(region, complaint);
         }
     }

@@ -46,7 +46,7 @@ pub(crate) async fn run_namespaces(node: RegionNode, directory: Weak<RegionDirec
                     }
                     Ok(true) => None,
                     Err(error) => {
-                        tracing::debug!(reason = %error, "namespaces are brought in line with the world's later");
+                        tracing::debug!(reason = %error, "cannot synchronize namespaces with the cluster metadata; will retry");
                         None
                     }
                 };
@@ -72,12 +72,12 @@ async fn round(
     // own ones would not be brought in any more.
     if let Some(command) = region.next_to_bring(world) {
         // The command is not logged: it may contain the hash of a password.
-        tracing::info!("bringing what this region had of its own into the world");
+        tracing::info!("adding this region's existing namespace settings to the cluster metadata");
         control.propose(command).await?;
         return Ok(true);
     }
     if let Some(command) = region.next_user_to_bring(world) {
-        tracing::info!("bringing a user of this region into the world");
+        tracing::info!("adding a user of this region to the cluster metadata");
         control.propose(command).await?;
         return Ok(true);
     }
@@ -91,7 +91,7 @@ async fn round(
         let Some(command) = command else { continue };
         any = true;
         node.change_region(command).await?;
-        tracing::info!(version = world.version, "took over the {what} that the world agrees on");
+        tracing::info!(version = world.version, "applied the {what} from the cluster metadata");
     }
     // Only the primary destroys a home region's sessions. This region may be about to become one, or to be one again.
     let is_primary = |home: &&Region| home.holders().contains(&region.region);
@@ -110,7 +110,7 @@ async fn round(
 /// Destroys the sessions of `homes` in a dropped namespace, then forgets the namespace.
 async fn destroy(node: &RegionNode, namespace: NamespaceId, homes: Vec<(RegionId, u32)>) -> Result<(), Undone> {
     let swept = node.run_bulk(BulkOperation::clearing(namespace, Policy::default().rules(false), NEVER, homes)).await?;
-    tracing::info!(namespace = namespace.0, ?swept, "destroyed the sessions of a namespace that the world has dropped");
+    tracing::info!(namespace = namespace.0, ?swept, "deleted the sessions of a dropped namespace");
     node.change_region(RegionCommand::ForgetNamespace { id: namespace }).await?;
     Ok(())
 }
@@ -118,7 +118,7 @@ async fn destroy(node: &RegionNode, namespace: NamespaceId, homes: Vec<(RegionId
 /// Logs what an operator has to decide, each contradiction once.
 fn complain(said: &mut Vec<Contradiction>, now: Vec<Contradiction>) {
     for contradiction in now.iter().filter(|contradiction| !said.contains(contradiction)) {
-        tracing::error!(reason = %contradiction, "a namespace of this region is not as it is in the world");
+        tracing::error!(reason = %contradiction, "a namespace of this region conflicts with the cluster metadata");
     }
     *said = now;
 }

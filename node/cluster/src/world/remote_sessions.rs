@@ -109,10 +109,10 @@ impl RemoteClient {
                 match answer.map(|bytes| decode_in(version, &bytes)) {
                     Ok(Ok(value)) => return Ok(value),
                     Ok(Err(error)) => {
-                        tracing::warn!(region = region.0, %error, "a node of another region answers strangely");
+                        tracing::warn!(region = region.0, %error, "invalid response from a node of another region");
                     }
                     Err(error) => {
-                        tracing::debug!(region = region.0, %error, "a node of another region does not answer")
+                        tracing::debug!(region = region.0, %error, "no response from a node of another region")
                     }
                 }
             }

@@ -38,7 +38,7 @@ pub(crate) async fn run_residency(collector: TombstoneCollector) {
         if collector.node.is_coordinator()
             && let Err(error) = collector.comply(&known).await
         {
-            tracing::debug!(reason = %error, "sessions of other areas are dropped and erased later");
+            tracing::debug!(reason = %error, "cannot drop and erase the sessions of other areas yet; will retry");
             sleep(RETRY_AFTER).await;
         } else if let Ok(Err(_gone)) = timeout(LOOK_EVERY, world.changed()).await {
             return;

@@ -59,7 +59,7 @@ pub async fn run_revocations(node: RegionNode, is_wanted: impl Fn() -> bool) {
             && node.written().now() >= COUNTS_SINCE
             && let Err(error) = look(&node).await
         {
-            tracing::debug!(reason = %error, "revocations are compared again later");
+            tracing::debug!(reason = %error, "cannot compare revocations with other regions; will retry");
         }
         sleep(EVERY).await;
     }
@@ -81,7 +81,7 @@ pub(crate) async fn catch_up(node: &RegionNode) {
         None
     };
     if !matches!(timeout(CATCH_UP_MAX, asked).await, Ok(Some(()))) {
-        tracing::debug!("no other region has said whom it has revoked");
+        tracing::debug!("no other region reported its revocations in time");
     }
 }
 
@@ -144,7 +144,7 @@ async fn compare_with(
         let news = lacking(&here, &there);
         is_same &= news.is_empty() && lacking(&there, &here).is_empty();
         if !news.is_empty() {
-            tracing::info!(region = region.0, users = news.len(), "learned of revocations that had not come here");
+            tracing::info!(region = region.0, users = news.len(), "recovered missed revocations from another region");
         }
         learn(node, news).await?;
     }

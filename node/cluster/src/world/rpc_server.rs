@@ -96,7 +96,9 @@ impl Service for RpcServer {
     fn handle(&self, from: NodeId, number: u8, body: Bytes, reply: Reply) {
         let Some((body, reply)) = self.control.handle(from, number, body, reply) else { return };
         let version = reply.version().unwrap_or(self.node.written().now());
-        let Some(region) = RemoteRoster::region_of(from) else { return reply.refuse("only other regions call here") };
+        let Some(region) = RemoteRoster::region_of(from) else {
+            return reply.refuse("this call is only accepted from other regions");
+        };
         match number {
             rpc_messages::WRITE => take(version, &body, reply, |commands, reply| self.write(region, commands, reply)),
             rpc_messages::READ => take(version, &body, reply, |asked, reply| self.read(region, asked, reply)),
@@ -128,9 +130,10 @@ impl Service for RpcServer {
             rpc_messages::SETTLED => take(version, &body, reply, |origins: Vec<u64>, reply| {
                 self.later(reply, |node| async move { node.inner.settled(&origins).await });
             }),
-            rpc_messages::FOLLOW if self.control.is_barred(from) => {
-                reply.refuse("its region has to drop what it has before it may follow others")
-            }
+            rpc_messages::FOLLOW if self.control.is_barred(from) => reply.refuse(
+                "the caller's region must discard its data for a full resync before it can replicate from other \
+                     regions",
+            ),
             rpc_messages::FOLLOW => {
                 take(version, &body, reply, |of, reply| self.sources.follow((region, from), of, reply))
             }

@@ -17,25 +17,25 @@ pub(crate) enum Undone {
     NotAgreed(#[from] NotAgreed),
     #[error(transparent)]
     Call(#[from] CallError),
-    #[error("its words make no sense: {0}")]
+    #[error("invalid response: {0}")]
     Strange(#[from] WireError),
     #[error("no node of region {} is known", .0.0)]
     Unknown(RegionId),
-    #[error("region {} is not so far yet", .0.0)]
+    #[error("region {} has not reached this step yet", .0.0)]
     NotYet(RegionId),
-    #[error("a shard answers {0:?}")]
+    #[error("unexpected response from a shard: {0:?}")]
     Refused(Outcome),
-    #[error("it has changed meanwhile")]
+    #[error("the state changed concurrently")]
     Overtaken,
-    #[error("the regions of this world have not all met yet")]
+    #[error("the cluster has not bootstrapped because its regions have not all connected yet")]
     NotFounded,
-    #[error("this node knows region {}, and what is agreed on does not", .0.0)]
+    #[error("this node knows region {}, but the cluster metadata does not list it", .0.0)]
     NotInWorld(RegionId),
-    #[error("this region has to copy what the others have, and collects nothing before")]
+    #[error("this region needs a full resync before it can collect tombstones")]
     LeftOut,
     #[error(transparent)]
     Unfit(#[from] Unfit),
-    #[error("not all regions have what was told when it began")]
+    #[error("not all regions have received the changes that were sent before the round began")]
     NotSpread,
 }
 

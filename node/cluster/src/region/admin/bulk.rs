@@ -75,7 +75,9 @@ impl BulkOperation {
                 (*count_max).min(ENDED_PER_APPLY_MAX)
             }
             _other => {
-                return Err(Unavailable::Refused("only a revocation and a clearing go to every shard".to_owned()));
+                return Err(Unavailable::Refused(
+                    "only revoking a user and clearing a namespace can be sent to all shards".to_owned(),
+                ));
             }
         };
         self.check_open(backend)?;
@@ -109,7 +111,9 @@ impl BulkOperation {
     fn count_of(&self, outcome: Outcome, here: RegionId) -> Result<u64, Unavailable> {
         match (outcome, &self.op) {
             (Outcome::Count(count), _) => Ok(count.unsigned_abs()),
-            (Outcome::Refused(refusal), _) => Err(Unavailable::Undecided(format!("a shard refused it: {refusal}"))),
+            (Outcome::Refused(refusal), _) => {
+                Err(Unavailable::Undecided(format!("a shard rejected the operation: {refusal}")))
+            }
             (_, Op::Clear { homes, .. }) => {
                 let region = homes.first().map_or(here, |(home, _)| *home).0;
                 Err(Unavailable::NotActing { region, retry_after_ms: RETRY_AFTER_MS })

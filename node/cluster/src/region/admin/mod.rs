@@ -49,10 +49,10 @@ pub enum AdminError {
     #[error("no shard {0} in this region; `sojourn cluster status` lists them")]
     UnknownGroup(GroupName),
     /// The group has no leader that answers.
-    #[error("the group {0} has no leader that answers: is a majority of its voters running?")]
+    #[error("group {0} has no leader that responds: check that a majority of its voters is running")]
     NoLeader(GroupName),
     /// The leadership was not transferred.
-    #[error("the lead of {group} was not handed over: {why}")]
+    #[error("leadership transfer for {group} failed: {why}")]
     NotTransferred {
         /// Of which group.
         group: GroupName,
@@ -61,8 +61,8 @@ pub enum AdminError {
     },
     /// The node still votes in some groups.
     #[error(
-        "{node} still has a vote in {} groups: run `sojourn cluster drain {node}` first and wait until it has none, or, if it is \
-         gone for good, repeat with --force", .votes_in.len()
+        "{node} is still a voter in {} groups: run `sojourn cluster drain {node}` first and wait for it to finish \
+         or, if the node is permanently lost, repeat with --force", .votes_in.len()
     )]
     StillVotes {
         /// The node's name.
@@ -72,7 +72,8 @@ pub enum AdminError {
     },
     /// Removing the node would leave a group without a majority.
     #[error(
-        "without {node} the group {group} has {alive} of {needed} voters that it needs: start more of its nodes first"
+        "without {node}, group {group} has only {alive} of the {needed} voters that it needs: start more of its \
+         nodes first"
     )]
     QuorumAtRisk {
         /// The node's name.
@@ -85,10 +86,10 @@ pub enum AdminError {
         needed: u64,
     },
     /// The leader of a shard does not say how many sessions it has.
-    #[error("not all shards of this region say how many sessions they have: does each have a leader?")]
+    #[error("not all shards of this region reported their session count: check that each shard has a leader")]
     NoStanding,
     /// A forced removal is for nodes that are gone.
-    #[error("{node} is running: drain it instead of forcing it out")]
+    #[error("{node} is running: drain it instead of removing it with --force")]
     Alive {
         /// The node's name.
         node: String,

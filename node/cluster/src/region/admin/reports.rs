@@ -74,9 +74,9 @@ impl RegionFormats {
         let Self { region, known, unknown, .. } = self;
         match unknown.first() {
             Some((node, why)) => Some(format!("{node} in region {region} {why}")),
-            None if *known < version => {
-                Some(format!("a node in region {region} knows formats up to {known} only: bring it to this version"))
-            }
+            None if *known < version => Some(format!(
+                "a node in region {region} only supports data formats up to {known}: upgrade it to this version"
+            )),
             None => None,
         }
     }

@@ -85,9 +85,9 @@ impl Inner {
             return Ok(FORMAT_VERSION.into());
         }
         match self.rpc.call(node, Lane::Fast, rpc_messages::FORMAT, &[], ANSWER_TIMEOUT).await {
-            Ok(answer) => decode_all(&answer).map_err(|_| "answers strangely"),
-            Err(CallError::Refused(_)) => Err("runs an earlier build, or is starting: bring it to this version"),
-            Err(_) => Err("does not answer: start it, or remove it with `sojourn cluster remove-node`"),
+            Ok(answer) => decode_all(&answer).map_err(|_| "sent an invalid response"),
+            Err(CallError::Refused(_)) => Err("runs an older version or is still starting: upgrade it to this version"),
+            Err(_) => Err("is unreachable: start it, or remove it with `sojourn cluster remove-node`"),
         }
     }
 

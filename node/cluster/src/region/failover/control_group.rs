@@ -95,7 +95,7 @@ impl Inner {
     pub fn answer_control_question(&self, question: Bytes, reply: Reply) {
         match self.control_plane.get().and_then(Weak::upgrade) {
             Some(control) => control.answer(question, reply),
-            None => reply.refuse("this node knows of no other region (yet)"),
+            None => reply.refuse("this node does not know any other region yet"),
         }
     }
 }

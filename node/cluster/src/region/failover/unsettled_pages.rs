@@ -62,7 +62,7 @@ impl Inner {
         let held = self.shards.confirmed(shard).await?;
         let sessions = held.group.machine();
         let page = sessions.unsettled_page(*home, told.stamp, span, PAGE).await.map_err(|error| {
-            tracing::error!(%error, "a session cannot be read from the engine");
+            tracing::error!(%error, "cannot read a session from the storage engine");
             WriteError::Stopped
         })?;
         let mut records = page.records;

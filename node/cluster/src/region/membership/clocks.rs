@@ -140,13 +140,14 @@ impl Clocks {
         (known.ahead_ms, known.compared) = (Some(ahead_ms), now);
         if !is_off(ahead_ms) {
             if known.said.take().is_some() {
-                tracing::info!("this machine's clock agrees with the other nodes' again; this node may lead");
+                tracing::info!("clock skew resolved; this node is eligible for leadership again");
             }
         } else if begin_saying(&mut known.said, now) {
             let (seconds, side) = (ahead_ms.unsigned_abs() / 1_000, if ahead_ms > 0 { "ahead of" } else { "behind" });
             tracing::error!(
-                "this machine's clock is {seconds} s {side} the clocks of the region's other nodes, so this node leads nothing: \
-                 set the clock, for example with `chronyc makestep` or `timedatectl set-ntp true`; a restart is not needed"
+                "clock skew: this machine's clock is {seconds} s {side} the clocks of the region's other nodes, so \
+                 this node will not lead any group; correct the clock, for example with `chronyc makestep` or \
+                 `timedatectl set-ntp true` (no restart needed)"
             );
         }
     }
@@ -259,8 +260,9 @@ impl Inner {
             tracing::warn!(
                 shard = shard.0,
                 ahead_s = ahead_ms / 1_000,
-                "the log of a shard is ahead of the clocks, since an earlier leader's clock was wrong or ran ahead under load; \
-                 its time goes on at half speed until they have caught up, and until then its sessions show longer TTLs"
+                "a shard's log time is ahead of the system clocks, because an earlier leader's clock was wrong or \
+                 ran ahead under load; log time advances at half speed until the clocks catch up, and its sessions \
+                 report longer TTLs until then"
             );
         }
     }

@@ -107,7 +107,7 @@ pub async fn enter_as_founder(
         }
         if !told {
             told = true;
-            tracing::info!(founders = founders.len(), empty, "waiting for a majority of the founders");
+            tracing::info!(founders = founders.len(), empty, "waiting for a majority of the initial members");
         }
         tokio::time::sleep(ASK_AGAIN_EVERY).await;
     }

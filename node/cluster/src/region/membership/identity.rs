@@ -45,12 +45,14 @@ pub struct NodeIdentity {
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// Another process has it.
-    #[error("another process uses the data directory {0}: stop it, or choose another `node.data_dir`")]
+    #[error(
+        "the data directory {0} is locked by another process: stop that process, or choose another `node.data_dir`"
+    )]
     InUse(PathBuf),
     /// It was written by another version.
     #[error(
-        "the data directory {directory} has format {format}, this program opens {DIRECTORY_FORMAT_MIN} to {DIRECTORY_FORMAT}: use the \
-         version that wrote it, or a later one"
+        "the data directory {directory} has format {format}, but this version supports {DIRECTORY_FORMAT_MIN} to \
+         {DIRECTORY_FORMAT}: use the version that wrote it, or a later one"
     )]
     Format {
         /// The directory.
@@ -59,14 +61,12 @@ pub enum IdentityError {
         format: String,
     },
     /// The identity file is damaged.
-    #[error(
-        "{0}/identity is damaged: restore it from a backup, or let the node join again with an empty data directory"
-    )]
+    #[error("{0}/identity is corrupt: restore it from a backup, or rejoin the node with an empty data directory")]
     Damaged(PathBuf),
     /// It belongs to another node, region or world.
     #[error(
-        "the data directory {directory} is of {theirs}, the configuration says {ours}: correct `{key}`, or choose another \
-         `node.data_dir`"
+        "the data directory {directory} belongs to {theirs}, but the configuration specifies {ours}: correct \
+         `{key}`, or choose another `node.data_dir`"
     )]
     Another {
         /// The directory.
@@ -80,13 +80,14 @@ pub enum IdentityError {
     },
     /// There is a log but no identity.
     #[error(
-        "{0} holds a log and no identity: restore the file `identity` from a backup, or empty the directory and let the node join again"
+        "{0} contains a log but no identity file: restore the file `identity` from a backup, or empty the directory \
+         and rejoin the node"
     )]
     NoIdentity(PathBuf),
     /// There is an identity and no log.
     #[error(
-        "the log of node {} is gone from {directory}: with an empty one it must not vote. Run `sojourn cluster remove-node \
-         {} --force` on another node, empty the directory, and start with `--join`", .node.0, .node.0
+        "the log of node {} is missing from {directory}, and a node that has lost its log must not vote. Run \
+         `sojourn cluster remove-node {} --force` on another node, empty the directory, and start with `--join`", .node.0, .node.0
     )]
     NoLog {
         /// The directory.
@@ -96,8 +97,8 @@ pub enum IdentityError {
     },
     /// The disk failed.
     #[error(
-        "cannot use the data directory {directory}: {error}; `node.data_dir` has to be a directory in which this user may write, on a \
-         disk with room"
+        "cannot use the data directory {directory}: {error}; `node.data_dir` must be a directory that this user can \
+         write to, on a disk with free space"
     )]
     Disk {
         /// The directory.

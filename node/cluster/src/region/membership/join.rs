@@ -138,7 +138,7 @@ wire_enum!(JoinAnswer {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinError {
     /// The region refuses it.
-    #[error("{region} refuses this node: {reason}")]
+    #[error("{region} rejected this node: {reason}")]
     Refused {
         /// The region, or who answered for it.
         region: String,
@@ -146,16 +146,16 @@ pub enum JoinError {
         reason: String,
     },
     /// The member to join does not answer.
-    #[error("{0}; is `--join` the peers address of a running member?")]
+    #[error("{0}; check that `--join` is the peer address of a running member")]
     NoAnswer(NoAnswer),
     /// The address answers, but not as a member of a region does.
-    #[error("{address} does not answer as a member of a region does: does it run another version of Sojourn?")]
+    #[error("{address} sent an invalid response to the join request: check that it runs the same version of Sojourn")]
     Strange {
         /// The address.
         address: String,
     },
     /// There is no region to join yet.
-    #[error("{address} belongs to no region yet: `--join` is for regions that exist")]
+    #[error("{address} is not a member of a region yet: `--join` only works with a region that has been bootstrapped")]
     Unfounded {
         /// The address.
         address: String,
@@ -179,7 +179,7 @@ pub(super) async fn ask(
         let bytes = enquiry.ask(address.to_owned(), Bytes::from(encode(question))).await?;
         match decode_all(&bytes) {
             Ok(JoinAnswer::Later { reason }) => {
-                tracing::info!(address, reason, "the region cannot agree at the moment; asking again");
+                tracing::info!(address, reason, "the region cannot commit the join request yet; retrying");
                 tokio::time::sleep(ASK_AGAIN_EVERY * 10).await;
             }
             Ok(answer) => return Ok(answer),

@@ -115,8 +115,10 @@ impl Balance {
 
     async fn give(&mut self, inner: &Inner, shard: ShardId, to: NodeId) {
         match inner.transfer_here(GroupName::Shard(shard), to).await {
-            Ok(()) => tracing::info!(shard = shard.0, to = to.0, "gave a lead to the node that should have it"),
-            Err(error) => tracing::debug!(shard = shard.0, to = to.0, %error, "a lead stays for now"),
+            Ok(()) => tracing::info!(shard = shard.0, to = to.0, "transferred leadership to balance leaders"),
+            Err(error) => {
+                tracing::debug!(shard = shard.0, to = to.0, %error, "leadership transfer for balancing failed; will retry")
+            }
         }
         self.resting.insert(shard, Instant::now());
     }

@@ -69,7 +69,7 @@ impl Inner {
         let before = self.load.lock().advice.replace(advice);
         if before.map(|told| told.wanted) != Some(advice.wanted) {
             let (nodes, wanted) = (advice.situation.nodes, advice.wanted);
-            tracing::info!(nodes, wanted, reason = ?advice.reason, "the number of nodes that is advised");
+            tracing::info!(nodes, wanted, reason = ?advice.reason, "recommended node count changed");
         }
     }
 }

@@ -142,7 +142,7 @@ impl Inner {
             None => plan_place(region, &self.settled_groups(region).await),
         };
         if let Some((group, voters)) = planned {
-            tracing::info!(%group, ?voters, "placing a group");
+            tracing::info!(%group, ?voters, "assigning voters to a group");
             let over = region.placement.get(&group).cloned().unwrap_or_default();
             // If this fails, it is planned again.
             let _done = self.change_once(&RegionCommand::Place { group, over, voters }).await;
@@ -201,9 +201,11 @@ impl Inner {
         drop(spawn(async move {
             let text = format!("{step:?}");
             match tokio::time::timeout(STEP_TIMEOUT, group.change(step)).await {
-                Ok(Ok(())) => tracing::info!(group = %name, step = text, "changed who is in a group"),
-                Ok(Err(error)) => tracing::debug!(group = %name, step = text, %error, "a change of a group waits"),
-                Err(_) => tracing::warn!(group = %name, step = text, "a change of a group takes long; looking again"),
+                Ok(Ok(())) => tracing::info!(group = %name, step = text, "changed group membership"),
+                Ok(Err(error)) => {
+                    tracing::debug!(group = %name, step = text, %error, "group membership change deferred")
+                }
+                Err(_) => tracing::warn!(group = %name, step = text, "group membership change timed out; will retry"),
             }
             inner.changing.lock().remove(&name);
         }));

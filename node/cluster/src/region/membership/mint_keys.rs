@@ -23,7 +23,7 @@ impl RegionNode {
     pub fn follow_secret(&self, said: SaidKeys) {
         let former = self.inner.said_keys.lock().replace(said);
         if former.is_none() {
-            let complain = |reason: &str| tracing::warn!(reason, "`world.secret` is not as the configuration says yet");
+            let complain = |reason: &str| tracing::warn!(reason, "cannot activate the configured `world.secret` yet");
             drop(spawn(keep_trying(Arc::downgrade(&self.inner), |node| Box::pin(node.change_mint_keys()), complain)));
         }
     }
@@ -58,7 +58,7 @@ impl RegionNode {
         let has_changed = key != over;
         self.change_region(RegionCommand::ChangeMintKeys { over, key, other }).await?;
         if has_changed {
-            tracing::info!("this region signs the ids of sessions with another `world.secret` from now on");
+            tracing::info!("this region now signs session ids with a new `world.secret`");
         }
         Ok(())
     }
@@ -69,8 +69,8 @@ impl RegionNode {
             if member.node.is_none_or(|node| node.says_secret_before) {
                 let name = member.member.name;
                 return Err(Unavailable::Refused(format!(
-                    "node {name} does not answer, or its configuration has `world.secret_before`: take that out, or remove the node with \
-                     `sojourn cluster remove-node`"
+                    "node {name} is unreachable or still has `world.secret_before` in its configuration: remove that \
+                     setting, or remove the node with `sojourn cluster remove-node`"
                 )));
             }
         }
@@ -83,7 +83,8 @@ impl RegionNode {
         for region in router.regions.regions() {
             if !router.regions.mint_keys(region).await?.contains(&key.mark()) {
                 return Err(Unavailable::Refused(format!(
-                    "region {} does not take its ids yet: give its nodes the same `world.secret` and `world.secret_before`",
+                    "region {} does not accept ids signed with the new secret yet: give its nodes the same \
+                     `world.secret` and `world.secret_before`",
                     region.0
                 )));
             }

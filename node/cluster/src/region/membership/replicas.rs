@@ -102,7 +102,7 @@ impl Inner {
             self.rpc_server.inbox.add(group, &held.group);
             return Ok(());
         }
-        tracing::info!(shard = shard.0, "the shard was moved away; removing this replica");
+        tracing::info!(shard = shard.0, "shard moved to other nodes; removing the local replica");
         self.shards.remove(shard);
         held.group.erase().await
     }

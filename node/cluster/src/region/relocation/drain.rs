@@ -39,7 +39,7 @@ impl Inner {
         let (node, held) = (Arc::downgrade(self), held.clone());
         drop(spawn(async move {
             if let Err(error) = drain_shard(&node, &held).await {
-                tracing::debug!(reason = %error, "sessions of a region that is drained are left for the next time");
+                tracing::debug!(reason = %error, "cannot rehome the sessions of a draining region; will retry");
             }
             held.drain.under_way.store(false, Ordering::Relaxed);
         }));

@@ -32,13 +32,16 @@ pub enum Moved {
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum NotMoved {
     /// No such session lives.
-    #[error("no session with this id lives: it was destroyed, has expired, or never existed")]
+    #[error("no session with this id exists: it was deleted, has expired, or never existed")]
     Gone,
     /// A write in its slot may still be repeated, and only its present home region remembers the answer.
-    #[error("the session stays where it is: somebody may still ask again what became of a write in its slot")]
+    #[error(
+        "the session was not moved: a recent write in its slot may still be retried, and only the current home \
+         region can deduplicate it; try again later"
+    )]
     Busy,
     /// It has left, and the new region has not said that it orders it.
-    #[error("the session has left, and region {} has not taken it in yet", .0.0)]
+    #[error("the session has left its old home region, but region {} has not confirmed the move yet", .0.0)]
     OnItsWay(RegionId),
     /// The state machine refused.
     #[error(transparent)]

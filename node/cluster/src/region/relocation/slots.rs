@@ -41,17 +41,17 @@ const LOOKS_MAX: u32 = 64;
 enum Postponed {
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
-    #[error("the region does not agree on it: {0}")]
+    #[error("the system group did not commit the change: {0}")]
     NotAgreed(#[from] WriteError),
-    #[error("a shard answers what makes no sense")]
+    #[error("a shard sent an unexpected response")]
     Strange,
     #[error("another node leads the system group")]
     Deposed,
-    #[error("its shards take no step any more")]
+    #[error("the shards of the slot migration are making no progress")]
     Restless,
-    #[error("it is held up")]
+    #[error("the slot migration is paused")]
     Paused,
-    #[error("not every region acts for itself, or not all shards have logged so")]
+    #[error("not every region is the primary for its own sessions, or not all shards have recorded that yet")]
     Unsettled,
 }
 
@@ -60,7 +60,7 @@ pub(crate) async fn run_slots(node: Weak<Inner>) {
     let mut at_once = SLOTS_TOGETHER_MIN;
     while let Some(inner) = node.upgrade().filter(|inner| !inner.is_stopping()) {
         let carried = inner.carry_slots(&mut at_once).await.unwrap_or_else(|left| {
-            tracing::debug!(reason = %left, "a move of slots is left for the next look");
+            tracing::debug!(reason = %left, "slot migration deferred; will retry");
             false
         });
         let mut agreed = inner.system.machine().watch();
@@ -160,7 +160,7 @@ impl SlotMover<'_> {
             if todo.over.len() == self.slots.len() {
                 self.agree(RegionCommand::CloseSlots { number: self.moved.number, slots: self.slots.clone() }).await?;
                 let SlotMove { number, from, to } = self.moved;
-                tracing::debug!(number, from = from.0, to = to.0, slots = self.slots.len(), "slots have moved");
+                tracing::debug!(number, from = from.0, to = to.0, slots = self.slots.len(), "slot migration finished");
                 return Ok(self.records.map(|records| together(self.slots.len(), records)));
             }
             self.take(todo, region.rebalancing.bytes_per_s_max).await?;

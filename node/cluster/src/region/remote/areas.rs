@@ -158,7 +158,8 @@ impl Inner {
         let name = world.as_ref().and_then(|world| Some(world.regions.get(&region)?.name.clone()));
         let name = name.unwrap_or_else(|| region.0.to_string());
         Unavailable::Refused(format!(
-            "the session belongs to another area, and its namespace refuses requests from here: ask region {name}"
+            "the session is pinned to another area, and its namespace rejects out-of-area requests: send the request \
+             to region {name}"
         ))
     }
 }

@@ -189,7 +189,7 @@ impl Inner {
         loop {
             let read = shard.group.machine().query(now, query).await;
             let (answer, hidden) = read.map_err(|error| {
-                tracing::error!(%error, "a session cannot be read from the engine");
+                tracing::error!(%error, "cannot read a session from the storage engine");
                 WriteError::Stopped
             })?;
             match hidden {
@@ -376,9 +376,8 @@ impl Inner {
     ) -> Result<Vec<Outcome>, Unavailable> {
         let batch = WriteBatch::new(commands);
         if batch.bytes().len() > WRITTEN_AT_ONCE_MIB_MAX << 20 {
-            let text = format!(
-                "more than {WRITTEN_AT_ONCE_MIB_MAX} MiB cannot be written to a shard at once; split the write"
-            );
+            let text =
+                format!("a single write to a shard cannot exceed {WRITTEN_AT_ONCE_MIB_MAX} MiB; split the write");
             return Err(Unavailable::Refused(text));
         }
         let pace = self.backpressure.of(shard);

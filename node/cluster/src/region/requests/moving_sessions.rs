@@ -243,7 +243,7 @@ impl Inner {
 
     /// Answers [`rpc_messages::MOVING`].
     pub(crate) fn handle_moving(self: Arc<Self>, version: u8, mut body: Bytes, reply: Reply) {
-        let Some(shard) = rpc_messages::take_u32(&mut body) else { return reply.refuse("a cut message") };
+        let Some(shard) = rpc_messages::take_u32(&mut body) else { return reply.refuse("truncated message") };
         rpc_messages::take(version, &body, reply, |requests, reply| {
             drop(spawn(reply.served("old store").run(async move {
                 let answers = self.serve_here(ShardId(shard), requests).await;

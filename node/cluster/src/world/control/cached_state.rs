@@ -143,13 +143,13 @@ pub(crate) async fn recall(env: &Env, file: PathBuf, world: u128) -> Latest {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
         Err(error) => {
-            tracing::warn!(file = %file.display(), %error, "cannot read what this node knew of the world; asking anew");
+            tracing::warn!(file = %file.display(), %error, "cannot read the cached cluster metadata; fetching it from the control group");
             return None;
         }
     };
     let state = decode(&bytes);
     if state.is_none() {
-        tracing::warn!(file = %file.display(), "what this node knew of the world is damaged; asking anew");
+        tracing::warn!(file = %file.display(), "the cached cluster metadata is corrupt; fetching it from the control group");
     }
     state.filter(|state| state.world == world).map(Arc::new)
 }
@@ -164,7 +164,7 @@ pub(crate) async fn run_saving(control: Weak<Inner>, env: Env, written: WrittenF
             // An error is harmless: only a node that restarts while it is cut off needs the file, and the next change
             // is written again. Who founds the control group anew waits for it.
             (Err(error), _) => {
-                tracing::warn!(file = %file.display(), %error, "cannot write down what this node knows of the world");
+                tracing::warn!(file = %file.display(), %error, "cannot write the cluster metadata cache");
             }
         }
         kept = state.version;

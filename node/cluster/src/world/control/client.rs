@@ -55,7 +55,7 @@ impl Inner {
         }
         let version = self.node.written().now();
         let body = encode_in(version, question)
-            .inspect_err(|error| tracing::debug!(%error, "a question about the control group is not asked yet"))
+            .inspect_err(|error| tracing::debug!(%error, "cannot encode a control group request in the current data format; not sent"))
             .ok()?;
         let answer: Result<Bytes, CallError> = if RemoteRoster::region_of(target) == Some(self.here) {
             self.node.ask_member(RemoteRoster::node_of(target), &body, timeout).await
@@ -66,11 +66,11 @@ impl Inner {
         match answer.map(|bytes| decode_in(version, &bytes)) {
             Ok(Ok(answer)) => Some(answer),
             Ok(Err(error)) => {
-                tracing::warn!(node = target.0, %error, "a node answers strangely about the control group");
+                tracing::warn!(node = target.0, %error, "invalid response to a control group request");
                 None
             }
             Err(error) => {
-                tracing::debug!(node = target.0, %error, "a node does not answer about the control group");
+                tracing::debug!(node = target.0, %error, "no response to a control group request");
                 None
             }
         }

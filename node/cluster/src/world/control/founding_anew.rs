@@ -70,7 +70,8 @@ impl Inner {
             target: "audit",
             founding = state.founding().number(),
             answering = ?regions,
-            "the control group has lost its quorum and is founded anew without the regions that do not answer, as a person wishes"
+            "forced quorum recovery: the control group has lost its quorum and is being recreated without the \
+             unreachable regions, as an operator requested"
         );
         let (heard, version) = (self.known.heard(), state.version);
         self.known.learn(state, self.mark());
@@ -111,7 +112,7 @@ impl Inner {
     pub(crate) async fn held(&self) -> Answer {
         let logged = match self.group() {
             Some(group) => group.logged_state().await.unwrap_or_else(|error| {
-                tracing::warn!(%error, "cannot read what this node has logged of the control group");
+                tracing::warn!(%error, "cannot read this node's control group log");
                 None
             }),
             None => None,

@@ -120,7 +120,10 @@ impl Inner {
         let lease_ms_min = self.distances.lock().longest_ms().map_or(0, shortest_ms);
         let (mode, lease_ms) = (self.options.failover, self.options.lease_ms.max(lease_ms_min));
         if lease_ms > self.options.lease_ms {
-            tracing::warn!(lease_ms, "the regions are too far apart for leases as short as `world.lease`");
+            tracing::warn!(
+                lease_ms,
+                "`world.lease` is too short for the round-trip time between regions; using a longer lease"
+            );
         }
         let world = self.node.region().world;
         for command in [ControlCommand::SetFailover { mode, lease_ms }, ControlCommand::Found { world }] {
@@ -159,7 +162,7 @@ impl Inner {
         let Ok(change) = encode_change(self.node.written().now(), &command) else {
             tracing::debug!(
                 change = text,
-                "the world still writes for nodes of an earlier build, which do not know this change"
+                "cluster metadata change deferred: it needs a newer data format, and the upgrade is not finalized"
             );
             return false;
         };
@@ -167,17 +170,17 @@ impl Inner {
         match tokio::time::timeout(self.patience(CHANGE_TIMEOUT, 2), proposed).await {
             Ok(Ok(Some(Applied::Control(outcome)))) => match *outcome {
                 ControlOutcome::Refused(refusal) => {
-                    tracing::debug!(change = text, %refusal, "a change of the world that followed was refused");
+                    tracing::debug!(change = text, %refusal, "automatic cluster metadata change rejected");
                     false
                 }
                 ControlOutcome::Done | ControlOutcome::Region(_) | ControlOutcome::Namespace(_) => {
-                    tracing::info!(change = text, "changed what the world agrees on");
+                    tracing::info!(change = text, "changed cluster metadata");
                     true
                 }
             },
             // The next round plans it again, here or on another leader.
             Ok(_) | Err(_) => {
-                tracing::debug!(change = text, "a change of the world was not agreed on in time");
+                tracing::debug!(change = text, "cluster metadata change was not committed in time");
                 false
             }
         }
@@ -194,9 +197,9 @@ impl Inner {
         drop(spawn(async move {
             let text = format!("{step:?}");
             match tokio::time::timeout(STEP_TIMEOUT, group.change(step)).await {
-                Ok(Ok(())) => tracing::info!(step = text, "changed who is in the control group"),
-                Ok(Err(error)) => tracing::debug!(step = text, %error, "a change of the control group waits"),
-                Err(_) => tracing::warn!(step = text, "a change of the control group takes long; looking again"),
+                Ok(Ok(())) => tracing::info!(step = text, "changed control group membership"),
+                Ok(Err(error)) => tracing::debug!(step = text, %error, "control group membership change deferred"),
+                Err(_) => tracing::warn!(step = text, "control group membership change timed out; will retry"),
             }
             inner.changing.store(false, Ordering::Relaxed);
         }));

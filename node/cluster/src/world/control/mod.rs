@@ -199,7 +199,7 @@ impl RemoteControl {
                 inner.asked_ms.lock().insert(region, inner.now_ms());
                 inner.take(region, body, reply);
             }
-            None => reply.refuse("a node of no region"),
+            None => reply.refuse("the caller does not belong to a known region"),
         }
         None
     }

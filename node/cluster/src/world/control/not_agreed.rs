@@ -10,14 +10,20 @@ pub enum NotAgreed {
     Refused(ControlRefusal),
     /// No leader of the control group was found. A change may take effect all the same, if it was already on its way
     /// to a leader.
-    #[error("no leader of the control group answers: more than half of the regions must be up and reach each other")]
+    #[error(
+        "no leader of the control group is reachable: more than half of the regions must be up and able to reach \
+         each other"
+    )]
     NoLeader,
     /// The group has no leader, but most of its voters answer.
-    #[error("most regions answer, so they elect a leader of the control group by themselves, which takes some seconds")]
+    #[error(
+        "a majority of regions is reachable, so the control group will elect a leader automatically within seconds"
+    )]
     HasQuorum,
     /// There is no control group yet.
     #[error(
-        "the regions of this world have not all met yet, so nothing is agreed on: `world.regions` says whom to start"
+        "the cluster has not bootstrapped because its regions have not all connected yet: start every region listed \
+         in `world.regions`"
     )]
     NotFounded,
 }

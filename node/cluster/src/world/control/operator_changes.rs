@@ -30,7 +30,7 @@ impl Inner {
         let complaint = self.complaint.lock().clone();
         Err(match complaint {
             _ if !unmet.is_empty() => unmet_text(&unmet),
-            Some(complaint) => format!("the world does not take this region in: {complaint}"),
+            Some(complaint) => format!("the cluster rejected this region: {complaint}"),
             None => NotAgreed::NotFounded.to_string(),
         })
     }
@@ -39,10 +39,10 @@ impl Inner {
 /// The error text for regions that have given no valid answer yet, each with what was wrong with the answer it gave.
 fn unmet_text(unmet: &[(String, Option<String>)]) -> String {
     let names: Vec<&str> = unmet.iter().map(|(name, _)| name.as_str()).collect();
-    let wrong =
-        unmet.iter().filter_map(|(name, wrong)| Some(format!("; {name} was not believed: {}", wrong.as_ref()?)));
+    let wrong = unmet.iter().filter_map(|(name, wrong)| Some(format!("; {name} was rejected: {}", wrong.as_ref()?)));
     format!(
-        "regions agree on this together, and {} {} not been met yet: start {}, or correct `world.regions` of every node{}",
+        "this change needs the cluster to be bootstrapped, and {} {} not connected yet: start {}, or correct \
+         `world.regions` on every node{}",
         names.join(" and "),
         if names.len() == 1 { "has" } else { "have" },
         if names.len() == 1 { "it" } else { "them" },
@@ -59,10 +59,11 @@ mod tests {
         let (eu, apac) = (("eu".to_owned(), None), ("apac".to_owned(), Some("it is of another world".to_owned())));
         assert_eq!(
             unmet_text(std::slice::from_ref(&eu)),
-            "regions agree on this together, and eu has not been met yet: start it, or correct `world.regions` of every node"
+            "this change needs the cluster to be bootstrapped, and eu has not connected yet: start it, or correct \
+             `world.regions` on every node"
         );
         let both = unmet_text(&[eu, apac]);
-        assert!(both.contains("eu and apac have not been met yet: start them"), "{both}");
-        assert!(both.ends_with("; apac was not believed: it is of another world"), "{both}");
+        assert!(both.contains("eu and apac have not connected yet: start them"), "{both}");
+        assert!(both.ends_with("; apac was rejected: it is of another world"), "{both}");
     }
 }

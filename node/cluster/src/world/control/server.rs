@@ -62,7 +62,7 @@ impl Inner {
         let change = match encode_change(self.node.written().now(), &command) {
             Ok(change) => change,
             Err(error) => {
-                tracing::warn!(%error, "a change of the world has to wait");
+                tracing::warn!(%error, "cluster metadata change deferred");
                 return self.not_leader();
             }
         };

@@ -108,7 +108,7 @@ impl Inner {
         if let Some(group) = self.group()
             && let Some(why) = self.check_replica(&group, founding, timing)
         {
-            tracing::info!(why, "stopping the replica of the control group, to start it anew");
+            tracing::info!(why, "restarting the local control group replica");
             *self.group.lock() = None;
             self.end_group(&group).await;
         }
@@ -139,11 +139,11 @@ impl Inner {
     /// Why the running replica has to make room for another one, if it has to.
     fn check_replica(&self, group: &Group, founding: Founding, timing: GroupTiming) -> Option<&'static str> {
         if group.id() != control_group(founding) {
-            Some("the control group was founded anew without some regions")
+            Some("the control group was recreated by a forced quorum recovery")
         } else if *self.timing.lock() != timing {
-            Some("its timeouts do not suit the distance between the regions")
+            Some("its timeouts do not match the round-trip time between regions")
         } else if self.track_leading_alone(group) {
-            Some("it leads, and no quorum has answered for long")
+            Some("it is the leader but has not heard from a quorum for too long")
         } else {
             None
         }
@@ -188,7 +188,7 @@ impl Inner {
             let inbox = RaftServer::default();
             let group = RunningGroup::start(parts, Arc::new(Agreed::<ControlState>::default()), &inbox).await?;
             group.erase().await?;
-            tracing::info!(founding = earlier.number(), "removed what was left of an earlier control group");
+            tracing::info!(founding = earlier.number(), "removed the leftover data of an earlier control group");
         }
         Ok(())
     }
@@ -224,7 +224,7 @@ impl Inner {
         let asked = voters.iter().map(|voter| self.ask(*voter, &Question::Census, CENSUS_TIMEOUT));
         let unknown = Some(Answer::Census { speaks: true, knows: false });
         if join_all(asked).await.iter().all(|answer| *answer == unknown) {
-            tracing::info!(regions = others.len() + 1, "all regions have met: founding the control group");
+            tracing::info!(regions = others.len() + 1, "all regions are connected; bootstrapping the control group");
             group.initialize(voters.into_iter().chain([self.this])).await?;
         }
         Ok(())
@@ -256,7 +256,7 @@ impl Inner {
             Ok(_) => *self.complaint.lock() = None,
             Err(NotAgreed::Refused(refusal)) => self.complain(&refusal),
             // The next round tries again.
-            Err(error) => tracing::debug!(%error, "the world does not hear of this region yet"),
+            Err(error) => tracing::debug!(%error, "cannot register this region with the cluster yet"),
         }
     }
 
@@ -265,7 +265,7 @@ impl Inner {
         let refusal = Some(refusal.to_string());
         let mut complaint = self.complaint.lock();
         if *complaint != refusal {
-            tracing::error!(reason = refusal, "the world does not take this region in");
+            tracing::error!(reason = refusal, "the cluster rejected this region");
             *complaint = refusal;
         }
     }
@@ -282,7 +282,7 @@ impl Inner {
             self.inboxes().for_each(|inbox| inbox.add(group.id(), group));
             return Ok(());
         }
-        tracing::info!("other nodes represent this region in the control group; removing this replica");
+        tracing::info!("other nodes represent this region in the control group; removing the local replica");
         *self.group.lock() = None;
         group.erase().await
     }
@@ -303,10 +303,10 @@ impl Inner {
         for heir in group.figures().transfer_candidates().into_iter().take_while(|_| group.leading_term().is_some()) {
             match group.transfer_to(heir).await {
                 Ok(()) => {
-                    tracing::info!(to = heir.0, "handed the lead of the control group over");
+                    tracing::info!(to = heir.0, "transferred control group leadership");
                     break;
                 }
-                Err(error) => tracing::warn!(to = heir.0, %error, "the lead of the control group was not handed over"),
+                Err(error) => tracing::warn!(to = heir.0, %error, "control group leadership transfer failed"),
             }
         }
         if let Err(error) = group.shut_down().await {

@@ -98,7 +98,7 @@ impl Driver {
                             done.map_or(RETRY_AFTER, |any| if any { LOOK_AGAIN_AFTER } else { IDLE_EVERY })
                         }
                         Err(error) => {
-                            tracing::debug!(reason = %error, "the duties of the region wait");
+                            tracing::debug!(reason = %error, "failover controller is blocked; will retry");
                             RETRY_AFTER
                         }
                     };
@@ -140,7 +140,7 @@ impl Driver {
         for duty in brief {
             // A failed duty for one home region must not delay the others.
             if let Err(error) = self.fulfil(&duty, world, &shards).await {
-                tracing::debug!(?duty, reason = %error, "not done");
+                tracing::debug!(?duty, reason = %error, "failover step failed; will retry");
                 done = Err(error);
             }
         }
@@ -157,7 +157,7 @@ impl Driver {
         let (world, shards) = (world.clone(), shards.clone());
         Box::pin(async move {
             let done = self.fulfil(&duty, &world, &shards).await;
-            done.inspect_err(|error| tracing::debug!(?duty, reason = %error, "not done"))
+            done.inspect_err(|error| tracing::debug!(?duty, reason = %error, "failover step failed; will retry"))
         })
     }
 
@@ -183,7 +183,11 @@ impl Driver {
                 self.propose(ControlCommand::Adopt { region: here, mode_version: *mode_version }).await
             }
             Duty::Promise { home, epoch, holders } => {
-                tracing::info!(home = home.0, epoch, "the right to act for a region changes hands");
+                tracing::info!(
+                    home = home.0,
+                    epoch,
+                    "the primary for a home region is changing; fencing earlier epochs"
+                );
                 self.log(Op::Promise { home: *home, epoch: *epoch, holders: holders.clone() }).await
             }
             Duty::Report { home, epoch } => {
@@ -200,7 +204,7 @@ impl Driver {
                 if needs_second_entry {
                     self.log(Op::CaughtUp { home: *home, epoch: *epoch }).await?;
                 }
-                tracing::info!(home = home.0, epoch, "this region acts");
+                tracing::info!(home = home.0, epoch, "this region is now the primary for a home region");
                 Ok(())
             }
             Duty::Level { home, epoch, acting } => {
@@ -212,7 +216,11 @@ impl Driver {
                     // reported.
                     self.pull((*home, *epoch), *from, (*shard, standing), 0, &Believed::default()).await?;
                 }
-                tracing::info!(home = home.0, from = from.0, "what a region held that had not been heard is here");
+                tracing::info!(
+                    home = home.0,
+                    from = from.0,
+                    "recovered writes from a region that was unreachable during failover"
+                );
                 self.step(*home, *epoch, Step::Absorbed { from: *from }).await
             }
             Duty::Stray { home, epoch, under, acted } => {

@@ -103,7 +103,7 @@ async fn renew(control: &Control, node: &RegionNode, world: &ControlState) -> Du
                     // until then.
                     leases.doubt(PATIENCE);
                 }
-                tracing::debug!(home = home.id.0, reason = %error, "a lease was not renewed");
+                tracing::debug!(home = home.id.0, reason = %error, "lease renewal failed");
                 return false;
             }
             Err(_late) => return false,

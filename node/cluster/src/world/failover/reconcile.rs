@@ -56,7 +56,7 @@ impl Driver {
             self.settle_shard((home.id, home.epoch), (acting, how), (*shard, told), &world.residency, &mut orphans)
                 .await?;
         }
-        tracing::info!(home = home.id.0, ?orphans, "what only this region had written is settled");
+        tracing::info!(home = home.id.0, ?orphans, "reconciled this region's unreplicated writes");
         self.step(home.id, home.epoch, Step::Settled { by: here, orphans }).await
     }
 

@@ -33,7 +33,7 @@ impl Driver {
             // There is nothing left that must not be replaced before it is settled.
             self.write(*shard, Op::CaughtUp { home: own.id, epoch: own.epoch }, 1).await?;
         }
-        tracing::info!("others no longer remember all that ended while this region was away; it copies what they have");
+        tracing::info!("other regions purged tombstones while this region was unreachable; starting a full resync");
         self.step(own.id, own.epoch, Step::Emptied).await
     }
 

@@ -15,7 +15,7 @@ use std::net::{IpAddr, SocketAddr};
 
 /// A text that is not an IP address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no address: use one such as 81.2.69.142 or 2a00:1450::1")]
+#[error("{0:?} is not an IP address: use one such as 81.2.69.142 or 2a00:1450::1")]
 pub struct BadAddress(pub String);
 
 /// The longest part of an invalid text that an error repeats, in bytes.

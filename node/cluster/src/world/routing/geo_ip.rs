@@ -33,7 +33,7 @@ pub const DATABASE_BYTES_MAX: u64 = 1 << 30;
 pub enum GeoError {
     /// The file does not exist.
     #[error(
-        "there is no geo-IP database {file}: correct `geo.database`, or leave it out to use the one that is built in"
+        "the geo-IP database {file} does not exist: correct `geo.database`, or omit it to use the built-in database"
     )]
     Missing {
         /// The file.
@@ -48,7 +48,10 @@ pub enum GeoError {
         reason: String,
     },
     /// The file is not a database, or a part of it is missing.
-    #[error("the geo-IP database {file} is damaged, or no MaxMind DB file ({reason}): download it again, unpacked")]
+    #[error(
+        "the geo-IP database {file} is corrupt or not a MaxMind DB file ({reason}): download it again and decompress \
+         it"
+    )]
     Damaged {
         /// The file.
         file: String,
@@ -57,8 +60,7 @@ pub enum GeoError {
     },
     /// The database has no countries.
     #[error(
-        "the geo-IP database {file} is of the type {kind:?}, and no record of it names a country: use a country or city \
-         database"
+        "the geo-IP database {file} has type {kind:?} and contains no country records: use a country or city database"
     )]
     NoCountries {
         /// The file.
@@ -131,10 +133,12 @@ async fn watch(env: Env, geo: Weak<Geo>, file: PathBuf, mut seen: Result<FileMar
         match (loaded, geo.upgrade()) {
             (Ok(database), Some(geo)) => {
                 let About { kind, built_ms, networks } = database.about();
-                tracing::info!(file = %file.display(), kind, built_ms, networks, "the geo-IP database is read anew");
+                tracing::info!(file = %file.display(), kind, built_ms, networks, "reloaded the geo-IP database");
                 *geo.current.write() = Arc::new(database);
             }
-            (Err(error), Some(_)) => tracing::warn!(%error, "the geo-IP database in memory goes on"),
+            (Err(error), Some(_)) => {
+                tracing::warn!(%error, "cannot reload the geo-IP database; keeping the loaded one")
+            }
             (_, None) => return,
         }
     }

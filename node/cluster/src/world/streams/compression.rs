@@ -29,7 +29,7 @@ const PLAIN: u8 = 0;
 const ZSTD: u8 = 1;
 
 /// The error for bytes that the packing side cannot have written.
-const MALFORMED: WireError = WireError::Invalid("a packed message");
+const MALFORMED: WireError = WireError::Invalid("a compressed message");
 
 /// The binary form of a large message: `tag u8 | bytes`. Compressed bytes are `length varint | zstd`, with the length
 /// before compression.
@@ -74,7 +74,7 @@ pub fn unpack_in<T: Wire>(version: u8, bytes: &[u8]) -> Result<T, WireError> {
             let plain = zstd::bulk::decompress(packed, length).map_err(|_| MALFORMED)?;
             decode_in(version, &plain)
         }
-        (tag, _) => Err(WireError::UnknownTag { of: "a packed message", tag: u64::from(*tag) }),
+        (tag, _) => Err(WireError::UnknownTag { of: "a compressed message", tag: u64::from(*tag) }),
     }
 }
 
@@ -82,7 +82,7 @@ fn split_length(bytes: &[u8]) -> Result<(usize, &[u8]), WireError> {
     let mut reader = Reader::new(bytes);
     let length = usize::try_from(u64::take(&mut reader)?).unwrap_or(usize::MAX);
     if length > UNPACKED_BYTES_MAX {
-        return Err(WireError::Invalid("a packed message of this length"));
+        return Err(WireError::Invalid("a compressed message of this length"));
     }
     Ok((length, reader.rest()))
 }

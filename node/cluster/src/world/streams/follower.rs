@@ -89,31 +89,31 @@ pub(crate) struct Follower {
 pub(crate) enum Ended {
     #[error("no node of the region is known")]
     Unknown,
-    #[error("the node does not lead the shard")]
+    #[error("the source node is not the shard's leader")]
     NotLeader,
     #[error(transparent)]
     Call(#[from] CallError),
-    #[error("its words make no sense: {0}")]
+    #[error("invalid message from the source: {0}")]
     Strange(#[from] sojourn_proto::wire::WireError),
-    #[error("no memory for another stream: {0}")]
+    #[error("not enough memory for another stream: {0}")]
     NoMemory(std::io::Error),
     #[error("a batch is missing")]
     Gap,
-    #[error("it was over at its source")]
+    #[error("the source closed the stream")]
     Over,
-    #[error("it says nothing")]
+    #[error("timed out waiting for the source")]
     Silent,
-    #[error("this node cannot take it in: {0}")]
+    #[error("this node cannot commit the changes: {0}")]
     Here(#[from] WriteError),
     #[error("another node leads this shard")]
     Superseded,
-    #[error("this shard serves other slots by now")]
+    #[error("this shard's slots have changed")]
     Turned,
-    #[error("it tells what counts no more: {0}")]
+    #[error("the source's changes were rejected: {0}")]
     Barred(Refusal),
-    #[error("it acts for a home for which this shard still acts")]
+    #[error("the source is the primary for a home region for which this shard is still the primary")]
     Fenced,
-    #[error("it acts for region {}, for which this one has to settle what it wrote first", .0.0)]
+    #[error("the source is the primary for region {}, and this region must first reconcile its own writes for that region", .0.0)]
     Unsettled(RegionId),
 }
 
@@ -135,7 +135,7 @@ impl Follower {
         while self.led.leads() {
             let Err(ended) = self.follow().await;
             let Source { region, shard } = self.source;
-            tracing::debug!(region = region.0, shard = shard.0, reason = %ended, "a stream ended");
+            tracing::debug!(region = region.0, shard = shard.0, reason = %ended, "replication stream ended");
             sleep(match ended {
                 Ended::Barred(_) => BARRED_PAUSE,
                 // Usually some slots have moved. Resume quickly: the age of the replicas is unknown in between.

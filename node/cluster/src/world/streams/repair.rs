@@ -50,7 +50,13 @@ impl Follower {
             if changed > 0 {
                 self.node.inner.repaired.fetch_add(changed, Ordering::Relaxed);
                 let (region, shard, slot) = (region.0, shard.0, slot.number());
-                tracing::warn!(region, shard, slot, changed, "copies differed from what their region has; taken anew");
+                tracing::warn!(
+                    region,
+                    shard,
+                    slot,
+                    changed,
+                    "repaired remote replicas that differed from their primary"
+                );
             }
         }
         Ok(())

@@ -127,7 +127,7 @@ impl StreamSender {
                 return reply.send(&[&encode(&FollowReply::NotLeader { leader: None })]);
             }
             if led.sessions().residency().version != follow.residency {
-                return reply.refuse("the two shards have logged different rules of residency");
+                return reply.refuse("the two shards have different versions of the data residency rules");
             }
             // Read the end of the feed before the slots: a copy is read later still, and each page names the slots
             // that it covers.
@@ -145,7 +145,7 @@ impl StreamSender {
                 return reply.send(&[&encode(&FollowReply::Bounded { slots })]);
             }
             let acks = led.acks().clone();
-            let Ok(packer) = Packer::new() else { return reply.refuse("no memory for another stream") };
+            let Ok(packer) = Packer::new() else { return reply.refuse("not enough memory for another stream") };
             let slots = follow.cursor_slots.clone();
             led.sessions().keep_changes_for(follow.stream, cursor.index, backlog_bytes_max);
             let heard = Mutex::new(FollowerProgress { logged_index: cursor.index, ..FollowerProgress::default() });
@@ -154,7 +154,7 @@ impl StreamSender {
             {
                 let mut streams = sources.streams.lock();
                 if streams.len() >= STREAMS_MAX {
-                    return reply.refuse("the node sends as many streams as it may");
+                    return reply.refuse("the node has reached its limit of outgoing replication streams");
                 }
                 streams.insert(key, stream.clone());
             }
@@ -270,7 +270,7 @@ async fn held_page(
             until: page.until,
         },
         Err(error) => {
-            tracing::error!(%error, "a session cannot be read from the engine");
+            tracing::error!(%error, "cannot read a session from the storage engine");
             CatchUpReply::NotLeader
         }
     }
@@ -309,7 +309,7 @@ async fn page(
             held: page.held,
         },
         Err(error) => {
-            tracing::error!(%error, "a session cannot be read from the engine");
+            tracing::error!(%error, "cannot read a session from the storage engine");
             CopyReply::NotLeader
         }
     }
@@ -454,7 +454,7 @@ impl Sending {
                 }
                 Ok(Fed::CursorTooOld) => return None,
                 Err(error) => {
-                    tracing::error!(%error, "a session cannot be read from the engine");
+                    tracing::error!(%error, "cannot read a session from the storage engine");
                     return None;
                 }
             }

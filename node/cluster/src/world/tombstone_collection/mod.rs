@@ -80,7 +80,7 @@ impl TombstoneCollector {
             if self.node.is_coordinator()
                 && let Err(error) = self.look().await
             {
-                tracing::debug!(reason = %error, "tombstones are left for the next time");
+                tracing::debug!(reason = %error, "tombstone garbage collection deferred");
             }
             sleep(self.every).await;
         }
@@ -100,7 +100,7 @@ impl TombstoneCollector {
         let count = if swept.is_ok() { &counts.ended } else { &counts.left };
         count.fetch_add(1, Ordering::Relaxed);
         let known = swept?;
-        tracing::debug!(epoch = known.epoch, through = known.through, "tombstones are known everywhere");
+        tracing::debug!(epoch = known.epoch, through = known.through, "tombstones have replicated to all regions");
         write(&self.node, waiting.into_keys().map(|shard| (shard, 1)), known).await?;
         self.collect().await
     }
@@ -183,7 +183,11 @@ impl TombstoneCollector {
         self.find_collectable(world, &without, latest).await?;
         for region in away {
             let (name, at) = (&region.name, self.node.now_ms());
-            tracing::warn!(region = name, kept, "too many ended sessions are kept for a region, so it returns by copy");
+            tracing::warn!(
+                region = name,
+                kept,
+                "too many tombstones are retained for an absent region; it will need a full resync"
+            );
             self.control.propose(ControlCommand::Outrun { region: region.id, tombstones: kept, at }).await?;
         }
         Err(Undone::NotSpread)

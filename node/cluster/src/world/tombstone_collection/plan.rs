@@ -17,15 +17,15 @@ pub(crate) type Surveys = BTreeMap<RegionId, Survey>;
 /// Why these reports prove nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unfit {
-    #[error("region {} is away, is changing hands, or has not settled what was written meanwhile", .0.0)]
+    #[error("region {} is unreachable, is failing over or back, or has unreconciled writes", .0.0)]
     Unready(RegionId),
-    #[error("not all shards of region {} are known", .0.0)]
+    #[error("not all shards of region {} have reported", .0.0)]
     Unheard(RegionId),
-    #[error("shard {} of region {} does not act for whom the world says, or lacks something", .1.0, .0.0)]
+    #[error("shard {} of region {} disagrees with the cluster metadata about primaries, or is missing writes", .1.0, .0.0)]
     Unsettled(RegionId, ShardId),
-    #[error("region {} still follows region {}, which has to return by copy", .0.0, .1.0)]
+    #[error("region {} still replicates from region {}, which needs a full resync", .0.0, .1.0)]
     Follows(RegionId, RegionId),
-    #[error("the right to act has changed hands meanwhile, slots have moved, or a feed has begun anew")]
+    #[error("a primary changed, slots have moved, or a change stream restarted during the round")]
     Changed,
 }
 

@@ -37,20 +37,21 @@ pub enum ProxyHeader {
 pub enum ProxyError {
     /// They are something else.
     #[error(
-        "the connection does not begin with a PROXY header of version 2: let the load balancer send one, or switch it off here"
+        "the connection does not begin with a PROXY header of version 2: configure the load balancer to send one, or \
+         disable the PROXY protocol on this node"
     )]
     Missing,
     /// An unknown version or command.
-    #[error("a PROXY header with version and command {0:#04x}: only version 2 with LOCAL or PROXY is understood")]
+    #[error("unsupported PROXY header version and command {0:#04x}: only version 2 with LOCAL or PROXY is supported")]
     Version(u8),
     /// An unknown address family or protocol.
-    #[error("a PROXY header of the unknown address family and protocol {0:#04x}")]
+    #[error("unknown address family and protocol {0:#04x} in the PROXY header")]
     Family(u8),
     /// The header is too long.
-    #[error("a PROXY header of {0} bytes: at most {PROXY_HEADER_BYTES_MAX} are read")]
+    #[error("the PROXY header has {0} bytes; the limit is {PROXY_HEADER_BYTES_MAX}")]
     TooLong(usize),
     /// The header is too short for its addresses.
-    #[error("a PROXY header with {0} bytes after its length, fewer than its addresses take")]
+    #[error("the PROXY header's payload of {0} bytes is too short for its addresses")]
     TooShort(usize),
 }
 

@@ -60,7 +60,7 @@ impl Database {
         for (leaf, found) in (0_u64..).zip(leaves) {
             let found = found?;
             if leaf > leaves_max {
-                return Err(MaxMindDbError::invalid_database("its tree goes round in circles"));
+                return Err(MaxMindDbError::invalid_database("its search tree contains a cycle"));
             }
             networks += u64::from(found.has_data());
             // Many networks share a record.

@@ -139,7 +139,7 @@ fn a_tree_that_goes_round_in_circles_is_refused() {
     // The first record of the first node leads back to that node.
     bytes[..3].fill(0);
     let error = Database::checked("x", bytes).err().expect("refused").to_string();
-    assert!(error.contains("cycle") || error.contains("circles"), "{error}");
+    assert!(error.contains("cycle"), "{error}");
 }
 
 proptest! {

@@ -65,17 +65,19 @@ impl Explanation {
         };
         let (name, named) = (self.name_of(region), self.name_of(instead_of.unwrap_or(region)));
         let reason = match why {
-            Why::Chosen => format!("the caller named {named}"),
-            Why::Country(country) => format!("the table sends {country} to {named}"),
+            Why::Chosen => format!("the caller requested {named}"),
+            Why::Country(country) => format!("the routing table maps {country} to {named}"),
             Why::Nearest { distance_km, precision } => self.nearest(&named, distance_km, precision),
             Why::Default if self.place.position().is_some() => {
-                format!("no open region says where it is, and {named} is what is left")
+                format!("no available region has a configured location, so the fallback is {named}")
             }
-            Why::Default => format!("the database does not know where the address is, and {named} is what is left"),
-            Why::Placeless(placeless) => format!("it is {placeless}, so it stays in {named}, which was asked"),
+            Why::Default => format!("the address is not in the geo-IP database, so the fallback is {named}"),
+            Why::Placeless(placeless) => format!(
+                "the client address is {placeless}, so the session stays in {named}, which received the request"
+            ),
         };
         match instead_of {
-            Some(_) => format!("{reason}; but {named} takes no new sessions, and {name} stands in for it"),
+            Some(_) => format!("{reason}; but {named} is not accepting new sessions, so {name} is used instead"),
             None => reason,
         }
     }
@@ -84,11 +86,13 @@ impl Explanation {
         let country = self.place.country.map_or_else(String::new, |country| country.to_string());
         let from = match precision {
             Precision::Address => "the address".to_owned(),
-            Precision::Country => format!("the middle of {country}"),
+            Precision::Country => format!("the center of {country}"),
         };
         let listed = match &self.listed {
-            Some(listed) => format!("the table sends {country} to {listed}, which this world does not have"),
-            None => "the table does not have its country".to_owned(),
+            Some(listed) => {
+                format!("the routing table maps {country} to {listed}, which is not a region of this cluster")
+            }
+            None => "the country is not in the routing table".to_owned(),
         };
         format!("{listed}; {name} is the nearest to {from}, {distance_km} km")
     }

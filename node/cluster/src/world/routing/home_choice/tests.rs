@@ -46,14 +46,26 @@ fn explain(guide: &HomeChooser, address: &str) -> (String, String) {
 #[test]
 fn real_addresses_are_explained() {
     for (address, home, reason) in [
-        ("81.2.69.142", "eu", "the table sends GB to eu"),
-        ("::ffff:81.2.69.142", "eu", "the table sends GB to eu"),
-        ("128.101.101.101", "na", "the table sends US to na"),
-        ("2001:200::1", "apac", "the table sends JP to apac"),
-        ("200.160.2.3", "na", "the table does not have its country; na is the nearest to the middle of BR, 6094 km"),
-        ("127.0.0.1", "apac", "it is a loopback address, so it stays in apac, which was asked"),
-        ("10.0.0.1", "apac", "it is a private address, so it stays in apac, which was asked"),
-        ("2a0f:ffff::1", "na", "the database does not know where the address is, and na is what is left"),
+        ("81.2.69.142", "eu", "the routing table maps GB to eu"),
+        ("::ffff:81.2.69.142", "eu", "the routing table maps GB to eu"),
+        ("128.101.101.101", "na", "the routing table maps US to na"),
+        ("2001:200::1", "apac", "the routing table maps JP to apac"),
+        (
+            "200.160.2.3",
+            "na",
+            "the country is not in the routing table; na is the nearest to the center of BR, 6094 km",
+        ),
+        (
+            "127.0.0.1",
+            "apac",
+            "the client address is a loopback address, so the session stays in apac, which received the request",
+        ),
+        (
+            "10.0.0.1",
+            "apac",
+            "the client address is a private address, so the session stays in apac, which received the request",
+        ),
+        ("2a0f:ffff::1", "na", "the address is not in the geo-IP database, so the fallback is na"),
     ] {
         assert_eq!(explain(&three(), address), (home.to_owned(), reason.to_owned()), "{address}");
     }
@@ -65,11 +77,11 @@ fn a_region_that_goes_is_stood_in_for_from_then_on() {
     let guide = HomeChooser::new(Geo::built_in().expect("in order"), world.clone(), options());
     assert_eq!(explain(&guide, "81.2.69.142").0, "eu");
     *world.0.lock() = regions(&["na", "apac"]);
-    let reason = "the table sends GB to eu; but eu takes no new sessions, and na stands in for it";
+    let reason = "the routing table maps GB to eu; but eu is not accepting new sessions, so na is used instead";
     assert_eq!(explain(&guide, "81.2.69.142"), ("na".to_owned(), reason.to_owned()));
     *world.0.lock() = regions(&[]);
     let (home, reason) = explain(&guide, "81.2.69.142");
-    assert!(home == "none" && reason.contains("no region takes new sessions"), "{reason}");
+    assert!(home == "none" && reason.contains("no region is accepting new sessions"), "{reason}");
     *world.0.lock() = regions(&["eu"]);
     assert_eq!(explain(&guide, "81.2.69.142").0, "eu");
 }
@@ -81,7 +93,10 @@ fn a_region_alone_has_all_sessions() {
     for address in ["81.2.69.142", "127.0.0.1", "200.160.2.3"] {
         assert_eq!(explain(&guide, address).0, "home");
     }
-    assert_eq!(explain(&guide, "200.160.2.3").1, "no open region says where it is, and home is what is left");
+    assert_eq!(
+        explain(&guide, "200.160.2.3").1,
+        "no available region has a configured location, so the fallback is home"
+    );
     let said = guide.home(None, None).expect("a home");
     assert_eq!((said.region, said.why), (RegionId(4), Why::Placeless(Placeless::Unsaid)));
 }
@@ -92,7 +107,7 @@ fn a_table_for_regions_that_there_are_not_is_said_to_be_one() {
     let (home, reason) = explain(&guide(SingleRegion::new(region)), "81.2.69.142");
     assert_eq!(home, "na");
     assert!(
-        reason.starts_with("the table sends GB to eu, which this world does not have; na is the nearest"),
+        reason.starts_with("the routing table maps GB to eu, which is not a region of this cluster; na is the nearest"),
         "{reason}"
     );
 }
