@@ -25,40 +25,40 @@ async fn home(headers: HeaderMap) -> Response {
 }
 
 const HOME: &str = "\
-Sojourn keeps web sessions. This is the HTTP endpoint of one of its nodes.
+Sojourn is a replicated session store. This is the HTTP endpoint of one of its nodes.
 
-  GET   /livez                    does the process answer?
-  GET   /readyz                   can it serve sessions? If not, what is missing
-  GET   /metrics                  figures for Prometheus
-  GET   /dashboard                a page for browsers
+  GET   /livez                    liveness probe
+  GET   /readyz                   readiness probe; reports what is missing if the node cannot serve sessions
+  GET   /metrics                  Prometheus metrics
+  GET   /dashboard                web dashboard
 
-Administration, from this machine or with a login; JSON in and out, as `sojourn cluster|session|namespace` speak it:
+Admin API (JSON; from this machine or with credentials), as used by `sojourn cluster|session|namespace`:
 
   GET   /v1/status                the region, its members, its Raft groups
-  GET   /v1/stats                 sessions, operations and latencies; /v1/stats/history?span=day for how they went
-  GET   /v1/slow                  what took long at this node, and for what it has waited
-  GET   /v1/live                  what the dashboard shows, as it changes (WebSocket)
-  POST  /v1/members               reserve a number for a new node
-  POST  /v1/members/drain         move leads and replicas away from a node, or stop that
-  POST  /v1/members/remove        forget a node
-  POST  /v1/groups/transfer       give the lead of a group to another node
-  POST  /v1/sessions/get          one session; ids are credentials, so they are in the body
-  POST  /v1/sessions/trace        what became of a session
-  POST  /v1/sessions/list         sessions by user, label, deadline or pattern
-  POST  /v1/sessions/count        how many
-  POST  /v1/sessions/ttl          set when a session ends
-  POST  /v1/sessions/destroy      end a session for good
-  POST  /v1/sessions/export       sessions with their contents, page by page
-  POST  /v1/sessions/import       create such sessions where their ids are not in use
+  GET   /v1/stats                 sessions, operations and latencies; /v1/stats/history?span=day for their history
+  GET   /v1/slow                  slow requests on this node, and what they waited for
+  GET   /v1/live                  live dashboard updates (WebSocket)
+  POST  /v1/members               reserve an id for a new node
+  POST  /v1/members/drain         move leadership and replicas off a node, or cancel the drain
+  POST  /v1/members/remove        remove a node
+  POST  /v1/groups/transfer       transfer leadership of a group to another node
+  POST  /v1/sessions/get          get a session; ids are credentials, so they go in the body
+  POST  /v1/sessions/trace        explain what happened to a session
+  POST  /v1/sessions/list         list sessions by user, label, deadline or pattern
+  POST  /v1/sessions/count        count sessions
+  POST  /v1/sessions/ttl          set when a session expires
+  POST  /v1/sessions/destroy      delete a session permanently
+  POST  /v1/sessions/export       export sessions with their contents, paginated
+  POST  /v1/sessions/import       import sessions whose ids are not in use
   GET   /v1/namespaces            all namespaces and their settings
-  POST  /v1/namespaces            create one
-  GET   /v1/namespaces/{name}     one of them
+  POST  /v1/namespaces            create a namespace
+  GET   /v1/namespaces/{name}     get a namespace
   PATCH /v1/namespaces/{name}     change settings
-  DELETE /v1/namespaces/{name}    forget one
-  GET   /v1/users                 users and their rights
-  GET   /v1/me                    who asks, and in which role
+  DELETE /v1/namespaces/{name}    drop a namespace
+  GET   /v1/users                 users and their permissions
+  GET   /v1/me                    the caller's identity and role
 
-Users, regions, migrations, keys, backups and the audit log have paths of their own below /v1/, as the manual says.
+Users, regions, migrations, keys, backups and the audit log have their own paths under /v1/; see the manual.
 ";
 
 async fn ready(node: Node) -> (StatusCode, String) {

@@ -154,6 +154,6 @@ fn the_end_of_a_session_is_explained(world: &World) {
     until_found("the audit log tells of a revocation", || trace("revoked"), is_revocation);
     until("a session expires", || says(&trace("idle"), "idle timeout 1s"));
     let shown = world.done(&["session", "trace", "sess:lives"]);
-    assert!(shown.out.starts_with("It lives") && !shown.out.contains("sess:lives"), "{shown:?}");
+    assert!(shown.out.starts_with("Active") && !shown.out.contains("sess:lives"), "{shown:?}");
     assert!(says(&trace("never"), "Unknown"));
 }

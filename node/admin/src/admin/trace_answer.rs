@@ -74,9 +74,11 @@ impl<'a> Story<'a> {
         match known.life {
             Life::Dead { at, expired: true, .. } => format!("Expired at {}.", moment(at, now)),
             Life::Dead { at, expired: false, .. } => {
-                format!("Ended at {} by a logout or a revocation: nobody remembers which.", moment(at, now))
+                format!("Deleted at {} by a logout or a revocation (the cause is no longer recorded).", moment(at, now))
             }
-            Life::Live if known.is_revoked => format!("Ended: all sessions of {owner} were revoked since the login."),
+            Life::Live if known.is_revoked => {
+                format!("Revoked: all sessions of {owner} were revoked after this login.")
+            }
             Life::Live if end <= now => {
                 let is_idle = view.idle_deadline <= view.absolute_deadline && view.idle_timeout_ms > 0;
                 let used = view.idle_deadline.saturating_sub(view.idle_timeout_ms);
@@ -85,7 +87,7 @@ impl<'a> Story<'a> {
             Life::Live => {
                 let unless = if view.idle_deadline == NEVER { "" } else { " unless it is used" };
                 let used = about(now.saturating_sub(known.used));
-                format!("It lives: last used {used} ago, it ends in {}{unless}.", about(end - now))
+                format!("Active: last used {used} ago, expires in {}{unless}.", about(end - now))
             }
         }
     }
@@ -98,11 +100,11 @@ fn ended(ending: &Ending, user: Option<&str>, now: Stamp) -> String {
         End::Idle => expired(at, Some((used, idle_timeout_ms)), now),
         End::Lifetime => expired(at, None, now),
         End::Destroyed => {
-            format!("Ended at {when} by a logout{}.", user.map(|user| format!(" of user {user}")).unwrap_or_default())
+            format!("Deleted at {when} by a logout{}.", user.map(|user| format!(" of user {user}")).unwrap_or_default())
         }
-        End::Revoked => format!("Ended at {when}: all sessions of user {} were revoked.", user.unwrap_or("?")),
-        End::Renamed => format!("Ended at {when}: the session goes on under another id, as after a login."),
-        End::Cleared => format!("Ended at {when}: all sessions of the namespace were destroyed."),
+        End::Revoked => format!("Revoked at {when}: all sessions of user {} were revoked.", user.unwrap_or("?")),
+        End::Renamed => format!("Renamed at {when}: the session continues under a new id, as is usual after a login."),
+        End::Cleared => format!("Deleted at {when}: all sessions of the namespace were deleted."),
     }
 }
 
@@ -111,18 +113,20 @@ fn expired(at: Stamp, idle: Option<(Stamp, u64)>, now: Stamp) -> String {
     let why = match idle {
         Some((used, timeout_ms)) => {
             let used = moment(used, now);
-            format!("neither written nor touched since {used}, idle timeout {}", about(timeout_ms))
+            format!("not written or touched since {used}, idle timeout {}", about(timeout_ms))
         }
-        None => "its lifetime was over, however much it was used".to_owned(),
+        None => "it reached its absolute lifetime, which activity does not extend".to_owned(),
     };
     format!("Expired at {}: {why}.", moment(at, now))
 }
 
 fn unknown(origin: Provenance) -> &'static str {
     match origin {
-        Provenance::Minted(_) => "Unknown: there was a session with this id, but no node remembers its end.",
-        Provenance::Foreign => "Unknown: no session has this id, and no node remembers one that had.",
-        Provenance::Forged => "Unknown: this id looks like one of Sojourn's, but was not made here for this namespace.",
+        Provenance::Minted(_) => "Unknown: a session with this id existed, but no node has a record of how it ended.",
+        Provenance::Foreign => "Unknown: no session has this id, and no node has a record of an earlier one.",
+        Provenance::Forged => {
+            "Unknown: this id has Sojourn's format, but this cluster did not generate it for this namespace."
+        }
     }
 }
 
@@ -142,22 +146,28 @@ pub fn notes(story: &Story<'_>, regions: &[(String, &RegionTrace)], name: impl F
         let is_home = story.known.is_some_and(|known| name(known.view.home) == *region);
         match (story.known, newest(trace)) {
             (Some(latest), Some(here)) if place(here) < place(latest) => {
-                notes.push(format!("Region {region} does not have its latest change yet."));
+                notes.push(format!("The latest change has not replicated to region {region} yet."));
             }
             (Some(latest), None) if is_home && latest.life == Life::Live => {
-                notes.push(format!("It is on its way to its home region {region}."));
+                notes.push(format!("The session is being transferred to its home region {region}."));
             }
             _ => {}
         }
         if let Some(to) = trace.moves_to {
-            notes.push(format!("In region {region} it moves with its slot from shard {} to {}.", trace.shard.0, to.0));
+            notes.push(format!(
+                "In region {region}, the session's slot is migrating from shard {} to {}.",
+                trace.shard.0, to.0
+            ));
         }
     }
     if replicas().any(|replica| replica.is_leaving) {
-        notes.push("It is on its way to another id, in another shard.".to_owned());
+        notes.push("The session is being renamed to an id in another shard.".to_owned());
     }
     if replicas().any(|replica| replica.is_noted) {
-        notes.push("One of the two stores between which its namespace moves may lack its last change.".to_owned());
+        notes.push(
+            "The namespace is being migrated, and one of the two stores may be missing the session's latest change."
+                .to_owned(),
+        );
     }
     notes
 }
@@ -223,17 +233,17 @@ mod tests {
     fn a_sentence_says_what_became_of_a_session() {
         let dead = |expired| Some(known(Life::Dead { at: T, collect_at: T + MINUTE, expired }, 5));
         let of = |how| answer(dead(false), Some(ending(how)), T + 5 * MINUTE);
-        assert_eq!(of(End::Destroyed), "Ended at 2026-05-14 14:00:00 UTC (5m ago) by a logout of user 7.");
+        assert_eq!(of(End::Destroyed), "Deleted at 2026-05-14 14:00:00 UTC (5m ago) by a logout of user 7.");
         assert!(of(End::Revoked).ends_with("ago): all sessions of user 7 were revoked."));
-        let idle = "Expired at 2026-05-14 14:00:00 UTC (5m ago): neither written nor touched since \
+        let idle = "Expired at 2026-05-14 14:00:00 UTC (5m ago): not written or touched since \
                     2026-05-14 13:30:00 UTC (35m ago), idle timeout 30m.";
         assert_eq!(of(End::Idle), idle);
         assert_eq!(answer(Some(known(Life::Live, 5)), None, T + 5 * MINUTE), idle, "nobody has noticed it yet");
         assert!(of(End::Lifetime).contains("lifetime"));
-        assert!(answer(dead(false), None, T).contains("nobody remembers"));
+        assert!(answer(dead(false), None, T).contains("no longer recorded"));
         assert!(answer(None, Some(ending(End::Cleared)), T).contains("namespace"));
         assert!(answer(None, None, T).starts_with("Unknown"));
-        let lives = "It lives: last used 20m ago, it ends in 10m unless it is used.";
+        let lives = "Active: last used 20m ago, expires in 10m unless it is used.";
         assert_eq!(answer(Some(known(Life::Live, 5)), Some(ending(End::Renamed)), T - 10 * MINUTE), lives);
         let revoked = KnownSession { is_revoked: true, ..known(Life::Live, 5) };
         assert!(answer(Some(revoked), None, T - MINUTE).contains("revoked"));
@@ -246,11 +256,14 @@ mod tests {
         let regions = [("na".to_owned(), &behind), ("eu".to_owned(), &ahead)];
         let story = Story::of(&regions);
         let minted = Provenance::Minted(Minted { region: RegionId(1), absolute_deadline: NEVER });
-        assert!(story.answer(minted, T).starts_with("Ended at"));
+        assert!(story.answer(minted, T).starts_with("Deleted at"));
         let name = |region: RegionId| if region == RegionId(1) { "eu" } else { "na" }.to_owned();
-        assert_eq!(notes(&story, &regions, name), ["Region na does not have its latest change yet."]);
+        assert_eq!(notes(&story, &regions, name), ["The latest change has not replicated to region na yet."]);
         let (lives, nothing) = (region(Some(known(Life::Live, 5)), None), region(None, None));
         let regions = [("na".to_owned(), &lives), ("eu".to_owned(), &nothing)];
-        assert_eq!(notes(&Story::of(&regions), &regions, name), ["It is on its way to its home region eu."]);
+        assert_eq!(
+            notes(&Story::of(&regions), &regions, name),
+            ["The session is being transferred to its home region eu."]
+        );
     }
 }

@@ -49,16 +49,19 @@ pub struct Keeper {
 }
 
 const CROSSES: [&str; 4] = [
-    "Ids of sessions: a region asks the others for an id that it does not have, and tells them of sessions that have ended.",
-    "Revocations of users, under a keyed hash in place of the name.",
-    "Sessions that are moved with `--leave-area`, or by the application. Their bytes may remain in the files of the old area until \
-     these are overwritten.",
-    "While a link between two regions is cut, what they send each other may pass through the memory of a third, in any area.",
+    "Session ids: a region queries the others for ids that it does not have, and notifies them of sessions that have \
+     ended.",
+    "User revocations, with a keyed hash in place of the user name.",
+    "Sessions moved with `--leave-area` or by the application. Their data may remain in the old area's files until \
+     those are overwritten.",
+    "While the link between two regions is down, their traffic may be relayed through the memory of a third region, \
+     in any area.",
 ];
 
-const FORWARDED: &str = "Requests from other areas and their answers: contents pass through the memory of the nodes that were asked, and \
-                         are not kept there. `--abroad refuse` ends that.";
-const REFUSED: &str = "Requests from other areas are refused. What a client has sent with one was in the memory of the node that it asked.";
+const FORWARDED: &str = "Requests from other areas and their responses: session data passes through the memory of the nodes that \
+     received the request, but is not stored there. Set `--abroad refuse` to prevent this.";
+const REFUSED: &str = "Requests from other areas are rejected. Data that a client sends with such a request still passes through the \
+     memory of the node that receives it.";
 
 impl Whereabouts {
     /// The answer of a node of region `here`. Without a `view`, the region is the only one of its world.
@@ -103,7 +106,7 @@ impl Keeper {
             stage: Some(Stage::Done),
             may_hold: vec![name.to_owned()],
             successors: Vec::new(),
-            keeps: "all sessions, as it knows of no other region".to_owned(),
+            keeps: "all sessions (no other region is known)".to_owned(),
         }
     }
 
@@ -118,16 +121,20 @@ impl Keeper {
                 && state.may_succeed(region.id, other.id)
                 && residency.allows(other.id, namespace.id, region.id)
         };
-        let own = format!("the sessions at home in {}, as that is its area", may_hold.join(", "));
+        let own = format!("sessions whose home region is in its area ({})", may_hold.join(", "));
         let keeps = match (stage, residency.stays(namespace.id)) {
-            (None, _) => "whatever its disks had when it was forgotten: nobody erases them".to_owned(),
-            (Some(Stage::Sorting), true) => format!("{own}; it may still have others, and lack some of these"),
-            (Some(Stage::Erasing), true) => format!("{own}; its files may still have others"),
+            (None, _) => {
+                "whatever was on its disks when it was removed from the cluster: Sojourn does not erase them".to_owned()
+            }
+            (Some(Stage::Sorting), true) => format!(
+                "{own}; redistribution is in progress, so it may still hold others and be missing some of these"
+            ),
+            (Some(Stage::Erasing), true) => format!("{own}; others may remain in its files until erasure completes"),
             (Some(Stage::Done), true) => own,
             (Some(Stage::Sorting), false) if residency.pseudonymous.contains(&namespace.id) => {
-                "all sessions, as they need not stay; it may still lack some of other areas".to_owned()
+                "all sessions (data residency is off); some from other areas may not have been copied yet".to_owned()
             }
-            (Some(_), false) => "all sessions, as they need not stay".to_owned(),
+            (Some(_), false) => "all sessions (data residency is off)".to_owned(),
         };
         Self {
             region: region.name.clone(),

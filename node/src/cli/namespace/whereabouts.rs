@@ -90,8 +90,8 @@ mod tests {
         let text = said(&view, "shop");
         let parts = [
             "have been erased elsewhere.",
-            "na americas done none the sessions at home in na,",
-            "eu europe done uk the sessions at home in eu, uk,",
+            "na americas done none sessions whose home region is in its area (na)",
+            "eu europe done uk sessions whose home region is in its area (eu, uk)",
             "Sessions in eu: 6 with their home in europe.",
         ];
         assert!(parts.iter().all(|part| text.contains(part)), "{text}");
