@@ -10,13 +10,14 @@ use crate::{
 use sojourn_core::access::{ALL_NAMESPACES, Right, Role, User};
 use std::{collections::BTreeSet, iter};
 
-pub const COMMANDS: &[Spec] = &[SERVER.parent("acl", "6.0.0", "Looks at users.").subcommands(ACL)];
+pub const COMMANDS: &[Spec] =
+    &[SERVER.parent("acl", "6.0.0", "A container for access control commands.").subcommands(ACL)];
 
 const ACL: &[Spec] = &[
     SERVER.command("acl|whoami", 2, whoami).flags(NOSCRIPT | LOADING | STALE).docs(
         "6.0.0",
         "",
-        "Returns the name of the connection's user, or else of its namespace.",
+        "Returns the connection's user name, or its namespace name if it has no user.",
     ),
     SERVER.command("acl|users", 2, users).flags(OPERATORS).docs("6.0.0", "", "Returns the names of all users."),
     SERVER.command("acl|list", 2, list).flags(OPERATORS).docs("6.0.0", "", "Describes all users."),
@@ -24,7 +25,7 @@ const ACL: &[Spec] = &[
     SERVER.command("acl|cat", -2, cat).flags(NOSCRIPT | LOADING | STALE).docs(
         "6.0.0",
         "[category]",
-        "Returns the categories of commands, or the commands of one.",
+        "Lists the command categories, or the commands in one category.",
     ),
     SERVER.command("acl|setuser", -3, elsewhere).flags(OPERATORS).docs("6.0.0", "username [rule ...]", "Is refused."),
     SERVER.command("acl|deluser", -3, elsewhere).flags(OPERATORS).docs(

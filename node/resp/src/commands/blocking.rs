@@ -15,42 +15,42 @@ pub const COMMANDS: &[Spec] = &[
     LISTS.command("blpop", -3, refuse).flags(FLAGS).keys(KEYS_BEFORE_TIME).docs(
         "2.0.0",
         "key [key ...] timeout",
-        "Is refused: no command waits. Use LPOP.",
+        "Is refused: blocking commands are not supported. Use LPOP.",
     ),
     LISTS.command("brpop", -3, refuse).flags(FLAGS).keys(KEYS_BEFORE_TIME).docs(
         "2.0.0",
         "key [key ...] timeout",
-        "Is refused: no command waits. Use RPOP.",
+        "Is refused: blocking commands are not supported. Use RPOP.",
     ),
     LISTS.command("blmove", 6, refuse).flags(FLAGS).keys(TWO_KEYS).docs(
         "6.2.0",
         "source destination LEFT|RIGHT LEFT|RIGHT timeout",
-        "Is refused: no command waits. Use LMOVE.",
+        "Is refused: blocking commands are not supported. Use LMOVE.",
     ),
     LISTS.command("brpoplpush", 4, refuse).flags(FLAGS).keys(TWO_KEYS).docs(
         "2.2.0",
         "source destination timeout",
-        "Is refused: no command waits. Use RPOPLPUSH.",
+        "Is refused: blocking commands are not supported. Use RPOPLPUSH.",
     ),
     LISTS.command("blmpop", -5, refuse).flags(FLAGS | MOVABLEKEYS).keys(NO_KEYS).docs(
         "7.0.0",
         "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]",
-        "Is refused: no command waits. Use LMPOP.",
+        "Is refused: blocking commands are not supported. Use LMPOP.",
     ),
     SORTED_SETS.command("bzpopmin", -3, refuse).flags(FLAGS).keys(KEYS_BEFORE_TIME).docs(
         "5.0.0",
         "key [key ...] timeout",
-        "Is refused: no command waits. Use ZPOPMIN.",
+        "Is refused: blocking commands are not supported. Use ZPOPMIN.",
     ),
     SORTED_SETS.command("bzpopmax", -3, refuse).flags(FLAGS).keys(KEYS_BEFORE_TIME).docs(
         "5.0.0",
         "key [key ...] timeout",
-        "Is refused: no command waits. Use ZPOPMAX.",
+        "Is refused: blocking commands are not supported. Use ZPOPMAX.",
     ),
     SORTED_SETS.command("bzmpop", -5, refuse).flags(FLAGS | MOVABLEKEYS).keys(NO_KEYS).docs(
         "7.0.0",
         "timeout numkeys key [key ...] MIN|MAX [COUNT count]",
-        "Is refused: no command waits. Use ZMPOP.",
+        "Is refused: blocking commands are not supported. Use ZMPOP.",
     ),
 ];
 

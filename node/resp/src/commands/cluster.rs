@@ -32,26 +32,34 @@ const NO_CLUSTER: Error = Error::new("ERR This instance has cluster support disa
 const STACK_EXCHANGE: &str = "SE.Redis";
 
 pub const COMMANDS: &[Spec] = &[
-    CLUSTER.parent("cluster", "3.0.0", "Tells which node leads which slots.").subcommands(SUBCOMMANDS),
+    CLUSTER.parent("cluster", "3.0.0", "A container for Redis Cluster commands.").subcommands(SUBCOMMANDS),
     CLUSTER.command("readonly", 1, |call| set_readonly(call, true)).flags(FLAGS | FAST).docs(
         "3.0.0",
         "",
-        "Lets this connection read sessions that other nodes lead without -MOVED.",
+        "Lets this connection read from slots that other nodes lead, without -MOVED redirects.",
     ),
     CLUSTER.command("readwrite", 1, |call| set_readonly(call, false)).flags(FLAGS | FAST).docs(
         "3.0.0",
         "",
-        "Ends READONLY.",
+        "Disables READONLY mode.",
     ),
-    CLUSTER.command("asking", 1, |call| call.ok()).flags(FAST).docs("3.0.0", "", "Is accepted: no node answers -ASK."),
+    CLUSTER.command("asking", 1, |call| call.ok()).flags(FAST).docs(
+        "3.0.0",
+        "",
+        "Has no effect: nodes never reply with -ASK.",
+    ),
 ];
 
 const SUBCOMMANDS: &[Spec] = &[
-    CLUSTER.command("cluster|slots", 2, slots).flags(FLAGS).docs("3.0.0", "", "Returns the nodes of ranges of slots."),
+    CLUSTER.command("cluster|slots", 2, slots).flags(FLAGS).docs(
+        "3.0.0",
+        "",
+        "Returns the mapping of slot ranges to nodes.",
+    ),
     CLUSTER.command("cluster|shards", 2, shards).flags(FLAGS).docs(
         "7.0.0",
         "",
-        "Returns the slots of shards and their nodes.",
+        "Returns the slots and nodes of each shard.",
     ),
     CLUSTER.command("cluster|nodes", 2, nodes).flags(FLAGS).docs(
         "3.0.0",

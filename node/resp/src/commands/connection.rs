@@ -15,25 +15,33 @@ pub const COMMANDS: &[Spec] = &[
     login::AUTH,
     databases::SELECT,
     CONNECTION.command("ping", -1, ping).flags(FAST | LOADING | STALE).docs("1.0.0", "[message]", "Answers."),
-    CONNECTION.command("echo", 2, echo).flags(FAST | LOADING | STALE).docs("1.0.0", "message", "Answers the message."),
+    CONNECTION.command("echo", 2, echo).flags(FAST | LOADING | STALE).docs(
+        "1.0.0",
+        "message",
+        "Returns the given message.",
+    ),
     CONNECTION.command("quit", -1, quit).flags(ALWAYS | NO_AUTH).docs("1.0.0", "", "Closes the connection."),
     CONNECTION.command("reset", 1, reset).flags(ALWAYS | NO_AUTH | BARRIER).docs(
         "6.2.0",
         "",
-        "Makes the connection as it was when it was new.",
+        "Resets the connection to its initial state.",
     ),
-    CONNECTION.parent("client", "2.4.0", "Looks at connections, or describes this one.").subcommands(CLIENT),
+    CONNECTION.parent("client", "2.4.0", "A container for client connection commands.").subcommands(CLIENT),
 ];
 
 const CLIENT: &[Spec] = &[
-    CONNECTION.command("client|setname", 3, set_name).flags(ALWAYS).docs("2.6.9", "name", "Names the connection."),
+    CONNECTION.command("client|setname", 3, set_name).flags(ALWAYS).docs(
+        "2.6.9",
+        "name",
+        "Sets the connection's name.",
+    ),
     CONNECTION.command("client|getname", 2, get_name).flags(ALWAYS).docs("2.6.9", "", "Returns the connection's name."),
     CONNECTION.command("client|setinfo", 4, set_info).flags(ALWAYS).docs(
         "7.2.0",
         "LIB-NAME libname|LIB-VER libver",
-        "Names the client's library.",
+        "Sets the client library's name or version.",
     ),
-    CONNECTION.command("client|id", 2, id).flags(ALWAYS).docs("5.0.0", "", "Returns the connection's number."),
+    CONNECTION.command("client|id", 2, id).flags(ALWAYS).docs("5.0.0", "", "Returns the connection's id."),
     CONNECTION.command("client|info", 2, info).flags(ALWAYS).docs("6.2.0", "", "Describes the connection."),
     clients::LIST,
     clients::KILL,
@@ -45,12 +53,12 @@ const CLIENT: &[Spec] = &[
     CONNECTION.command("client|no-evict", 3, no_evict).flags(OPERATORS).docs(
         "7.0.0",
         "ON|OFF",
-        "Is accepted: no connection is closed for want of memory.",
+        "Has no effect: connections are never evicted to free memory.",
     ),
     CONNECTION.command("client|no-touch", 3, no_evict).flags(ALWAYS).docs(
         "7.2.0",
         "ON|OFF",
-        "Is accepted: reads move no deadline.",
+        "Has no effect: reads do not extend a key's TTL.",
     ),
     tracking::TRACKING,
     tracking::CACHING,
@@ -159,10 +167,10 @@ const CLIENT_HELP: Help = &[
     ("INFO", "Return information about the current client connection."),
     ("KILL <ip:port>|<option> ...", "Kill connections to this node."),
     ("LIST [options ...]", "Return information about client connections."),
-    ("NO-EVICT (ON|OFF)", "Is accepted."),
+    ("NO-EVICT (ON|OFF)", "Accepted, but has no effect."),
     ("REPLY (ON|OFF|SKIP)", "Control the replies sent to the current connection."),
     ("SETINFO <option> <value>", "Set client meta attr."),
     ("SETNAME <name>", "Assign the name <name> to the current connection."),
-    ("TRACKING (ON|OFF) [options ...]", "Hear of changes to what the current connection has read."),
-    ("TRACKINGINFO", "Return how the current connection tracks."),
+    ("TRACKING (ON|OFF) [options ...]", "Control invalidation messages for keys that the current connection has read."),
+    ("TRACKINGINFO", "Return the tracking status of the current connection."),
 ];

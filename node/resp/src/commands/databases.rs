@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub const SELECT: Spec = CONNECTION.command("select", 2, select).flags(LOADING | STALE | FAST | BARRIER).docs(
     "1.0.0",
     "index",
-    "Goes to the namespace that has this number.",
+    "Switches to the namespace with this database number.",
 );
 
 const UNUSED: Error = Error::new("ERR this database has not been created yet: SELECT it once before MULTI");

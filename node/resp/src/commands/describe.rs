@@ -21,7 +21,7 @@ const SUBCOMMANDS: &[Spec] = &[
     SERVER.command("command|docs", -2, docs).flags(LOADING | STALE).docs(
         "7.0.0",
         "[command-name [command-name ...]]",
-        "Returns what people read about commands.",
+        "Returns the documentation of commands.",
     ),
     SERVER.command("command|info", -2, info).flags(LOADING | STALE).docs(
         "2.8.13",

@@ -16,47 +16,47 @@ pub const COMMANDS: &[Spec] = &[
     GENERIC.command("expire", -3, |call| expire_by(call, Unit::SECONDS)).flags(WRITE | FAST).docs(
         "1.0.0",
         "key seconds [NX|XX|GT|LT]",
-        "Lets a key end after some seconds.",
+        "Sets a key's TTL in seconds.",
     ),
     GENERIC.command("pexpire", -3, |call| expire_by(call, Unit::MILLISECONDS)).flags(WRITE | FAST).docs(
         "2.6.0",
         "key milliseconds [NX|XX|GT|LT]",
-        "Lets a key end after some milliseconds.",
+        "Sets a key's TTL in milliseconds.",
     ),
     GENERIC.command("expireat", -3, |call| expire_by(call, Unit::AT_SECONDS)).flags(WRITE | FAST).docs(
         "1.2.0",
         "key unix-time-seconds [NX|XX|GT|LT]",
-        "Lets a key end at a time in seconds.",
+        "Sets a key's expiration time as a Unix timestamp in seconds.",
     ),
     GENERIC.command("pexpireat", -3, |call| expire_by(call, Unit::AT_MILLISECONDS)).flags(WRITE | FAST).docs(
         "2.6.0",
         "key unix-time-milliseconds [NX|XX|GT|LT]",
-        "Lets a key end at a time in milliseconds.",
+        "Sets a key's expiration time as a Unix timestamp in milliseconds.",
     ),
     GENERIC.command("ttl", 2, |call| tell(call, Unit::SECONDS)).flags(READONLY | FAST).docs(
         "1.0.0",
         "key",
-        "Returns the seconds until a key ends.",
+        "Returns a key's TTL in seconds.",
     ),
     GENERIC.command("pttl", 2, |call| tell(call, Unit::MILLISECONDS)).flags(READONLY | FAST).docs(
         "2.6.0",
         "key",
-        "Returns the milliseconds until a key ends.",
+        "Returns a key's TTL in milliseconds.",
     ),
     GENERIC.command("expiretime", 2, |call| tell(call, Unit::AT_SECONDS)).flags(READONLY | FAST).docs(
         "7.0.0",
         "key",
-        "Returns the time in seconds at which a key ends.",
+        "Returns a key's expiration time as a Unix timestamp in seconds.",
     ),
     GENERIC.command("pexpiretime", 2, |call| tell(call, Unit::AT_MILLISECONDS)).flags(READONLY | FAST).docs(
         "7.0.0",
         "key",
-        "Returns the time in milliseconds at which a key ends.",
+        "Returns a key's expiration time as a Unix timestamp in milliseconds.",
     ),
     GENERIC.command("persist", 2, persist).flags(WRITE | FAST).docs(
         "2.2.0",
         "key",
-        "Lets a key live as long as its namespace allows.",
+        "Extends a key's TTL to the maximum that its namespace allows.",
     ),
 ];
 

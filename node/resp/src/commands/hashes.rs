@@ -20,11 +20,11 @@ pub const COMMANDS: &[Spec] = &[
     HASHES
         .command("hset", -4, |call| call.write(Op::HashSet { fields: given(call)?, only_new: false }, tell_count))
         .flags(WRITES | MANY)
-        .docs("2.0.0", "key field value [field value ...]", "Sets fields of a hash; others stay."),
+        .docs("2.0.0", "key field value [field value ...]", "Sets fields of a hash, leaving other fields unchanged."),
     HASHES
         .command("hmset", -4, |call| call.write(Op::HashSet { fields: given(call)?, only_new: false }, tell_ok))
         .flags(WRITES | MANY)
-        .docs("2.0.0", "key field value [field value ...]", "Sets fields of a hash; others stay."),
+        .docs("2.0.0", "key field value [field value ...]", "Sets fields of a hash, leaving other fields unchanged."),
     HASHES
         .command("hsetnx", 4, |call| call.write(Op::HashSet { fields: given(call)?, only_new: true }, tell_count))
         .flags(WRITES)
@@ -47,11 +47,11 @@ pub const COMMANDS: &[Spec] = &[
     HASHES
         .command("hdel", -3, |call| call.write(Op::HashRemove { names: call.words_from(2) }, tell_count))
         .flags(WRITE | FAST | MANY)
-        .docs("2.0.0", "key field [field ...]", "Removes fields of a hash; one without fields is destroyed."),
+        .docs("2.0.0", "key field [field ...]", "Removes fields of a hash. Deletes the hash if no fields remain."),
     HASHES
         .command("hexists", 3, |call| one_field(call, Kind::Hash, |reply, value| reply.flag(value.is_some())))
         .flags(READONLY | FAST)
-        .docs("2.0.0", "key field", "Tells whether a hash has a field."),
+        .docs("2.0.0", "key field", "Returns whether a field exists in a hash."),
     HASHES.command("hlen", 2, |call| count_fields(call, Kind::Hash)).flags(READONLY | FAST).docs(
         "2.0.0",
         "key",
@@ -67,12 +67,12 @@ pub const COMMANDS: &[Spec] = &[
     HASHES.command("hincrby", 4, hincrby).flags(WRITES).docs(
         "2.0.0",
         "key field increment",
-        "Adds to the integer of a field.",
+        "Increments the integer value of a field.",
     ),
     HASHES.command("hincrbyfloat", 4, hincrbyfloat).flags(WRITES).docs(
         "2.6.0",
         "key field increment",
-        "Adds to the float of a field.",
+        "Increments the floating-point value of a field.",
     ),
 ];
 

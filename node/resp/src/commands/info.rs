@@ -28,7 +28,7 @@ pub const REDIS_VERSION: &str = "7.4.0";
 pub const COMMANDS: &[Spec] = &[SERVER.command("info", -1, info).flags(LOADING | STALE).docs(
     "1.0.0",
     "[section [section ...]]",
-    "Returns numbers about the node and the region.",
+    "Returns information and statistics about the node and its region.",
 )];
 
 /// Writes the lines of one section.

@@ -13,11 +13,11 @@ use sojourn_core::{Answer, Key, Kind, Op, Outcome, Projection, Query, Refusal, V
 use std::sync::Arc;
 
 pub const COMMANDS: &[Spec] = &[
-    GENERIC.command("del", -2, del).flags(WRITE | MANY).keys(ALL_KEYS).docs("1.0.0", "key [key ...]", "Destroys keys."),
+    GENERIC.command("del", -2, del).flags(WRITE | MANY).keys(ALL_KEYS).docs("1.0.0", "key [key ...]", "Deletes keys."),
     GENERIC.command("unlink", -2, del).flags(WRITE | FAST | MANY).keys(ALL_KEYS).docs(
         "4.0.0",
         "key [key ...]",
-        "Destroys keys.",
+        "Deletes keys.",
     ),
     GENERIC
         .command("exists", -2, |call| count_existing(call, &Projection::Summary))
@@ -27,38 +27,42 @@ pub const COMMANDS: &[Spec] = &[
     GENERIC.command("touch", -2, touch).flags(READONLY | FAST | MANY).keys(ALL_KEYS).docs(
         "3.2.1",
         "key [key ...]",
-        "Counts keys that exist; moves no deadline, as in Redis.",
+        "Counts keys that exist. As in Redis, it does not change their TTL.",
     ),
-    GENERIC.command("type", 2, kind).flags(READONLY | FAST).docs("1.0.0", "key", "Returns the kind of value of a key."),
+    GENERIC.command("type", 2, kind).flags(READONLY | FAST).docs("1.0.0", "key", "Returns the type of a key's value."),
     GENERIC.command("rename", 3, |call| rename_to(call, true, tell_ok)).flags(WRITE).keys(TWO_KEYS).docs(
         "1.0.0",
         "key newkey",
-        "Gives a key another name and keeps when it ends.",
+        "Renames a key, keeping its expiration time.",
     ),
     GENERIC.command("renamenx", 3, |call| rename_to(call, false, tell_count)).flags(WRITE | FAST).keys(TWO_KEYS).docs(
         "1.0.0",
         "key newkey",
-        "Gives a key another name if that is free.",
+        "Renames a key only if the new name does not exist.",
     ),
     GENERIC.command("copy", -3, copy).flags(WRITE | DENYOOM).keys(TWO_KEYS).docs(
         "6.2.0",
         "source destination [DB destination-db] [REPLACE]",
         "Copies a key to another name.",
     ),
-    GENERIC.command("randomkey", 1, randomkey).flags(READONLY).keys(NO_KEYS).docs("1.0.0", "", "Returns any key."),
+    GENERIC.command("randomkey", 1, randomkey).flags(READONLY).keys(NO_KEYS).docs(
+        "1.0.0",
+        "",
+        "Returns an arbitrary key.",
+    ),
     SERVER.command("dbsize", 1, dbsize).flags(READONLY | FAST).docs("1.0.0", "", "Counts the keys of the namespace."),
     SERVER.command("flushdb", -1, flush).flags(WRITE).docs(
         "1.0.0",
         "[ASYNC|SYNC]",
-        "Destroys all keys of the namespace.",
+        "Deletes all keys of the namespace.",
     ),
     SERVER.command("flushall", -1, flush).flags(WRITE).docs(
         "1.0.0",
         "[ASYNC|SYNC]",
-        "Destroys all keys of the namespace; others are not touched.",
+        "Deletes all keys of the namespace. Other namespaces are not affected.",
     ),
-    GENERIC.parent("object", "2.2.3", "Looks at how a value is kept.").subcommands(OBJECT),
-    SERVER.parent("memory", "4.0.0", "Looks at what memory is used for.").subcommands(MEMORY),
+    GENERIC.parent("object", "2.2.3", "A container for object introspection commands.").subcommands(OBJECT),
+    SERVER.parent("memory", "4.0.0", "A container for memory diagnostics commands.").subcommands(MEMORY),
 ];
 
 const OBJECT: &[Spec] = &[
@@ -91,7 +95,11 @@ const MEMORY: &[Spec] = &[
         "key [SAMPLES count]",
         "Estimates the bytes that a key takes.",
     ),
-    SERVER.command("memory|doctor", 2, memory_doctor).docs("4.0.0", "", "Says that there is nothing to say."),
+    SERVER.command("memory|doctor", 2, memory_doctor).docs(
+        "4.0.0",
+        "",
+        "Refers to the node's metrics and dashboard for memory diagnostics.",
+    ),
     SERVER.help("memory|help", "4.0.0", |call| help(call, MEMORY_HELP)).flags(0),
 ];
 
@@ -320,11 +328,11 @@ fn memory_usage(call: &mut Call<'_>) -> Planned {
 }
 
 fn memory_doctor(call: &mut Call<'_>) -> Planned {
-    call.reply.verbatim("Sojourn keeps its own watch over memory: see the node's metrics and its dashboard.");
+    call.reply.verbatim("For Sojourn's memory usage, see the node's metrics and its dashboard.");
     Ok(Plan::Done)
 }
 
 const MEMORY_HELP: Help = &[
-    ("DOCTOR", "Return where to look."),
+    ("DOCTOR", "Return where to find memory diagnostics."),
     ("USAGE <key> [SAMPLES <count>]", "Return an estimate of the bytes that the key takes."),
 ];

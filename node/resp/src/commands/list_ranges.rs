@@ -16,18 +16,18 @@ pub const COMMANDS: &[Spec] = &[
     LISTS.command("lrange", 4, lrange).flags(READONLY).docs(
         "1.0.0",
         "key start stop",
-        "Returns the elements between two places.",
+        "Returns a range of elements by index.",
     ),
     LISTS.command("llen", 2, |call| count_fields(call, Kind::List)).flags(READONLY | FAST).docs(
         "1.0.0",
         "key",
         "Counts the elements of a list.",
     ),
-    LISTS.command("lindex", 3, lindex).flags(READONLY).docs("1.0.0", "key index", "Returns the element at a place."),
+    LISTS.command("lindex", 3, lindex).flags(READONLY).docs("1.0.0", "key index", "Returns the element at an index."),
     LISTS.command("lpos", -3, lpos).flags(READONLY).docs(
         "6.0.6",
         "key element [RANK rank] [COUNT num-matches] [MAXLEN len]",
-        "Returns the places of an element.",
+        "Returns the indexes of matching elements.",
     ),
 ];
 

@@ -19,52 +19,52 @@ pub const COMMANDS: &[Spec] = &[
     LISTS.command("lpush", -3, |call| push(call, ListEnd::Head, false)).flags(PUSHES | MANY).docs(
         "1.0.0",
         "key element [element ...]",
-        "Adds elements in front of a list, one after the other.",
+        "Prepends elements to a list, one at a time.",
     ),
     LISTS.command("rpush", -3, |call| push(call, ListEnd::Tail, false)).flags(PUSHES | MANY).docs(
         "1.0.0",
         "key element [element ...]",
-        "Adds elements at the end of a list.",
+        "Appends elements to a list.",
     ),
     LISTS.command("lpushx", -3, |call| push(call, ListEnd::Head, true)).flags(PUSHES | MANY).docs(
         "2.2.0",
         "key element [element ...]",
-        "Adds elements in front of a list that exists.",
+        "Prepends elements to a list only if it exists.",
     ),
     LISTS.command("rpushx", -3, |call| push(call, ListEnd::Tail, true)).flags(PUSHES | MANY).docs(
         "2.2.0",
         "key element [element ...]",
-        "Adds elements at the end of a list that exists.",
+        "Appends elements to a list only if it exists.",
     ),
     LISTS.command("lpop", -2, |call| pop(call, ListEnd::Head)).flags(WRITE | FAST).docs(
         "1.0.0",
         "key [count]",
-        "Removes and returns the first elements; an empty list is destroyed.",
+        "Removes and returns the first elements. Deletes the list if none remain.",
     ),
     LISTS.command("rpop", -2, |call| pop(call, ListEnd::Tail)).flags(WRITE | FAST).docs(
         "1.0.0",
         "key [count]",
-        "Removes and returns the last elements; an empty list is destroyed.",
+        "Removes and returns the last elements. Deletes the list if none remain.",
     ),
     LISTS.command("lset", 4, lset).flags(WRITE | DENYOOM).docs(
         "1.0.0",
         "key index element",
-        "Replaces the element at a place.",
+        "Replaces the element at an index.",
     ),
     LISTS.command("linsert", 5, linsert).flags(WRITE | DENYOOM).docs(
         "2.2.0",
         "key BEFORE|AFTER pivot element",
-        "Inserts an element beside another one.",
+        "Inserts an element before or after another one.",
     ),
     LISTS.command("lrem", 4, lrem).flags(WRITE).docs(
         "1.0.0",
         "key count element",
-        "Removes an element as often as it is there, or as often as asked.",
+        "Removes all occurrences of an element, or the given number of them.",
     ),
     LISTS.command("ltrim", 4, ltrim).flags(WRITE).docs(
         "1.0.0",
         "key start stop",
-        "Removes all elements but those between two places.",
+        "Trims a list to a range of indexes.",
     ),
     LISTS.command("lmove", 5, lmove).flags(WRITE | DENYOOM).keys(TWO_KEYS).docs(
         "6.2.0",

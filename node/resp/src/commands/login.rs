@@ -27,13 +27,13 @@ const FLAGS: u32 = NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | NO_MULTI | BARR
 pub const HELLO: Spec = CONNECTION.command("hello", -1, hello).flags(FLAGS).docs(
     "6.0.0",
     "[protover [AUTH username password] [SETNAME clientname]]",
-    "Chooses the protocol, and introduces the client.",
+    "Negotiates the protocol version, and optionally authenticates and names the client.",
 );
 
 pub const AUTH: Spec = CONNECTION.command("auth", -2, auth).flags(FLAGS).docs(
     "1.0.0",
     "[username] password",
-    "Logs a user in, or opens a namespace: that of the name, or the one that the password opens.",
+    "Authenticates as a user, or to a namespace identified by its name or its password.",
 );
 
 fn hello(call: &mut Call<'_>) -> Planned {

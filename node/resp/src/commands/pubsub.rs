@@ -18,46 +18,48 @@ pub const COMMANDS: &[Spec] = &[
     CHANNELS.command("subscribe", -2, |call| join(call, Topic::Channel)).flags(FLAGS | BARRIER).docs(
         "2.0.0",
         "channel [channel ...]",
-        "Listens to channels.",
+        "Subscribes to channels.",
     ),
     CHANNELS.command("unsubscribe", -1, |call| leave(call, Topic::Channel)).flags(FLAGS | BARRIER).docs(
         "2.0.0",
         "[channel [channel ...]]",
-        "Stops listening to channels, or to all.",
+        "Unsubscribes from the given channels, or from all.",
     ),
     CHANNELS.command("psubscribe", -2, |call| join(call, Topic::Pattern)).flags(FLAGS | BARRIER).docs(
         "2.0.0",
         "pattern [pattern ...]",
-        "Listens to channels that match patterns.",
+        "Subscribes to channels that match patterns.",
     ),
     CHANNELS.command("punsubscribe", -1, |call| leave(call, Topic::Pattern)).flags(FLAGS | BARRIER).docs(
         "2.0.0",
         "[pattern [pattern ...]]",
-        "Stops listening to patterns, or to all.",
+        "Unsubscribes from the given patterns, or from all.",
     ),
     CHANNELS.command("publish", 3, publish).flags(PUBSUB | LOADING | STALE | FAST | BARRIER).docs(
         "2.0.0",
         "channel message",
-        "Sends a message to the listeners of all nodes; returns how many listen at this one.",
+        "Publishes a message to subscribers on all nodes. Returns the number of subscribers on this node.",
     ),
-    CHANNELS.parent("pubsub", "2.8.0", "Looks at who listens to what at this node.").subcommands(PUBSUB_COMMANDS),
+    CHANNELS
+        .parent("pubsub", "2.8.0", "A container for commands that inspect this node's subscriptions.")
+        .subcommands(PUBSUB_COMMANDS),
 ];
 
 const PUBSUB_COMMANDS: &[Spec] = &[
     CHANNELS.command("pubsub|channels", -2, channels).flags(PUBSUB | LOADING | STALE).docs(
         "2.8.0",
         "[pattern]",
-        "Returns the channels that somebody listens to.",
+        "Returns the channels that have subscribers.",
     ),
     CHANNELS.command("pubsub|numsub", -2, numsub).flags(PUBSUB | LOADING | STALE).docs(
         "2.8.0",
         "[channel [channel ...]]",
-        "Counts the listeners of channels.",
+        "Counts the subscribers of channels.",
     ),
     CHANNELS.command("pubsub|numpat", 2, numpat).flags(PUBSUB | LOADING | STALE).docs(
         "2.8.0",
         "",
-        "Counts the patterns that somebody listens to.",
+        "Counts the patterns that have subscribers.",
     ),
     CHANNELS.help("pubsub|help", "6.2.0", |call| help(call, PUBSUB_HELP)),
 ];

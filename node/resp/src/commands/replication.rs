@@ -19,20 +19,26 @@ use sojourn_core::{NodeId, region::Member};
 const FLAGS: u32 = NOSCRIPT | LOADING | STALE;
 
 pub const COMMANDS: &[Spec] = &[
-    SERVER.command("role", 1, role).flags(FLAGS | FAST).docs("2.8.12", "", "Returns that this node takes writes."),
+    SERVER.command("role", 1, role).flags(FLAGS | FAST).docs(
+        "2.8.12",
+        "",
+        "Returns the replication role: every node accepts writes.",
+    ),
     GENERIC.command("wait", 3, wait).flags(NOSCRIPT | BARRIER).keys(NO_KEYS).docs(
         "3.0.0",
         "numreplicas timeout",
-        "Returns how many other nodes have every acknowledged write on disk: a quorum less this one.",
+        "Returns how many other nodes have every acknowledged write on disk: the quorum size minus one.",
     ),
-    SERVER.parent("sentinel", "2.8.0", "Answers clients that look for the primary.").subcommands(SENTINEL),
+    SERVER
+        .parent("sentinel", "2.8.0", "A container for Sentinel commands that clients use to discover the primary.")
+        .subcommands(SENTINEL),
 ];
 
 const SENTINEL: &[Spec] = &[
     SERVER.command("sentinel|get-master-addr-by-name", 3, master_address).flags(FLAGS).docs(
         "2.8.0",
         "name",
-        "Returns the address of the node to use, whatever the name.",
+        "Returns the address of the node to use, for any master name.",
     ),
     SERVER.command("sentinel|masters", 2, masters).flags(FLAGS).docs("2.8.0", "", "Describes the node to use."),
     SERVER.command("sentinel|master", 3, master).flags(FLAGS).docs("2.8.0", "name", "Describes the node to use."),
@@ -40,12 +46,12 @@ const SENTINEL: &[Spec] = &[
     SERVER.command("sentinel|replicas", 3, none).flags(FLAGS).docs(
         "5.0.0",
         "name",
-        "Returns none: each node takes writes.",
+        "Returns an empty list: every node accepts writes.",
     ),
     SERVER.command("sentinel|slaves", 3, none).flags(FLAGS).docs(
         "2.8.0",
         "name",
-        "Returns none: each node takes writes.",
+        "Returns an empty list: every node accepts writes.",
     ),
 ];
 

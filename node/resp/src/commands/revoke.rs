@@ -17,7 +17,7 @@ pub const COMMANDS: &[Spec] = &[GENERIC
     .command("sojourn.revoke", 2, revoke_user)
     .flags(WRITE | NOSCRIPT | NO_MULTI | BARRIER)
     .keys(NO_KEYS)
-    .docs("7.2.0", "user", "Ends all sessions of a user in all regions, and returns how many there were.")];
+    .docs("7.2.0", "user", "Revokes all sessions of a user in all regions, and returns their number.")];
 
 fn revoke_user(call: &mut Call<'_>) -> Planned {
     let (server, namespace) = (Arc::clone(call.server), Arc::clone(call.namespace()?));

@@ -25,7 +25,7 @@ pub const COMMANDS: &[Spec] = &[
     GENERIC.command("scan", -2, scan).flags(READONLY).keys(NO_KEYS).docs(
         "2.8.0",
         "cursor [MATCH pattern] [COUNT count] [TYPE type]",
-        "Returns some keys and where to go on.",
+        "Returns a batch of keys and the cursor for the next one.",
     ),
     GENERIC.command("keys", 2, keys).flags(READONLY).keys(NO_KEYS).docs(
         "1.0.0",

@@ -22,51 +22,53 @@ pub const COMMANDS: &[Spec] = &[
     SCRIPTING.command("evalsha", -3, evalsha).flags(RUNS).docs(
         "2.6.0",
         "sha1 numkeys [key [key ...]] [arg [arg ...]]",
-        "Runs a Lua script that this node knows.",
+        "Runs a Lua script from this node's script cache.",
     ),
     SCRIPTING.command("eval_ro", -3, eval).flags(READS).docs(
         "7.0.0",
         "script numkeys [key [key ...]] [arg [arg ...]]",
-        "Runs a Lua script that does not write.",
+        "Runs a read-only Lua script.",
     ),
     SCRIPTING.command("evalsha_ro", -3, evalsha).flags(READS).docs(
         "7.0.0",
         "sha1 numkeys [key [key ...]] [arg [arg ...]]",
-        "Runs a Lua script that this node knows and that does not write.",
+        "Runs a read-only Lua script from this node's script cache.",
     ),
     SCRIPTING.command("fcall", -3, fcall).flags(RUNS).docs(
         "7.0.0",
         "function numkeys [key [key ...]] [arg [arg ...]]",
-        "Is refused: there are no functions.",
+        "Is refused: functions are not supported.",
     ),
     SCRIPTING.command("fcall_ro", -3, fcall).flags(READS).docs(
         "7.0.0",
         "function numkeys [key [key ...]] [arg [arg ...]]",
-        "Is refused: there are no functions.",
+        "Is refused: functions are not supported.",
     ),
-    SCRIPTING.parent("script", "2.6.0", "Looks after the scripts that this node knows.").subcommands(SCRIPT),
+    SCRIPTING
+        .parent("script", "2.6.0", "A container for commands that manage this node's Lua scripts.")
+        .subcommands(SCRIPT),
 ];
 
 const SCRIPT: &[Spec] = &[
     SCRIPTING.command("script|load", 3, load).flags(NOSCRIPT | STALE).docs(
         "2.6.0",
         "script",
-        "Lets this node know a script, and returns its SHA-1.",
+        "Loads a script into this node's script cache, and returns its SHA-1.",
     ),
     SCRIPTING.command("script|exists", -3, exists).flags(NOSCRIPT).docs(
         "2.6.0",
         "sha1 [sha1 ...]",
-        "Tells which scripts this node knows.",
+        "Returns whether scripts exist in this node's script cache.",
     ),
     SCRIPTING.command("script|flush", -2, flush).flags(NOSCRIPT).docs(
         "2.6.0",
         "[ASYNC|SYNC]",
-        "Forgets the scripts that this node knows.",
+        "Empties this node's script cache.",
     ),
     SCRIPTING.command("script|kill", 2, kill).flags(NOSCRIPT).docs(
         "2.6.0",
         "",
-        "Ends the scripts that run on this node.",
+        "Terminates the scripts running on this node.",
     ),
     SCRIPTING.help("script|help", "5.0.0", |call| help(call, SCRIPT_HELP)),
 ];
@@ -143,8 +145,8 @@ fn kill(call: &mut Call<'_>) -> Planned {
 }
 
 const SCRIPT_HELP: Help = &[
-    ("EXISTS <sha1> [<sha1> ...]", "Return which scripts this node knows."),
-    ("FLUSH [ASYNC|SYNC]", "Forget the scripts that this node knows."),
-    ("KILL", "End the scripts that run on this node."),
-    ("LOAD <script>", "Let this node know a script without running it."),
+    ("EXISTS <sha1> [<sha1> ...]", "Return whether the scripts exist in this node's script cache."),
+    ("FLUSH [ASYNC|SYNC]", "Empty this node's script cache."),
+    ("KILL", "Terminate the scripts running on this node."),
+    ("LOAD <script>", "Load a script into this node's script cache without running it."),
 ];

@@ -16,14 +16,16 @@ use sojourn_core::{access::Role, glob};
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
 
 pub const COMMANDS: &[Spec] = &[
-    SERVER.parent("config", "2.0.0", "Looks at settings.").subcommands(CONFIG),
+    SERVER.parent("config", "2.0.0", "A container for server configuration commands.").subcommands(CONFIG),
     SERVER.command("time", 1, time).flags(LOADING | STALE | FAST).docs(
         "2.6.0",
         "",
         "Returns the node's time in seconds and microseconds.",
     ),
     SERVER.command("debug", -2, debug).flags(OPERATORS).docs("1.0.0", "subcommand", "Is refused."),
-    SCRIPTING.parent("function", "7.0.0", "Looks at functions: there are none.").subcommands(FUNCTION),
+    SCRIPTING
+        .parent("function", "7.0.0", "A container for function commands. Functions are not supported.")
+        .subcommands(FUNCTION),
 ];
 
 const CONFIG: &[Spec] = &[
@@ -35,13 +37,13 @@ const CONFIG: &[Spec] = &[
     SERVER.command("config|set", -4, config_set).flags(OPERATORS).docs(
         "2.0.0",
         "parameter value [parameter value ...]",
-        "Changes which keyspace events this node tells, and what it calls slow; other settings are the \
-         node's configuration.",
+        "Sets this node's keyspace notifications and its slow log and latency thresholds. Other settings come from \
+         the node's configuration.",
     ),
     SERVER.command("config|resetstat", 2, config_resetstat).flags(OPERATORS).docs(
         "2.0.0",
         "",
-        "Lets INFO start to count anew.",
+        "Resets the statistics that INFO reports.",
     ),
     SERVER.command("config|rewrite", 2, config_rewrite).flags(OPERATORS).docs("2.8.0", "", "Is refused."),
     SERVER.help("config|help", "5.0.0", |call| help(call, CONFIG_HELP)),
@@ -51,17 +53,17 @@ const FUNCTION: &[Spec] = &[
     SCRIPTING.command("function|list", -2, none).flags(NOSCRIPT).docs(
         "7.0.0",
         "[LIBRARYNAME library-name-pattern] [WITHCODE]",
-        "Returns the functions: none.",
+        "Returns an empty list: functions are not supported.",
     ),
     SCRIPTING.command("function|load", -3, function_load).flags(NOSCRIPT | WRITE).docs(
         "7.0.0",
         "[REPLACE] function-code",
-        "Is refused: there are no functions.",
+        "Is refused: functions are not supported.",
     ),
     SCRIPTING.command("function|flush", -2, |call| call.ok()).flags(NOSCRIPT | WRITE).docs(
         "7.0.0",
         "[ASYNC|SYNC]",
-        "Forgets all functions: none.",
+        "Has no effect: functions are not supported.",
     ),
 ];
 

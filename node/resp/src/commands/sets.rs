@@ -15,14 +15,14 @@ pub const COMMANDS: &[Spec] = &[
         .docs("1.0.0", "key member [member ...]", "Adds members to a set."),
     SETS.command("srem", -3, |call| call.write(Op::SetRemove { members: call.words_from(2) }, tell_count))
         .flags(WRITE | FAST | MANY)
-        .docs("1.0.0", "key member [member ...]", "Removes members of a set; an empty one is destroyed."),
+        .docs("1.0.0", "key member [member ...]", "Removes members of a set. Deletes the set if none remain."),
     SETS.command("smembers", 2, smembers).flags(READONLY).docs("1.0.0", "key", "Returns the members of a set."),
     SETS.command("sismember", 3, |call| one_field(call, Kind::Set, |reply, value| reply.flag(value.is_some())))
         .flags(READONLY | FAST)
-        .docs("1.0.0", "key member", "Tells whether a set has a member."),
+        .docs("1.0.0", "key member", "Returns whether a member belongs to a set."),
     SETS.command("smismember", -3, |call| each_field(call, Kind::Set, |reply, value| reply.flag(value.is_some())))
         .flags(READONLY | FAST | MANY)
-        .docs("6.2.0", "key member [member ...]", "Tells which members a set has."),
+        .docs("6.2.0", "key member [member ...]", "Returns whether each of several members belongs to a set."),
     SETS.command("scard", 2, |call| count_fields(call, Kind::Set)).flags(READONLY | FAST).docs(
         "1.0.0",
         "key",

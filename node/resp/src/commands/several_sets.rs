@@ -18,36 +18,40 @@ pub const COMMANDS: &[Spec] = &[
     SETS.command("sinter", -2, |call| tell(call, Combination::Intersection)).flags(READONLY).keys(ALL_KEYS).docs(
         "1.0.0",
         "key [key ...]",
-        "Returns the members that all sets have.",
+        "Returns the intersection of sets.",
     ),
     SETS.command("sintercard", -3, sintercard).flags(READONLY | MOVABLEKEYS | NUMBER_FIRST).keys(NO_KEYS).docs(
         "7.0.0",
         "numkeys key [key ...] [LIMIT limit]",
-        "Counts the members that all sets have.",
+        "Counts the members of the intersection of sets.",
     ),
     SETS.command("sinterstore", -3, |call| store(call, Combination::Intersection))
         .flags(WRITE | DENYOOM)
         .keys(ALL_KEYS)
-        .docs("1.0.0", "destination key [key ...]", "Makes a set of the members that all sets have."),
+        .docs("1.0.0", "destination key [key ...]", "Stores the intersection of sets in a key."),
     SETS.command("sunion", -2, |call| tell(call, Combination::Union)).flags(READONLY).keys(ALL_KEYS).docs(
         "1.0.0",
         "key [key ...]",
-        "Returns the members that any of the sets has.",
+        "Returns the union of sets.",
     ),
     SETS.command("sunionstore", -3, |call| store(call, Combination::Union)).flags(WRITE | DENYOOM).keys(ALL_KEYS).docs(
         "1.0.0",
         "destination key [key ...]",
-        "Makes a set of the members that any of the sets has.",
+        "Stores the union of sets in a key.",
     ),
     SETS.command("sdiff", -2, |call| tell(call, Combination::Difference)).flags(READONLY).keys(ALL_KEYS).docs(
         "1.0.0",
         "key [key ...]",
-        "Returns the members that only the first set has.",
+        "Returns the difference between the first set and the others.",
     ),
     SETS.command("sdiffstore", -3, |call| store(call, Combination::Difference))
         .flags(WRITE | DENYOOM)
         .keys(ALL_KEYS)
-        .docs("1.0.0", "destination key [key ...]", "Makes a set of the members that only the first set has."),
+        .docs(
+            "1.0.0",
+            "destination key [key ...]",
+            "Stores the difference between the first set and the others in a key.",
+        ),
 ];
 
 const MAY_BE_REFUSED: Error = Error::new(

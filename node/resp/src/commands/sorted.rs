@@ -26,12 +26,12 @@ pub const COMMANDS: &[Spec] = &[
     SORTED_SETS.command("zincrby", 4, zincrby).flags(WRITES).docs(
         "1.2.0",
         "key increment member",
-        "Adds to the score of a member.",
+        "Increments the score of a member.",
     ),
     SORTED_SETS
         .command("zrem", -3, |call| call.write(Op::SortedRemove { members: call.words_from(2) }, tell_count))
         .flags(WRITE | FAST | MANY)
-        .docs("1.2.0", "key member [member ...]", "Removes members; an empty sorted set is destroyed."),
+        .docs("1.2.0", "key member [member ...]", "Removes members. Deletes the sorted set if none remain."),
     SORTED_SETS
         .command("zscore", 3, |call| one_field(call, Kind::SortedSet, tell_member_score))
         .flags(READONLY | FAST)
@@ -48,12 +48,12 @@ pub const COMMANDS: &[Spec] = &[
     SORTED_SETS.command("zrank", -3, |call| rank(call, false)).flags(READONLY | FAST).docs(
         "2.0.0",
         "key member [WITHSCORE]",
-        "Returns a member's place from the lowest score.",
+        "Returns a member's rank by ascending score.",
     ),
     SORTED_SETS.command("zrevrank", -3, |call| rank(call, true)).flags(READONLY | FAST).docs(
         "2.0.0",
         "key member [WITHSCORE]",
-        "Returns a member's place from the highest score.",
+        "Returns a member's rank by descending score.",
     ),
     SORTED_SETS.command("zpopmin", -2, |call| pop(call, false)).flags(WRITE | FAST).docs(
         "5.0.0",

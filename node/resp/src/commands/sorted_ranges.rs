@@ -38,12 +38,12 @@ pub const COMMANDS: &[Spec] = &[
     SORTED_SETS.command("zrangebylex", -4, |call| read(call, Some(By::Name), Some(false))).flags(READONLY).docs(
         "2.8.9",
         "key min max [LIMIT offset count]",
-        "Returns members within a range of names.",
+        "Returns members within a lexicographical range.",
     ),
     SORTED_SETS.command("zrevrangebylex", -4, |call| read(call, Some(By::Name), Some(true))).flags(READONLY).docs(
         "2.8.9",
         "key max min [LIMIT offset count]",
-        "Returns members within a range of names, the last name first.",
+        "Returns members within a lexicographical range, in reverse order.",
     ),
     SORTED_SETS.command("zcount", 4, |call| count_within(call, By::Score)).flags(READONLY | FAST).docs(
         "2.0.0",
@@ -53,7 +53,7 @@ pub const COMMANDS: &[Spec] = &[
     SORTED_SETS.command("zlexcount", 4, |call| count_within(call, By::Name)).flags(READONLY | FAST).docs(
         "2.8.9",
         "key min max",
-        "Counts members within a range of names.",
+        "Counts members within a lexicographical range.",
     ),
     SORTED_SETS.command("zremrangebyscore", 4, zremrangebyscore).flags(WRITE).docs(
         "1.2.0",
@@ -68,7 +68,7 @@ pub const COMMANDS: &[Spec] = &[
     SORTED_SETS.command("zremrangebylex", 4, zremrangebylex).flags(WRITE).docs(
         "2.8.9",
         "key min max",
-        "Removes members within a range of names.",
+        "Removes members within a lexicographical range.",
     ),
 ];
 

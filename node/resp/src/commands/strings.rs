@@ -28,36 +28,36 @@ pub const COMMANDS: &[Spec] = &[
         "1.0.0",
         "key value [NX|XX] [GET] \
          [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]",
-        "Sets the value of a key, and when it ends.",
+        "Sets the value of a key, and optionally its expiration time.",
     ),
     STRINGS.command("setex", 4, |call| setex(call, Unit::SECONDS)).flags(WRITES).docs(
         "2.0.0",
         "key seconds value",
-        "Sets the value of a key that ends after some seconds.",
+        "Sets the value of a key and its TTL in seconds.",
     ),
     STRINGS.command("psetex", 4, |call| setex(call, Unit::MILLISECONDS)).flags(WRITES).docs(
         "2.6.0",
         "key milliseconds value",
-        "Sets the value of a key that ends after some milliseconds.",
+        "Sets the value of a key and its TTL in milliseconds.",
     ),
     STRINGS.command("setnx", 3, setnx).flags(WRITES | FAST).docs(
         "1.0.0",
         "key value",
-        "Sets the value of a key only if there is none.",
+        "Sets the value of a key only if the key does not exist.",
     ),
     STRINGS
         .command("getset", 3, |call| save(call, call.args.at(2), SetOptions { get: true, ..PLAIN }))
         .flags(WRITES | FAST)
-        .docs("1.0.0", "key value", "Returns the value of a key after setting another."),
+        .docs("1.0.0", "key value", "Sets the value of a key and returns the previous one."),
     STRINGS.command("getdel", 2, |call| call.write(Op::GetDelete, tell_bytes)).flags(WRITE | FAST).docs(
         "6.2.0",
         "key",
-        "Returns the value of a key after destroying it.",
+        "Returns the value of a key and deletes the key.",
     ),
     STRINGS.command("getex", -2, getex).flags(WRITE | FAST).docs(
         "6.2.0",
         "key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST]",
-        "Returns the value of a key after setting when it ends.",
+        "Returns the value of a key and sets its expiration time.",
     ),
     STRINGS.command("mget", -2, mget).flags(READONLY | FAST | MANY).keys(ALL_KEYS).docs(
         "1.0.0",
@@ -67,12 +67,12 @@ pub const COMMANDS: &[Spec] = &[
     STRINGS.command("mset", -3, mset).flags(WRITES | MANY).keys(KEY_VALUES).docs(
         "1.0.1",
         "key value [key value ...]",
-        "Sets the values of several keys, each for itself.",
+        "Sets the values of several keys, each independently.",
     ),
     STRINGS.command("msetnx", -3, msetnx).flags(WRITES | MANY).keys(KEY_VALUES).docs(
         "1.0.1",
         "key value [key value ...]",
-        "Sets the values of several keys only if none of them has one.",
+        "Sets the values of several keys only if none of them exists.",
     ),
     STRINGS
         .command("append", 3, |call| call.write(Op::Append { value: call.args.at(2).into() }, tell_count))
@@ -90,21 +90,29 @@ pub const COMMANDS: &[Spec] = &[
         "key offset value",
         "Overwrites a part of a value.",
     ),
-    STRINGS.command("incr", 2, incr).flags(WRITES | FAST).docs("1.0.0", "key", "Adds one to the integer of a key."),
-    STRINGS.command("decr", 2, decr).flags(WRITES | FAST).docs("1.0.0", "key", "Takes one from the integer of a key."),
+    STRINGS.command("incr", 2, incr).flags(WRITES | FAST).docs(
+        "1.0.0",
+        "key",
+        "Increments the integer value of a key by one.",
+    ),
+    STRINGS.command("decr", 2, decr).flags(WRITES | FAST).docs(
+        "1.0.0",
+        "key",
+        "Decrements the integer value of a key by one.",
+    ),
     STRINGS
         .command("incrby", 3, |call| call.write(Op::Increment { by: call.integer(2)? }, tell_count))
         .flags(WRITES | FAST)
-        .docs("1.0.0", "key increment", "Adds to the integer of a key."),
+        .docs("1.0.0", "key increment", "Increments the integer value of a key by a number."),
     STRINGS.command("decrby", 3, decrby).flags(WRITES | FAST).docs(
         "1.0.0",
         "key decrement",
-        "Takes from the integer of a key.",
+        "Decrements the integer value of a key by a number.",
     ),
     STRINGS.command("incrbyfloat", 3, incrbyfloat).flags(WRITES | FAST).docs(
         "2.6.0",
         "key increment",
-        "Adds to the float of a key.",
+        "Increments the floating-point value of a key by a number.",
     ),
 ];
 

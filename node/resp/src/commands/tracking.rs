@@ -15,22 +15,22 @@ use sojourn_cluster::api::Horizon;
 pub const TRACKING: Spec = CONNECTION.command("client|tracking", -3, tracking).flags(ALWAYS | BARRIER).docs(
     "6.0.0",
     "ON|OFF [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
-    "Tells the connection, or another one, when a session that it has read changes.",
+    "Sends invalidation messages to this or another connection when a session that it has read changes.",
 );
 pub const CACHING: Spec = CONNECTION.command("client|caching", 3, caching).flags(ALWAYS | BARRIER).docs(
     "6.0.0",
     "YES|NO",
-    "Chooses whether what the next command reads is tracked.",
+    "Controls whether the keys that the next command reads are tracked.",
 );
 pub const INFO: Spec = CONNECTION.command("client|trackinginfo", 2, info).flags(ALWAYS).docs(
     "6.2.0",
     "",
-    "Tells how the connection tracks.",
+    "Returns the connection's tracking status.",
 );
 pub const REDIRECTION: Spec = CONNECTION.command("client|getredir", 2, redirection).flags(ALWAYS).docs(
     "6.0.0",
     "",
-    "Returns the connection that is told of changes: 0 for this one, -1 for none.",
+    "Returns the id of the connection that receives invalidations: 0 for this one, -1 for none.",
 );
 
 /// The most prefixes of a connection.

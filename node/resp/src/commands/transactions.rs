@@ -10,19 +10,19 @@ use sojourn_core::Projection;
 use std::sync::Arc;
 
 pub const COMMANDS: &[Spec] = &[
-    TRANSACTIONS.command("multi", 1, multi).flags(ALWAYS).docs("1.2.0", "", "Begins to collect commands."),
+    TRANSACTIONS.command("multi", 1, multi).flags(ALWAYS).docs("1.2.0", "", "Starts a transaction."),
     TRANSACTIONS.command("exec", 1, |_| Ok(Plan::Exec)).flags(NOSCRIPT | LOADING | STALE).docs(
         "1.2.0",
         "",
-        "Runs the collected commands: at once where their keys allow it, else in order.",
+        "Runs the queued commands: atomically where their keys allow it, otherwise in order.",
     ),
-    TRANSACTIONS.command("discard", 1, discard).flags(ALWAYS).docs("2.0.0", "", "Forgets the collected commands."),
+    TRANSACTIONS.command("discard", 1, discard).flags(ALWAYS).docs("2.0.0", "", "Discards the queued commands."),
     TRANSACTIONS.command("watch", -2, watch).flags(ALWAYS | MANY | BARRIER).keys(ALL_KEYS).docs(
         "2.2.0",
         "key [key ...]",
-        "Lets the next EXEC do nothing if a key changes until then.",
+        "Watches keys, so that the next EXEC is aborted if one of them changes.",
     ),
-    TRANSACTIONS.command("unwatch", 1, unwatch).flags(ALWAYS).docs("2.2.0", "", "Forgets the watched keys."),
+    TRANSACTIONS.command("unwatch", 1, unwatch).flags(ALWAYS).docs("2.2.0", "", "Stops watching all keys."),
 ];
 
 /// The most keys that a connection watches.

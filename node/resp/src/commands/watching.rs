@@ -15,10 +15,10 @@ pub const COMMANDS: &[Spec] = &[
     SERVER.command("monitor", 1, monitor).flags(OPERATORS | NO_MULTI | BARRIER).docs(
         "1.0.0",
         "",
-        "Shows every command that this node gets, ids and values hashed.",
+        "Streams every command that this node receives, with ids and values hashed.",
     ),
-    SERVER.parent("slowlog", "2.2.12", "Looks at commands that took long.").subcommands(SLOWLOG),
-    SERVER.parent("latency", "2.8.13", "Looks at how long commands take.").subcommands(LATENCY),
+    SERVER.parent("slowlog", "2.2.12", "A container for slow log commands.").subcommands(SLOWLOG),
+    SERVER.parent("latency", "2.8.13", "A container for latency diagnostics commands.").subcommands(LATENCY),
 ];
 
 const SLOWLOG: &[Spec] = &[
@@ -28,7 +28,7 @@ const SLOWLOG: &[Spec] = &[
         "Returns the newest slow commands.",
     ),
     SERVER.command("slowlog|len", 2, slowlog_len).flags(OPERATORS).docs("2.2.12", "", "Counts the slow commands."),
-    SERVER.command("slowlog|reset", 2, slowlog_reset).flags(OPERATORS).docs("2.2.12", "", "Forgets the slow commands."),
+    SERVER.command("slowlog|reset", 2, slowlog_reset).flags(OPERATORS).docs("2.2.12", "", "Clears the slow log."),
     SERVER.help("slowlog|help", "6.2.0", |call| help(call, SLOWLOG_HELP)),
 ];
 
@@ -36,7 +36,7 @@ const LATENCY: &[Spec] = &[
     SERVER.command("latency|latest", 2, latency_latest).flags(OPERATORS).docs(
         "2.8.13",
         "",
-        "Returns the latest and the worst spike of commands, and of those that should be fast.",
+        "Returns the latest and the highest latency spike of the command and fast-command events.",
     ),
     SERVER.command("latency|history", 3, latency_history).flags(OPERATORS).docs(
         "2.8.13",
@@ -46,14 +46,18 @@ const LATENCY: &[Spec] = &[
     SERVER.command("latency|histogram", -2, latency_histogram).flags(OPERATORS).docs(
         "7.0.0",
         "[command [command ...]]",
-        "Returns how many calls of commands took how long.",
+        "Returns latency histograms of commands.",
     ),
     SERVER.command("latency|reset", -2, latency_reset).flags(OPERATORS).docs(
         "2.8.13",
         "[event [event ...]]",
-        "Forgets the spikes of events, or of all.",
+        "Resets the latency data of the given events, or of all.",
     ),
-    SERVER.command("latency|doctor", 2, doctor).flags(OPERATORS).docs("2.8.13", "", "Tells the spikes in words."),
+    SERVER.command("latency|doctor", 2, doctor).flags(OPERATORS).docs(
+        "2.8.13",
+        "",
+        "Returns a human-readable latency report.",
+    ),
     SERVER.help("latency|help", "2.8.13", |call| help(call, LATENCY_HELP)),
 ];
 
@@ -173,21 +177,25 @@ fn latency_reset(call: &mut Call<'_>) -> Planned {
 fn doctor(call: &mut Call<'_>) -> Planned {
     let after_ms = call.server.stats.slow.spike_after_ms.load(Relaxed);
     let mut text = match after_ms {
-        0 => "Nothing is watched: set latency-monitor-threshold to a number of milliseconds.\n".to_owned(),
-        _ => format!("Commands that take {after_ms} ms or more are spikes; SLOWLOG GET has the slow ones.\n"),
+        0 => {
+            "Latency monitoring is disabled: set latency-monitor-threshold (in milliseconds) to enable it.\n".to_owned()
+        }
+        _ => format!(
+            "Commands that take {after_ms} ms or more count as latency spikes; SLOWLOG GET lists slow commands.\n"
+        ),
     };
     for (event, Spikes { latest, worst_ms }) in call.server.stats.slow.spikes() {
         text += &format!("{event}: spikes in {} seconds, {worst_ms} ms at worst.\n", latest.len());
     }
-    text += "The node's metrics tell whether its disk, its processors or other nodes are slow.\n";
+    text += "The node's metrics show whether the cause is its disk, its CPU or other nodes.\n";
     call.reply.verbatim(&text);
     Ok(Plan::Done)
 }
 
 const LATENCY_HELP: Help = &[
-    ("DOCTOR", "Return the spikes in words."),
-    ("HISTOGRAM [<command> ...]", "Return how many calls of the commands took how long, by default of all."),
+    ("DOCTOR", "Return a human-readable latency report."),
+    ("HISTOGRAM [<command> ...]", "Return latency histograms of the given commands (default: all)."),
     ("HISTORY <event>", "Return time-latency samples for the <event> class."),
     ("LATEST", "Return the latest latency samples for all events."),
-    ("RESET [<event> ...]", "Reset latency data of one or more <event> classes, by default of all."),
+    ("RESET [<event> ...]", "Reset latency data of one or more <event> classes (default: all)."),
 ];
