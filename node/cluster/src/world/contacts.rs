@@ -81,7 +81,7 @@ impl Contacts {
         let mut answers: FuturesUnordered<_> = nodes.map(ask).collect();
         while let Some(answer) = answers.next().await {
             if let Some(told) = answer.ok().and_then(|bytes| decode_all(&bytes).ok()).flatten()
-                && directory.believe(region, "that of another region", told, &self.node.region())
+                && directory.believe(region, "(reported by a third region)", told, &self.node.region())
             {
                 directory.note_heard(region, self.node.env().clock.boot());
                 return true;

@@ -332,7 +332,7 @@ impl<M: Machine> Checkpointer<M> {
         let is_of_disk =
             |error: &&io::Error| !matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::BrokenPipe);
         if let Some(error) = installed.as_ref().err().filter(is_of_disk) {
-            self.fail("install a snapshot beside", error);
+            self.fail("install a snapshot for the log in", error);
         }
         installed
     }

@@ -340,7 +340,7 @@ async fn run_keeper<M: Machine>(group: Weak<RunningGroup<M>>) {
             }
             // The engine is closed because the node is stopping.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return,
-            Err(error) => return running.checkpointer.fail("keep the state of a group beside", &error),
+            Err(error) => return running.checkpointer.fail("write a checkpoint for the log in", &error),
         }
     }
 }
