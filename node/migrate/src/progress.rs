@@ -123,7 +123,7 @@ impl SessionMover {
         let op = Op::HashSet { fields: Fields::from_pairs([(FALLBACK.into(), now.into())]), only_new: false };
         // The gate to phase 5 would open early if this were lost, so it is waited for.
         if let Err(error) = self.write_progress("fallback", key.namespace(), op).await {
-            tracing::warn!(%error, "failed to record that a session was found only in the old store");
+            tracing::warn!(%error, "migration: cannot record a read that fell back to the source store, so phase 5 may be allowed too early");
         }
     }
 

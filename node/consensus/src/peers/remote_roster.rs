@@ -170,7 +170,10 @@ impl RemoteRoster {
                 "a region is not directly reachable; relaying through another region: check the network between them"
             ),
             (true, false) => {
-                tracing::info!(region = name(region), "stopped relaying to a region through another region")
+                tracing::info!(
+                    region = name(region),
+                    "stopped relaying to a region: either the direct link works again, or no route to it does"
+                )
             }
             (false, false) | (true, true) => {}
         }
