@@ -51,7 +51,7 @@ pub struct ControlGroup {
     pub leader: Voter,
     /// The current Raft term.
     pub term: u64,
-    /// Its voters, one per region.
+    /// Its voters, up to three per region.
     pub voters: Vec<Voter>,
 }
 
