@@ -40,8 +40,8 @@ fn read(node: &RegionNode, started: &Given, said: &mut Option<SaidKeys>) -> Resu
         tracing::info!("`world.secret` reloaded");
     } else {
         tracing::error!(
-            "the region uses a different `world.secret` and keeps it: put that one in `world.secret_before`, or this \
-             node will fail to restart"
+            "the region uses a different `world.secret` and ignores the reloaded one: put the region's current secret \
+             in `world.secret_before`, or this node will fail to restart"
         );
     }
     node.follow_secret(keys.clone());

@@ -148,7 +148,7 @@ pub enum Refusal {
     #[error("the session's values use a different encoding or were modified concurrently; retry the request")]
     Unprepared,
     /// The same, because the edge did not know that these ids must not be used again: reads do not tell that.
-    #[error("the request uses ids that were used before; retry the request")]
+    #[error("the request uses ids of deleted or expired sessions, which cannot be reused; retry the request unchanged")]
     UsedBefore {
         /// The ids.
         keys: Vec<Key>,

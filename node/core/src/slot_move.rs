@@ -120,7 +120,7 @@ pub enum SlotStep {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SlotRefusal {
     /// The step was taken before, or does not fit the slot's current state.
-    #[error("the migration step does not match the slot's state in this shard")]
+    #[error("slot move: the migration step does not match the slot's state in this shard")]
     OutOfPlace,
     /// This move, or a later one, was settled here before.
     #[error("move {settled} of the slot has already been resolved in this shard")]

@@ -26,7 +26,7 @@ impl SessionMover {
             if wanted != served.migration {
                 tracing::warn!(
                     namespace = namespace.name,
-                    "the old store was restarted or flushed; resyncing all sessions to it"
+                    "migration: the old store was restarted or flushed; resyncing all sessions to it"
                 );
                 return self.change(namespace, Some(wanted)).await.map(|()| true);
             }

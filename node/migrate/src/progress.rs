@@ -139,7 +139,7 @@ impl SessionMover {
         tracing::warn!(
             session,
             reason,
-            "the old store rejected a session, which will be lost if the migration is rolled back"
+            "migration: the old store rejected a session, which will be lost if the migration is rolled back"
         );
         let fields = Fields::from_slices(vec![(session.as_bytes(), reason.as_bytes())]);
         self.write_progress(REFUSED, key.namespace(), Op::HashSet { fields, only_new: false }).await

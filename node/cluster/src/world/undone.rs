@@ -19,13 +19,13 @@ pub(crate) enum Undone {
     Call(#[from] CallError),
     #[error("invalid response: {0}")]
     Strange(#[from] WireError),
-    #[error("no node of region {} is known", .0.0)]
+    #[error("no node of region {} is known to this node yet", .0.0)]
     Unknown(RegionId),
     #[error("region {} has not reached this step yet", .0.0)]
     NotYet(RegionId),
     #[error("unexpected response from a shard: {0:?}")]
     Refused(Outcome),
-    #[error("the state changed concurrently")]
+    #[error("the cluster or shard state changed concurrently with this step")]
     Overtaken,
     #[error("the cluster has not bootstrapped because its regions have not all connected yet")]
     NotFounded,
@@ -35,7 +35,7 @@ pub(crate) enum Undone {
     LeftOut,
     #[error(transparent)]
     Unfit(#[from] Unfit),
-    #[error("not all regions have received the changes that were sent before the round began")]
+    #[error("not all regions have received the changes that were sent before the round of tombstone collection began")]
     NotSpread,
 }
 

@@ -172,7 +172,8 @@ impl RemoteRoster {
             (true, false) => {
                 tracing::info!(
                     region = name(region),
-                    "stopped relaying to a region: either the direct link works again, or no route to it does"
+                    "stopped relaying to a region: the direct link has recovered, or the region is now unreachable; \
+                     `sojourn region status` shows which"
                 )
             }
             (false, false) | (true, true) => {}

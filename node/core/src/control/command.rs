@@ -335,7 +335,10 @@ pub enum ControlRefusal {
         round_trip_ms: u64,
     },
     /// The version was changed in the meantime.
-    #[error("it was modified concurrently and is now at version {now}; read it and try again")]
+    #[error(
+        "the cluster metadata that this request is based on is stale: it was modified concurrently and is now at \
+         version {now}; read it and try again"
+    )]
     Changed {
         /// The current version.
         now: u64,
@@ -378,7 +381,8 @@ pub enum ControlRefusal {
     /// Only an operator can fail this region over.
     #[error(
         "region {} cannot be failed over automatically: that requires `failover = \"automatic\"`, at least three \
-         regions, the region's own adoption of leases, and a majority of regions. To fail over manually, run \
+         regions, a majority of regions up, and that the region has already switched to leases. \
+         To fail over manually, run \
          `sojourn region failover {} --force`", .0.0, .0.0
     )]
     NotAutomatic(RegionId),

@@ -62,7 +62,7 @@ impl Inner {
         let change = match encode_change(self.node.written().now(), &command) {
             Ok(change) => change,
             Err(error) => {
-                tracing::warn!(%error, "cluster metadata change deferred");
+                tracing::warn!(%error, "cluster metadata change deferred: cannot encode it in the current data format");
                 return self.not_leader();
             }
         };

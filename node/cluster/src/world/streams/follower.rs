@@ -87,7 +87,7 @@ pub(crate) struct Follower {
 /// Why a stream has ended.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Ended {
-    #[error("no node of the region is known")]
+    #[error("this node has not discovered any node of the source region yet")]
     Unknown,
     #[error("the source node is not the shard's leader")]
     NotLeader,
@@ -97,7 +97,7 @@ pub(crate) enum Ended {
     Strange(#[from] sojourn_proto::wire::WireError),
     #[error("not enough memory for another stream: {0}")]
     NoMemory(std::io::Error),
-    #[error("a batch is missing")]
+    #[error("gap in the replication stream: a batch is missing")]
     Gap,
     #[error("the source closed the stream")]
     Over,

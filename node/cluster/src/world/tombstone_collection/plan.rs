@@ -25,7 +25,9 @@ pub(crate) enum Unfit {
     Unsettled(RegionId, ShardId),
     #[error("region {} still replicates from region {}, which needs a full resync", .0.0, .1.0)]
     Follows(RegionId, RegionId),
-    #[error("a primary changed, slots have moved, or a change stream restarted during the round")]
+    #[error(
+        "a primary changed, slots have moved, or a change stream restarted during the round of tombstone collection"
+    )]
     Changed,
 }
 
