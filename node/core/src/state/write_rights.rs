@@ -216,7 +216,11 @@ impl State {
         }
         let Record { home, version, .. } = *record;
         let right = self.rights.get(&home)?;
-        let former = version.epoch < right.epoch && right.may_have_been(region);
+        // A move has the epoch that its sender knew for the new home region, which may be an old one. If the primary refused
+        // it, nobody could ever bring a copy that it accepts.
+        let has_moved_here = right.acts && version.home_epoch > known.map_or(0, |known| known.version.home_epoch);
+        let is_arrival = self.edition >= Edition::Format12 && has_moved_here;
+        let former = version.epoch < right.epoch && right.may_have_been(region) && !is_arrival;
         // This also applies to this region's own sessions while others act for them: it has to settle its own writes
         // before it receives theirs.
         let ours = home == self.region && !right.acts;
@@ -281,16 +285,20 @@ impl ApplyContext<'_> {
     pub(super) fn promise(&mut self, home: RegionId, epoch: u32, holders: &BTreeSet<RegionId>) -> Outcome {
         let known = self.state.rights.get(&home).cloned().unwrap_or_default();
         if epoch > known.epoch {
-            // The region that acted last has everything. A region that acted, was lost, and was then replaced by
-            // others does not.
-            let acted_last = known.acts && holders.contains(&self.state.region);
-            let held = if acted_last { None } else { Some(self.state.held_until(holders)) };
-            let missing_since = known.missing_since.into_iter().chain(held).min();
             let mut former = known.former.filter(|_| !holders.is_empty()).map(|former| &former | holders);
             if known.acts && self.state.edition >= Edition::Format11 {
                 // A region that was away may have missed the handover that named it as a holder.
                 former.iter_mut().for_each(|former| former.extend([self.state.region]));
             }
+            let held = if self.state.edition >= Edition::Format12 {
+                // Also for the region that acted last. The next primary may have writes of earlier ones that it has not
+                // seen, and may lack its own, which are kept until it has caught up again.
+                Some(self.state.held_until(former.as_ref().unwrap_or(&BTreeSet::new())))
+            } else {
+                let acted_last = known.acts && holders.contains(&self.state.region);
+                (!acted_last).then(|| self.state.held_until(holders))
+            };
+            let missing_since = known.missing_since.into_iter().chain(held).min();
             self.state.rights.insert(home, Right { epoch, acts: false, former, missing_since });
         }
         Outcome::Done

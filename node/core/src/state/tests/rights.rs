@@ -217,7 +217,7 @@ fn who_acted_and_missed_what_others_wrote_after_it_lacks_that() {
         run(&mut eu, T + 9, "any", Op::Promise { home: NA, epoch: 9, holders });
         eu.rights()[&NA].missing_since
     };
-    assert_eq!(missing(&[EU]), None, "it acted last, and knows everything");
+    assert_eq!(missing(&[EU]), Some(T + 2), "the next primary may get more of what NA wrote");
     let (_, eu, mut ap, _) = parted_acting();
     assert_eq!([ap.lacks(NA), eu.lacks(NA), ap.lacks(EU)], [true, false, false]);
     run(&mut ap, T + 9, "any", Op::CaughtUp { home: NA, epoch: 5 });

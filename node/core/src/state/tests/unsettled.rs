@@ -385,3 +385,21 @@ fn who_catches_up_for_one_home_keeps_what_it_wrote_for_another() {
         assert_eq!(value(&eu, T + 9, "s").as_deref(), Some(left));
     }
 }
+
+#[test]
+fn a_primary_that_was_replaced_before_it_noticed_keeps_its_last_writes_during_a_failback() {
+    for (edition, outcome) in [(Edition::Format12, fenced(NA, 7)), (Edition::Format11, Outcome::Count(1))] {
+        let (_, mut eu, mut ap, _) = parted_acting();
+        eu.follow(edition);
+        run(&mut eu, T + 4, "any", Op::CaughtUp { home: NA, epoch: 5 });
+        does(&mut eu, T + 4, "s", set("alone", Expiry::Default));
+        run(&mut ap, T + 5, "any", promise(NA, 7));
+        run(&mut ap, T + 5, "any", Op::Assume { home: NA, epoch: 7 });
+        let later = does(&mut ap, T + 6, "s", set("later", Expiry::Default));
+        run(&mut ap, T + 7, "any", promise(NA, 8));
+        // By the control state that it has, the failover is still waiting for its report.
+        run(&mut eu, T + 8, "any", Op::Promise { home: NA, epoch: 7, holders: [EU].into() });
+        copy(&State::new(AP, 3), &mut eu, false);
+        assert_eq!(tell(&mut eu, AP, ap.acts(), changes(0, &later)), outcome, "{edition:?}");
+    }
+}
