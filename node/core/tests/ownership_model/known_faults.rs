@@ -1,0 +1,99 @@
+//! Faults in the rules of format 11, which stay as they are for log replay. Finding them shows that the search works.
+
+use crate::{
+    actions::Action,
+    bounds::{Bounds, Budget},
+    clients::Request,
+    control::Silent,
+    properties::Property,
+    search::search,
+    trace::Violation,
+    world::{APAC, EU, NA},
+};
+use sojourn_core::{RegionId, control::FailoverMode, state::Edition};
+
+#[expect(clippy::print_stdout, reason = "`--nocapture` shows the trace")]
+fn find(property: Property, bounds: Bounds) -> Violation {
+    let outcome = search(&bounds, &[property]);
+    let violation = outcome.violation.unwrap_or_else(|| panic!("{property:?} holds in {} states", outcome.states));
+    println!("after {} states, {violation}", outcome.states);
+    violation
+}
+
+/// Asserts what went wrong, and that the trace has these actions in this order.
+fn assert_trace(violation: &Violation, problem: &str, expected: &[Action]) {
+    let mut actions = violation.actions.iter();
+    assert!(violation.problem.starts_with(problem), "{violation}");
+    assert!(expected.iter().all(|expected| actions.any(|action| action == expected)), "{violation}");
+}
+
+/// None of these faults needs a delayed view.
+fn format_11(mode: FailoverMode, budget: Budget) -> Bounds {
+    let (may_fail, move_targets) = (&[NA], &[APAC]);
+    Bounds { edition: Edition::Format11, mode, may_fail, move_targets, delayed_views: &[], budget, ..Bounds::default() }
+}
+
+fn request(at: RegionId, request: Request) -> Action {
+    Action::Request { at, request }
+}
+
+/// na misses the failover of apac. It then takes eu's record of a valid move for a write by a fenced primary, and no
+/// other region may send it that record.
+#[test]
+fn a_move_out_of_the_area_blocks_a_stream_for_good() {
+    let budget = Budget { moves: 1, fences: 1, timeouts: 1, ..Budget::default() };
+    let base = format_11(FailoverMode::Operator, budget);
+    let bounds = Bounds { areas: true, home: EU, is_replicated: false, may_fail: &[APAC], ..base };
+    let expected = [
+        request(EU, Request::Move(APAC)),
+        Action::Fence { region: APAC, force: false },
+        Action::Lead { silent: Silent::FencedAnd(NA) },
+    ];
+    assert_trace(&find(Property::Progress, bounds), "the stream from eu to na is blocked: Fenced", &expected);
+}
+
+/// The stream of the session's new home overwrites na's record before na has logged that it was fenced.
+#[test]
+fn a_move_on_both_sides_of_a_partition_loses_a_write() {
+    let budget = Budget { writes: 1, moves: 2, lease_expiries: 1, ..Budget::default() };
+    let bounds = Bounds { atomic_duties: true, ..format_11(FailoverMode::Automatic, budget) };
+    let expected = [
+        request(NA, Request::Write),
+        request(NA, Request::Move(APAC)),
+        Action::ExpireLeases { of: NA },
+        request(EU, Request::Move(APAC)),
+        Action::Stream { from: APAC, to: NA, held_back: 0 },
+        Action::CompleteDuty { at: NA, home: NA },
+    ];
+    assert_trace(&find(Property::NoLostWrite, bounds), "value 1 was acknowledged", &expected);
+}
+
+/// The tombstone of an expiry wins when it is reconciled, whatever the successor has done since.
+#[test]
+fn an_expiry_after_a_forced_failover_ends_a_renewed_session() {
+    let budget = Budget { expiries: 1, forced_fences: 1, ..Budget::default() };
+    for (renewal, budget) in
+        [(Request::Write, Budget { writes: 1, ..budget }), (Request::Touch, Budget { touches: 1, ..budget })]
+    {
+        let violation = find(Property::NoEarlyExpiry, format_11(FailoverMode::Operator, budget));
+        let expected = [Action::Fence { region: NA, force: true }, request(EU, renewal), Action::Expire { at: NA }];
+        assert_trace(&violation, "eu renewed the session", &expected);
+    }
+}
+
+/// na checks the stream of apac, which is fresh, although the move never took effect.
+#[test]
+fn a_void_move_lets_an_outdated_replica_answer() {
+    let budget = Budget { writes: 1, moves: 1, lease_expiries: 1, ..Budget::default() };
+    let violation = find(Property::FreshReplicas, format_11(FailoverMode::Automatic, budget));
+    let expected = [request(NA, Request::Move(APAC)), Action::ExpireLeases { of: NA }, request(EU, Request::Write)];
+    assert_trace(&violation, "na answers with the outdated value 0, and apac vouches", &expected);
+}
+
+/// A takeover is two log entries, and the plan does not ask for the second once the first is logged.
+#[test]
+fn a_restart_during_a_takeover_leaves_it_unfinished() {
+    let budget = Budget { fences: 1, restarts: 1, ..Budget::default() };
+    let violation = find(Property::Progress, format_11(FailoverMode::Operator, budget));
+    assert_trace(&violation, "for home na, eu never logs that it caught up", &[Action::RestartDriver { at: EU }]);
+}

@@ -1,0 +1,23 @@
+//! A bounded, exhaustive model check of session ownership across regions. See "Model check" in `docs/testing.md`.
+//!
+//! Three regions with one shard each share one session. The decisions are those of the product: `State::apply`,
+//! `ControlState::apply` and the planners. The model replaces only the IO around them, by [`actions`] that the
+//! [`search`] takes in every order.
+//!
+//! To add an action, give it a variant in [`actions::Action`], and a limit in [`bounds::Budget`] unless the system takes
+//! it by itself. What it needs to remember goes into [`world::World`].
+
+mod actions;
+mod bounds;
+mod clients;
+mod control;
+mod driver;
+mod interning;
+mod known_faults;
+mod properties;
+mod scenarios;
+mod search;
+mod shard;
+mod streams;
+mod trace;
+mod world;

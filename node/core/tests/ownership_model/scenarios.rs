@@ -1,0 +1,101 @@
+//! Bounds within which the rules of this build satisfy all properties.
+
+use crate::{
+    bounds::{Bounds, Budget},
+    properties::Property,
+    search::search,
+    world::{APAC, EU, NA},
+};
+use sojourn_core::control::FailoverMode;
+
+#[expect(clippy::print_stdout, reason = "`--nocapture` shows the state counts that the manual lists")]
+fn assert_holds(bounds: Bounds) {
+    let outcome = search(&bounds, &Property::ALL);
+    if let Some(violation) = outcome.violation {
+        panic!("{violation}");
+    }
+    assert!(outcome.has_spent_budget, "no trace uses the whole budget, so the bounds promise more than was checked");
+    println!("{} states", outcome.states);
+}
+
+/// Only the session's home region fails, and only its view is delayed.
+fn home_fails(budget: Budget) -> Bounds {
+    Bounds { may_fail: &[NA], delayed_views: &[NA], budget, ..Bounds::default() }
+}
+
+/// The same with fewer interleavings.
+fn coarse(budget: Budget) -> Bounds {
+    Bounds { delayed_views: &[], atomic_duties: true, ..home_fails(budget) }
+}
+
+#[test]
+fn moves_without_a_failover() {
+    let budget = Budget { writes: 2, destroys: 1, moves: 2, ..Budget::default() };
+    assert_holds(Bounds { budget, ..Bounds::default() });
+}
+
+#[test]
+fn failover_with_all_views_delayed() {
+    let budget = Budget { writes: 1, lease_expiries: 1, ..Budget::default() };
+    assert_holds(Bounds { may_fail: &[NA], budget, ..Bounds::default() });
+}
+
+#[test]
+fn failover_and_failback() {
+    assert_holds(home_fails(Budget { writes: 1, lease_expiries: 1, failbacks: 1, ..Budget::default() }));
+}
+
+#[test]
+fn failover_and_failback_by_an_operator() {
+    let budget = Budget { writes: 1, fences: 1, failbacks: 1, timeouts: 1, ..Budget::default() };
+    assert_holds(Bounds { mode: FailoverMode::Operator, ..coarse(budget) });
+}
+
+#[test]
+fn forced_failover_without_moves_or_expiry() {
+    let budget = Budget { writes: 1, destroys: 1, forced_fences: 1, ..Budget::default() };
+    assert_holds(Bounds { mode: FailoverMode::Operator, ..coarse(budget) });
+}
+
+#[test]
+fn failover_with_areas() {
+    let budget = Budget { writes: 2, lease_expiries: 1, failbacks: 1, ..Budget::default() };
+    assert_holds(Bounds { areas: true, may_fail: &[NA, APAC], ..coarse(budget) });
+}
+
+#[test]
+fn failover_with_expiry() {
+    assert_holds(coarse(Budget { writes: 1, touches: 1, expiries: 1, lease_expiries: 1, ..Budget::default() }));
+}
+
+#[test]
+fn failover_with_a_full_resync() {
+    assert_holds(coarse(Budget { writes: 1, lease_expiries: 1, resyncs: 1, ..Budget::default() }));
+}
+
+#[test]
+#[ignore = "large state space: run by .ci/full"]
+fn failover_and_failback_with_all_views_delayed() {
+    let budget = Budget { writes: 1, lease_expiries: 1, failbacks: 1, ..Budget::default() };
+    assert_holds(Bounds { may_fail: &[NA], atomic_duties: true, budget, ..Bounds::default() });
+}
+
+#[test]
+#[ignore = "large state space: run by .ci/full"]
+fn failover_and_failback_with_two_writes() {
+    assert_holds(coarse(Budget { writes: 2, lease_expiries: 1, failbacks: 1, ..Budget::default() }));
+}
+
+#[test]
+#[ignore = "large state space: run by .ci/full"]
+fn forced_failover_and_failback() {
+    let budget = Budget { writes: 1, destroys: 1, forced_fences: 1, failbacks: 1, timeouts: 1, ..Budget::default() };
+    assert_holds(Bounds { mode: FailoverMode::Operator, ..coarse(budget) });
+}
+
+#[test]
+#[ignore = "large state space: run by .ci/full"]
+fn loss_of_a_successor() {
+    let budget = Budget { writes: 1, lease_expiries: 1, ..Budget::default() };
+    assert_holds(Bounds { failed_over: Some(NA), may_fail: &[EU], ..coarse(budget) });
+}
