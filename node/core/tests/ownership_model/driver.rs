@@ -88,7 +88,7 @@ pub fn cancel_obsolete_tasks(region: &mut Region) {
 /// The region's plan, by home region.
 fn duties(region: &Region) -> PerRegion<Option<Interned<Duty>>> {
     cached((region.view, region.shard), |(view, shard)| {
-        let (here, mut duties) = (shard.state.region(), PerRegion::default());
+        let (here, mut duties) = (shard.state.region(), PerRegion([None; 3]));
         for duty in plan(&view, here, &shard.reports()) {
             let home = match duty {
                 Duty::Confine | Duty::Adopt { .. } | Duty::Return { .. } | Duty::Reconcile { .. } => here,
@@ -101,7 +101,7 @@ fn duties(region: &Region) -> PerRegion<Option<Interned<Duty>>> {
                 | Duty::Stray { home, .. }
                 | Duty::Settle { home, .. } => home,
             };
-            let other: Option<_> = std::mem::replace(&mut duties[home], Some(intern(duty)));
+            let other = duties[home].replace(intern(duty));
             assert!(other.is_none(), "two duties for one home region: {other:?}, {:?}", duties[home]);
         }
         duties

@@ -6,9 +6,10 @@ use crate::{
     clients::Request,
     control::Silent,
     properties::Property,
+    random_walks::walk,
     search::search,
     trace::Violation,
-    world::{APAC, EU, NA},
+    world::{APAC, EU, NA, REGIONS},
 };
 use sojourn_core::{RegionId, control::FailoverMode, state::Edition};
 
@@ -96,4 +97,76 @@ fn a_restart_during_a_takeover_leaves_it_unfinished() {
     let budget = Budget { fences: 1, restarts: 1, ..Budget::default() };
     let violation = find(Property::Progress, format_11(FailoverMode::Operator, budget));
     assert_trace(&violation, "for home na, eu never logs that it caught up", &[Action::RestartDriver { at: EU }]);
+}
+
+/// The target of a move that came too late is never told so, because the successor's record may not leave its area.
+#[test]
+fn a_late_move_out_of_the_area_leaves_two_primaries_for_good() {
+    let budget = Budget { writes: 1, moves: 1, lease_expiries: 1, ..Budget::default() };
+    let bounds = Bounds { areas: true, atomic_duties: true, ..format_11(FailoverMode::Automatic, budget) };
+    let expected = [request(NA, Request::Move(APAC)), Action::ExpireLeases { of: NA }, request(EU, Request::Write)];
+    assert_trace(&find(Property::Convergence, bounds), "the session has 2 primaries", &expected);
+}
+
+/// eu is the primary for na. In these traces it logs its promise in the failback, and then does not report before its
+/// lease for na has run out.
+fn failback(budget: Budget) -> Bounds {
+    let base = format_11(FailoverMode::Automatic, Budget { failbacks: 1, ..budget });
+    Bounds { failed_over: Some(NA), atomic_duties: true, ..base }
+}
+
+/// A failback does not wait for the reports of other regions, so na takes over without knowing of the move.
+#[test]
+fn a_move_during_a_failback_leaves_two_primaries() {
+    let violation = find(Property::SinglePrimary, failback(Budget { moves: 1, ..Budget::default() }));
+    let expected = [request(EU, Request::Move(APAC)), Action::Stream { from: EU, to: APAC, held_back: 0 }];
+    assert_trace(&violation, "na and apac both answer", &expected);
+}
+
+/// Having promised as the last primary, eu concludes that it has nothing to reconcile, and lets apac overwrite it.
+#[test]
+fn a_move_after_a_failback_loses_a_write_of_the_successor() {
+    let violation = find(Property::NoLostWrite, failback(Budget { writes: 1, moves: 1, ..Budget::default() }));
+    let overwrite = Action::Stream { from: APAC, to: EU, held_back: 0 };
+    let expected = [request(EU, Request::Write), request(NA, Request::Move(APAC)), overwrite];
+    assert_trace(&violation, "value 1 was acknowledged", &expected);
+}
+
+/// eu remembers only the second move, so it reconciles neither of them, and na refuses their record.
+#[test]
+fn two_moves_during_a_failback_block_a_stream() {
+    let bounds = Bounds { move_targets: &[EU, APAC], ..failback(Budget { moves: 2, ..Budget::default() }) };
+    let expected = [request(EU, Request::Move(EU)), request(EU, Request::Move(APAC))];
+    assert_trace(&find(Property::Progress, bounds), "the stream from eu to na is blocked: Fenced", &expected);
+}
+
+/// The second successor copies na's unreplicated write while it catches up, so the write is in no stream but na's. eu
+/// was the last primary and concludes that it lacks nothing, and it refuses that write from na.
+#[test]
+fn a_second_failover_blocks_a_stream_to_the_first_successor() {
+    let lead = Action::Lead { silent: Silent::Nobody };
+    let [na, eu, apac] = REGIONS.map(|at| Action::CompleteDuty { at, home: NA });
+    let eu_for_itself = Action::CompleteDuty { at: EU, home: EU };
+    let prefix = [
+        &[request(NA, Request::Write), Action::ExpireLeases { of: NA }, lead, lead][..],
+        // eu takes over, and na returns.
+        &[eu, eu, apac, apac, lead, eu, eu, na, na],
+        // eu is fenced before na has reconciled its write, and reports for both home regions.
+        &[Action::ExpireLeases { of: EU }, lead, eu, eu, eu_for_itself, eu_for_itself],
+    ];
+    let prefix = prefix.concat().leak();
+    let budget = Budget { writes: 1, lease_expiries: 2, ..Budget::default() };
+    let bounds =
+        Bounds { prefix, may_fail: &[NA, EU], atomic_duties: true, ..format_11(FailoverMode::Automatic, budget) };
+    let expected = [Action::ExpireLeases { of: EU }, na, apac];
+    assert_trace(&find(Property::Progress, bounds), "the stream from na to eu is blocked: Fenced", &expected);
+}
+
+#[test]
+fn random_walks_find_a_fault_and_shorten_its_trace() {
+    let budget = Budget { writes: 2, touches: 2, expiries: 1, forced_fences: 1, ..Budget::default() };
+    let bounds = format_11(FailoverMode::Operator, budget);
+    let violation = walk(&bounds, &[Property::NoEarlyExpiry], 0..50_000).expect("a violation");
+    let requests = violation.actions.iter().filter(|action| matches!(action, Action::Request { .. }));
+    assert_eq!(requests.count(), 1, "{violation}");
 }

@@ -2,7 +2,7 @@
 //!
 //! Three regions with one shard each share one session. The decisions are those of the product: `State::apply`,
 //! `ControlState::apply` and the planners. The model replaces only the IO around them, by [`actions`] that the
-//! [`search`] takes in every order.
+//! [`search`] takes in every order. [`random_walks`] sample bounds that are too large for that.
 //!
 //! To add an action, give it a variant in [`actions::Action`], and a limit in [`bounds::Budget`] unless the system takes
 //! it by itself. What it needs to remember goes into [`world::World`].
@@ -15,6 +15,7 @@ mod driver;
 mod interning;
 mod known_faults;
 mod properties;
+mod random_walks;
 mod scenarios;
 mod search;
 mod shard;

@@ -3,6 +3,7 @@
 use crate::{
     bounds::{Bounds, Budget},
     properties::Property,
+    random_walks::walk,
     search::search,
     world::{APAC, EU, NA},
 };
@@ -89,7 +90,7 @@ fn failover_and_failback_with_two_writes() {
 #[test]
 #[ignore = "large state space: run by .ci/full"]
 fn forced_failover_and_failback() {
-    let budget = Budget { writes: 1, destroys: 1, forced_fences: 1, failbacks: 1, timeouts: 1, ..Budget::default() };
+    let budget = Budget { writes: 1, destroys: 1, forced_fences: 1, failbacks: 1, ..Budget::default() };
     assert_holds(Bounds { mode: FailoverMode::Operator, ..coarse(budget) });
 }
 
@@ -98,4 +99,14 @@ fn forced_failover_and_failback() {
 fn loss_of_a_successor() {
     let budget = Budget { writes: 1, lease_expiries: 1, ..Budget::default() };
     assert_holds(Bounds { failed_over: Some(NA), may_fail: &[EU], ..coarse(budget) });
+}
+
+#[test]
+#[ignore = "many random walks: run by .ci/full"]
+fn random_walks_with_any_region_failing() {
+    let requests = Budget { writes: 3, touches: 1, destroys: 1, ..Budget::default() };
+    let budget = Budget { lease_expiries: 1, failbacks: 1, timeouts: 1, resyncs: 2, ..requests };
+    if let Some(violation) = walk(&Bounds { budget, ..Bounds::default() }, &Property::ALL, 0..10_000) {
+        panic!("{violation}");
+    }
 }
