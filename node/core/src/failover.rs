@@ -148,9 +148,13 @@ fn plan_step(state: &ControlState, home: &Region, observed: &Observed, patience:
         Phase::Gathering(handover) => {
             let answered = |region: &RegionId| handover.reports.contains_key(region);
             let waited_ms = observed.since_change_ms(home.id);
+            let mut silent = state.members().filter(|region| !answered(&region.id));
+            let silent_may_write = silent.any(|region| observed.may_write(state, region, patience));
             if handover.cause == Cause::Failback && !home.diverged {
                 if answered(&home.id) {
-                    return Some(Step::Name { successors: Successors::one(home.id) });
+                    // A primary that has not reported may have moved sessions to a region that is still silent.
+                    let is_complete = handover.holders.iter().all(answered) || !silent_may_write;
+                    return is_complete.then(|| Step::Name { successors: Successors::one(home.id) });
                 }
                 // The home region was about to take over. If it cannot, the regions that acted continue without it,
                 // but not immediately.
@@ -159,8 +163,7 @@ fn plan_step(state: &ControlState, home: &Region, observed: &Observed, patience:
                 }
             }
             let enough = handover.cause != Cause::Lost || 2 * handover.reports.len() > state.members().count();
-            let mut silent = state.members().filter(|region| !answered(&region.id));
-            if !enough || silent.any(|region| observed.may_write(state, region, patience)) {
+            if !enough || silent_may_write {
                 return None;
             }
             // If all regions that acted are declared lost at once, one of them has to start. The home region has
