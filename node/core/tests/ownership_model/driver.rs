@@ -14,6 +14,8 @@ use sojourn_core::{
     control::{self, ControlCommand, ControlState, WayBack},
     duties::{Believed, Duty, missing, plan, received_up_to, report, settle_op},
     reconciliation::Tally,
+    state::Edition,
+    stream_admission::may_be_fenced,
     tombstones::CLOCK_SLACK_MS,
 };
 use std::collections::BTreeSet;
@@ -45,7 +47,7 @@ pub fn drive(world: &mut World, at: RegionId, home: RegionId) -> Option<()> {
         Step::Log(_) => world.regions[at].shard = cached((world.regions[at].shard, task, world.now), log)?,
         Step::Pull { from, .. } => {
             let shards = (world.regions[at].shard, world.regions[from].shard);
-            world.regions[at].shard = cached((shards, task, world.now), pull)?;
+            world.regions[at].shard = cached((shards, world.regions[at].view, task, world.now), pull)?;
         }
         Step::Send { to, home, .. } if has_lease(&world.regions[to], home) => {
             world.regions[to].shard = cached((world.regions[to].shard, task, world.now), log)?;
@@ -132,6 +134,9 @@ fn steps(duty: &Duty, view: &ControlState, shard: &Shard) -> Vec<Step> {
                 missing.map(|(from, since)| Step::Pull { from, home, epoch, since, believed: believed.clone() });
             pulls.chain([propose(home, epoch, control::Step::Ready { region: here })]).collect()
         }
+        Duty::Assume { home, epoch } if shard.state.edition >= Edition::Format12 => {
+            vec![Step::Log(Op::Assume { home, epoch })]
+        }
         Duty::Assume { home, epoch } => {
             vec![Step::Log(Op::Assume { home, epoch }), Step::Log(Op::CaughtUp { home, epoch })]
         }
@@ -190,8 +195,11 @@ fn log((shard, task, now): (Interned<Shard>, Interned<Task>, Stamp)) -> Option<I
     logged(&shard, op.clone(), now)
 }
 
+/// The shard that pulls, and its source.
+type Pair = (Interned<Shard>, Interned<Shard>);
+
 fn pull(
-    ((shard, source), task, now): ((Interned<Shard>, Interned<Shard>), Interned<Task>, Stamp),
+    ((shard, source), view, task, now): (Pair, Interned<ControlState>, Interned<Task>, Stamp),
 ) -> Option<Interned<Shard>> {
     let Step::Pull { home, epoch, since, ref believed, .. } = task.step else { unreachable!("{task:?}") };
     // Until the source has promised the epoch, what it has may still grow.
@@ -199,7 +207,11 @@ fn pull(
         return None;
     }
     let page = source.state.held_page((home, shard.state.region()), since, &Span::all_after(None), ONE_PAGE);
-    believed.parts(home, owned(page.records)).into_iter().try_fold(shard, |shard, (believed, records)| {
+    let records = owned(page.records);
+    if shard.state.edition >= Edition::Format12 && may_be_fenced(shard.state.rights(), &view, &records) {
+        return None;
+    }
+    believed.parts(home, records).into_iter().try_fold(shard, |shard, (believed, records)| {
         let piece = Piece::Held { asked: now, home, epoch, records };
         logged(
             &shard,

@@ -1,4 +1,5 @@
 //! Faults in the rules of format 11, which stay as they are for log replay. Finding them shows that the search works.
+//! Each test but one then shows that the rules of this build do not have the fault, within the same bounds.
 
 use crate::{
     actions::Action,
@@ -19,6 +20,18 @@ fn find(property: Property, bounds: Bounds) -> Violation {
     let violation = outcome.violation.unwrap_or_else(|| panic!("{property:?} holds in {} states", outcome.states));
     println!("after {} states, {violation}", outcome.states);
     violation
+}
+
+/// Like [`find`], for a fault that the rules of this build do not have.
+fn find_fixed(property: Property, bounds: Bounds) -> Violation {
+    assert_fixed(property, bounds);
+    find(property, bounds)
+}
+
+fn assert_fixed(property: Property, bounds: Bounds) {
+    if let Some(violation) = search(&Bounds { edition: Edition::default(), ..bounds }, &[property]).violation {
+        panic!("{violation}");
+    }
 }
 
 /// Asserts what went wrong, and that the trace has these actions in this order.
@@ -50,7 +63,7 @@ fn a_move_out_of_the_area_blocks_a_stream_for_good() {
         Action::Fence { region: APAC, force: false },
         Action::Lead { silent: Silent::FencedAnd(NA) },
     ];
-    assert_trace(&find(Property::Progress, bounds), "the stream from eu to na is blocked: Fenced", &expected);
+    assert_trace(&find_fixed(Property::Progress, bounds), "the stream from eu to na is blocked: Fenced", &expected);
 }
 
 /// The stream of the session's new home overwrites na's record before na has logged that it was fenced.
@@ -66,7 +79,7 @@ fn a_move_on_both_sides_of_a_partition_loses_a_write() {
         Action::Stream { from: APAC, to: NA, held_back: 0 },
         Action::CompleteDuty { at: NA, home: NA },
     ];
-    assert_trace(&find(Property::NoLostWrite, bounds), "value 1 was acknowledged", &expected);
+    assert_trace(&find_fixed(Property::NoLostWrite, bounds), "value 1 was acknowledged", &expected);
 }
 
 /// The tombstone of an expiry wins when it is reconciled, whatever the successor has done since.
@@ -76,30 +89,14 @@ fn an_expiry_after_a_forced_failover_ends_a_renewed_session() {
     for (renewal, budget) in
         [(Request::Write, Budget { writes: 1, ..budget }), (Request::Touch, Budget { touches: 1, ..budget })]
     {
-        let violation = find(Property::NoEarlyExpiry, format_11(FailoverMode::Operator, budget));
+        let violation = find_fixed(Property::NoEarlyExpiry, format_11(FailoverMode::Operator, budget));
         let expected = [Action::Fence { region: NA, force: true }, request(EU, renewal), Action::Expire { at: NA }];
         assert_trace(&violation, "eu renewed the session", &expected);
     }
 }
 
-/// na checks the stream of apac, which is fresh, although the move never took effect.
-#[test]
-fn a_void_move_lets_an_outdated_replica_answer() {
-    let budget = Budget { writes: 1, moves: 1, lease_expiries: 1, ..Budget::default() };
-    let violation = find(Property::FreshReplicas, format_11(FailoverMode::Automatic, budget));
-    let expected = [request(NA, Request::Move(APAC)), Action::ExpireLeases { of: NA }, request(EU, Request::Write)];
-    assert_trace(&violation, "na answers with the outdated value 0, and apac vouches", &expected);
-}
-
-/// A takeover is two log entries, and the plan does not ask for the second once the first is logged.
-#[test]
-fn a_restart_during_a_takeover_leaves_it_unfinished() {
-    let budget = Budget { fences: 1, restarts: 1, ..Budget::default() };
-    let violation = find(Property::Progress, format_11(FailoverMode::Operator, budget));
-    assert_trace(&violation, "for home na, eu never logs that it caught up", &[Action::RestartDriver { at: EU }]);
-}
-
-/// The target of a move that came too late is never told so, because the successor's record may not leave its area.
+/// The target of a move that came too late is never told so, because the successor's record may not leave its area. This
+/// build has the fault too: see the known faults in `docs/guarantees.md`.
 #[test]
 fn a_late_move_out_of_the_area_leaves_two_primaries_for_good() {
     let budget = Budget { writes: 1, moves: 1, lease_expiries: 1, ..Budget::default() };
@@ -108,42 +105,9 @@ fn a_late_move_out_of_the_area_leaves_two_primaries_for_good() {
     assert_trace(&find(Property::Convergence, bounds), "the session has 2 primaries", &expected);
 }
 
-/// eu is the primary for na. In these traces it logs its promise in the failback, and then does not report before its
-/// lease for na has run out.
-fn failback(budget: Budget) -> Bounds {
-    let base = format_11(FailoverMode::Automatic, Budget { failbacks: 1, ..budget });
-    Bounds { failed_over: Some(NA), atomic_duties: true, ..base }
-}
-
-/// A failback does not wait for the reports of other regions, so na takes over without knowing of the move.
-#[test]
-fn a_move_during_a_failback_leaves_two_primaries() {
-    let violation = find(Property::SinglePrimary, failback(Budget { moves: 1, ..Budget::default() }));
-    let expected = [request(EU, Request::Move(APAC)), Action::Stream { from: EU, to: APAC, held_back: 0 }];
-    assert_trace(&violation, "na and apac both answer", &expected);
-}
-
-/// Having promised as the last primary, eu concludes that it has nothing to reconcile, and lets apac overwrite it.
-#[test]
-fn a_move_after_a_failback_loses_a_write_of_the_successor() {
-    let violation = find(Property::NoLostWrite, failback(Budget { writes: 1, moves: 1, ..Budget::default() }));
-    let overwrite = Action::Stream { from: APAC, to: EU, held_back: 0 };
-    let expected = [request(EU, Request::Write), request(NA, Request::Move(APAC)), overwrite];
-    assert_trace(&violation, "value 1 was acknowledged", &expected);
-}
-
-/// eu remembers only the second move, so it reconciles neither of them, and na refuses their record.
-#[test]
-fn two_moves_during_a_failback_block_a_stream() {
-    let bounds = Bounds { move_targets: &[EU, APAC], ..failback(Budget { moves: 2, ..Budget::default() }) };
-    let expected = [request(EU, Request::Move(EU)), request(EU, Request::Move(APAC))];
-    assert_trace(&find(Property::Progress, bounds), "the stream from eu to na is blocked: Fenced", &expected);
-}
-
 /// The second successor copies na's unreplicated write while it catches up, so the write is in no stream but na's. eu
 /// was the last primary and concludes that it lacks nothing, and it refuses that write from na.
-#[test]
-fn a_second_failover_blocks_a_stream_to_the_first_successor() {
+fn second_failover() -> Bounds {
     let lead = Action::Lead { silent: Silent::Nobody };
     let [na, eu, apac] = REGIONS.map(|at| Action::CompleteDuty { at, home: NA });
     let eu_for_itself = Action::CompleteDuty { at: EU, home: EU };
@@ -156,10 +120,24 @@ fn a_second_failover_blocks_a_stream_to_the_first_successor() {
     ];
     let prefix = prefix.concat().leak();
     let budget = Budget { writes: 1, lease_expiries: 2, ..Budget::default() };
-    let bounds =
-        Bounds { prefix, may_fail: &[NA, EU], atomic_duties: true, ..format_11(FailoverMode::Automatic, budget) };
+    Bounds { prefix, may_fail: &[NA, EU], atomic_duties: true, ..format_11(FailoverMode::Automatic, budget) }
+}
+
+#[test]
+fn a_second_failover_blocks_a_stream_to_the_first_successor() {
+    let [na, apac] = [NA, APAC].map(|at| Action::CompleteDuty { at, home: NA });
     let expected = [Action::ExpireLeases { of: EU }, na, apac];
-    assert_trace(&find(Property::Progress, bounds), "the stream from na to eu is blocked: Fenced", &expected);
+    assert_trace(
+        &find(Property::Progress, second_failover()),
+        "the stream from na to eu is blocked: Fenced",
+        &expected,
+    );
+}
+
+#[test]
+#[ignore = "large state space: run by .ci/full"]
+fn a_second_failover_blocks_no_stream_in_this_build() {
+    assert_fixed(Property::Progress, second_failover());
 }
 
 #[test]

@@ -7,7 +7,7 @@ use crate::{
     search::search,
     world::{APAC, EU, NA},
 };
-use sojourn_core::control::FailoverMode;
+use sojourn_core::{control::FailoverMode, state::Edition};
 
 #[expect(clippy::print_stdout, reason = "`--nocapture` shows the state counts that the manual lists")]
 fn assert_holds(bounds: Bounds) {
@@ -67,6 +67,39 @@ fn failover_with_areas() {
 #[test]
 fn failover_with_expiry() {
     assert_holds(coarse(Budget { writes: 1, touches: 1, expiries: 1, lease_expiries: 1, ..Budget::default() }));
+}
+
+#[test]
+fn failover_with_a_move() {
+    let budget = Budget { writes: 1, moves: 1, lease_expiries: 1, ..Budget::default() };
+    assert_holds(Bounds { move_targets: &[APAC], ..coarse(budget) });
+}
+
+#[test]
+fn failback_with_a_move() {
+    let budget = Budget { writes: 1, moves: 1, failbacks: 1, ..Budget::default() };
+    assert_holds(Bounds { failed_over: Some(NA), move_targets: &[APAC], ..coarse(budget) });
+}
+
+#[test]
+fn failback_with_two_moves() {
+    let budget = Budget { moves: 2, failbacks: 1, ..Budget::default() };
+    assert_holds(Bounds { failed_over: Some(NA), move_targets: &[EU, APAC], ..coarse(budget) });
+}
+
+#[test]
+fn move_to_a_region_that_fails_over_and_back() {
+    let budget = Budget { moves: 1, forced_fences: 1, ..Budget::default() };
+    assert_holds(Bounds { areas: true, home: EU, may_fail: &[APAC], move_targets: &[APAC], ..coarse(budget) });
+}
+
+/// Format 11 needs two log entries for a takeover.
+#[test]
+fn restart_during_a_takeover() {
+    for edition in [Edition::Format11, Edition::default()] {
+        let budget = Budget { fences: 1, restarts: 1, ..Budget::default() };
+        assert_holds(Bounds { edition, mode: FailoverMode::Operator, ..home_fails(budget) });
+    }
 }
 
 #[test]

@@ -13,7 +13,7 @@ use sojourn_core::{
     change_stream::{Absorbed, CopyPage, Piece, Span},
     control::ControlState,
     state::HomeEpochs,
-    stream_admission::{accepted_homes, vouched_homes},
+    stream_admission::{accepted_homes, check_not_fenced, vouched_homes},
 };
 use std::collections::BTreeMap;
 
@@ -105,6 +105,7 @@ impl Stream {
     }
 
     fn absorb(&self, as_of: Stamp, believed: HomeEpochs, piece: Piece) -> Result<Interned<Shard>, Refused> {
+        check_not_fenced(&self.follower.state, Some(&self.view), piece.records()).map_err(refused)?;
         let absorbed = Absorbed { source: self.source.source(), as_of, believed, piece };
         let absorbed = self.follower.state_at(self.now).admit(absorbed).map_err(refused)?.into();
         match self.follower.log(Op::Absorb { absorbed }, self.now) {
