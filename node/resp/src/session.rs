@@ -438,7 +438,7 @@ fn is_numbered(namespace: &Namespace) -> bool {
 
 /// The password is that of another namespace.
 pub const OTHER_PASSWORD: Error =
-    Error::new("NOPERM this connection's password is not valid for the namespace with this database number");
+    Error::new("NOPERM the password of this connection is not valid for the namespace with this database number");
 
 #[cfg(test)]
 mod tests {

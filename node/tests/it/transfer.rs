@@ -113,7 +113,7 @@ fn what_was_ended_stays_so(world: &World, lines: &str) {
     let again = world.run(&["import", lines]);
     again.reports(1, &["Imported 0 sessions", "7 already existed", "2 lines rejected"]);
     let rejected = fs::read_to_string(format!("{lines}.rejected")).expect("written");
-    assert_eq!(rejected.matches("destroyed").count(), 2, "{rejected}");
+    assert_eq!(rejected.matches("was deleted").count(), 2, "{rejected}");
     // Not even if live sessions are overwritten.
     world.run(&["import", lines, "--replace"]).reports(1, &["Imported 7 sessions", "2 lines rejected"]);
     for id in [DESTROYED, REVOKED] {

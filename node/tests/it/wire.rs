@@ -24,7 +24,7 @@ pub const WRONG_PASSWORD: &str = "-WRONGPASS invalid username-password pair or u
 
 /// The answer to whoever names a database that is closed to them.
 pub const NOT_OPENED: &str =
-    "-NOPERM this connection's password is not valid for the namespace with this database number";
+    "-NOPERM the password of this connection is not valid for the namespace with this database number";
 
 /// A connection.
 pub struct Client {

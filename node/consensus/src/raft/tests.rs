@@ -454,7 +454,7 @@ async fn a_node_whose_raft_ends_by_itself_does_not_stay_as_if_it_still_had_the_r
         write(&nodes, 1).await;
     });
     let reason = reasons.recv().await.expect("a reason");
-    assert!(reason.contains("Raft group 1 stopped unexpectedly") && reason.contains("without a hole"), "{reason}");
+    assert!(reason.contains("Raft group 1 stopped unexpectedly") && reason.contains("without a gap"), "{reason}");
     assert!(life.has_ended());
 }
 

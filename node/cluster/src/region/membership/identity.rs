@@ -305,7 +305,10 @@ mod tests {
         for (other, says) in [
             (Expected { world: Some(8), ..same.clone() }, "correct `region.world`"),
             (Expected { region_name: Some("na".to_owned()), ..same.clone() }, "correct `region.name`"),
-            (Expected { node: Some(NodeId(2)), ..same.clone() }, "is of node 3, the configuration says node 2"),
+            (
+                Expected { node: Some(NodeId(2)), ..same.clone() },
+                "belongs to node 3, but the configuration specifies node 2",
+            ),
         ] {
             let error = directory.read(&other).expect_err("another's").to_string();
             assert!(error.contains(says), "{error}");
