@@ -59,7 +59,7 @@ impl World {
         command.args(["dev", "--base-port", &base_port.to_string(), "--data-dir"]).arg(data_dir).args(more);
         let mut process = Attended::start(command.stdout(Stdio::piped()));
         let mut lines = BufReader::new(process.0.stdout.take().expect("piped")).lines();
-        let ready = lines.by_ref().map_while(Result::ok).any(|line| line == "Ctrl-C stops all nodes.");
+        let ready = lines.by_ref().map_while(Result::ok).any(|line| line == "Ctrl-C ends all of it.");
         assert!(ready, "dev ended before it was ready");
         // What it says later must not fill the pipe.
         std::thread::spawn(move || lines.for_each(drop));

@@ -42,6 +42,7 @@ pub fn welcome(plan: &Plan, nodes: &[NodeLine], program: &str, took: Duration) -
     let node = node_flag(http);
     let count = plan.nodes.len();
     let seconds = took.as_secs_f64();
+    // Scripts wait for the first line or the last one, so their wording must not change.
     format!(
         "{what} ready: {count} node{s}, after {seconds:.1} s. Data and logs are in {data_dir}\n\
          \n\
@@ -64,7 +65,7 @@ pub fn welcome(plan: &Plan, nodes: &[NodeLine], program: &str, took: Duration) -
          \x20 {program} dev stop {last}{at}\n\
          \x20 {program} dev cont {last}{at}\n\
          {wan}\n\
-         {path}Ctrl-C stops all nodes.\n",
+         {path}Ctrl-C ends all of it.\n",
         what = what(plan),
         path = path(program),
         s = if count == 1 { "" } else { "s" },
