@@ -110,7 +110,12 @@ impl State {
         let is_unsettled = self.acts_for(home).is_none() && (home == self.region || self.lacks(home));
         let epoch = self.promised(home);
         let continues = (record.incarnation, record.home) == (known.incarnation, known.home);
-        let is_next = continues && record.version.epoch < epoch;
+        // After several failovers, an epoch below the promised one can be that of a successor which repeated the move. A
+        // region that is not settled for itself takes over from nobody, so it can afford to wait.
+        let is_strict = self.edition >= Edition::Format12 && home == self.region;
+        let is_earlier =
+            if is_strict { record.version.epoch <= known.version.epoch } else { record.version.epoch < epoch };
+        let is_next = continues && is_earlier;
         (home != known.home && is_unsettled && !is_next && !self.accepts_for(believed, home))
             .then_some(Refusal::Fenced { home, epoch })
     }

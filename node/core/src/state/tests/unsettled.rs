@@ -258,9 +258,15 @@ fn what_was_given_away_is_not_replaced_before_it_is_settled() {
     run(&mut na, T + 9, "any", Op::Promise { home: NA, epoch: 5, holders: BTreeSet::new() });
     copy(&State::new(AP, 3), &mut na, false);
     assert_eq!(tell(&mut na, AP, ap.acts(), changes(0, &written)), fenced(NA, 5));
+    // The successor is failed over too, so its epoch is no longer the latest.
+    run(&mut na, T + 9, "any", Op::Promise { home: NA, epoch: 7, holders: [EU].into() });
+    assert_eq!(tell(&mut na, AP, ap.acts(), changes(0, &written)), fenced(NA, 7));
+    let mut released = restored(&na);
+    released.follow(Edition::Format11);
+    assert_eq!(tell(&mut released, AP, ap.acts(), changes(0, &written)), Outcome::Count(1), "as it was logged then");
     let (tally, _) = settles(&mut eu, T + 10, NA, orphans(&na, NA, 5, T + 5));
     assert_eq!((tally.journaled, tally.total(), lost(&eu)), (1, 1, vec!["alone".to_owned()]));
-    run(&mut na, T + 11, "any", Op::CaughtUp { home: NA, epoch: 5 });
+    run(&mut na, T + 11, "any", Op::CaughtUp { home: NA, epoch: 7 });
     assert_eq!(tell(&mut na, AP, ap.acts(), changes(0, &written)), Outcome::Count(1));
     assert_eq!(value(&na, T + 12, "s"), Some("ap".to_owned()));
 }
@@ -281,6 +287,9 @@ fn what_a_fenced_region_gave_away_answers_no_read_before_it_has_caught_up() {
 #[test]
 fn a_region_that_goes_on_writing_to_what_it_was_given_keeps_no_other_waiting() {
     let (mut na, _, mut ap, _) = parted();
+    // The move then has the epoch under which the new home region writes.
+    run(&mut na, T + 5, "any", Op::Promise { home: AP, epoch: 3, holders: BTreeSet::new() });
+    run(&mut na, T + 5, "any", Op::CaughtUp { home: AP, epoch: 3 });
     let told = does(&mut na, T + 6, "t", Op::Release { to: AP, leaves_area: false });
     let mut late = State::new(AP, 3);
     copy(&State::new(NA, 1), &mut late, false);
