@@ -243,7 +243,13 @@ const roles = {
 
 /** A region as large as no test machine holds, and what is different in it. */
 const generated = (different) => async (page) => {
-  await page.routeWebSocket("**/v1/live", (socket) => socket.send(JSON.stringify({ ...picture(), ...different })));
+  await page.routeWebSocket("**/v1/live", (socket) => {
+    const update = JSON.stringify({ ...picture(), ...different });
+    socket.send(update);
+    // Like a node. After a few seconds without an update, the page reports that the node is not responding.
+    const repeating = setInterval(() => socket.send(update), 1_000);
+    page.on("close", () => clearInterval(repeating));
+  });
   await page.route("**/v1/stats/history*", (route) => {
     const query = new URL(route.request().url()).searchParams;
     return route.fulfill({ json: history(query.get("span"), query.get("nodes").split(",")) });
