@@ -8,7 +8,7 @@ use sojourn_core::Bug;
 
 /// Each with its name, where it is planted, and the seed that is pinned for it. First those that everyday faults bring out, then those
 /// that have a scene.
-pub const BUGS: [(&str, Stage, u64, Bug); 49] = [
+pub const BUGS: [(&str, Stage, u64, Bug); 50] = [
     ("acknowledge-before-sync", Region, 9, Bug::AcknowledgeBeforeSync),
     ("go-on-after-failed-sync", Region, 3, Bug::GoOnAfterFailedSync),
     ("keep-torn-tail", Region, 57, Bug::KeepTornTail),
@@ -51,7 +51,8 @@ pub const BUGS: [(&str, Stage, u64, Bug); 49] = [
     ("revocations-reach-present-regions", World, 1, Bug::RevocationsReachPresentRegions),
     ("late-pages-drop", World, 4, Bug::LatePagesDrop),
     ("heirs-give-no-grace", Losses, 1, Bug::HeirsGiveNoGrace),
-    ("releases-hide-orphans", Losses, 1, Bug::ReleasesHideOrphans),
+    ("moves-without-witnesses", Losses, 1, Bug::MovesWithoutWitnesses),
+    ("no-outbox", Losses, 1, Bug::NoOutbox),
     ("time-jumps-ahead", Region, 47, Bug::TimeJumpsAhead),
     ("tombstones-by-deadline", World, 3, Bug::TombstonesByDeadline),
     ("missed-failbacks-unnoticed", Losses, 1, Bug::MissedFailbacksUnnoticed),

@@ -4,6 +4,7 @@ use super::{
     bugs,
     scene::{self, Scene, Stage},
 };
+use rand::{Rng, SeedableRng, rngs::StdRng};
 use sojourn_core::{Bug, PlantedBugs};
 use std::{fmt, time::Duration};
 
@@ -53,6 +54,15 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Whether the run has a feature, which `some` out of `all` runs have. Features are drawn independently of each other, so
+    /// that every combination occurs.
+    fn draws(&self, feature: &str, some: u32, all: u32) -> bool {
+        let mut seed = [0; 32];
+        seed[..8].copy_from_slice(&self.seed.to_le_bytes());
+        seed[8..].iter_mut().zip(feature.bytes()).for_each(|(byte, letter)| *byte = letter);
+        StdRng::from_seed(seed).random_ratio(some, all)
+    }
+
     /// The bugs that are planted.
     pub fn plants(&self) -> PlantedBugs {
         let planted = bugs::BUGS.into_iter().filter(|(name, ..)| self.plant == Some(name)).map(|(.., bug)| bug);
@@ -62,7 +72,7 @@ impl Plan {
     /// Whether regions pass frames on for each other. Earlier builds do not, and two cuts leave no detour, so regions have to be safe
     /// without.
     fn has_detours(&self) -> bool {
-        self.scene() == Some(Scene::OneLink) || (self.stress.is_none() && self.seed % 5 < 3)
+        self.scene() == Some(Scene::OneLink) || (self.stress.is_none() && self.draws("detours", 3, 5))
     }
 
     /// What is played beside the usual faults.
@@ -71,7 +81,7 @@ impl Plan {
         match self.stress {
             Some(fault) => scene::of(fault).filter(|(_, of)| *of == stage).map(|(scene, _)| scene),
             // Then regions are lost at random.
-            None if self.losses && (self.seed % 3 == 1 || self.seed % 6 == 5) => None,
+            None if self.losses && self.draws("random losses", 1, 2) => None,
             None => scene::drawn(self.seed, stage),
         }
     }
@@ -104,18 +114,18 @@ impl Plan {
 
     /// Whether regions are apart for so long that they take each other for lost.
     pub fn is_long(&self) -> bool {
-        self.regions > 1 && self.seed.is_multiple_of(40) && self.scene().is_none()
+        self.regions > 1 && !self.losses && self.draws("long partitions", 1, 40) && self.scene().is_none()
     }
 
     /// Whether sessions get other homes while all goes on.
     pub fn travels(&self) -> bool {
         let preferred = self.stress == Some("epoch-lowered-by-travel");
-        self.regions > 1 && (preferred || (!self.seed.is_multiple_of(2) && self.stress.is_none()))
+        self.regions > 1 && (preferred || (self.draws("moves", 1, 2) && self.stress.is_none()))
     }
 
     /// Whether slots go from shard to shard in all regions while all goes on.
     pub fn shifts_slots(&self) -> bool {
-        let sometimes = self.stress.is_none() && self.seed % 4 < 2;
+        let sometimes = self.stress.is_none() && self.draws("slot moves", 1, 2);
         self.regions > 1 && (self.shifts_often() || sometimes)
     }
 
@@ -127,39 +137,41 @@ impl Plan {
     /// Whether all writes wait for another region.
     pub fn waits_for_others(&self) -> bool {
         let preferred = self.stress == Some("geo-opens-without-quorum");
-        let sometimes = self.seed.is_multiple_of(2) && self.stress.is_none() && self.scene().is_none();
+        let sometimes = self.draws("ack = geo", 1, 3) && self.stress.is_none() && self.scene().is_none();
         // A region that is alone in its area has nobody to wait for.
         let has_others = !self.areas || self.regions.is_multiple_of(2);
-        self.losses() == Losses::Automatic && has_others && (preferred || sometimes)
+        self.losses() != Losses::Unmet && has_others && (preferred || sometimes)
     }
 
     /// When sessions stay in their area.
     pub fn staying(&self) -> Staying {
         match self.areas {
             false => Staying::Never,
-            true if self.seed % 8 < 4 || self.stress.is_some() => Staying::FromTheStart,
+            true if self.draws("residency is fixed", 1, 2) || self.stress.is_some() => Staying::FromTheStart,
             true => Staying::OnAndOff,
         }
     }
 
     /// Whether they stay when the first one is made. Amid faults a rule is seldom done, and only then have regions all to copy anew.
     pub fn stays_at_first(&self) -> bool {
-        self.staying() == Staying::FromTheStart || self.seed % 32 < 16
+        self.staying() == Staying::FromTheStart || self.draws("residency at first", 1, 2)
     }
 
     /// Whether some of those who move sessions say that these may leave their area.
     pub fn leaves_areas(&self) -> bool {
-        self.areas && self.seed % 7 < 4
+        self.areas && self.draws("leave area", 4, 7)
     }
 
     /// Whether requests for sessions that stay in another area are refused.
     pub fn refuses_abroad(&self) -> bool {
-        self.seed % 11 == 10
+        self.draws("refuse abroad", 1, 11)
     }
 
     /// Whether the rule is turned once more when all is quiet.
     pub fn turns_in_the_end(&self) -> bool {
-        self.areas && self.stress.is_none() && (self.staying() == Staying::OnAndOff || self.seed % 16 >= 8)
+        self.areas
+            && self.stress.is_none()
+            && (self.staying() == Staying::OnAndOff || self.draws("residency at the end", 1, 2))
     }
 
     /// Whether whole regions are lost for so long that others act for them, and who sees to it.
@@ -171,11 +183,8 @@ impl Plan {
             Some(bug) if bugs::needs_losses(bug) => Losses::Automatic,
             Some(_) => Losses::Unmet,
             None if !self.losses => Losses::Unmet,
-            None if self.areas && self.regions > 2 && self.seed % 3 < 2 => Losses::Automatic,
-            None if self.areas => Losses::Person,
-            None if self.regions > 2 && self.seed % 3 == 1 => Losses::Automatic,
-            None if self.seed % 6 == 5 => Losses::Person,
-            None => Losses::Unmet,
+            None if self.regions > 2 && self.draws("automatic failover", 2, 3) => Losses::Automatic,
+            None => Losses::Person,
         }
     }
 
@@ -183,7 +192,7 @@ impl Plan {
     pub fn loses_early(&self) -> bool {
         // That writes wait for others, and areas, are agreed on by a world that was founded.
         let may_begin = self.losses() == Losses::Automatic && !self.waits_for_others() && !self.areas;
-        may_begin && self.stress.is_none() && self.scene().is_none() && self.seed % 4 == 3
+        may_begin && self.stress.is_none() && self.scene().is_none() && self.draws("early loss", 1, 4)
     }
 
     /// Whether two regions are lost at once.

@@ -75,7 +75,7 @@ impl Stage {
 }
 
 /// Every scene with the fault that it brings out, by name, and where it is played.
-pub const SCENES: [(&str, Scene, Stage); 21] = [
+pub const SCENES: [(&str, Scene, Stage); 22] = [
     ("stamps-run-ahead", Scene::Rush, Stage::Region),
     ("wrong-clock-leads", Scene::WrongClock, Stage::Region),
     ("tries-outlive-suspends", Scene::Suspend, Stage::Region),
@@ -89,7 +89,8 @@ pub const SCENES: [(&str, Scene, Stage); 21] = [
     ("far-ways", Scene::FarWays, Stage::World),
     ("weeks-away", Scene::WeeksAway, Stage::World),
     ("heirs-give-no-grace", Scene::LateUsersOfLostRegions, Stage::Losses),
-    ("releases-hide-orphans", Scene::LostGifts, Stage::Losses),
+    ("moves-without-witnesses", Scene::LostGifts, Stage::Losses),
+    ("no-outbox", Scene::LostGifts, Stage::Losses),
     ("two-regions", Scene::TwoRegions, Stage::Losses),
     ("time-jumps-ahead", Scene::TwoComeBack, Stage::Region),
     ("tombstones-by-deadline", Scene::LongCut, Stage::World),

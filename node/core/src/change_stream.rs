@@ -188,11 +188,12 @@ pub struct Absorbed {
     /// The stamp of the source's last log entry that the piece contains, or that had been applied before the page was
     /// read; 0 if the piece corresponds to no entry.
     pub as_of: Stamp,
-    /// The home regions that the source is accepted for, with their epochs: those that it acts for. For these,
-    /// records are accepted even if they were written under an earlier epoch than the one promised here. For its own
-    /// home region, a region accepts the regions that act for it only after it has settled the writes that it made
-    /// itself in the meantime.
+    /// The home regions whose records the source may send, each with the epoch as of which the shard's leader knows that:
+    /// see [`crate::stream_admission`]. A later promise overrules it.
     pub believed: HomeEpochs,
+    /// The home regions for which this shard may have unreconciled writes, each with the stamp of the earliest. If the
+    /// piece replaces such a write, it goes to the outbox.
+    pub unreconciled: BTreeMap<RegionId, Stamp>,
     /// The changes.
     pub piece: Piece,
 }

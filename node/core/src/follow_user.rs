@@ -1,18 +1,10 @@
-//! Moves sessions to the region where they are used: when a session should change its home region, and how.
+//! Decides when a session should move to the region where it is used.
 //!
 //! The leader of the home region's shard counts in memory from where a session is used. [`Uses`] is small, halves old
 //! counts, and proposes a move only for a session that is used mostly from one other region. After a move the count
 //! starts over, so each move requires the same number of uses again, and users who are everywhere cause no moves.
 //!
-//! A move has two steps. *Release*: the old home region logs that it gives the session away, under the next home
-//! epoch. *Acquire*: the new home region logs the released record like any other change, and orders the session's
-//! writes from this entry on. Between the two steps no region does, and the old home region forwards writes. The
-//! record itself names its home region, so no crash can leave a session with two.
-//!
-//! If the old home region is lost in the meantime, the cut decides. A release that any region which answered had seen
-//! remains valid, and the successor has it too. After a release beyond the cut, the successor continues as if the session
-//! had stayed. When it hears of the release later ([`left_too_late`]), it lets the session go if it has not written to it.
-//! Otherwise the session stays, and what the others had written lies in the journal.
+//! The move itself is in `state::session_move`.
 
 use crate::{
     ids::{RegionId, Stamp},

@@ -38,8 +38,9 @@ fn join(left: &Record, right: &Record, life: Life) -> Record {
         record.idle_deadline = left.idle_deadline.max(right.idle_deadline);
         record.written = left.written.max(right.written);
     }
-    record.life = life.into();
-    if record.life != Life::Live {
+    // A body that lives on keeps its own life, which says whether it is frozen.
+    if life != Life::Live {
+        record.life = life.into();
         record.owner = None;
         record.body = Body::Hot(Fields::new());
     }

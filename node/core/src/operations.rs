@@ -11,7 +11,7 @@ use crate::{
     residency::Residency,
     session::{Fields, Kind, Owner, Version},
     slot_move::SlotStep,
-    state::{SlotPage, UserRevocation},
+    state::{PendingMove, SlotPage, UserRevocation},
     tombstones::{Collectable, Return},
 };
 use std::collections::BTreeSet;
@@ -516,16 +516,31 @@ operations! {
         how: Return,
         /// The sessions that it changed after the cut.
         orphans: Vec<Orphaned>,
+        /// Whether yet another region has unreconciled writes for the home region. Its writes cannot be based on these, so
+        /// these get the primary's epoch, which makes the others conflict with them.
+        is_contested: bool,
     } = Own, "rights", [NO_SESSION];
-    /// Moves a live session to another home region, which orders its writes as soon as it has received the change.
-    /// Answers `Written`, or `Nothing` if that is its home region already; [`Refusal::Busy`] while requests in its
-    /// slot may still be retried, because the remembered answers do not move with the session.
+    /// Freezes a live session for a move to another home region: see `state::session_move`. Up to format 11, this was the
+    /// whole move. Answers `Written`, or `Nothing` if that is its home region already; [`Refusal::Busy`] while requests in
+    /// its slot may still be retried, because the remembered answers do not move with the session.
     Release {
         /// The new home region.
         to: RegionId,
         /// Whether the session may leave an area in which it stays. Otherwise that is [`Refusal::Stays`].
         leaves_area: bool,
     } = Own, "rights", [];
+    /// Sends a frozen session to followers again, so that the shard's leader can wait until they have it. Answers `Done`;
+    /// `Nothing` if this move is not pending here.
+    AnnounceMove {
+        /// The move.
+        pending: PendingMove,
+    } = Own, "rights", [OF_SHARD NO_SESSION];
+    /// Gives a frozen session its new home region, once all witnesses have logged the announcement. Answers `Done`;
+    /// `Nothing` if this move is not pending here.
+    CommitMove {
+        /// The move.
+        pending: PendingMove,
+    } = Own, "rights", [OF_SHARD NO_SESSION];
     /// Records where sessions may be held from now on. Answers `Done`.
     Confine {
         /// The version of the world's state that says so. Nothing happens if a later one was logged.

@@ -111,9 +111,14 @@ pub enum Bug {
     DestroyMissesDepartures,
     /// A revocation is told only to regions that can be reached at that time.
     RevocationsReachPresentRegions,
-    /// What a session was written before its region gave it away, beyond the cut, is not settled when the region
-    /// returns.
-    ReleasesHideOrphans,
+    /// A move is committed without waiting for the regions that could take over.
+    MovesWithoutWitnesses,
+    /// A successor that commits a move again gives the session its own epoch.
+    CommitsRaiseEpoch,
+    /// An unreconciled write is not kept when another region's record replaces it.
+    NoOutbox,
+    /// A reconciled write keeps its epoch, although another former primary has yet to reconcile later ones.
+    OrphansKeepEpoch,
     /// Large answers to one sender push out those that others may still ask for again.
     AnswersShareRoom,
     /// A read is confirmed by an answer to a request that was sent before the read arrived.

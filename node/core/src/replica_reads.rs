@@ -24,6 +24,8 @@ pub fn replica_status(state: &State, key: &Key, token: Option<Token>, now: Stamp
         (Some(record), _) if record.life == Life::Live && record.deadline() <= now => ReplicaStatus::Stale,
         // The new primary is followed already, but writes from before the failover may be missing here.
         (Some(record), _) if state.lacks(record.home) => ReplicaStatus::Stale,
+        // An earlier primary may have committed the move, and the destination may have written since.
+        (Some(record), _) if record.is_frozen() => ReplicaStatus::Stale,
         // This shard moved the session away and was fenced. The move may never have taken effect.
         (Some(record), _) if state.may_have_moved_too_late(key, record) => ReplicaStatus::Stale,
         (Some(record), Some(token)) if !token.is_reached_by(record) => ReplicaStatus::Behind,

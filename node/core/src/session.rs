@@ -98,20 +98,43 @@ pub enum Life {
     },
 }
 
-/// A [`Life`] as records keep it: what is known of an end is apart, since next to all sessions live.
+/// A [`Life`] as records keep it, and whether the session is frozen for a move. It is boxed because nearly all sessions are
+/// live and not moving.
 #[derive(Clone, PartialEq, Eq)]
-pub struct RecordLife(Option<Box<Life>>);
+pub struct RecordLife(Option<Box<Status>>);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Status {
+    Ended(Life),
+    MovingTo(RegionId),
+}
 
 impl RecordLife {
+    /// A live session that is frozen for a move to another home region.
+    pub fn moving_to(region: RegionId) -> Self {
+        Self(Some(Box::new(Status::MovingTo(region))))
+    }
+
     /// Whether the session is live, or when it ended.
     pub fn get(&self) -> Life {
-        self.0.as_deref().copied().unwrap_or(Life::Live)
+        match self.0.as_deref() {
+            Some(Status::Ended(life)) => *life,
+            Some(Status::MovingTo(_)) | None => Life::Live,
+        }
+    }
+
+    /// The next home region of a session that is frozen for a move.
+    pub fn destination(&self) -> Option<RegionId> {
+        match self.0.as_deref() {
+            Some(Status::MovingTo(region)) => Some(*region),
+            Some(Status::Ended(_)) | None => None,
+        }
     }
 }
 
 impl From<Life> for RecordLife {
     fn from(life: Life) -> Self {
-        Self((life != Life::Live).then(|| Box::new(life)))
+        Self((life != Life::Live).then(|| Box::new(Status::Ended(life))))
     }
 }
 
@@ -123,7 +146,10 @@ impl PartialEq<Life> for RecordLife {
 
 impl fmt::Debug for RecordLife {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.get(), f)
+        match self.destination() {
+            Some(region) => f.debug_tuple("MovingTo").field(&region).finish(),
+            None => fmt::Debug::fmt(&self.get(), f),
+        }
     }
 }
 
@@ -221,6 +247,16 @@ pub struct Record {
 }
 
 impl Record {
+    /// Whether the session is frozen for a move, so that no region serves it.
+    pub fn is_frozen(&self) -> bool {
+        self.life.destination().is_some()
+    }
+
+    /// The home region whose primary serves the session next: its destination if it is frozen.
+    pub fn next_home(&self) -> RegionId {
+        self.life.destination().unwrap_or(self.home)
+    }
+
     /// When it ends: the earlier of both deadlines.
     pub fn deadline(&self) -> Stamp {
         self.idle_deadline.min(self.absolute_deadline)

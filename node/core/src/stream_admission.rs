@@ -1,11 +1,15 @@
-//! What a follower concludes from a source's claim to be the primary of some home regions.
+//! Which of a source's records a follower accepts.
+//!
+//! That depends on the two regions and on the home region, never on the record. Records of a home region pass unless one
+//! of the two regions was its primary and has not reconciled its writes. Reconciliation needs no stream, so every pause
+//! ends. Nothing is skipped either, so a cursor always means that the follower has everything before it.
 //!
 //! These decisions need the control state, so the shard's leader makes them before it logs a batch. `world` is the
 //! latest control state that its node knows, which may be out of date.
 
 use crate::{
-    Key, Record, RegionId, State,
-    control::{ControlState, EPOCH_ALONE},
+    Key, Record, RegionId, Stamp, State,
+    control::{ControlState, EPOCH_ALONE, Region},
     state::{Edition, HomeEpochs, Right},
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,8 +52,51 @@ pub fn accepted_homes(
     Ok(acts)
 }
 
-/// Checks that `records` cannot replace a write of this shard that was made after a failover which the shard has not
-/// logged yet. Until it has, it takes its own writes for replicated, and would not keep them for reconciliation.
+/// The home regions whose records region `source` may send to region `here`: those that it is accepted as the primary of,
+/// and those for which neither region has anything to reconcile. See [`crate::change_stream::Absorbed::believed`].
+pub fn cleared_homes(
+    world: Option<&ControlState>,
+    here: RegionId,
+    source: RegionId,
+    accepted: HomeEpochs,
+) -> HomeEpochs {
+    let is_clear = |home: &&Region| !may_have_to_reconcile(home, source) && !may_have_to_reconcile(home, here);
+    let homes = world.into_iter().flat_map(|world| world.regions.values());
+    // The epoch that the source claims comes last and so counts: if it is outdated, the source has been fenced.
+    homes.filter(is_clear).map(|home| (home.id, home.epoch)).chain(accepted).collect()
+}
+
+/// Whether `region` has unreconciled writes for a home region, or may turn out to have some when a handover ends.
+fn may_have_to_reconcile(home: &Region, region: RegionId) -> bool {
+    home.is_unsettled(region) || home.handover().is_some_and(|handover| handover.holders.contains(&region))
+}
+
+/// The home regions for which a shard of region `here` with these `rights` may have unreconciled writes, each with the
+/// stamp of the earliest. See [`crate::change_stream::Absorbed::unreconciled`].
+pub fn unreconciled_homes(
+    rights: &BTreeMap<RegionId, Right>,
+    world: Option<&ControlState>,
+    here: RegionId,
+) -> BTreeMap<RegionId, Stamp> {
+    let since = |id: RegionId, right: &Right| {
+        let Some(home) = world.and_then(|world| world.regions.get(&id)).filter(|home| home.epoch >= right.epoch) else {
+            return Some(0);
+        };
+        // A home region that has sent its writes still counts as unsettled until it has copied the results.
+        let has_sent = id == here && home.orphans.is_some();
+        let cuts = home.cut.iter().filter(|((by, _), _)| *by == here).map(|(_, gap)| gap.stamp);
+        if home.is_unsettled(here) && !has_sent {
+            Some(cuts.min().unwrap_or(0))
+        } else {
+            home.handover().filter(|handover| handover.holders.contains(&here)).map(|_| 0)
+        }
+    };
+    let lacking = rights.iter().filter(|(_, right)| !right.acts && right.missing_since.is_some());
+    lacking.filter_map(|(id, right)| Some((*id, since(*id, right)?))).collect()
+}
+
+/// Checks that `records` concern no session of this shard, if it may have been fenced and has not logged that yet. Until
+/// it has, it would not keep its writes for reconciliation, and would write on top of later epochs.
 ///
 /// # Errors
 /// The shard may have been fenced.
@@ -59,8 +106,11 @@ pub fn check_not_fenced(
     records: &[(Key, Record)],
 ) -> Result<(), StreamBlocked> {
     let may_be_fenced = world.is_some_and(|world| may_be_fenced(state.rights(), world, records));
-    let replaces_own_write = || records.iter().any(|(key, _)| state.wrote_as_primary(key));
-    let is_blocked = state.edition >= Edition::Format12 && may_be_fenced && replaces_own_write();
+    let concerns_own_session = |(key, record): &(Key, Record)| {
+        let written_for = state.record(key).map(|known| state.written_for(key, known));
+        written_for.into_iter().chain([record.home]).any(|home| state.acts_for(home).is_some())
+    };
+    let is_blocked = state.edition >= Edition::Format12 && may_be_fenced && records.iter().any(concerns_own_session);
     if is_blocked { Err(StreamBlocked::Fenced) } else { Ok(()) }
 }
 

@@ -5,6 +5,7 @@ use sojourn_core::{
     Command, Condition, Expiry, Op, Outcome, Refusal, Request, Rules,
     command::{ExpireCondition, ListEnd, MintedIds, MoveStep, ScoreRules},
     reconciliation::Orphaned,
+    state::PendingMove,
     tombstones::Return,
 };
 
@@ -78,7 +79,7 @@ wire_enum!(Op {
     40 => Assume { home, epoch },
     41 => CaughtUp { home, epoch },
     42 => Adopt { mode_version },
-    43 => Settle { by, home, epoch, how, orphans },
+    43 => Settle { by, home, epoch, how, orphans, @12 is_contested },
     44 => Release { to, @11 leaves_area },
     45 => Swept { known },
     46 => Slot { slot, step },
@@ -101,8 +102,11 @@ wire_enum!(Op {
     @11 63 => Confine { as_of, residency },
     @11 64 => DropStrays { count_max },
     @11 65 => Bury,
+    @12 66 => AnnounceMove { pending },
+    @12 67 => CommitMove { pending },
 });
 
+wire_struct!(PendingMove { home, epoch, version });
 wire_struct!(Orphaned { key, mine, base });
 wire_enum!(Return { 0 => Merge, 1 => Copy });
 

@@ -8,7 +8,7 @@ use super::{
 use crate::{wire_enum, wire_struct};
 use sojourn_core::{
     Body, Fields, Incarnation, Key, Kind, Life, NamespaceId, NodeId, Owner, Record, RecordLife, RegionId, ShardId,
-    Slot, Used, Version, change_feed::FeedId,
+    Slot, Stamp, Used, Version, change_feed::FeedId,
 };
 
 macro_rules! wire_newtype {
@@ -85,12 +85,28 @@ wire_struct!(Record {
     used,
 });
 
+/// The tags of [`Life`], and one more.
+enum StoredLife {
+    Live,
+    Dead { at: Stamp, collect_at: Stamp, expired: bool },
+    Frozen { to: RegionId },
+}
+
+wire_enum!(StoredLife { 0 => Live, 1 => Dead { at, collect_at, expired }, @12 2 => Frozen { to } });
+
 impl Wire for RecordLife {
     fn put(&self, out: &mut Writer) {
-        self.get().put(out);
+        match self.destination() {
+            Some(to) => StoredLife::Frozen { to }.put(out),
+            None => self.get().put(out),
+        }
     }
     fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
-        Life::take(input).map(Self::from)
+        Ok(match StoredLife::take(input)? {
+            StoredLife::Live => Life::Live.into(),
+            StoredLife::Dead { at, collect_at, expired } => Life::Dead { at, collect_at, expired }.into(),
+            StoredLife::Frozen { to } => Self::moving_to(to),
+        })
     }
 }
 

@@ -84,4 +84,5 @@ wire_struct!(Meta {
     @4 given,
     @11 residency,
     @11 residency_as_of,
+    @12 outbox,
 });

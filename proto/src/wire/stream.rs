@@ -30,4 +30,4 @@ wire_enum!(Piece {
     2 => Held { asked, home, epoch, records },
     3 => Bounded { slots },
 });
-wire_struct!(Absorbed { source, as_of, believed, piece });
+wire_struct!(Absorbed { source, as_of, believed, @12 unreconciled, piece });

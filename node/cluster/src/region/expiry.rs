@@ -9,7 +9,7 @@ use std::{sync::Weak, time::Duration};
 const EXPIRE_EVERY: Duration = Duration::from_millis(200);
 
 /// Does the periodic work of the shards that this node leads: ends sessions whose deadline has passed, does whatever
-/// else is due, and moves sessions to other regions while this region is being drained.
+/// else is due, commits moves, and starts new ones while this region is being drained.
 pub(crate) async fn run_expiry(node: Weak<Inner>) {
     loop {
         tokio::time::sleep(EXPIRE_EVERY).await;
@@ -17,6 +17,7 @@ pub(crate) async fn run_expiry(node: Weak<Inner>) {
         for shard in inner.shards.all().into_iter().map(|(_, shard)| shard).filter(|shard| shard.leads()) {
             // What could not be proposed is still due in the next round.
             while let Ok(true) = shard.proposer.run_leader_tasks().await {}
+            inner.start_move_commits(&shard);
             inner.start_drain(&shard);
         }
     }

@@ -33,6 +33,8 @@ pub(crate) struct Shard {
     pub use_counts: UseCounts,
     /// How far this replica, as leader, has moved the sessions to other regions while this region is being drained.
     pub drain: DrainProgress,
+    /// Whether this replica is committing the moves of frozen sessions.
+    pub is_committing_moves: AtomicBool,
 }
 
 /// How far a shard has got with moving its sessions away.

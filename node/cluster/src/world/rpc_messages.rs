@@ -22,6 +22,9 @@ pub(crate) const BATCH: u8 = 33;
 pub(crate) const BATCH_AT: u8 = 55;
 /// From which format on that is sent instead.
 pub(crate) const BATCH_AT_SINCE: u8 = 8;
+
+/// The format since which shards have an outbox, and accept records by [`sojourn_core::stream_admission::cleared_homes`].
+pub(crate) const OUTBOX_SINCE: u8 = 12;
 /// A stream has ended at its source: the stream's number, without an answer.
 pub(crate) const OVER: u8 = 34;
 /// Writes to sessions that the called region orders: commands, answered by their outcomes.

@@ -24,6 +24,8 @@ pub struct WriteBatch {
     is_patient: bool,
     /// See [`WriteBatch::settles`].
     settles: Option<RegionId>,
+    /// See [`WriteBatch::begins_move`].
+    begins_move: bool,
 }
 
 impl WriteBatch {
@@ -45,8 +47,9 @@ impl WriteBatch {
             Op::Settle { home, .. } => Some(home),
             _ => None,
         });
+        let begins_move = commands.iter().any(|command| matches!(command.op, Op::Release { .. }));
         let count = u32::try_from(commands.len()).unwrap_or(u32::MAX);
-        Self { count, bytes, keys, touches, is_told, is_patient: false, settles }
+        Self { count, bytes, keys, touches, is_told, is_patient: false, settles, begins_move }
     }
 
     /// Also logs the deadlines of these sessions that the leader has only in memory, before the commands.
@@ -103,6 +106,11 @@ impl WriteBatch {
     /// their home by now.
     pub fn settles(&self) -> Option<RegionId> {
         self.settles
+    }
+
+    /// Whether the batch freezes a session for a move to another home region.
+    pub fn begins_move(&self) -> bool {
+        self.begins_move
     }
 
     /// Whether the batch may wait a moment to share an entry with others, because no client waits for it.

@@ -1,6 +1,7 @@
 //! Which region acts for each slot of a home region.
 
-use crate::ids::{RegionId, SLOTS, Slot};
+use super::ControlState;
+use crate::ids::{NamespaceId, RegionId, SLOTS, Slot};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Assigns a region to every slot.
@@ -52,6 +53,15 @@ impl Successors {
     pub fn ranges(&self) -> Vec<(Slot, RegionId)> {
         let end = Slot::new(SLOTS - 1).map(|end| (end, self.last));
         self.ranges.iter().map(|(slot, region)| (*slot, *region)).chain(end).collect()
+    }
+}
+
+impl ControlState {
+    /// The regions that must have a frozen session of `home` before its primary commits the move: all others that could
+    /// take over and serve it. A region that has been failed over cannot before it has caught up with these.
+    pub fn move_witnesses(&self, primary: RegionId, home: RegionId, namespace: NamespaceId) -> BTreeSet<RegionId> {
+        let available = self.members().filter(|region| region.id != primary && !region.away && region.is_waited_for());
+        available.map(|region| region.id).filter(|region| self.residency.allows(*region, namespace, home)).collect()
     }
 }
 

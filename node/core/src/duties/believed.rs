@@ -1,4 +1,4 @@
-//! For which other home regions a shard accepts what it copies for one of them.
+//! For which other home regions a shard accepts what it copies for one of them, while the region writes format 11 or an earlier one.
 //!
 //! A shard lets nobody replace its copy of a session whose home region is changing hands, since it may have to settle that copy. Only
 //! the control group knows when nothing is left to settle, so the entries that bring the records say it.
@@ -55,6 +55,7 @@ mod tests {
         change_stream::{Absorbed, Piece, Source, Span},
         control::{Cause, ControlCommand},
         duties::tests::{does, world_of},
+        state::Edition,
     };
 
     const NA: RegionId = RegionId(0);
@@ -82,13 +83,19 @@ mod tests {
         for (believed, records) in believed.parts(home, records) {
             let piece = Piece::Held { asked: u64::MAX, home, epoch: to.promised(home), records };
             let source = Source { region: from.region(), shard: ShardId(0) };
-            run(to, Op::Absorb { absorbed: Box::new(Absorbed { source, as_of: 0, believed, piece }) });
+            run(
+                to,
+                Op::Absorb {
+                    absorbed: Box::new(Absorbed { source, as_of: 0, believed, unreconciled: [].into(), piece }),
+                },
+            );
         }
     }
 
     #[test]
     fn who_catches_up_gets_a_session_that_has_come_from_a_home_that_changes_hands_too() {
         let [mut na, mut eu, mut apac] = [NA, EU, APAC].map(|region| State::new(region, 1));
+        [&mut na, &mut eu, &mut apac].into_iter().for_each(|state| state.edition = Edition::Format11);
         run(&mut eu, set("old"));
         pull(&mut na, &eu, EU, &Believed::default());
         run(&mut eu, Op::Release { to: APAC, leaves_area: false });

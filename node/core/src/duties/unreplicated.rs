@@ -37,8 +37,11 @@ pub fn received_up_to(home: &Region, by: RegionId, (shard, standing): (ShardId, 
     home.cut.get(&(by, shard)).map_or(CopiedUpTo::default(), |gap| CopiedUpTo { stamp: gap.stamp, index: gap.index })
 }
 
-/// The operation with which the primary of `home` under `epoch` reconciles one record of region `by`.
-pub fn settle_op(by: RegionId, (home, epoch): (RegionId, u32), how: Return, key: &Key, mine: &Record) -> Op {
+/// The operation with which the primary of `home` reconciles one record of region `by`.
+pub fn settle_op(by: RegionId, home: &Region, how: Return, key: &Key, mine: &Record) -> Op {
+    let is_contested =
+        home.lost_successors.keys().chain([&home.id]).any(|other| *other != by && home.is_unsettled(*other));
+    let (home, epoch) = (home.id, home.epoch);
     let orphan = Orphaned { key: key.clone(), mine: mine.clone(), base: None };
     // Records with a later epoch than this region's last one were written by others. Its own may have any earlier
     // epoch.
@@ -49,5 +52,5 @@ pub fn settle_op(by: RegionId, (home, epoch): (RegionId, u32), how: Return, key:
     } else {
         mine.version.epoch.saturating_add(1).min(epoch)
     };
-    Op::Settle { by, home, epoch: since, how, orphans: vec![orphan] }
+    Op::Settle { by, home, epoch: since, how, orphans: vec![orphan], is_contested }
 }

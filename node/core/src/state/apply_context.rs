@@ -76,8 +76,12 @@ impl ApplyContext<'_> {
             Op::Promise { home, epoch, holders } => Ok(self.promise(home, epoch, &holders)),
             Op::Assume { home, epoch } => self.assume(home, epoch),
             Op::CaughtUp { home, epoch } => Ok(self.caught_up(home, epoch)),
-            Op::Settle { by: _, home, epoch, how, orphans } => self.settle_orphans(home, epoch, how, &orphans),
+            Op::Settle { by: _, home, epoch, how, orphans, is_contested } => {
+                self.settle_orphans((home, epoch), how, is_contested, &orphans)
+            }
             Op::Release { to, leaves_area } => self.release(key, to, leaves_area),
+            Op::AnnounceMove { pending } => Ok(self.announce_move(key, pending)),
+            Op::CommitMove { pending } => Ok(self.commit_move(key, pending)),
             Op::Confine { as_of, residency } => Ok(self.confine(as_of, *residency)),
             Op::DropStrays { count_max } => Ok(self.drop_strays(count_max)),
             Op::Bury => self.bury(key),
@@ -261,7 +265,7 @@ impl ApplyContext<'_> {
         }
         let record = Arc::new(record);
         record.used.set();
-        let told = self.state.orders(key, &record);
+        let told = self.state.is_primary_of(key, &record);
         let State { records, given, index, unsaved, warmth, .. } = &mut *self.state;
         given.remove(key);
         warmth.enter(&record);

@@ -8,7 +8,7 @@
 //! region's changes than any region that did: what it has beyond the cut are orphans of the lost region, including
 //! sessions that have moved to this home region, and it acknowledges nothing before they are settled.
 
-use super::{Edition, HomeEpochs, State, apply_context::ApplyContext, write_rights::RecordSender};
+use super::{Edition, HomeEpochs, State, apply_context::ApplyContext};
 use crate::{
     change_feed::FeedBounds,
     change_stream::{HeldPage, Span},
@@ -17,7 +17,7 @@ use crate::{
     residency::outline,
     session::Record,
 };
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// The maximum number of records looked at for one page, so that a page with few matches does not take long.
 pub(super) const LOOKS_MAX: usize = 65_536;
@@ -35,7 +35,7 @@ impl State {
         bounds: FeedBounds,
     ) -> HeldPage {
         let mut page = self.page_since(since, span, bounds, |key, record| {
-            let is_wanted = record.home == home || record.incarnation.stamp >= since;
+            let is_wanted = record.home == home || record.incarnation.stamp >= since || record.is_frozen();
             record.version.home_epoch > 0 || is_wanted && self.tells(to, key, record)
         });
         for (key, record) in &mut page.records {
@@ -48,10 +48,9 @@ impl State {
     }
 
     /// A page of the records that this shard may have written itself for a home region at `since` or later, before
-    /// others came to act for it under `epoch`: those that they have to settle. Includes sessions that it gave to other
-    /// home regions since, because the others may know neither of that nor of what was written before. Records with
-    /// this epoch or a later one were received from them, and are settled already. They may be here if the control
-    /// group does not know yet that everything is settled.
+    /// others came to act for it under `epoch`: those that they have to settle. Includes the outbox, so a key may
+    /// occur twice. Records with this epoch or a later one were received from them, and are settled already. They may
+    /// be here if the control group does not know yet that everything is settled.
     pub fn unsettled_page(
         &self,
         (home, epoch): (RegionId, u32),
@@ -59,10 +58,19 @@ impl State {
         span: &Span,
         bounds: FeedBounds,
     ) -> HeldPage {
-        self.page_since(since, span, bounds, |key, record| {
+        let mut page = self.page_since(since, span, bounds, |key, record| {
             let is_earlier = record.version.epoch < epoch || record.home != home;
             self.written_for(key, record) == home && is_earlier
-        })
+        });
+        self.add_outbox(&mut page, (home, since), span, bounds);
+        page
+    }
+
+    /// Whether a record of a page for `home` is applied. One of another home region that the sender may not send now is
+    /// skipped, and comes with that home region. But not if it may say what became of a session of `home`.
+    fn takes_held(&self, believed: &HomeEpochs, home: RegionId, key: &Key, record: &Record) -> bool {
+        let replaces = self.records.get(key).is_some_and(|known| known.home == home);
+        replaces || record.version.home_epoch > 0 || self.refusal_for_home(believed, record.home).is_none()
     }
 
     /// A page of the records written at `since` or later that `is_wanted` selects.
@@ -94,15 +102,13 @@ impl State {
 }
 
 impl ApplyContext<'_> {
-    /// Applies another region's records of a home region, if no later epoch was promised. Records of other home
-    /// regions that may not be accepted from this sender are skipped: they come with those home regions. But not
-    /// if they have replaced a session of this one, which would otherwise be served as if it had never ended. What this
-    /// shard may have written for another home region stays, because it may have to be settled.
+    /// Applies another region's records of a home region, if no later epoch was promised.
     pub(super) fn take_in_held(
         &mut self,
         region: RegionId,
         (home, epoch): (RegionId, u32),
         mut believed: HomeEpochs,
+        unreconciled: &BTreeMap<RegionId, Stamp>,
         records: Vec<(Key, Record)>,
     ) -> Result<Outcome, Refusal> {
         let promised = self.state.promised(home);
@@ -112,25 +118,12 @@ impl ApplyContext<'_> {
         believed.insert(home, epoch);
         let mut changed = 0;
         for (key, record) in records {
-            let known = self.state.records.get(&key).map(|known| &**known);
-            let teller = RecordSender { region, believed: &believed };
-            let is_replaced = |known: &Record| {
-                (known.home, self.state.written_for(&key, known)) == (home, home)
-                    && known.incarnation < record.incarnation
+            let is_taken = if self.state.edition < Edition::Format12 {
+                self.state.legacy_takes_held((region, &believed), home, &key, &record)
+            } else {
+                self.state.takes_held(&believed, home, &key, &record)
             };
-            let replaces = self.state.edition >= Edition::Format8 && known.is_some_and(is_replaced);
-            // What this shard wrote itself may be later than the copy that another region has of it.
-            let is_own = |known: &Record| {
-                known.home == record.home
-                    && !self.state.accepts_for(&believed, known.home)
-                    && self.state.may_have_written(known)
-            };
-            if self.state.edition >= Edition::Format9 && known.is_some_and(is_own) {
-                continue;
-            }
-            if replaces || self.state.refusal_for_record(teller, &key, known, &record).is_none() {
-                changed += i64::from(self.take_in(&key, record));
-            }
+            changed += i64::from(is_taken && self.take_in(&key, record, unreconciled));
         }
         Ok(Outcome::Count(changed))
     }

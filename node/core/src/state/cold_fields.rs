@@ -157,8 +157,10 @@ impl State {
             Op::Settle { orphans, .. } => orphans.iter().for_each(|orphan| need(&orphan.key)),
             Op::Absorb { absorbed } => {
                 for (key, record) in absorbed.piece.records() {
-                    // What another region takes away from this one may go to the journal.
-                    if self.slots.aside.contains_key(key) || self.taken_away(key, record).is_some() {
+                    // What the record replaces may go to the journal or to the outbox.
+                    let is_kept = self.taken_away(key, record).is_some()
+                        || self.unreconciled_write(key, &absorbed.unreconciled).is_some();
+                    if self.slots.aside.contains_key(key) || is_kept {
                         need(key);
                     }
                 }

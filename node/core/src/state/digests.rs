@@ -14,7 +14,7 @@ impl State {
     pub fn digests(&self, to: RegionId, first: Slot, last: Slot) -> Vec<SlotDigest> {
         let known = self.sequences.range(first.number()..=last.number());
         let mut digests: BTreeMap<Slot, (u64, u64)> = known.map(|(slot, sequence)| (slot, (sequence, 0))).collect();
-        for (key, record) in self.shared_in((first, last), to).filter(|(key, record)| self.orders(key, record)) {
+        for (key, record) in self.shared_in((first, last), to).filter(|(key, record)| self.is_primary_of(key, record)) {
             let (sequence, sum) = digests.entry(key.slot()).or_default();
             *sequence = record.version.sequence.max(*sequence);
             if record.life == Life::Live {

@@ -39,6 +39,8 @@ pub(super) struct Index {
     /// By a hash of the user, which a pseudonym has too.
     users: BTreeSet<(NamespaceId, u64, Key)>,
     labels: BTreeSet<(NamespaceId, Box<[u8]>, Box<[u8]>, Key)>,
+    /// Sessions that are frozen for a move.
+    pub(super) frozen: BTreeSet<Key>,
 }
 
 /// Live records of one namespace.
@@ -132,6 +134,7 @@ impl Index {
         let (mut dead, mut refused) = (Vec::new(), Vec::new());
         for (key, record) in records {
             index.insert_owner(key, owner(record));
+            index.note_frozen(key, false, record.is_frozen());
             match RecordLocation::of(record) {
                 RecordLocation::Living(home, deadline) => {
                     living.entry((key.namespace(), home)).or_default().push((deadline, key.position()));
@@ -153,11 +156,13 @@ impl Index {
     pub(super) fn insert(&mut self, key: &Key, record: &Record) {
         self.insert_due(key, record);
         self.insert_owner(key, owner(record));
+        self.note_frozen(key, false, record.is_frozen());
     }
 
     pub(super) fn remove(&mut self, key: &Key, record: &Record) {
         self.remove_due(key, record);
         self.remove_owner(key, owner(record));
+        self.note_frozen(key, record.is_frozen(), false);
     }
 
     /// Updates the index after a record has changed.
@@ -172,6 +177,15 @@ impl Index {
         if owner(before) != owner(after) {
             self.remove_owner(key, owner(before));
             self.insert_owner(key, owner(after));
+        }
+        self.note_frozen(key, before.is_frozen(), after.is_frozen());
+    }
+
+    fn note_frozen(&mut self, key: &Key, before: bool, after: bool) {
+        if after {
+            self.frozen.insert(key.clone());
+        } else if before {
+            self.frozen.remove(key);
         }
     }
 

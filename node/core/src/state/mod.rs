@@ -20,10 +20,12 @@ mod hashes;
 mod home_listing;
 mod index;
 mod journal;
+mod legacy;
 mod lifetimes;
 mod listings;
 mod lists;
 mod number;
+mod outbox;
 mod prepared;
 mod read;
 mod region_return;
@@ -57,8 +59,10 @@ pub use home_listing::HomePlace;
 pub use index::Usage;
 pub use journal::{CONFLICT_MS, Conflict, JOURNAL, Side, journaled_namespace};
 pub use lists::{list_of, list_place};
+pub use outbox::Outbox;
 pub use region_return::{ORPHANS_BYTES_PER_APPLY_MAX, ORPHANS_PER_APPLY_MAX};
 pub use revocations::{Revocation, RevocationChanges, UserRevocation, UserRevocations};
+pub use session_move::PendingMove;
 pub use slots::{SlotAnswer, SlotMetadata, SlotPage};
 pub use snapshot_meta::Meta;
 pub use sorted::{decode_score, encode_score, ordered, rank_range};
@@ -204,9 +208,10 @@ pub struct State {
     answers: AnswerStore,
     /// Unfinished renames to and from other shards.
     moves: Moves,
-    /// Sessions that this shard has given to other home regions, with the home region that each of them left: see
-    /// `session_move`.
+    /// Sessions that this shard moved away, with the home region that each of them left: see `session_move`.
     given: BTreeMap<Key, RegionId>,
+    /// This shard's unreconciled writes that other regions' records have replaced.
+    outbox: Outbox,
     /// How far this shard has followed the shards of other regions.
     followed: BTreeMap<Source, Progress>,
     /// By region: slots whose replicas of the region's sessions may lack changes, although cursors cover them,
@@ -356,7 +361,7 @@ impl State {
         let homes = self.rights.iter().filter(|(_, right)| right.acts).map(|(home, _)| *home);
         let entries = homes.flat_map(|home| self.index.due(home, now).map(move |entry| (home, entry)));
         let due = entries.flat_map(|(home, entry)| self.at(entry, List::Living(home)));
-        due.filter(|(key, record)| self.may_hold(key, record))
+        due.filter(|(key, record)| self.orders(key, record))
             .take(max)
             .map(|(key, record)| (key.clone(), record.clone()))
             .collect()

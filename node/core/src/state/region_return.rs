@@ -16,6 +16,7 @@ use super::{
     streams::told_as,
 };
 use crate::{
+    Bug,
     command::{Op, Outcome, Refusal},
     expiry::Times,
     ids::{Key, RegionId, Stamp},
@@ -23,6 +24,7 @@ use crate::{
     session::{Life, Record},
     tombstones::Return,
 };
+use std::sync::Arc;
 
 /// The maximum number of orphans that one entry settles.
 pub const ORPHANS_PER_APPLY_MAX: usize = 512;
@@ -43,9 +45,9 @@ impl State {
 impl ApplyContext<'_> {
     pub(super) fn settle_orphans(
         &mut self,
-        home: RegionId,
-        epoch: u32,
+        (home, epoch): (RegionId, u32),
         how: Return,
+        is_contested: bool,
         orphans: &[Orphaned],
     ) -> Result<Outcome, Refusal> {
         let orphans = &orphans[..count_within_bounds(orphans)];
@@ -76,8 +78,26 @@ impl ApplyContext<'_> {
                 let event = told_as(&record);
                 self.place_given(key, record, event, home);
             }
+            // A frozen version that this shard lacked was never committed, so its move is void.
+            let is_void = mine.is_frozen() && matches!(settled, Settled::FastForwarded { .. });
+            if is_void || is_contested && !mine.is_frozen() {
+                self.adopt_write(key, mine);
+            }
         }
         Ok(Outcome::Settled(tally))
+    }
+
+    /// Writes an orphan again under this shard's epoch, if it is the session's current version.
+    fn adopt_write(&mut self, key: &Key, orphan: &Record) {
+        let is_current = |current: &&Arc<Record>| {
+            let is_live = current.life == Life::Live && self.state.is_primary_of(key, current);
+            is_live && (current.incarnation, current.version) == (orphan.incarnation, orphan.version)
+        };
+        let Some(current) = self.state.records.get(key).filter(is_current).cloned() else { return };
+        if key.namespace() != JOURNAL && !self.state.plants.has(Bug::OrphansKeepEpoch) {
+            let version = self.next_version(key, current.home, current.version);
+            self.place(key, Record { version, life: Life::Live.into(), ..Record::clone(&current) }, Event::Touched);
+        }
     }
 
     /// Keeps a session alive that was used here while a fenced region, which did not see that, expired its own copy.

@@ -1,32 +1,55 @@
-//! Moving sessions to the region where they are used: the step in the old home region's log. The new home region
-//! applies the record like any other change and orders the session's writes from that entry on, since the record
-//! names its home region.
+//! Moves a session to another home region, in two phases, so that no failover can miss the move.
 //!
-//! If this region is lost right after that, the others may know neither of the move nor of what it had written before.
-//! So the shard notes which home region a session has left. When the region returns, that tells it with whom the
-//! session has to be settled, and until then nothing replaces it. The note goes when the session is written again, here
-//! or at its new home, or when this shard has everything that was written for the old home region.
+//! 1. The primary *freezes* the session: it writes a version that names the destination and keeps the old home region.
+//!    No region serves a frozen session.
+//! 2. The shard's leader *announces* the frozen version, and waits until every region that could take over the old home
+//!    region has logged it: see [`crate::control::ControlState::move_witnesses`]. Then it *commits* the move. The
+//!    destination serves the session once that record has reached it.
 //!
-//! The new home region may have heard of the move when the region that acts for the old one had not. Then both order the
-//! session until they hear of each other. If the acting region has not written to it, it lets the session go. Otherwise
-//! its value stays, and the new home region writes its own one to the journal when it learns that.
+//! So whichever region takes over has the frozen version if the move may have been committed, and does the second phase
+//! again. The committed record follows from the frozen one alone, so it does not matter who commits, or how often. A
+//! move is never aborted: a successor cannot know that it was not committed.
+//!
+//! A region that has been failed over is no witness. It may return and take over before it has heard of the move. So a
+//! committed record is still reconciled like any other write for the old home region, which the shard notes in `given`.
 
 use super::{Conflict, Edition, Effect, Event, State, apply_context::ApplyContext, journal::Side};
 use crate::{
     Bug,
     command::{Outcome, Refusal},
-    follow_user::{TravelRefusal, left_too_late, release},
+    follow_user::{TravelRefusal, release},
     ids::{Key, RegionId},
     reconciliation::with_later_uses,
-    session::{Life, Record},
+    session::{Life, Record, RecordLife, Version},
 };
 use std::sync::Arc;
 
+/// The move of a frozen session, which this shard has to commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PendingMove {
+    /// The home region that the session leaves.
+    pub home: RegionId,
+    /// The epoch under which the shard is its primary. Confirmations count for this epoch only.
+    pub epoch: u32,
+    /// The frozen version.
+    pub version: Version,
+}
+
 impl State {
-    /// The home region for which this shard last wrote to a session: the one that the session has left since, if the
-    /// others may not know that.
-    pub(super) fn written_for(&self, key: &Key, record: &Record) -> RegionId {
-        self.given.get(key).copied().filter(|_| !self.plants.has(Bug::ReleasesHideOrphans)).unwrap_or(record.home)
+    /// The moves that this shard has to commit, in key order.
+    pub fn pending_moves(&self) -> impl Iterator<Item = (&Key, PendingMove)> {
+        self.index.frozen.iter().filter_map(|key| Some((key, self.pending_move(key)?)))
+    }
+
+    fn pending_move(&self, key: &Key) -> Option<PendingMove> {
+        let record = self.records.get(key).filter(|record| record.is_frozen() && self.may_hold(key, record))?;
+        Some(PendingMove { home: record.home, epoch: self.acts_for(record.home)?, version: record.version })
+    }
+
+    /// The home region for which this shard last wrote to a session: the one that the session has left, if this shard
+    /// moved it and has not heard of it since.
+    pub(crate) fn written_for(&self, key: &Key, record: &Record) -> RegionId {
+        self.given.get(key).copied().unwrap_or(record.home)
     }
 
     /// Whether this shard moved a session away from a home region that has changed hands since, and has not caught up with
@@ -36,26 +59,20 @@ impl State {
         left != record.home && self.acts_for(left).is_none()
     }
 
-    /// Whether a session that was released to another home region has stayed: this shard acts for the old home region
-    /// now, did not learn of the release in time, and has written to the session since.
-    pub(super) fn has_stayed(&self, known: &Record, record: &Record) -> bool {
-        self.is_released_late(known, record) && !self.leaves_late(known, record)
-    }
-
-    /// Whether such a session goes after all, because this shard has not written to it.
-    pub(super) fn leaves_late(&self, known: &Record, record: &Record) -> bool {
-        let is_untouched = self.acts_for(known.home).is_some_and(|epoch| known.version.epoch < epoch);
-        self.edition >= Edition::Format4 && is_untouched && self.is_released_late(known, record)
-    }
-
-    fn is_released_late(&self, known: &Record, record: &Record) -> bool {
-        self.acts_for(known.home).is_some_and(|epoch| left_too_late(known, record, epoch))
-    }
-
-    /// The local record that `record` would take away from this shard, if this shard orders the session until then.
+    /// The local record that `record` would take away from this shard, if this shard is its primary until then.
     pub(super) fn taken_away(&self, key: &Key, record: &Record) -> Option<&Arc<Record>> {
         let known = self.records.get(key).filter(|known| known.home != record.home)?;
-        (self.orders(key, known) && !self.orders(key, record)).then_some(known)
+        (self.is_primary_of(key, known) && !self.is_primary_of(key, record)).then_some(known)
+    }
+
+    /// Whether `record`, which takes a session away, follows from a move of the version that this shard has.
+    fn continues(&self, known: &Record, record: &Record) -> bool {
+        if self.edition < Edition::Format12 {
+            return self.leaves_late(known, record);
+        }
+        let is_inherited = self.acts_for(known.home).is_some_and(|epoch| known.version.epoch < epoch);
+        let has_moved = record.incarnation == known.incarnation && record.version.home_epoch > known.version.home_epoch;
+        has_moved && (known.is_frozen() || is_inherited)
     }
 }
 
@@ -69,63 +86,96 @@ impl ApplyContext<'_> {
         if self.state.answers.may_be_asked(key.slot()) {
             return Err(Refusal::Busy);
         }
-        // The epoch that was promised for the new home region counts, too; with a lower one the new home region would
-        // refuse the session.
-        let epoch = self.state.promised(to).max(self.state.acts_for(record.home).unwrap_or(0));
+        let is_legacy = self.state.edition < Edition::Format12;
+        // Up to format 11, the new home region refused a session with a lower epoch than its own.
+        let epoch = self.epoch_after(record.home, record.version);
+        let epoch = if is_legacy { epoch.max(self.state.promised(to)) } else { epoch };
         let sequence = self.state.next_sequence(key.slot(), record.version.sequence);
-        let released = match release(&record, to, epoch, sequence, self.stamp) {
-            Ok(mut released) if self.state.plants.has(Bug::EpochLoweredByTravel) => {
-                released.version.epoch = self.state.promised(to);
-                released
-            }
-            Ok(released) => released,
+        let mut moved = match release(&record, to, epoch, sequence, self.stamp) {
+            Ok(moved) => moved,
             Err(TravelRefusal::AtHome) => return Ok(Outcome::Nothing),
             Err(TravelRefusal::Ended) => return Err(Refusal::Gone),
         };
-        // From now on, another region orders the writes of a session.
+        // From now on, the shard is not alone.
         self.state.rights.entry(to).or_default();
-        let (incarnation, version, deadline) = (released.incarnation, released.version, released.deadline());
-        self.place_given(key, released, Event::Touched, record.home);
+        if !is_legacy {
+            (moved.home, moved.version.home_epoch) = (record.home, record.version.home_epoch);
+            moved.life = RecordLife::moving_to(to);
+        }
+        let (incarnation, version, deadline) = (moved.incarnation, moved.version, moved.deadline());
+        self.place_given(key, moved, Event::Touched, record.home);
         Ok(Outcome::Written { incarnation, version, deadline })
     }
 
-    /// Stores a record that this shard sends to followers, whichever region orders the session from now on. `from` is
-    /// the home region for which it was written here.
+    pub(super) fn announce_move(&mut self, key: &Key, pending: PendingMove) -> Outcome {
+        let Some(frozen) = self.frozen(key, pending) else { return Outcome::Nothing };
+        self.place(key, frozen, Event::Touched);
+        Outcome::Done
+    }
+
+    pub(super) fn commit_move(&mut self, key: &Key, pending: PendingMove) -> Outcome {
+        let Some(frozen) = self.frozen(key, pending) else { return Outcome::Nothing };
+        let home = frozen.next_home();
+        let mut version = Version { home_epoch: frozen.version.home_epoch.saturating_add(1), ..frozen.version };
+        if self.state.plants.has(Bug::EpochLoweredByTravel) {
+            version.epoch = self.state.promised(home);
+        }
+        // The session may have been written at its destination already, so a successor must not raise the epoch.
+        if self.state.plants.has(Bug::CommitsRaiseEpoch) {
+            version.epoch = version.epoch.max(pending.epoch);
+        }
+        let moved = Record { home, version, life: Life::Live.into(), written: self.stamp, ..frozen };
+        self.place_given(key, moved, Event::Touched, pending.home);
+        Outcome::Done
+    }
+
+    fn frozen(&self, key: &Key, pending: PendingMove) -> Option<Record> {
+        let record = self.state.records.get(key).filter(|_| self.state.pending_move(key) == Some(pending))?;
+        Some(Record::clone(record))
+    }
+
+    /// Stores and sends a record that this shard wrote for the home region `from`, and notes that if it has another.
     pub(super) fn place_given(&mut self, key: &Key, record: Record, event: Event, from: RegionId) {
-        let goes = !self.state.orders(key, &record);
-        self.place(key, record, event);
-        self.tell_last();
+        let goes = !self.state.is_primary_of(key, &record);
+        self.place_and_send(key, record, event);
         if goes && self.state.edition >= Edition::Format4 {
             self.state.given.insert(key.clone(), from);
         }
     }
 
-    /// Stores a record that another region has sent. If this shard ordered the session until now, its followers learn
-    /// from it where the session went. If it had written to the session, the others did not know of that, and its value
-    /// goes to the journal.
+    /// Stores a record and sends it to followers, whichever region is the session's primary from now on.
+    fn place_and_send(&mut self, key: &Key, record: Record, event: Event) -> Arc<Record> {
+        let placed = self.place(key, record, event);
+        if let Some(Effect { told, .. }) = self.effects.last_mut() {
+            *told = true;
+        }
+        placed
+    }
+
+    /// Stores a record that another region has sent. If this shard was the session's primary until now, its followers
+    /// learn from it where the session went. If it had written to the session without the others knowing, its value goes to
+    /// the journal.
     pub(super) fn place_received(&mut self, key: &Key, record: Record, event: Event) {
         let lost = self.state.taken_away(key, &record).filter(|_| self.state.edition >= Edition::Format4).cloned();
         let Some(lost) = lost else {
             self.place(key, record, event);
             return;
         };
-        let leaves = self.state.leaves_late(&lost, &record);
-        let theirs = self.place(key, if leaves { with_later_uses(record, &lost) } else { record }, event);
-        self.tell_last();
-        let is_destroyed = matches!(theirs.life.get(), Life::Dead { expired: false, .. });
-        if leaves || is_destroyed || lost.life != Life::Live || lost.incarnation != theirs.incarnation {
+        let continues = self.state.continues(&lost, &record);
+        let theirs = self.place_and_send(key, if continues { with_later_uses(record, &lost) } else { record }, event);
+        if !continues && lost.incarnation == theirs.incarnation {
+            self.journal_replaced(key, &lost, &theirs);
+        }
+    }
+
+    /// Records in the journal that `theirs` has replaced a value that was written here, unless it is a destroy.
+    pub(super) fn journal_replaced(&mut self, key: &Key, lost: &Record, theirs: &Record) {
+        if lost.life != Life::Live || matches!(theirs.life.get(), Life::Dead { expired: false, .. }) {
             return;
         }
         // The fields of the value that stays are in the session itself.
-        let (mine, theirs) = (Side::of(&lost), Side { fields: None, ..Side::of(&theirs) });
+        let (mine, theirs) = (Side::of(lost), Side { fields: None, ..Side::of(theirs) });
         let (home, epoch) = (lost.home, theirs.version.epoch);
         self.journal(home, &Conflict { key: key.clone(), home, epoch, at: self.stamp, mine, theirs: Some(theirs) });
-    }
-
-    /// Sends the last change to followers, too, if this shard does not order the session any more.
-    fn tell_last(&mut self) {
-        if let Some(Effect { told, .. }) = self.effects.last_mut() {
-            *told = true;
-        }
     }
 }

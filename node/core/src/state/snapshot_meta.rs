@@ -1,7 +1,7 @@
 //! Everything that a snapshot of a shard contains besides the records.
 
 use super::{
-    Answers, Lacking, Moves, Right, SlotMetadata, State,
+    Answers, Lacking, Moves, Outbox, Right, SlotMetadata, State,
     cold_fields::FieldCache,
     deduplication::AnswerStore,
     index::Index,
@@ -55,6 +55,8 @@ pub struct Meta {
     pub residency: Residency,
     /// The version of the world's state that this is from.
     pub residency_as_of: u64,
+    /// The shard's unreconciled writes that other regions' records have replaced.
+    pub outbox: Outbox,
 }
 
 impl State {
@@ -84,6 +86,7 @@ impl State {
             given: self.given.clone(),
             residency: (*self.residency).clone(),
             residency_as_of: self.residency_as_of,
+            outbox: self.outbox.clone(),
         }
     }
 
@@ -107,6 +110,7 @@ impl State {
             given,
             residency,
             residency_as_of,
+            outbox,
         } = meta;
         let mut records: BTreeMap<Key, Arc<Record>> =
             records.into_iter().map(|(key, record)| (key, Arc::new(record))).collect();
@@ -121,6 +125,7 @@ impl State {
             adopted,
             residency: Arc::new(residency),
             residency_as_of,
+            outbox,
             swept,
             swept_at,
             last_stamp,

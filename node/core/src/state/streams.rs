@@ -2,7 +2,6 @@
 
 use super::{
     Conflict, Edition, Event, HomeEpochs, State, apply_context::ApplyContext, catch_up::LOOKS_MAX, journal::Side,
-    write_rights::RecordSender,
 };
 use crate::{
     Bug,
@@ -23,9 +22,14 @@ use std::{
 };
 
 impl State {
-    /// Whether this shard orders the session's writes, that is, acts for its home region and may hold it.
-    pub fn orders(&self, key: &Key, record: &Record) -> bool {
+    /// Whether this shard acts for the session's home region and may hold it, and so sends its changes to followers.
+    pub fn is_primary_of(&self, key: &Key, record: &Record) -> bool {
         self.acts_for(record.home).is_some() && self.may_hold(key, record)
+    }
+
+    /// Whether this shard serves the session and orders its writes: it is its primary, and the session is not frozen.
+    pub fn orders(&self, key: &Key, record: &Record) -> bool {
+        self.is_primary_of(key, record) && !record.is_frozen()
     }
 
     /// Why this shard may not carry out an operation: another region orders the writes of a session that the
@@ -49,15 +53,15 @@ impl State {
         let known = self.records.get(key);
         let home = known.map_or(self.region, |record| record.home);
         match self.acts_for(home).filter(|_| known.is_none_or(|record| self.may_hold(key, record))) {
-            Some(_) => None,
+            Some(_) => known.and_then(|record| record.life.destination()).map(|home| Refusal::Elsewhere { home }),
             None if home == self.region => Some(Refusal::Fenced { home, epoch: self.promised(home) }),
             None => Some(Refusal::Elsewhere { home }),
         }
     }
 
-    /// The home region of the session under `key`, if this shard does not act for it.
+    /// The home region of the session under `key`, if this shard does not serve it; its next one if it is frozen.
     pub fn home_elsewhere(&self, key: &Key) -> Option<RegionId> {
-        self.records.get(key).filter(|record| !self.orders(key, record)).map(|record| record.home)
+        self.records.get(key).filter(|record| !self.orders(key, record)).map(|record| record.next_home())
     }
 
     /// A piece as it is worth logging, or why it would be refused if it were applied now.
@@ -66,14 +70,14 @@ impl State {
     /// them until this shard has followed it further, so both would wait for ever.
     pub fn admit(&self, mut absorbed: Absorbed) -> Result<Absorbed, Refusal> {
         let Absorbed { source, believed, piece, .. } = &mut absorbed;
-        let teller = RecordSender { region: source.region, believed };
+        let sender = (source.region, &*believed);
         match piece {
             Piece::Changes { records, .. } | Piece::Page { records, .. } => {
                 records.retain(|(key, record)| self.takes(key, record));
-                if self.check(self.last_stamp, records, teller).is_err() {
+                if self.check(self.last_stamp, records, sender).is_err() {
                     let is_due = |record: &Record| may_collect(record, true, self.last_stamp);
                     records.retain(|(key, record)| !is_due(record) || self.records.contains_key(key));
-                    self.check(self.last_stamp, records, teller)?;
+                    self.check(self.last_stamp, records, sender)?;
                 }
             }
             Piece::Held { home, epoch, .. } if *epoch != self.promised(*home) => {
@@ -84,26 +88,26 @@ impl State {
         Ok(absorbed)
     }
 
-    /// Checks that these records change nothing that must not be changed by this sender.
-    fn check(&self, now: Stamp, records: &[(Key, Record)], teller: RecordSender<'_>) -> Result<(), Refusal> {
-        let barred = |(key, record): &(Key, Record)| {
-            let known = self.records.get(key);
-            let refusal = self.refusal_for_record(teller, key, known.map(|known| &**known), record)?;
-            self.result_of_applying(now, key, record).map(|_| refusal)
+    /// Checks that this sender may send these records.
+    fn check(&self, now: Stamp, records: &[(Key, Record)], sender: (RegionId, &HomeEpochs)) -> Result<(), Refusal> {
+        let refusal = if self.edition < Edition::Format12 {
+            records.iter().find_map(|record| self.legacy_refusal(now, sender, record))
+        } else {
+            records.iter().find_map(|(_, record)| self.refusal_for_home(sender.1, record.home))
         };
-        records.iter().find_map(barred).map_or(Ok(()), Err)
+        refusal.map_or(Ok(()), Err)
     }
 
     /// The record after applying another region's record, and the event for watchers; `None` if nothing changes.
-    fn result_of_applying(&self, now: Stamp, key: &Key, record: &Record) -> Option<(Record, Event)> {
+    pub(super) fn result_of_applying(&self, now: Stamp, key: &Key, record: &Record) -> Option<(Record, Event)> {
         let known = self.records.get(key);
         // An overdue session is ended by the region that acts for its home region; all others ignore the record.
-        let is_overdue = !self.orders(key, record) && !is_admissible(record, known.map(|known| &**known), now);
+        let is_overdue = !self.is_primary_of(key, record) && !is_admissible(record, known.map(|known| &**known), now);
         if is_overdue || !self.takes(key, record) {
             return None;
         }
         let Some(known) = known else { return Some((record.clone(), told_as(record))) };
-        if self.has_stayed(known, record) {
+        if self.edition < Edition::Format12 && self.has_stayed(known, record) {
             return None;
         }
         if is_touch(known, record) {
@@ -153,7 +157,7 @@ impl State {
             // A session that has changed its home region may be unknown there, because the change may no longer be in
             // the feed. And a follower that has this page counts as having everything that this shard ever logged, so
             // the page also contains what the shard wrote while it acted for other home regions.
-            if self.orders(key, record) || record.version.home_epoch > 0 || self.may_have_written(record) {
+            if self.is_primary_of(key, record) || record.version.home_epoch > 0 || self.may_have_written(record) {
                 bytes += record.body_bytes();
                 page.records.push((self.residency.told_under(to, key, record), record.clone()));
             } else {
@@ -187,16 +191,16 @@ impl State {
     /// The key of the `count`-th record of a span whose writes another region orders, if there are that many. Limits
     /// how far a page reaches, so that the entry which applies it does not take long.
     pub fn copy_reach(&self, span: &Span, count: usize) -> Option<Key> {
-        let theirs = self.in_span(span).filter(|(key, record)| !self.orders(key, record));
+        let theirs = self.in_span(span).filter(|(key, record)| !self.is_primary_of(key, record));
         theirs.map(|(key, _)| key).nth(count).cloned()
     }
 }
 
 impl ApplyContext<'_> {
     pub(super) fn absorb(&mut self, absorbed: Absorbed) -> Result<Outcome, Refusal> {
-        let Absorbed { source, as_of, believed, piece } = absorbed;
+        let Absorbed { source, as_of, believed, unreconciled, piece } = absorbed;
         let known = self.state.progress(source);
-        let teller = RecordSender { region: source.region, believed: &believed };
+        let sender = (source.region, &believed);
         let (progress, changed) = match piece {
             Piece::Changes { after, next, records, turned } => {
                 let is_next = known.cursor == Some(after) && known.copying.is_none();
@@ -206,8 +210,9 @@ impl ApplyContext<'_> {
                     return Ok(Outcome::Nothing);
                 }
                 let (as_of, held) = (known.as_of.max(as_of), known.complete_until.max(as_of));
-                self.state.check(self.stamp, &records, teller)?;
-                let changed: i64 = records.into_iter().map(|(key, record)| i64::from(self.take_in(&key, record))).sum();
+                self.state.check(self.stamp, &records, sender)?;
+                let changed: i64 =
+                    records.into_iter().map(|(key, record)| i64::from(self.take_in(&key, record, &unreconciled))).sum();
                 let turned = if self.state.plants.has(Bug::TurnedSlotsStand) { SlotSet::default() } else { turned };
                 self.state.stop_covering(source, &turned);
                 let slots = known.slots.without(&turned);
@@ -223,7 +228,7 @@ impl ApplyContext<'_> {
                 let Some(copying) = self.state.copy_of(source, begin, &span, as_of) else {
                     return Ok(Outcome::Nothing);
                 };
-                self.state.check(self.stamp, &records, teller)?;
+                self.state.check(self.stamp, &records, sender)?;
                 let is_told = self.state.edition >= Edition::Format4 && !self.state.plants.has(Bug::LatePagesDrop);
                 let read_at = held.get(&source.region).copied().filter(|_| is_told);
                 let theirs = Theirs {
@@ -235,7 +240,8 @@ impl ApplyContext<'_> {
                     held,
                 };
                 let there = records.iter().map(|(key, _)| key).chain(&elsewhere).cloned().collect();
-                let changed = self.drop_unknown(&theirs, &span, &there) + self.take_copies(&theirs, records);
+                let changed =
+                    self.drop_unknown(&theirs, &span, &there) + self.take_copies(&theirs, records, &unreconciled);
                 (self.state.after_page(source, as_of, copying), changed)
             }
             Piece::Bounded { slots } => (self.state.bounded(source, &slots), 0),
@@ -244,7 +250,7 @@ impl ApplyContext<'_> {
                 return Ok(Outcome::Nothing);
             }
             Piece::Held { asked: _, home, epoch, records } => {
-                return self.take_in_held(source.region, (home, epoch), believed, records);
+                return self.take_in_held(source.region, (home, epoch), believed, &unreconciled, records);
             }
         };
         self.state.followed.insert(source, progress);
@@ -252,13 +258,14 @@ impl ApplyContext<'_> {
     }
 
     /// Merges another region's record into this shard's; returns whether that changed anything.
-    pub(super) fn take_in(&mut self, key: &Key, mut record: Record) -> bool {
+    pub(super) fn take_in(&mut self, key: &Key, mut record: Record, unreconciled: &BTreeMap<RegionId, Stamp>) -> bool {
         if self.state.plants.has(Bug::FencesByTermAlone) {
             record.version.epoch = record.version.epoch.max(self.state.promised(record.home));
         }
         self.note_loser(key, &record);
         self.supersede_stale_expiry(key, &record);
         let Some((record, event)) = self.state.result_of_applying(self.stamp, key, &record) else { return false };
+        self.keep_unreconciled(key, &record, unreconciled);
         self.place_received(key, record, event);
         true
     }
@@ -271,7 +278,8 @@ impl ApplyContext<'_> {
         // which covers all sessions created before.
         let is_destroyed = matches!(winner.life.get(), Life::Dead { expired: false, .. });
         let lost = record.incarnation < winner.incarnation && record.home != winner.home && !is_destroyed;
-        if lost && record.is_live(self.stamp) && self.state.orders(key, winner) && self.state.takes(key, record) {
+        if lost && record.is_live(self.stamp) && self.state.is_primary_of(key, winner) && self.state.takes(key, record)
+        {
             // The winner's fields are in the session itself.
             let theirs = Side { fields: None, ..Side::of(winner) };
             let (home, mine) = (winner.home, Side::of(record));
@@ -282,7 +290,12 @@ impl ApplyContext<'_> {
     }
 
     /// Applies the records of a page.
-    fn take_copies(&mut self, theirs: &Theirs, records: Vec<(Key, Record)>) -> i64 {
+    fn take_copies(
+        &mut self,
+        theirs: &Theirs,
+        records: Vec<(Key, Record)>,
+        unreconciled: &BTreeMap<RegionId, Stamp>,
+    ) -> i64 {
         let mut changed = 0;
         for (key, record) in records {
             let gives_way = |known: &&Arc<Record>| {
@@ -296,7 +309,7 @@ impl ApplyContext<'_> {
                     self.place(&key, record, event);
                     true
                 }
-                None => self.take_in(&key, record),
+                None => self.take_in(&key, record, unreconciled),
             });
         }
         changed

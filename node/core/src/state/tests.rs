@@ -9,6 +9,7 @@ mod lists;
 mod logins;
 mod merging;
 mod moves;
+mod outbox;
 mod residency;
 mod reuse;
 mod revocations;
@@ -62,6 +63,16 @@ fn run_with_effects(state: &mut State, stamp: u64, id: &str, op: Op) -> (Outcome
     (state.apply(stamp, command(id, op), &mut effects), effects)
 }
 
+/// Commits all pending moves, as if the witnesses had confirmed them.
+fn commit_moves(state: &mut State, stamp: u64) -> Vec<Effect> {
+    let (pending, mut effects) =
+        (Vec::from_iter(state.pending_moves().map(|(key, pending)| (key.clone(), pending))), Vec::new());
+    for (key, pending) in pending {
+        assert_eq!(state.apply(stamp, Command::internal(key, Op::CommitMove { pending }), &mut effects), Outcome::Done);
+    }
+    effects
+}
+
 /// The answer to a query if the leader has no deadline in memory.
 fn ask(state: &State, now: u64, query: &Query) -> Answer {
     state.query(now, &|_, _| None, query).0
@@ -95,7 +106,7 @@ fn copy_of_slots(source: &State, begin: FeedCursor, slots: SlotSet) -> Piece {
 }
 
 fn absorbing(source: Source, as_of: u64, believed: HomeEpochs, piece: Piece) -> Op {
-    Op::Absorb { absorbed: Box::new(Absorbed { source, as_of, believed, piece }) }
+    Op::Absorb { absorbed: Box::new(Absorbed { source, as_of, believed, unreconciled: [].into(), piece }) }
 }
 
 /// Creates a session whose login has read this revocation epoch of its user.

@@ -5,8 +5,8 @@
 //! to, whichever node leads it. Nothing that the shard receives from other regions changes that.
 //!
 //! A promise has two parts. The shard no longer orders writes for the home region under an earlier epoch. And it
-//! accepts nothing that was written for the home region under an earlier epoch, except from the regions that act
-//! next. So what it has at this point is what it reports to the control group, and does not change afterwards. A
+//! accepts no records of the home region from an earlier primary until that one has reconciled its writes. So what
+//! it has at this point is what it reports to the control group, and does not change during the handover. A
 //! stamp records from when on it may lack writes ([`Right::missing_since`]); these come from the regions that act
 //! next ([`super::catch_up`]).
 //!
@@ -18,9 +18,8 @@ use crate::{
     Bug,
     command::{Op, Outcome, Refusal},
     digest,
-    follow_user::left_too_late,
-    ids::{Key, RegionId, Stamp},
-    session::{Life, Record},
+    ids::{RegionId, Stamp},
+    session::Record,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,16 +57,9 @@ impl Right {
         self.former.as_ref().is_none_or(|former| !former.is_empty())
     }
 
-    fn may_have_been(&self, region: RegionId) -> bool {
+    pub(super) fn may_have_been(&self, region: RegionId) -> bool {
         self.former.as_ref().is_none_or(|former| former.contains(&region))
     }
-}
-
-/// The sender of records, and the home regions that it is accepted for.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct RecordSender<'a> {
-    pub region: RegionId,
-    pub believed: &'a HomeEpochs,
 }
 
 /// The home regions that a sender is accepted for, with their epochs.
@@ -91,40 +83,9 @@ impl State {
         self.may_have_acted(record.home) && record.version.epoch < self.promised(record.home)
     }
 
-    /// Whether the record under `key` was last written for a home region that this shard acts for: it orders the session,
-    /// or has moved it away.
-    pub(crate) fn wrote_as_primary(&self, key: &Key) -> bool {
-        self.records.get(key).is_some_and(|record| self.acts_for(self.written_for(key, record)).is_some())
-    }
-
     /// Whether the shard may lack writes for a home region from before the right to act changed hands.
     pub fn lacks(&self, home: RegionId) -> bool {
         self.rights.get(&home).is_some_and(|right| !right.acts && right.missing_since.is_some())
-    }
-
-    /// Why a session that this shard gave to another home region must not be replaced yet: others act for the home region
-    /// that it left, and may know neither of that nor of what was written here before. That has to be settled first. What
-    /// the new home region wrote under earlier epochs came after it.
-    fn refusal_for_given(&self, believed: &HomeEpochs, key: &Key, known: &Record, record: &Record) -> Option<Refusal> {
-        let home = self.written_for(key, known);
-        let is_unsettled = self.acts_for(home).is_none() && (home == self.region || self.lacks(home));
-        let epoch = self.promised(home);
-        let continues = (record.incarnation, record.home) == (known.incarnation, known.home);
-        // After several failovers, an epoch below the promised one can be that of a successor which repeated the move. A
-        // region that is not settled for itself takes over from nobody, so it can afford to wait.
-        let is_strict = self.edition >= Edition::Format12 && home == self.region;
-        let is_earlier =
-            if is_strict { record.version.epoch <= known.version.epoch } else { record.version.epoch < epoch };
-        let is_next = continues && is_earlier;
-        (home != known.home && is_unsettled && !is_next && !self.accepts_for(believed, home))
-            .then_some(Refusal::Fenced { home, epoch })
-    }
-
-    /// Whether the local copy of a session may be this region's own write which the region acting for its home region
-    /// does not know. Then it must not be replaced before it is settled.
-    fn may_have_to_settle(&self, known: &Record) -> bool {
-        let own = known.home == self.region && self.acts_for(known.home).is_none();
-        own || self.lacks(known.home) && self.may_have_written(known)
     }
 
     /// Whether this shard may have acted for a home region that it does not act for now.
@@ -156,81 +117,15 @@ impl State {
         believed.get(&home).is_some_and(|epoch| *epoch >= self.promised(home))
     }
 
-    /// Why a record from this sender must not be applied; `known` is the local record. `None` if it may be applied.
+    /// Why a sender's records of `home` must not be applied now: the home region has failed over, and the sender is not
+    /// accepted as of the promised epoch. It may have been fenced, and its writes must be reconciled first.
     ///
-    /// Copies of what is already here are never refused, since they change nothing.
-    pub(super) fn refusal_for_record(
-        &self,
-        teller: RecordSender<'_>,
-        key: &Key,
-        known: Option<&Record>,
-        record: &Record,
-    ) -> Option<Refusal> {
-        if self.plants.has(Bug::FencesByTermAlone) {
-            return None;
-        }
-        let RecordSender { region, believed } = teller;
-        let outdone = known.and_then(|known| Some((known.home, self.acts_for(known.home)?, is_outdone(known, record))));
-        if let Some((home, epoch, true)) = outdone
-            && record.version.epoch > epoch
-        {
-            // Another region acts for the home region by now, and the sender knows that. This shard's own last writes
-            // must be settled before they are replaced.
-            return Some(Refusal::Fenced { home, epoch });
-        }
-        if let Some(refusal) = known.and_then(|known| self.refusal_for_given(believed, key, known, record)) {
-            return Some(refusal);
-        }
-        let left = known.filter(|known| known.home != record.home && known.incarnation == record.incarnation);
-        let decides = |known: &Record| {
-            self.accepts_for(believed, known.home) || self.accepts_for(believed, self.written_for(key, known))
-        };
-        if left.is_some_and(decides) {
-            // The region that acts for a home region may move its sessions to any other.
-            return None;
-        }
-        if left.is_some_and(|known| self.leaves_late(known, record)) && self.accepts_for(believed, record.home) {
-            return None;
-        }
-        // A stray only says where to ask. This shard is not told where the session goes on to, so it cannot judge what is too late.
-        let [known, left] = [known, left].map(|record| record.filter(|record| self.may_hold(key, record)));
-        if let Some(known) = left {
-            let promised = self.promised(known.home);
-            let ours = self.orders(key, known) || self.may_have_to_settle(known);
-            let was_given_away = record.version.home_epoch > known.version.home_epoch && record.version > known.version;
-            // If this region orders the session's writes, only it can move the session. A region that has moved it
-            // acts after this one, whose last writes must be settled before the record is applied. It will then come
-            // from the region that acts.
-            if left_too_late(known, record, promised) || (ours && was_given_away) {
-                return Some(Refusal::Fenced { home: known.home, epoch: promised });
-            }
-        }
-        let replaces = |known: &Record| {
-            known.home != record.home || self.edition >= Edition::Format11 && is_outdone(known, record)
-        };
-        let awaits = known.filter(|known| replaces(known) && self.may_have_to_settle(known));
-        if let Some(known) = awaits.filter(|known| !self.accepts_for(believed, known.home)) {
-            // The id belongs to another session by now, in another home region, or a region that acted later has written to it.
-            // What this region wrote must be settled before it is replaced.
-            return Some(Refusal::Fenced { home: known.home, epoch: self.promised(known.home) });
-        }
-        if self.edition >= Edition::Format12 && record.life == Life::Live && !self.may_hold(key, record) {
-            // It only says that a session has left this area. Its new primary sends nothing of it here, so no accepted
-            // copy would ever come in its place.
-            return None;
-        }
-        let Record { home, version, .. } = *record;
-        let right = self.rights.get(&home)?;
-        // A move has the epoch that its sender knew for the new home region, which may be an old one. If the primary refused
-        // it, nobody could ever bring a copy that it accepts.
-        let has_moved_here = right.acts && version.home_epoch > known.map_or(0, |known| known.version.home_epoch);
-        let is_arrival = self.edition >= Edition::Format12 && has_moved_here;
-        let former = version.epoch < right.epoch && right.may_have_been(region) && !is_arrival;
-        // This also applies to this region's own sessions while others act for them: it has to settle its own writes
-        // before it receives theirs.
-        let ours = home == self.region && !right.acts;
-        let barred = (former || ours) && !self.accepts_for(believed, home);
-        barred.then_some(Refusal::Fenced { home, epoch: right.epoch })
+    /// This does not depend on the record. So a primary that has been fenced gets no confirmation of any write from a
+    /// region that has promised, and no stream is refused once all regions have reconciled.
+    pub(super) fn refusal_for_home(&self, believed: &HomeEpochs, home: RegionId) -> Option<Refusal> {
+        let right = self.rights.get(&home).filter(|right| right.has_changed_hands())?;
+        let is_accepted = self.accepts_for(believed, home) || self.plants.has(Bug::FencesByTermAlone);
+        (!is_accepted).then_some(Refusal::Fenced { home, epoch: right.epoch })
     }
 
     /// Whether this shard acts for its own region and lacks no writes of any home region.
@@ -263,13 +158,6 @@ impl State {
         let unknown = holders.iter().any(|holder| *holder != self.region && !followed.contains(holder));
         if unknown { 0 } else { followed.into_iter().map(|region| self.held_of(region)).min().unwrap_or(0) }
     }
-}
-
-/// Whether `record` was written under a later epoch than `known`, and belongs to the same session (if it has not
-/// changed its home region since) or to the next one under its id.
-fn is_outdone(known: &Record, record: &Record) -> bool {
-    let stayed = record.version.home_epoch == known.version.home_epoch || record.incarnation == known.incarnation;
-    record.home == known.home && stayed && record.version.epoch > known.version.epoch
 }
 
 /// Whether an operation changes the shard's rights or promises, or drops what it has under them.
@@ -316,7 +204,11 @@ impl ApplyContext<'_> {
             return Err(Refusal::Fenced { home, epoch: known.epoch });
         }
         self.state.rights.insert(home, Right { epoch, acts: true, ..known });
-        Ok(if self.state.edition >= Edition::Format12 { self.caught_up(home, epoch) } else { Outcome::Done })
+        if self.state.edition < Edition::Format12 {
+            return Ok(Outcome::Done);
+        }
+        self.journal_outbox(home);
+        Ok(self.caught_up(home, epoch))
     }
 
     /// Records that this shard has everything that was written for `home` under epochs before `epoch`.
@@ -324,6 +216,7 @@ impl ApplyContext<'_> {
         if let Some(right) = self.state.rights.get_mut(&home).filter(|right| right.epoch == epoch) {
             right.missing_since = None;
             self.state.given.retain(|_, from| *from != home);
+            self.state.outbox.remove(&home);
         }
         Outcome::Done
     }

@@ -6,7 +6,7 @@ use crate::{
     bounds::{Bounds, Budget},
     clients::{self, Request},
     control::{self, Silent},
-    driver, streams,
+    driver, moves, streams,
     world::{PAIRS, PerRegion, REGIONS, World},
 };
 use sojourn_core::RegionId;
@@ -17,6 +17,10 @@ pub enum Action {
     Request {
         at: RegionId,
         request: Request,
+    },
+    /// The session's primary announces or commits its move.
+    AdvanceMove {
+        at: RegionId,
     },
     /// The time comes at which the session ends unless it was renewed.
     PassDeadline,
@@ -92,6 +96,7 @@ impl Action {
             }));
             all.extend([
                 Self::Expire { at },
+                Self::AdvanceMove { at },
                 Self::Learn { at },
                 Self::RestartDriver { at },
                 Self::Lead { silent: Silent::FencedAnd(at) },
@@ -120,6 +125,7 @@ impl Action {
     pub fn is_automatic(&self) -> bool {
         match *self {
             Self::Expire { .. }
+            | Self::AdvanceMove { .. }
             | Self::FirstCopy { .. }
             | Self::Learn { .. }
             | Self::Drive { .. }
@@ -154,6 +160,7 @@ impl Action {
             Self::Fence { force: true, .. } => &mut budget.forced_fences,
             Self::Failback { .. } => &mut budget.failbacks,
             Self::Expire { .. }
+            | Self::AdvanceMove { .. }
             | Self::Stream { .. }
             | Self::FirstCopy { .. }
             | Self::Learn { .. }
@@ -178,6 +185,7 @@ impl Action {
                 return None;
             }
             Self::Request { at, request } => clients::request(world, at, request)?,
+            Self::AdvanceMove { at } => moves::advance(world, at)?,
             Self::PassDeadline => clients::pass_deadline(world),
             Self::Expire { at } => clients::expire(world, at)?,
             Self::Stream { from, to, held_back } => {

@@ -4,12 +4,14 @@ use crate::{
     actions::Action,
     world::{NA, REGIONS},
 };
-use sojourn_core::{RegionId, control::FailoverMode, state::Edition};
+use sojourn_core::{Bug, RegionId, control::FailoverMode, state::Edition};
 
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     /// The version of the apply rules.
     pub edition: Edition,
+    /// A bug that is planted in the rules.
+    pub bug: Option<Bug>,
     /// `Automatic` means leases.
     pub mode: FailoverMode,
     /// Whether na and eu form one area and apac another, and the session stays in its area unless it is moved.
@@ -66,6 +68,7 @@ impl Default for Bounds {
     fn default() -> Self {
         Self {
             edition: Edition::default(),
+            bug: None,
             mode: FailoverMode::Automatic,
             areas: false,
             home: NA,

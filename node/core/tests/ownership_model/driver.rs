@@ -15,7 +15,7 @@ use sojourn_core::{
     duties::{Believed, Duty, missing, plan, received_up_to, report, settle_op},
     reconciliation::Tally,
     state::Edition,
-    stream_admission::may_be_fenced,
+    stream_admission::{cleared_homes, may_be_fenced, unreconciled_homes},
     tombstones::CLOCK_SLACK_MS,
 };
 use std::collections::BTreeSet;
@@ -186,7 +186,7 @@ fn unreplicated_writes(view: &ControlState, shard: &Shard, home: RegionId, to: R
     records.retain(|(key, record)| view.residency.tells((here, to), key, record));
     records.into_iter().map(move |(key, record)| {
         let key = view.residency.told_under(to, &key, &record);
-        settle_op(here, (home, epoch), view.regions[&here].returns_by(), &key, &record)
+        settle_op(here, &view.regions[&home], view.regions[&here].returns_by(), &key, &record)
     })
 }
 
@@ -208,16 +208,19 @@ fn pull(
     }
     let page = source.state.held_page((home, shard.state.region()), since, &Span::all_after(None), ONE_PAGE);
     let records = owned(page.records);
-    if shard.state.edition >= Edition::Format12 && may_be_fenced(shard.state.rights(), &view, &records) {
+    let (here, source) = (shard.state.region(), source.source());
+    let (parts, unreconciled) = if shard.state.edition < Edition::Format12 {
+        (believed.parts(home, records), [].into())
+    } else if may_be_fenced(shard.state.rights(), &view, &records) {
         return None;
-    }
-    believed.parts(home, records).into_iter().try_fold(shard, |shard, (believed, records)| {
+    } else {
+        let believed = cleared_homes(Some(&view), here, source.region, [].into());
+        (vec![(believed, records)], unreconciled_homes(shard.state.rights(), Some(&view), here))
+    };
+    parts.into_iter().try_fold(shard, |shard, (believed, records)| {
         let piece = Piece::Held { asked: now, home, epoch, records };
-        logged(
-            &shard,
-            Op::Absorb { absorbed: Absorbed { source: source.source(), as_of: 0, believed, piece }.into() },
-            now,
-        )
+        let absorbed = Absorbed { source, as_of: 0, believed, unreconciled: unreconciled.clone(), piece };
+        logged(&shard, Op::Absorb { absorbed: absorbed.into() }, now)
     })
 }
 

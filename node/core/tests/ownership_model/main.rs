@@ -14,6 +14,7 @@ mod control;
 mod driver;
 mod interning;
 mod known_faults;
+mod moves;
 mod properties;
 mod random_walks;
 mod scenarios;

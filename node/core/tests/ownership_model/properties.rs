@@ -4,6 +4,7 @@ use crate::{
     clients::{Value, served_session, value_in, value_of},
     control::has_lease,
     driver::next_task,
+    moves,
     shard::KEY,
     streams,
     trace::describe_session,
@@ -98,6 +99,9 @@ fn unfinished_work(world: &World) -> Option<String> {
         if let Err(refusal) = streams::after_batch(world, from, to, 0) {
             return Some(format!("the stream from {} to {} is blocked: {}", NAMES[from], NAMES[to], *refusal));
         }
+    }
+    if let Some(at) = REGIONS.into_iter().find(|at| moves::pending_move(world, *at).is_some()) {
+        return Some(format!("{} never commits its move", NAMES[at]));
     }
     for (at, home) in REGIONS.into_iter().flat_map(|at| REGIONS.map(|home| (at, home))) {
         let (agreed, right) = (&world.control.regions[&home], world.regions[at].shard.state.rights().get(&home));

@@ -70,7 +70,10 @@ fn random_choice(seed: u64, bounds: &Bounds) -> impl FnMut(&[(Action, World)]) -
         }
         let is_preferred = |action: Action| match action {
             Action::Stream { from, to, .. } => !is_paused[from] && !is_paused[to],
-            Action::Learn { at } | Action::Drive { at, .. } | Action::CompleteDuty { at, .. } => !is_paused[at],
+            Action::Learn { at }
+            | Action::AdvanceMove { at }
+            | Action::Drive { at, .. }
+            | Action::CompleteDuty { at, .. } => !is_paused[at],
             Action::ResumeLeases { of } => !is_paused[of],
             Action::Lead { .. } | Action::Expire { .. } => true,
             _ => quiet_steps == 0,

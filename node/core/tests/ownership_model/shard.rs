@@ -1,16 +1,17 @@
 //! A region's only shard: the real state machine and its change feed. Raft is an atomic log.
 
 use crate::{
+    bounds::Bounds,
     interning::{Interned, intern},
     world::START,
 };
 use sojourn_core::{
-    Command, Key, NamespaceId, Op, Outcome, Record, RegionId, ShardId, Stamp, State,
+    Command, Key, NamespaceId, Op, Outcome, PlantedBugs, Record, RegionId, ShardId, Stamp, State,
     change_feed::{FeedBounds, FeedCursor, FeedId},
     change_stream::Source,
     control::EPOCH_ALONE,
     duties::ShardReport,
-    state::{Answers, Edition, Meta},
+    state::{Answers, Meta},
 };
 use std::{
     collections::BTreeMap,
@@ -41,9 +42,9 @@ pub struct FeedEntry {
 }
 
 impl Shard {
-    pub fn empty(region: RegionId, edition: Edition) -> Interned<Self> {
+    pub fn empty(region: RegionId, bounds: &Bounds) -> Interned<Self> {
         let mut state = State::new(region, EPOCH_ALONE);
-        state.edition = edition;
+        (state.edition, state.plants) = (bounds.edition, PlantedBugs::of(bounds.bug));
         intern(Self { state, feed: Vec::new() })
     }
 
@@ -95,7 +96,7 @@ impl Shard {
 impl fmt::Debug for Shard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { state, feed } = self;
-        (state.edition, state.meta(), Vec::from_iter(state.records(None)), feed).fmt(f)
+        (state.edition, state.plants, state.meta(), Vec::from_iter(state.records(None)), feed).fmt(f)
     }
 }
 
@@ -112,6 +113,6 @@ fn cursor(index: u64) -> FeedCursor {
 fn copy(state: &State, last_stamp: Stamp) -> State {
     let meta = Meta { last_stamp, answers: Answers::default(), ..state.meta() };
     let mut copy = State::restore(meta, state.records(None).map(|(key, record)| (key.clone(), (**record).clone())));
-    copy.edition = state.edition;
+    (copy.edition, copy.plants) = (state.edition, state.plants);
     copy
 }

@@ -12,8 +12,8 @@ use sojourn_core::{
     change_feed::FeedCursor,
     change_stream::{Absorbed, CopyPage, Piece, Span},
     control::ControlState,
-    state::HomeEpochs,
-    stream_admission::{accepted_homes, check_not_fenced, vouched_homes},
+    state::{Edition, HomeEpochs},
+    stream_admission::{accepted_homes, check_not_fenced, cleared_homes, unreconciled_homes, vouched_homes},
 };
 use std::collections::BTreeMap;
 
@@ -77,6 +77,13 @@ pub fn vouches(world: &World, from: RegionId, to: RegionId, home: RegionId) -> b
     })
 }
 
+/// Whether a follower has logged all that its source has to send to it.
+pub fn has_confirmed(world: &World, from: RegionId, to: RegionId) -> bool {
+    cached(Stream::of(world, from, to), |stream| {
+        stream.pending().is_some_and(|entries| stream.batch(entries).is_empty())
+    })
+}
+
 impl Stream {
     fn of(world: &World, from: RegionId, to: RegionId) -> Self {
         let (source, follower) = (&world.regions[from], &world.regions[to]);
@@ -106,7 +113,11 @@ impl Stream {
 
     fn absorb(&self, as_of: Stamp, believed: HomeEpochs, piece: Piece) -> Result<Interned<Shard>, Refused> {
         check_not_fenced(&self.follower.state, Some(&self.view), piece.records()).map_err(refused)?;
-        let absorbed = Absorbed { source: self.source.source(), as_of, believed, piece };
+        let (state, source, view) = (&self.follower.state, self.source.source(), Some(&*self.view));
+        let is_legacy = state.edition < Edition::Format12;
+        let believed = if is_legacy { believed } else { cleared_homes(view, state.region(), source.region, believed) };
+        let unreconciled = if is_legacy { [].into() } else { unreconciled_homes(state.rights(), view, state.region()) };
+        let absorbed = Absorbed { source, as_of, believed, unreconciled, piece };
         let absorbed = self.follower.state_at(self.now).admit(absorbed).map_err(refused)?.into();
         match self.follower.log(Op::Absorb { absorbed }, self.now) {
             (shard, Outcome::Count(_)) => Ok(shard),

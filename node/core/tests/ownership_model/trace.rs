@@ -57,6 +57,8 @@ fn describe_action(world: &World, action: Action) -> String {
         Action::Request { at, request: Request::Touch } => format!("{at:?} acknowledges a touch"),
         Action::Request { at, request: Request::Destroy } => format!("{at:?} acknowledges a destroy"),
         Action::Request { at, request: Request::Move(to) } => format!("{at:?} acknowledges a move to {to:?}"),
+        Action::AdvanceMove { at } if world.regions[at].announced.is_some() => format!("{at:?} commits the move"),
+        Action::AdvanceMove { at } => format!("{at:?} announces the move"),
         Action::PassDeadline => "the session's first deadline passes".to_owned(),
         Action::Expire { at } => format!("{at:?} expires the session"),
         Action::Stream { from, to, held_back: 0 } => format!("{to:?} logs the stream from {from:?}"),
@@ -152,5 +154,6 @@ pub fn describe_session(shard: &Shard) -> String {
         (Life::Dead { expired: false, .. }, _) => "a destroy".to_owned(),
     };
     let Version { epoch, home_epoch, sequence } = record.version;
-    format!("{contents} (home {:?}, version {epoch}.{home_epoch}.{sequence})", record.home)
+    let frozen = record.life.destination().map_or(String::new(), |to| format!(", frozen for {to:?}"));
+    format!("{contents} (home {:?}{frozen}, version {epoch}.{home_epoch}.{sequence})", record.home)
 }

@@ -7,6 +7,7 @@ use crate::{
     control::{self, Leases},
     driver::{self, Task},
     interning::{Interned, intern},
+    moves::{self, Announced},
     shard::Shard,
 };
 use sojourn_core::{
@@ -47,6 +48,7 @@ pub struct Region {
     /// By home region: what remains of the duty that the driver has begun.
     pub tasks: PerRegion<Option<Interned<Task>>>,
     pub leases: Leases,
+    pub announced: Announced,
 }
 
 impl World {
@@ -54,10 +56,11 @@ impl World {
     pub fn initial(bounds: &Bounds) -> Self {
         let control = intern(configured(bounds));
         let region = |id| Region {
-            shard: Shard::empty(id, bounds.edition),
+            shard: Shard::empty(id, bounds),
             view: control,
             tasks: PerRegion::default(),
             leases: Leases::default(),
+            announced: None,
         };
         let (regions, budget, history) = (PerRegion(REGIONS.map(region)), bounds.budget, History::default());
         let mut world = Self { control, regions, now: 0, budget, history };
@@ -97,6 +100,9 @@ impl World {
             }
             driver::cancel_obsolete_tasks(&mut self.regions[id]);
             control::renew_leases(self, id);
+            if self.regions[id].announced.is_some() && moves::pending_move(self, id).is_none() {
+                self.regions[id].announced = None;
+            }
         }
     }
 }

@@ -3,11 +3,12 @@
 use super::{command, holds, key};
 use crate::wire::{encode, encode_in};
 use sojourn_core::{
-    Body, Fields, Incarnation, Kind, Life, Op, Outcome, Record, Refusal, RegionId, ShardId, SlotSet, State, Used,
-    Version,
+    Body, Fields, Incarnation, Kind, Life, Op, Outcome, Record, RecordLife, Refusal, RegionId, ShardId, SlotSet, State,
+    Used, Version,
     change_feed::{FeedCursor, FeedId},
     change_stream::{Absorbed, Copying, Piece, Progress, Source, Span},
     reconciliation::{Orphaned, Tally},
+    state::PendingMove,
     state::{HomeEpochs, Lacking, Meta},
     tombstones::{Collectable, Return},
 };
@@ -35,7 +36,7 @@ fn record() -> Record {
 
 fn absorb(piece: Piece) -> Op {
     let believed = HomeEpochs::from([(HOME, 7)]);
-    Op::Absorb { absorbed: Box::new(Absorbed { source: SOURCE, as_of: 9, believed, piece }) }
+    Op::Absorb { absorbed: Box::new(Absorbed { source: SOURCE, as_of: 9, believed, unreconciled: [].into(), piece }) }
 }
 
 fn rights() -> Vec<Op> {
@@ -48,7 +49,14 @@ fn rights() -> Vec<Op> {
         Op::Release { to: HOME, leaves_area: false },
         Op::Swept { known: Collectable { epoch: 300, through: 9 } },
         Op::StartOver,
-        Op::Settle { by: RegionId(5), home: HOME, epoch: 300, how: Return::Copy, orphans: Vec::new() },
+        Op::Settle {
+            by: RegionId(5),
+            home: HOME,
+            epoch: 300,
+            is_contested: false,
+            how: Return::Copy,
+            orphans: Vec::new(),
+        },
     ]
 }
 
@@ -73,7 +81,14 @@ fn what_shards_log_of_rights_survives() {
     holds(&command(absorb(Piece::Held { asked: 300, home: HOME, epoch: 7, records: records() })));
     holds(&Outcome::Refused(Refusal::Fenced { home: HOME, epoch: 7 }));
     let orphans = vec![Orphaned { key: key("s"), mine: record(), base: Some(record()) }];
-    holds(&command(Op::Settle { by: RegionId(5), home: HOME, epoch: 7, how: Return::Merge, orphans }));
+    holds(&command(Op::Settle {
+        by: RegionId(5),
+        home: HOME,
+        epoch: 7,
+        is_contested: false,
+        how: Return::Merge,
+        orphans,
+    }));
     holds(&Outcome::Settled(Tally { already_applied: 1, merged: 2, fast_forwarded: 3, journaled: 300 }));
 }
 
@@ -106,9 +121,16 @@ fn tags_of_rights_are_pinned() {
         &[44, 3, 0],
         &[45, 172, 2, 9],
         &[50],
-        &[43, 5, 3, 172, 2, 1, 0],
+        &[43, 5, 3, 172, 2, 1, 0, 0],
     ];
     assert_eq!(encoded, expected);
     assert_eq!(encode_in(10, &Op::Release { to: HOME, leaves_area: false }), Ok(vec![44, 3]));
+    assert_eq!(encode_in(11, &rights()[7]), Ok(vec![43, 5, 3, 172, 2, 1, 0]));
+    let pending = PendingMove { home: HOME, epoch: 7, version: Version::default() };
+    assert_eq!(encode(&Op::AnnounceMove { pending }), [66, 3, 7, 0, 0, 0]);
+    assert_eq!(encode(&Op::CommitMove { pending }), [67, 3, 7, 0, 0, 0]);
+    assert_eq!(encode(&RecordLife::moving_to(HOME)), [2, 3]);
+    holds(&RecordLife::moving_to(HOME));
+    assert!(encode_in(11, &RecordLife::moving_to(HOME)).is_err(), "format 11 would serve a frozen session");
     assert_eq!(encode(&Refusal::Fenced { home: HOME, epoch: 7 }), [18, 3, 7]);
 }

@@ -11,9 +11,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Follows each session back from what became of it.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
-    if !evidence.regions.plan.expects("releases-hide-orphans") {
-        return;
-    }
     let mut known: BTreeMap<&Key, BTreeSet<Rank>> = BTreeMap::new();
     for (number, call) in evidence.calls.iter().enumerate() {
         let Asked::Write { command, told: Told::Outcomes(outcomes) } = &call.asked else { continue };

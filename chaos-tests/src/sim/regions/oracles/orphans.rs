@@ -124,12 +124,10 @@ fn written_after<'a>(evidence: &'a Evidence<'_>, reconciled: &Reconciled) -> BTr
         };
         let own = history.iter().filter(|change| !change.settled && is_orphan(&change.by));
         let own = own.filter(|change| !is_merged(change));
-        // What it gave away may have been settled by where it went.
-        let follows_gifts = evidence.regions.plan.expects("releases-hide-orphans");
         let last_own = own.max_by_key(|change| change.rank());
         let last_own =
             last_own.filter(|change| !evidence.reference.collected.contains(&(by, key.clone(), change.rank())));
-        if let Some(change) = last_own.filter(|change| follows_gifts || !change.releases()) {
+        if let Some(change) = last_own.filter(|change| !change.releases()) {
             last.insert(key, change);
         }
     }

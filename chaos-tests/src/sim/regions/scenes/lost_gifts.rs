@@ -1,5 +1,5 @@
 //! A region is cut off. It writes to sessions of its own and gives some of them to another region; then it is lost, before anybody has
-//! heard of either. Others write to some of them meanwhile.
+//! heard of either. Others write to some of them meanwhile, and move some on.
 
 use super::{CHANGED_HANDS_WITHIN, Player};
 use crate::sim::asking::set;
@@ -44,6 +44,11 @@ pub async fn play(mut player: Player) {
         for (key, ..) in sessions.iter().filter(|(.., is_written)| *is_written) {
             acknowledge(&mut player, &others, key, "since", CHANGED_HANDS_WITHIN).await;
         }
+        // Then the stream of their new home replaces what the lost region wrote, before that is reconciled.
+        for (key, ..) in sessions.iter().filter(|(_, is_given, is_written)| *is_written && !is_given) {
+            give(&mut player, others[0], key.clone(), others[1]);
+        }
+        tokio::time::sleep(GIVEN_WITHIN).await;
         player.start(home);
         player.regions.history.ledger.count("regions lost with gifts");
     }
@@ -58,9 +63,9 @@ async fn acknowledge(player: &mut Player, through: &[usize], key: &Key, what: &s
 }
 
 /// Asks for a session to be moved, without waiting for it to arrive.
-fn give(player: &mut Player, home: usize, key: Key, to: usize) {
-    let Some(running) = player.node(home) else { return };
+fn give(player: &mut Player, through: usize, key: Key, to: usize) {
+    let Some(running) = player.node(through) else { return };
     let to = player.regions.all[to].seat.region;
-    player.regions.history.ledger.note(format_args!("region {home} is asked to give {key:?} to {to:?}"));
+    player.regions.history.ledger.note(format_args!("region {through} is asked to give {key:?} to {to:?}"));
     drop(running.spawn(|node| async move { node.move_session(key, to, false).await }));
 }

@@ -85,8 +85,9 @@ impl Inner {
         let (clock, bounds) = (self.clock.clone(), options.proposer.clone());
         let leases = self.leases.clone();
         let proposer = Proposer::start(env.clone(), clock, log.clone(), group.clone(), reads.clone(), leases, bounds);
-        let (staleness, geo_acks, use_counts, drain) = Default::default();
-        Ok(self.shards.insert(shard, Shard { group, proposer, reads, staleness, geo_acks, use_counts, drain }))
+        let (staleness, geo_acks, use_counts, drain, is_committing_moves) = Default::default();
+        let held = Shard { group, proposer, reads, staleness, geo_acks, use_counts, drain, is_committing_moves };
+        Ok(self.shards.insert(shard, held))
     }
 
     /// Removes a replica that was moved to another node, once the shard's leader says that this node is no longer in

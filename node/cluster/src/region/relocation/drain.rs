@@ -49,18 +49,20 @@ impl Inner {
     async fn give_batch_away(
         &self,
         router: &SessionRouter,
-        held: &Shard,
+        held: &Arc<Shard>,
         batch: Vec<LeavingSession>,
     ) -> Result<usize, WriteError> {
+        batch.iter().try_for_each(|leaving| self.check_witnesses(held, &leaving.key))?;
         let (mut left, mut last) = (0, BTreeMap::new());
         for entry in batch.chunk_by(|one, next| one.entry == next.entry) {
             for LeavingSession { key, to, .. } in self.release(held, entry).await? {
                 left += 1;
-                // A region receives the changes of a shard in order, so the last session that goes there arrives
-                // last.
-                last.insert(to, key);
+                // Moves are committed in key order, and a region receives the changes of a shard in order.
+                let last = last.entry(to).or_insert_with(|| key.clone());
+                *last = key.max(last.clone());
             }
         }
+        self.start_move_commits(held);
         let deadline = Instant::now() + ARRIVE_MAX;
         for (to, key) in last {
             router.wait_for_arrival(held, to, &key, deadline).await?;
@@ -102,7 +104,7 @@ impl Inner {
 }
 
 /// Moves sessions of a shard away until none is left that can leave, the draining ends, or another node leads.
-async fn drain_shard(node: &Weak<Inner>, held: &Shard) -> Result<(), WriteError> {
+async fn drain_shard(node: &Weak<Inner>, held: &Arc<Shard>) -> Result<(), WriteError> {
     while held.leads() {
         let Some(inner) = node.upgrade() else { return Ok(()) };
         let Some(router) = inner.router.get() else { return Ok(()) };

@@ -2,6 +2,7 @@
 
 pub(crate) mod drain;
 pub(crate) mod follow_user;
+mod move_commits;
 pub mod rename;
 pub mod session_move;
 pub(crate) mod settled_requests;

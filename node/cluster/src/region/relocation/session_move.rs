@@ -1,7 +1,7 @@
 //! Moves a session to another home region because an operator asked for it.
 //!
-//! The region that orders the session releases it (`Op::Release`), and the new one takes it in from the change
-//! stream. Both are logged, so whoever asks again finds the session where it is. Nothing is remembered here, and
+//! The session's primary freezes it (`Op::Release`) and commits the move, and the new one takes it in from the change
+//! stream. All of that is logged, so whoever asks again finds the session where it is. Nothing is remembered here, and
 //! nothing has to be undone.
 
 use crate::region::{

@@ -43,6 +43,11 @@ pub(crate) struct RequiredAcks {
 }
 
 impl RequiredAcks {
+    /// Each of these regions, in these slots.
+    pub fn all_of(regions: BTreeSet<RegionId>, slots: BTreeSet<Slot>) -> Self {
+        Self { slots, regions: u16::try_from(regions.len()).unwrap_or(u16::MAX), among: Some(regions) }
+    }
+
     /// What a batch requires by the policies of its namespaces; `None` if it need not wait.
     ///
     /// Two kinds of batches never wait. What a shard does for itself must go on while other regions are away. And
@@ -108,6 +113,11 @@ impl GeoAcks {
             // Nobody receives this if the write has given up meanwhile.
             let _gone = told.send(());
         }
+    }
+
+    /// Whether a region has a stream of this slot.
+    pub(crate) fn is_followed(&self, by: RegionId, slot: Slot) -> bool {
+        reached(&self.known.lock().streams, &RequiredAcks::all_of([by].into(), [slot].into()), 0) > 0
     }
 
     /// Forgets a stream that has ended. Its successor reports its progress anew.
@@ -240,7 +250,14 @@ mod tests {
             RequiredAcks::by(&region, &WriteBatch::new(&[Command::internal(key, op)])).is_some()
         };
         assert!(waits(Op::Destroy));
-        assert!(!waits(Op::Settle { by: EU, home: EU, epoch: 2, how: Return::Merge, orphans: Vec::new() }));
+        assert!(!waits(Op::Settle {
+            by: EU,
+            home: EU,
+            epoch: 2,
+            is_contested: false,
+            how: Return::Merge,
+            orphans: Vec::new()
+        }));
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,5 +1,5 @@
-//! Sessions that are moving to another home region: the old one has released them, and the new one has not taken them
-//! in yet.
+//! Sessions that are moving to another home region: they are frozen, or their move is committed and the new home region
+//! has not taken them in yet.
 //!
 //! Nobody orders them meanwhile. Requests for them wait until the new region says that it orders them. Before that it
 //! may not even know them, and a write there would create another session.
@@ -49,11 +49,12 @@ enum HomeClaim {
 }
 
 impl SessionRouter {
-    /// The home region that a session has moved to according to the local copy, unless it was seen there already.
+    /// The home region that a session has moved to according to the local copy, unless it was seen there already. For a
+    /// frozen session that is still the old one, whose primary knows whether the move takes place.
     pub(crate) fn on_its_way(&self, held: &Shard, key: &Key) -> Option<RegionId> {
         let record = held.group.machine().record(key)?;
         let (travelled, lives) = (record.version.home_epoch, record.life == Life::Live);
-        (travelled > 0 && lives && !self.in_transit.has(key, travelled)).then_some(record.home)
+        (record.is_frozen() || travelled > 0 && lives && !self.in_transit.has(key, travelled)).then_some(record.home)
     }
 
     /// The region that orders a session which the local copy places at `region`: once it has arrived, if it is moving.

@@ -165,6 +165,9 @@ impl SessionRouter {
             }
             Query::GetCopy { key, .. } => {
                 return Ok(match self.place(held, key) {
+                    OrderedBy::Here if frozen_home(held, key).is_some() => {
+                        AnswerSource::Elsewhere(Answer::Record(None))
+                    }
                     OrderedBy::Here => HERE,
                     OrderedBy::Astray(to) => AnswerSource::Elsewhere(Answer::SlotMoved { to }),
                     OrderedBy::Away(_) | OrderedBy::Nobody(_) | OrderedBy::Unknown => {
@@ -180,7 +183,11 @@ impl SessionRouter {
                 Some((_, answer)) if is_replaced(held, key, token_of(&answer)) => answer,
                 Some(_) | None => return Ok(HERE),
             },
-            OrderedBy::Here => return Ok(HERE),
+            OrderedBy::Here => {
+                // An earlier primary may have committed the move, and the destination may have written since.
+                let Some(home) = frozen_home(held, key) else { return Ok(HERE) };
+                return self.read_after(held, home, query).await;
+            }
             // Not left to the shard's state. The slot may arrive before that is read, but without the copy of a
             // session that is still on its way from another region, which would then seem to be missing.
             OrderedBy::Astray(to) => return Ok(AnswerSource::Elsewhere(Answer::SlotMoved { to })),
@@ -292,7 +299,8 @@ impl SessionRouter {
         // Another region acts for the home region by now, and may have writes from before that are missing here.
         let is_behind = self.acting(record.home, key).is_some() && sessions.lacks(record.home);
         // A region that is cut off must not go on with sessions that the others have ended since.
-        if may_live_on || is_behind || is_unfollowed(held, key) || !sessions.vouches(&self.leases) {
+        if may_live_on || is_behind || record.is_frozen() || is_unfollowed(held, key) || !sessions.vouches(&self.leases)
+        {
             return None;
         }
         held.updated_staleness()?.age_of_home(record.home, key.slot())
@@ -339,6 +347,11 @@ impl Inner {
 /// Whether the local record is of another area, so that it is not told of later changes.
 fn is_unfollowed(held: &Shard, key: &Key) -> bool {
     held.group.machine().audit(|state| replica_reads::is_unfollowed(state, key))
+}
+
+/// The home region of the local record, if it is frozen for a move.
+fn frozen_home(held: &Shard, key: &Key) -> Option<RegionId> {
+    held.group.machine().audit(|state| state.record(key).filter(|record| record.is_frozen()).map(|record| record.home))
 }
 
 /// Whether the local copy includes what the region that orders the session has answered.

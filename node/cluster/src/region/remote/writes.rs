@@ -202,6 +202,9 @@ impl Inner {
             return Either::Left(Either::Left(ready(Ok(outcomes))));
         }
         let Some(router) = router.filter(|router| !batch.keys().iter().all(|key| is_here(router, key))) else {
+            if let Err(error) = self.check_moves(held, &batch) {
+                return Either::Left(Either::Left(ready(Err(error))));
+            }
             let written = held.write(&self.region(), batch.clone());
             if scope == ForwardScope::World {
                 batch.keys().iter().for_each(|key| self.note_use(held, self.options.region, key));
@@ -218,12 +221,18 @@ impl Inner {
         }))
     }
 
+    /// Checks that the moves which a batch begins could be committed.
+    fn check_moves(&self, held: &Shard, batch: &WriteBatch) -> Result<(), WriteError> {
+        let keys = if batch.begins_move() { batch.keys() } else { &[] };
+        keys.iter().try_for_each(|key| self.check_witnesses(held, key))
+    }
+
     /// Completes writes that were proposed here. If a session had moved to another region by then, its command is
     /// repeated there. If a session could not be released because answers may still be asked for again, those that
     /// are no longer needed are forgotten first, and the release is tried once more.
     async fn as_ordered(
         &self,
-        held: &Shard,
+        held: &Arc<Shard>,
         scope: ForwardScope,
         batch: WriteBatch,
         mut outcomes: Vec<Outcome>,
@@ -234,6 +243,9 @@ impl Inner {
         {
             Box::pin(self.settle(held, std::slice::from_ref(key))).await?;
             outcomes = Box::pin(held.write(&self.region(), batch.clone())).await?;
+        }
+        if batch.begins_move() {
+            self.start_move_commits(held);
         }
         let Some(router) = self.router.get().filter(|_| scope == ForwardScope::World) else { return Ok(outcomes) };
         let is_elsewhere =

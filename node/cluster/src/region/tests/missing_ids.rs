@@ -73,7 +73,8 @@ async fn who_has_a_copy_of_another_region_s_session_says_whether_it_has_ended() 
     for (life, answer) in [(Life::Live, Answer::Elsewhere(HOME)), (dead, Answer::EndedElsewhere(HOME))] {
         let piece = Piece::Held { asked: NEVER, home: HOME, epoch: 0, records: vec![(key(7), copy(life))] };
         let source = Source { region: HOME, shard: ShardId(0) };
-        let absorbed = Box::new(Absorbed { source, as_of: 0, believed: HomeEpochs::new(), piece });
+        let absorbed =
+            Box::new(Absorbed { source, as_of: 0, believed: HomeEpochs::new(), unreconciled: [].into(), piece });
         let command = Command { op: Op::Absorb { absorbed }, ..set(7, 0) };
         let outcome = world.node(1).write_within(ForwardScope::Region, vec![command]).await.pop();
         assert_eq!(outcome, Some(Ok(Outcome::Count(1))));

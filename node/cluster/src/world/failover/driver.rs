@@ -10,7 +10,7 @@ use crate::{
     world::{
         control::{Control, NotAgreed},
         directory::RegionDirectory,
-        rpc_messages::{self, CatchUpReply, CatchUpRequest},
+        rpc_messages::{self, CatchUpReply, CatchUpRequest, OUTBOX_SINCE},
         streams::{compression, followers::sources},
         undone::{Undone, log_all},
     },
@@ -25,7 +25,8 @@ use sojourn_core::{
     change_stream::{Absorbed, Piece, Source, Span},
     control::{ControlCommand, ControlRefusal, ControlState, FailoverMode, Region, Step, WayBack},
     duties::{Believed, Duty, missing, plan, report},
-    stream_admission::may_be_fenced,
+    state::HomeEpochs,
+    stream_admission::{cleared_homes, may_be_fenced, unreconciled_homes},
 };
 use sojourn_proto::wire::encode_in;
 use std::{
@@ -296,12 +297,20 @@ impl Driver {
                 let span = Span { after: after.take(), until: None, slots: SlotSet::of(slots.iter().copied()) };
                 let wanted = CatchUpRequest { shard: source.shard, home, epoch, since, span, residency };
                 let (records, until) = self.page(&directory, source, wanted).await?;
-                if directory.control_state().is_some_and(|world| may_be_fenced(&standing.rights, &world, &records)) {
+                let (world, here) = (directory.control_state(), self.node.here());
+                let world = world.as_deref();
+                if world.is_some_and(|world| may_be_fenced(&standing.rights, world, &records)) {
                     return Err(Undone::Overtaken);
                 }
-                for (believed, records) in believed.parts(home, records) {
+                let parts = if self.node.written().now() >= OUTBOX_SINCE {
+                    vec![(cleared_homes(world, here, from, HomeEpochs::new()), records)]
+                } else {
+                    believed.parts(home, records)
+                };
+                for (believed, records) in parts {
+                    let unreconciled = unreconciled_homes(&standing.rights, world, here);
                     let piece = Piece::Held { asked, home, epoch, records };
-                    let absorbed = Absorbed { source, as_of: 0, believed, piece };
+                    let absorbed = Absorbed { source, as_of: 0, believed, unreconciled, piece };
                     self.write(shard, Op::Absorb { absorbed: Box::new(absorbed) }, 1).await?;
                 }
                 let Some(until) = until else { break };

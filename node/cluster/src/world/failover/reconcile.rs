@@ -1,10 +1,9 @@
 //! Settles what this region wrote while others acted for it, and what it wrote for a home region that it acted for
 //! when it was lost.
 //!
-//! The sessions of that home region do not change here meanwhile: this region orders none of their writes, and
-//! accepts no records of them from others. So the next leader of the system group finds the same sessions and sends
-//! the same requests. Each session has its own request, identified by the session and its version, so it is counted
-//! once.
+//! These writes do not change meanwhile: this region orders no writes of that home region, and what other regions'
+//! records replace is kept in the outbox. So the next leader of the system group finds the same writes and sends the
+//! same requests. Each write has its own request, identified by the session and its version, so it is counted once.
 
 use super::driver::Driver;
 use crate::{region::backend::Backend, world::undone::Undone};
@@ -53,8 +52,7 @@ impl Driver {
         let drops = self.node.env().planted_bugs.has(Bug::DropsOrphans);
         for (shard, standing) in shards.iter().filter(|_| !drops) {
             let told = received_up_to(home, here, (*shard, standing));
-            self.settle_shard((home.id, home.epoch), (acting, how), (*shard, told), &world.residency, &mut orphans)
-                .await?;
+            self.settle_shard(home, (acting, how), (*shard, told), &world.residency, &mut orphans).await?;
         }
         tracing::info!(home = home.id.0, ?orphans, "reconciled this region's unreplicated writes");
         self.step(home.id, home.epoch, Step::Settled { by: here, orphans }).await
@@ -79,7 +77,7 @@ impl Driver {
 
     async fn settle_shard(
         &self,
-        home: (RegionId, u32),
+        home: &Region,
         (acting, how): (RegionId, Return),
         (shard, told): (ShardId, CopiedUpTo),
         residency: &Residency,
@@ -87,7 +85,7 @@ impl Driver {
     ) -> Result<(), Undone> {
         let mut span = Span::all_after(None);
         loop {
-            let (mut left, until) = self.node.catch_up_page(shard, home, told, span).await?;
+            let (mut left, until) = self.node.catch_up_page(shard, (home.id, home.epoch), told, span).await?;
             // Nobody else has written to the others.
             left.retain(|(key, record)| residency.tells((self.node.here(), acting), key, record));
             left.iter_mut().for_each(|(key, record)| *key = residency.told_under(acting, key, record));
@@ -107,13 +105,13 @@ impl Driver {
     /// Sends some sessions to be settled. Returns those that were refused.
     async fn settle_page(
         &self,
-        (home, epoch): (RegionId, u32),
+        home: &Region,
         (acting, how): (RegionId, Return),
         page: Vec<(Key, Record)>,
         orphans: &mut Tally,
     ) -> Result<Vec<(Key, Record)>, Undone> {
         let here = self.node.here();
-        let commands = page.iter().map(|(key, mine)| settle_one(here, (home, epoch), how, key, mine)).collect();
+        let commands = page.iter().map(|(key, mine)| settle_one(here, home, how, key, mine)).collect();
         let mut left = Vec::new();
         for (orphan, outcome) in page.into_iter().zip(self.node.inner.remote()?.write(acting, commands).await) {
             match outcome? {
@@ -127,9 +125,9 @@ impl Driver {
 }
 
 /// The command that settles one session.
-fn settle_one(by: RegionId, (home, epoch): (RegionId, u32), how: Return, key: &Key, mine: &Record) -> Command {
-    let op = settle_op(by, (home, epoch), how, key, mine);
-    let request = Request { origin: origin(by, home, epoch), sequence: name(key, mine), settled: 0 };
+fn settle_one(by: RegionId, home: &Region, how: Return, key: &Key, mine: &Record) -> Command {
+    let op = settle_op(by, home, how, key, mine);
+    let request = Request { origin: origin(by, home.id, home.epoch), sequence: name(key, mine), settled: 0 };
     Command { request, ..Command::internal(key.clone(), op) }
 }
 

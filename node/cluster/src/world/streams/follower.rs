@@ -10,7 +10,7 @@ use crate::{
     region::{RegionNode, backend::Backend, failover::led_shards::LeaderShard, remote::staleness::Staleness},
     world::{
         directory::RegionDirectory,
-        rpc_messages::{self, Batch, CopyReply, CopyRequest, Digests, Follow, FollowReply, Tick},
+        rpc_messages::{self, Batch, CopyReply, CopyRequest, Digests, Follow, FollowReply, OUTBOX_SINCE, Tick},
     },
 };
 use bytes::Bytes;
@@ -27,7 +27,9 @@ use sojourn_core::{
     change_feed::FeedCursor,
     change_stream::{Absorbed, Copying, Piece, Progress, Source, Span},
     state::HomeEpochs,
-    stream_admission::{StreamBlocked, accepted_homes, check_not_fenced, vouched_homes},
+    stream_admission::{
+        StreamBlocked, accepted_homes, check_not_fenced, cleared_homes, unreconciled_homes, vouched_homes,
+    },
 };
 use sojourn_proto::wire::{Wire, decode_all, encode, encode_in};
 use std::{
@@ -52,8 +54,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// The pause before a source is followed again that has ended its stream, or whose shared slots have changed.
 const RESUME_PAUSE: Duration = Duration::from_millis(20);
 
-/// The pause before a source is followed again after it sent records that this shard must not apply until some region
-/// acts for their home.
+/// The pause before a source is followed again after it sent records that this shard must not apply until one of the two
+/// regions has reconciled its writes.
 const BARRED_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long a source may take to start a stream or to send a page.
@@ -261,24 +263,27 @@ impl Follower {
         piece: Piece,
         is_awaited: bool,
     ) -> BoxFuture<'static, Result<u64, Ended>> {
-        let absorbed = Absorbed { source: self.source, as_of, believed: believed.clone(), piece };
         let world = self.directory.upgrade().and_then(|directory| directory.control_state());
+        let (world, source, here) = (world.as_deref(), self.source, self.node.here());
+        let has_outbox = self.node.written().now() >= OUTBOX_SINCE;
+        let believed = if has_outbox { cleared_homes(world, here, source.region, believed) } else { believed };
         let admit = |state: &State| {
-            check_not_fenced(state, world.as_deref(), absorbed.piece.records()).map_err(|_| Ended::Fenced)?;
-            state.admit(absorbed).map_err(Ended::Barred)
+            check_not_fenced(state, world, piece.records()).map_err(|_| Ended::Fenced)?;
+            let unreconciled = unreconciled_homes(state.rights(), world, here);
+            state.admit(Absorbed { source, as_of, believed, unreconciled, piece }).map_err(Ended::Barred)
         };
-        let piece = match self.led.sessions().audit(admit) {
-            Ok(Absorbed { piece, .. }) => piece,
+        let absorbed = match self.led.sessions().audit(admit) {
+            Ok(absorbed) => absorbed,
             Err(ended) => return Box::pin(std::future::ready(Err(ended))),
         };
-        let (piece, rest) =
-            if self.node.env().planted_bugs.has(Bug::CursorApartFromData) { apart(piece) } else { (piece, None) };
-        let (led, source) = (self.led.clone(), self.source);
-        let absorbing = led.absorb(Absorbed { source, as_of, believed: believed.clone(), piece }, is_awaited);
+        let (absorbed, rest) =
+            if self.node.env().planted_bugs.has(Bug::CursorApartFromData) { apart(absorbed) } else { (absorbed, None) };
+        let led = self.led.clone();
+        let absorbing = led.absorb(absorbed, is_awaited);
         Box::pin(async move {
             let mut outcome = absorbing.await?;
-            if let Some(piece) = rest {
-                outcome = led.absorb(Absorbed { source, as_of, believed, piece }, is_awaited).await?;
+            if let Some(rest) = rest {
+                outcome = led.absorb(rest, is_awaited).await?;
             }
             match outcome {
                 Outcome::Count(count) => Ok(count.unsigned_abs()),
@@ -423,13 +428,14 @@ impl Follower {
 }
 
 /// The planted bug: splits a piece into its cursor and its changes, to be logged one after the other.
-fn apart(piece: Piece) -> (Piece, Option<Piece>) {
-    match piece {
+fn apart(absorbed: Absorbed) -> (Absorbed, Option<Absorbed>) {
+    match absorbed.piece.clone() {
         Piece::Changes { after, next, records, turned } if !records.is_empty() => {
             let cursor = Piece::Changes { after, next, records: Vec::new(), turned: SlotSet::default() };
-            (cursor, Some(Piece::Changes { after: next, next, records, turned }))
+            let changes = Piece::Changes { after: next, next, records, turned };
+            (Absorbed { piece: cursor, ..absorbed.clone() }, Some(Absorbed { piece: changes, ..absorbed }))
         }
-        piece => (piece, None),
+        _other => (absorbed, None),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Sessions that stay in their area: regions 0 and 1 are one area, region 2 is another.
 
+use super::commit_moves;
 use crate::{
     Command, Expiry, Key, NamespaceId, Op, Outcome, Owner, Record, Refusal, RegionId, State,
     change_feed::FeedCursor,
@@ -53,8 +54,9 @@ fn copy(from: &State, to: &mut State) -> Vec<Key> {
         *asked = to.last_stamp() + 1;
     }
     let source = Source { region: from.region(), ..Source::default() };
-    let absorbed =
-        to.admit(Absorbed { source, as_of: from.last_stamp(), believed: from.acts(), piece }).expect("admitted");
+    let absorbed = to
+        .admit(Absorbed { source, as_of: from.last_stamp(), believed: from.acts(), unreconciled: [].into(), piece })
+        .expect("admitted");
     assert!(matches!(run(to, T + 5, "any", Op::Absorb { absorbed: Box::new(absorbed) }), Outcome::Count(_)));
     told
 }
@@ -110,6 +112,7 @@ fn a_session_leaves_only_if_that_is_meant_and_its_old_area_learns_where_it_went(
         Outcome::Refused(Refusal::Stays)
     );
     run(&mut west, T + 2, "s", Op::Release { to: NA, leaves_area: true });
+    commit_moves(&mut west, T + 2);
     copy(&west, &mut na);
     run(&mut na, T + 6, "s", set("written in na", Expiry::Default));
     // West is lost before north has heard of the move, and north asks the others before it takes over.
@@ -118,7 +121,13 @@ fn a_session_leaves_only_if_that_is_meant_and_its_old_area_learns_where_it_went(
     assert_eq!(records.iter().map(|(_, record)| record.body_bytes()).collect::<Vec<_>>(), [0]);
     let take = |state: &mut State, records: Vec<(Key, Record)>, epoch| {
         let piece = Piece::Held { asked: T + 7, home: WEST, epoch, records };
-        let absorbed = Box::new(Absorbed { source: Source::default(), as_of: 0, believed: [].into(), piece });
+        let absorbed = Box::new(Absorbed {
+            source: Source::default(),
+            as_of: 0,
+            believed: [].into(),
+            unreconciled: [].into(),
+            piece,
+        });
         run(state, T + 8, "any", Op::Absorb { absorbed })
     };
     assert_eq!(take(&mut north, records.clone(), 5), Outcome::Count(1));
@@ -212,7 +221,12 @@ fn a_conflict_with_a_region_of_another_area_is_kept_where_it_is_settled() {
     run(&mut west, T + 4, "s", set("west", Expiry::Default));
     let mine = (**na.record(&key("s")).expect("it points to west")).clone();
     let orphans = vec![Orphaned { key: key("s"), mine, base: None }];
-    run(&mut west, T + 5, "s", Op::Settle { by: NA, home: NA, epoch: 1, how: Return::Merge, orphans });
+    run(
+        &mut west,
+        T + 5,
+        "s",
+        Op::Settle { by: NA, home: NA, epoch: 1, is_contested: false, how: Return::Merge, orphans },
+    );
     assert_eq!((west.conflicts(None, 9).len(), west.stray_count()), (1, 0));
     assert!(copy(&west, &mut na).iter().all(|told| told.namespace() != JOURNAL));
 }

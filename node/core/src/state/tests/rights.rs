@@ -7,7 +7,7 @@ use crate::{
     control::samples::{give_up, onward, world},
     samples::sent,
     session::Version,
-    state::Right,
+    state::{Edition, Right},
 };
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ pub(super) fn tell(state: &mut State, from: RegionId, believed: HomeEpochs, piec
 
 fn tell_as_of(state: &mut State, as_of: u64, (from, believed): (RegionId, HomeEpochs), piece: Piece) -> Outcome {
     let source = Source { region: from, shard: ShardId(0) };
-    let absorbed = Box::new(Absorbed { source, as_of, believed, piece });
+    let absorbed = Box::new(Absorbed { source, as_of, believed, unreconciled: [].into(), piece });
     let bars = state.admit((*absorbed).clone()).err().map(Outcome::Refused);
     let outcome = run(state, T, "absorb", Op::Absorb { absorbed });
     assert!(bars.is_none_or(|bars| bars == outcome));
@@ -178,7 +178,7 @@ fn a_session_that_left_after_the_heir_had_answered_stays_if_the_heir_has_written
 }
 
 fn leaves_late(heir_writes: bool) {
-    let (mut na, mut eu, mut ap, _) = parted();
+    let (mut na, mut eu, mut ap, _) = in_format_11(parted());
     let released =
         crate::follow_user::release(&record(&na, "s").expect("it lives"), AP, 1, 99, T + 5).expect("it goes");
     let piece = |after| Piece::Changes {
@@ -227,6 +227,12 @@ fn who_acted_and_missed_what_others_wrote_after_it_lacks_that() {
     assert!(missing(&[]).is_some(), "nobody knows who acted last");
 }
 
+/// The same regions, which apply entries by the rules of format 11 from now on.
+pub(super) fn in_format_11(mut parted: (State, State, State, Vec<Effect>)) -> (State, State, State, Vec<Effect>) {
+    [&mut parted.0, &mut parted.1, &mut parted.2].into_iter().for_each(|state| state.edition = Edition::Format11);
+    parted
+}
+
 /// The same, but the second region acts for the first.
 pub(super) fn parted_acting() -> (State, State, State, Vec<Effect>) {
     let (na, mut eu, ap, effects) = parted();
@@ -238,7 +244,7 @@ pub(super) fn parted_acting() -> (State, State, State, Vec<Effect>) {
 #[test]
 fn a_copy_of_who_acts_no_more_tells_what_it_wrote_or_counts_for_nothing() {
     let held = |state: &State| state.progress(Source { region: NA, shard: ShardId(0) }).complete_until;
-    let (mut na, mut eu, mut ap, _) = parted();
+    let (mut na, mut eu, mut ap, _) = in_format_11(parted());
     let mut late = State::new(AP, 3);
     run(&mut na, T + 4, "any", promise(NA, 5));
     // A region that does not know of the handover yet may accept these writes, as if they had been made before it.
@@ -268,7 +274,7 @@ fn a_home_that_takes_over_again_hears_of_an_id_that_others_have_given_to_another
 
 #[test]
 fn the_same_where_the_other_home_has_changed_hands_too() {
-    let (mut na, mut eu, mut ap, _) = parted();
+    let (mut na, mut eu, mut ap, _) = in_format_11(parted());
     run(&mut eu, T + 5, "any", Op::Assume { home: NA, epoch: 5 });
     does(&mut eu, T + 6, "s", Op::Destroy);
     does(&mut eu, T + 7, "s", set("another", Expiry::Default));
@@ -397,7 +403,13 @@ fn a_tombstone_that_was_dropped_here_holds_up_no_stream() {
     let ended = [set("one", Expiry::Default), Op::Destroy].map(|op| does(&mut na, T + 4, "gone", op));
     let Life::Dead { collect_at, .. } = ended[1][0].record.life.get() else { panic!("it lives") };
     let source = Source { region: NA, shard: ShardId(0) };
-    let told = |effects| Absorbed { source, as_of: T + 4, believed: na.acts(), piece: changes(2, effects) };
+    let told = |effects| Absorbed {
+        source,
+        as_of: T + 4,
+        believed: na.acts(),
+        unreconciled: [].into(),
+        piece: changes(2, effects),
+    };
     assert_eq!(eu.admit(told(&ended[1])).err(), Some(Refusal::Fenced { home: NA, epoch: 5 }));
 
     run(&mut eu, collect_at, "any", promise(NA, 5));

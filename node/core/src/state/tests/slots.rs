@@ -341,6 +341,7 @@ fn a_session_that_was_given_away_is_known_as_such_where_its_slot_goes() {
     run(&mut shards.both[0], T, "{a}1", set("v", Expiry::Default));
     let given = run(&mut shards.both[0], T, "{a}1", Op::Release { to: RegionId(1), leaves_area: false });
     assert!(matches!(given, Outcome::Written { .. }), "{given:?}");
+    commit_moves(&mut shards.both[0], T);
     while !shards.drive() {}
     let notes = shards.both.each_ref().map(|state| state.meta().given);
     assert_eq!(notes, [BTreeMap::new(), BTreeMap::from([(key("{a}1"), RegionId(0))])]);

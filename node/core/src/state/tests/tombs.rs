@@ -180,7 +180,12 @@ fn what_a_region_ended_alone_was_swept_by_nobody() {
         run(&mut state, T + 30, "any", Op::Assume { home: THERE, epoch: 6 });
         run(&mut state, T + 60, "any", swept(9, T + 50));
         let orphans = vec![Orphaned { key: key("alone"), mine: mine.clone(), base: None }];
-        let settled = run(&mut state, T + 70, "any", Op::Settle { by: THERE, home: THERE, epoch: 6, how, orphans });
+        let settled = run(
+            &mut state,
+            T + 70,
+            "any",
+            Op::Settle { by: THERE, home: THERE, epoch: 6, is_contested: false, how, orphans },
+        );
         assert!(matches!(settled, Outcome::Settled(tally) if tally.merged == 1), "{settled:?}");
         let record = state.record(&key("alone")).expect("a tombstone");
         assert_eq!(Collectable { epoch: 9, through: T + 50 }.covers(record), is_covered);

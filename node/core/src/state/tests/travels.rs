@@ -1,7 +1,7 @@
 //! Sessions move between home regions, and have exactly one at any time.
 
 use super::*;
-use crate::ShardId;
+use crate::{ShardId, state::PendingMove};
 
 /// Three regions that replicate all changes to each other with any delay.
 struct World {
@@ -67,7 +67,9 @@ impl World {
     fn does(&mut self, region: usize, id: &str, op: Op) -> Outcome {
         self.stamp += 1;
         let (outcome, mut effects) = run_with_effects(&mut self.states[region], self.stamp, id, op);
-        effects.retain(|effect| effect.told);
+        // The witnesses are left to the model check.
+        effects.retain(|effect| effect.told && !effect.record.is_frozen());
+        effects.extend(commit_moves(&mut self.states[region], self.stamp));
         self.told[region].extend(effects.into_iter().map(|effect| (self.stamp, effect)));
         outcome
     }
@@ -130,6 +132,7 @@ fn a_session_that_went_before_anybody_followed_comes_with_the_copy() {
     let (mut from, mut to) = (State::new(RegionId(0), 1), State::new(RegionId(1), 2));
     run(&mut from, T, "s", set("v", Expiry::Default));
     run(&mut from, T + 1, "s", Op::Release { to: RegionId(1), leaves_area: false });
+    commit_moves(&mut from, T + 1);
     let piece = whole_copy(&from, cursor(1), false);
     let source = Source { region: RegionId(0), shard: ShardId(0) };
     assert_eq!(run(&mut to, T, "any", absorbing(source, T, from.acts(), piece)), Outcome::Count(1));
@@ -218,7 +221,52 @@ fn a_session_does_not_go_while_an_answer_may_be_asked_for_again() {
         "it is there"
     );
     let Outcome::Written { version, .. } = run(&mut state, T, "s", release()) else { panic!("it goes") };
-    assert_eq!((version.epoch, version.home_epoch), (1, 1));
+    assert_eq!((version.epoch, version.home_epoch), (1, 0));
     assert_eq!(run(&mut state, T, "s", release()), Outcome::Refused(Refusal::Elsewhere { home: RegionId(1) }));
     assert_eq!(run(&mut state, T, "none", release()), Outcome::Refused(Refusal::Gone));
+}
+
+/// A region that has frozen the session for a move to region 1.
+fn frozen() -> (State, PendingMove) {
+    let mut state = State::new(RegionId(0), 1);
+    run(&mut state, T, "s", set("v", Expiry::After { ms: 10 }));
+    run(&mut state, T + 1, "s", Op::Release { to: RegionId(1), leaves_area: false });
+    let (_, pending) = state.pending_moves().next().expect("a move");
+    (state, pending)
+}
+
+#[test]
+fn a_frozen_session_is_neither_served_nor_expired() {
+    let (state, pending) = frozen();
+    let mut state = restored(&state);
+    assert_eq!(Vec::from_iter(state.pending_moves()), [(&key("s"), pending)]);
+    for op in [set("w", Expiry::Default), Op::Touch, Op::Destroy] {
+        assert_eq!(run(&mut state, T + 2, "s", op), Outcome::Refused(Refusal::Elsewhere { home: RegionId(1) }));
+    }
+    let at_home = Query::GetAtHome { key: key("s"), projection: Projection::Whole };
+    assert_eq!(ask(&state, T + 2, &at_home), Answer::Elsewhere(RegionId(1)));
+    assert_eq!(state.due(T + 99, 9), []);
+}
+
+#[test]
+fn confirmations_of_a_move_count_for_one_epoch() {
+    let (mut state, pending) = frozen();
+    run(&mut state, T + 2, "any", Op::Promise { home: RegionId(0), epoch: 5, holders: [RegionId(0)].into() });
+    assert_eq!(state.pending_moves().count(), 0);
+    run(&mut state, T + 3, "any", Op::Assume { home: RegionId(0), epoch: 5 });
+    assert_eq!(run(&mut state, T + 4, "s", Op::CommitMove { pending }), Outcome::Nothing);
+
+    // A successor arrives at the same record as the primary that froze the session.
+    let [first, successor] = [frozen().0, state].map(|mut state| commit_moves(&mut state, T + 5).remove(0).record);
+    assert_eq!((first.home, first.version.home_epoch, first.is_frozen()), (RegionId(1), 1, false));
+    assert_eq!(first, successor);
+}
+
+#[test]
+fn a_clear_destroys_a_frozen_session_and_so_ends_its_move() {
+    let (mut state, pending) = frozen();
+    let clear = Op::Clear { namespace: NAMESPACE, before: T + 2, count_max: 9, homes: Vec::new() };
+    assert_eq!(run(&mut state, T + 2, "any", clear), Outcome::Count(1));
+    assert_eq!(run(&mut state, T + 3, "s", Op::CommitMove { pending }), Outcome::Nothing);
+    assert_eq!(value(&state, T + 3, "s"), None);
 }

@@ -1,8 +1,10 @@
 //! Writes of a region that others do not know: nothing replaces them before they are settled, and they are settled
-//! once.
+//! once. Format 11 protected them by refusing batches; `outbox` has the tests of later formats.
 
 use super::{
-    rights::{AP, EU, NA, changes, copy, does, fenced, held, parted, parted_acting, promise, tell, together},
+    rights::{
+        AP, EU, NA, changes, copy, does, fenced, held, in_format_11, parted, parted_acting, promise, tell, together,
+    },
     *,
 };
 use crate::{
@@ -15,7 +17,7 @@ use std::collections::BTreeSet;
 
 #[test]
 fn what_is_to_be_settled_yet_gives_way_to_nobody_to_whom_others_have_given_the_session() {
-    let (mut na, mut eu, mut ap, _) = parted();
+    let (mut na, mut eu, mut ap, _) = in_format_11(parted());
     run(&mut eu, T + 5, "any", Op::Assume { home: NA, epoch: 5 });
     let told = does(&mut eu, T + 6, "s", Op::Release { to: AP, leaves_area: false });
     copy(&State::new(EU, 2), &mut ap, false);
@@ -36,7 +38,7 @@ fn what_is_to_be_settled_yet_gives_way_to_nobody_to_whom_others_have_given_the_s
 #[test]
 fn what_is_to_be_settled_yet_gives_way_to_no_other_session_under_its_id() {
     for ends in [false, true] {
-        let (mut na, mut eu, ..) = parted();
+        let (mut na, mut eu, ..) = in_format_11(parted());
         run(&mut eu, T + 5, "any", Op::Assume { home: NA, epoch: 5 });
         does(&mut eu, T + 6, "s", Op::Destroy);
         let another = does(&mut eu, T + 7, "s", set("another", Expiry::Default));
@@ -56,7 +58,7 @@ fn what_is_to_be_settled_yet_gives_way_to_no_other_session_under_its_id() {
 /// The second region wrote for the first one's home region and was lost. The third region acts next without knowing
 /// of these writes, ends the session by `end`, and creates another one under its id.
 fn outlived(end: Op) -> (State, State, Vec<Effect>) {
-    let (_, mut eu, mut ap, _) = parted_acting();
+    let (_, mut eu, mut ap, _) = in_format_11(parted_acting());
     does(&mut eu, T + 4, "s", set("alone", Expiry::Default));
     run(&mut ap, T + 5, "any", promise(NA, 7));
     run(&mut ap, T + 5, "any", Op::Assume { home: NA, epoch: 7 });
@@ -116,7 +118,7 @@ fn what_nobody_has_to_settle_any_more_gives_way_although_it_may_have_been_writte
 
 #[test]
 fn who_has_not_heard_that_others_act_is_not_told_by_a_third_one_what_they_wrote() {
-    let (mut na, mut eu, mut ap, _) = parted();
+    let (mut na, mut eu, mut ap, _) = in_format_11(parted());
     does(&mut na, T + 4, "s", set("alone", Expiry::Default));
     run(&mut eu, T + 5, "any", Op::Assume { home: NA, epoch: 5 });
     // AP receives EU's write and passes it on: a source sends records in their current state, whichever region wrote
@@ -139,7 +141,14 @@ fn what_a_region_wrote_is_settled_once_somebody_acts_however_often_it_asked_befo
     let orphan = Orphaned { key: key("s"), mine: (**na.record(&key("s")).expect("it lives")).clone(), base: None };
     let mut settle = |stamp| {
         let request = Request { origin: 9, sequence: 1, settled: 0 };
-        let op = Op::Settle { by: NA, home: NA, epoch: 2, how: Return::Merge, orphans: vec![orphan.clone()] };
+        let op = Op::Settle {
+            by: NA,
+            home: NA,
+            epoch: 2,
+            is_contested: false,
+            how: Return::Merge,
+            orphans: vec![orphan.clone()],
+        };
         let outcome = apply(&mut eu, stamp, Command { request, ..command("s", op) });
         run(&mut eu, stamp, "any", Op::Assume { home: NA, epoch: 5 });
         outcome
@@ -152,7 +161,8 @@ fn what_a_region_wrote_is_settled_once_somebody_acts_however_often_it_asked_befo
 
 /// The first region gives its session to the third one, which writes to it. The second one hears of neither.
 fn taken_in_beyond_the_cut() -> (State, State, Vec<Effect>) {
-    let [mut na, eu, mut ap] = together();
+    let [na, eu, ap] = together();
+    let (mut na, eu, mut ap, _) = in_format_11((na, eu, ap, Vec::new()));
     let told = does(&mut na, T + 5, "s", Op::Release { to: AP, leaves_area: false });
     assert_eq!(tell(&mut ap, NA, na.acts(), changes(0, &told)), Outcome::Count(1));
     let written = does(&mut ap, T + 6, "s", set("ap", Expiry::Default));
@@ -195,7 +205,7 @@ fn orphans(state: &State, home: RegionId, epoch: u32, since: u64) -> Vec<Orphane
 }
 
 fn settles(heir: &mut State, stamp: u64, home: RegionId, orphans: Vec<Orphaned>) -> (Tally, Vec<Effect>) {
-    let op = Op::Settle { by: NA, home, epoch: 5, how: Return::Merge, orphans };
+    let op = Op::Settle { by: NA, home, epoch: 5, is_contested: false, how: Return::Merge, orphans };
     let (Outcome::Settled(tally), effects) = run_with_effects(heir, stamp, "s", op) else { panic!("it acts") };
     (tally, effects)
 }
@@ -213,7 +223,7 @@ fn lost(state: &State) -> Vec<String> {
 #[test]
 fn what_was_written_before_a_session_was_given_away_beyond_the_cut_is_settled_too() {
     for (to, heir_writes) in [(AP, false), (AP, true), (EU, false), (EU, true)] {
-        let (mut na, mut eu, mut ap, _) = parted();
+        let (mut na, mut eu, mut ap, _) = in_format_11(parted());
         run(&mut eu, T + 5, "any", Op::Assume { home: NA, epoch: 5 });
         does(&mut na, T + 6, "s", set("alone", Expiry::Default));
         does(&mut na, T + 7, "s", Op::Release { to, leaves_area: false });
@@ -246,7 +256,7 @@ fn what_was_written_before_a_session_was_given_away_beyond_the_cut_is_settled_to
 
 #[test]
 fn what_was_given_away_is_not_replaced_before_it_is_settled() {
-    let (mut na, mut eu, mut ap, _) = parted();
+    let (mut na, mut eu, mut ap, _) = in_format_11(parted());
     does(&mut na, T + 6, "s", set("alone", Expiry::Default));
     does(&mut na, T + 7, "s", Op::Release { to: AP, leaves_area: false });
     // Whoever acts gives the session away, too, and the new home region writes to it.
@@ -258,15 +268,9 @@ fn what_was_given_away_is_not_replaced_before_it_is_settled() {
     run(&mut na, T + 9, "any", Op::Promise { home: NA, epoch: 5, holders: BTreeSet::new() });
     copy(&State::new(AP, 3), &mut na, false);
     assert_eq!(tell(&mut na, AP, ap.acts(), changes(0, &written)), fenced(NA, 5));
-    // The successor is failed over too, so its epoch is no longer the latest.
-    run(&mut na, T + 9, "any", Op::Promise { home: NA, epoch: 7, holders: [EU].into() });
-    assert_eq!(tell(&mut na, AP, ap.acts(), changes(0, &written)), fenced(NA, 7));
-    let mut released = restored(&na);
-    released.follow(Edition::Format11);
-    assert_eq!(tell(&mut released, AP, ap.acts(), changes(0, &written)), Outcome::Count(1), "as it was logged then");
     let (tally, _) = settles(&mut eu, T + 10, NA, orphans(&na, NA, 5, T + 5));
     assert_eq!((tally.journaled, tally.total(), lost(&eu)), (1, 1, vec!["alone".to_owned()]));
-    run(&mut na, T + 11, "any", Op::CaughtUp { home: NA, epoch: 7 });
+    run(&mut na, T + 11, "any", Op::CaughtUp { home: NA, epoch: 5 });
     assert_eq!(tell(&mut na, AP, ap.acts(), changes(0, &written)), Outcome::Count(1));
     assert_eq!(value(&na, T + 12, "s"), Some("ap".to_owned()));
 }
@@ -274,7 +278,7 @@ fn what_was_given_away_is_not_replaced_before_it_is_settled() {
 #[test]
 fn what_a_fenced_region_gave_away_answers_no_read_before_it_has_caught_up() {
     use crate::replica_reads::{ReplicaStatus, replica_status};
-    let (mut na, ..) = parted();
+    let (mut na, ..) = in_format_11(parted());
     does(&mut na, T + 7, "s", Op::Release { to: AP, leaves_area: false });
     let status = |na: &State| replica_status(na, &key("s"), None, T + 9);
     assert_eq!(status(&na), ReplicaStatus::Usable(AP));
@@ -286,7 +290,7 @@ fn what_a_fenced_region_gave_away_answers_no_read_before_it_has_caught_up() {
 
 #[test]
 fn a_region_that_goes_on_writing_to_what_it_was_given_keeps_no_other_waiting() {
-    let (mut na, _, mut ap, _) = parted();
+    let (mut na, _, mut ap, _) = in_format_11(parted());
     // The move then has the epoch under which the new home region writes.
     run(&mut na, T + 5, "any", Op::Promise { home: AP, epoch: 3, holders: BTreeSet::new() });
     run(&mut na, T + 5, "any", Op::CaughtUp { home: AP, epoch: 3 });

@@ -1,0 +1,87 @@
+//! Keeps a former primary's unreconciled writes when other regions' records replace them.
+//!
+//! Reconciliation sends what a shard wrote beyond the recovery point to the new primary. It finds these writes among the
+//! shard's records, or here. So a record never has to be refused to protect a local write.
+//!
+//! The outbox is nearly always empty. While a region has unreconciled writes for a home region, it does not follow that
+//! home's primary. They are replaced only by sessions that have moved on, by new sessions under the same id, or when the
+//! region has to take over before it could reconcile. A shard with an outbox is not settled, so its slots do not move
+//! and its residency rule does not change.
+
+use super::{State, apply_context::ApplyContext};
+use crate::{
+    Bug,
+    change_feed::FeedBounds,
+    change_stream::{HeldPage, Span},
+    ids::{Key, RegionId, Stamp},
+    session::Record,
+};
+use std::{collections::BTreeMap, sync::Arc};
+
+/// Replaced writes, by the home region for which they were made.
+pub type Outbox = BTreeMap<RegionId, BTreeMap<Key, Record>>;
+
+impl State {
+    /// The record under `key` and the home region that it was written for, if it may be an unreconciled write.
+    pub(super) fn unreconciled_write(
+        &self,
+        key: &Key,
+        unreconciled: &BTreeMap<RegionId, Stamp>,
+    ) -> Option<(RegionId, &Arc<Record>)> {
+        if unreconciled.is_empty() {
+            return None;
+        }
+        let record = self.records.get(key)?;
+        let home = self.written_for(key, record);
+        let is_earlier = record.version.epoch < self.promised(home) || record.home != home;
+        (self.lacks(home) && is_earlier && record.written >= *unreconciled.get(&home)?).then_some((home, record))
+    }
+
+    /// Adds the outbox of a home region to a page of its records in `span`. The page ends earlier if that is too much.
+    pub(super) fn add_outbox(
+        &self,
+        page: &mut HeldPage,
+        (home, since): (RegionId, Stamp),
+        span: &Span,
+        bounds: FeedBounds,
+    ) {
+        let is_within = |key: &Key| {
+            span.after.as_ref().is_none_or(|after| key > after) && page.until.as_ref().is_none_or(|until| key <= until)
+        };
+        let items = self.outbox.get(&home).into_iter().flatten();
+        let items = items.filter(|(key, record)| is_within(key) && record.written >= since);
+        let (mut added, mut bytes) = (Vec::new(), 0);
+        for (key, record) in items {
+            added.push((key.clone(), Arc::new(record.clone())));
+            bytes += record.body_bytes();
+            if added.len() == bounds.entries_max || bytes >= bounds.bytes_max {
+                page.records.retain(|(other, _)| other <= key);
+                page.until = Some(key.clone());
+                break;
+            }
+        }
+        page.records.extend(added);
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Call this before `next` replaces the record under `key`.
+    pub(super) fn keep_unreconciled(&mut self, key: &Key, next: &Record, unreconciled: &BTreeMap<RegionId, Stamp>) {
+        let identity = |record: &Record| (record.incarnation, record.version, record.life.get());
+        let Some((home, known)) = self.state.unreconciled_write(key, unreconciled) else { return };
+        if identity(known) != identity(next) && !self.state.plants.has(Bug::NoOutbox) {
+            let known = Record::clone(known);
+            // If there is an item already, it has been replaced before, by a record of another region.
+            self.state.outbox.entry(home).or_default().entry(key.clone()).or_insert(known);
+        }
+    }
+
+    /// Moves the outbox of a home region to the journal. A shard that takes over has nobody to reconcile it with.
+    pub(super) fn journal_outbox(&mut self, home: RegionId) {
+        for (key, lost) in self.state.outbox.remove(&home).unwrap_or_default() {
+            if let Some(current) = self.state.records.get(&key).cloned() {
+                self.journal_replaced(&key, &lost, &current);
+            }
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Unreconciled writes survive whatever replaces them, and no record has to be refused for their sake.
+
+use super::{
+    rights::{AP, EU, NA, changes, copy, does, fenced, held, parted_acting, promise, tell},
+    *,
+};
+use crate::{
+    change_feed::FeedBounds, reconciliation::Orphaned, samples::conflicts, state::Conflict, tombstones::Return,
+};
+
+/// NA has written "late" to these sessions after it was fenced, and has promised since. EU is the primary, and has written
+/// to them and moved them to its own home region. Returns NA, EU and EU's changes.
+fn moved_on(ids: &[&str]) -> (State, State, Vec<Effect>) {
+    let (mut na, mut eu, ..) = parted_acting();
+    let mut effects = Vec::new();
+    for id in ids {
+        let created = does(&mut na, T + 4, id, set("late", Expiry::Default));
+        let base = Record { version: Default::default(), ..(*created[0].record).clone() };
+        tell(&mut eu, NA, [].into(), Piece::Held { asked: T + 4, home: NA, epoch: 5, records: vec![(key(id), base)] });
+        does(&mut eu, T + 5, id, set("eu", Expiry::Default));
+        does(&mut eu, T + 5, id, Op::Release { to: EU, leaves_area: false });
+        effects.extend(commit_moves(&mut eu, T + 5));
+    }
+    run(&mut na, T + 6, "any", promise(NA, 5));
+    copy(&State::new(EU, 2), &mut na, false);
+    (na, eu, effects)
+}
+
+/// Logs a piece from EU in a shard whose writes for NA from `since` on are not reconciled.
+fn tell_unreconciled(state: &mut State, since: u64, piece: Piece) -> Outcome {
+    let (source, unreconciled) = (Source { region: EU, ..Source::default() }, [(NA, since)].into());
+    let absorbed = Box::new(Absorbed { source, as_of: T, believed: [(EU, 2)].into(), unreconciled, piece });
+    run(state, T + 7, "any", Op::Absorb { absorbed })
+}
+
+fn unreconciled(state: &State, bounds: FeedBounds) -> Vec<Orphaned> {
+    let (mut after, mut all) = (None, Vec::new());
+    loop {
+        let page = state.unsettled_page((NA, 5), T + 4, &Span::all_after(after), bounds);
+        all.extend(page.records.into_iter().map(|(key, mine)| Orphaned { key, mine: (*mine).clone(), base: None }));
+        let Some(until) = page.until else { return all };
+        after = Some(until);
+    }
+}
+
+fn losers(state: &State) -> Vec<Vec<u8>> {
+    let value = |conflict: Conflict| conflict.mine.fields.and_then(|fields| fields.get(b"").map(<[u8]>::to_vec));
+    conflicts(state).into_iter().filter_map(value).collect()
+}
+
+fn settle(epoch: u32, is_contested: bool, orphans: Vec<Orphaned>) -> Op {
+    Op::Settle { by: NA, home: NA, epoch, how: Return::Merge, orphans, is_contested }
+}
+
+#[test]
+fn a_replaced_write_is_reconciled_from_the_outbox() {
+    let (mut na, mut eu, effects) = moved_on(&["a"]);
+    assert_eq!(tell_unreconciled(&mut na, T + 4, changes(0, &effects)), Outcome::Count(1));
+    assert_eq!(value(&na, T + 7, "a").as_deref(), Some("eu"));
+
+    let mut na = restored(&na);
+    run(&mut eu, T + 8, "any", settle(5, false, unreconciled(&na, ALL)));
+    assert_eq!(losers(&eu), [b"late"]);
+    run(&mut na, T + 9, "any", Op::CaughtUp { home: NA, epoch: 5 });
+    assert_eq!(na.meta().outbox, [].into());
+}
+
+#[test]
+fn a_write_before_the_recovery_point_is_not_kept() {
+    let (mut na, _, effects) = moved_on(&["a"]);
+    tell_unreconciled(&mut na, T + 5, changes(0, &effects));
+    assert_eq!(na.meta().outbox, [].into());
+}
+
+#[test]
+fn small_pages_list_each_write_once() {
+    let (mut na, _, effects) = moved_on(&["a", "b", "c", "d", "e", "f", "g"]);
+    let before = unreconciled(&na, ALL);
+    tell_unreconciled(&mut na, T + 4, changes(0, &effects[..5]));
+    for entries_max in 1..5 {
+        let mut listed = unreconciled(&na, FeedBounds { entries_max, ..ALL });
+        listed.sort_by(|one, other| one.key.cmp(&other.key));
+        assert_eq!(listed, before, "pages of {entries_max}");
+    }
+}
+
+#[test]
+fn a_region_that_takes_over_logs_its_outbox_as_conflicts() {
+    let (mut na, _, effects) = moved_on(&["a"]);
+    tell_unreconciled(&mut na, T + 4, changes(0, &effects));
+    run(&mut na, T + 8, "any", Op::Assume { home: NA, epoch: 5 });
+    assert_eq!((losers(&na), na.meta().outbox), (vec![b"late".to_vec()], [].into()));
+}
+
+/// Otherwise its confirmation would count for `ack = geo` and for moves.
+#[test]
+fn a_fenced_primary_is_refused_even_if_its_record_changes_nothing() {
+    let (mut na, mut eu, ..) = parted_acting();
+    let late = does(&mut na, T + 4, "s", set("late", Expiry::Default));
+    does(&mut eu, T + 5, "s", set("eu", Expiry::Default));
+    let next = eu.progress(Source { region: NA, ..Source::default() }).cursor.expect("it follows").index as usize;
+    assert_eq!(tell(&mut eu, NA, na.acts(), changes(next, &late)), fenced(NA, 5));
+    assert_eq!(tell(&mut eu, NA, [(NA, 5)].into(), changes(next, &late)), Outcome::Count(0), "NA has reconciled");
+}
+
+#[test]
+fn a_move_that_a_fenced_region_began_is_void_and_its_value_is_kept() {
+    let (mut na, mut eu, ..) = parted_acting();
+    does(&mut na, T + 4, "s", set("late", Expiry::Default));
+    does(&mut na, T + 4, "s", Op::Release { to: AP, leaves_area: false });
+    run(&mut eu, T + 5, "any", settle(5, false, unreconciled(&na, ALL)));
+    assert_eq!((value(&eu, T + 5, "s").as_deref(), eu.pending_moves().count()), (Some("late"), 0));
+
+    run(&mut na, T + 6, "any", promise(NA, 5));
+    tell(&mut na, EU, [].into(), held(&eu, NA, 5, 0));
+    assert_eq!(record(&na, "s"), record(&eu, "s"));
+}
+
+#[test]
+fn the_writes_of_two_former_primaries_conflict_in_either_order() {
+    for home_is_first in [true, false] {
+        let (mut na, mut eu, mut ap, _) = parted_acting();
+        let orphan =
+            |effects: Vec<Effect>| vec![Orphaned { key: key("s"), mine: (*effects[0].record).clone(), base: None }];
+        let mut orphans = [
+            (2, orphan(does(&mut na, T + 4, "s", set("na", Expiry::Default)))),
+            (6, orphan(does(&mut eu, T + 5, "s", set("eu", Expiry::Default)))),
+        ];
+        run(&mut ap, T + 6, "any", promise(NA, 7));
+        run(&mut ap, T + 6, "any", Op::Assume { home: NA, epoch: 7 });
+        orphans.rotate_left(usize::from(!home_is_first));
+        for ((since, orphans), is_contested) in orphans.into_iter().zip([true, false]) {
+            run(&mut ap, T + 7, "any", settle(since, is_contested, orphans));
+        }
+        let (current, lost) = if home_is_first { ("na", b"eu") } else { ("eu", b"na") };
+        assert_eq!((value(&ap, T + 7, "s").as_deref(), losers(&ap)), (Some(current), vec![lost.to_vec()]));
+    }
+}
