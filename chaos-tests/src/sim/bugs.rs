@@ -8,7 +8,7 @@ use sojourn_core::Bug;
 
 /// Each with its name, where it is planted, and the seed that is pinned for it. First those that everyday faults bring out, then those
 /// that have a scene.
-pub const BUGS: [(&str, Stage, u64, Bug); 50] = [
+pub const BUGS: [(&str, Stage, u64, Bug); 51] = [
     ("acknowledge-before-sync", Region, 9, Bug::AcknowledgeBeforeSync),
     ("go-on-after-failed-sync", Region, 3, Bug::GoOnAfterFailedSync),
     ("keep-torn-tail", Region, 57, Bug::KeepTornTail),
@@ -39,6 +39,7 @@ pub const BUGS: [(&str, Stage, u64, Bug); 50] = [
     ("fences-by-term-alone", Losses, 2, Bug::FencesByTermAlone),
     ("drops-orphans", Losses, 4, Bug::DropsOrphans),
     ("geo-opens-without-quorum", Losses, 14, Bug::GeoOpensWithoutQuorum),
+    ("clears-are-forgotten", Losses, 1, Bug::ClearsAreForgotten),
     ("copies-go-abroad", Areas, 1, Bug::CopiesGoAbroad),
     ("stamps-run-ahead", Region, 1, Bug::StampsRunAhead),
     ("wrong-clock-leads", Region, 2, Bug::WrongClockLeads),

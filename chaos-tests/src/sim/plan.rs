@@ -99,7 +99,9 @@ impl Plan {
 
     /// Whether wall clocks jump by themselves. What somebody was told by a clock that is wrong need not hold.
     pub fn has_clock_jumps(&self) -> bool {
-        !self.leaps() && !matches!(self.scene(), Some(Scene::Rush | Scene::WrongClock | Scene::TwoComeBack))
+        !self.leaps()
+            && !self.clears()
+            && !matches!(self.scene(), Some(Scene::Rush | Scene::WrongClock | Scene::TwoComeBack))
     }
 
     /// Whether an operator changes who is in the region while all goes on.
@@ -193,6 +195,26 @@ impl Plan {
         // That writes wait for others, and areas, are agreed on by a world that was founded.
         let may_begin = self.losses() == Losses::Automatic && !self.waits_for_others() && !self.areas;
         may_begin && self.stress.is_none() && self.scene().is_none() && self.draws("early loss", 1, 4)
+    }
+
+    /// Whether a second namespace is used, and cleared now and then. A clear relies on clocks.
+    pub fn clears(&self) -> bool {
+        let sometimes = self.stress.is_none() && self.scene().is_none() && self.draws("clear", 1, 4);
+        self.regions > 1 && !self.loses_early() && (sometimes || self.stress == Some("clears-are-forgotten"))
+    }
+
+    /// Whether each region of three nodes loses one, which stays down until all regions have failed back.
+    pub fn loses_nodes(&self) -> bool {
+        self.losses() != Losses::Unmet
+            && self.stress.is_none()
+            && self.scene().is_none()
+            && self.draws("node loss", 1, 4)
+    }
+
+    /// The region that is lost for good and forgotten at the end of the run, if any.
+    pub fn forgotten_region(&self) -> Option<usize> {
+        let may = self.losses() != Losses::Unmet && self.regions > 2 && !self.areas && self.stress.is_none();
+        (may && self.draws("forget", 1, 5)).then(|| (self.seed % u64::from(self.regions)) as usize)
     }
 
     /// Whether two regions are lost at once.

@@ -67,7 +67,7 @@ pub struct SimArgs {
     /// Regions of the world: 1 to 5.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=i64::from(REGIONS_MAX)))]
     pub(super) regions: u16,
-    /// Loses whole regions of a world for so long that others act for them, in half of the runs.
+    /// Loses whole regions of a world for so long that others take over.
     #[arg(long)]
     pub(super) losses: bool,
     /// Puts the regions into areas of two, in which sessions stay: from the start, or now and then.

@@ -458,7 +458,8 @@ operations! {
         /// Only sessions whose incarnation is older than this stamp.
         before: Stamp,
         /// The maximum number of sessions that this entry destroys; never more than
-        /// [`crate::state::ENDED_PER_APPLY_MAX`].
+        /// [`crate::state::ENDED_PER_APPLY_MAX`]. With 0 it only checks: the answer is `Nothing` if the shard has a live
+        /// record of such a session that has moved, and so may have been missed by both of its primaries.
         count_max: u64,
         /// The home regions whose sessions the caller relies on this shard to destroy, each with the epoch that the caller
         /// knows. A shard that does not act for one of them, or under an earlier epoch, destroys nothing and answers

@@ -119,6 +119,8 @@ pub enum Bug {
     NoOutbox,
     /// A reconciled write keeps its epoch, although another former primary has yet to reconcile later ones.
     OrphansKeepEpoch,
+    /// A clear does not cover the sessions that a lost region brings back later.
+    ClearsAreForgotten,
     /// Large answers to one sender push out those that others may still ask for again.
     AnswersShareRoom,
     /// A read is confirmed by an answer to a request that was sent before the read arrived.

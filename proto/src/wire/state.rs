@@ -5,8 +5,8 @@ use crate::{wire_enum, wire_struct};
 use sojourn_core::{
     duties::{CopiedUpTo, ShardReport},
     state::{
-        Answers, Arrival, Departure, Lacking, Meanwhile, Meta, Moves, Remembered, Revocation, Right, SenderAnswers,
-        Tombs, Usage, UserRevocation,
+        Answers, Arrival, Cleared, Departure, Lacking, Meanwhile, Meta, Moves, Remembered, Revocation, Right,
+        SenderAnswers, Tombs, Usage, UserRevocation,
     },
     tombstones::Collectable,
 };
@@ -66,6 +66,7 @@ impl Wire for Revocation {
 }
 
 wire_struct!(UserRevocation { namespace, user, revocation });
+wire_struct!(Cleared { epoch, before });
 wire_struct!(Meta {
     region,
     rights,
@@ -85,4 +86,5 @@ wire_struct!(Meta {
     @11 residency,
     @11 residency_as_of,
     @12 outbox,
+    @12 clears,
 });

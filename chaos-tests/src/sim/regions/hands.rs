@@ -27,6 +27,8 @@ pub struct Opening {
     pub home: RegionId,
     /// The epoch from then on.
     pub epoch: u32,
+    /// When, in virtual time.
+    pub at: Duration,
     /// Who acts.
     pub acting: BTreeSet<RegionId>,
     /// Who acted before.
@@ -84,6 +86,12 @@ pub struct Hands {
     pub fences: BTreeMap<&'static str, u64>,
     /// From when to when, in virtual time, a region did not write its own sessions while these stayed.
     pub absences: Vec<(RegionId, Duration, Option<Duration>)>,
+    /// When each home region got each of its epochs, which fenced the primary before, in virtual time.
+    fenced: BTreeMap<(RegionId, u32), Duration>,
+    /// The times at which a home region had a primary and no unreconciled writes, with its epoch then.
+    reconciled_at: BTreeMap<(RegionId, u32), Duration>,
+    /// When each region was first failed over.
+    failed_over: BTreeMap<RegionId, Duration>,
     /// By home and epoch.
     reigns: BTreeMap<(RegionId, u32), Region>,
 }
@@ -103,9 +111,19 @@ impl Hands {
         reigns.find(|(_, region)| region.holders().contains(&by)).map(|((_, epoch), _)| *epoch)
     }
 
-    /// Whether a home was ever acted for by others.
-    pub fn has_changed(&self, home: RegionId) -> bool {
-        self.openings.iter().any(|opening| opening.home == home)
+    /// When the primary that ordered something was fenced, if it was.
+    pub fn fenced_at(&self, by: &By) -> Option<Duration> {
+        self.fenced.range((by.home, by.epoch + 1)..=(by.home, u32::MAX)).next().map(|(_, at)| *at)
+    }
+
+    /// When all writes of that primary and of its successors were reconciled, if they ever were.
+    pub fn reconciled_at(&self, by: &By) -> Option<Duration> {
+        self.reconciled_at.range((by.home, by.epoch + 1)..=(by.home, u32::MAX)).next().map(|(_, at)| *at)
+    }
+
+    /// Whether a region had been failed over by then.
+    pub fn was_failed_over(&self, region: RegionId, at: Duration) -> bool {
+        self.failed_over.get(&region).is_some_and(|since| *since <= at)
     }
 
     /// Whether what a shard ordered with this stamp may be missing where others began to act after it.
@@ -142,8 +160,15 @@ impl Hands {
                 (None, false) if areas::stays(&self.world) => self.absences.push((*home, at, None)),
                 _ => {}
             }
+            self.fenced.entry((*home, now.epoch)).or_insert(at);
+            if now.away {
+                self.failed_over.entry(*home).or_insert(at);
+            }
             if now.handover().is_some() {
                 continue;
+            }
+            if !now.diverged && now.lost_successors.values().all(Option::is_some) {
+                self.reconciled_at.entry((*home, now.epoch)).or_insert(at);
             }
             if let Some(Region { phase: Phase::CatchingUp { handover, .. }, cut, .. }) = before.regions.get(home) {
                 let mut cut = cut.clone();
@@ -154,6 +179,7 @@ impl Hands {
                 self.openings.push(Opening {
                     home: *home,
                     epoch: now.epoch,
+                    at,
                     acting: now.holders(),
                     former: handover.holders.clone(),
                     answered: handover.reports.keys().copied().collect(),

@@ -8,6 +8,7 @@
 //! what every region ordered, `oracles` judge, and `story` is what a failing run is read by. Start at [`play`].
 
 mod areas;
+mod clears;
 mod client;
 pub mod contacts;
 mod faults;
@@ -15,6 +16,7 @@ mod hands;
 mod history;
 mod losses;
 mod oracles;
+mod permanent_losses;
 mod person;
 mod reference;
 mod scenes;
@@ -31,7 +33,7 @@ use super::{
     plan::{Losses, Plan, Staying},
     scene::Scene,
     seat::{Abroad, Seat},
-    world::{End, World},
+    world::{End, Standing, World},
 };
 use areas::Audit;
 use client::Client;
@@ -58,6 +60,9 @@ use workload::Catalog;
 /// Names of regions, in the order of their numbers.
 const NAMES: [&str; 5] = ["na", "eu", "apac", "sa", "af"];
 
+/// How long replication takes to catch up after the last failback.
+const REPLICATED_WITHIN: Duration = Duration::from_secs(4);
+
 /// All regions of a world under simulation.
 pub struct Regions {
     /// What the run is made of.
@@ -74,6 +79,8 @@ pub struct Regions {
     pub catalog: Catalog,
     /// What was found where, if there are areas.
     pub audit: Audit,
+    /// What was acknowledged in the namespace that is cleared.
+    pub clears: clears::Clears,
     /// How long leases last, in ms, where there are some.
     pub lease_ms: u64,
     /// Whether a scene keeps the person from deciding.
@@ -132,6 +139,7 @@ impl Regions {
             history,
             catalog,
             audit: Audit::default(),
+            clears: clears::Clears::default(),
             lease_ms,
             person_waits,
         }
@@ -159,6 +167,17 @@ impl Regions {
     /// The latest time that any running node believes in, in ms since the Unix epoch.
     pub fn latest_ms(&self) -> u64 {
         self.all.iter().map(|world| world.ledger.with(|book| book.latest_ms)).max().unwrap_or(0)
+    }
+
+    /// Whether a region is down for good.
+    pub fn is_gone(&self, region: usize) -> bool {
+        let world = &self.all[region];
+        (0..world.machines.len()).all(|machine| world.standing(machine) == Standing::Held)
+    }
+
+    /// The numbers of the other regions.
+    pub fn remaining(&self) -> Vec<usize> {
+        (0..self.all.len()).filter(|region| !self.is_gone(*region)).collect()
     }
 
     /// All regions but one.
@@ -235,6 +254,10 @@ pub async fn play(plan: &Plan) -> Report {
     if begun && plan.staying() == Staying::OnAndOff {
         drop(tasks::spawn(areas::change(regions.clone(), own(5), over)));
     }
+    let clearing = (begun && plan.clears()).then(|| tasks::spawn(clears::run(regions.clone(), own(6), over)));
+    if begun && plan.loses_nodes() {
+        drop(tasks::spawn(permanent_losses::lose_nodes(regions.clone(), own(7))));
+    }
     let scene = plan.scene().filter(|_| begun);
     let playing = scene.map(|scene| tasks::spawn(scenes::play(scene, regions.clone(), over)));
     if plan.losses() != Losses::Unmet {
@@ -253,7 +276,17 @@ pub async fn play(plan: &Plan) -> Report {
     regions.history.ledger.note(format_args!("HEAL"));
     let healed = regions.history.ledger.now();
     settling::heal(&regions, &mut rng).await;
+    if let Some(clearing) = clearing {
+        let _panicked = clearing.await;
+    }
     settling::settle_homes(&regions).await;
+    permanent_losses::return_nodes(&regions).await;
+    if let Some(gone) = plan.forgotten_region().filter(|_| begun) {
+        // Until then, the region may be the only one with the results of a reconciliation or of a clear.
+        tokio::time::sleep(REPLICATED_WITHIN).await;
+        settling::settle_homes(&regions).await;
+        permanent_losses::forget(&regions, gone).await;
+    }
     // Clients see the healed world, too.
     tokio::time::sleep(Duration::from_secs(1)).await;
     end.send_replace(true);

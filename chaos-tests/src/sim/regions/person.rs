@@ -2,7 +2,10 @@
 //! has others act for one, whether it is down or not.
 
 use super::Regions;
-use crate::sim::{plan::Losses, world::Running};
+use crate::sim::{
+    plan::Losses,
+    world::{Running, Standing},
+};
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 use sojourn_cluster::{region::backend::Backend, world::control::NotAgreed};
 use sojourn_core::{
@@ -60,7 +63,8 @@ pub fn discontent(regions: &Regions) -> Option<String> {
 /// Whether a region acts for itself, and nothing is open of what was written for it.
 fn is_at_rest(region: &Region) -> bool {
     let is_settled = region.lost_successors.values().all(Option::is_some);
-    region.phase == Phase::Serving && region.unheard.is_empty() && is_settled
+    let has_primary = region.phase == Phase::Serving || region.is_forgotten() && region.handover().is_none();
+    has_primary && region.unheard.is_empty() && is_settled
 }
 
 /// What a node lacks of a world of all regions that writes as it was founded to; nothing if every node knows that it does.
@@ -75,8 +79,8 @@ pub fn unmet(regions: &Regions) -> Option<String> {
 
 /// The first node that knows of no world, or of one with which something is `wrong`, in words.
 fn find_wrong(regions: &Regions, wrong: impl Fn(&ControlState) -> Option<String>) -> Option<String> {
-    let mut nodes = regions.all.iter().flat_map(|world| (0..world.machines.len()).map(move |machine| (world, machine)));
-    nodes.find_map(|(world, machine)| {
+    let nodes = regions.all.iter().flat_map(|world| (0..world.machines.len()).map(move |machine| (world, machine)));
+    nodes.filter(|(world, machine)| world.standing(*machine) != Standing::Held).find_map(|(world, machine)| {
         let known = world.running(machine).and_then(|running| running.agreed());
         let what = known.map_or_else(|| Some("of no world".to_owned()), |known| wrong(&known))?;
         Some(format!("node {machine} of {} knows {what}", world.seat.name))

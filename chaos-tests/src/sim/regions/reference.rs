@@ -164,7 +164,9 @@ pub fn replay(regions: &Regions) -> Result<Reference, String> {
     for (number, world) in regions.all.iter().enumerate() {
         for shard in world.shards() {
             let state = world.ledger.with(|book| reference.replay_shard(world, shard, book))?;
-            reference.shards.insert((number, shard), state);
+            if !regions.is_gone(number) {
+                reference.shards.insert((number, shard), state);
+            }
         }
     }
     reference.histories.values_mut().for_each(|history| history.sort_by_key(Change::rank));

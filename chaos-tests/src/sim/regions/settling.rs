@@ -4,7 +4,7 @@
 use super::{
     Records, Regions,
     areas::{self, area},
-    faults,
+    clears, faults,
     oracles::revocations,
     person,
     workload::{Nature, Session, rules},
@@ -57,6 +57,9 @@ pub async fn begin(regions: &Arc<Regions>) -> bool {
         until(50, || !waits || person::unmet(regions).is_none()).await;
         while regions.plan.waits_for_others() && !wait_for_others(regions).await {
             tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        if regions.plan.clears() {
+            clears::begin(regions).await;
         }
         if regions.plan.areas {
             areas::begin(regions).await;
@@ -149,10 +152,10 @@ pub async fn converge(regions: &Arc<Regions>) {
         areas::until_done(regions).await;
         within += DROPPED_WITHIN + furthest_ahead(regions);
     }
-    let are_level = || regions.all.iter().all(|world| world.is_level());
-    let converging = until(LOOK_EVERY_MS, || are_level() && differing(regions).is_none());
+    let unlevel = || regions.remaining().into_iter().map(|region| &regions.all[region]).find(|world| !world.is_level());
+    let converging = until(LOOK_EVERY_MS, || unlevel().is_none() && differing(regions).is_none());
     if tokio::time::timeout(within, converging).await.is_err() {
-        let what = match regions.all.iter().find(|world| !world.is_level()) {
+        let what = match unlevel() {
             Some(world) => format!("the replicas of {} are not level", world.seat.name),
             None => differing(regions).unwrap_or_else(|| "restless".to_owned()),
         };
@@ -173,7 +176,7 @@ fn furthest_ahead(regions: &Regions) -> Duration {
 
 /// What regions do not have alike, or do not know that they have, or still move, in words.
 fn differing(regions: &Regions) -> Option<String> {
-    let restless = || regions.all.iter().find_map(|world| behind(world).or_else(|| moving(world)));
+    let restless = || regions.all.iter().find_map(|world| behind(regions, world).or_else(|| moving(world)));
     difference(regions).or_else(restless).or_else(|| unrevoked(regions)).or_else(|| astray(regions))
 }
 
@@ -187,7 +190,7 @@ fn astray(regions: &Regions) -> Option<String> {
 
 /// The regions that have the same in the end, by their numbers.
 pub fn alike_regions(regions: &Regions) -> Vec<Vec<usize>> {
-    let (all, stays) = (Vec::from_iter(0..regions.all.len()), regions.audit.stays());
+    let (all, stays) = (regions.remaining(), regions.audit.stays());
     let area_of = |number: &usize| area(regions.all[*number].seat.region);
     all.chunk_by(|one, next| !stays || area_of(one) == area_of(next)).map(<[_]>::to_vec).collect()
 }
@@ -218,9 +221,10 @@ fn moving(world: &World) -> Option<String> {
 }
 
 /// A shard of a region that may lack something in slots that came to it, in words.
-fn behind(world: &World) -> Option<String> {
+fn behind(regions: &Regions, world: &World) -> Option<String> {
     world.shards().into_iter().find_map(|shard| {
-        let (behind, _) = latest(world, shard)?.audit(|state| state.incomplete_regions().next())?;
+        let is_there = |(region, _): &(RegionId, _)| !regions.is_gone(usize::from(region.0));
+        let (behind, _) = latest(world, shard)?.audit(|state| state.incomplete_regions().find(is_there))?;
         Some(format!("{shard:?} of {} does not know that it has what region {} told", world.seat.name, behind.0))
     })
 }
@@ -234,19 +238,20 @@ fn latest(world: &World, shard: ShardId) -> Option<Arc<Sessions>> {
 
 /// What regions do not have alike, in words.
 pub fn difference(regions: &Regions) -> Option<String> {
-    let pictures: Option<Vec<(Records, Stamp)>> = regions.all.iter().map(|world| picture(world)).collect();
+    let pictures = regions.remaining().into_iter().map(|region| Some((region, picture(&regions.all[region])?)));
+    let pictures: Option<BTreeMap<usize, (Records, Stamp)>> = pictures.collect();
     let Some(pictures) = pictures else { return Some("a region does not serve".to_owned()) };
     let pairs = alike_regions(regions)
         .into_iter()
         .flat_map(|same| Vec::from_iter(same[1..].iter().map(|other| (same[0], *other))));
     for (one, number) in pairs {
-        let ((first, first_now), (other, other_now)) = (&pictures[one], &pictures[number]);
+        let ((first, first_now), (other, other_now)) = (&pictures[&one], &pictures[&number]);
         let now = *first_now.max(other_now);
         for key in first.keys().chain(other.keys()) {
             let (ours, theirs) = (first.get(key), other.get(key));
             // A region keeps what it hears of another area only if it has a use for it.
             let both = || ours.into_iter().chain(theirs);
-            let is_ours = |record: &Record| is_held(regions, one, record.home);
+            let is_ours = |record: &Record| is_held(regions, one, record.home) || key.namespace() == clears::NAMESPACE;
             let is_foreign = !both().all(is_ours) && !both().any(|record| is_ours(record) && record.life == Life::Live);
             if !is_foreign && !alike(ours, theirs, now) {
                 return Some(format!("{key:?}: {ours:?} in region {one}, {theirs:?} in region {number}"));

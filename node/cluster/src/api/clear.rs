@@ -2,6 +2,7 @@
 //!
 //! A shard destroys only the sessions of the home regions that it acts for, and during a failover no shard acts for the
 //! failed region. So the clear goes by home region, not by region: it succeeds once the primary of each has confirmed it.
+//! A session that moves meanwhile can be missed by both of its primaries, so all of them are then asked for such sessions.
 
 use crate::region::{
     admin::bulk::{BulkOperation, BulkOutcome, CLOCKS_APART_MS},
@@ -22,6 +23,9 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// The pause before the home regions that are left are tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
+/// The format since which shards can check for sessions that were moving.
+const CHECK_SINCE: u8 = 12;
+
 /// Destroys all sessions of a namespace that were created before this call. Returns how many.
 ///
 /// # Errors
@@ -39,15 +43,22 @@ pub async fn clear(backend: &dyn Backend, namespace: NamespaceId, rules: Rules) 
         return Ok(destroyed);
     };
     let deadline = Instant::now() + PATIENCE;
-    let mut left: BTreeSet<RegionId> = world.regions.keys().copied().collect();
     // Regions that are still joining act for themselves.
-    left.extend(backend.other_regions());
+    let homes: BTreeSet<RegionId> = world.regions.keys().copied().chain(backend.other_regions()).collect();
+    let mut left = homes.clone();
     loop {
         let world = backend.world().unwrap_or_else(|| world.clone());
         let (count, failure) = clear.round(&world, &mut left).await;
         destroyed += count;
-        let Some(home) = left.first() else { return Ok(destroyed) };
-        let failure = failure.unwrap_or(Unavailable::NotActing { region: home.0, retry_after_ms: RETRY_AFTER_MS });
+        let failure = match left.first() {
+            Some(home) => failure.unwrap_or(Unavailable::NotActing { region: home.0, retry_after_ms: RETRY_AFTER_MS }),
+            None if clear.has_missed_none(&world, &homes).await => return Ok(destroyed),
+            None => {
+                left.clone_from(&homes);
+                let text = "sessions that were moving between regions may not have been cleared; try again";
+                Unavailable::Undecided(text.to_owned())
+            }
+        };
         if Instant::now() >= deadline || matches!(failure, Unavailable::DiskFull | Unavailable::Refused(_)) {
             return Err(failure);
         }
@@ -72,6 +83,19 @@ impl Clear<'_> {
             BulkOutcome::Ended(count) => Ok(count),
             BulkOutcome::EpochTooLow { .. } => Ok(0),
         }
+    }
+
+    /// Whether all primaries confirm that they know no live session that was moving.
+    async fn has_missed_none(&self, world: &ControlState, homes: &BTreeSet<RegionId>) -> bool {
+        if homes.len() == 1 || self.backend.written_format() < CHECK_SINCE {
+            return true;
+        }
+        let check = BulkOperation::checking_clear(self.namespace, self.rules, self.before);
+        let primaries = by_primary(world, self.namespace, homes).into_keys();
+        join_all(primaries.map(|region| self.backend.run_bulk_at(region, check.clone())))
+            .await
+            .iter()
+            .all(Result::is_ok)
     }
 
     /// Asks the primaries of the home regions that are `left`, all at once, and removes those that are cleared. Returns

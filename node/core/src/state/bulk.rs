@@ -3,16 +3,33 @@
 //! Each log entry ends a limited number of sessions, so that no entry takes long. A revoked user's sessions
 //! nevertheless end at once: from the entry that raises the epoch on, reads and writes ignore sessions of a lower
 //! epoch.
+//!
+//! A primary can clear only the sessions that it has. Two kinds reach it later: those that were moving, which the caller
+//! waits for, and those that a lost region had not replicated, which are destroyed on arrival.
 
 use super::{Edition, State, apply_context::ApplyContext, index::List};
 use crate::{
+    Bug,
     command::Outcome,
     ids::{Key, NamespaceId, RegionId, Stamp},
-    session::Record,
+    session::{Life, Record},
 };
+use std::collections::BTreeMap;
 
 /// The maximum number of sessions that one entry for many sessions ends.
 pub const ENDED_PER_APPLY_MAX: u64 = 1_024;
+
+/// The latest clear of each namespace, for each home region that had failed over by then.
+pub type Clears = BTreeMap<(NamespaceId, RegionId), Cleared>;
+
+/// What a clear covers of the sessions that earlier primaries had not replicated.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Cleared {
+    /// Those that were last written under an epoch before this one,
+    pub epoch: u32,
+    /// and created before this stamp.
+    pub before: Stamp,
+}
 
 pub(super) fn bounded(count_max: u64) -> usize {
     count_max.min(ENDED_PER_APPLY_MAX) as usize
@@ -24,6 +41,12 @@ pub(super) fn count(count: usize) -> Outcome {
 
 impl ApplyContext<'_> {
     pub(super) fn clear(&mut self, namespace: NamespaceId, before: Stamp, count_max: u64) -> Outcome {
+        if self.state.edition >= Edition::Format12 {
+            if count_max == 0 && self.state.has_moved_session(namespace, before) {
+                return Outcome::Nothing;
+            }
+            self.state.note_clear(namespace, before);
+        }
         let state = &*self.state;
         let homes = state.acts().into_keys();
         let entries =
@@ -34,9 +57,41 @@ impl ApplyContext<'_> {
         chosen.iter().for_each(|key| self.end(key, false));
         count(chosen.len())
     }
+
+    /// Destroys a session that was unknown here until now, if it is from before a clear.
+    pub(super) fn clear_late_arrival(&mut self, key: &Key) {
+        let Some(record) = self.state.records.get(key).filter(|_| !self.state.clears.is_empty()) else { return };
+        let Some(cleared) = self.state.clears.get(&(key.namespace(), record.home)) else { return };
+        // The epoch of a session that has moved may be that of another home region.
+        let is_earlier = record.version.home_epoch == 0 && record.version.epoch < cleared.epoch;
+        let is_served = record.life == Life::Live && self.state.is_primary_of(key, record);
+        if is_earlier && is_served && self.state.existed(record, cleared.before) {
+            self.end(key, false);
+        }
+    }
 }
 
 impl State {
+    /// For all home regions, because this shard may become the primary of any before its writes are reconciled.
+    fn note_clear(&mut self, namespace: NamespaceId, before: Stamp) {
+        let is_noted = !self.plants.has(Bug::ClearsAreForgotten);
+        for (home, right) in self.rights.iter().filter(|(_, right)| is_noted && right.has_changed_hands()) {
+            let cleared = self.clears.entry((namespace, *home)).or_default();
+            *cleared = Cleared { epoch: right.epoch, before: before.max(cleared.before) };
+        }
+    }
+
+    /// Whether a session from before `before` that has moved is live here, as a replica or not.
+    fn has_moved_session(&self, namespace: NamespaceId, before: Stamp) -> bool {
+        let homes = self.index.homes().filter(|(_, of, _)| *of == namespace && self.index.has_moved(namespace));
+        let entries =
+            homes.flat_map(|(home, ..)| self.index.living_at_home(namespace, home).map(move |entry| (home, entry)));
+        let mut records = entries.flat_map(|(home, entry)| self.at(entry, List::Living(home)));
+        records.any(|(key, record)| {
+            key.namespace() == namespace && record.version.home_epoch > 0 && self.existed(record, before)
+        })
+    }
+
     /// Whether the shard acts for each of these home regions, under the given epoch or a later one.
     pub(super) fn acts_for_all(&self, homes: &[(RegionId, u32)]) -> bool {
         homes.iter().all(|(home, epoch)| self.acts_for(*home).is_some_and(|acting| acting >= *epoch))

@@ -52,11 +52,14 @@ struct Living {
     timed: u64,
     /// The sum of the deadlines of these.
     timed_deadlines: u128,
+    /// How many of them have moved to another home region at some time.
+    moved: u64,
 }
 
 impl Living {
     fn count_in(&mut self, record: &Record) {
         self.usage.sessions += 1;
+        self.moved += u64::from(record.version.home_epoch > 0);
         self.usage.bytes = self.usage.bytes.saturating_add(record.body_bytes());
         if record.idle_timeout_ms > 0 {
             self.timed += 1;
@@ -66,6 +69,7 @@ impl Living {
 
     fn count_out(&mut self, record: &Record) {
         self.usage.sessions = self.usage.sessions.saturating_sub(1);
+        self.moved = self.moved.saturating_sub(u64::from(record.version.home_epoch > 0));
         self.usage.bytes = self.usage.bytes.saturating_sub(record.body_bytes());
         if record.idle_timeout_ms > 0 {
             self.timed = self.timed.saturating_sub(1);
@@ -179,6 +183,11 @@ impl Index {
             self.insert_owner(key, owner(after));
         }
         self.note_frozen(key, before.is_frozen(), after.is_frozen());
+    }
+
+    /// Whether a live session of the namespace has moved to another home region at some time.
+    pub(super) fn has_moved(&self, namespace: NamespaceId) -> bool {
+        self.living.get(&namespace).is_some_and(|living| living.moved > 0)
     }
 
     fn note_frozen(&mut self, key: &Key, before: bool, after: bool) {

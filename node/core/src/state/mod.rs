@@ -48,7 +48,7 @@ mod transaction;
 mod transient;
 mod write_rights;
 
-pub use bulk::ENDED_PER_APPLY_MAX;
+pub use bulk::{Cleared, Clears, ENDED_PER_APPLY_MAX};
 pub use cold_fields::ColdSession;
 pub use cross_shard_rename::{Arrival, Departure, Meanwhile, Moves};
 pub use deduplication::{
@@ -212,6 +212,8 @@ pub struct State {
     given: BTreeMap<Key, RegionId>,
     /// This shard's unreconciled writes that other regions' records have replaced.
     outbox: Outbox,
+    /// Clears that sessions of lost regions may have missed.
+    clears: Clears,
     /// How far this shard has followed the shards of other regions.
     followed: BTreeMap<Source, Progress>,
     /// By region: slots whose replicas of the region's sessions may lack changes, although cursors cover them,

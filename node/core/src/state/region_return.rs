@@ -78,6 +78,9 @@ impl ApplyContext<'_> {
                 let event = told_as(&record);
                 self.place_given(key, record, event, home);
             }
+            if current.is_none() {
+                self.clear_late_arrival(key);
+            }
             // A frozen version that this shard lacked was never committed, so its move is void.
             let is_void = mine.is_frozen() && matches!(settled, Settled::FastForwarded { .. });
             if is_void || is_contested && !mine.is_frozen() {

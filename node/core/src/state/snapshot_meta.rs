@@ -1,7 +1,7 @@
 //! Everything that a snapshot of a shard contains besides the records.
 
 use super::{
-    Answers, Lacking, Moves, Outbox, Right, SlotMetadata, State,
+    Answers, Clears, Lacking, Moves, Outbox, Right, SlotMetadata, State,
     cold_fields::FieldCache,
     deduplication::AnswerStore,
     index::Index,
@@ -57,6 +57,8 @@ pub struct Meta {
     pub residency_as_of: u64,
     /// The shard's unreconciled writes that other regions' records have replaced.
     pub outbox: Outbox,
+    /// Clears that sessions of lost regions may have missed.
+    pub clears: Clears,
 }
 
 impl State {
@@ -87,6 +89,7 @@ impl State {
             residency: (*self.residency).clone(),
             residency_as_of: self.residency_as_of,
             outbox: self.outbox.clone(),
+            clears: self.clears.clone(),
         }
     }
 
@@ -111,6 +114,7 @@ impl State {
             residency,
             residency_as_of,
             outbox,
+            clears,
         } = meta;
         let mut records: BTreeMap<Key, Arc<Record>> =
             records.into_iter().map(|(key, record)| (key, Arc::new(record))).collect();
@@ -126,6 +130,7 @@ impl State {
             residency: Arc::new(residency),
             residency_as_of,
             outbox,
+            clears,
             swept,
             swept_at,
             last_stamp,

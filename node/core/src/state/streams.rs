@@ -266,7 +266,11 @@ impl ApplyContext<'_> {
         self.supersede_stale_expiry(key, &record);
         let Some((record, event)) = self.state.result_of_applying(self.stamp, key, &record) else { return false };
         self.keep_unreconciled(key, &record, unreconciled);
+        let is_new = !self.state.records.contains_key(key);
         self.place_received(key, record, event);
+        if is_new {
+            self.clear_late_arrival(key);
+        }
         true
     }
 

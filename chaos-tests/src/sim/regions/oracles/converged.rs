@@ -24,7 +24,10 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let Some(first) = records.first().copied().flatten() else { continue };
         // Two areas that have created one id each keep their own.
         let is_known = |change: &&Change| is_ours(&change.record) || change.record.incarnation == first.incarnation;
-        let last = evidence.reference.history(&session.key).iter().rfind(is_known);
+        let is_lost = |change: &Change| {
+            evidence.is_lost_for_good(&change.by) && change.rank() != (first.incarnation, first.version)
+        };
+        let last = evidence.reference.history(&session.key).iter().filter(|change| !is_lost(change)).rfind(is_known);
         let is_dropped = |last: &Change| {
             let mut regions = evidence.regions.all.iter().map(|world| world.seat.region);
             regions.any(|region| evidence.reference.collected.contains(&(region, session.key.clone(), last.rank())))

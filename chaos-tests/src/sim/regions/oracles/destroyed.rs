@@ -4,12 +4,13 @@
 use super::{COPY_AGE_MAX, Evidence, Findings};
 use crate::sim::{ledger::Told, regions::history::Asked};
 use sojourn_core::{Incarnation, Key, Life, Op, Outcome, Stamp};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{collections::BTreeMap, time::Duration};
 
 /// Looks for sessions that were destroyed and are seen again.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     let mut gone: BTreeMap<(&Key, Incarnation), (usize, super::super::history::Moment)> = BTreeMap::new();
-    let mut cut: BTreeSet<(&Key, Incarnation)> = BTreeSet::new();
+    // Destroys that a failover may have undone, with the time at which they were reconciled.
+    let mut cut: BTreeMap<(&Key, Incarnation), Duration> = BTreeMap::new();
     let mut last: BTreeMap<&Key, Stamp> = BTreeMap::new();
     for call in &evidence.calls {
         let (Asked::Write { command, told: Told::Outcomes(outcomes) }, Some(ended)) = (&call.asked, call.ended) else {
@@ -19,12 +20,18 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             continue;
         }
         let applied = evidence.reference.effective(command);
+        let by = applied.and_then(|applied| applied.by.as_ref());
+        if by.is_some_and(|by| evidence.is_lost_for_good(by)) && evidence.may_be_lost(command) {
+            findings.coverage.count("exempt: destroys lost with a forgotten region");
+            continue;
+        }
         if let Some((incarnation, stamp)) = applied.and_then(|applied| Some((applied.found?, applied.stamp))) {
             let last = last.entry(&command.key).or_default();
             *last = stamp.max(*last);
             gone.entry((&command.key, incarnation)).or_insert((call.region, ended));
             if evidence.may_be_lost(command) {
-                cut.insert((&command.key, incarnation));
+                let reconciled = by.and_then(|by| evidence.reference.hands.reconciled_at(by));
+                cut.insert((&command.key, incarnation), reconciled.unwrap_or(Duration::MAX));
                 findings.coverage.count("sessions destroyed beyond a cut");
             }
             findings.coverage.count("sessions destroyed");
@@ -33,9 +40,14 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     for (number, call) in evidence.calls.iter().enumerate() {
         let Asked::Read { key, answer: Some(Some(view)), .. } = &call.asked else { continue };
         let session = (key, view.incarnation);
-        let Some((region, ended)) = gone.get(&session).filter(|_| !cut.contains(&session)) else { continue };
+        let Some((region, ended)) = gone.get(&session) else { continue };
         let known = *region == call.region && call.invoked.tick > ended.tick;
-        if known || call.invoked.at > ended.at + COPY_AGE_MAX {
+        if !known && call.invoked.at <= ended.at + COPY_AGE_MAX {
+            continue;
+        }
+        if cut.get(&session).is_some_and(|reconciled| call.invoked.at <= reconciled.saturating_add(COPY_AGE_MAX)) {
+            findings.coverage.count("exempt: reads of sessions whose destroy was not reconciled yet");
+        } else if !evidence.excuses_old_read(call, key, false, findings) {
             findings.report(format!(
                 "call {number} in region {}: read {view:?}, which was destroyed through region {region} at {:?}",
                 call.region, ended.at

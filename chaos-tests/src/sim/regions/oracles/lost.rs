@@ -23,6 +23,11 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         }
         let applied = evidence.reference.effective(command);
         let Some(rank) = applied.and_then(|applied| applied.rank) else { continue };
+        let by = applied.and_then(|applied| applied.by.as_ref());
+        if by.is_some_and(|by| evidence.is_lost_for_good(by)) && evidence.may_be_lost(command) {
+            findings.coverage.count("exempt: writes lost with a forgotten region");
+            continue;
+        }
         let known = known.entry(&command.key).or_insert_with(|| what_is_known(evidence, &command.key));
         if !known.contains(&rank) {
             findings.report(format!(

@@ -11,7 +11,7 @@ use crate::sim::{
 use sojourn_core::{Key, Op, Outcome};
 use std::collections::BTreeMap;
 
-/// Looks for reads that found nothing although a session had been created before and was never ended.
+/// Looks for reads that found nothing although a session had been created before and had not ended.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     let mut created: BTreeMap<&Key, Tick> = BTreeMap::new();
     for call in &evidence.calls {
@@ -29,11 +29,11 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     for (number, call) in evidence.calls.iter().enumerate() {
         let Asked::Read { key, answer: Some(None), .. } = &call.asked else { continue };
         let Some(since) = created.get(key).filter(|since| **since < call.invoked.tick) else { continue };
-        let ended = evidence.reference.history(key).iter().any(|change| !change.lives());
-        let revoked = evidence.nature(key) == Some(Nature::Owned);
-        if !ended && !revoked && !evidence.is_out_of_reach(call, key) {
+        let is_earlier = |at| call.ended.is_some_and(|answered| at <= answered.at);
+        let ended = evidence.reference.history(key).iter().any(|change| !change.lives() && is_earlier(change.by.at));
+        if !ended && !evidence.excuses_old_read(call, key, true, findings) {
             findings.report(format!(
-                "call {number} in region {}: no session {key:?}, which was created at {since} and never ended",
+                "call {number} in region {}: no session {key:?}, which was created at {since} and had not ended",
                 call.region
             ));
         }

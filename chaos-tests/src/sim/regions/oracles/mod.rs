@@ -5,6 +5,7 @@
 
 mod acknowledged;
 mod acting;
+mod cleared;
 mod converged;
 mod counters;
 mod cut;
@@ -14,6 +15,7 @@ mod homes;
 mod kept;
 mod lost;
 mod missing;
+mod moves;
 mod orphans;
 mod owners;
 mod replicas;
@@ -27,12 +29,13 @@ mod told;
 use super::{
     Records, Regions,
     areas::area,
-    history::Call,
+    hands::{By, Opening},
+    history::{Asked, Call},
     reference::{self, Change, Reference},
     settling, story,
     workload::{Nature, Session},
 };
-use crate::sim::oracles::Findings;
+use crate::sim::{oracles::Findings, plan::Losses};
 use sojourn_cluster::region::remote::staleness::STALE_MAX;
 use sojourn_core::{Command, Key, RegionId};
 use std::{collections::BTreeMap, time::Duration};
@@ -62,6 +65,57 @@ impl Evidence<'_> {
     pub fn may_be_lost(&self, command: &Command) -> bool {
         let by = self.reference.effective(command).and_then(|applied| applied.by.as_ref());
         !self.regions.plan.waits_for_others() && by.is_some_and(|by| self.reference.hands.is_cut(by))
+    }
+
+    /// Whether a region ordered something that it never replicated or reconciled, because it was lost for good.
+    pub fn is_lost_for_good(&self, by: &By) -> bool {
+        let hands = &self.reference.hands;
+        self.regions.is_gone(usize::from(by.region.0)) && hands.is_cut(by) && hands.reconciled_at(by).is_none()
+    }
+
+    /// Whether the guarantees allow a read to show less than was acknowledged before, or nothing. Counts each use.
+    pub fn excuses_old_read(&self, call: &Call, key: &Key, is_missing: bool, findings: &mut Findings) -> bool {
+        let exemption = if is_missing && self.may_be_revoked(call, key) {
+            "reads of revoked sessions"
+        } else if is_missing && self.is_out_of_reach(call, key) {
+            "exempt: reads of ids in unreachable regions"
+        } else if self.is_split_brain(call, key) {
+            "exempt: reads during a split brain"
+        } else {
+            return false;
+        };
+        findings.coverage.count(exemption);
+        true
+    }
+
+    /// Whether a read may have been answered from the data of a primary that was failed over by force and did not know
+    /// it yet: see "Split brain" in `docs/guarantees.md`. That ends once the reading region has logged the failover.
+    fn is_split_brain(&self, call: &Call, key: &Key) -> bool {
+        let (reference, here) = (&self.reference, self.regions.all[call.region].seat.region);
+        let is_unaware = |region: RegionId, Opening { home, epoch, .. }: &Opening| {
+            let heard = reference.promised.range((region, *home, *epoch)..=(region, *home, u32::MAX)).next();
+            heard.is_none_or(|(_, heard)| call.invoked.at < *heard + COPY_AGE_MAX)
+        };
+        let concerns_key = |opening: &&Opening| {
+            let mut history = reference.history(key).iter();
+            history.any(|change| change.by.home == opening.home || change.record.home == opening.home)
+        };
+        let has_begun = |opening: &&Opening| call.ended.is_some_and(|ended| opening.at <= ended.at);
+        let mut openings = reference.hands.openings.iter().filter(has_begun).filter(concerns_key);
+        self.regions.plan.losses() == Losses::Person
+            && openings.any(|opening| {
+                let mut given_up = opening.former.difference(&opening.answered);
+                is_unaware(here, opening) && given_up.any(|region| is_unaware(*region, opening))
+            })
+    }
+
+    /// Whether a revocation that covers the session had been asked for when the read was answered.
+    pub fn may_be_revoked(&self, call: &Call, key: &Key) -> bool {
+        let Some(owner) = self.reference.history(key).iter().find_map(|change| change.record.owner.as_deref()) else {
+            return false;
+        };
+        let mut earlier = self.calls.iter().filter(|other| call.ended.is_some_and(|ended| other.invoked < ended));
+        earlier.any(|other| matches!(&other.asked, Asked::Revoke { user, epoch } if *user == owner.user && *epoch > owner.revocation_epoch))
     }
 
     /// Whether a read of an id that a client chose was answered while a region that ordered the session could not be asked.
@@ -116,11 +170,12 @@ impl Evidence<'_> {
 
 type Oracle = fn(&Evidence<'_>, &mut Findings);
 
-const ALL: [(&str, Oracle); 20] = [
+const ALL: [(&str, Oracle); 22] = [
     ("converged", converged::check),
     ("replicas", replicas::check),
     ("acknowledged", acknowledged::check),
     ("acting", acting::check),
+    ("cleared", cleared::check),
     ("counters", counters::check),
     ("cut", cut::check),
     ("destroyed", destroyed::check),
@@ -129,6 +184,7 @@ const ALL: [(&str, Oracle); 20] = [
     ("kept", kept::check),
     ("lost", lost::check),
     ("missing", missing::check),
+    ("moves", moves::check),
     ("orphans", orphans::check),
     ("owners", owners::check),
     ("residency", residency::check),

@@ -9,6 +9,7 @@ use crate::sim::{
     plan::Staying,
     regions::{
         areas::{Find, Place, area, marks},
+        clears,
         reference::Change,
     },
 };
@@ -50,7 +51,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         }
     }
     broken.into_values().for_each(|what| findings.report(what));
-    for (key, history) in &evidence.reference.histories {
+    for (key, history) in evidence.reference.histories.iter().filter(|(key, _)| key.namespace() != clears::NAMESPACE) {
         for change in history.iter().filter(|change| area(change.record.home) != area(change.by.home)) {
             findings.coverage.count("sessions moved to another area");
             if plan.staying() == Staying::FromTheStart && !plan.turns_in_the_end() && !plan.leaves_areas() {

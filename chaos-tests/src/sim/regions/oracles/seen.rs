@@ -6,15 +6,14 @@
 
 use super::{
     super::{
-        hands::Opening,
-        history::{Asked, Moment},
+        history::{Asked, Call, Moment},
         reference::{Change, Rank},
     },
-    COPY_AGE_MAX, Evidence, Findings, Nature,
+    COPY_AGE_MAX, Evidence, Findings,
 };
-use crate::sim::{ledger::Told, plan::Losses};
+use crate::sim::ledger::Told;
 use sojourn_core::{Key, Outcome};
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 /// Something that somebody knew of a session.
 struct Known {
@@ -56,11 +55,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     for (number, call) in evidence.calls.iter().enumerate() {
         let Asked::Read { key, token, answer: Some(answer) } = &call.asked else { continue };
         let Some(known) = known.get(key) else { continue };
-        let history = evidence.reference.histories.get(key);
-        // Where a session that has travelled was at home when it was read is not known, nor who acted for it then.
-        let moves = |change: &Change| change.releases() || evidence.reference.hands.has_changed(change.by.home);
-        let stayed = history.filter(|history| !history.iter().any(moves));
-        let home = stayed.and_then(|history| history.first()).map(|change| change.region);
+        let home = primary_during(evidence, key, call);
         let binding = known.iter().filter(|known| {
             let before = known.since.tick < call.invoked.tick;
             let old = known.since.at + COPY_AGE_MAX < call.invoked.at;
@@ -73,10 +68,8 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             Some(view) => (format!("{view:?}"), Some((view.incarnation, view.version))),
             None => ("nothing".to_owned(), evidence.reference.first_end(key, floor.rank)),
         };
-        let revoked = evidence.nature(key) == Some(Nature::Owned) && answer.is_none();
-        let is_away = answer.is_none() && evidence.is_out_of_reach(call, key);
         let is_behind = seen.is_none_or(|seen| seen < floor.rank);
-        if is_behind && !revoked && !is_away && !is_unaware(evidence, key, floor.rank, call.invoked.at) {
+        if is_behind && !evidence.excuses_old_read(call, key, answer.is_none(), findings) {
             let how = if floor.read { "seen" } else { "written" };
             findings.report(format!(
                 "call {number} in region {} at {:?}: read {what} of {key:?} (home {home:?}) after {:?} was {how} through \
@@ -88,18 +81,12 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     }
 }
 
-/// Whether a region that acted for a session before `rank` was written did not know yet at `at`, or when a copy was made that may
-/// answer then, that it had been given up.
-fn is_unaware(evidence: &Evidence<'_>, key: &Key, rank: Rank, at: Duration) -> bool {
-    let reference = &evidence.reference;
-    let is_home = |home| reference.history(key).iter().any(|change| change.by.home == home);
-    let openings = reference.hands.openings.iter();
-    let mut openings = openings.filter(|opening| opening.epoch <= rank.1.epoch && is_home(opening.home));
-    evidence.regions.plan.losses() == Losses::Person
-        && openings.any(|Opening { home, epoch, former, answered, .. }| {
-            former.difference(answered).any(|given_up| {
-                let heard = reference.promised.range((*given_up, *home, *epoch)..=(*given_up, *home, u32::MAX)).next();
-                heard.is_none_or(|(_, heard)| at < *heard + COPY_AGE_MAX)
-            })
-        })
+/// The region that was the session's primary from the beginning of a read to its end, if one was.
+fn primary_during(evidence: &Evidence<'_>, key: &Key, call: &Call) -> Option<usize> {
+    let ended = call.ended?.at;
+    let changes = || evidence.reference.history(key).iter().filter(|change| change.by.at <= ended && !change.settled);
+    let last = changes().rfind(|change| change.by.at < call.invoked.at)?;
+    let is_fenced = evidence.reference.hands.fenced_at(&last.by).is_some_and(|fenced| fenced <= ended);
+    let leaves = |change: &Change| change.releases() || change.record.is_frozen() || change.region != last.region;
+    (!is_fenced && !changes().any(|change| change.rank() >= last.rank() && leaves(change))).then_some(last.region)
 }

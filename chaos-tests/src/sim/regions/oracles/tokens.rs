@@ -1,6 +1,6 @@
 //! A client that passes along what it has seen is shown no less, in whatever region it asks.
 
-use super::{Evidence, Findings, Nature};
+use super::{Evidence, Findings};
 use crate::sim::regions::history::Asked;
 
 /// Compares each read with what the client had passed along.
@@ -17,7 +17,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             Some(view) => Some((view.incarnation, view.version)),
             None => evidence.reference.first_end(key, floor),
         };
-        let revoked = evidence.nature(key) == Some(Nature::Owned) && answer.is_none();
+        let revoked = answer.is_none() && evidence.may_be_revoked(call, key);
         if seen.is_none_or(|seen| seen < floor) && !revoked {
             findings.report(format!(
                 "call {number} in region {} at {:?}: read {answer:?} of {key:?} after {floor:?} was passed along",

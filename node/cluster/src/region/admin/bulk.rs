@@ -54,6 +54,11 @@ impl BulkOperation {
         Self { namespace, rules, op: Op::Clear { namespace, before, count_max: ENDED_PER_APPLY_MAX, homes } }
     }
 
+    /// Checks that such a clear has missed no session that was moving between regions. Needs format 12.
+    pub fn checking_clear(namespace: NamespaceId, rules: Rules, before: Stamp) -> Self {
+        Self { namespace, rules, op: Op::Clear { namespace, before, count_max: 0, homes: Vec::new() } }
+    }
+
     /// Has every shard of a region log it, as a client's write, until there is nothing left to end. Returns how many
     /// sessions it ended.
     ///
@@ -93,7 +98,7 @@ impl BulkOperation {
                     match outcome.and_then(|outcome| self.count_of(outcome, region.region)) {
                         Ok(count) => {
                             ended += count;
-                            left.extend((count >= count_max).then_some(key));
+                            left.extend((count >= count_max.max(1)).then_some(key));
                         }
                         Err(error) => failure = failure.or(Some(error)),
                     }

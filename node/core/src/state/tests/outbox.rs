@@ -136,3 +136,14 @@ fn the_writes_of_two_former_primaries_conflict_in_either_order() {
         assert_eq!((value(&ap, T + 7, "s").as_deref(), losers(&ap)), (Some(current), vec![lost.to_vec()]));
     }
 }
+
+#[test]
+fn a_clear_covers_sessions_that_a_lost_region_had_not_replicated() {
+    let (mut na, mut eu, ..) = parted_acting();
+    does(&mut na, T + 4, "before", set("v", Expiry::Default));
+    run(&mut eu, T + 5, "any", Op::Clear { namespace: NAMESPACE, before: T + 6, count_max: 9, homes: Vec::new() });
+    does(&mut na, T + 7, "after", set("v", Expiry::Default));
+    let mut eu = restored(&eu);
+    run(&mut eu, T + 8, "any", settle(5, false, unreconciled(&na, ALL)));
+    assert_eq!(["before", "after"].map(|id| value(&eu, T + 8, id).is_some()), [false, true]);
+}

@@ -270,3 +270,20 @@ fn a_clear_destroys_a_frozen_session_and_so_ends_its_move() {
     assert_eq!(run(&mut state, T + 3, "s", Op::CommitMove { pending }), Outcome::Nothing);
     assert_eq!(value(&state, T + 3, "s"), None);
 }
+
+#[test]
+fn the_check_after_a_clear_finds_a_session_that_both_primaries_missed() {
+    let mut world = World::new([1, 2, 3]);
+    world.does(0, "s", set("v", Expiry::Default));
+    world.does(0, "s", Op::Release { to: RegionId(1), leaves_area: false });
+    let clear = |world: &mut World, count_max| {
+        let op = Op::Clear { namespace: NAMESPACE, before: T + 99, count_max, homes: Vec::new() };
+        [0, 1].map(|region| world.does(region, "any", op.clone()))
+    };
+    assert_eq!(clear(&mut world, 9), [Outcome::Count(0), Outcome::Count(0)]);
+    assert_eq!(clear(&mut world, 0), [Outcome::Nothing, Outcome::Count(0)]);
+    world.pull_all();
+    assert_eq!(clear(&mut world, 9), [Outcome::Count(0), Outcome::Count(1)]);
+    world.pull_all();
+    assert_eq!(clear(&mut world, 0), [Outcome::Count(0), Outcome::Count(0)]);
+}
