@@ -203,12 +203,12 @@ impl Plan {
         self.regions > 1 && !self.loses_early() && (sometimes || self.stress == Some("clears-are-forgotten"))
     }
 
-    /// Whether each region of three nodes loses one, which stays down until all regions have failed back.
+    /// Whether each region has three nodes and loses one, which stays down until all regions have failed back.
     pub fn loses_nodes(&self) -> bool {
         self.losses() != Losses::Unmet
             && self.stress.is_none()
             && self.scene().is_none()
-            && self.draws("node loss", 1, 4)
+            && self.draws("node loss", 1, 6)
     }
 
     /// The region that is lost for good and forgotten at the end of the run, if any.

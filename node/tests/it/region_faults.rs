@@ -266,3 +266,45 @@ fn a_clear_during_a_failover_ends_all_sessions(cluster: &Cluster) {
     assert_eq!(cluster.answer_at(EU, "FLUSHDB"), "+OK");
     assert_eq!(cluster.answer_at(APAC, "EXISTS later"), ":0");
 }
+
+#[test]
+fn a_lost_region_brings_back_no_session_from_before_a_clear() {
+    let cluster = Cluster::new(&["--nodes", "1"]);
+    cluster.done(&["region", "policy", "--failover", "operator"]);
+    until("na writes without a lease", || region(&cluster, "na")["leased"] != true);
+    for link in ["na-eu", "na-apac"] {
+        cluster.dev(&["wan", "cut", link]).done();
+    }
+    cluster.all(NA, 20, "SET unreplicated:{} value EX 3600", "+OK");
+    cluster.dev(&["kill", "na"]).done();
+    cluster.dev(&["wan", "heal"]).done();
+    cluster.done_at(EU + 1, &["region", "failover", "na", "--force"]);
+    until("the clear succeeds", || cluster.answer_at(EU, "FLUSHDB") == "+OK");
+    cluster.all(EU, 1, "SET later value EX 3600", "+OK");
+
+    cluster.dev(&["start", "na"]).done();
+    cluster.fail_back("na");
+    assert_eq!(region(&cluster, "na")["orphans"]["fast_forwarded"], 20, "na has sent its sessions");
+    for port in [NA, EU, APAC] {
+        cluster.wait_for_count(port, 1);
+    }
+}
+
+#[test]
+fn a_move_is_refused_while_a_region_that_could_take_over_is_down() {
+    let cluster = Cluster::new(&["--nodes", "1"]);
+    cluster.done(&["region", "policy", "--failover", "operator"]);
+    cluster.all(NA, 1, "SET s first EX 3600", "+OK");
+    cluster.wait_for_count(APAC, 1);
+    cluster.dev(&["kill", "apac"]).done();
+    // By then na has closed its streams to apac.
+    until("apac is unreachable", || region(&cluster, "apac")["silent_ms"].as_u64() > Some(5_000));
+    let move_to_eu = || cluster.run_at(NA + 1, &["session", "move", "s", "--to", "eu"]);
+    let refused = move_to_eu();
+    assert!(refused.code != 0 && refused.err.contains("region apac is unreachable"), "{}", refused.err);
+    assert_eq!(cluster.answer_at(NA, "SET s second XX EX 3600"), "+OK", "the session is not frozen");
+
+    cluster.done_at(NA + 1, &["region", "failover", "apac", "--force"]);
+    until("the session moves", || move_to_eu().code == 0);
+    assert_eq!(cluster.answer_at(EU, "GET s"), "second");
+}

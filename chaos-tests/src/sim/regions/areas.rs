@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 use sojourn_cluster::world::control::NotAgreed;
 use sojourn_core::{
-    Key, Life, NamespaceId, RegionId,
+    Key, Life, NamespaceId, Record, RegionId,
     control::{ControlCommand, ControlState, Stage},
     policy::{Abroad, Policy, Stay},
-    state::JOURNAL,
+    state::{JOURNAL, journaled_namespace},
 };
 use std::{collections::BTreeMap, io::BufRead, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
@@ -144,13 +144,19 @@ pub fn of_other_areas(world: &World, node: usize) -> Vec<Find> {
     let replicas = world.shards().filter_map(|shard| running.node.sessions(shard));
     let found = replicas.map(|replica| {
         replica.audit(|state| {
-            let all = state.records(None).filter(|(key, _)| [NamespaceId(0), JOURNAL].contains(&key.namespace()));
+            let all = state.records(None).filter(|(key, record)| is_pinned(key, record));
             let theirs =
                 all.filter(|(_, record)| record.life == Life::Live && area(record.home) != area(world.seat.region));
             Vec::from_iter(theirs.map(|(key, record)| Find::Session(key.clone(), record.home)))
         })
     });
     found.flatten().collect()
+}
+
+/// Whether a record is a session of the namespace that stays, or a journal entry about one.
+pub fn is_pinned(key: &Key, record: &Record) -> bool {
+    let about = if key.namespace() == JOURNAL { journaled_namespace(record) } else { Some(key.namespace()) };
+    about.is_none_or(|about| about == NamespaceId(0))
 }
 
 /// Looks until told to end. The disks are searched as soon as the world says that it is done, before anything is overwritten.

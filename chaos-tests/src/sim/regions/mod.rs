@@ -98,8 +98,10 @@ impl Regions {
         let founding = founding(plan, rng);
         // Most of what can go wrong between regions needs replicas in one of them only.
         let large = rng.random_range(0..plan.regions);
+        // Only large regions promise to survive the loss of a node each.
+        let is_large = |region| region == large || plan.loses_nodes();
         let sizes =
-            (0..plan.regions).map(|region| if region == large { 3 } else { *[1, 1, 3].choose(rng).unwrap_or(&3) });
+            (0..plan.regions).map(|region| if is_large(region) { 3 } else { *[1, 1, 3].choose(rng).unwrap_or(&3) });
         let sizes: Vec<u64> = sizes.collect();
         let neighbour = |region: u16| {
             let nodes = (1..=sizes.get(usize::from(region)).copied().unwrap_or(0)).map(NodeId);

@@ -14,10 +14,10 @@ const NODES_LOST_WITHIN_MS: u64 = 10_000;
 /// How long it may take to fail over a lost region and to forget it.
 const FORGOTTEN_WITHIN: Duration = Duration::from_secs(60);
 
-/// Takes one node of every region that has three, all at once.
+/// Takes one node of every region, all at once.
 pub async fn lose_nodes(regions: Arc<Regions>, mut rng: StdRng) {
     sleep(Duration::from_millis(rng.random_range(0..NODES_LOST_WITHIN_MS))).await;
-    for world in regions.all.iter().filter(|world| world.machines.len() >= 3) {
+    for world in &regions.all {
         hold(world, rng.random_range(0..world.machines.len()));
         regions.history.ledger.count("nodes lost until all had failed back");
     }

@@ -253,12 +253,18 @@ pub fn difference(regions: &Regions) -> Option<String> {
             let both = || ours.into_iter().chain(theirs);
             let is_ours = |record: &Record| is_held(regions, one, record.home) || key.namespace() == clears::NAMESPACE;
             let is_foreign = !both().all(is_ours) && !both().any(|record| is_ours(record) && record.life == Life::Live);
-            if !is_foreign && !alike(ours, theirs, now) {
+            if !is_foreign && !both().any(|record| is_abandoned(regions, record, now)) && !alike(ours, theirs, now) {
                 return Some(format!("{key:?}: {ours:?} in region {one}, {theirs:?} in region {number}"));
             }
         }
     }
     None
+}
+
+/// Whether a replica is past its absolute deadline, and its home region was lost for good before it could end it. The
+/// successor ignored it if it arrived too late, so it may stay. Nobody can read it.
+pub fn is_abandoned(regions: &Regions, record: &Record, now: Stamp) -> bool {
+    record.life == Life::Live && record.absolute_deadline <= now && regions.is_gone(usize::from(record.home.0))
 }
 
 /// Whether two regions have the same; a tombstone that is due may be gone in one of them.

@@ -7,9 +7,12 @@ use super::{
 };
 use crate::api::{MoveSession, MovedSession};
 use axum::{Json, http::StatusCode};
-use sojourn_cluster::region::relocation::session_move::{Moved, NotMoved};
+use sojourn_cluster::region::{
+    backend::Unavailable,
+    relocation::session_move::{Moved, NotMoved},
+};
 use sojourn_core::{
-    Key, Refusal, Slot,
+    Key, Refusal, RegionId, Slot,
     control::{ControlState, Region},
 };
 use sojourn_gateway::notation::unescape;
@@ -25,7 +28,7 @@ pub async fn move_session(node: Node, Body(body): Body<MoveSession>) -> Answer<M
     audit(&node, &namespace, &id, &format!("moved to region {}{leaving}", to.name));
     match node.admin.move_session(key, to.id, leave_area).await {
         Ok(moved) => Ok(Json(MovedSession { moved: moved == Moved::Arrived })),
-        Err(error) => Err(refused(&to.name, error)),
+        Err(error) => Err(refused(&state, &to.name, error)),
     }
 }
 
@@ -44,7 +47,7 @@ fn check(state: &ControlState, to: &Region, slot: Slot) -> Result<(), HttpError>
     Ok(())
 }
 
-fn refused(to: &str, error: NotMoved) -> HttpError {
+fn refused(state: &ControlState, to: &str, error: NotMoved) -> HttpError {
     match error {
         NotMoved::Gone => {
             let mend = "use --namespace if it is in another namespace; `sojourn session list --show-ids` lists ids";
@@ -59,6 +62,14 @@ fn refused(to: &str, error: NotMoved) -> HttpError {
             let mend = "it completes once the regions can reach each other (see `sojourn region status`); it is safe \
                         to try again";
             HttpError::new(StatusCode::SERVICE_UNAVAILABLE, &error, mend)
+        }
+        NotMoved::Unavailable(Unavailable::HomeAway { region, .. }) => {
+            let name =
+                state.regions.get(&RegionId(region)).map_or_else(|| region.to_string(), |known| known.name.clone());
+            let error =
+                format!("region {name} is unreachable, and a move needs every region that could serve the session");
+            let mend = format!("try again when {name} is back, or after `sojourn region failover {name}`");
+            HttpError::new(StatusCode::SERVICE_UNAVAILABLE, &error, &mend)
         }
         NotMoved::Refused(Refusal::Stays) => {
             let error = format!(
@@ -103,7 +114,7 @@ mod tests {
 
     #[test]
     fn who_would_take_a_session_out_of_its_area_is_told_the_flag() {
-        let said = format!("{:?}", refused("na", NotMoved::Refused(Refusal::Stays)));
+        let said = format!("{:?}", refused(&ControlState::default(), "na", NotMoved::Refused(Refusal::Stays)));
         assert!(said.contains("region na is in another") && said.contains("--leave-area"), "{said}");
     }
 }

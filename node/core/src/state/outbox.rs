@@ -80,7 +80,7 @@ impl ApplyContext<'_> {
     pub(super) fn journal_outbox(&mut self, home: RegionId) {
         for (key, lost) in self.state.outbox.remove(&home).unwrap_or_default() {
             if let Some(current) = self.state.records.get(&key).cloned() {
-                self.journal_replaced(&key, &lost, &current);
+                self.journal_replaced(home, &key, &lost, &current);
             }
         }
     }

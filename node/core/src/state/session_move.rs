@@ -164,18 +164,18 @@ impl ApplyContext<'_> {
         let continues = self.state.continues(&lost, &record);
         let theirs = self.place_and_send(key, if continues { with_later_uses(record, &lost) } else { record }, event);
         if !continues && lost.incarnation == theirs.incarnation {
-            self.journal_replaced(key, &lost, &theirs);
+            self.journal_replaced(lost.home, key, &lost, &theirs);
         }
     }
 
-    /// Records in the journal that `theirs` has replaced a value that was written here, unless it is a destroy.
-    pub(super) fn journal_replaced(&mut self, key: &Key, lost: &Record, theirs: &Record) {
+    /// Records in the journal that `theirs` has replaced a value that was written here for `home`, unless it is a destroy.
+    pub(super) fn journal_replaced(&mut self, home: RegionId, key: &Key, lost: &Record, theirs: &Record) {
         if lost.life != Life::Live || matches!(theirs.life.get(), Life::Dead { expired: false, .. }) {
             return;
         }
         // The fields of the value that stays are in the session itself.
         let (mine, theirs) = (Side::of(lost), Side { fields: None, ..Side::of(theirs) });
-        let (home, epoch) = (lost.home, theirs.version.epoch);
+        let epoch = theirs.version.epoch;
         self.journal(home, &Conflict { key: key.clone(), home, epoch, at: self.stamp, mine, theirs: Some(theirs) });
     }
 }

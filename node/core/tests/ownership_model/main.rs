@@ -15,6 +15,8 @@ mod driver;
 mod interning;
 mod known_faults;
 mod moves;
+#[cfg(feature = "planted-bugs")]
+mod planted_bugs;
 mod properties;
 mod random_walks;
 mod scenarios;

@@ -76,6 +76,24 @@ fn failover_with_a_move() {
 }
 
 #[test]
+fn failover_with_a_move_out_of_the_area() {
+    let budget = Budget { writes: 1, moves: 1, lease_expiries: 1, ..Budget::default() };
+    assert_holds(Bounds { areas: true, move_targets: &[APAC], ..coarse(budget) });
+}
+
+#[test]
+fn forced_failover_with_a_move_out_of_the_area() {
+    let budget = Budget { writes: 1, moves: 1, forced_fences: 1, timeouts: 1, ..Budget::default() };
+    assert_holds(Bounds { mode: FailoverMode::Operator, areas: true, move_targets: &[APAC], ..coarse(budget) });
+}
+
+#[test]
+fn failover_of_the_destination_of_a_move() {
+    let budget = Budget { writes: 1, moves: 1, lease_expiries: 1, ..Budget::default() };
+    assert_holds(Bounds { may_fail: &[APAC], move_targets: &[APAC], ..coarse(budget) });
+}
+
+#[test]
 fn failback_with_a_move() {
     let budget = Budget { writes: 1, moves: 1, failbacks: 1, ..Budget::default() };
     assert_holds(Bounds { failed_over: Some(NA), move_targets: &[APAC], ..coarse(budget) });
@@ -132,6 +150,32 @@ fn forced_failover_and_failback() {
 fn loss_of_a_successor() {
     let budget = Budget { writes: 1, lease_expiries: 1, ..Budget::default() };
     assert_holds(Bounds { failed_over: Some(NA), may_fail: &[EU], ..coarse(budget) });
+}
+
+#[test]
+#[ignore = "large state space: run by .ci/full"]
+fn forced_failover_with_a_move() {
+    let budget = Budget { writes: 1, moves: 1, forced_fences: 1, ..Budget::default() };
+    assert_holds(Bounds { mode: FailoverMode::Operator, move_targets: &[APAC], ..coarse(budget) });
+}
+
+#[test]
+#[ignore = "large state space: run by .ci/full"]
+fn failover_with_a_move_and_a_delayed_view() {
+    let budget = Budget { writes: 1, moves: 1, lease_expiries: 1, ..Budget::default() };
+    assert_holds(Bounds { move_targets: &[APAC], atomic_duties: true, ..home_fails(budget) });
+}
+
+#[test]
+#[ignore = "many random walks: run by .ci/full"]
+fn random_walks_with_moves_and_overlapping_forced_failovers() {
+    let budget = Budget { writes: 3, moves: 3, forced_fences: 2, failbacks: 2, timeouts: 2, ..Budget::default() };
+    for areas in [false, true] {
+        let bounds = Bounds { mode: FailoverMode::Operator, areas, atomic_duties: true, budget, ..Bounds::default() };
+        if let Some(violation) = walk(&bounds, &Property::ALL, 0..1_500) {
+            panic!("{violation}");
+        }
+    }
 }
 
 #[test]

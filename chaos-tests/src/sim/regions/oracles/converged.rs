@@ -4,8 +4,8 @@
 //! an earlier one arrives. While sessions stay, each area is judged by itself, and by the sessions that are at home there.
 
 use super::{Evidence, Findings, reference::Change};
-use crate::sim::regions::settling::{alike_regions, is_held};
-use sojourn_core::{Key, Life, Record};
+use crate::sim::regions::settling::{alike_regions, is_abandoned, is_held};
+use sojourn_core::{Key, Life, Record, State};
 use std::collections::BTreeMap;
 
 /// Compares what the logs of all regions make of every session; that replicas are as their logs say is for `replicas`.
@@ -15,12 +15,17 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     for ((region, _), state) in &evidence.reference.shards {
         all[*region].extend(state.records(None).map(|(key, record)| (key, &**record)));
     }
+    let now = evidence.reference.shards.values().map(State::last_stamp).max().unwrap_or(0);
     let groups = alike_regions(evidence.regions);
     for (same, session) in groups.iter().flat_map(|same| evidence.sessions.values().map(move |session| (same, session)))
     {
         let is_ours = |record: &Record| is_held(evidence.regions, same[0], record.home);
         let of_region = |region: &usize| all[*region].get(&session.key).copied().filter(|record| is_ours(record));
         let records: Vec<Option<&Record>> = same.iter().map(of_region).collect();
+        if records.iter().flatten().any(|record| is_abandoned(evidence.regions, record, now)) {
+            findings.coverage.count("expired replicas of a forgotten region");
+            continue;
+        }
         let Some(first) = records.first().copied().flatten() else { continue };
         // Two areas that have created one id each keep their own.
         let is_known = |change: &&Change| is_ours(&change.record) || change.record.incarnation == first.incarnation;

@@ -8,8 +8,7 @@ use super::{Evidence, Findings};
 use crate::sim::{
     plan::Staying,
     regions::{
-        areas::{Find, Place, area, marks},
-        clears,
+        areas::{Find, Place, area, is_pinned, marks},
         reference::Change,
     },
 };
@@ -51,8 +50,9 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         }
     }
     broken.into_values().for_each(|what| findings.report(what));
-    for (key, history) in evidence.reference.histories.iter().filter(|(key, _)| key.namespace() != clears::NAMESPACE) {
-        for change in history.iter().filter(|change| area(change.record.home) != area(change.by.home)) {
+    for (key, history) in &evidence.reference.histories {
+        let pinned = history.iter().filter(|change| is_pinned(key, &change.record));
+        for change in pinned.filter(|change| area(change.record.home) != area(change.by.home)) {
             findings.coverage.count("sessions moved to another area");
             if plan.staying() == Staying::FromTheStart && !plan.turns_in_the_end() && !plan.leaves_areas() {
                 findings.report(format!("{key:?} has left its area unasked, by {:?}", change.by));

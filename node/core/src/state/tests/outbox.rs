@@ -5,8 +5,14 @@ use super::{
     *,
 };
 use crate::{
-    change_feed::FeedBounds, reconciliation::Orphaned, samples::conflicts, state::Conflict, tombstones::Return,
+    change_feed::FeedBounds,
+    reconciliation::Orphaned,
+    samples::conflicts,
+    state::{Conflict, JOURNAL},
+    tombstones::Return,
 };
+
+use std::sync::Arc;
 
 /// NA has written "late" to these sessions after it was fenced, and has promised since. EU is the primary, and has written
 /// to them and moved them to its own home region. Returns NA, EU and EU's changes.
@@ -90,6 +96,20 @@ fn a_region_that_takes_over_logs_its_outbox_as_conflicts() {
     tell_unreconciled(&mut na, T + 4, changes(0, &effects));
     run(&mut na, T + 8, "any", Op::Assume { home: NA, epoch: 5 });
     assert_eq!((losers(&na), na.meta().outbox), (vec![b"late".to_vec()], [].into()));
+}
+
+#[test]
+fn the_conflict_about_a_session_that_had_left_is_replicated() {
+    let (mut na, _, effects) = moved_on(&["a"]);
+    run(&mut na, T + 6, "any", Op::Assume { home: NA, epoch: 5 });
+    does(&mut na, T + 6, "a", Op::Release { to: AP, leaves_area: false });
+    commit_moves(&mut na, T + 6);
+    run(&mut na, T + 6, "any", promise(NA, 7));
+    let mut later = effects[0].clone();
+    Arc::make_mut(&mut later.record).version.epoch = 7;
+    tell_unreconciled(&mut na, T + 4, changes(0, &[later]));
+    let sent = does(&mut na, T + 8, "any", Op::Assume { home: NA, epoch: 7 });
+    assert_eq!(Vec::from_iter(sent.iter().map(|effect| (effect.key.namespace(), effect.record.home))), [(JOURNAL, NA)]);
 }
 
 /// Otherwise its confirmation would count for `ack = geo` and for moves.
