@@ -24,7 +24,7 @@ pub struct Kind {
 const KINDS: [Kind; 9] = [
     Kind { name: "a region", regions: 1, losses: false, areas: false, gate: 100, release: 20_000 },
     Kind { name: "three regions", regions: 3, losses: false, areas: false, gate: 40, release: 5_000 },
-    Kind { name: "three regions, some lost", regions: 3, losses: true, areas: false, gate: 90, release: 2_000 },
+    Kind { name: "three regions, some lost", regions: 3, losses: true, areas: false, gate: 130, release: 2_000 },
     Kind { name: "five regions", regions: 5, losses: false, areas: false, gate: 4, release: 250 },
     Kind { name: "five regions, some lost", regions: 5, losses: true, areas: false, gate: 6, release: 250 },
     Kind { name: "three regions in areas", regions: 3, losses: false, areas: true, gate: 16, release: 1_000 },

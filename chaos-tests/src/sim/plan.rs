@@ -205,10 +205,9 @@ impl Plan {
 
     /// Whether each region has three nodes and loses one, which stays down until all regions have failed back.
     pub fn loses_nodes(&self) -> bool {
-        self.losses() != Losses::Unmet
-            && self.stress.is_none()
-            && self.scene().is_none()
-            && self.draws("node loss", 1, 6)
+        // Bootstrap waits for the first delegate of every region.
+        let may = self.losses() != Losses::Unmet && !self.loses_early();
+        may && self.stress.is_none() && self.scene().is_none() && self.draws("node loss", 1, 6)
     }
 
     /// The region that is lost for good and forgotten at the end of the run, if any.

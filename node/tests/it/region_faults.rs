@@ -277,11 +277,11 @@ fn a_lost_region_brings_back_no_session_from_before_a_clear() {
     }
     cluster.all(NA, 20, "SET unreplicated:{} value EX 3600", "+OK");
     cluster.dev(&["kill", "na"]).done();
-    cluster.dev(&["wan", "heal"]).done();
     cluster.done_at(EU + 1, &["region", "failover", "na", "--force"]);
     until("the clear succeeds", || cluster.answer_at(EU, "FLUSHDB") == "+OK");
     cluster.all(EU, 1, "SET later value EX 3600", "+OK");
 
+    cluster.dev(&["wan", "heal"]).done();
     cluster.dev(&["start", "na"]).done();
     cluster.fail_back("na");
     assert_eq!(region(&cluster, "na")["orphans"]["fast_forwarded"], 20, "na has sent its sessions");

@@ -250,7 +250,8 @@ impl Region {
         self.any().topology().shards.keys().map(|shard| self.leader(shard.0)).collect()
     }
 
-    fn alive(&self) -> impl Iterator<Item = &RegionNode> {
+    /// The nodes that run.
+    pub fn alive(&self) -> impl Iterator<Item = &RegionNode> {
         self.members.iter().filter_map(|member| member.alive.as_ref()).map(Node::node)
     }
 

@@ -8,12 +8,21 @@ use sojourn_core::{
     policy::{FieldsFormat, Policy},
     region::DEFAULT_NAMESPACE,
 };
-use sojourn_test_kit::region::Region;
+use sojourn_test_kit::{eventually, region::Region};
 use std::time::{Duration, Instant};
 
 const SILENCE: Duration = Duration::from_millis(100);
 
+/// A node refuses `BCAST` until each of its replicas has applied an entry, which may be after the region is ready.
+async fn until_all_replicas_run(region: &Region) {
+    let shards = || region.alive().flat_map(|node| Vec::from_iter(node.topology().shards.values().cloned()));
+    eventually("all replicas run", async || shards().all(|place| place.applied.is_some())).await;
+}
+
 async fn tracking(region: &Region, node: usize, options: &str) -> Client {
+    if options.contains("BCAST") {
+        until_all_replicas_run(region).await;
+    }
     let mut client = Client::connect(region.resp(node)).await;
     client.ask("HELLO 3").await;
     client.expect(&format!("CLIENT TRACKING ON {options}"), "+OK").await;
@@ -185,6 +194,7 @@ async fn the_end_of_a_session_is_told(region: &Region) {
 async fn tracking_is_described_as_redis_does() {
     let Some(redis) = crate::redis_server() else { return };
     let region = Region::start().await;
+    until_all_replicas_run(&region).await;
     let mut both = Both::connect(&region, 0, &redis).await;
     both.ask(Compared::Roughly, "HELLO 3", "handshake").await;
     for line in [

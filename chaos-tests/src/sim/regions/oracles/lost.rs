@@ -16,13 +16,16 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let Asked::Write { command, told: Told::Outcomes(outcomes) } = &call.asked else { continue };
         let is_content = matches!(command.op, Op::Create { .. } | Op::Patch { .. } | Op::Set { .. });
         let is_written = matches!(outcomes.first(), Some(Outcome::Written { .. } | Outcome::Done));
-        // What several regions create at once is merged.
-        let is_merged = evidence.is_contested(&command.key) || evidence.nature(&command.key).is_none();
-        if !is_content || !is_written || is_merged {
+        if !is_content || !is_written || evidence.nature(&command.key).is_none() {
             continue;
         }
         let applied = evidence.reference.effective(command);
         let Some(rank) = applied.and_then(|applied| applied.rank) else { continue };
+        // Of the sessions that several regions create at once, one wins.
+        let mut last = evidence.records.iter().filter_map(|records| records.get(&command.key));
+        if evidence.is_contested(&command.key) && !last.any(|record| record.incarnation == rank.0) {
+            continue;
+        }
         let by = applied.and_then(|applied| applied.by.as_ref());
         if by.is_some_and(|by| evidence.is_lost_for_good(by)) && evidence.may_be_lost(command) {
             findings.coverage.count("exempt: writes lost with a forgotten region");

@@ -42,7 +42,16 @@ fn check_return(
         .map(|settlement| (settlement.request, settlement))
         .collect();
     let sum = settled.values().fold(Tally::default(), |sum, settlement| add(sum, settlement.tally));
-    if sum != *reported {
+    // A second round may have begun before the report of the first was agreed on, and may have found more.
+    let first_at = |request| {
+        evidence.reference.settlements.iter().find(|settlement| settlement.request == request).map(|first| first.at)
+    };
+    let sum_until = |last: &Settlement| {
+        let earlier = settled.values().filter(|settlement| first_at(settlement.request) <= first_at(last.request));
+        earlier.fold(Tally::default(), |sum, settlement| add(sum, settlement.tally))
+    };
+    let is_first_round = reported.total() == 0 || settled.values().any(|last| sum_until(last) == *reported);
+    if sum != *reported && !is_first_round {
         let (by, home) = (by.0, home.0);
         findings.report(format!(
             "region {by} reports {reported:?} of region {home} for epoch {epoch}, settled were {sum:?}"

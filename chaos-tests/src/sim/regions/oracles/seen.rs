@@ -44,10 +44,6 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             }
             _ => continue,
         };
-        // What several regions create at once is merged later: who lost sees another session.
-        if evidence.is_contested(key) {
-            continue;
-        }
         if let Some(rank) = rank {
             known.entry(key).or_default().push(Known { region, since, rank, read });
         }
@@ -56,7 +52,10 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let Asked::Read { key, token, answer: Some(answer) } = &call.asked else { continue };
         let Some(known) = known.get(key) else { continue };
         let home = primary_during(evidence, key, call);
-        let binding = known.iter().filter(|known| {
+        // Sessions that several regions create at once are merged later, so each is compared only with itself.
+        let is_contested = evidence.is_contested(key);
+        let is_same = |known: &&Known| answer.as_ref().is_some_and(|view| view.incarnation == known.rank.0);
+        let binding = known.iter().filter(|known| !is_contested || is_same(known)).filter(|known| {
             let before = known.since.tick < call.invoked.tick;
             let old = known.since.at + COPY_AGE_MAX < call.invoked.at;
             // A copy that shows what a client has seen answers it, whatever others of its region know.

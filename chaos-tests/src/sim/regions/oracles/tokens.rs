@@ -9,7 +9,8 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let Asked::Read { key, token: Some(token), answer: Some(answer) } = &call.asked else { continue };
         let floor = (token.incarnation, token.version);
         // What several regions create at once is merged later, and others may act without what was seen of a region that was lost.
-        let contested = evidence.is_contested(key);
+        let is_same = answer.as_ref().is_some_and(|view| view.incarnation == token.incarnation);
+        let contested = !is_same && evidence.is_contested(key);
         if contested || evidence.reference.is_change_cut(key, floor) {
             continue;
         }
