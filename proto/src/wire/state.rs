@@ -66,7 +66,7 @@ impl Wire for Revocation {
 }
 
 wire_struct!(UserRevocation { namespace, user, revocation });
-wire_struct!(Cleared { epoch, before });
+wire_struct!(Cleared { epoch, before, arrived });
 wire_struct!(Meta {
     region,
     rights,

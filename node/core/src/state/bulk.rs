@@ -14,7 +14,7 @@ use crate::{
     ids::{Key, NamespaceId, RegionId, Stamp},
     session::{Life, Record},
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of sessions that one entry for many sessions ends.
 pub const ENDED_PER_APPLY_MAX: u64 = 1_024;
@@ -23,12 +23,14 @@ pub const ENDED_PER_APPLY_MAX: u64 = 1_024;
 pub type Clears = BTreeMap<(NamespaceId, RegionId), Cleared>;
 
 /// What a clear covers of the sessions that earlier primaries had not replicated.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cleared {
     /// Those that were last written under an epoch before this one,
     pub epoch: u32,
     /// and created before this stamp.
     pub before: Stamp,
+    /// Those of them that have arrived while this shard was catching up. It destroys them if it takes over.
+    pub arrived: BTreeSet<Key>,
 }
 
 pub(super) fn bounded(count_max: u64) -> usize {
@@ -64,10 +66,23 @@ impl ApplyContext<'_> {
         let Some(cleared) = self.state.clears.get(&(key.namespace(), record.home)) else { return };
         // The epoch of a session that has moved may be that of another home region.
         let is_earlier = record.version.home_epoch == 0 && record.version.epoch < cleared.epoch;
-        let is_served = record.life == Life::Live && self.state.is_primary_of(key, record);
-        if is_earlier && is_served && self.state.existed(record, cleared.before) {
-            self.end(key, false);
+        if !is_earlier || record.life != Life::Live || !self.state.existed(record, cleared.before) {
+            return;
         }
+        if self.state.is_primary_of(key, record) {
+            self.end(key, false);
+        } else if self.state.lacks(record.home)
+            && let Some(cleared) = self.state.clears.get_mut(&(key.namespace(), record.home))
+        {
+            cleared.arrived.insert(key.clone());
+        }
+    }
+
+    /// Destroys the sessions from before a clear that arrived during the catch-up, if this shard has taken over.
+    pub(super) fn clear_after_catch_up(&mut self, home: RegionId) {
+        let clears = self.state.clears.iter_mut().filter(|((_, of), _)| *of == home);
+        let arrived = Vec::from_iter(clears.flat_map(|(_, cleared)| std::mem::take(&mut cleared.arrived)));
+        arrived.iter().for_each(|key| self.clear_late_arrival(key));
     }
 }
 
@@ -77,7 +92,7 @@ impl State {
         let is_noted = !self.plants.has(Bug::ClearsAreForgotten);
         for (home, right) in self.rights.iter().filter(|(_, right)| is_noted && right.has_changed_hands()) {
             let cleared = self.clears.entry((namespace, *home)).or_default();
-            *cleared = Cleared { epoch: right.epoch, before: before.max(cleared.before) };
+            (cleared.epoch, cleared.before) = (right.epoch, before.max(cleared.before));
         }
     }
 

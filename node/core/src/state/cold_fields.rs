@@ -158,8 +158,8 @@ impl State {
             Op::Absorb { absorbed } => {
                 for (key, record) in absorbed.piece.records() {
                     // What the record replaces may go to the journal or to the outbox.
-                    let is_kept = self.taken_away(key, record).is_some()
-                        || self.unreconciled_write(key, &absorbed.unreconciled).is_some();
+                    let is_kept =
+                        self.taken_away(key, record).is_some() || self.may_go_to_outbox(key, &absorbed.unreconciled);
                     if self.slots.aside.contains_key(key) || is_kept {
                         need(key);
                     }

@@ -22,8 +22,17 @@ use std::{collections::BTreeMap, sync::Arc};
 pub type Outbox = BTreeMap<RegionId, BTreeMap<Key, Record>>;
 
 impl State {
+    /// Whether the fields under `key` are needed for the outbox. An earlier command of the same entry may change the
+    /// record's time or the promised epoch, so these do not count.
+    pub(super) fn may_go_to_outbox(&self, key: &Key, unreconciled: &BTreeMap<RegionId, Stamp>) -> bool {
+        let is_listed = |record: &Arc<Record>| {
+            [record.home, self.written_for(key, record)].iter().any(|home| unreconciled.contains_key(home))
+        };
+        !unreconciled.is_empty() && self.records.get(key).is_some_and(is_listed)
+    }
+
     /// The record under `key` and the home region that it was written for, if it may be an unreconciled write.
-    pub(super) fn unreconciled_write(
+    fn unreconciled_write(
         &self,
         key: &Key,
         unreconciled: &BTreeMap<RegionId, Stamp>,

@@ -217,6 +217,7 @@ impl ApplyContext<'_> {
             right.missing_since = None;
             self.state.given.retain(|_, from| *from != home);
             self.state.outbox.remove(&home);
+            self.clear_after_catch_up(home);
         }
         Outcome::Done
     }

@@ -78,8 +78,11 @@ fn sessions_by_mark<'a>(evidence: &'a Evidence<'_>) -> BTreeMap<String, (&'a Key
 /// The marks in entries of the journal, each with the area that the entry is at home in.
 fn journaled(evidence: &Evidence<'_>) -> BTreeSet<(u16, String)> {
     let mut journaled = BTreeSet::new();
-    let entries = evidence.reference.histories.iter().filter(|(key, _)| key.namespace() == JOURNAL);
-    for Change { record, .. } in entries.flat_map(|(_, history)| history) {
+    let histories = evidence.reference.histories.iter();
+    let written = histories.flat_map(|(key, history)| history.iter().map(move |change| (key, &change.record)));
+    // An entry that a batch from another region caused, as when two regions create one id, is in no history.
+    let held = evidence.reference.shards.values().flat_map(|state| state.records(None));
+    for (_, record) in written.chain(held).filter(|(key, _)| key.namespace() == JOURNAL) {
         let Body::Hot(fields) = &record.body else { continue };
         journaled.extend(fields.iter().flat_map(|(_, value)| marks(value)).map(|mark| (area(record.home), mark)));
     }

@@ -167,3 +167,16 @@ fn a_clear_covers_sessions_that_a_lost_region_had_not_replicated() {
     run(&mut eu, T + 8, "any", settle(5, false, unreconciled(&na, ALL)));
     assert_eq!(["before", "after"].map(|id| value(&eu, T + 8, id).is_some()), [false, true]);
 }
+
+#[test]
+fn a_clear_covers_sessions_that_the_next_successor_gets_while_it_catches_up() {
+    let (mut na, _, mut ap, _) = parted_acting();
+    does(&mut na, T + 4, "before", set("v", Expiry::Default));
+    run(&mut ap, T + 5, "any", Op::Clear { namespace: NAMESPACE, before: T + 6, count_max: 9, homes: Vec::new() });
+    [&mut na, &mut ap].into_iter().for_each(|state| drop(run(state, T + 7, "any", promise(NA, 7))));
+    tell(&mut ap, NA, [].into(), held(&na, NA, 7, T + 4));
+    let mut ap = restored(&ap);
+    assert!(value(&ap, T + 7, "before").is_some(), "only a primary destroys sessions");
+    run(&mut ap, T + 8, "any", Op::Assume { home: NA, epoch: 7 });
+    assert_eq!(value(&ap, T + 8, "before"), None);
+}
