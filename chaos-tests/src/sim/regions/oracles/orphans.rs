@@ -50,7 +50,7 @@ fn check_return(
         let earlier = settled.values().filter(|settlement| first_at(settlement.request) <= first_at(last.request));
         earlier.fold(Tally::default(), |sum, settlement| add(sum, settlement.tally))
     };
-    let is_first_round = reported.total() == 0 || settled.values().any(|last| sum_until(last) == *reported);
+    let is_first_round = settled.values().any(|last| sum_until(last) == *reported);
     if sum != *reported && !is_first_round {
         let (by, home) = (by.0, home.0);
         findings.report(format!(
@@ -136,7 +136,7 @@ fn written_after<'a>(evidence: &'a Evidence<'_>, reconciled: &Reconciled) -> BTr
         let last_own = own.max_by_key(|change| change.rank());
         let last_own =
             last_own.filter(|change| !evidence.reference.collected.contains(&(by, key.clone(), change.rank())));
-        if let Some(change) = last_own.filter(|change| !change.releases()) {
+        if let Some(change) = last_own {
             last.insert(key, change);
         }
     }
