@@ -12,7 +12,6 @@ pub mod peers;
 pub mod process;
 pub mod resp;
 pub mod scale;
-pub mod sim;
 pub mod upgrade;
 pub mod visitors;
 pub mod world;

@@ -23,7 +23,7 @@ enum Commands {
     /// Feeds every parser with broken input, of which none may panic.
     Fuzz(sojourn_chaos_tests::fuzz::FuzzArgs),
     /// Runs a region, or a world of several, in virtual time through faults drawn from seeds.
-    Sim(sojourn_chaos_tests::sim::SimArgs),
+    Sim(sojourn_simulation::SimArgs),
     /// Moves sessions from another store and back under load, with nodes and that store killed on the way.
     Migrate(sojourn_chaos_tests::migration::MigrateArgs),
     /// Grows a region node by node while users visit, spreads its sessions, and shrinks it again.
@@ -40,7 +40,7 @@ fn main() -> ExitCode {
         Commands::Faults(args) => sojourn_chaos_tests::faults::run(&args),
         Commands::Fuzz(args) => sojourn_chaos_tests::fuzz::run(&args),
         Commands::Sim(_) if !cfg!(feature = "planted-bugs") => Err(simulate_with_planted_bugs()),
-        Commands::Sim(args) => sojourn_chaos_tests::sim::run(&args),
+        Commands::Sim(args) => sojourn_simulation::run(&args),
         Commands::Migrate(args) => sojourn_chaos_tests::migration::run(&args),
         Commands::Scale(args) => sojourn_chaos_tests::scale::run(&args),
         Commands::Upgrade(args) => sojourn_chaos_tests::upgrade::run(&args),
@@ -59,7 +59,7 @@ fn main() -> ExitCode {
 /// would give a different trace.
 fn simulate_with_planted_bugs() -> anyhow::Error {
     let mut cargo = Command::new("cargo");
-    cargo.args(["run", "--profile=sim", "--features=planted-bugs", "--bin=chaos-tests", "--manifest-path"]);
+    cargo.args(["run", "--profile=sim", "--features=planted-bugs", "--package=sojourn-simulation", "--manifest-path"]);
     let error = cargo.arg(workspace().join("Cargo.toml")).arg("--").args(env::args_os().skip(1)).exec();
     anyhow::Error::new(error)
         .context("the simulation needs a build with `--features planted-bugs`, and cargo cannot be started")

@@ -1,0 +1,143 @@
+//! Runs over every kind of world: a quick one for each change, which also tries new seeds each time, and the long one before a
+//! release.
+
+use super::{
+    Plan, prove,
+    runner::{SimArgs, each, run_seeds},
+};
+use anyhow::bail;
+use std::time::{Duration, Instant};
+
+/// One kind of world under simulation.
+pub struct Kind {
+    /// What it is called in reports and records.
+    pub name: &'static str,
+    regions: u16,
+    losses: bool,
+    areas: bool,
+    /// How many seeds, from 1 on, every change has to pass: at least as many as it takes to play the scenes.
+    gate: u64,
+    /// How many new seeds a release has to pass. Other runs play the kinds in the same proportions.
+    release: u64,
+}
+
+const KINDS: [Kind; 9] = [
+    Kind { name: "a region", regions: 1, losses: false, areas: false, gate: 100, release: 20_000 },
+    Kind { name: "three regions", regions: 3, losses: false, areas: false, gate: 40, release: 5_000 },
+    Kind { name: "three regions, some lost", regions: 3, losses: true, areas: false, gate: 130, release: 2_000 },
+    Kind { name: "five regions", regions: 5, losses: false, areas: false, gate: 4, release: 250 },
+    Kind { name: "five regions, some lost", regions: 5, losses: true, areas: false, gate: 6, release: 250 },
+    Kind { name: "three regions in areas", regions: 3, losses: false, areas: true, gate: 16, release: 1_000 },
+    Kind { name: "three regions in areas, some lost", regions: 3, losses: true, areas: true, gate: 12, release: 1_000 },
+    Kind { name: "five regions in areas", regions: 5, losses: false, areas: true, gate: 2, release: 250 },
+    Kind { name: "five regions in areas, some lost", regions: 5, losses: true, areas: true, gate: 2, release: 250 },
+];
+
+/// The kind of the run with this number where all are played in turns, and how many of that kind came before it.
+pub fn in_turn(number: u64) -> (&'static Kind, u64) {
+    let fewest = KINDS.iter().map(|kind| kind.release).min().unwrap_or(1);
+    let round = KINDS.iter().flat_map(|kind| (0..kind.release / fewest).map(move |place| (kind, place)));
+    let round: Vec<(&Kind, u64)> = round.collect();
+    let (rounds, at) = (number / round.len() as u64, number as usize % round.len());
+    let (kind, place) = round[at];
+    (kind, rounds * (kind.release / fewest) + place)
+}
+
+/// The plan of that run, where the seeds of each kind begin with `first`.
+pub fn plan_in_turn(args: &SimArgs, first: u64, number: u64) -> Plan {
+    let (kind, before) = in_turn(number);
+    kind.of(args).plan(first + before, None, None)
+}
+
+/// Runs the seeds that every change has to pass, and, for as much of `total` as is left, others from `first` on. What those find is
+/// shown and is no error: a rare fault that was there before says nothing against the change at hand.
+///
+/// # Errors
+/// One of the seeds that have to pass broke a promise.
+#[allow(clippy::print_stdout)]
+pub fn quick(args: &SimArgs, first: u64, total: Duration) -> anyhow::Result<()> {
+    let end = Instant::now() + total;
+    let mut failed = Vec::new();
+    for kind in KINDS {
+        println!("-- {}", kind.name);
+        if let Err(error) = run_seeds(&kind.of(args), 1, kind.gate, None) {
+            failed.push(format!("{}: {error}", kind.name));
+        }
+    }
+    println!("-- new seeds of every kind, from {first} on");
+    let (mut runs, mut found) = (0, 0);
+    let plan = |number| (Instant::now() < end).then(|| plan_in_turn(args, first, number));
+    each(args, plan, |report| {
+        runs += 1;
+        if !report.violations.is_empty() {
+            found += 1;
+            print!("FOUND, please mend it whatever this change is about: {report}");
+        }
+        true
+    })?;
+    println!("{found} of {runs} new seeds broke a promise");
+    if failed.is_empty() { Ok(()) } else { bail!("{}", failed.join("; ")) }
+}
+
+/// Runs thousands of seeds of each kind from `first` on, demands that they reach what they are for, and has every planted bug noticed.
+///
+/// # Errors
+/// A promise was broken, a fault never came about, or nobody noticed a planted bug.
+#[allow(clippy::print_stdout)]
+pub fn release(args: &SimArgs, first: u64) -> anyhow::Result<()> {
+    let mut failed = Vec::new();
+    for kind in KINDS {
+        println!("-- {}", kind.name);
+        let args = kind.of(args);
+        if let Err(error) = run_seeds(&args, first, kind.release, None) {
+            failed.push(format!("{}: {error}", kind.name));
+        }
+        // Worlds of five regions have no bugs of their own, nor have those that lose regions in areas.
+        if kind.regions < 5 && !(kind.areas && kind.losses) {
+            println!("-- {}: planted bugs", kind.name);
+            if let Err(error) = prove::run(&args) {
+                failed.push(format!("planted bugs of {}: {error}", kind.name));
+            }
+        }
+    }
+    if failed.is_empty() { Ok(()) } else { bail!("{}", failed.join("; ")) }
+}
+
+impl Kind {
+    /// The same options for worlds of this kind.
+    fn of(&self, args: &SimArgs) -> SimArgs {
+        args.of_world(self.regions, self.losses, self.areas, args.seconds)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scene::{SCENES, Scene};
+
+    /// Those that everyday runs do not play, or so rarely that they are left to longer ones.
+    const LEFT_OUT: [Scene; 2] = [Scene::LargeAnswers, Scene::TwoRegions];
+
+    #[test]
+    fn turns_play_each_seed_of_each_kind_once_and_as_many_as_a_release() {
+        let all: Vec<_> = (0..KINDS.iter().map(|kind| kind.release).sum()).map(in_turn).collect();
+        for kind in &KINDS {
+            let seeds = all.iter().filter(|(of, _)| of.name == kind.name).map(|(_, before)| *before);
+            assert!(seeds.eq(0..kind.release), "{}", kind.name);
+        }
+    }
+
+    #[test]
+    fn seeds_that_every_change_has_to_pass_play_the_scenes() {
+        let played_in = |kind: &Kind, seed| {
+            let (faults, nodes, print) = (Duration::from_secs(8), 3, false);
+            let (regions, losses, areas, plant, stress) = (kind.regions, kind.losses, kind.areas, None, None);
+            Plan { seed, nodes, regions, faults, losses, areas, plant, stress, print }.scene()
+        };
+        let played: Vec<Scene> =
+            KINDS.iter().flat_map(|kind| (1..=kind.gate).filter_map(move |seed| played_in(kind, seed))).collect();
+        for (_, scene, _) in SCENES {
+            assert!(played.contains(&scene) || LEFT_OUT.contains(&scene), "{scene:?} is not played");
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Destroyed means destroyed, in every region: whoever destroys a session sees it no more, other regions show it no longer than a copy
+//! may answer, and in the end nobody has it, nor another one that was created before under its id. What a region that was lost had destroyed is seen until it comes back, but not after that.
+
+use super::{COPY_AGE_MAX, Evidence, Findings};
+use crate::{ledger::Told, regions::history::Asked};
+use sojourn_core::{Incarnation, Key, Life, Op, Outcome, Stamp};
+use std::{collections::BTreeMap, time::Duration};
+
+/// Looks for sessions that were destroyed and are seen again.
+pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
+    let mut gone: BTreeMap<(&Key, Incarnation), (usize, super::super::history::Moment)> = BTreeMap::new();
+    // Destroys that a failover may have undone, with the time at which they were reconciled.
+    let mut cut: BTreeMap<(&Key, Incarnation), Duration> = BTreeMap::new();
+    let mut last: BTreeMap<&Key, Stamp> = BTreeMap::new();
+    for call in &evidence.calls {
+        let (Asked::Write { command, told: Told::Outcomes(outcomes) }, Some(ended)) = (&call.asked, call.ended) else {
+            continue;
+        };
+        if !matches!(command.op, Op::Destroy) || outcomes.first() != Some(&Outcome::Count(1)) {
+            continue;
+        }
+        let applied = evidence.reference.effective(command);
+        let by = applied.and_then(|applied| applied.by.as_ref());
+        if by.is_some_and(|by| evidence.is_lost_for_good(by)) && evidence.may_be_lost(command) {
+            findings.coverage.count("exempt: destroys lost with a forgotten region");
+            continue;
+        }
+        if let Some((incarnation, stamp)) = applied.and_then(|applied| Some((applied.found?, applied.stamp))) {
+            let last = last.entry(&command.key).or_default();
+            *last = stamp.max(*last);
+            gone.entry((&command.key, incarnation)).or_insert((call.region, ended));
+            if evidence.may_be_lost(command) {
+                let reconciled = by.and_then(|by| evidence.reference.hands.reconciled_at(by));
+                cut.insert((&command.key, incarnation), reconciled.unwrap_or(Duration::MAX));
+                findings.coverage.count("sessions destroyed beyond a cut");
+            }
+            findings.coverage.count("sessions destroyed");
+        }
+    }
+    for (number, call) in evidence.calls.iter().enumerate() {
+        let Asked::Read { key, answer: Some(Some(view)), .. } = &call.asked else { continue };
+        let session = (key, view.incarnation);
+        let Some((region, ended)) = gone.get(&session) else { continue };
+        let known = *region == call.region && call.invoked.tick > ended.tick;
+        if !known && call.invoked.at <= ended.at + COPY_AGE_MAX {
+            continue;
+        }
+        if cut.get(&session).is_some_and(|reconciled| call.invoked.at <= reconciled.saturating_add(COPY_AGE_MAX)) {
+            findings.coverage.count("exempt: reads of sessions whose destroy was not reconciled yet");
+        } else if !evidence.excuses_old_read(call, key, false, findings) {
+            findings.report(format!(
+                "call {number} in region {}: read {view:?}, which was destroyed through region {region} at {:?}",
+                call.region, ended.at
+            ));
+        }
+    }
+    for (region, records) in evidence.records.iter().enumerate() {
+        for (key, record) in records.iter().filter(|(_, record)| record.life == Life::Live) {
+            let before = last.get(key).is_some_and(|destroyed| record.incarnation.stamp < *destroyed);
+            if before || gone.contains_key(&(key, record.incarnation)) {
+                findings.report(format!("region {region} has {record:?} of {key:?} in the end, which was destroyed"));
+            }
+        }
+    }
+}

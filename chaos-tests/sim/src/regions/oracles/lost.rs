@@ -1,0 +1,58 @@
+//! Every write that was acknowledged is current, or replaced by a later one whose region knew of it, or was settled when its region
+//! came back, which the journal shows where both sides had written.
+
+use super::{Evidence, Findings};
+use crate::{
+    ledger::Told,
+    regions::{history::Asked, reference::Rank},
+};
+use sojourn_core::{Key, Op, Outcome};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Follows each session back from what became of it.
+pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
+    let mut known: BTreeMap<&Key, BTreeSet<Rank>> = BTreeMap::new();
+    for (number, call) in evidence.calls.iter().enumerate() {
+        let Asked::Write { command, told: Told::Outcomes(outcomes) } = &call.asked else { continue };
+        let is_content = matches!(command.op, Op::Create { .. } | Op::Patch { .. } | Op::Set { .. });
+        let is_written = matches!(outcomes.first(), Some(Outcome::Written { .. } | Outcome::Done));
+        if !is_content || !is_written || evidence.nature(&command.key).is_none() {
+            continue;
+        }
+        let applied = evidence.reference.effective(command);
+        let Some(rank) = applied.and_then(|applied| applied.rank) else { continue };
+        // Of the sessions that several regions create at once, one wins.
+        let mut last = evidence.records.iter().filter_map(|records| records.get(&command.key));
+        if evidence.is_contested(&command.key) && !last.any(|record| record.incarnation == rank.0) {
+            continue;
+        }
+        let by = applied.and_then(|applied| applied.by.as_ref());
+        if by.is_some_and(|by| evidence.is_lost_for_good(by)) && evidence.may_be_lost(command) {
+            findings.coverage.count("exempt: writes lost with a forgotten region");
+            continue;
+        }
+        let known = known.entry(&command.key).or_insert_with(|| what_is_known(evidence, &command.key));
+        if !known.contains(&rank) {
+            findings.report(format!(
+                "call {number}: {:?} was acknowledged as {rank:?} of {:?}, which nobody knew who wrote later",
+                command.op, command.key
+            ));
+        }
+        findings.coverage.count("acknowledged writes followed");
+    }
+}
+
+/// All writes of a session that are part of what became of it.
+fn what_is_known(evidence: &Evidence<'_>, key: &Key) -> BTreeSet<Rank> {
+    let history = evidence.reference.history(key).iter();
+    let settled = evidence.reference.settlements.iter().flat_map(|settlement| &settlement.mine);
+    let settled = settled.filter(|(of, _)| of == key).map(|(_, rank)| *rank);
+    let overdue = evidence.reference.dropped.iter().filter(|dropped| dropped.is_overdue && dropped.key == *key);
+    let overdue: Vec<_> = overdue.map(|dropped| dropped.incarnation).collect();
+    let ended = history
+        .filter(|change| !change.lives() || overdue.contains(&change.record.incarnation))
+        .map(|change| change.rank());
+    let last = evidence.records.iter().filter_map(|records| records.get(key));
+    let last = last.map(|record| (record.incarnation, record.version));
+    evidence.reference.leading_to(key, settled.chain(ended).chain(last))
+}

@@ -1,0 +1,218 @@
+//! What must hold in a world of several regions: one promise a file.
+//!
+//! `agreement` and `recovery` are watched in each region while the run goes on, `converged` where it settles (see `settling`), the
+//! others afterwards. None of them knows which bugs can be planted.
+
+mod acknowledged;
+mod acting;
+mod cleared;
+mod converged;
+mod counters;
+mod cut;
+mod destroyed;
+mod dropped;
+mod homes;
+mod kept;
+mod lost;
+mod missing;
+mod moves;
+mod orphans;
+mod owners;
+mod replicas;
+mod residency;
+pub mod revocations;
+mod revoked;
+mod seen;
+mod tokens;
+mod told;
+
+use super::{
+    Records, Regions,
+    areas::area,
+    hands::{By, Opening},
+    history::{Asked, Call},
+    reference::{self, Change, Reference},
+    settling, story,
+    workload::{Nature, Session},
+};
+use crate::{oracles::Findings, plan::Losses};
+use sojourn_cluster::region::remote::staleness::STALE_MAX;
+use sojourn_core::{Command, Key, RegionId};
+use std::{collections::BTreeMap, time::Duration};
+
+/// How old a copy may be that answers. Clocks of nodes drift while it ages.
+const COPY_AGE_MAX: Duration = STALE_MAX.saturating_add(Duration::from_millis(5));
+
+/// How long a region may go on taking another one for lost that is back.
+const NEWS_WITHIN: Duration = Duration::from_secs(2);
+
+/// What the oracles look at when all is over.
+pub struct Evidence<'a> {
+    /// The regions, all their machines running.
+    pub regions: &'a Regions,
+    /// What clients asked and were told, in order.
+    pub calls: Vec<Call>,
+    /// What every region should be.
+    pub reference: Reference,
+    /// What every region has in the end.
+    pub records: Vec<Records>,
+    /// The sessions.
+    pub sessions: BTreeMap<Key, Session>,
+}
+
+impl Evidence<'_> {
+    /// Whether what a client was told of a write may be missing where others act later. Not so where writes wait for other regions.
+    pub fn may_be_lost(&self, command: &Command) -> bool {
+        let by = self.reference.effective(command).and_then(|applied| applied.by.as_ref());
+        !self.regions.plan.waits_for_others() && by.is_some_and(|by| self.reference.hands.is_cut(by))
+    }
+
+    /// Whether a region ordered something that it never replicated or reconciled, because it was lost for good.
+    pub fn is_lost_for_good(&self, by: &By) -> bool {
+        let hands = &self.reference.hands;
+        self.regions.is_gone(usize::from(by.region.0)) && hands.is_cut(by) && hands.reconciled_at(by).is_none()
+    }
+
+    /// Whether the guarantees allow a read to show less than was acknowledged before, or nothing. Counts each use.
+    pub fn excuses_old_read(&self, call: &Call, key: &Key, is_missing: bool, findings: &mut Findings) -> bool {
+        let exemption = if is_missing && self.may_be_revoked(call, key) {
+            "reads of revoked sessions"
+        } else if is_missing && self.is_out_of_reach(call, key) {
+            "exempt: reads of ids in unreachable regions"
+        } else if self.is_split_brain(call, key) {
+            "exempt: reads during a split brain"
+        } else {
+            return false;
+        };
+        findings.coverage.count(exemption);
+        true
+    }
+
+    /// Whether a read may have been answered from the data of a primary that was failed over by force and did not know
+    /// it yet: see "Split brain" in `docs/guarantees.md`. That ends once the reading region has logged the failover.
+    fn is_split_brain(&self, call: &Call, key: &Key) -> bool {
+        let (reference, here) = (&self.reference, self.regions.all[call.region].seat.region);
+        let is_unaware = |region: RegionId, Opening { home, epoch, .. }: &Opening| {
+            let heard = reference.promised.range((region, *home, *epoch)..=(region, *home, u32::MAX)).next();
+            heard.is_none_or(|(_, heard)| call.invoked.at < *heard + COPY_AGE_MAX)
+        };
+        let concerns_key = |opening: &&Opening| {
+            let mut history = reference.history(key).iter();
+            history.any(|change| change.by.home == opening.home || change.record.home == opening.home)
+        };
+        let has_begun = |opening: &&Opening| call.ended.is_some_and(|ended| opening.at <= ended.at);
+        let mut openings = reference.hands.openings.iter().filter(has_begun).filter(concerns_key);
+        self.regions.plan.losses() == Losses::Person
+            && openings.any(|opening| {
+                let mut given_up = opening.former.difference(&opening.answered);
+                is_unaware(here, opening) && given_up.any(|region| is_unaware(*region, opening))
+            })
+    }
+
+    /// Whether a revocation that covers the session had been asked for when the read was answered.
+    pub fn may_be_revoked(&self, call: &Call, key: &Key) -> bool {
+        let Some(owner) = self.reference.history(key).iter().find_map(|change| change.record.owner.as_deref()) else {
+            return false;
+        };
+        let mut earlier = self.calls.iter().filter(|other| call.ended.is_some_and(|ended| other.invoked < ended));
+        earlier.any(|other| matches!(&other.asked, Asked::Revoke { user, epoch } if *user == owner.user && *epoch > owner.revocation_epoch))
+    }
+
+    /// Whether a read of an id that a client chose was answered while a region that ordered the session could not be asked.
+    pub fn is_out_of_reach(&self, call: &Call, key: &Key) -> bool {
+        let (Some(answered), here) = (call.ended, self.regions.all[call.region].seat.region) else { return false };
+        if self.is_hidden(key, here, call.invoked.at, answered.at) {
+            return true;
+        }
+        let (Some(Nature::Fresh) | None) = self.nature(key) else { return false };
+        let changes = self.reference.history(key).iter();
+        let mut regions = changes.flat_map(|change| [change.by.region, change.record.home]);
+        regions.any(|there| there != here && self.regions.contacts.were_apart(here, there, answered.at))
+    }
+
+    /// Whether a session under an id that a client chose was at home in another area than that of `here`, in a region that could not
+    /// be asked at some time from `from` to `to`. No copy shows then that the id is in use.
+    fn is_hidden(&self, key: &Key, here: RegionId, from: Duration, to: Duration) -> bool {
+        if !self.regions.plan.areas || matches!(self.nature(key), Some(Nature::Minted | Nature::Owned)) {
+            return false;
+        }
+        let is_absent = |region: RegionId| {
+            let mut absences =
+                self.reference.hands.absences.iter().filter(|(of, since, _)| *of == region && *since <= to);
+            absences.any(|(.., until)| until.is_none_or(|until| from < until + NEWS_WITHIN))
+        };
+        let is_closed = |home: RegionId| {
+            let regions = self.regions.all.iter().map(|world| world.seat.region);
+            regions.filter(|region| area(*region) == area(home)).all(is_absent)
+        };
+        let changes = self.reference.history(key).iter().filter(|change| change.by.at <= to);
+        let homes = changes.flat_map(|change| [change.record.home, change.by.region]);
+        let mut abroad = homes.filter(|home| area(*home) != area(here));
+        abroad.any(|home| is_closed(home) || self.regions.contacts.were_apart(here, home, to))
+    }
+
+    /// Whether several sessions may live under an id at once: regions create it at the same time, or one did so while the session
+    /// that there was could not be found in its area.
+    pub fn is_contested(&self, key: &Key) -> bool {
+        let histories =
+            self.reference.history(key).chunk_by(|one, next| one.record.incarnation == next.record.incarnation);
+        let is_blind =
+            |Change { by, .. }: &Change| self.is_hidden(key, by.region, by.at.saturating_sub(NEWS_WITHIN), by.at);
+        matches!(self.nature(key), Some(Nature::Contested | Nature::Brief))
+            || histories.skip(1).any(|of_one| is_blind(&of_one[0]))
+    }
+
+    /// What happens to a session.
+    pub fn nature(&self, key: &Key) -> Option<Nature> {
+        self.sessions.get(key).map(|session| session.nature)
+    }
+}
+
+type Oracle = fn(&Evidence<'_>, &mut Findings);
+
+const ALL: [(&str, Oracle); 22] = [
+    ("converged", converged::check),
+    ("replicas", replicas::check),
+    ("acknowledged", acknowledged::check),
+    ("acting", acting::check),
+    ("cleared", cleared::check),
+    ("counters", counters::check),
+    ("cut", cut::check),
+    ("destroyed", destroyed::check),
+    ("dropped", dropped::check),
+    ("homes", homes::check),
+    ("kept", kept::check),
+    ("lost", lost::check),
+    ("missing", missing::check),
+    ("moves", moves::check),
+    ("orphans", orphans::check),
+    ("owners", owners::check),
+    ("residency", residency::check),
+    ("revocations", revocations::check),
+    ("revoked", revoked::check),
+    ("seen", seen::check),
+    ("told", told::check),
+    ("tokens", tokens::check),
+];
+
+/// Asks all oracles.
+pub fn audit(regions: &Regions) -> Findings {
+    let reference = match reference::replay(regions) {
+        Ok(reference) => reference,
+        Err(what) => return Findings::of_disagreement(what),
+    };
+    let sessions = regions.catalog.all().into_iter().map(|session| (session.key.clone(), session)).collect();
+    let records = regions.all.iter().map(|world| settling::records(world)).collect();
+    let evidence = Evidence { regions, calls: regions.history.calls(), reference, records, sessions };
+    let mut findings = Findings::default();
+    for (oracle, check) in ALL {
+        findings.oracle = oracle;
+        check(&evidence, &mut findings);
+    }
+    story::print(regions, &findings.found);
+    let (taken, left) = evidence.reference.pieces;
+    findings.coverage.add("sweeps that shards have logged", evidence.reference.sweeps);
+    findings.coverage.add("pieces of streams taken in", taken);
+    findings.coverage.add("pieces that did not follow", left);
+    findings
+}

@@ -1,0 +1,153 @@
+//! What a region had acknowledged and others did not have is not dropped silently, whether the sessions were its own or of a home that
+//! it acted for: when it comes back, each session that it changed after the cut is settled once, the counts that are reported add up,
+//! and where both sides wrote both values are in the journal.
+//!
+//! The cut is a bound, so not all that lies beyond it has to be settled. Not a tombstone that the region has dropped, which all regions
+//! had. Nor a write that another region had after all when it began to act. Nor a session that it gave away, if another region went on
+//! from there, or if it was settled for its new home. And a region that has not heard yet that its report was agreed on settles once
+//! more; what has come to it meanwhile is not in the report. Nothing is settled of sessions that nobody else may hold.
+
+use super::{Evidence, Findings};
+use crate::regions::{
+    hands::{By, Reconciled},
+    reference::{Change, Rank, Settlement},
+};
+use sojourn_core::{Key, RegionId, reconciliation::Tally};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// Compares what was changed after each cut with what was settled.
+pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
+    let conflicts = evidence.reference.conflicts();
+    let conflicts: BTreeSet<_> =
+        conflicts.map(|entry| (entry.key, (entry.mine.incarnation, entry.mine.version))).collect();
+    for reconciled in &evidence.reference.hands.reconciled {
+        check_return(evidence, findings, reconciled, &conflicts);
+    }
+}
+
+fn check_return(
+    evidence: &Evidence<'_>,
+    findings: &mut Findings,
+    reconciled: &Reconciled,
+    conflicts: &BTreeSet<(Key, Rank)>,
+) {
+    let Reconciled { by, home, epoch, orphans: reported, .. } = reconciled;
+    let settlements = evidence.reference.settlements.iter();
+    let settled: BTreeMap<(u64, u64), &Settlement> = settlements
+        .filter(|settlement| (settlement.by, settlement.home, settlement.epoch) == (*by, *home, *epoch))
+        .filter(|settlement| settlement.at <= reconciled.at)
+        .map(|settlement| (settlement.request, settlement))
+        .collect();
+    let sum = settled.values().fold(Tally::default(), |sum, settlement| add(sum, settlement.tally));
+    // A second round may have begun before the report of the first was agreed on, and may have found more.
+    let first_at = |request| {
+        evidence.reference.settlements.iter().find(|settlement| settlement.request == request).map(|first| first.at)
+    };
+    let sum_until = |last: &Settlement| {
+        let earlier = settled.values().filter(|settlement| first_at(settlement.request) <= first_at(last.request));
+        earlier.fold(Tally::default(), |sum, settlement| add(sum, settlement.tally))
+    };
+    let is_first_round = settled.values().any(|last| sum_until(last) == *reported);
+    if sum != *reported && !is_first_round {
+        let (by, home) = (by.0, home.0);
+        findings.report(format!(
+            "region {by} reports {reported:?} of region {home} for epoch {epoch}, settled were {sum:?}"
+        ));
+    }
+    // A region that left again before it took over has settled in several returns what it wrote when it last did.
+    let acted = evidence.reference.hands.last_acted(*by, *home, *epoch).unwrap_or(0);
+    let since_acted = evidence.reference.settlements.iter().filter(|settlement| {
+        (settlement.by, settlement.home) == (*by, *home) && (acted + 1..=*epoch).contains(&settlement.epoch)
+    });
+    let mut looked_at: BTreeMap<&Key, BTreeSet<Rank>> = BTreeMap::new();
+    for (key, rank) in since_acted.flat_map(|settlement| &settlement.mine) {
+        looked_at.entry(key).or_default().insert(*rank);
+    }
+    let cut = written_after(evidence, reconciled);
+    for (key, change) in &cut {
+        // What it gave away may have come back before it was lost. Then that is settled, and has the earlier writes in it.
+        let looked_at = looked_at.get(key).into_iter().flatten().copied();
+        let looked_at =
+            looked_at.chain(change.releases().then(|| taken_over(evidence, key, *by)).into_iter().flatten());
+        let looked_at = looked_at.chain(held_by_others(evidence, key, *by));
+        if !evidence.reference.leading_to(key, looked_at).contains(&change.rank()) {
+            findings.report(format!(
+                "{key:?}: {:?} wrote {:?}, which others did not have when they began to act, and nobody settled it",
+                change.by,
+                change.rank()
+            ));
+        }
+    }
+    for settlement in settled.values().filter(|settlement| settlement.tally.journaled > 0) {
+        for (key, rank) in &settlement.mine {
+            if !conflicts.contains(&(key.clone(), *rank)) {
+                findings.report(format!("{key:?}: {rank:?} lost, or made others lose, and is not in the journal"));
+            }
+        }
+    }
+    let Tally { already_applied, merged, fast_forwarded, journaled } = *reported;
+    findings.coverage.count(if by == home { "returns settled" } else { "writes for other homes settled" });
+    findings.coverage.add("orphans applied already", already_applied);
+    findings.coverage.add("orphans merged", merged);
+    findings.coverage.add("orphans that went on", fast_forwarded);
+    findings.coverage.add("orphans in the journal", journaled);
+    findings.coverage.add("sessions changed beyond a cut", cut.len() as u64);
+}
+
+/// The places of a session that others than `by` have written, or that it has settled for any home.
+fn taken_over(evidence: &Evidence<'_>, key: &Key, by: RegionId) -> Vec<Rank> {
+    let history = evidence.reference.history(key).iter();
+    let written = history.filter(|change| change.by.region != by).map(Change::rank);
+    let settled = evidence.reference.settlements.iter().filter(|settlement| settlement.by == by);
+    let settled = settled.flat_map(|settlement| &settlement.mine).filter(|(of, _)| of == key);
+    written.chain(settled.map(|(_, rank)| *rank)).collect()
+}
+
+/// The places of a session that others than `by` have begun to act with.
+fn held_by_others<'a>(evidence: &'a Evidence<'_>, key: &'a Key, by: RegionId) -> impl Iterator<Item = Rank> + 'a {
+    let others = evidence.reference.assumed.iter().filter(move |assumed| assumed.by.region != by);
+    others.filter_map(|assumed| assumed.held.get(key)).map(|(rank, _)| *rank)
+}
+
+/// The last of what a region changed of each session after the cut and before it heard of it.
+fn written_after<'a>(evidence: &'a Evidence<'_>, reconciled: &Reconciled) -> BTreeMap<&'a Key, &'a Change> {
+    let mut last: BTreeMap<&Key, &Change> = BTreeMap::new();
+    let Reconciled { by, home, epoch, .. } = *reconciled;
+    let acted = evidence.reference.hands.last_acted(by, home, epoch);
+    let mut openings = evidence.reference.hands.openings.iter();
+    if openings.any(|opening| (opening.home, opening.epoch) == (home, epoch) && opening.is_closed()) {
+        return last;
+    }
+    let is_orphan =
+        |of: &By| (of.region, of.home, Some(of.epoch)) == (by, home, acted) && of.is_beyond(&reconciled.cut);
+    // Until it had heard of its loss, it merged what several regions had created at once, as ever.
+    let promised = evidence.reference.promised.range((by, home, acted.unwrap_or(0) + 1)..=(by, home, epoch)).next();
+    let heard_at = promised.map_or(Duration::ZERO, |(_, at)| *at);
+    for (key, history) in &evidence.reference.histories {
+        let is_merged = |change: &Change| {
+            let later = |other: &Change| other.record.incarnation > change.record.incarnation && other.by.home != home;
+            history.iter().any(|other| later(other) && other.by.at < heard_at)
+        };
+        let own = history.iter().filter(|change| !change.settled && is_orphan(&change.by));
+        let own = own.filter(|change| !is_merged(change));
+        let last_own = own.max_by_key(|change| change.rank());
+        let last_own =
+            last_own.filter(|change| !evidence.reference.collected.contains(&(by, key.clone(), change.rank())));
+        if let Some(change) = last_own {
+            last.insert(key, change);
+        }
+    }
+    last
+}
+
+fn add(sum: Tally, more: Tally) -> Tally {
+    Tally {
+        already_applied: sum.already_applied + more.already_applied,
+        merged: sum.merged + more.merged,
+        fast_forwarded: sum.fast_forwarded + more.fast_forwarded,
+        journaled: sum.journaled + more.journaled,
+    }
+}

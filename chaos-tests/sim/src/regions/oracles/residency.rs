@@ -1,0 +1,102 @@
+//! Sessions stay: once the world says so, no replica has a living session of another area, and no file has a value of one.
+//!
+//! Excused is what was at home in the area at some time since the rule was made. That its replicas drop it, too, is demanded where the
+//! run settles. An entry of the journal stays where the conflict was, wherever its session goes. And
+//! a session leaves its area only if somebody has asked for that.
+
+use super::{Evidence, Findings};
+use crate::{
+    plan::Staying,
+    regions::{
+        areas::{Find, Place, area, is_pinned, marks},
+        reference::Change,
+    },
+};
+use sojourn_core::{Body, Key, RegionId, state::JOURNAL};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// Compares what the auditor has found with where the sessions were at home.
+pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
+    let plan = &evidence.regions.plan;
+    if !plan.areas {
+        return;
+    }
+    let sessions = sessions_by_mark(evidence);
+    let journaled = journaled(evidence);
+    let mut broken = BTreeMap::new();
+    for ((since, region, find), Place { at, node, file }) in evidence.regions.audit.found() {
+        let (key, until) = match &find {
+            Find::Session(key, _) => (key, at),
+            Find::Mark(mark) if journaled.contains(&(area(region), mark.clone())) => continue,
+            Find::Mark(mark) => match sessions.get(mark) {
+                // A write is in the log before it is applied.
+                Some((key, applied)) => (*key, at.max(*applied)),
+                // The write was refused, so no session has this value.
+                None => continue,
+            },
+        };
+        if was_at_home(evidence.reference.history(key), region, since, until) {
+            findings.coverage.count(if file.is_some() {
+                "values found in their area"
+            } else {
+                "sessions that had left"
+            });
+        } else {
+            let what = format!("node {node} of region {} has {find:?} of {key:?} at {at:?} in {file:?}", region.0);
+            broken.entry((region, key.clone())).or_insert(format!("{what}, under a rule from {since:?}"));
+        }
+    }
+    broken.into_values().for_each(|what| findings.report(what));
+    for (key, history) in &evidence.reference.histories {
+        let pinned = history.iter().filter(|change| is_pinned(key, &change.record));
+        for change in pinned.filter(|change| area(change.record.home) != area(change.by.home)) {
+            findings.coverage.count("sessions moved to another area");
+            if plan.staying() == Staying::FromTheStart && !plan.turns_in_the_end() && !plan.leaves_areas() {
+                findings.report(format!("{key:?} has left its area unasked, by {:?}", change.by));
+            }
+        }
+    }
+}
+
+/// The session that each marked value was written to, and when.
+fn sessions_by_mark<'a>(evidence: &'a Evidence<'_>) -> BTreeMap<String, (&'a Key, Duration)> {
+    let mut sessions = BTreeMap::new();
+    for (key, history) in evidence.reference.histories.iter().filter(|(key, _)| key.namespace() != JOURNAL) {
+        for change in history {
+            let Body::Hot(fields) = &change.record.body else { continue };
+            for mark in fields.iter().flat_map(|(_, value)| marks(value)) {
+                sessions.entry(mark).or_insert((key, change.by.at));
+            }
+        }
+    }
+    sessions
+}
+
+/// The marks in entries of the journal, each with the area that the entry is at home in.
+fn journaled(evidence: &Evidence<'_>) -> BTreeSet<(u16, String)> {
+    let mut journaled = BTreeSet::new();
+    let histories = evidence.reference.histories.iter();
+    let written = histories.flat_map(|(key, history)| history.iter().map(move |change| (key, &change.record)));
+    // An entry that a batch from another region caused, as when two regions create one id, is in no history.
+    let held = evidence.reference.shards.values().flat_map(|state| state.records(None));
+    for (_, record) in written.chain(held).filter(|(key, _)| key.namespace() == JOURNAL) {
+        let Body::Hot(fields) = &record.body else { continue };
+        journaled.extend(fields.iter().flat_map(|(_, value)| marks(value)).map(|mark| (area(record.home), mark)));
+    }
+    journaled
+}
+
+/// Whether a session under the id was at home in the area of `region` at some time from `since` to `until`.
+fn was_at_home(history: &[Change], region: RegionId, since: Duration, until: Duration) -> bool {
+    let is_here = |home| area(home) == area(region);
+    history.iter().filter(|change| change.by.at <= until && is_here(change.record.home)).any(|change| {
+        let leaves = |later: &Change| {
+            let is_same = later.record.incarnation == change.record.incarnation;
+            is_same && later.rank() > change.rank() && later.by.at < since && !is_here(later.record.home)
+        };
+        !history.iter().any(leaves)
+    })
+}

@@ -1,0 +1,48 @@
+//! A namespace that refuses ids whose sessions were destroyed.
+
+use super::{Player, redis::Redis};
+use crate::world::Running;
+use redis::Value as Reply;
+use sojourn_cluster::region::backend::Backend;
+use sojourn_core::{
+    NamespaceId,
+    policy::{AfterDestroy, Policy},
+    region::RegionCommand,
+};
+
+/// What it is called, and its number for `SELECT`.
+const NAME: &str = "once";
+const DATABASE: u32 = 1;
+
+/// Creates the namespace, if it is not there, and waits until every node that runs knows it.
+pub async fn found(player: &mut Player) -> Option<NamespaceId> {
+    while player.pause(100).await {
+        let running: Vec<Running> = player.world.all_running().collect();
+        let known: Vec<Option<NamespaceId>> = running.iter().map(number_at).collect();
+        match (known.first(), running.first()) {
+            (Some(Some(number)), _) if known.iter().all(Option::is_some) => return Some(*number),
+            (Some(None), Some(first)) if first.node.region().world != 0 => {
+                let policy =
+                    Policy { after_destroy: AfterDestroy::Refuse, database: Some(DATABASE), ..Policy::default() };
+                let change = first.node.change_region(RegionCommand::CreateNamespace { name: NAME.to_owned(), policy });
+                // Whether it was created shows in the next round.
+                let _asked = first.life.spawn(change).await;
+            }
+            _ => {}
+        }
+    }
+    None
+}
+
+fn number_at(running: &Running) -> Option<NamespaceId> {
+    let region = running.node.region();
+    region.namespaces.values().find(|namespace| namespace.name == NAME).map(|namespace| namespace.id)
+}
+
+/// A connection to some node, in this namespace.
+pub async fn connect(player: &mut Player) -> Option<Redis> {
+    let number = player.any();
+    let mut redis = Redis::connect(&player.world.running(number)?);
+    let selected = redis.say(&[b"SELECT", DATABASE.to_string().as_bytes()]).await?;
+    (selected == Reply::Okay).then_some(redis)
+}
