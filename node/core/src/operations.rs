@@ -463,7 +463,7 @@ operations! {
         count_max: u64,
         /// The home regions whose sessions the caller relies on this shard to destroy, each with the epoch that the caller
         /// knows. A shard that does not act for one of them, or under an earlier epoch, destroys nothing and answers
-        /// `Nothing`.
+        /// `Nothing`. For a check, it only has to have promised these epochs.
         homes: Vec<(RegionId, u32)>,
     } = Own, "clear", [NO_SESSION];
     /// Applies changes from a shard of another region; proposed by leaders only. Answers `Count` of the sessions that

@@ -3,6 +3,7 @@
 //! A shard destroys only the sessions of the home regions that it acts for, and during a failover no shard acts for the
 //! failed region. So the clear goes by home region, not by region: it succeeds once the primary of each has confirmed it.
 //! A session that moves meanwhile can be missed by both of its primaries, so all of them are then asked for such sessions.
+//! So are the regions that could get a lost region's unreplicated sessions later: see [`ControlState::clear_witnesses`].
 
 use crate::region::{
     admin::bulk::{BulkOperation, BulkOutcome, CLOCKS_APART_MS},
@@ -52,11 +53,10 @@ pub async fn clear(backend: &dyn Backend, namespace: NamespaceId, rules: Rules) 
         destroyed += count;
         let failure = match left.first() {
             Some(home) => failure.unwrap_or(Unavailable::NotActing { region: home.0, retry_after_ms: RETRY_AFTER_MS }),
-            None if clear.has_missed_none(&world, &homes).await => return Ok(destroyed),
             None => {
+                let Err(failure) = clear.confirm(&world, &homes).await else { return Ok(destroyed) };
                 left.clone_from(&homes);
-                let text = "sessions that were moving between regions may not have been cleared; try again";
-                Unavailable::Undecided(text.to_owned())
+                failure
             }
         };
         if Instant::now() >= deadline || matches!(failure, Unavailable::DiskFull | Unavailable::Refused(_)) {
@@ -85,17 +85,20 @@ impl Clear<'_> {
         }
     }
 
-    /// Whether all primaries confirm that they know no live session that was moving.
-    async fn has_missed_none(&self, world: &ControlState, homes: &BTreeSet<RegionId>) -> bool {
+    /// Has all primaries and witnesses record the clear, and confirm that they know no live session that was moving.
+    async fn confirm(&self, world: &ControlState, homes: &BTreeSet<RegionId>) -> Result<(), Unavailable> {
         if homes.len() == 1 || self.backend.written_format() < CHECK_SINCE {
-            return true;
+            return Ok(());
         }
-        let check = BulkOperation::checking_clear(self.namespace, self.rules, self.before);
-        let primaries = by_primary(world, self.namespace, homes).into_keys();
-        join_all(primaries.map(|region| self.backend.run_bulk_at(region, check.clone())))
-            .await
-            .iter()
-            .all(Result::is_ok)
+        let mut regions = world.clear_witnesses(self.namespace).map_err(|region| unconfirmed(world, region))?;
+        for primary in by_primary(world, self.namespace, homes).into_keys() {
+            regions.entry(primary).or_default();
+        }
+        let checks = regions.into_iter().map(|(region, homes)| async move {
+            let check = BulkOperation::checking_clear(self.namespace, self.rules, self.before, homes);
+            self.backend.run_bulk_at(region, check).await.map(drop).map_err(|_| unconfirmed(world, region))
+        });
+        join_all(checks).await.into_iter().collect()
     }
 
     /// Asks the primaries of the home regions that are `left`, all at once, and removes those that are cleared. Returns
@@ -120,6 +123,14 @@ impl Clear<'_> {
         }
         (destroyed, failure)
     }
+}
+
+fn unconfirmed(world: &ControlState, region: RegionId) -> Unavailable {
+    let name = world.regions.get(&region).map_or_else(|| region.0.to_string(), |region| region.name.clone());
+    Unavailable::Undecided(format!(
+        "region {name} has not confirmed the clear, so sessions that were moving, or that a lost region had not replicated, \
+         may survive it; all others are deleted. Try again, after {name} is back if it is down"
+    ))
 }
 
 /// The home regions that each primary has to clear, with their epochs. Those that have no primary for the namespace are

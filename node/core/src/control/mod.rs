@@ -9,6 +9,7 @@
 //! machine that moves the right to act without two regions ever having it.
 
 mod areas;
+mod clears;
 mod command;
 mod distance;
 mod forget;

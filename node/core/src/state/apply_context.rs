@@ -67,7 +67,7 @@ impl ApplyContext<'_> {
             Op::Move { step } => self.move_op(key, step),
             Op::LearnRevocations { known, count_max } => self.learn_revocations(&known, count_max),
             Op::ForgetRevocations { digest, count_max } => Ok(self.forget_revocations(digest, count_max)),
-            Op::Clear { homes, .. } if !self.state.acts_for_all(&homes) => Ok(Outcome::Nothing),
+            Op::Clear { homes, count_max, .. } if !self.state.may_clear(&homes, count_max == 0) => Ok(Outcome::Nothing),
             Op::Clear { namespace, before, count_max, homes: _ } => {
                 self.clear_departed(namespace, before);
                 Ok(self.clear(namespace, before, count_max))

@@ -107,9 +107,10 @@ impl State {
         })
     }
 
-    /// Whether the shard acts for each of these home regions, under the given epoch or a later one.
-    pub(super) fn acts_for_all(&self, homes: &[(RegionId, u32)]) -> bool {
-        homes.iter().all(|(home, epoch)| self.acts_for(*home).is_some_and(|acting| acting >= *epoch))
+    /// Whether the shard acts for each of these home regions, under the given epoch or a later one. For a check, which only
+    /// records the clear, a promise is enough.
+    pub(super) fn may_clear(&self, homes: &[(RegionId, u32)], is_check: bool) -> bool {
+        homes.iter().all(|(home, epoch)| self.promised(*home) >= *epoch && (is_check || self.acts_for(*home).is_some()))
     }
 
     /// Whether a session existed before `before`. The incarnation alone does not say so: if an id is used, destroyed and

@@ -54,9 +54,10 @@ impl BulkOperation {
         Self { namespace, rules, op: Op::Clear { namespace, before, count_max: ENDED_PER_APPLY_MAX, homes } }
     }
 
-    /// Checks that such a clear has missed no session that was moving between regions. Needs format 12.
-    pub fn checking_clear(namespace: NamespaceId, rules: Rules, before: Stamp) -> Self {
-        Self { namespace, rules, op: Op::Clear { namespace, before, count_max: 0, homes: Vec::new() } }
+    /// Checks that such a clear has missed no session that was moving between regions, and records it for the unreplicated
+    /// sessions of `homes`. Needs format 12.
+    pub fn checking_clear(namespace: NamespaceId, rules: Rules, before: Stamp, homes: Vec<(RegionId, u32)>) -> Self {
+        Self { namespace, rules, op: Op::Clear { namespace, before, count_max: 0, homes } }
     }
 
     /// Has every shard of a region log it, as a client's write, until there is nothing left to end. Returns how many

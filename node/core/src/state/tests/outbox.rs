@@ -180,3 +180,12 @@ fn a_clear_covers_sessions_that_the_next_successor_gets_while_it_catches_up() {
     run(&mut ap, T + 8, "any", Op::Assume { home: NA, epoch: 7 });
     assert_eq!(value(&ap, T + 8, "before"), None);
 }
+
+#[test]
+fn a_witness_confirms_a_clear_only_after_it_has_promised() {
+    let (_, _, mut ap, _) = parted_acting();
+    let check = Op::Clear { namespace: NAMESPACE, before: T + 6, count_max: 0, homes: vec![(NA, 7)] };
+    assert_eq!(run(&mut ap, T + 5, "any", check.clone()), Outcome::Nothing);
+    run(&mut ap, T + 5, "any", promise(NA, 7));
+    assert_eq!(run(&mut ap, T + 5, "any", check), Outcome::Count(0));
+}
