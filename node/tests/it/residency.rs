@@ -260,9 +260,15 @@ impl Story {
         world.done(&["namespace", "create", "anywhere", "--db", "4"]);
         until("it is written", || anywhere(APAC, "SET free v EX 3600") == "+OK+OK+OK");
         until("it is copied", || [NA, EU, NORTH].iter().all(|port| anywhere(*port, "DBSIZE") == "+OK:1+OK"));
+        self.is_read_everywhere("closed", &kept);
         world.dev(&["kill", "apac"]).done();
         until("what need not stay goes on", || anywhere(NA, "APPEND free w").contains(":"));
         self.set(NA, "visitor", &self.mark(AMERICAS));
+        let update = format!("SET closed {} XX", self.mark(ASIA));
+        assert_eq!(world.answer_at(NA, &update), "$-1");
+        let pipeline = format!("SET new a XX\r\nSET new b\r\n{update}\r\nSET new c XX\r\nGET new\r\nQUIT\r\n");
+        assert_eq!(world.send(NA, &pipeline).collect::<Vec<_>>(), ["$-1", "+OK", "$-1", "+OK", "$1", "c", "+OK"]);
+        self.marks_are_only_in_their_areas();
         assert_eq!(world.answer_at(EU, "DEL logged-out"), ":0");
         assert_eq!(world.answer_at(EU, "DEL again"), ":0");
         let again = self.mark(EUROPE);

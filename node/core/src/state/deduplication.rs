@@ -141,6 +141,12 @@ impl AnswerStore {
         }
     }
 
+    /// Whether the request was answered here before, or its sender has settled it.
+    pub(super) fn knows(&self, request: Request) -> bool {
+        let origin = self.known.origins.get(&request.origin);
+        origin.is_some_and(|origin| request.sequence < origin.settled || origin.answers.contains_key(&request.sequence))
+    }
+
     /// Remembers an answer, also if it is a refusal: a request that was refused must not succeed later through a
     /// delayed copy. Requests that could not be decided because fields were not in memory, or not readable, are decided
     /// anew.

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     Bug,
-    command::{Outcome, Refusal},
+    command::{Command, Op, Outcome, Refusal},
     ids::{Key, NamespaceId, RegionId},
     residency::{Residency, aside, is_outline},
     session::{Body, Fields, Kind, Life, Record, Used, Version},
@@ -36,6 +36,22 @@ impl State {
     pub fn is_partial(&self, namespace: NamespaceId) -> bool {
         let Residency { staying, pseudonymous, .. } = &*self.residency;
         staying.contains(&namespace) || pseudonymous.contains(&namespace) && !self.unfollowed.is_empty()
+    }
+
+    /// The outcome of a new request that finds none of its sessions and changes nothing, such as `SET XX` of an unknown id. Such a
+    /// request need not be logged, and must not be if its value may be meant for a session of another area.
+    pub fn outcome_of_miss(&self, command: &Command) -> Option<Outcome> {
+        let mut keys = Vec::new();
+        command.push_keys(&mut keys);
+        let is_unknown =
+            |key: &Key| self.serves(key.slot()) && !self.records.contains_key(key) && !self.is_leaving(key);
+        let changes_shard = command.op.concerns_no_session() || matches!(command.op, Op::Move { .. });
+        if !keys.into_iter().all(is_unknown) || self.answers.knows(command.request) || changes_shard {
+            return None;
+        }
+        let (mut empty, mut effects) = (Self { edition: self.edition, ..Self::new(self.region, 1) }, Vec::new());
+        let outcome = empty.apply(self.last_stamp, command.clone(), &mut effects);
+        effects.is_empty().then_some(outcome)
     }
 
     /// Whether this shard sends a record to a region.

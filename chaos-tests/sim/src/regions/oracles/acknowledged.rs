@@ -1,7 +1,10 @@
 //! Nothing acknowledged is lost: some region has every write that a client was told of, as it was told.
 
 use super::{Evidence, Findings};
-use crate::{ledger::Told, regions::history::Asked};
+use crate::{
+    ledger::Told,
+    regions::history::{Asked, Call},
+};
 use sojourn_core::{Op, Outcome, Refusal};
 
 /// Compares what was told with what the regions logged.
@@ -13,7 +16,9 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             Told::Outcomes(outcomes) => {
                 let outcome = outcomes.first();
                 let same = applied.iter().any(|applied| Some(&applied.outcome) == outcome);
-                if !same && !is_unlogged(&command.op, outcome) {
+                if !same && is_missed_in_outage(evidence, call, outcome) {
+                    findings.coverage.count("exempt: writes that found no session while a region was unreachable");
+                } else if !same && !is_unlogged(&command.op, outcome) {
                     findings.report(format!("call {number}: told {outcome:?}, but regions have {applied:?}"));
                 }
                 findings.coverage.count("writes acknowledged");
@@ -30,4 +35,13 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
 /// Whether such an answer needs no entry: what could not be decided is not remembered.
 fn is_unlogged(op: &Op, outcome: Option<&Outcome>) -> bool {
     matches!(op, Op::Touch) || matches!(outcome, Some(Outcome::Refused(Refusal::NotHere)))
+}
+
+/// Whether a write found no session while a region that may have it was unreachable. With residency, such a write is not logged.
+fn is_missed_in_outage(evidence: &Evidence<'_>, call: &Call, outcome: Option<&Outcome>) -> bool {
+    let (Some(ended), here) = (call.ended, evidence.regions.all[call.region].seat.region) else { return false };
+    let mut others = evidence.regions.all.iter().map(|world| world.seat.region).filter(|region| *region != here);
+    evidence.regions.plan.areas
+        && matches!(outcome, Some(Outcome::Nothing | Outcome::Refused(Refusal::Gone)))
+        && others.any(|region| evidence.is_unreachable(region, here, call.invoked.at, ended.at))
 }

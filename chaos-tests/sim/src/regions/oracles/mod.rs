@@ -31,7 +31,7 @@ use super::{
     areas::area,
     hands::{By, Opening},
     history::{Asked, Call},
-    reference::{self, Change, Reference},
+    reference::{self, Change, Rank, Reference},
     settling, story,
     workload::{Nature, Session},
 };
@@ -71,6 +71,19 @@ impl Evidence<'_> {
     pub fn is_lost_for_good(&self, by: &By) -> bool {
         let hands = &self.reference.hands;
         self.regions.is_gone(usize::from(by.region.0)) && hands.is_cut(by) && hands.reconciled_at(by).is_none()
+    }
+
+    /// Whether a version of a session may have been missing during a read: a failover had left it behind, and it was not reconciled
+    /// yet. See "What a failover can undo" in `docs/guarantees.md`. A second failover can undo the reconciliation too.
+    pub fn is_undone(&self, call: &Call, key: &Key, rank: Rank) -> bool {
+        let hands = &self.reference.hands;
+        let is_missing = |by: &By| {
+            let is_fenced = hands.fenced_at(by).zip(call.ended).is_some_and(|(fenced, ended)| fenced <= ended.at);
+            let is_reconciled = hands.reconciled_at(by).is_some_and(|at| at + COPY_AGE_MAX < call.invoked.at);
+            hands.is_cut(by) && is_fenced && !is_reconciled
+        };
+        let mut history = self.reference.history(key).iter();
+        self.reference.is_change_cut(key, rank) && history.any(|change| change.rank() == rank && is_missing(&change.by))
     }
 
     /// Whether the guarantees allow a read to show less than was acknowledged before, or nothing. Counts each use.
@@ -136,19 +149,22 @@ impl Evidence<'_> {
         if !self.regions.plan.areas || matches!(self.nature(key), Some(Nature::Minted | Nature::Owned)) {
             return false;
         }
+        let changes = self.reference.history(key).iter().filter(|change| change.by.at <= to);
+        let homes = changes.flat_map(|change| [change.record.home, change.by.region]);
+        let mut abroad = homes.filter(|home| area(*home) != area(here));
+        abroad.any(|home| self.is_unreachable(home, here, from, to))
+    }
+
+    /// Whether `here` could not ask for the pinned sessions of a home region at some time from `from` to `to`.
+    pub fn is_unreachable(&self, home: RegionId, here: RegionId, from: Duration, to: Duration) -> bool {
         let is_absent = |region: RegionId| {
             let mut absences =
                 self.reference.hands.absences.iter().filter(|(of, since, _)| *of == region && *since <= to);
             absences.any(|(.., until)| until.is_none_or(|until| from < until + NEWS_WITHIN))
         };
-        let is_closed = |home: RegionId| {
-            let regions = self.regions.all.iter().map(|world| world.seat.region);
-            regions.filter(|region| area(*region) == area(home)).all(is_absent)
-        };
-        let changes = self.reference.history(key).iter().filter(|change| change.by.at <= to);
-        let homes = changes.flat_map(|change| [change.record.home, change.by.region]);
-        let mut abroad = homes.filter(|home| area(*home) != area(here));
-        abroad.any(|home| is_closed(home) || self.regions.contacts.were_apart(here, home, to))
+        let regions = self.regions.all.iter().map(|world| world.seat.region);
+        let is_closed = regions.filter(|region| area(*region) == area(home)).all(is_absent);
+        is_closed || self.regions.contacts.were_apart(here, home, to)
     }
 
     /// Whether several sessions may live under an id at once: regions create it at the same time, or one did so while the session

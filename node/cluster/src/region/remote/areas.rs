@@ -16,8 +16,37 @@ use sojourn_core::{
 };
 use std::collections::BTreeSet;
 
-/// Where a command is written, or why nowhere.
-pub(super) type Target = Result<RegionId, Refusal>;
+/// Where a command is written.
+#[derive(PartialEq)]
+pub(super) enum Target {
+    /// In this region.
+    At(RegionId),
+    /// The same, but only if it changes something. None of its sessions was found, and an unreachable area may have one.
+    IfEffective(RegionId),
+    /// Nowhere.
+    Refused(Refusal),
+}
+
+/// What the search for one of a command's sessions has found.
+struct Located {
+    /// The region that orders it, or in which the command would create it. `None` if that is wherever its other sessions are.
+    region: Option<RegionId>,
+    presence: Presence,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Presence {
+    Missing,
+    /// Missing in the regions that could be asked.
+    Uncertain,
+    Found,
+}
+
+impl Located {
+    fn at(region: RegionId) -> Self {
+        Self { region: Some(region), presence: Presence::Found }
+    }
+}
 
 impl SessionRouter {
     /// The regions at which commands are written. All are looked for at once, as each may take a round trip.
@@ -28,13 +57,14 @@ impl SessionRouter {
     async fn target_in_area(&self, held: &Shard, command: &Command) -> Result<Target, WriteError> {
         let namespace = command.key.namespace();
         if !is_partial(held, &command.key) || matches!(command.op, Op::Revoke { .. } | Op::Clear { .. }) {
-            return self.target_of(held, command).await.map(Ok);
+            return self.target_of(held, command).await.map(Target::At);
         }
         let mut keys = Vec::new();
         command.push_keys(&mut keys);
         let keys: BTreeSet<&Key> = keys.into_iter().filter(|key| key.namespace() == namespace).collect();
-        let found = try_join_all(keys.into_iter().map(|key| self.region_for(held, command, key))).await?;
-        let found: Vec<RegionId> = found.into_iter().flatten().collect();
+        let found = try_join_all(keys.into_iter().map(|key| self.locate(held, command, key))).await?;
+        let presence = found.iter().map(|located| located.presence).max();
+        let found: Vec<RegionId> = found.into_iter().filter_map(|located| located.region).collect();
         let region = match found.iter().find(|region| **region != self.here).or(found.first()) {
             Some(region) => *region,
             None => self.target(held, self.here, &command.key)?,
@@ -43,34 +73,38 @@ impl SessionRouter {
         let mut homes = found;
         command.op.each_step(&command.key, &mut |_, op| homes.extend(comes_from(op)));
         if !homes.iter().all(|home| residency.allows(region, namespace, *home)) {
-            return Ok(Err(Refusal::Stays));
+            return Ok(Target::Refused(Refusal::Stays));
         }
         let is_refused = self.refuses(&command.key, region) && !matches!(command.op, Op::Release { .. });
-        Ok(if is_refused { Err(Refusal::Abroad { region }) } else { Ok(region) })
+        Ok(match presence {
+            _ if is_refused => Target::Refused(Refusal::Abroad { region }),
+            Some(Presence::Uncertain) => Target::IfEffective(region),
+            Some(Presence::Missing | Presence::Found) | None => Target::At(region),
+        })
     }
 
-    /// The region that orders one of a command's sessions, or in which the command would create it. `None` if that is wherever its
-    /// other sessions are.
-    async fn region_for(&self, held: &Shard, command: &Command, key: &Key) -> Result<Option<RegionId>, WriteError> {
+    async fn locate(&self, held: &Shard, command: &Command, key: &Key) -> Result<Located, WriteError> {
         match self.place(held, key) {
-            OrderedBy::Here => return Ok(Some(self.here)),
+            OrderedBy::Here => return Ok(Located::at(self.here)),
             OrderedBy::Astray(_) => return Err(WriteError::NotLeader),
-            OrderedBy::Away(region) => return self.once_arrived(held, key, region).await.map(Some),
+            OrderedBy::Away(region) => return self.once_arrived(held, key, region).await.map(Located::at),
             OrderedBy::Nobody(home) => return Err(WriteError::NotActing(home)),
             OrderedBy::Unknown => {}
         }
         match self.minted_in(key).filter(|_| command.rules.minted_ids == MintedIds::New) {
-            Some(_) if *key != command.key => return Ok(None),
-            Some(home) if matches!(command.op, Op::Create { .. }) => return self.target(held, home, key).map(Some),
+            Some(_) if *key != command.key => return Ok(Located { region: None, presence: Presence::Missing }),
+            Some(home) if matches!(command.op, Op::Create { .. }) => {
+                return self.target(held, home, key).map(Located::at);
+            }
             Some(_) | None => {}
         }
         let lately = held.updated_staleness().and_then(|copies| copies.found_lately(key));
         if let Some(region) = lately.filter(|region| self.acting_regions().contains(region)) {
-            return Ok(Some(region));
+            return Ok(Located::at(region));
         }
         let searched = self.search(held, key, &Projection::Summary, false).await?;
         if let Some((region, _)) = searched.found {
-            return Ok(Some(region));
+            return Ok(Located::at(region));
         }
         let (mut ends, mut home) = (false, None);
         command.op.each_step(&command.key, &mut |of, op| match op {
@@ -82,11 +116,12 @@ impl SessionRouter {
         });
         if ends && searched.is_partial {
             self.bury(held, command, key).await?;
-            return Ok(Some(self.here));
+            return Ok(Located::at(self.here));
         }
         let residency = held.group.machine().residency();
         let home = home.map(|home| if residency.allows(self.here, key.namespace(), home) { self.here } else { home });
-        home.map(|home| self.target(held, home, key)).transpose()
+        let region = home.map(|home| self.target(held, home, key)).transpose()?;
+        Ok(Located { region, presence: if searched.is_partial { Presence::Uncertain } else { Presence::Missing } })
     }
 
     /// Ends a session that an area may have which cannot be asked. It takes the tombstone in when it is back.

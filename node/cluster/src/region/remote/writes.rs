@@ -1,11 +1,15 @@
 //! Writes of sessions that another region may order.
 
-use super::{ARRIVE_TIMEOUT, ForwardScope, OrderedBy, SessionRouter, areas::is_partial, not_proposed};
+use super::{
+    ARRIVE_TIMEOUT, ForwardScope, OrderedBy, SessionRouter,
+    areas::{Target, is_partial},
+    not_proposed,
+};
 use crate::region::{node::Inner, requests::request_age::RequestAge, shards::Shard};
 use futures::future::{Either, ready};
 use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{Bug, Command, Condition, Key, Op, Outcome, Projection, Refusal, RegionId};
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
 
 /// How often a write follows a session that moves to another home region meanwhile.
@@ -23,7 +27,7 @@ impl SessionRouter {
             }
             let mut homes = Vec::with_capacity(commands.len());
             for command in &commands {
-                homes.push(Ok(self.target_of(held, command).await?));
+                homes.push(Target::At(self.target_of(held, command).await?));
             }
             Ok(homes)
         };
@@ -33,8 +37,9 @@ impl SessionRouter {
         for run in homes.chunk_by(|one, next| one == next) {
             let run_commands: Vec<Command> = left.by_ref().take(run.len()).collect();
             let written = match &run[0] {
-                Ok(home) => self.write_at(held, *home, &run_commands, age).await?,
-                Err(refusal) => vec![Outcome::Refused(refusal.clone()); run.len()],
+                Target::At(home) => self.write_at(held, *home, &run_commands, age).await?,
+                Target::IfEffective(home) => self.write_if_effective(held, *home, &run_commands, age).await?,
+                Target::Refused(refusal) => vec![Outcome::Refused(refusal.clone()); run.len()],
             };
             for (written, command) in written.into_iter().zip(run_commands) {
                 outcomes.push(match written {
@@ -110,6 +115,41 @@ impl SessionRouter {
             }
         }
         self.target(held, self.here, &command.key)
+    }
+
+    /// Writes commands whose sessions were not found, except those that would change nothing.
+    async fn write_if_effective(
+        &self,
+        held: &Shard,
+        home: RegionId,
+        commands: &[Command],
+        age: &RequestAge,
+    ) -> Result<Vec<Outcome>, WriteError> {
+        // These are answered like reads.
+        self.still_answers(held, &[]).await?;
+        let sessions = held.group.machine();
+        if !sessions.vouches(&self.leases) {
+            return Err(WriteError::NotActing(self.here));
+        }
+        let copies = held.updated_staleness();
+        let (mut misses, mut effective, mut written) = (Vec::new(), Vec::new(), BTreeSet::new());
+        for command in commands {
+            let mut keys = Vec::new();
+            command.push_keys(&mut keys);
+            // An earlier command may create the session, here or in the region that is this one's primary.
+            let is_forwarded = |key| copies.as_ref().is_some_and(|copies| copies.found(key) == Some(home));
+            let may_exist = keys.iter().any(|key| written.contains(key) || is_forwarded(*key));
+            let miss = if may_exist { None } else { sessions.audit(|state| state.outcome_of_miss(command)) };
+            if miss.is_none() {
+                written.extend(keys);
+                effective.push(command.clone());
+            }
+            misses.push(miss);
+        }
+        let outcomes =
+            if effective.is_empty() { Vec::new() } else { self.write_at(held, home, &effective, age).await? };
+        let mut outcomes = outcomes.into_iter();
+        misses.into_iter().map(|miss| miss.or_else(|| outcomes.next()).ok_or(WriteError::Stopped)).collect()
     }
 
     async fn write_at(

@@ -5,7 +5,7 @@ use crate::{
     Command, Expiry, Key, NamespaceId, Op, Outcome, Owner, Record, Refusal, RegionId, State,
     change_feed::FeedCursor,
     change_stream::{Absorbed, Piece, Source, Span},
-    command::Request,
+    command::{Condition, Request},
     reconciliation::Orphaned,
     residency::{Residency, is_pseudonym},
     samples::{ALL, command, key, received, sent, set},
@@ -252,4 +252,24 @@ fn users_are_revoked_under_pseudonyms_and_earlier_revocations_hold() {
     assert_eq!(login(&mut state, "late", 0), Outcome::Refused(Refusal::Revoked { epoch: 1 }));
     assert_eq!(login(&mut state, "s", 1), Outcome::Done);
     assert_eq!(revoke(&mut state, &pseudonym, &once.revoked_by(NA, T)), Outcome::Count(1));
+}
+
+#[test]
+fn only_a_new_request_that_changes_nothing_is_answered_without_the_log() {
+    let [mut west, ..] = confined();
+    let op = Op::Set {
+        value: [1].into(),
+        expiry: Expiry::Default,
+        condition: Condition::IfPresent,
+        get: false,
+        owner: None,
+    };
+    let update = Command { request: Request { origin: 7, sequence: 1, settled: 0 }, ..command("s", op.clone()) };
+    assert_eq!(west.outcome_of_miss(&update), Some(Outcome::Nothing));
+    assert_eq!(west.outcome_of_miss(&command("s", set("v", Expiry::Default))), None, "it creates a session");
+    assert_eq!(west.outcome_of_miss(&command("s", Op::Adopt { mode_version: 1 })), None, "it changes the shard");
+    west.apply(T, update.clone(), &mut Vec::new());
+    assert_eq!(west.outcome_of_miss(&update), None, "a retry gets its first answer");
+    run(&mut west, T, "s", set("v", Expiry::Default));
+    assert_eq!(west.outcome_of_miss(&command("s", op)), None, "the session exists");
 }
