@@ -15,7 +15,7 @@ use crate::{
 use sojourn_consensus::shard::Entry;
 use sojourn_core::{
     Body, Bug, Command, Fields, Incarnation, Key, Life, Op, Outcome, Record, RegionId, ShardId, SlotSet, SlotTable,
-    Stamp, State, Version,
+    Stamp, State, Version, View,
     reconciliation::Tally,
     state::{Conflict, Effect, JOURNAL},
     tombstones::Collectable,
@@ -320,9 +320,12 @@ impl Reference {
         reigns.collect::<BTreeSet<_>>().len()
     }
 
-    /// The first place at or after `floor` at which the session does not live.
-    pub fn first_end(&self, key: &Key, floor: Rank) -> Option<Rank> {
-        self.history(key).iter().filter(|change| !change.lives()).map(Change::rank).find(|rank| *rank >= floor)
+    /// Whether the answer to a read shows less than `floor`. A missing session does, unless it has ended since.
+    pub fn is_behind(&self, key: &Key, answer: Option<&View>, floor: Rank) -> bool {
+        match answer {
+            Some(view) => (view.incarnation, view.version) < floor,
+            None => !self.history(key).iter().any(|change| !change.lives() && change.rank() >= floor),
+        }
     }
 }
 

@@ -4,7 +4,10 @@
 use super::{Evidence, Findings};
 use crate::{
     ledger::Told,
-    regions::{history::Asked, reference::Rank},
+    regions::{
+        history::Asked,
+        reference::{Change, Rank},
+    },
 };
 use sojourn_core::{Key, Op, Outcome};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,25 +24,31 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         }
         let applied = evidence.reference.effective(command);
         let Some(rank) = applied.and_then(|applied| applied.rank) else { continue };
-        // Of the sessions that several regions create at once, one wins.
-        let mut last = evidence.records.iter().filter_map(|records| records.get(&command.key));
-        if evidence.is_contested(&command.key) && !last.any(|record| record.incarnation == rank.0) {
-            continue;
-        }
         let by = applied.and_then(|applied| applied.by.as_ref());
         if by.is_some_and(|by| evidence.is_lost_for_good(by)) && evidence.may_be_lost(command) {
             findings.coverage.count("exempt: writes lost with a forgotten region");
             continue;
         }
         let known = known.entry(&command.key).or_insert_with(|| what_is_known(evidence, &command.key));
-        if !known.contains(&rank) {
+        if known.contains(&rank) {
+            findings.coverage.count("acknowledged writes followed");
+        } else if has_lost_race(evidence, &command.key, rank) {
+            findings.coverage.count("exempt: writes to the loser of a race for an id");
+        } else {
             findings.report(format!(
                 "call {number}: {:?} was acknowledged as {rank:?} of {:?}, which nobody knew who wrote later",
                 command.op, command.key
             ));
         }
-        findings.coverage.count("acknowledged writes followed");
     }
+}
+
+/// Whether a region created or destroyed a later session under the id without having all of this one. The later one wins: see
+/// "Creating a key is not atomic across regions" in `docs/guarantees.md`.
+fn has_lost_race(evidence: &Evidence<'_>, key: &Key, rank: Rank) -> bool {
+    let history = evidence.reference.history(key);
+    let last = history.iter().rfind(|change| change.record.incarnation == rank.0).map(Change::rank);
+    evidence.is_contested(key) && history.iter().any(|rival| rival.record.incarnation > rank.0 && rival.base < last)
 }
 
 /// All writes of a session that are part of what became of it.

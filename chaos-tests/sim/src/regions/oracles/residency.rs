@@ -9,10 +9,12 @@ use crate::{
     plan::Staying,
     regions::{
         areas::{Find, Place, area, is_pinned, marks},
+        history::Asked,
         reference::Change,
     },
 };
 use sojourn_core::{Body, Key, RegionId, state::JOURNAL};
+use sojourn_proto::wire::encode;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -25,17 +27,23 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         return;
     }
     let sessions = sessions_by_mark(evidence);
-    let journaled = journaled(evidence);
+    let (journaled, refused) = (journaled(evidence), sessions_by_request(evidence));
     let mut broken = BTreeMap::new();
     for ((since, region, find), Place { at, node, file }) in evidence.regions.audit.found() {
         let (key, until) = match &find {
             Find::Session(key, _) => (key, at),
-            Find::Mark(mark) if journaled.contains(&(area(region), mark.clone())) => continue,
+            Find::Mark(mark) if journaled.contains(&(area(region), mark.clone())) => {
+                findings.coverage.count("exempt: values in the conflict log");
+                continue;
+            }
             Find::Mark(mark) => match sessions.get(mark) {
                 // A write is in the log before it is applied.
                 Some((key, applied)) => (*key, at.max(*applied)),
-                // The write was refused, so no session has this value.
-                None => continue,
+                None => match refused.get(mark) {
+                    Some(key) => (*key, at),
+                    // It was meant for no session.
+                    None => continue,
+                },
             },
         };
         if was_at_home(evidence.reference.history(key), region, since, until) {
@@ -70,6 +78,23 @@ fn sessions_by_mark<'a>(evidence: &'a Evidence<'_>) -> BTreeMap<String, (&'a Key
             for mark in fields.iter().flat_map(|(_, value)| marks(value)) {
                 sessions.entry(mark).or_insert((key, change.by.at));
             }
+        }
+    }
+    sessions
+}
+
+/// The session that each marked value was meant for, if it had been created before the request and was live until the answer. A
+/// write that is refused must not take its value to another area either.
+fn sessions_by_request<'a>(evidence: &'a Evidence<'_>) -> BTreeMap<String, &'a Key> {
+    let mut sessions = BTreeMap::new();
+    for call in &evidence.calls {
+        let (Asked::Write { command, .. }, Some(ended)) = (&call.asked, call.ended) else { continue };
+        let history = evidence.reference.history(&command.key);
+        let Some(found) = history.iter().rfind(|change| change.by.at < call.invoked.at) else { continue };
+        let mut since = history.iter().filter(|change| change.rank() >= found.rank() && change.by.at <= ended.at);
+        // A session that a failover has left behind is missing in its own area too.
+        if since.all(Change::lives) && !evidence.is_undone(call, &command.key, found.rank()) {
+            sessions.extend(marks(&encode(&**command)).into_iter().map(|mark| (mark, &command.key)));
         }
     }
     sessions

@@ -21,6 +21,8 @@ struct Known {
     since: Moment,
     rank: Rank,
     read: bool,
+    /// Whether no failover may undo it.
+    is_durable: bool,
 }
 
 /// Compares each read with all that was known before it.
@@ -28,24 +30,19 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     let mut known: BTreeMap<&Key, Vec<Known>> = BTreeMap::new();
     for call in &evidence.calls {
         let (Some(since), region) = (call.ended, call.region) else { continue };
-        let (key, rank, read) = match &call.asked {
+        let (key, rank, read, is_durable) = match &call.asked {
             Asked::Write { command, told: Told::Outcomes(outcomes) } => {
-                if evidence.may_be_lost(command) {
-                    continue;
-                }
                 let refused = matches!(outcomes.first(), Some(Outcome::Refused(_)));
                 let rank = evidence.reference.effective(command).and_then(|applied| applied.rank);
-                (&command.key, rank.filter(|_| !refused), false)
+                (&command.key, rank.filter(|_| !refused), false, !evidence.may_be_lost(command))
             }
-            // Others may act without what was seen of a region that was lost.
             Asked::Read { key, answer: Some(Some(view)), .. } => {
-                let rank = (view.incarnation, view.version);
-                (key, Some(rank).filter(|rank| !evidence.reference.is_change_cut(key, *rank)), true)
+                (key, Some((view.incarnation, view.version)), true, false)
             }
             _ => continue,
         };
         if let Some(rank) = rank {
-            known.entry(key).or_default().push(Known { region, since, rank, read });
+            known.entry(key).or_default().push(Known { region, since, rank, read, is_durable });
         }
     }
     for (number, call) in evidence.calls.iter().enumerate() {
@@ -62,16 +59,22 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             let ours = known.region == call.region && token.is_none();
             before && (ours || home == Some(call.region) || old)
         });
-        let Some(floor) = binding.max_by_key(|known| known.rank) else { continue };
-        let (what, seen) = match answer {
-            Some(view) => (format!("{view:?}"), Some((view.incarnation, view.version))),
-            None => ("nothing".to_owned(), evidence.reference.first_end(key, floor.rank)),
-        };
-        let is_behind = seen.is_none_or(|seen| seen < floor.rank);
-        if is_behind && !evidence.excuses_old_read(call, key, answer.is_none(), findings) {
+        let mut binding = binding.peekable();
+        if binding.peek().is_none() {
+            continue;
+        }
+        let missed = binding.filter(|known| evidence.reference.is_behind(key, answer.as_deref(), known.rank));
+        let (undone, missed): (Vec<_>, Vec<_>) =
+            missed.partition(|known| !known.is_durable && evidence.is_undone(call, key, known.rank));
+        if !undone.is_empty() {
+            findings.coverage.count("exempt: reads that miss a write before its reconciliation");
+        }
+        if let Some(floor) = missed.into_iter().max_by_key(|known| known.rank)
+            && !evidence.excuses_old_read(call, key, answer.is_none(), findings)
+        {
             let how = if floor.read { "seen" } else { "written" };
             findings.report(format!(
-                "call {number} in region {} at {:?}: read {what} of {key:?} (home {home:?}) after {:?} was {how} through \
+                "call {number} in region {} at {:?}: read {answer:?} of {key:?} (home {home:?}) after {:?} was {how} through \
                  region {} at {:?}",
                 call.region, call.invoked.at, floor.rank, floor.region, floor.since.at
             ));

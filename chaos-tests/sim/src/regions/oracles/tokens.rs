@@ -8,23 +8,21 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     for (number, call) in evidence.calls.iter().enumerate() {
         let Asked::Read { key, token: Some(token), answer: Some(answer) } = &call.asked else { continue };
         let floor = (token.incarnation, token.version);
-        // What several regions create at once is merged later, and others may act without what was seen of a region that was lost.
-        let is_same = answer.as_ref().is_some_and(|view| view.incarnation == token.incarnation);
-        let contested = !is_same && evidence.is_contested(key);
-        if contested || evidence.reference.is_change_cut(key, floor) {
+        findings.coverage.count("reads with tokens judged");
+        let is_behind = evidence.reference.is_behind(key, answer.as_deref(), floor);
+        if !is_behind || answer.is_none() && evidence.may_be_revoked(call, key) {
             continue;
         }
-        let seen = match answer {
-            Some(view) => Some((view.incarnation, view.version)),
-            None => evidence.reference.first_end(key, floor),
-        };
-        let revoked = answer.is_none() && evidence.may_be_revoked(call, key);
-        if seen.is_none_or(|seen| seen < floor) && !revoked {
+        let is_same = answer.as_ref().is_some_and(|view| view.incarnation == token.incarnation);
+        if evidence.is_undone(call, key, floor) {
+            findings.coverage.count("exempt: tokens of writes that were not reconciled yet");
+        } else if !is_same && evidence.is_contested(key) {
+            findings.coverage.count("exempt: tokens of ids that several regions created");
+        } else {
             findings.report(format!(
                 "call {number} in region {} at {:?}: read {answer:?} of {key:?} after {floor:?} was passed along",
                 call.region, call.invoked.at
             ));
         }
-        findings.coverage.count("reads with tokens judged");
     }
 }
