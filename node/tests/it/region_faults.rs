@@ -291,6 +291,34 @@ fn a_lost_region_brings_back_no_session_from_before_a_clear() {
 }
 
 #[test]
+fn a_clear_is_not_confirmed_while_one_lost_region_could_take_over_from_another() {
+    let world = World::start(500, &["--regions", "na,eu,apac,sa,af", "--nodes", "1"]);
+    assert_eq!(world.answer_at(EU, "SET s value EX 3600"), "+OK");
+    let voters = || world.shown_at(EU + 1, &["region", "status"])["control"]["voters"].as_array().map(Vec::len);
+    until_found("all regions vote", voters, |voters| *voters == Some(5));
+    world.done(&["region", "policy", "--failover", "operator"]);
+    for lost in ["sa", "af"] {
+        world.dev(&["kill", lost]).done();
+        until("it is fenced", || {
+            world.run_at(EU + 1, &["region", "failover", lost, "--force"]);
+            region(&world, lost)["away"] == true
+        });
+        until("it has a new primary", || region(&world, lost)["phase"] == "open");
+    }
+    until_found(
+        "the clear names a lost region",
+        || world.redis_at(EU, "FLUSHDB"),
+        |answer| {
+            assert_ne!(answer, "+OK");
+            answer.contains("region sa has not confirmed the clear")
+        },
+    );
+    assert_eq!(world.answer_at(EU, "EXISTS s"), ":0", "what can be reached is cleared");
+    world.dev(&["start", "sa"]).done();
+    until("the clear succeeds", || world.redis_at(EU, "FLUSHDB") == "+OK");
+}
+
+#[test]
 fn a_move_is_refused_while_a_region_that_could_take_over_is_down() {
     let cluster = Cluster::new(&["--nodes", "1"]);
     cluster.done(&["region", "policy", "--failover", "operator"]);

@@ -49,6 +49,11 @@ fn what_is_new_is_asked_for_and_then_copied(world: &World) {
     let (answer, took) = timed(world, EU, "HGET nobody:knows field");
     assert_eq!(answer, "$-1");
     assert!(took >= 2 * DELAY, "the other region is asked: {took:?}");
+    // One after another, these lookups would exceed the request timeout.
+    let unknown: String = (0..120).map(|number| format!(" {{one-shard}}:{number}")).collect();
+    for command in ["EXISTS", "DEL"] {
+        assert_eq!(world.answer_at(EU, &format!("{command}{unknown}")), ":0");
+    }
     until("the copy answers by itself", || is_answered_nearby(world, "GET sess:1", "first"));
     let (answer, took) = timed(world, EU, "SET sess:1 second EX 3600");
     assert_eq!(answer, "+OK");

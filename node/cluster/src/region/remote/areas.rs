@@ -3,7 +3,7 @@
 //! No copy says that another area has a session, so every unknown id is looked for in all regions before anything is written. Only
 //! the id is sent for that. A command goes to one region as a whole, so its sessions have to be in one area.
 
-use super::{OrderedBy, SessionRouter};
+use super::{OrderedBy, SessionRouter, lookups::Lookups};
 use crate::region::{backend::Unavailable, node::Inner, shards::Shard};
 use futures::future::try_join_all;
 use sojourn_consensus::shard::{WriteBatch, WriteError};
@@ -57,7 +57,8 @@ impl SessionRouter {
     async fn target_in_area(&self, held: &Shard, command: &Command) -> Result<Target, WriteError> {
         let namespace = command.key.namespace();
         if !is_partial(held, &command.key) || matches!(command.op, Op::Revoke { .. } | Op::Clear { .. }) {
-            return self.target_of(held, command).await.map(Target::At);
+            let mut lookups = Lookups::new(self, held, std::slice::from_ref(command));
+            return self.target_of(held, command, &mut lookups).await.map(Target::At);
         }
         let mut keys = Vec::new();
         command.push_keys(&mut keys);

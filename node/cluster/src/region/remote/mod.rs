@@ -9,6 +9,7 @@ mod areas;
 mod failbacks;
 pub mod geo_acks;
 pub(crate) mod in_transit;
+pub(crate) mod lookups;
 pub(crate) mod reads;
 pub mod staleness;
 pub(crate) mod writes;

@@ -330,6 +330,11 @@ impl SessionRouter {
 }
 
 impl Inner {
+    /// Whether a read is of a session of which this region is not known to be the primary.
+    pub(crate) fn may_ask_other_regions(&self, held: &Shard, query: &Query) -> bool {
+        self.router.get().zip(query.key()).is_some_and(|(router, key)| router.place(held, key) != OrderedBy::Here)
+    }
+
     /// Finds out where a read is answered; here if there are no other regions.
     pub(crate) async fn route_read(&self, held: &Shard, now: Stamp, query: &Query) -> Result<AnswerSource, WriteError> {
         let Some(router) = self.router()? else { return Ok(HERE) };

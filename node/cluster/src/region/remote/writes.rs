@@ -3,20 +3,18 @@
 use super::{
     ARRIVE_TIMEOUT, ForwardScope, OrderedBy, SessionRouter,
     areas::{Target, is_partial},
+    lookups::Lookups,
     not_proposed,
 };
 use crate::region::{node::Inner, requests::request_age::RequestAge, shards::Shard};
 use futures::future::{Either, ready};
 use sojourn_consensus::shard::{WriteBatch, WriteError};
-use sojourn_core::{Bug, Command, Condition, Key, Op, Outcome, Projection, Refusal, RegionId};
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
-use tokio::time::{Instant, timeout};
+use sojourn_core::{Bug, Command, Key, Op, Outcome, Refusal, RegionId};
+use std::{collections::BTreeSet, sync::Arc};
+use tokio::time::Instant;
 
 /// How often a write follows a session that moves to another home region meanwhile.
 const HOPS_MAX: u32 = 3;
-
-/// How long an operation that creates a session in any case waits for regions that may have one with the same id.
-const FIND_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl SessionRouter {
     /// Writes commands, in order, at the regions that order their sessions.
@@ -25,9 +23,10 @@ impl SessionRouter {
             if commands.iter().any(|command| is_partial(held, &command.key)) {
                 return self.targets_in_areas(held, &commands).await;
             }
+            let mut lookups = Lookups::new(self, held, &commands);
             let mut homes = Vec::with_capacity(commands.len());
             for command in &commands {
-                homes.push(Target::At(self.target_of(held, command).await?));
+                homes.push(Target::At(self.target_of(held, command, &mut lookups).await?));
             }
             Ok(homes)
         };
@@ -86,7 +85,12 @@ impl SessionRouter {
     }
 
     /// The region that orders the sessions of a command.
-    pub(super) async fn target_of(&self, held: &Shard, command: &Command) -> Result<RegionId, WriteError> {
+    pub(super) async fn target_of<'a>(
+        &self,
+        held: &Shard,
+        command: &'a Command,
+        lookups: &mut Lookups<'a>,
+    ) -> Result<RegionId, WriteError> {
         if matches!(command.op, Op::Revoke { .. } | Op::Clear { .. }) {
             return Ok(self.here);
         }
@@ -102,13 +106,8 @@ impl SessionRouter {
                     region => return Ok(region),
                 },
                 OrderedBy::Nobody(home) => return Err(WriteError::NotActing(home)),
-                OrderedBy::Unknown if begins_anew(command) => {
-                    if let Some(home) = self.find_soon(held, key).await {
-                        return Ok(home);
-                    }
-                }
                 OrderedBy::Unknown => {
-                    if let Some((home, _)) = self.find(held, key, &Projection::Summary, false).await? {
+                    if let Some(home) = lookups.primary_of(command, key).await? {
                         return Ok(home);
                     }
                 }
@@ -184,21 +183,6 @@ impl SessionRouter {
             keys.into_iter().for_each(|key| copies.note_remote_session(key, home));
         }
         written.into_iter().map(|outcome| outcome.map_err(|error| not_proposed(home, &error))).collect()
-    }
-
-    /// The region that orders the session which an operation would replace, if there is one. Asks the other regions
-    /// only if the local copies may not answer for all of them.
-    async fn find_soon(&self, held: &Shard, key: &Key) -> Option<RegionId> {
-        let copies = held.updated_staleness();
-        let is_heard = |region| {
-            let slot = key.slot();
-            copies.as_ref().is_some_and(|copies| copies.answers_for(region, key) || self.is_lost(copies, region, slot))
-        };
-        if self.acting_regions().into_iter().all(is_heard) {
-            return None;
-        }
-        let found = timeout(FIND_TIMEOUT, self.find(held, key, &Projection::Summary, false)).await;
-        found.ok()?.ok()?.map(|(home, _)| home)
     }
 }
 
@@ -312,11 +296,4 @@ fn slot_moved_outcomes(held: &Shard, batch: &WriteBatch) -> Option<Vec<Outcome>>
         let moved = |command: Command| Refusal::SlotMoved { to: state.served_by(command.key.slot()) };
         is_astray.then(|| batch.commands().into_iter().map(moved).map(Outcome::Refused).collect())
     })
-}
-
-/// Whether a command creates a session, whatever there was before. New visitors must not wait for regions that are
-/// far away, and hardly for one that is cut off.
-fn begins_anew(command: &Command) -> bool {
-    let always = matches!(command.op, Op::Set { condition: Condition::Always, get: false, .. });
-    always && !command.rules.of(command.key.id(), 0).refuse_after_destroy
 }

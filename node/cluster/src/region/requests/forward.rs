@@ -12,6 +12,7 @@ use crate::region::{
     node::Inner,
     remote::{
         ForwardScope,
+        lookups::read_concurrently,
         reads::{AnswerSource, aged},
     },
     rpc_messages,
@@ -160,27 +161,41 @@ impl Inner {
         }
         let now = shard.proposer.lead()?;
         let mut answers = Vec::with_capacity(queries.len());
-        for query in queries {
-            let sessions = shard.group.machine();
-            if is_of_journal(query) {
-                answers.push(self.read_settled(&shard, now, query).await?);
-                continue;
+        for (position, query) in queries.iter().enumerate() {
+            let rest = &queries[position..];
+            if rest.len() > 1 && self.may_ask_other_regions(&shard, query) {
+                answers.extend(Box::pin(read_concurrently(rest, |query| self.read_routed(&shard, now, query))).await?);
+                break;
             }
-            // Counts and listings show what this region holds, whichever region orders it, so they need no lease.
-            let claim = query.key().map(|key| sessions.claim(&self.leases, std::slice::from_ref(key)));
-            answers.push(match self.route_read(&shard, now, query).await? {
-                AnswerSource::Here { age } => {
-                    if let Query::Get { key, .. } | Query::GetCopy { key, .. } | Query::GetSince { key, .. } = query {
-                        self.note_use(&shard, self.options.region, key);
-                    }
-                    let answer = aged(self.read_settled(&shard, now, query).await?, age);
-                    claim.map_or(Ok(()), |claim| sessions.uphold(&self.leases, &claim))?;
-                    answer
-                }
-                AnswerSource::Elsewhere(answer) => answer,
-            });
+            answers.push(self.read_routed(&shard, now, query).await?);
         }
         Ok(answers)
+    }
+
+    /// Answers one read, here or by another region.
+    async fn read_routed(
+        self: &Arc<Self>,
+        shard: &Arc<Shard>,
+        now: Stamp,
+        query: &Query,
+    ) -> Result<Answer, WriteError> {
+        if is_of_journal(query) {
+            return self.read_settled(shard, now, query).await;
+        }
+        let sessions = shard.group.machine();
+        // Counts and listings show what this region holds, whichever region orders it, so they need no lease.
+        let claim = query.key().map(|key| sessions.claim(&self.leases, std::slice::from_ref(key)));
+        match self.route_read(shard, now, query).await? {
+            AnswerSource::Here { age } => {
+                if let Query::Get { key, .. } | Query::GetCopy { key, .. } | Query::GetSince { key, .. } = query {
+                    self.note_use(shard, self.options.region, key);
+                }
+                let answer = aged(self.read_settled(shard, now, query).await?, age);
+                claim.map_or(Ok(()), |claim| sessions.uphold(&self.leases, &claim))?;
+                Ok(answer)
+            }
+            AnswerSource::Elsewhere(answer) => Ok(answer),
+        }
     }
 
     /// Answers a read. If the answer leaves out a session because its deadline has passed, the end of that session is

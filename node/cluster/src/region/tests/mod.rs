@@ -9,6 +9,7 @@ pub(crate) mod killed_leaders;
 pub(crate) mod leader_balance;
 pub(crate) mod leases;
 pub(crate) mod leaving;
+mod lookups;
 pub(crate) mod memory;
 pub(crate) mod mint_keys;
 pub(crate) mod missing_ids;
