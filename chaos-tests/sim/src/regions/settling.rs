@@ -153,11 +153,13 @@ pub async fn converge(regions: &Arc<Regions>) {
         within += DROPPED_WITHIN + furthest_ahead(regions);
     }
     let unlevel = || regions.remaining().into_iter().map(|region| &regions.all[region]).find(|world| !world.is_level());
-    let converging = until(LOOK_EVERY_MS, || unlevel().is_none() && differing(regions).is_none());
+    let began = regions.history.ledger.now();
+    let unfinished = || differing(regions).or_else(|| lagging(regions, began));
+    let converging = until(LOOK_EVERY_MS, || unlevel().is_none() && unfinished().is_none());
     if tokio::time::timeout(within, converging).await.is_err() {
         let what = match unlevel() {
             Some(world) => format!("the replicas of {} are not level", world.seat.name),
-            None => differing(regions).unwrap_or_else(|| "restless".to_owned()),
+            None => unfinished().unwrap_or_else(|| "restless".to_owned()),
         };
         let text = format!("copies are not equal {within:?} after the heal: {what}");
         regions.history.ledger.violation("converged", text);
@@ -178,6 +180,16 @@ fn furthest_ahead(regions: &Regions) -> Duration {
 fn differing(regions: &Regions) -> Option<String> {
     let restless = || regions.all.iter().find_map(|world| behind(regions, world).or_else(|| moving(world)));
     difference(regions).or_else(restless).or_else(|| unrevoked(regions)).or_else(|| astray(regions))
+}
+
+/// A stream that may lack something from before `time`, in words. Areas cannot be compared, but deletes cross them.
+fn lagging(regions: &Regions, time: Duration) -> Option<String> {
+    let allowed = regions.history.ledger.now() - time;
+    regions.all.iter().filter(|_| regions.plan.areas).find_map(|world| {
+        let mut lags = world.all_running().flat_map(|running| running.node.stream_lags());
+        let (shard, lag) = lags.find(|(_, lag)| lag.age > allowed)?;
+        Some(format!("{shard:?} of {} has {lag:?}", world.seat.name))
+    })
 }
 
 /// A session that a region has although it stays in another area, in words.

@@ -19,6 +19,7 @@ pub fn print(regions: &Regions, violations: &[Violation]) {
     for (at, command) in hands::commands(regions).into_iter().flatten() {
         lines.push((at, format!("agreed: {command:?}")));
     }
+    let violations = [violations, &regions.history.ledger.with(|book| book.violations.clone())].concat();
     let is_told_of = |key: &str| violations.iter().any(|violation| violation.what.contains(key));
     for world in &regions.all {
         for shard in world.shards() {

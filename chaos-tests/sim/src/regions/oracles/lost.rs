@@ -9,12 +9,13 @@ use crate::{
         reference::{Change, Rank},
     },
 };
-use sojourn_core::{Key, Op, Outcome};
+use sojourn_core::{Key, Life, Op, Outcome, state::Conflict};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Follows each session back from what became of it.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     let mut known: BTreeMap<&Key, BTreeSet<Rank>> = BTreeMap::new();
+    let conflicts: Vec<Conflict> = evidence.reference.conflicts().collect();
     for (number, call) in evidence.calls.iter().enumerate() {
         let Asked::Write { command, told: Told::Outcomes(outcomes) } = &call.asked else { continue };
         let is_content = matches!(command.op, Op::Create { .. } | Op::Patch { .. } | Op::Set { .. });
@@ -32,8 +33,8 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let known = known.entry(&command.key).or_insert_with(|| what_is_known(evidence, &command.key));
         if known.contains(&rank) {
             findings.coverage.count("acknowledged writes followed");
-        } else if has_lost_race(evidence, &command.key, rank) {
-            findings.coverage.count("exempt: writes to the loser of a race for an id");
+        } else if let Some(what) = lost_race(evidence, &conflicts, &command.key, rank) {
+            findings.coverage.count(what);
         } else {
             findings.report(format!(
                 "call {number}: {:?} was acknowledged as {rank:?} of {:?}, which nobody knew who wrote later",
@@ -43,12 +44,21 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     }
 }
 
-/// Whether a region created or destroyed a later session under the id without having all of this one. The later one wins: see
-/// "Creating a key is not atomic across regions" in `docs/guarantees.md`.
-fn has_lost_race(evidence: &Evidence<'_>, key: &Key, rank: Rank) -> bool {
+/// What became of a write, if a region created or destroyed a later session under the id without having all of this one. The later
+/// one wins: see "Creating a key is not atomic across regions" in `docs/guarantees.md`. A failover can start such a race for any id.
+fn lost_race(evidence: &Evidence<'_>, conflicts: &[Conflict], key: &Key, rank: Rank) -> Option<&'static str> {
     let history = evidence.reference.history(key);
     let last = history.iter().rfind(|change| change.record.incarnation == rank.0).map(Change::rank);
-    evidence.is_contested(key) && history.iter().any(|rival| rival.record.incarnation > rank.0 && rival.base < last)
+    let later = || history.iter().filter(|change| change.record.incarnation > rank.0);
+    later().find(|rival| rival.base < last)?;
+    let is_logged = |Conflict { key: of, mine, .. }: &Conflict| of == key && mine.incarnation == rank.0 && mine.version >= rank.1;
+    if conflicts.iter().any(is_logged) {
+        Some("losers of a race for an id in the conflict log")
+    } else if later().any(|change| matches!(change.record.life.get(), Life::Dead { expired: false, .. })) {
+        Some("losers of a race for an id that a later delete covers")
+    } else {
+        evidence.is_contested(key).then_some("exempt: losers of a race for an id without a conflict log entry")
+    }
 }
 
 /// All writes of a session that are part of what became of it.
