@@ -97,7 +97,13 @@ impl ControlState {
         self.unsettled().is_none()
     }
 
-    /// The first region of which that is not so.
+    /// Whether slots may move between shards. That restarts a primary's search for writes that only a region has which missed the
+    /// handover, so those come first.
+    pub fn may_move_slots(&self) -> bool {
+        self.is_settled() && self.regions.values().all(|home| home.unheard.is_empty())
+    }
+
+    /// The first region that is not settled.
     pub(super) fn unsettled(&self) -> Option<&Region> {
         self.regions.values().find(|region| {
             let is_settled = region.lost_successors.values().all(Option::is_some);

@@ -103,7 +103,7 @@ impl Inner {
     /// acted for it. Until then slots have to stay where they are, because sessions are being looked for in all
     /// shards.
     pub(crate) fn is_world_settled(&self) -> bool {
-        self.world().is_none_or(|world| world.is_settled())
+        self.world().is_none_or(|world| world.may_move_slots())
     }
 }
 

@@ -245,6 +245,18 @@ fn writes_that_waited_for_another_region_are_opened_only_when_one_that_answered_
 }
 
 #[test]
+fn slots_wait_until_the_writes_of_a_region_that_missed_a_handover_are_recovered() {
+    let mut state = automatic(5);
+    done(&mut state, fence(NA, Cause::Lost));
+    all_answer(&mut state, NA, NA, [NA, EU, APAC, RegionId(3)]);
+    take(&mut state, NA, Step::Name { successors: Successors::one(NA) });
+    take(&mut state, NA, Step::Ready { region: NA });
+    assert!(state.is_settled() && !state.may_move_slots());
+    take(&mut state, NA, Step::Absorbed { from: RegionId(4) });
+    assert!(state.may_move_slots());
+}
+
+#[test]
 fn where_only_a_stamp_says_how_far_somebody_is_no_entry_is_known_to_be_missing() {
     let gap = |index| {
         let gap = gap(&[(APAC, FeedPosition { stamp: 1_093, index, head: 95, age_ms: None })]);
