@@ -165,6 +165,8 @@ impl ApplyContext<'_> {
         let theirs = self.place_and_send(key, if continues { with_later_uses(record, &lost) } else { record }, event);
         if !continues && lost.incarnation == theirs.incarnation {
             self.journal_replaced(lost.home, key, &lost, &theirs);
+        } else if self.state.edition >= Edition::Format12 {
+            self.journal_race(lost.home, key, &lost, &theirs);
         }
     }
 

@@ -1,7 +1,8 @@
 //! Following the shards of other regions, and deciding which region orders a session's writes.
 
 use super::{
-    Conflict, Edition, Event, HomeEpochs, State, apply_context::ApplyContext, catch_up::LOOKS_MAX, journal::Side,
+    Conflict, Edition, Event, HomeEpochs, JOURNAL, State, apply_context::ApplyContext, catch_up::LOOKS_MAX,
+    journal::Side,
 };
 use crate::{
     Bug,
@@ -278,18 +279,26 @@ impl ApplyContext<'_> {
     /// earlier session in the journal.
     fn note_loser(&mut self, key: &Key, record: &Record) {
         let Some(winner) = self.state.records.get(key) else { return };
-        // There is no conflict if one region ordered both sessions, one after the other, or if the id was destroyed,
-        // which covers all sessions created before.
+        // There is no conflict if one region ordered both sessions, one after the other.
+        if record.home != winner.home && self.state.is_primary_of(key, winner) && self.state.takes(key, record) {
+            let winner = winner.clone();
+            self.journal_race(winner.home, key, record, &winner);
+        }
+    }
+
+    /// Records a session that a later one under the same id has replaced, in an entry with this `home`. The primaries of both do
+    /// so, since either may never see the other's record, and make the same entry.
+    pub(super) fn journal_race(&mut self, home: RegionId, key: &Key, loser: &Record, winner: &Record) {
+        // A destroy covers all sessions that were created before.
         let is_destroyed = matches!(winner.life.get(), Life::Dead { expired: false, .. });
-        let lost = record.incarnation < winner.incarnation && record.home != winner.home && !is_destroyed;
-        if lost && record.is_live(self.stamp) && self.state.is_primary_of(key, winner) && self.state.takes(key, record)
-        {
+        let is_entry = key.namespace() == JOURNAL && self.state.edition >= Edition::Format12;
+        if loser.incarnation < winner.incarnation && loser.is_live(self.stamp) && !is_destroyed && !is_entry {
             // The winner's fields are in the session itself.
-            let theirs = Side { fields: None, ..Side::of(winner) };
-            let (home, mine) = (winner.home, Side::of(record));
-            let conflict =
-                Conflict { key: key.clone(), home: record.home, epoch: 0, at: self.stamp, mine, theirs: Some(theirs) };
-            self.journal(home, &conflict);
+            let (mine, theirs) = (Side::of(loser), Some(Side { fields: None, ..Side::of(winner) }));
+            self.journal(
+                home,
+                &Conflict { key: key.clone(), home: loser.home, epoch: 0, at: self.stamp, mine, theirs },
+            );
         }
     }
 

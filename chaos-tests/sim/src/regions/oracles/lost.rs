@@ -51,7 +51,8 @@ fn lost_race(evidence: &Evidence<'_>, conflicts: &[Conflict], key: &Key, rank: R
     let last = history.iter().rfind(|change| change.record.incarnation == rank.0).map(Change::rank);
     let later = || history.iter().filter(|change| change.record.incarnation > rank.0);
     later().find(|rival| rival.base < last)?;
-    let is_logged = |Conflict { key: of, mine, .. }: &Conflict| of == key && mine.incarnation == rank.0 && mine.version >= rank.1;
+    let is_logged =
+        |Conflict { key: of, mine, .. }: &Conflict| of == key && mine.incarnation == rank.0 && mine.version >= rank.1;
     if conflicts.iter().any(is_logged) {
         Some("losers of a race for an id in the conflict log")
     } else if later().any(|change| matches!(change.record.life.get(), Life::Dead { expired: false, .. })) {

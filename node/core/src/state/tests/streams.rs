@@ -113,6 +113,24 @@ fn of_two_regions_that_create_one_id_both_keep_the_same_one() {
 }
 
 #[test]
+fn the_loser_of_a_race_is_logged_even_if_the_winner_never_receives_it() {
+    let (mut na, mut eu) = (State::new(RegionId(0), 1), State::new(RegionId(1), 1));
+    run(&mut na, T, "s", set("na", Expiry::Default));
+    run(&mut eu, T + 5, "s", set("eu", Expiry::Default));
+    let page = |of: &State| bare_page(u64::MAX, 1, of.acts(), records_of(of, of.region()).into_iter().collect());
+    let (before, source) = (page(&na), Source { region: RegionId(1), ..SOURCE });
+    run(&mut na, T + 9, "absorb", absorbing(source, T, eu.acts(), page(&eu)));
+    let lost = conflicts(&na).remove(0).mine.fields.expect("they are nowhere else");
+    assert_eq!(lost.get(b""), Some(&b"na"[..]));
+
+    // If it does, both have made the same entry.
+    absorb(&mut eu, T + 10, before);
+    absorb(&mut eu, T + 11, page(&na));
+    run(&mut na, T + 12, "absorb", absorbing(source, T, eu.acts(), page(&eu)));
+    assert_eq!((eu.conflicts(None, 9).len(), na.conflicts(None, 9)), (1, eu.conflicts(None, 9)));
+}
+
+#[test]
 fn nothing_comes_back_after_its_tombstone_could_be_gone() {
     let mut source = State::new(RegionId(0), 1);
     run(&mut source, T, "s", create(Expiry::Default));
