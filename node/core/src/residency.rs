@@ -7,8 +7,9 @@
 //! Three things cross the border of an area all the same:
 //!
 //! - Tombstones, which have no contents. Two areas may have created the same id without knowing of each other, and a destroy ends
-//!   both. A region keeps such a tombstone only if it has a use for it: see `State::takes`. A session that is created
-//!   under the id afterwards does not cross, so the tombstone is *set aside* under another key until all regions have it.
+//!   both. A region keeps such a tombstone only if it has a use for it, and then relays it within its area: see `State::takes`. A
+//!   session that is created under the id afterwards does not cross, so the tombstone is *set aside* under another key until all
+//!   regions have it.
 //! - A session that is given to another area. Its old area keeps it as a *stray* until the new one has it, and sends requests on.
 //!   Copies from before a namespace began to stay are strays, too.
 //! - Revocations, under a pseudonym of the user.

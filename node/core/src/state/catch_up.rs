@@ -123,7 +123,7 @@ impl ApplyContext<'_> {
             } else {
                 self.state.takes_held(&believed, home, &key, &record)
             };
-            changed += i64::from(is_taken && self.take_in(&key, record, unreconciled));
+            changed += i64::from(is_taken && self.take_in(region, &key, record, unreconciled));
         }
         Ok(Outcome::Count(changed))
     }

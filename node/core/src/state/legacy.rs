@@ -21,7 +21,7 @@ impl State {
     ) -> Option<Refusal> {
         let known = self.records.get(key).map(|known| &**known);
         let refusal = self.refusal_for_record(sender, key, known, record)?;
-        self.result_of_applying(now, key, record).map(|_| refusal)
+        self.result_of_applying(now, sender.0, key, record).map(|_| refusal)
     }
 
     /// Whether a record of a page for `home` is applied. Records of other home regions that may not be accepted from this

@@ -1,7 +1,7 @@
 //! What a shard does about [`crate::residency`]: it logs the rule, takes in only what it has a use for, and drops its strays.
 
 use super::{
-    State,
+    Edition, State,
     apply_context::ApplyContext,
     bulk::{bounded, count},
     deduplication::forget_contents,
@@ -59,9 +59,16 @@ impl State {
         self.residency.tells((self.region, to), key, record)
     }
 
-    /// Whether this shard has a use for a record that another region sends.
-    pub(super) fn takes(&self, key: &Key, record: &Record) -> bool {
-        if self.residency.version == 0 || self.plants.has(Bug::CopiesGoAbroad) {
+    /// Whether a record is another area's tombstone that a region of this area has to have, if this one does. It may have ended a
+    /// session here that reaches that region only later, from a former primary or through a move.
+    pub(super) fn is_relayed(&self, region: RegionId, key: &Key, record: &Record) -> bool {
+        let is_foreign_tombstone = record.life != Life::Live && self.residency.is_abroad(self.region, key, record);
+        self.edition >= Edition::Format12 && is_foreign_tombstone && self.residency.is_same_area(self.region, region)
+    }
+
+    /// Whether this shard has a use for a record that region `from` sends.
+    pub(super) fn takes(&self, from: RegionId, key: &Key, record: &Record) -> bool {
+        if self.residency.version == 0 || self.plants.has(Bug::CopiesGoAbroad) || self.is_relayed(from, key, record) {
             return true;
         }
         if !self.residency.is_abroad(self.region, key, record) {

@@ -158,7 +158,13 @@ impl ApplyContext<'_> {
     pub(super) fn place_received(&mut self, key: &Key, record: Record, event: Event) {
         let lost = self.state.taken_away(key, &record).filter(|_| self.state.edition >= Edition::Format4).cloned();
         let Some(lost) = lost else {
-            self.place(key, record, event);
+            let state = &*self.state;
+            let is_of_area = |known: &Arc<Record>| known.life == Life::Live && state.may_hold(key, known);
+            if state.is_relayed(state.region, key, &record) && state.records.get(key).is_some_and(is_of_area) {
+                self.place_and_send(key, record, event);
+            } else {
+                self.place(key, record, event);
+            }
             return;
         };
         let continues = self.state.continues(&lost, &record);

@@ -74,7 +74,7 @@ impl State {
         let sender = (source.region, &*believed);
         match piece {
             Piece::Changes { records, .. } | Piece::Page { records, .. } => {
-                records.retain(|(key, record)| self.takes(key, record));
+                records.retain(|(key, record)| self.takes(sender.0, key, record));
                 if self.check(self.last_stamp, records, sender).is_err() {
                     let is_due = |record: &Record| may_collect(record, true, self.last_stamp);
                     records.retain(|(key, record)| !is_due(record) || self.records.contains_key(key));
@@ -100,11 +100,17 @@ impl State {
     }
 
     /// The record after applying another region's record, and the event for watchers; `None` if nothing changes.
-    pub(super) fn result_of_applying(&self, now: Stamp, key: &Key, record: &Record) -> Option<(Record, Event)> {
+    pub(super) fn result_of_applying(
+        &self,
+        now: Stamp,
+        from: RegionId,
+        key: &Key,
+        record: &Record,
+    ) -> Option<(Record, Event)> {
         let known = self.records.get(key);
         // An overdue session is ended by the region that acts for its home region; all others ignore the record.
         let is_overdue = !self.is_primary_of(key, record) && !is_admissible(record, known.map(|known| &**known), now);
-        if is_overdue || !self.takes(key, record) {
+        if is_overdue || !self.takes(from, key, record) {
             return None;
         }
         let Some(known) = known else { return Some((record.clone(), told_as(record))) };
@@ -158,7 +164,9 @@ impl State {
             // A session that has changed its home region may be unknown there, because the change may no longer be in
             // the feed. And a follower that has this page counts as having everything that this shard ever logged, so
             // the page also contains what the shard wrote while it acted for other home regions.
-            if self.is_primary_of(key, record) || record.version.home_epoch > 0 || self.may_have_written(record) {
+            let is_own =
+                self.is_primary_of(key, record) || record.version.home_epoch > 0 || self.may_have_written(record);
+            if is_own || self.is_relayed(to, key, record) {
                 bytes += record.body_bytes();
                 page.records.push((self.residency.told_under(to, key, record), record.clone()));
             } else {
@@ -212,8 +220,10 @@ impl ApplyContext<'_> {
                 }
                 let (as_of, held) = (known.as_of.max(as_of), known.complete_until.max(as_of));
                 self.state.check(self.stamp, &records, sender)?;
-                let changed: i64 =
-                    records.into_iter().map(|(key, record)| i64::from(self.take_in(&key, record, &unreconciled))).sum();
+                let changed: i64 = records
+                    .into_iter()
+                    .map(|(key, record)| i64::from(self.take_in(source.region, &key, record, &unreconciled)))
+                    .sum();
                 let turned = if self.state.plants.has(Bug::TurnedSlotsStand) { SlotSet::default() } else { turned };
                 self.state.stop_covering(source, &turned);
                 let slots = known.slots.without(&turned);
@@ -259,13 +269,19 @@ impl ApplyContext<'_> {
     }
 
     /// Merges another region's record into this shard's; returns whether that changed anything.
-    pub(super) fn take_in(&mut self, key: &Key, mut record: Record, unreconciled: &BTreeMap<RegionId, Stamp>) -> bool {
+    pub(super) fn take_in(
+        &mut self,
+        from: RegionId,
+        key: &Key,
+        mut record: Record,
+        unreconciled: &BTreeMap<RegionId, Stamp>,
+    ) -> bool {
         if self.state.plants.has(Bug::FencesByTermAlone) {
             record.version.epoch = record.version.epoch.max(self.state.promised(record.home));
         }
-        self.note_loser(key, &record);
+        self.note_loser(from, key, &record);
         self.supersede_stale_expiry(key, &record);
-        let Some((record, event)) = self.state.result_of_applying(self.stamp, key, &record) else { return false };
+        let Some((record, event)) = self.state.result_of_applying(self.stamp, from, key, &record) else { return false };
         self.keep_unreconciled(key, &record, unreconciled);
         let is_new = !self.state.records.contains_key(key);
         self.place_received(key, record, event);
@@ -277,10 +293,10 @@ impl ApplyContext<'_> {
 
     /// If two regions created the same id at once, the region that orders the later session's writes records the
     /// earlier session in the journal.
-    fn note_loser(&mut self, key: &Key, record: &Record) {
+    fn note_loser(&mut self, from: RegionId, key: &Key, record: &Record) {
         let Some(winner) = self.state.records.get(key) else { return };
         // There is no conflict if one region ordered both sessions, one after the other.
-        if record.home != winner.home && self.state.is_primary_of(key, winner) && self.state.takes(key, record) {
+        if record.home != winner.home && self.state.is_primary_of(key, winner) && self.state.takes(from, key, record) {
             let winner = winner.clone();
             self.journal_race(winner.home, key, record, &winner);
         }
@@ -322,7 +338,7 @@ impl ApplyContext<'_> {
                     self.place(&key, record, event);
                     true
                 }
-                None => self.take_in(&key, record, unreconciled),
+                None => self.take_in(theirs.region, &key, record, unreconciled),
             });
         }
         changed

@@ -82,6 +82,43 @@ fn another_area_is_told_only_of_the_end_and_keeps_that_only_if_it_has_the_id() {
 }
 
 #[test]
+fn a_delete_in_another_area_ends_a_session_that_reaches_a_region_only_afterwards() {
+    let [mut west, mut north, mut na] = confined();
+    run(&mut west, T + 1, "s", set("west", Expiry::Default));
+    let late = west.record(&key("s")).map(|record| (key("s"), Record::clone(record)));
+    // West is failed over before north has the session, and na ends a session under the same id.
+    for state in [&mut west, &mut north] {
+        run(state, T + 2, "any", Op::Promise { home: WEST, epoch: 5, holders: [WEST].into() });
+    }
+    run(&mut north, T + 2, "any", Op::Assume { home: WEST, epoch: 5 });
+    run(&mut na, T + 2, "s", set("na", Expiry::Default));
+    run(&mut na, T + 3, "s", Op::Destroy);
+    copy(&na, &mut north);
+    assert!(north.record(&key("s")).is_none());
+
+    let tombstone = na.record(&key("s")).map(|record| (key("s"), Record::clone(record)));
+    let piece = Piece::Held { asked: T + 5, home: WEST, epoch: 5, records: Vec::from_iter(tombstone) };
+    let (source, believed) = (Source { region: NA, ..Source::default() }, na.acts());
+    let absorbed = Box::new(Absorbed { source, as_of: 0, believed, unreconciled: [].into(), piece });
+    let mut effects = Vec::new();
+    west.apply(T + 5, command("any", Op::Absorb { absorbed }), &mut effects);
+    assert!(matches!(&effects[..], [effect] if effect.told), "west is not the primary, and streams it all the same");
+
+    let span = Span::all_after(None);
+    let mut piece = received(west.copy_page(NORTH, &span, ALL), FeedCursor::default(), span, false);
+    if let Piece::Page { asked, .. } = &mut piece {
+        *asked = T + 6;
+    }
+    let (source, believed) = (Source::default(), na.acts());
+    let absorbed = north.admit(Absorbed { source, as_of: T + 5, believed, unreconciled: [].into(), piece });
+    run(&mut north, T + 6, "any", Op::Absorb { absorbed: Box::new(absorbed.expect("admitted")) });
+    let orphans = Vec::from_iter(late.map(|(key, mine)| Orphaned { key, mine, base: None }));
+    let settle = Op::Settle { by: WEST, home: WEST, epoch: 5, how: Return::Merge, orphans, is_contested: false };
+    assert!(matches!(run(&mut north, T + 7, "any", settle), Outcome::Settled(_)));
+    assert!(!lives(&north, "s") && !lives(&west, "s"));
+}
+
+#[test]
 fn copies_from_before_go_once_their_home_is_known_to_have_them_and_are_taken_again_when_they_may() {
     let (mut west, mut na) = (State::new(WEST, 1), State::new(NA, 1));
     run(&mut west, T, "s", set("v", Expiry::Default));
