@@ -137,7 +137,7 @@ wire_enum!(Step {
     0 => Waited { quiet_ms },
     1 => Report { region, report },
     2 => Name { successors },
-    3 => Ready { region },
+    3 => Ready { region, @12 reporters },
     4 => Absorbed { from },
     5 => GoOn,
     6 => Return,

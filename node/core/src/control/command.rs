@@ -237,6 +237,8 @@ pub enum Step {
     Ready {
         /// The region.
         region: RegionId,
+        /// The regions whose reports it went by. Empty before format 12.
+        reporters: BTreeSet<RegionId>,
     },
     /// A region that had not answered during the handover has logged the promise by now, and the acting regions have
     /// received everything it has.

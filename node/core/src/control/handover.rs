@@ -119,7 +119,7 @@ impl ControlState {
                 self.region_mut(home)?.report(region, if counts { report } else { Report::new() })?;
             }
             Step::Name { successors } => self.name(home, successors)?,
-            Step::Ready { region } => self.ready(home, region)?,
+            Step::Ready { region, reporters } => self.ready(home, region, &reporters)?,
             Step::Absorbed { from } => {
                 let region = self.region_mut(home)?;
                 if region.handover().is_some() || !region.unheard.remove(&from) {
@@ -188,7 +188,7 @@ impl ControlState {
         Ok(())
     }
 
-    fn ready(&mut self, home: RegionId, who: RegionId) -> Result<(), ControlRefusal> {
+    fn ready(&mut self, home: RegionId, who: RegionId, reporters: &BTreeSet<RegionId>) -> Result<(), ControlRefusal> {
         // A region that is not waited for has no write that the others lack: see `outrun`.
         let world: Vec<RegionId> =
             self.regions.values().filter(|region| region.is_waited_for()).map(|region| region.id).collect();
@@ -202,6 +202,10 @@ impl ControlState {
         let named = successors.regions();
         if !named.contains(&who) {
             return Err(ControlRefusal::NotAble(who));
+        }
+        // The handover has gone back to gathering since this catch-up began, and another region has reported.
+        if !reporters.is_empty() && !handover.reports.keys().all(|reporter| reporters.contains(reporter)) {
+            return Err(ControlRefusal::Phase(home));
         }
         ready.insert(who);
         if *ready == named {

@@ -123,7 +123,7 @@ pub fn refuse(state: &mut ControlState, home: RegionId, taken: Step) -> ControlR
 /// Names `heir` to act for `home`, and lets it begin.
 pub fn hand_to(state: &mut ControlState, home: RegionId, heir: RegionId) {
     take(state, home, Step::Name { successors: Successors::one(heir) });
-    take(state, home, Step::Ready { region: heir });
+    take(state, home, Step::Ready { region: heir, reporters: [].into() });
 }
 
 /// Ends the wait for old leases of `home`, and lets these regions answer.
@@ -144,7 +144,9 @@ pub fn onward(state: &ControlState, home: RegionId, by: RegionId) -> Option<Cont
             Step::Report { region: by, report: Report::new() }
         }
         Phase::Gathering(_) => Step::Name { successors: Successors::one(by) },
-        Phase::CatchingUp { successors, .. } => Step::Ready { region: successors.of(Slot::new(0)?) },
+        Phase::CatchingUp { successors, .. } => {
+            Step::Ready { region: successors.of(Slot::new(0)?), reporters: [].into() }
+        }
         Phase::Open(_) => Step::Return,
         Phase::Returning(_) if region.diverged && region.orphans.is_none() => {
             Step::Settled { by: home, orphans: Tally::default() }

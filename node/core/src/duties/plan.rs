@@ -22,8 +22,8 @@ pub enum Duty {
     Promise { home: RegionId, epoch: u32, holders: BTreeSet<RegionId> },
     /// Report how much this region holds of what was written.
     Report { home: RegionId, epoch: u32 },
-    /// Copy what other regions hold beyond this one, then report that this region is ready to act.
-    CatchUp { home: RegionId, epoch: u32 },
+    /// Copy what the `reporters` hold beyond this region, then report that it is ready to act.
+    CatchUp { home: RegionId, epoch: u32, reporters: BTreeSet<RegionId> },
     /// Log in all shards that this region acts for the home region.
     Assume { home: RegionId, epoch: u32 },
     /// Copy from the acting region the earlier writes that are missing here.
@@ -132,9 +132,10 @@ fn next(world: &ControlState, home: &Region, here: RegionId, shards: &BTreeMap<S
             }
         }
         Phase::CatchingUp { handover, .. } if !has_promised => promise(handover.holders.clone()),
-        Phase::CatchingUp { successors, ready, .. } => {
+        Phase::CatchingUp { handover, successors, ready } => {
             let is_named = successors.regions().contains(&here);
-            (is_named && !ready.contains(&here)).then_some(Duty::CatchUp { home: id, epoch })
+            let reporters = handover.reports.keys().copied().collect();
+            (is_named && !ready.contains(&here)).then_some(Duty::CatchUp { home: id, epoch, reporters })
         }
         Phase::Serving | Phase::Open(_) | Phase::Returning(_) if home.holders().contains(&here) => {
             if !acts {

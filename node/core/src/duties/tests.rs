@@ -87,7 +87,7 @@ impl World {
                 let report = Report::from([((NA, ShardId(0)), FeedPosition::default())]);
                 self.step(home, epoch, Step::Report { region: here, report });
             }
-            Duty::CatchUp { home, epoch } => self.step(home, epoch, Step::Ready { region: here }),
+            Duty::CatchUp { home, epoch, reporters } => self.step(home, epoch, Step::Ready { region: here, reporters }),
             Duty::Assume { home, epoch } => {
                 let acting = self.state.acting(home, Slot::default()).expect("somebody acts");
                 assert_eq!((acting.region, acting.epoch), (here, epoch), "nobody acts before the world says so");
@@ -385,7 +385,7 @@ fn replaced() -> ControlState {
     takes(&mut world, Step::Waited { quiet_ms: u64::MAX });
     takes(&mut world, Step::Report { region: EU, report: Report::new() });
     takes(&mut world, Step::Name { successors: Successors::one(EU) });
-    takes(&mut world, Step::Ready { region: EU });
+    takes(&mut world, Step::Ready { region: EU, reporters: [].into() });
     world
 }
 

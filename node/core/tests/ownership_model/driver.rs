@@ -126,13 +126,14 @@ fn steps(duty: &Duty, view: &ControlState, shard: &Shard) -> Vec<Step> {
         Duty::Report { home, epoch } => {
             vec![propose(home, epoch, control::Step::Report { region: here, report: report(here, &reports) })]
         }
-        Duty::CatchUp { home, epoch } => {
+        Duty::CatchUp { home, epoch, ref reporters } => {
             let handover = view.regions[&home].handover().expect("a catch-up is part of a handover");
             let believed = Believed::to_catch_up(view, here);
             let missing = missing(here, own_report, (handover, &view.residency)).into_iter();
             let pulls =
                 missing.map(|(from, since)| Step::Pull { from, home, epoch, since, believed: believed.clone() });
-            pulls.chain([propose(home, epoch, control::Step::Ready { region: here })]).collect()
+            let reporters = if shard.state.edition >= Edition::Format12 { reporters.clone() } else { BTreeSet::new() };
+            pulls.chain([propose(home, epoch, control::Step::Ready { region: here, reporters })]).collect()
         }
         Duty::Assume { home, epoch } if shard.state.edition >= Edition::Format12 => {
             vec![Step::Log(Op::Assume { home, epoch })]

@@ -66,8 +66,8 @@ fn failover(epoch: u32) -> Vec<ControlCommand> {
         step(report(1, 7)),
         step(report(2, 9)),
         step(Step::Name { successors }),
-        step(Step::Ready { region: RegionId(1) }),
-        step(Step::Ready { region: RegionId(2) }),
+        step(Step::Ready { region: RegionId(1), reporters: [].into() }),
+        step(Step::Ready { region: RegionId(2), reporters: [].into() }),
         step(Step::GoOn),
         step(Step::Return),
         step(Step::Settled { by: RegionId(0), orphans: Tally { journaled: 1, ..Tally::default() } }),
@@ -77,7 +77,7 @@ fn failover(epoch: u32) -> Vec<ControlCommand> {
     let back = |step| ControlCommand::Handover { home: RegionId(0), epoch: epoch + 1, step };
     commands.extend([1, 2, 0].map(|region| back(report(region, 11))));
     commands.push(back(Step::Name { successors: Successors::one(RegionId(0)) }));
-    commands.push(back(Step::Ready { region: RegionId(0) }));
+    commands.push(back(Step::Ready { region: RegionId(0), reporters: [].into() }));
     commands
 }
 

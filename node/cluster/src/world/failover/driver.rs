@@ -195,9 +195,9 @@ impl Driver {
                 let report = report(here, shards);
                 self.step(*home, *epoch, Step::Report { region: here, report }).await
             }
-            Duty::CatchUp { home, epoch } => {
+            Duty::CatchUp { home, epoch, reporters } => {
                 self.catch_up((*home, *epoch), world, shards).await?;
-                self.step(*home, *epoch, Step::Ready { region: here }).await
+                self.step(*home, *epoch, Step::Ready { region: here, reporters: reporters.clone() }).await
             }
             Duty::Assume { home, epoch } => {
                 let needs_second_entry = self.node.written().now() < ASSUME_CATCHES_UP_SINCE;

@@ -112,7 +112,7 @@ fn a_region_for_which_others_act_can_be_left_out_once_nobody_follows_it() {
     step(&mut world, Step::Waited { quiet_ms: u64::MAX });
     step(&mut world, Step::Report { region: NA, report: Report::new() });
     step(&mut world, Step::Name { successors: Successors::one(NA) });
-    step(&mut world, Step::Ready { region: NA });
+    step(&mut world, Step::Ready { region: NA, reporters: [].into() });
     assert_eq!(begin(&world, &NOBODY, &surveys), Err(Unfit::Unready(EU)), "it is waited for");
     assert_eq!(begin(&world, &without, &surveys), Err(Unfit::Unsettled(NA, ShardId(0))), "the shards do not act yet");
     for shard in 0..2 {

@@ -60,8 +60,11 @@ fn a_lost_region_is_acted_for_once_its_lease_is_over_and_all_that_is_held_is_fou
     assert_eq!(refuse(&mut state, NA, Step::Name { successors: Successors::one(NA) }), ControlRefusal::NotAble(NA));
     take(&mut state, NA, name);
     assert_eq!(acting(&state, NA), None, "it has not yet taken in what apac has");
-    assert_eq!(refuse(&mut state, NA, Step::Ready { region: APAC }), ControlRefusal::NotAble(APAC));
-    take(&mut state, NA, Step::Ready { region: EU });
+    assert_eq!(
+        refuse(&mut state, NA, Step::Ready { region: APAC, reporters: [].into() }),
+        ControlRefusal::NotAble(APAC)
+    );
+    take(&mut state, NA, Step::Ready { region: EU, reporters: [].into() });
     assert_eq!(acting(&state, NA), Some(EU));
     assert!(state.grant(EU, eu, EU, state.version - 1).is_err(), "it does not know that somebody acts");
     assert!(state.grant(EU, eu, EU, state.version).is_ok());
@@ -233,7 +236,7 @@ fn writes_that_waited_for_another_region_are_opened_only_when_one_that_answered_
     all_answer(&mut state, NA, NA, [EU, APAC, RegionId(3)]);
     take(&mut state, NA, Step::Name { successors: Successors::one(EU) });
     assert_eq!(refuse(&mut state, NA, Step::GoOn), ControlRefusal::Phase(NA), "nobody acts yet");
-    take(&mut state, NA, Step::Ready { region: EU });
+    take(&mut state, NA, Step::Ready { region: EU, reporters: [].into() });
     let opened = |state: &ControlState| [0, 1, 2, 3].map(|id| serving(state, NA, NamespaceId(id)).is_some());
     assert_eq!(state.regions[&NA].unheard, BTreeSet::from([RegionId(4)]));
     assert_eq!(opened(&state), [true, false, true, true], "region 4 alone may have a write, of `one` only");
@@ -245,12 +248,30 @@ fn writes_that_waited_for_another_region_are_opened_only_when_one_that_answered_
 }
 
 #[test]
+fn a_catch_up_does_not_count_for_a_report_that_came_after_it_began() {
+    let mut state = automatic(5);
+    let name = || Step::Name { successors: Successors::one(EU) };
+    let ready =
+        |reporters: &[u16]| Step::Ready { region: EU, reporters: reporters.iter().copied().map(RegionId).collect() };
+    done(&mut state, fence(NA, Cause::Lost));
+    all_answer(&mut state, NA, NA, [1, 2, 3, 4].map(RegionId));
+    take(&mut state, NA, name());
+    // A region that had reported is lost, and na is back with writes that nobody else has.
+    done(&mut state, fence(APAC, Cause::Lost));
+    take(&mut state, NA, answers(NA, &[(0, 99, 99)]));
+    take(&mut state, NA, name());
+    assert_eq!(refuse(&mut state, NA, ready(&[1, 2, 3, 4])), ControlRefusal::Phase(NA));
+    take(&mut state, NA, ready(&[0, 1, 3, 4]));
+    assert_eq!(acting(&state, NA), Some(EU));
+}
+
+#[test]
 fn slots_wait_until_the_writes_of_a_region_that_missed_a_handover_are_recovered() {
     let mut state = automatic(5);
     done(&mut state, fence(NA, Cause::Lost));
     all_answer(&mut state, NA, NA, [NA, EU, APAC, RegionId(3)]);
     take(&mut state, NA, Step::Name { successors: Successors::one(NA) });
-    take(&mut state, NA, Step::Ready { region: NA });
+    take(&mut state, NA, Step::Ready { region: NA, reporters: [].into() });
     assert!(state.is_settled() && !state.may_move_slots());
     take(&mut state, NA, Step::Absorbed { from: RegionId(4) });
     assert!(state.may_move_slots());

@@ -424,7 +424,7 @@ impl World {
                 for ((writer, _), (at, _)) in &furthest {
                     self.pull(region, *at, *writer);
                 }
-                self.apply(tell(Step::Ready { region }))?;
+                self.apply(tell(Step::Ready { region, reporters: [].into() }))?;
                 if self.plants.geo_without_quorum {
                     self.apply(tell(Step::GoOn))?;
                 }
