@@ -60,8 +60,9 @@ pub struct Observed {
     pub available_since_ms: u64,
     /// When each region last answered.
     pub heard_ms: BTreeMap<RegionId, u64>,
-    /// When it last saw each region join, adopt leases or change its phase, whether it was leader then or not.
-    /// Regions without an entry have not changed since it started observing.
+    /// When it last saw each region join, adopt leases, change its phase or stop being
+    /// [awaited](ControlState::is_awaited), whether it was leader then or not. Regions without an entry have not changed
+    /// since it started observing.
     pub changed_ms: BTreeMap<RegionId, u64>,
 }
 
@@ -130,6 +131,8 @@ fn is_lost(state: &ControlState, region: &Region, observed: &Observed, patience:
     acts && state.is_automatic(region.id)
         // Its shards renew a lease for each home region that it acts for, so a single renewed lease proves that it is running.
         && !observed.may_write(state, region, patience)
+        // It cannot get a lease now. Fencing it would restart the handover, and two regions could do that to each other forever.
+        && !(state.is_awaited(region.id) && observed.is_there(region.id, patience))
         && 2 * there.count() > state.members().count()
         && observed.now_ms.saturating_sub(observed.available_since_ms) >= patience.asking_ms
         // A region that has just joined, adopted leases or taken over again has not requested a lease yet.

@@ -262,7 +262,7 @@ impl ControlState {
     /// the other home regions, or has not answered in a handover that is under way: it may have been given sessions
     /// by a region that had lost the right to give them away.
     pub fn grant(&self, home: RegionId, epoch: u32, holder: RegionId, seen: u64) -> Result<Grant, ControlRefusal> {
-        if seen < self.last_change_of_hands || self.regions.values().any(|other| other.awaits(holder)) {
+        if seen < self.last_change_of_hands || self.is_awaited(holder) {
             return Err(ControlRefusal::Changed { now: self.version });
         }
         let region = self.region(home)?;
@@ -273,6 +273,11 @@ impl ControlState {
             FailoverMode::Automatic => Grant::Lease { ms: self.failover.lease_ms },
             FailoverMode::Operator => Grant::NoneNeeded,
         })
+    }
+
+    /// Whether a handover is under way in which `region` has not reported. It gets no lease until that ends.
+    pub fn is_awaited(&self, region: RegionId) -> bool {
+        self.regions.values().any(|home| home.awaits(region))
     }
 
     /// Whether `region` acknowledges writes only under leases, in all of its shards.

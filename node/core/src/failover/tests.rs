@@ -143,6 +143,20 @@ fn gathering(state: &mut ControlState, answered: &[RegionId]) {
     }
 }
 
+#[test]
+fn a_region_that_answers_is_not_declared_lost_while_a_handover_denies_it_a_lease() {
+    let mut state = automatic(5, LEASE_MS);
+    gathering(&mut state, &[EU, RegionId(3), RegionId(4)]);
+    let step = Step::Name { successors: Successors::one(EU) };
+    state.apply(ControlCommand::Handover { home: NA, epoch: state.regions[&NA].epoch, step });
+    assert!(state.grant(APAC, state.regions[&APAC].epoch, APAC, state.version).is_err());
+
+    let mut seen = observed(&state, &[NA, APAC], over_ms());
+    assert!(matches!(next(&state, &seen), Some(ControlCommand::Fence { region: APAC, .. })));
+    seen.heard_ms.insert(APAC, over_ms());
+    assert_eq!(next(&state, &seen), None);
+}
+
 fn named(state: &ControlState, observed: &Observed) -> Option<RegionId> {
     match next(state, observed)? {
         ControlCommand::Handover { step: Step::Name { successors }, .. } => successors.regions().first().copied(),

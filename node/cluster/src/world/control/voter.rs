@@ -35,6 +35,7 @@ const TELL_CLIENTS_SINCE: u8 = 7;
 #[derive(Default)]
 pub(crate) struct Seen {
     states: BTreeMap<RegionId, (u32, Option<u64>, Discriminant<Phase>)>,
+    awaited: BTreeSet<RegionId>,
     /// When the state of each region last changed, or was first seen.
     pub changed_ms: BTreeMap<RegionId, u64>,
     voters: BTreeSet<NodeId>,
@@ -50,7 +51,14 @@ impl Seen {
         }
         for region in state.regions.values() {
             let now = (region.epoch, region.adopted, std::mem::discriminant(&region.phase));
-            if self.states.insert(region.id, now) != Some(now) {
+            // A region that was refused leases needs time to ask again.
+            let may_ask_again = if state.is_awaited(region.id) {
+                self.awaited.insert(region.id);
+                false
+            } else {
+                self.awaited.remove(&region.id)
+            };
+            if self.states.insert(region.id, now) != Some(now) || may_ask_again {
                 self.changed_ms.insert(region.id, now_ms);
             }
         }
