@@ -269,9 +269,9 @@ fn a_catch_up_does_not_count_for_a_report_that_came_after_it_began() {
 fn slots_wait_until_the_writes_of_a_region_that_missed_a_handover_are_recovered() {
     let mut state = automatic(5);
     done(&mut state, fence(NA, Cause::Lost));
-    all_answer(&mut state, NA, NA, [NA, EU, APAC, RegionId(3)]);
-    take(&mut state, NA, Step::Name { successors: Successors::one(NA) });
-    take(&mut state, NA, Step::Ready { region: NA, reporters: [].into() });
+    all_answer(&mut state, NA, NA, [EU, APAC, RegionId(3)]);
+    hand_to(&mut state, NA, EU);
+    done(&mut state, ControlCommand::Forget { region: NA, at: 0 });
     assert!(state.is_settled() && !state.may_move_slots());
     take(&mut state, NA, Step::Absorbed { from: RegionId(4) });
     assert!(state.may_move_slots());
