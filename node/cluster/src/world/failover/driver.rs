@@ -21,7 +21,7 @@ use futures::{
 };
 use sojourn_consensus::peers::{Lane, Rpc};
 use sojourn_core::{
-    Bug, Command, NamespaceId, Op, RegionId, ShardId, SlotSet, Stamp,
+    Bug, Command, NamespaceId, Op, Outcome, RegionId, ShardId, SlotSet, Stamp,
     change_stream::{Absorbed, Piece, Source, Span},
     control::{ControlCommand, ControlRefusal, ControlState, FailoverMode, Region, Step, WayBack},
     duties::{Believed, Duty, missing, plan, report},
@@ -50,6 +50,9 @@ const IDLE_EVERY: Duration = Duration::from_secs(5);
 
 /// How long another region may take to send a page.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How often in a row a page that a shard has ignored is read again.
+const PAGE_REPEATS_MAX: u32 = 4;
 
 /// How many shards copy from another region at the same time.
 const SHARDS_AT_ONCE: usize = 32;
@@ -289,33 +292,51 @@ impl Driver {
         believed: &Believed,
     ) -> Result<(), Undone> {
         let directory = self.directory.upgrade().ok_or(Undone::Unknown(from))?;
-        let ShardReport { stamp: asked, residency, .. } = *standing;
+        let ShardReport { stamp: mut asked, residency, .. } = *standing;
         let location = directory.location(from).ok_or(Undone::Unknown(from))?;
-        for (source, slots) in sources(&self.node.region().slots, shard, &location) {
-            let mut after = None;
+        let slot_map = self.node.region().slots.clone();
+        for (source, slots) in sources(&slot_map, shard, &location) {
+            let (mut after, mut repeats) = (None, 0);
             loop {
-                let span = Span { after: after.take(), until: None, slots: SlotSet::of(slots.iter().copied()) };
+                let span = Span { after: after.clone(), until: None, slots: SlotSet::of(slots.iter().copied()) };
                 let wanted = CatchUpRequest { shard: source.shard, home, epoch, since, span, residency };
                 let (records, until) = self.page(&directory, source, wanted).await?;
-                let (world, here) = (directory.control_state(), self.node.here());
-                let world = world.as_deref();
-                if world.is_some_and(|world| may_be_fenced(&standing.rights, world, &records)) {
+                let world = directory.control_state();
+                if world.as_ref().is_some_and(|world| may_be_fenced(&standing.rights, world, &records)) {
                     return Err(Undone::Overtaken);
                 }
+                let (world, here) = (world.as_deref(), self.node.here());
                 let parts = if self.node.written().now() >= OUTBOX_SINCE {
                     vec![(cleared_homes(world, here, from, HomeEpochs::new()), records)]
                 } else {
                     believed.parts(home, records)
                 };
-                for (believed, records) in parts {
+                let ops = Vec::from_iter(parts.into_iter().map(|(believed, records)| {
                     let unreconciled = unreconciled_homes(&standing.rights, world, here);
                     let piece = Piece::Held { asked, home, epoch, records };
-                    let absorbed = Absorbed { source, as_of: 0, believed, unreconciled, piece };
-                    self.write(shard, Op::Absorb { absorbed: Box::new(absorbed) }, 1).await?;
+                    Op::Absorb { absorbed: Box::new(Absorbed { source, as_of: 0, believed, unreconciled, piece }) }
+                }));
+                match self.write_each(shard, ops).await {
+                    // The shard has collected tombstones since `asked`. Only this page is read again: a copy that started over
+                    // each time might never end.
+                    Err(Undone::Refused(Outcome::Nothing))
+                        if repeats < PAGE_REPEATS_MAX && self.node.region().slots == slot_map =>
+                    {
+                        asked = self.node.shard_reports().await?.get(&shard).ok_or(Undone::Overtaken)?.stamp;
+                        repeats += 1;
+                    }
+                    Err(error) => return Err(error),
+                    Ok(()) if until.is_none() => break,
+                    Ok(()) => (after, repeats) = (until, 0),
                 }
-                let Some(until) = until else { break };
-                after = Some(until);
             }
+        }
+        Ok(())
+    }
+
+    async fn write_each(&self, shard: ShardId, ops: Vec<Op>) -> Result<(), Undone> {
+        for op in ops {
+            self.write(shard, op, 1).await?;
         }
         Ok(())
     }
