@@ -8,7 +8,7 @@ use sojourn_core::Bug;
 
 /// Each with its name, where it is planted, and the seed that is pinned for it. First those that everyday faults bring out, then those
 /// that have a scene.
-pub const BUGS: [(&str, Stage, u64, Bug); 51] = [
+pub const BUGS: [(&str, Stage, u64, Bug); 54] = [
     ("acknowledge-before-sync", Region, 9, Bug::AcknowledgeBeforeSync),
     ("go-on-after-failed-sync", Region, 3, Bug::GoOnAfterFailedSync),
     ("keep-torn-tail", Region, 57, Bug::KeepTornTail),
@@ -24,7 +24,7 @@ pub const BUGS: [(&str, Stage, u64, Bug); 51] = [
     ("feed-denies-gaps", Region, 4, Bug::FeedDeniesGaps),
     ("both-owners-after-adopt", Region, 8, Bug::BothOwnersAfterAdopt),
     ("cursor-apart-from-data", World, 6, Bug::CursorApartFromData),
-    ("pieces-in-any-order", World, 42, Bug::PiecesInAnyOrder),
+    ("pieces-in-any-order", World, 47, Bug::PiecesInAnyOrder),
     ("page-drops-beyond-its-span", World, 2, Bug::PageDropsBeyondItsSpan),
     ("turned-slots-stand", World, 1, Bug::TurnedSlotsStand),
     ("tombstones-by-window", World, 1, Bug::TombstonesByWindow),
@@ -34,11 +34,14 @@ pub const BUGS: [(&str, Stage, u64, Bug); 51] = [
     ("forwarded-writes-forgotten", World, 2, Bug::ForwardedWritesForgotten),
     ("epoch-lowered-by-travel", World, 1, Bug::EpochLoweredByTravel),
     ("revokes-by-wall-clock", World, 2, Bug::RevokesByWallClock),
-    ("lease-from-receipt", Losses, 27, Bug::LeaseFromReceipt),
+    ("leases-are-not-recalled", World, 2, Bug::LeasesAreNotRecalled),
+    ("leases-are-not-inherited", World, 3, Bug::LeasesAreNotInherited),
+    ("reservations-are-shared", World, 6, Bug::ReservationsAreShared),
+    ("lease-from-receipt", Losses, 29, Bug::LeaseFromReceipt),
     ("skips-old-lease", Losses, 5, Bug::SkipsOldLease),
     ("fences-by-term-alone", Losses, 2, Bug::FencesByTermAlone),
     ("drops-orphans", Losses, 4, Bug::DropsOrphans),
-    ("geo-opens-without-quorum", Losses, 14, Bug::GeoOpensWithoutQuorum),
+    ("geo-opens-without-quorum", Losses, 23, Bug::GeoOpensWithoutQuorum),
     ("clears-are-forgotten", Losses, 1, Bug::ClearsAreForgotten),
     ("copies-go-abroad", Areas, 1, Bug::CopiesGoAbroad),
     ("stamps-run-ahead", Region, 1, Bug::StampsRunAhead),
@@ -65,4 +68,10 @@ pub const BUGS: [(&str, Stage, u64, Bug); 51] = [
 /// Whether the bug called `name` needs regions that are lost at random, and for which others act.
 pub fn needs_losses(name: &str) -> bool {
     BUGS.into_iter().any(|(bug, stage, ..)| bug == name && stage == Losses) && scene::of(name).is_none()
+}
+
+/// Whether the bug called `name` shows only in a `strong` namespace.
+pub fn is_of_key_leases(name: &str) -> bool {
+    let all = [Bug::LeasesAreNotRecalled, Bug::LeasesAreNotInherited, Bug::ReservationsAreShared];
+    BUGS.into_iter().any(|(of, .., bug)| of == name && all.contains(&bug))
 }

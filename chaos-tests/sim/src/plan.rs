@@ -45,6 +45,8 @@ pub struct Plan {
     pub losses: bool,
     /// Whether the regions are in areas, in which sessions stay.
     pub areas: bool,
+    /// Whether Redis clients race in a `strong` namespace.
+    pub strong: bool,
     /// The planted bug, by name.
     pub plant: Option<&'static str>,
     /// The bug whose circumstances are looked for, by name, whether it is planted or not.
@@ -80,6 +82,7 @@ impl Plan {
         let stage = Stage::of(self.regions, self.losses, self.areas);
         match self.stress {
             Some(fault) => scene::of(fault).filter(|(_, of)| *of == stage).map(|(scene, _)| scene),
+            None if self.strong => None,
             // Then regions are lost at random.
             None if self.losses && self.draws("random losses", 1, 2) => None,
             None => scene::drawn(self.seed, stage),
@@ -149,7 +152,9 @@ impl Plan {
     pub fn staying(&self) -> Staying {
         match self.areas {
             false => Staying::Never,
-            true if self.draws("residency is fixed", 1, 2) || self.stress.is_some() => Staying::FromTheStart,
+            true if self.draws("residency is fixed", 1, 2) || self.stress.is_some() || self.strong => {
+                Staying::FromTheStart
+            }
             true => Staying::OnAndOff,
         }
     }
@@ -173,6 +178,7 @@ impl Plan {
     pub fn turns_in_the_end(&self) -> bool {
         self.areas
             && self.stress.is_none()
+            && !self.strong
             && (self.staying() == Staying::OnAndOff || self.draws("residency at the end", 1, 2))
     }
 
@@ -193,7 +199,7 @@ impl Plan {
     /// Whether a region is lost while the world is being founded, and clients do not wait until it is.
     pub fn loses_early(&self) -> bool {
         // That writes wait for others, and areas, are agreed on by a world that was founded.
-        let may_begin = self.losses() == Losses::Automatic && !self.waits_for_others() && !self.areas;
+        let may_begin = self.losses() == Losses::Automatic && !self.waits_for_others() && !self.areas && !self.strong;
         may_begin && self.stress.is_none() && self.scene().is_none() && self.draws("early loss", 1, 4)
     }
 
@@ -230,7 +236,7 @@ impl Plan {
 impl fmt::Display for Plan {
     /// The command that repeats the run.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, nodes, regions, faults, losses, areas, plant, stress, print: _ } = self;
+        let Self { seed, nodes, regions, faults, losses, areas, strong, plant, stress, print: _ } = self;
         write!(f, "cargo sim --seed {seed} ")?;
         match regions {
             1 => write!(f, "--nodes {nodes}")?,
@@ -238,6 +244,7 @@ impl fmt::Display for Plan {
         }
         write!(f, " --seconds {}{}", faults.as_secs(), if *losses { " --losses" } else { "" })?;
         write!(f, "{}", if *areas { " --areas" } else { "" })?;
+        write!(f, "{}", if *strong { " --strong" } else { "" })?;
         plant.map_or(Ok(()), |plant| write!(f, " --plant {plant}"))?;
         let stress = stress.filter(|_| plant.is_none());
         stress.map_or(Ok(()), |stress| write!(f, " --stress {stress}"))

@@ -2,7 +2,7 @@
 
 use super::{
     Plan, Report,
-    bugs::BUGS,
+    bugs::{self, BUGS},
     catch_panics,
     coverage::Coverage,
     every_kind, faults, pinned, plan, prove, run_seed,
@@ -73,6 +73,9 @@ pub struct SimArgs {
     /// Puts the regions into areas of two, in which sessions stay: from the start, or now and then.
     #[arg(long, requires = "regions")]
     pub(super) areas: bool,
+    /// Adds a `strong` namespace, in which Redis clients of all regions race.
+    #[arg(long, requires = "regions")]
+    strong: bool,
     /// How long faults go on in each run, in seconds of virtual time.
     #[arg(long, default_value_t = 8)]
     pub(super) seconds: u64,
@@ -108,7 +111,8 @@ impl SimArgs {
         let several = if plan::needs_five(stress) { REGIONS_MAX } else { self.regions };
         let regions = if self.regions > 1 { several } else { 1 };
         let (losses, areas) = (self.losses, self.areas && regions > 1);
-        let plan = Plan { seed, nodes, regions, faults, losses, areas, plant, stress, print: self.trace };
+        let strong = regions > 1 && (self.strong || stress.is_some_and(bugs::is_of_key_leases));
+        let plan = Plan { seed, nodes, regions, faults, losses, areas, strong, plant, stress, print: self.trace };
         let regions = if plan.scene() == Some(Scene::TwoRegions) { 2 } else { regions };
         Plan { regions, ..plan }
     }
@@ -128,6 +132,11 @@ impl SimArgs {
     /// `seconds`.
     pub(super) fn of_world(&self, regions: u16, losses: bool, areas: bool, seconds: u64) -> Self {
         Self { regions, losses, areas, seconds, ..self.clone() }
+    }
+
+    /// The same with or without a `strong` namespace.
+    pub(super) fn with_strong(self, strong: bool) -> Self {
+        Self { strong, ..self }
     }
 
     /// Whether anything new may begin in a run that began at `started`.

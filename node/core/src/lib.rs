@@ -19,6 +19,7 @@ mod fields;
 pub mod follow_user;
 pub mod glob;
 pub mod ids;
+pub mod key_leases;
 pub mod lease;
 pub mod merge;
 pub mod migration;

@@ -669,6 +669,11 @@ impl Op {
         self.has(CREATES) && !matches!(self, Self::ListPush { only_existing: true, .. })
     }
 
+    /// Whether it deletes the session that it addresses, or may.
+    pub fn deletes(&self) -> bool {
+        matches!(self, Self::Destroy | Self::GetDelete | Self::CompareDelete { .. })
+    }
+
     /// Whether it concerns the shard rather than a session, so that its outcome says nothing about a session.
     pub fn is_of_shard(&self) -> bool {
         self.has(OF_SHARD)
@@ -676,7 +681,7 @@ impl Op {
 
     /// Whether its key only selects the shard. Operations on whole namespaces are carried out in every region and shard; the others
     /// concern the shard itself.
-    pub(crate) fn concerns_no_session(&self) -> bool {
+    pub fn concerns_no_session(&self) -> bool {
         self.has(NO_SESSION)
     }
 

@@ -2,7 +2,7 @@
 //! was wrong, or could have been, and some oracle of the simulation must notice it.
 
 /// Which bugs are planted; none by default. A program that is built without the feature `planted-bugs` has no code for any.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct PlantedBugs(u64);
 
 impl PlantedBugs {
@@ -133,4 +133,14 @@ pub enum Bug {
     FailbacksRefuse,
     /// The pages of a copy have sessions that must stay in another area, and are taken in.
     CopiesGoAbroad,
+    /// A write is acknowledged while another region has a read lease on the version before it.
+    LeasesAreNotRecalled,
+    /// A new leader or primary assumes that its predecessor granted no leases on keys.
+    LeasesAreNotInherited,
+    /// A lease on a key is used although its recall arrived first.
+    OvertakenLeasesCount,
+    /// A region creates a key although another one has an absence lease on it.
+    ReservationsAreShared,
+    /// A region grants an absence lease while its own write that creates the key is being committed.
+    ProposedKeysAreAbsent,
 }

@@ -37,6 +37,18 @@ pub enum Reads {
     Home,
 }
 
+/// How a namespace behaves across regions: see `docs/consistency.md`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Consistency {
+    /// Each key is linearizable across all regions: see [`crate::key_leases`].
+    Strong,
+    /// Reads of other regions' sessions may be a second old. An unknown key is looked up each time.
+    #[default]
+    Bounded,
+    /// The same, and a miss may be a second old too.
+    Local,
+}
+
 /// What happens when two requests save one session at the same time, each as it has read it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ConcurrentSaves {
@@ -190,6 +202,8 @@ pub struct Policy {
     pub stay: Stay,
     /// What becomes of requests from other areas, if sessions stay.
     pub abroad: Abroad,
+    /// What reads and new keys can rely on across regions.
+    pub consistency: Consistency,
 }
 
 const MINUTE_MS: u64 = 60_000;
@@ -232,6 +246,7 @@ impl Default for Policy {
             concurrent_saves: ConcurrentSaves::default(),
             stay: Stay::default(),
             abroad: Abroad::default(),
+            consistency: Consistency::default(),
         }
     }
 }
@@ -253,6 +268,11 @@ impl Policy {
             tombstone_ms: if refuse { absolute_ms } else { TOMBSTONE_MS_MIN },
             minted_ids: if minted { MintedIds::New } else { MintedIds::UsedOnce { absolute_ms: self.absolute_ms } },
         }
+    }
+
+    /// The consistency in effect. During a store migration one region serves all sessions, without leases.
+    pub fn effective_consistency(&self) -> Consistency {
+        if self.moving.migration.is_some() { Consistency::Bounded } else { self.consistency }
     }
 
     /// Whether requests for sessions of other areas are refused.

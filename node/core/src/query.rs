@@ -2,6 +2,7 @@
 
 use crate::{
     ids::{Key, NamespaceId, RegionId, ShardId, Slot, Stamp},
+    key_leases::Intent,
     session::{Fields, Incarnation, Kind, Owner, Version},
     state::{SlotPage, UserRevocation},
     version_token::Token,
@@ -106,6 +107,22 @@ pub enum Query {
         /// The part of it to return.
         projection: Projection,
     },
+    /// As `GetAtHome`, with a request for a lease: see [`crate::key_leases`]. Answers `Leased` if that is granted.
+    GetLeased {
+        /// The session.
+        key: Key,
+        /// The part of it to return.
+        projection: Projection,
+        /// The region that asks.
+        by: RegionId,
+        /// What for.
+        intent: Intent,
+    },
+    /// Has the shard's leader give up leases that it holds. Answers `Record` with nothing.
+    Recall {
+        /// `None` for all.
+        key: Option<Key>,
+    },
     /// One session as this region has it, if it is known how old that may be. Answers `Seen` with the age, else `Record`
     /// with nothing.
     GetCopy {
@@ -187,7 +204,7 @@ pub enum Query {
 impl Query {
     /// The session that is asked for; `None` if the query is about several.
     pub fn key(&self) -> Option<&Key> {
-        self.session().map(|(key, _)| key)
+        if let Self::Recall { key } = self { key.as_ref() } else { self.session().map(|(key, _)| key) }
     }
 
     /// The same with the part of it that is asked for.
@@ -195,6 +212,7 @@ impl Query {
         match self {
             Self::Get { key, projection }
             | Self::GetAtHome { key, projection }
+            | Self::GetLeased { key, projection, .. }
             | Self::GetCopy { key, projection }
             | Self::GetSince { key, projection, .. } => Some((key, projection)),
             Self::Scan { .. }
@@ -203,6 +221,7 @@ impl Query {
             | Self::RevocationEpoch { .. }
             | Self::Revocations { .. }
             | Self::Random { .. }
+            | Self::Recall { .. }
             | Self::Slots { .. } => None,
         }
     }
@@ -310,6 +329,15 @@ pub enum Answer {
         token: Option<Token>,
         /// The maximum age of the replica's data; 0 for answers of the home region.
         age_ms: u64,
+    },
+    /// As `Seen` by the session's primary, with a read lease. Without a token, an absence lease.
+    Leased {
+        /// The session.
+        view: Option<Box<View>>,
+        /// The version that is leased.
+        token: Option<Token>,
+        /// For an absence lease, the regions that may have reserved the key before.
+        rivals: BTreeSet<RegionId>,
     },
     /// This region does not order the session's writes; the region that acts for this home region does.
     Elsewhere(RegionId),

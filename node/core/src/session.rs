@@ -10,7 +10,7 @@ use std::{
 pub use crate::fields::Fields;
 
 /// The version of a session's body within one incarnation; compared field by field.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Version {
     /// The highest region epoch under which the session was ever written.
     pub epoch: u32,
@@ -21,7 +21,7 @@ pub struct Version {
 }
 
 /// Distinguishes a session from earlier ones under the same id.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation {
     /// `max(stamp of the creation, replaced incarnation + 1)`; raised to the stamp of the destroy when the session is
     /// destroyed.

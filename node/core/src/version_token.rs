@@ -21,7 +21,7 @@ use std::{
 };
 
 /// What a caller has seen of a session; see the [module documentation](self).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Token {
     /// Identifies the session among those that have had this id.
     pub incarnation: Incarnation,

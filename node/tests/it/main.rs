@@ -8,6 +8,7 @@ mod ack;
 mod around;
 mod audit;
 mod configuration;
+mod consistency;
 mod control;
 mod dashboard;
 mod dev;

@@ -18,7 +18,7 @@ const EU: u16 = eu(0);
 const APAC: u16 = 200 + NA;
 
 /// Three regions, one node each, at the distances of the continents.
-const FAR_APART: [&str; 4] = ["--nodes", "1", "--wan-delay", "na-eu=80ms,na-apac=150ms,eu-apac=120ms"];
+pub const FAR_APART: [&str; 4] = ["--nodes", "1", "--wan-delay", "na-eu=80ms,na-apac=150ms,eu-apac=120ms"];
 
 struct Cluster {
     world: World,

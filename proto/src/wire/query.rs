@@ -3,6 +3,7 @@
 use crate::{wire_enum, wire_struct};
 use sojourn_core::{
     Answer, Projection, Query, Token, View,
+    key_leases::Intent,
     query::{Cursor, Expiring, Filter, Line, RevocationPage, RevocationsOf},
 };
 
@@ -30,6 +31,8 @@ wire_struct!(Token { incarnation, version, ended });
 wire_enum!(RevocationsOf { 0 => Digests, 1 => Parts[parts], 2 => User { namespace, user } });
 wire_struct!(RevocationPage { digest, digests, is_due, known });
 
+wire_enum!(Intent { 0 => Read, 1 => Create });
+
 wire_enum!(Query {
     0 => Get { key, projection },
     1 => Scan { namespace, filter, from, count, until },
@@ -42,6 +45,8 @@ wire_enum!(Query {
     8 => Slots { slots, copy },
     @4 9 => Revocations { of },
     @7 10 => GetCopy { key, projection },
+    @12 11 => GetLeased { key, projection, by, intent },
+    @12 12 => Recall { key },
 });
 
 wire_enum!(Answer {
@@ -56,4 +61,5 @@ wire_enum!(Answer {
     @4 8 => EndedElsewhere[home],
     @4 9 => Revocations[page],
     @11 10 => Withheld[region],
+    @12 11 => Leased { view, token, rivals },
 });

@@ -9,7 +9,9 @@ use sojourn_core::{
     minted_ids::MintKey,
     node_count::{Advice, Reason, Situation},
     placement::GroupName,
-    policy::{Abroad, AfterDestroy, ConcurrentSaves, Envelope, FieldsFormat, Namespace, Policy, Reads, Stay},
+    policy::{
+        Abroad, AfterDestroy, ConcurrentSaves, Consistency, Envelope, FieldsFormat, Namespace, Policy, Reads, Stay,
+    },
     rebalancing::Rebalancing,
     region::{
         Addresses, Adopted, Delegate, Member, OtherKey, RegionCommand, RegionOutcome, RegionRefusal, RegionState,
@@ -128,7 +130,30 @@ wire_struct!(Policy {
     @7 concurrent_saves,
     @11 stay,
     @11 abroad,
+    @12 consistency,
 });
+
+impl Wire for Consistency {
+    fn put(&self, out: &mut Writer) {
+        out.push(match self {
+            Self::Bounded => 0,
+            Self::Strong => 1,
+            Self::Local => 2,
+        });
+    }
+    fn take(input: &mut Reader<'_>) -> Result<Self, WireError> {
+        match input.varint()? {
+            0 => Ok(Self::Bounded),
+            1 => Ok(Self::Strong),
+            2 => Ok(Self::Local),
+            tag => Err(WireError::UnknownTag { of: "Consistency", tag }),
+        }
+    }
+    /// Nodes that know nothing of leases would not recall them.
+    fn may_be_left_out(&self) -> bool {
+        *self == Self::Bounded
+    }
+}
 
 // Nodes that know nothing of areas would copy everything everywhere.
 wire_switch!(Stay: Anywhere, Area);

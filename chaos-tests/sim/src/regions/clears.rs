@@ -1,17 +1,15 @@
 //! A second namespace, in which sessions are created and moved all the time, and which is cleared now and then. The oracle
 //! `cleared` judges it.
 
-use super::Regions;
-use crate::{asking::set, clock::until};
+use super::{Regions, settling};
+use crate::asking::set;
 use parking_lot::Mutex;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use sojourn_cluster::{
     api::clear::clear,
     region::{admin::bulk::CLOCKS_APART_MS, backend::Backend},
 };
-use sojourn_core::{
-    Command, Expiry, Key, NamespaceId, Outcome, RegionId, Stamp, control::ControlCommand, policy::Policy,
-};
+use sojourn_core::{Command, Expiry, Key, NamespaceId, Outcome, RegionId, Stamp, policy::Policy};
 use sojourn_storage::env::tasks;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
@@ -39,16 +37,7 @@ pub type Clears = Mutex<Acknowledged>;
 
 /// Creates the namespace, and waits until every node knows it.
 pub async fn begin(regions: &Regions) {
-    let nodes = || regions.all.iter().flat_map(|world| world.all_running());
-    let is_known = || nodes().all(|running| running.node.region().namespaces.contains_key(&NAMESPACE));
-    let command = ControlCommand::CreateNamespace { name: "cleared".to_owned(), policy: Box::default() };
-    while !is_known() {
-        if let Some(running) = nodes().next() {
-            // What was not agreed on is tried again.
-            let _agreed = running.propose(command.clone()).await;
-        }
-        let _known = tokio::time::timeout(Duration::from_secs(1), until(50, is_known)).await;
-    }
+    settling::create_namespace(regions, (NAMESPACE, "cleared"), Policy::default()).await;
 }
 
 /// Creates, moves and clears sessions until the faults are `over`.

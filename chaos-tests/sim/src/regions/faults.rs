@@ -104,8 +104,9 @@ pub async fn run(regions: &Arc<Regions>, rng: &mut StdRng, over: Duration) {
 
 /// The faults that bring out a planted bug.
 fn preferred(plan: &Plan) -> &'static [Fault] {
-    use Fault::{ClockJump, Isolate, Kill, Lose, OneWay, Part, Restart, Storm};
+    use Fault::{ClockJump, Isolate, Kill, Lose, OneWay, Part, Restart, Storm, Transfer};
     match plan.stress {
+        Some("leases-are-not-inherited") => &[Transfer, Transfer, Kill],
         Some("cursor-apart-from-data") => &[Kill, Kill, Restart],
         Some("pieces-in-any-order") => &[Kill, Restart, Storm],
         Some("page-drops-beyond-its-span" | "copies-go-abroad") => &[Restart, Lose],

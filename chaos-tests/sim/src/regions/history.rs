@@ -80,7 +80,8 @@ impl History {
         Self { ledger: Ledger::new(print, "world".to_owned()), calls: Arc::default(), promises: Arc::default() }
     }
 
-    fn moment(&self, event: std::fmt::Arguments<'_>) -> Moment {
+    /// Notes an event.
+    pub fn moment(&self, event: std::fmt::Arguments<'_>) -> Moment {
         Moment { at: self.ledger.now(), tick: self.ledger.note(event) }
     }
 

@@ -3,7 +3,8 @@
 //! Each region is a [`World`](super::world::World) of its own with real nodes; their streams, contacts and calls between regions are
 //! the real ones too. `workload` says which sessions there are, `client` asks for them in every region, `faults` part regions and
 //! lose them whole, `losses` does so until others act for them, `person` decides over regions, `travels` gives sessions other homes,
-//! `shifts` gives slots other shards, `areas` has sessions stay, `scenes` plays what everyday faults do not bring about, `history` writes
+//! `shifts` gives slots other shards, `areas` has sessions stay, `strong` adds Redis clients that race,
+//! `scenes` plays what everyday faults do not bring about, `history` writes
 //! down what clients were told and `contacts` who could reach whom, `settling` waits until all copies are equal, `reference` replays
 //! what every region ordered, `oracles` judge, and `story` is what a failing run is read by. Start at [`play`].
 
@@ -23,6 +24,7 @@ mod scenes;
 mod settling;
 mod shifts;
 mod story;
+mod strong;
 mod travels;
 mod workload;
 
@@ -81,6 +83,8 @@ pub struct Regions {
     pub audit: Audit,
     /// What was acknowledged in the namespace that is cleared.
     pub clears: clears::Clears,
+    /// What the clients of the `strong` namespace were told.
+    pub strong: strong::Strong,
     /// How long leases last, in ms, where there are some.
     pub lease_ms: u64,
     /// Whether a scene keeps the person from deciding.
@@ -142,6 +146,7 @@ impl Regions {
             catalog,
             audit: Audit::default(),
             clears: clears::Clears::default(),
+            strong: strong::Strong::default(),
             lease_ms,
             person_waits,
         }
@@ -241,7 +246,10 @@ pub async fn play(plan: &Plan) -> Report {
     let clients = (1..).zip(homes.chain([None]));
     let clients: Vec<Client> =
         clients.map(|(number, home)| Client::new(regions.clone(), number, home, &mut rng)).collect();
-    let clients: Vec<_> = clients.into_iter().map(|client| tasks::spawn(client.run(ending.clone()))).collect();
+    let mut clients: Vec<_> = clients.into_iter().map(|client| tasks::spawn(client.run(ending.clone()))).collect();
+    if begun && plan.strong {
+        clients.extend(strong::start(&regions, own(8), &ending));
+    }
     if plan.travels() {
         travels::run(&regions, own(0), &ending);
     }

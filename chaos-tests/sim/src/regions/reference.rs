@@ -145,6 +145,8 @@ pub struct Reference {
     pub hands: Hands,
     /// Pieces of streams that were taken in, and those that were not since they did not follow.
     pub pieces: (u64, u64),
+    /// When each region first received a record of each key from another one.
+    pub arrivals: BTreeMap<(usize, Key), Duration>,
     /// In no order.
     pub dropped: Vec<Dropped>,
     /// Tombstones that a region has dropped because all had them.
@@ -222,6 +224,10 @@ impl Reference {
                 self.last.extend(brought.map(|(key, record)| ((region, shard, key.clone()), rank_of(record))));
             }
             if matches!(op, Op::Absorb { .. }) {
+                for Effect { key, .. } in &effects {
+                    let first = self.arrivals.entry((region, key.clone())).or_insert(seen.at);
+                    *first = seen.at.min(*first);
+                }
                 let dropping = if done.is_some() { &dropping } else { &effects };
                 self.dropped.extend(dropping.iter().filter(|effect| was_unknown(effect)).map(|effect| {
                     let Effect { key, record, .. } = effect;

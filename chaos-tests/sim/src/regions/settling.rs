@@ -6,7 +6,7 @@ use super::{
     areas::{self, area},
     clears, faults,
     oracles::revocations,
-    person,
+    person, strong,
     workload::{Nature, Session, rules},
 };
 use crate::{
@@ -58,11 +58,14 @@ pub async fn begin(regions: &Arc<Regions>) -> bool {
         while regions.plan.waits_for_others() && !wait_for_others(regions).await {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        if regions.plan.clears() {
+        if regions.plan.clears() || regions.plan.strong {
             clears::begin(regions).await;
         }
         if regions.plan.areas {
             areas::begin(regions).await;
+        }
+        if regions.plan.strong {
+            strong::begin(regions).await;
         }
         for session in regions.catalog.all() {
             if let Some(home) = session.home {
@@ -81,6 +84,22 @@ pub async fn begin(regions: &Arc<Regions>) -> bool {
         regions.history.ledger.violation("progress", what);
     }
     begun
+}
+
+/// Creates a namespace that will get this number, and waits until every node knows it.
+pub async fn create_namespace(regions: &Regions, (id, name): (NamespaceId, &str), policy: Policy) {
+    let nodes = || regions.all.iter().flat_map(|world| world.all_running());
+    // At first no node runs.
+    let is_known =
+        || nodes().next().is_some() && nodes().all(|running| running.node.region().namespaces.contains_key(&id));
+    let command = ControlCommand::CreateNamespace { name: name.to_owned(), policy: Box::new(policy) };
+    while !is_known() {
+        if let Some(running) = nodes().next() {
+            // What was not agreed on is tried again.
+            let _agreed = running.propose(command.clone()).await;
+        }
+        let _known = tokio::time::timeout(Duration::from_secs(1), until(50, is_known)).await;
+    }
 }
 
 /// Has all writes wait for another region; whether every node knows that they do.

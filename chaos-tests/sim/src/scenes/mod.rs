@@ -12,6 +12,8 @@ mod suspend;
 mod used_ids;
 mod wrong_clock;
 
+pub use self::redis::Redis;
+
 use super::{
     asking::{self, nameless},
     ledger::{Asked, Told},

@@ -181,7 +181,7 @@ impl<'a> Forms<'a> {
             Answer::Seen { view: Some(view), token, age_ms } => {
                 Ok(Answer::Seen { view: Some(self.open_view(key, view)?), token, age_ms })
             }
-            // Listings have no fields, and slots are only asked for by nodes.
+            // Listings have no fields, and only nodes ask for slots and leases.
             Answer::Record(None)
             | Answer::Seen { view: None, .. }
             | Answer::Elsewhere(_)
@@ -192,6 +192,7 @@ impl<'a> Forms<'a> {
             | Answer::Revocations(_)
             | Answer::SlotMoved { .. }
             | Answer::Withheld(_)
+            | Answer::Leased { .. }
             | Answer::Slots(_) => Ok(answer),
         }
     }

@@ -14,6 +14,9 @@ pub(crate) async fn run_expiry(node: Weak<Inner>) {
     loop {
         tokio::time::sleep(EXPIRE_EVERY).await;
         let Some(inner) = node.upgrade() else { return };
+        if let Some(router) = inner.router.get() {
+            inner.shards.all().iter().for_each(|(_, shard)| router.tend_leases(shard));
+        }
         for shard in inner.shards.all().into_iter().map(|(_, shard)| shard).filter(|shard| shard.leads()) {
             // What could not be proposed is still due in the next round.
             while let Ok(true) = shard.proposer.run_leader_tasks().await {}

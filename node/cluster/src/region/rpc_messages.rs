@@ -68,6 +68,11 @@ pub const TURN_ENDS: u8 = 32;
 /// Has a node erase from its files what its shards have dropped, see `Erasure`.
 pub const ERASE: u8 = 33;
 
+/// As [`WRITE_AT_HOME`], after two bytes for the region that has sent the writes.
+pub const WRITE_FOR: u8 = 34;
+/// From which format on that is sent.
+pub const WRITE_FOR_SINCE: u8 = 12;
+
 /// How the refusal of a call ends that a node does not know, in all builds.
 pub const UNKNOWN_CALL: &str = "is unknown to this version";
 

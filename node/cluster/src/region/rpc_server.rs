@@ -13,7 +13,7 @@ use sojourn_consensus::{
     raft::RaftServer,
     shard::{WriteBatch, WriteError},
 };
-use sojourn_core::{NodeId, Outcome, Query, ShardId};
+use sojourn_core::{NodeId, Outcome, Query, RegionId, ShardId};
 use sojourn_proto::wire::{FORMAT_VERSION, Wire, decode_all, encode};
 use sojourn_storage::env::spawn;
 use std::sync::{Arc, Weak};
@@ -39,6 +39,13 @@ impl Service for RpcServer {
         match number {
             rpc_messages::WRITE => inner.handle_write(ForwardScope::World, version, body, reply),
             rpc_messages::WRITE_AT_HOME => inner.handle_write(ForwardScope::Region, version, body, reply),
+            rpc_messages::WRITE_FOR => match body.first_chunk() {
+                Some(region) => {
+                    let scope = ForwardScope::For(RegionId(u16::from_le_bytes(*region)));
+                    inner.handle_write(scope, version, body.slice(region.len()..), reply);
+                }
+                None => reply.refuse("truncated message"),
+            },
             rpc_messages::READ => inner.handle_read(from, version, body, reply),
             rpc_messages::PUBLISH => {
                 if let Ok(published) = decode_all(&body) {

@@ -4,6 +4,7 @@ use super::{
     relocation::use_counts::UseCounts,
     remote::{
         geo_acks::{GeoAcks, RequiredAcks, may_have_written},
+        key_leases::ShardLeases,
         staleness::Staleness,
     },
 };
@@ -16,7 +17,7 @@ use sojourn_consensus::{
 use sojourn_core::{Outcome, ShardId, region::RegionState, state::HomePlace};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, atomic::AtomicBool},
+    sync::{Arc, OnceLock, atomic::AtomicBool},
 };
 use tokio::sync::watch;
 
@@ -27,6 +28,8 @@ pub(crate) struct Shard {
     pub reads: Reads,
     /// How fresh the local copies of other regions' sessions are, as far as this replica knows as leader.
     pub staleness: Mutex<Option<Arc<Staleness>>>,
+    /// The leases on keys that this replica has granted and holds as leader.
+    pub key_leases: OnceLock<ShardLeases>,
     /// How far other regions have logged the writes of this shard.
     pub geo_acks: Arc<GeoAcks>,
     /// From which regions the sessions are used, counted while this replica leads.
@@ -58,9 +61,20 @@ impl Shard {
         region: &RegionState,
         batch: WriteBatch,
     ) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
+        self.write_confirmed(region, batch, Vec::new())
+    }
+
+    /// The same, and also waits for the confirmations in `wanted`.
+    pub fn write_confirmed(
+        &self,
+        region: &RegionState,
+        batch: WriteBatch,
+        mut wanted: Vec<RequiredAcks>,
+    ) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
         let acks = self.geo_acks.clone();
-        let wanted = RequiredAcks::by(region, &batch)
-            .map(|wanted| (wanted.within(&self.group.machine().residency(), region.region, &batch), acks.begin()));
+        let by_policy = RequiredAcks::by(region, &batch);
+        wanted.extend(by_policy.map(|wanted| wanted.within(&self.group.machine().residency(), region.region, &batch)));
+        let pending = (!wanted.is_empty()).then(|| acks.begin());
         let (written, group) = (self.proposer.enqueue_at(batch), self.group.clone());
         async move {
             let began = trace::now();
@@ -68,8 +82,10 @@ impl Shard {
             if let (Some(began), Some(index)) = (began, index) {
                 note_write(&group, index, began);
             }
-            if let (Some((wanted, _under_way)), Some(index), true) = (wanted, index, may_have_written(&outcomes)) {
-                trace::waiting(Reason::Copies, acks.wait(wanted, index)).await?;
+            if let (Some(_pending), Some(index), true) = (pending, index, may_have_written(&outcomes)) {
+                for wanted in wanted {
+                    trace::waiting(Reason::Copies, acks.wait(wanted, index)).await?;
+                }
             }
             Ok(outcomes)
         }

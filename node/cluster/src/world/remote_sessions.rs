@@ -24,6 +24,7 @@ use futures::future::{BoxFuture, FutureExt};
 use sojourn_consensus::peers::{CallError, Lane, Rpc};
 use sojourn_core::{
     Answer, Command, Key, Outcome, Projection, RegionId, Slot,
+    key_leases::Intent,
     query::{RevocationPage, RevocationsOf},
 };
 use sojourn_proto::wire::{Wire, WrittenFormat, decode_in, encode, encode_in};
@@ -158,6 +159,25 @@ impl RemoteRegions for RemoteClient {
         })
     }
 
+    fn lease(&self, region: RegionId, key: Key, projection: Projection, intent: Intent) -> Asked<Answer> {
+        let client = self.clone();
+        Box::pin(async move {
+            let (slot, version, body) = (key.slot(), client.written.now(), encode(&((key, projection), intent)));
+            let WireResult(answer) = client.ask_soon((region, slot), (rpc_messages::LEASE, version, &body)).await?;
+            answer
+        })
+    }
+
+    fn recall(&self, region: RegionId, key: Option<Key>) -> Asked<()> {
+        let client = self.clone();
+        Box::pin(async move {
+            let (slot, version) = (key.as_ref().map(Key::slot).unwrap_or_default(), client.written.now());
+            let WireResult::<bool>(done) =
+                client.ask_soon((region, slot), (rpc_messages::RECALL, version, &encode(&key))).await?;
+            done.map(drop)
+        })
+    }
+
     fn run_bulk(&self, region: RegionId, operation: BulkOperation) -> Asked<BulkOutcome> {
         let client = self.clone();
         Box::pin(async move {
@@ -214,6 +234,10 @@ impl RemoteRegions for RemoteClient {
 
     fn unanswered_for(&self, region: RegionId) -> Duration {
         self.directory.unanswered_for(region)
+    }
+
+    fn note_unanswered(&self, region: RegionId) {
+        self.directory.note_asked(region, false);
     }
 
     fn regions(&self) -> Vec<RegionId> {

@@ -79,6 +79,13 @@ pub(crate) const MINT_KEYS: u8 = 54;
 /// answered by the location if it gave one.
 pub(crate) const LOCATION: u8 = 56;
 
+/// As [`READ`], with the [`Intent`](sojourn_core::key_leases::Intent) of a request for a lease. Only `strong` namespaces send this
+/// and [`RECALL`], and they need format 12.
+pub(crate) const LEASE: u8 = 57;
+
+/// Has the called region give up its lease on a key, or all its leases.
+pub(crate) const RECALL: u8 = 58;
+
 /// Asks to follow the change stream of a shard.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Follow {

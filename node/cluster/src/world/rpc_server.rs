@@ -10,13 +10,16 @@ use super::{
 use crate::region::{
     RegionNode,
     backend::{Backend, Read, Unavailable, only},
-    remote::ForwardScope,
+    remote::{ForwardScope, key_leases::consistency},
     requests::backpressure::COMMANDS_UNDER_WAY_MAX,
     rpc_messages::take,
 };
 use bytes::Bytes;
 use sojourn_consensus::peers::{RemoteRoster, Reply, Service};
-use sojourn_core::{Command, Key, NodeId, Outcome, Projection, Query, RegionId, Stamp, minted_ids::MintKey};
+use sojourn_core::{
+    Command, Key, NodeId, Outcome, Projection, Query, RegionId, Stamp, key_leases::Intent, minted_ids::MintKey,
+    policy::Consistency,
+};
 use sojourn_proto::wire::{Wire, encode};
 use sojourn_storage::env::spawn;
 use std::sync::Arc;
@@ -39,7 +42,7 @@ impl RpcServer {
             return reply.answer(self.node.written(), &told);
         }
         self.node.note_writes(region, &commands);
-        let written = self.node.write_wherever(ForwardScope::Region, commands);
+        let written = self.node.write_wherever(ForwardScope::For(region), commands);
         let (format, served) = (self.node.written().clone(), reply.served("write"));
         drop(spawn(served.run(async move {
             let written = written.await;
@@ -51,9 +54,17 @@ impl RpcServer {
         })));
     }
 
-    fn read(&self, region: RegionId, (key, projection): (Key, Projection), reply: Reply) {
+    fn read(&self, region: RegionId, (key, projection): (Key, Projection), intent: Option<Intent>, reply: Reply) {
         self.node.note_use(region, &key);
-        let read = self.node.read(vec![Read { shard: None, query: Query::GetAtHome { key: key.clone(), projection } }]);
+        let read = match intent.filter(|_| consistency(&self.node.region(), &key) == Consistency::Strong) {
+            Some(intent) => {
+                let query = Query::GetLeased { key: key.clone(), projection, by: region, intent };
+                self.node.read_directly(vec![Read { shard: None, query }])
+            }
+            None => {
+                self.node.read(vec![Read { shard: None, query: Query::GetAtHome { key: key.clone(), projection } }])
+            }
+        };
         let (node, served) = (self.node.clone(), reply.served("read"));
         drop(spawn(served.run(async move {
             let answer = only(read.await).map(|answer| node.inner.shown_to(region, &key, answer));
@@ -62,6 +73,22 @@ impl RpcServer {
             }
             reply.answer(node.written(), &WireResult(answer));
         })));
+    }
+
+    fn recall(&self, key: Option<Key>, reply: Reply) {
+        // Also shards that hold no slots by this node's slot table, which may be out of date.
+        let shards =
+            if key.is_some() { vec![None] } else { self.node.topology().shards.keys().copied().map(Some).collect() };
+        let recalls = shards.into_iter().map(|shard| Read { shard, query: Query::Recall { key: key.clone() } });
+        let (node, recalled) = (self.node.clone(), self.node.read_directly(recalls.collect()));
+        drop(spawn(async move {
+            let recalled = recalled.await;
+            // A node that is starting knows no shards yet.
+            if recalled.is_empty() || recalled.iter().any(Result::is_err) {
+                return reply.refuse(STARTS_OR_STOPS);
+            }
+            reply.answer(node.written(), &WireResult(Ok(true)));
+        }));
     }
 
     fn survey(&self, past: Stamp, reply: Reply) {
@@ -101,7 +128,11 @@ impl Service for RpcServer {
         };
         match number {
             rpc_messages::WRITE => take(version, &body, reply, |commands, reply| self.write(region, commands, reply)),
-            rpc_messages::READ => take(version, &body, reply, |asked, reply| self.read(region, asked, reply)),
+            rpc_messages::READ => take(version, &body, reply, |asked, reply| self.read(region, asked, None, reply)),
+            rpc_messages::LEASE => {
+                take(version, &body, reply, |(asked, intent), reply| self.read(region, asked, Some(intent), reply))
+            }
+            rpc_messages::RECALL => take(version, &body, reply, |key, reply| self.recall(key, reply)),
             rpc_messages::BULK => take(version, &body, reply, |operation, reply| {
                 self.later(reply, |node| async move { WireResult(node.run_bulk(operation).await) });
             }),

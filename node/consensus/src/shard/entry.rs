@@ -26,6 +26,10 @@ pub struct WriteBatch {
     settles: Option<RegionId>,
     /// See [`WriteBatch::begins_move`].
     begins_move: bool,
+    /// See [`WriteBatch::deletes`].
+    deletes: bool,
+    /// See [`WriteBatch::clears`].
+    clears: bool,
 }
 
 impl WriteBatch {
@@ -48,8 +52,11 @@ impl WriteBatch {
             _ => None,
         });
         let begins_move = commands.iter().any(|command| matches!(command.op, Op::Release { .. }));
+        let clears = commands.iter().any(|command| matches!(command.op, Op::Clear { .. }));
+        let mut deletes = false;
+        commands.iter().for_each(|command| command.op.each_step(&command.key, &mut |_, op| deletes |= op.deletes()));
         let count = u32::try_from(commands.len()).unwrap_or(u32::MAX);
-        Self { count, bytes, keys, touches, is_told, is_patient: false, settles, begins_move }
+        Self { count, bytes, keys, touches, is_told, is_patient: false, settles, begins_move, deletes, clears }
     }
 
     /// Also logs the deadlines of these sessions that the leader has only in memory, before the commands.
@@ -111,6 +118,16 @@ impl WriteBatch {
     /// Whether the batch freezes a session for a move to another home region.
     pub fn begins_move(&self) -> bool {
         self.begins_move
+    }
+
+    /// Whether one of its commands or their steps may delete a session.
+    pub fn deletes(&self) -> bool {
+        self.deletes
+    }
+
+    /// Whether it clears a namespace, and so changes sessions that it does not name.
+    pub fn clears(&self) -> bool {
+        self.clears
     }
 
     /// Whether the batch may wait a moment to share an entry with others, because no client waits for it.

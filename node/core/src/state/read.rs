@@ -66,10 +66,12 @@ impl State {
         }
         let answer = match query {
             Query::Get { key, projection } => return self.get(now, touched, key, projection),
-            Query::GetAtHome { key, projection } => match self.home_elsewhere(key) {
-                Some(home) => Answer::Elsewhere(home),
-                None => return self.get_since(now, touched, (key, projection), None),
-            },
+            Query::GetAtHome { key, projection } | Query::GetLeased { key, projection, .. } => {
+                match self.home_elsewhere(key) {
+                    Some(home) => Answer::Elsewhere(home),
+                    None => return self.get_since(now, touched, (key, projection), None),
+                }
+            }
             Query::GetCopy { key, projection } => return self.get_since(now, touched, (key, projection), None),
             Query::GetSince { key, projection, token } => {
                 return self.get_since(now, touched, (key, projection), *token);
@@ -83,6 +85,7 @@ impl State {
                 let sessions = records.filter(|(key, record)| self.is_alive(now, touched, key, record));
                 Answer::Total { sessions: sessions.count() as u64, bytes: 0, expiring: None }
             }
+            Query::Recall { .. } => Answer::Record(None),
             Query::RevocationEpoch { namespace, user } => Answer::Epoch(self.login_epoch(*namespace, user)),
             Query::Revocations { of } => Answer::Revocations(self.revocation_page(now, of)),
             Query::Random { namespace, seed } => self.random(now, touched, *namespace, *seed),

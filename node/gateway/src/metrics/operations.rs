@@ -92,10 +92,10 @@ pub fn answered<T, E>(answer: &Result<T, E>) -> OperationResult {
 pub fn kind_of_query(query: &Query) -> Kind {
     kind(match query {
         Query::Get { .. } | Query::GetAtHome { .. } | Query::GetCopy { .. } | Query::GetSince { .. } => "get",
-        Query::RevocationEpoch { .. } => "get",
+        Query::GetLeased { .. } | Query::RevocationEpoch { .. } => "get",
         Query::Scan { .. } | Query::Random { .. } => "list",
         Query::Count { .. } | Query::CountSlot { .. } => "count",
-        Query::Slots { .. } | Query::Revocations { .. } => "rights",
+        Query::Slots { .. } | Query::Revocations { .. } | Query::Recall { .. } => "rights",
     })
 }
 

@@ -52,6 +52,11 @@ impl RemoteSources {
             sent.with_label_values(&[name(region)]).inc_by(sent_bytes);
             received.with_label_values(&[name(region)]).inc_by(received_bytes);
         }
+        let help = "Times that a shard which this node leads has waited for another region to serve a request.";
+        let waits = make.counters("region_waits_total", &["reason"], help)?;
+        for (reason, count) in node.region_waits() {
+            waits.with_label_values(&[reason.name()]).inc_by(count);
+        }
         tombstones(make, node)
     }
 }

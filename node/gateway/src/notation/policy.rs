@@ -79,6 +79,7 @@ mod tests {
             ("redact", "password,creditCard"),
             ("foreign_ids", "false"),
             ("ack", "geo"),
+            ("consistency", "local"),
             ("reads", "home"),
             ("wait_fresh", "20ms"),
             ("travel", "true"),

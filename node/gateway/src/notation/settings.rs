@@ -1,7 +1,7 @@
 //! The table of all settings of a namespace. Flags, help texts, JSON and tables are generated from it.
 
 use super::{Setting, parse_duration, parse_size, show_duration, show_size};
-use sojourn_core::policy::{Abroad, AfterDestroy, ConcurrentSaves, FieldsFormat, Reads, Stay};
+use sojourn_core::policy::{Abroad, AfterDestroy, ConcurrentSaves, Consistency, FieldsFormat, Reads, Stay};
 use std::collections::BTreeMap;
 
 const DURATION: &str = "a duration such as 30m or 14d";
@@ -11,6 +11,8 @@ const SIZE: &str = "a size such as 100KiB";
 /// The words for the settings that are a choice.
 const ABROAD: [(&str, Abroad); 2] = [("forward", Abroad::Forward), ("refuse", Abroad::Refuse)];
 const AFTER_DESTROY: [(&str, AfterDestroy); 2] = [("create", AfterDestroy::Create), ("refuse", AfterDestroy::Refuse)];
+const CONSISTENCY: [(&str, Consistency); 3] =
+    [("strong", Consistency::Strong), ("bounded", Consistency::Bounded), ("local", Consistency::Local)];
 const FIELDS: [(&str, FieldsFormat); 2] = [("opaque", FieldsFormat::Opaque), ("json", FieldsFormat::Json)];
 const READS: [(&str, Reads); 2] = [("anywhere", Reads::Anywhere), ("home", Reads::Home)];
 const SAVES: [(&str, ConcurrentSaves); 2] = [("last", ConcurrentSaves::LastWins), ("merge", ConcurrentSaves::Merge)];
@@ -194,6 +196,14 @@ pub const SETTINGS: &[Setting] = &[
             };
             put(&mut policy.ack_regions, regions)
         },
+    },
+    Setting {
+        name: "consistency",
+        value: "strong|bounded|local",
+        help: "Consistency across regions: each key is linearizable (strong), remote reads may be 1s stale (bounded), or misses too (local)",
+        form: "strong, bounded or local",
+        show: |policy| word(&CONSISTENCY, policy.consistency),
+        set: |policy, text| put(&mut policy.consistency, meaning(&CONSISTENCY, text)),
     },
     Setting {
         name: "reads",

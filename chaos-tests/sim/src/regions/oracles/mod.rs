@@ -13,6 +13,7 @@ mod destroyed;
 mod dropped;
 mod homes;
 mod kept;
+mod linearizable;
 mod lost;
 mod missing;
 mod moves;
@@ -37,7 +38,7 @@ use super::{
 };
 use crate::{oracles::Findings, plan::Losses};
 use sojourn_cluster::region::remote::staleness::STALE_MAX;
-use sojourn_core::{Command, Key, RegionId};
+use sojourn_core::{Command, Key, RegionId, minted_ids};
 use std::{collections::BTreeMap, time::Duration};
 
 /// How old a copy may be that answers. Clocks of nodes drift while it ages.
@@ -111,7 +112,9 @@ impl Evidence<'_> {
         };
         let concerns_key = |opening: &&Opening| {
             let mut history = reference.history(key).iter();
-            history.any(|change| change.by.home == opening.home || change.record.home == opening.home)
+            // The former primary also answers for the ids that were minted for it.
+            minted_ids::stated(key.id()).is_some_and(|minted| minted.region == opening.home)
+                || history.any(|change| change.by.home == opening.home || change.record.home == opening.home)
         };
         let has_begun = |opening: &&Opening| call.ended.is_some_and(|ended| opening.at <= ended.at);
         let mut openings = reference.hands.openings.iter().filter(has_begun).filter(concerns_key);
@@ -186,7 +189,7 @@ impl Evidence<'_> {
 
 type Oracle = fn(&Evidence<'_>, &mut Findings);
 
-const ALL: [(&str, Oracle); 22] = [
+const ALL: [(&str, Oracle); 23] = [
     ("converged", converged::check),
     ("replicas", replicas::check),
     ("acknowledged", acknowledged::check),
@@ -198,6 +201,7 @@ const ALL: [(&str, Oracle); 22] = [
     ("dropped", dropped::check),
     ("homes", homes::check),
     ("kept", kept::check),
+    ("linearizable", linearizable::check),
     ("lost", lost::check),
     ("missing", missing::check),
     ("moves", moves::check),

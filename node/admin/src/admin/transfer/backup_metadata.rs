@@ -6,7 +6,13 @@ use crate::{
     api::{BackupHead, Create, ListRevocations, Namespace, Revocations, Revoked},
 };
 use axum::Json;
-use sojourn_core::{Answer, Query, policy::Stay, query::RevocationsOf, residency::is_pseudonym, state::UserRevocation};
+use sojourn_core::{
+    Answer, Query,
+    policy::{Consistency, Stay},
+    query::RevocationsOf,
+    residency::is_pseudonym,
+    state::UserRevocation,
+};
 
 /// How many of the 256 parts of all revocations a page has.
 const PARTS_PER_PAGE: u8 = 16;
@@ -19,6 +25,10 @@ pub async fn head(node: Node) -> Json<BackupHead> {
         if known.policy.stay == Stay::Anywhere {
             // These mean nothing then, and earlier versions would refuse them.
             settings.retain(|name, _| !["stay", "abroad"].contains(&name.as_str()));
+        }
+        if known.policy.consistency == Consistency::default() {
+            // Earlier versions would refuse this too.
+            settings.remove("consistency");
         }
         let password_hash = Some(known.policy.password_hash.clone()).filter(|hash| !hash.is_empty());
         Create { namespace, settings, password_hash }

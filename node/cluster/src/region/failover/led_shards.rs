@@ -90,6 +90,7 @@ impl RegionNode {
             leases: leases.clone(),
             in_transit: InTransit::default(),
             failback_heard: None.into(),
+            waits: Default::default(),
             plants: env.planted_bugs,
         }));
     }

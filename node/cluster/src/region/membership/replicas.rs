@@ -85,8 +85,9 @@ impl Inner {
         let (clock, bounds) = (self.clock.clone(), options.proposer.clone());
         let leases = self.leases.clone();
         let proposer = Proposer::start(env.clone(), clock, log.clone(), group.clone(), reads.clone(), leases, bounds);
-        let (staleness, geo_acks, use_counts, drain, is_committing_moves) = Default::default();
-        let held = Shard { group, proposer, reads, staleness, geo_acks, use_counts, drain, is_committing_moves };
+        let (staleness, key_leases, geo_acks, use_counts, drain, is_committing_moves) = Default::default();
+        let held =
+            Shard { group, proposer, reads, staleness, key_leases, geo_acks, use_counts, drain, is_committing_moves };
         Ok(self.shards.insert(shard, held))
     }
 

@@ -74,6 +74,9 @@ impl SessionRouter {
                     let slots = moves.iter().map(|(key, _)| key.slot()).collect();
                     held.geo_acks.wait(RequiredAcks::all_of(witnesses, slots), announced).await?;
                 }
+                // The destination knows nothing of the leases that this shard has granted.
+                let keys = Vec::from_iter(moves.iter().map(|(key, _)| key));
+                self.recall_outdated(held, keys, None).await?;
                 log(held, &moves, |pending| Op::CommitMove { pending }).await?;
             }
         }

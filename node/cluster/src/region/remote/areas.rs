@@ -136,7 +136,7 @@ impl SessionRouter {
     }
 
     /// The home region that an id states, if it was minted.
-    fn minted_in(&self, key: &Key) -> Option<RegionId> {
+    pub(super) fn minted_in(&self, key: &Key) -> Option<RegionId> {
         match self.agreed.machine().now().provenance(key.namespace(), key.id()) {
             Provenance::Minted(minted) => Some(minted.region),
             Provenance::Foreign | Provenance::Forged => None,
@@ -183,7 +183,7 @@ pub(super) fn is_out_of_reach(world: &ControlState, home: &Region, key: &Key) ->
 impl Inner {
     /// An answer as region `to` may see it.
     pub(crate) fn shown_to(&self, to: RegionId, key: &Key, answer: Answer) -> Answer {
-        let is_live = matches!(answer, Answer::Seen { view: Some(_), .. });
+        let is_live = matches!(answer, Answer::Seen { view: Some(_), .. } | Answer::Leased { view: Some(_), .. });
         let is_withheld = is_live && self.router.get().is_some_and(|router| router.refuses(key, to));
         if is_withheld { Answer::Withheld(self.options.region) } else { answer }
     }

@@ -48,6 +48,11 @@ impl RequiredAcks {
         Self { slots, regions: u16::try_from(regions.len()).unwrap_or(u16::MAX), among: Some(regions) }
     }
 
+    /// Any one of these regions, in each of these slots.
+    pub fn one_of(regions: BTreeSet<RegionId>, slots: BTreeSet<Slot>) -> Self {
+        Self { slots, regions: 1, among: Some(regions) }
+    }
+
     /// What a batch requires by the policies of its namespaces; `None` if it need not wait.
     ///
     /// Two kinds of batches never wait. What a shard does for itself must go on while other regions are away. And

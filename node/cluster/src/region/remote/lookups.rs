@@ -49,8 +49,7 @@ impl<'a> Lookups<'a> {
 
     /// `None` for a plain `SET` while the replicas of all regions are fresh: new visitors must not wait for distant regions.
     fn need(&self, command: &Command, key: &Key) -> Option<Need> {
-        let replaces = matches!(command.op, Op::Set { condition: Condition::Always, get: false, .. });
-        if !replaces || command.rules.of(command.key.id(), 0).refuse_after_destroy {
+        if !replaces(command) {
             return Some(Need::Required);
         }
         let copies = self.held.updated_staleness();
@@ -82,6 +81,12 @@ impl<'a> Lookups<'a> {
         }));
         self.found.extend(concurrently(lookups).await);
     }
+}
+
+/// Whether a command creates its session whatever there was before.
+pub(super) fn replaces(command: &Command) -> bool {
+    matches!(command.op, Op::Set { condition: Condition::Always, get: false, .. })
+        && !command.rules.of(command.key.id(), 0).refuse_after_destroy
 }
 
 /// Answers reads of different ids concurrently. Those of one id keep their order, so that a later one never shows less.
@@ -121,6 +126,6 @@ fn also_answers((last, answer): (&Query, &Answer), next: &Query) -> bool {
 }
 
 /// Runs all to their end, even after one has failed: another may be the probe that finds a region reachable again.
-async fn concurrently<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
+pub(super) async fn concurrently<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
     stream::iter(futures).buffer_unordered(CONCURRENT_MAX).collect().await
 }

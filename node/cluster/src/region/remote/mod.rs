@@ -3,15 +3,19 @@
 //! A shard's leader decides for all nodes of its region. Requests go to the region that acts for the session's home
 //! region, and are refused while that role changes hands, unless that is planned (`failbacks`). A read is answered from the local copy instead, if that is
 //! fresh enough. A session that is unknown here counts as missing only after the other regions were asked, because it
-//! may be so new that its copy has not arrived yet.
+//! may be so new that its copy has not arrived yet. `strong` namespaces rely on leases instead of freshness (`key_leases`).
 
 mod areas;
 mod failbacks;
 pub mod geo_acks;
 pub(crate) mod in_transit;
+pub(crate) mod key_leases;
+mod logouts;
 pub(crate) mod lookups;
 pub(crate) mod reads;
+mod rounds;
 pub mod staleness;
+pub mod waits;
 pub(crate) mod writes;
 
 use super::{
@@ -35,6 +39,7 @@ use sojourn_consensus::{
 use sojourn_core::{
     Answer, Bug, Command, Key, Outcome, Projection, RegionId, ShardId, Slot,
     control::ControlState,
+    key_leases::Intent,
     minted_ids::Provenance,
     query::{RevocationPage, RevocationsOf},
     region::RegionState,
@@ -44,6 +49,7 @@ use sojourn_storage::env::{PlantedBugs, WatchReceiver};
 use staleness::{LOST_AFTER, Staleness};
 use std::{future::ready, sync::Arc, time::Duration};
 use tokio::time::Instant;
+use waits::WaitCounts;
 
 /// How long a request waits for a session that is moving to another home region.
 const ARRIVE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -53,8 +59,17 @@ const ARRIVE_TIMEOUT: Duration = Duration::from_secs(2);
 pub enum ForwardScope {
     /// To the region that orders the session, whichever that is.
     World,
-    /// Not beyond this region, for example because another region has sent it here.
+    /// Not beyond this region.
     Region,
+    /// The same, because the given region has sent it here.
+    For(RegionId),
+}
+
+impl ForwardScope {
+    /// The other region that gets the answer.
+    pub(crate) fn caller(self) -> Option<RegionId> {
+        if let Self::For(region) = self { Some(region) } else { None }
+    }
 }
 
 /// The answer of another region, once it comes.
@@ -70,6 +85,16 @@ pub trait RemoteRegions: Send + Sync + 'static {
 
     /// Reads a session at a region, if that one orders it.
     fn read(&self, _home: RegionId, _key: Key, _projection: Projection) -> Asked<Answer> {
+        Box::pin(ready(Err(Unavailable::Loading)))
+    }
+
+    /// As [`Self::read`], with a request for a lease.
+    fn lease(&self, _region: RegionId, _key: Key, _projection: Projection, _intent: Intent) -> Asked<Answer> {
+        Box::pin(ready(Err(Unavailable::Loading)))
+    }
+
+    /// Has a region give up its lease on a key, or all its leases.
+    fn recall(&self, _region: RegionId, _key: Option<Key>) -> Asked<()> {
         Box::pin(ready(Err(Unavailable::Loading)))
     }
 
@@ -124,6 +149,9 @@ pub trait RemoteRegions: Send + Sync + 'static {
         Duration::ZERO
     }
 
+    /// Notes that a request has stopped waiting for a region.
+    fn note_unanswered(&self, _region: RegionId) {}
+
     /// All other regions.
     fn regions(&self) -> Vec<RegionId>;
 }
@@ -154,6 +182,8 @@ pub struct SessionRouter {
     pub(crate) in_transit: InTransit,
     /// When this node last heard of a failback.
     pub(crate) failback_heard: Mutex<Option<Instant>>,
+    /// How often requests have waited for other regions.
+    pub(crate) waits: WaitCounts,
     /// Bugs that a simulation plants.
     pub(crate) plants: PlantedBugs,
 }

@@ -1,7 +1,7 @@
 //! Reads of sessions that another region may order. The local copy answers if it is fresh enough, otherwise the
 //! region that orders the session does.
 
-use super::{ARRIVE_TIMEOUT, OrderedBy, SessionRouter, areas::is_partial, not_proposed};
+use super::{ARRIVE_TIMEOUT, OrderedBy, SessionRouter, areas::is_partial, not_proposed, waits::WaitReason};
 use crate::region::{backend::Unavailable, node::Inner, shards::Shard};
 use futures::{
     future::{FutureExt, join_all},
@@ -10,11 +10,12 @@ use futures::{
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
     Answer, Bug, Key, Life, Projection, Query, Record, RegionId, Stamp, Token,
-    policy::{Policy, Reads},
+    key_leases::Intent,
+    policy::{Consistency, Policy, Reads},
     replica_reads::{self, ReplicaStatus, replica_status},
 };
 use sojourn_storage::env::millis;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
 /// Where a read is answered.
@@ -24,12 +25,17 @@ pub enum AnswerSource {
         /// How old the local copy may be; zero if this region orders the session.
         age: Duration,
     },
+    /// In this region, under a read lease, as long as the local replica has this version.
+    Leased(Token),
     /// Not here. This is the answer, mostly from another region.
     Elsewhere(Answer),
 }
 
 /// In this region, which orders the session.
 const HERE: AnswerSource = AnswerSource::Here { age: Duration::ZERO };
+
+/// What each region that was asked has answered.
+type Answers = Vec<(RegionId, Result<Answer, Unavailable>)>;
 
 /// What the other regions know of an id.
 pub(super) struct Searched {
@@ -75,12 +81,40 @@ impl SessionRouter {
         projection: &Projection,
         has_seen: bool,
     ) -> Result<Searched, WriteError> {
+        let consistency = self.consistency(key);
+        let known = match consistency {
+            Consistency::Strong if !has_seen => self.leased_absence(held, key)?,
+            Consistency::Local if !has_seen && self.is_missing_in_fresh_replicas(held, key) => {
+                Some(Searched { found: None, is_partial: false })
+            }
+            Consistency::Strong | Consistency::Bounded | Consistency::Local => None,
+        };
+        if let Some(known) = known {
+            return Ok(known);
+        }
+        self.waits.count(WaitReason::Lookup);
+        if consistency != Consistency::Bounded {
+            let intent = (consistency == Consistency::Strong).then_some(Intent::Read);
+            return Box::pin(self.ask_everywhere(held, (key, projection), has_seen, intent)).await;
+        }
+        // A region that comes back meanwhile is not among those that are asked, and no copy stands in for it.
+        let orphaned = if is_partial(held, key) { self.orphaned(key) } else { Vec::new() };
+        let answers = self.ask_all(held, key, projection).await;
+        self.evaluate(held, (key, projection), has_seen, (Some(orphaned), answers)).await
+    }
+
+    /// The result of a search with these `answers`. If home regions without a primary matter, `orphaned` has those from before.
+    pub(super) async fn evaluate(
+        &self,
+        held: &Shard,
+        (key, projection): (&Key, &Projection),
+        has_seen: bool,
+        (orphaned, answers): (Option<Vec<(RegionId, bool)>>, Answers),
+    ) -> Result<Searched, WriteError> {
         let at = |region, answer| Ok(Searched { found: Some((region, answer)), is_partial: false });
         let (mut latest, mut silent, mut sent_to, copies) = (None, None, None, held.updated_staleness());
-        // A region that comes back meanwhile is not among those that are asked, and no copy stands in for it.
-        let mut orphaned = if is_partial(held, key) { self.orphaned(key) } else { Vec::new() };
         let mut is_partial = false;
-        for (region, answer) in self.ask_all(held, key, projection).await {
+        for (region, answer) in answers {
             match answer {
                 Ok(answer @ Answer::Withheld(_)) => return at(region, answer),
                 Ok(Answer::Elsewhere(home)) => sent_to = Some(home),
@@ -112,7 +146,7 @@ impl SessionRouter {
             copies.iter().for_each(|copies| copies.note_remote_session(key, region));
             return at(region, answer);
         }
-        orphaned.extend(self.orphaned(key));
+        let orphaned = orphaned.map(|before| [before, self.orphaned(key)].concat()).unwrap_or_default();
         let awaited = orphaned.iter().find(|(home, lasts)| !lasts || has_seen || !self.may_miss(key, *home));
         match silent.or(awaited.map(|(home, _)| WriteError::NotActing(*home))) {
             Some(silent) => Err(silent),
@@ -122,12 +156,7 @@ impl SessionRouter {
 
     /// What the regions that act answer about a session. Where asking all is the usual way to a session, one that has it alive ends the
     /// wait for those that are further away.
-    async fn ask_all(
-        &self,
-        held: &Shard,
-        key: &Key,
-        projection: &Projection,
-    ) -> Vec<(RegionId, Result<Answer, Unavailable>)> {
+    async fn ask_all(&self, held: &Shard, key: &Key, projection: &Projection) -> Answers {
         let ask =
             |region| self.regions.read(region, key.clone(), projection.clone()).map(move |answer| (region, answer));
         let asked = self.may_order(key).into_iter().map(ask);
@@ -149,7 +178,7 @@ impl SessionRouter {
         let (key, projection, token) = match query {
             Query::Get { key, projection } => (key, projection, None),
             Query::GetSince { key, projection, token } => (key, projection, *token),
-            Query::GetAtHome { key, .. } => {
+            Query::GetAtHome { key, .. } | Query::GetLeased { key, .. } => {
                 return match self.place(held, key) {
                     OrderedBy::Here | OrderedBy::Unknown => Ok(HERE),
                     OrderedBy::Astray(to) => Ok(AnswerSource::Elsewhere(Answer::SlotMoved { to })),
@@ -178,7 +207,7 @@ impl SessionRouter {
             }
             _of_many => return Ok(HERE),
         };
-        let answer = match self.place(held, key) {
+        let answer = match self.place_of_read(held, now, key) {
             OrderedBy::Here if is_replaced(held, key, token) => match self.find(held, key, projection, true).await? {
                 Some((_, answer)) if is_replaced(held, key, token_of(&answer)) => answer,
                 Some(_) | None => return Ok(HERE),
@@ -193,9 +222,14 @@ impl SessionRouter {
             OrderedBy::Astray(to) => return Ok(AnswerSource::Elsewhere(Answer::SlotMoved { to })),
             OrderedBy::Nobody(home) => return Err(WriteError::NotActing(home)),
             OrderedBy::Away(home) => {
-                if let Some(age) = self.age_of_copy(held, now, home, (key, token)).await {
+                if self.consistency(key) == Consistency::Strong {
+                    if let Some(version) = self.leased_version(held, now, (key, token))? {
+                        return Ok(AnswerSource::Leased(version));
+                    }
+                } else if let Some(age) = self.age_of_copy(held, now, home, (key, token)).await {
                     return Ok(AnswerSource::Here { age });
                 }
+                self.waits.count(WaitReason::RemoteRead);
                 let (asked, answer) = self.read_at(held, home, (key, projection)).await;
                 // The answer may be later than the next update of the local copy, so the copy must not answer until
                 // it has caught up with it. That is not needed if the copy shows the answer already: otherwise a
@@ -224,6 +258,13 @@ impl SessionRouter {
         as_asked(query, answer).map(AnswerSource::Elsewhere)
     }
 
+    fn place_of_read(&self, held: &Shard, now: Stamp, key: &Key) -> OrderedBy {
+        match self.place(held, key) {
+            OrderedBy::Here | OrderedBy::Away(_) if self.may_be_collected(held, now, key) => OrderedBy::Unknown,
+            place => place,
+        }
+    }
+
     /// Reads at the region that orders a session according to the local copy. If this region has lately written or
     /// found a session with this id elsewhere, and the copy does not show that yet, the region there is asked first.
     /// Returns which region has answered, and its answer.
@@ -233,7 +274,7 @@ impl SessionRouter {
         region: RegionId,
         (key, projection): (&Key, &Projection),
     ) -> (RegionId, Result<Answer, Unavailable>) {
-        let read = |region| self.regions.read(region, key.clone(), projection.clone());
+        let read = |region| self.read_at_primary(held, region, (key, projection));
         if let Some(found) =
             held.updated_staleness().and_then(|copies| copies.found(key)).filter(|found| *found != region)
         {
@@ -331,17 +372,27 @@ impl SessionRouter {
 
 impl Inner {
     /// Whether a read is of a session of which this region is not known to be the primary.
-    pub(crate) fn may_ask_other_regions(&self, held: &Shard, query: &Query) -> bool {
-        self.router.get().zip(query.key()).is_some_and(|(router, key)| router.place(held, key) != OrderedBy::Here)
+    pub(crate) fn may_ask_other_regions(&self, held: &Shard, now: Stamp, query: &Query) -> bool {
+        let asked = self.router.get().zip(query.key());
+        asked.is_some_and(|(router, key)| router.place_of_read(held, now, key) != OrderedBy::Here)
     }
 
     /// Finds out where a read is answered; here if there are no other regions.
-    pub(crate) async fn route_read(&self, held: &Shard, now: Stamp, query: &Query) -> Result<AnswerSource, WriteError> {
+    pub(crate) async fn route_read(
+        &self,
+        held: &Arc<Shard>,
+        now: Stamp,
+        query: &Query,
+    ) -> Result<AnswerSource, WriteError> {
         let Some(router) = self.router()? else { return Ok(HERE) };
         let found = Box::pin(router.read(held, now, query)).await?;
         match (&found, query.key()) {
             (AnswerSource::Here { .. } | AnswerSource::Elsewhere(Answer::SlotMoved { .. }), _) | (_, None) => {}
-            (AnswerSource::Elsewhere(_), Some(key)) => {
+            (AnswerSource::Leased(_), Some(key)) => router.renew_lease(held, key),
+            (AnswerSource::Elsewhere(answer), Some(key)) => {
+                if matches!(answer, Answer::Record(None) | Answer::Seen { view: None, .. }) {
+                    router.renew_lease(held, key);
+                }
                 Box::pin(router.still_answers(held, std::slice::from_ref(key))).await?
             }
         }

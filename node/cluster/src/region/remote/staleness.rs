@@ -239,8 +239,13 @@ impl Staleness {
 
     /// Whether a region was silent for so long that nobody can wait for it.
     pub(crate) fn has_lost(&self, home: RegionId, slot: Slot) -> bool {
-        let heard = self.known.lock().heard_of(home, slot).unwrap_or(self.began);
-        heard + LOST_AFTER < self.clock.boot()
+        self.is_silent(home, slot, LOST_AFTER)
+    }
+
+    /// Whether nothing has arrived from a region for longer than `time`.
+    pub(crate) fn is_silent(&self, region: RegionId, slot: Slot, time: Duration) -> bool {
+        let heard = self.known.lock().heard_of(region, slot).unwrap_or(self.began);
+        heard + time < self.clock.boot()
     }
 }
 

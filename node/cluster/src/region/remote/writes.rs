@@ -5,9 +5,10 @@ use super::{
     areas::{Target, is_partial},
     lookups::Lookups,
     not_proposed,
+    waits::WaitReason,
 };
 use crate::region::{node::Inner, requests::request_age::RequestAge, shards::Shard};
-use futures::future::{Either, ready};
+use futures::future::{BoxFuture, Either, ready};
 use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{Bug, Command, Key, Op, Outcome, Refusal, RegionId};
 use std::{collections::BTreeSet, sync::Arc};
@@ -161,6 +162,10 @@ impl SessionRouter {
         if home == self.here {
             let batch = WriteBatch::new(commands);
             self.until_in_time(held, &batch).await;
+            if self.is_coordinated(&batch) {
+                let attempt = self.attempt_write(held, &batch)?;
+                return Box::pin(self.complete_write(held, (batch, attempt), None)).await;
+            }
             return held.write(&self.agreed.machine().now(), batch).await;
         }
         // If this region stood still for longer than its lease, the clients of these requests gave up long ago, and
@@ -174,15 +179,28 @@ impl SessionRouter {
         if !age.may_be_sent() {
             return Err(WriteError::NotLeader);
         }
+        self.waits.count(WaitReason::RemoteWrite);
         let written = self.regions.write(home, commands.to_vec()).await;
+        let mut keys = Vec::new();
+        commands.iter().for_each(|command| command.push_keys(&mut keys));
+        self.release_leases(held, keys.iter().copied());
         if let Some(copies) = held.updated_staleness().filter(|_| !self.plants.has(Bug::ForwardedWritesForgotten)) {
             // Whatever the answers are: the writes may have been applied, so the local copies must not answer before
             // they include them.
-            let mut keys = Vec::new();
-            commands.iter().for_each(|command| command.push_keys(&mut keys));
             keys.into_iter().for_each(|key| copies.note_remote_session(key, home));
         }
         written.into_iter().map(|outcome| outcome.map_err(|error| not_proposed(home, &error))).collect()
+    }
+
+    /// Writes a batch that is [coordinated](Self::is_coordinated). It is queued before this returns, unless it has to reserve keys.
+    fn write_coordinated(
+        self: &Arc<Self>,
+        held: &Arc<Shard>,
+        batch: WriteBatch,
+        caller: Option<RegionId>,
+    ) -> BoxFuture<'static, Result<Vec<Outcome>, WriteError>> {
+        let (attempt, router, held) = (self.attempt_write(held, &batch), self.clone(), held.clone());
+        Box::pin(async move { router.complete_write(&held, (batch, attempt?), caller).await })
     }
 }
 
@@ -229,7 +247,10 @@ impl Inner {
             if let Err(error) = self.check_moves(held, &batch) {
                 return Either::Left(Either::Left(ready(Err(error))));
             }
-            let written = held.write(&self.region(), batch.clone());
+            let written = match self.router.get().filter(|router| router.is_coordinated(&batch)) {
+                Some(router) => Either::Left(router.write_coordinated(held, batch.clone(), scope.caller())),
+                None => Either::Right(held.write(&self.region(), batch.clone())),
+            };
             if scope == ForwardScope::World {
                 batch.keys().iter().for_each(|key| self.note_use(held, self.options.region, key));
             }

@@ -12,6 +12,7 @@ use crate::region::{
     node::Inner,
     remote::{
         ForwardScope,
+        key_leases::LeaseReply,
         lookups::read_concurrently,
         reads::{AnswerSource, aged},
     },
@@ -30,7 +31,8 @@ use sojourn_consensus::{
     trace::{Reason, waiting},
 };
 use sojourn_core::{
-    Answer, Command, NodeId, Outcome, Query, Refusal, RegionId, ShardId, Stamp,
+    Answer, Command, Key, NodeId, Outcome, Query, Refusal, RegionId, ShardId, Stamp,
+    key_leases::version_of,
     placement::GroupName,
     region::{RegionCommand, RegionOutcome},
     state::JOURNAL,
@@ -163,11 +165,16 @@ impl Inner {
         let mut answers = Vec::with_capacity(queries.len());
         for (position, query) in queries.iter().enumerate() {
             let rest = &queries[position..];
-            if rest.len() > 1 && self.may_ask_other_regions(&shard, query) {
+            if rest.len() > 1 && self.may_ask_other_regions(&shard, now, query) {
                 answers.extend(Box::pin(read_concurrently(rest, |query| self.read_routed(&shard, now, query))).await?);
                 break;
             }
             answers.push(self.read_routed(&shard, now, query).await?);
+        }
+        if let Some(router) = self.router.get() {
+            let caller = if let [Query::GetLeased { by, .. }] = queries { Some(*by) } else { None };
+            let shown = Vec::from_iter(queries.iter().zip(&answers).filter_map(shown_session));
+            router.recall_outdated(&shard, shown, caller).await?;
         }
         Ok(answers)
     }
@@ -182,19 +189,29 @@ impl Inner {
         if is_of_journal(query) {
             return self.read_settled(shard, now, query).await;
         }
+        let lease = match self.router.get().map(|router| router.serve_lease(shard, now, query)).transpose()? {
+            Some(LeaseReply::Complete(answer)) => return Ok(answer),
+            lease => lease.unwrap_or(LeaseReply::None),
+        };
         let sessions = shard.group.machine();
         // Counts and listings show what this region holds, whichever region orders it, so they need no lease.
         let claim = query.key().map(|key| sessions.claim(&self.leases, std::slice::from_ref(key)));
-        match self.route_read(shard, now, query).await? {
-            AnswerSource::Here { age } => {
-                if let Query::Get { key, .. } | Query::GetCopy { key, .. } | Query::GetSince { key, .. } = query {
-                    self.note_use(shard, self.options.region, key);
-                }
-                let answer = aged(self.read_settled(shard, now, query).await?, age);
-                claim.map_or(Ok(()), |claim| sessions.uphold(&self.leases, &claim))?;
-                Ok(answer)
+        loop {
+            let (age, leased) = match self.route_read(shard, now, query).await? {
+                AnswerSource::Here { age } => (age, None),
+                AnswerSource::Leased(version) => (Duration::ZERO, Some(version)),
+                AnswerSource::Elsewhere(answer) => return Ok(answer),
+            };
+            if let Query::Get { key, .. } | Query::GetCopy { key, .. } | Query::GetSince { key, .. } = query {
+                self.note_use(shard, self.options.region, key);
             }
-            AnswerSource::Elsewhere(answer) => Ok(answer),
+            let answer = aged(self.read_settled(shard, now, query).await?, age);
+            // A version that has arrived meanwhile may not be shown yet: a third region may have a lease on the old one.
+            let current = || query.key().and_then(|key| sessions.record(key)).map(|record| version_of(&record));
+            if leased.is_none() || leased == current() {
+                claim.map_or(Ok(()), |claim| sessions.uphold(&self.leases, &claim))?;
+                return Ok(lease.with(answer));
+            }
         }
     }
 
@@ -228,13 +245,16 @@ impl Inner {
             };
             return self.tried(shard, lead, written);
         }
-        let service = match scope {
-            ForwardScope::World => rpc_messages::WRITE,
-            ForwardScope::Region => rpc_messages::WRITE_AT_HOME,
-        };
         let version = self.written().now();
+        let (service, caller) = match scope {
+            ForwardScope::World => (rpc_messages::WRITE, Vec::new()),
+            ForwardScope::For(region) if version >= rpc_messages::WRITE_FOR_SINCE => {
+                (rpc_messages::WRITE_FOR, region.0.to_le_bytes().to_vec())
+            }
+            ForwardScope::Region | ForwardScope::For(_) => (rpc_messages::WRITE_AT_HOME, Vec::new()),
+        };
         let commands = batch.bytes_in(version).map_err(|_| WriteError::NotYet)?;
-        let parts: [&[u8]; 3] = [&rpc_messages::shard_head(shard), &batch.count().to_le_bytes(), &commands];
+        let parts: [&[u8]; 4] = [&caller, &rpc_messages::shard_head(shard), &batch.count().to_le_bytes(), &commands];
         self.forward((shard, lead), (service, version, &parts), TRY_TIMEOUT_MAX).await
     }
 
@@ -339,7 +359,7 @@ impl Inner {
     ) -> Result<Vec<Answer>, Unavailable> {
         let pace = self.backpressure.of(shard);
         // What another region has sent here waits there.
-        let is_own = !queries.iter().any(|query| matches!(query, Query::GetAtHome { .. }));
+        let is_own = !queries.iter().any(|query| matches!(query, Query::GetAtHome { .. } | Query::GetLeased { .. }));
         let (router, began) = (self.router.get().filter(|_| is_own), Instant::now());
         loop {
             let read = self.retry_at_leader(shard, &pace, None, |lead| self.read_once(shard, lead, queries)).await;
@@ -444,6 +464,13 @@ impl Inner {
         let answer = answer.ok().and_then(|bytes| rpc_messages::decode_answer_in(version, &bytes).ok());
         answer.unwrap_or(Err(WriteError::NotLeader))
     }
+}
+
+/// The session whose latest version an answer shows, if it claims to.
+fn shown_session<'a>((query, answer): (&'a Query, &Answer)) -> Option<&'a Key> {
+    let is_latest = !matches!(query, Query::GetCopy { .. } | Query::Recall { .. });
+    let shows = matches!(answer, Answer::Record(_) | Answer::Seen { .. } | Answer::Leased { token: Some(_), .. });
+    query.key().filter(|_| is_latest && shows)
 }
 
 /// Whether a read is of a journal entry. Those never change, so any copy may answer, whichever region acts for the

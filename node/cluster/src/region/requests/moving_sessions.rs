@@ -151,7 +151,7 @@ impl RegionNode {
                 async move {
                     match scope {
                         ForwardScope::World => inner.serve_abroad(at, request).await,
-                        ForwardScope::Region => {
+                        ForwardScope::Region | ForwardScope::For(_) => {
                             Err(Unavailable::NotActing { region: at.0, retry_after_ms: RETRY_AFTER_MS })
                         }
                     }
@@ -280,9 +280,8 @@ fn is_write_moving(region: &RegionState, command: &Command) -> bool {
 /// Whether an operation ends a session on purpose.
 fn ends(op: &Op) -> bool {
     match op {
-        Op::Destroy | Op::GetDelete | Op::CompareDelete { .. } => true,
         Op::Exec { steps, .. } => steps.iter().any(|(_, op)| ends(op)),
-        _other => false,
+        op => op.deletes(),
     }
 }
 

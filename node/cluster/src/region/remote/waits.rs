@@ -1,0 +1,57 @@
+//! Counts how often the shards that a node leads wait for another region, and why.
+
+use crate::region::RegionNode;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Why a request waits for another region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitReason {
+    /// An unknown key is looked up.
+    Lookup,
+    /// A session is read at its primary.
+    RemoteRead,
+    /// Writes are forwarded to their primary.
+    RemoteWrite,
+    /// Another region's leases are recalled.
+    Recall,
+    /// A key that other regions use too is reserved before it is created.
+    Reservation,
+    /// A delete is confirmed by another region.
+    Logout,
+}
+
+impl WaitReason {
+    const ALL: [Self; 6] =
+        [Self::Lookup, Self::RemoteRead, Self::RemoteWrite, Self::Recall, Self::Reservation, Self::Logout];
+
+    /// Its label in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Lookup => "lookup",
+            Self::RemoteRead => "remote_read",
+            Self::RemoteWrite => "remote_write",
+            Self::Recall => "recall",
+            Self::Reservation => "reservation",
+            Self::Logout => "logout",
+        }
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct WaitCounts([AtomicU64; WaitReason::ALL.len()]);
+
+impl WaitCounts {
+    pub fn count(&self, reason: WaitReason) {
+        self.0[reason as usize].fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+impl RegionNode {
+    /// How often this node has waited for another region since it started.
+    pub fn region_waits(&self) -> impl Iterator<Item = (WaitReason, u64)> {
+        let count = |reason| {
+            self.inner.router.get().map_or(0, |router| router.waits.0[reason as usize].load(Ordering::Relaxed))
+        };
+        WaitReason::ALL.map(|reason| (reason, count(reason))).into_iter()
+    }
+}
