@@ -69,9 +69,9 @@ struct StalenessState {
     taken: BTreeMap<Source, FeedCursor>,
     /// By source: how many entries of its log are known here but have not arrived.
     behind: BTreeMap<Source, u64>,
-    /// Sessions that this region has lately written or found in another region: in which one, and when. They are
-    /// forgotten once the copies include that.
-    touched: BTreeMap<Key, (RegionId, Duration)>,
+    /// Sessions that this region has lately written or found in another region: in which one, when, and whether they are
+    /// known to exist there. They are forgotten once the copies include that.
+    touched: BTreeMap<Key, (RegionId, Duration, bool)>,
     /// The same in the order of time, including entries that were replaced meanwhile.
     order: VecDeque<(Duration, Key)>,
     /// No copy from before this time answers, because it is not known of all sessions what was written elsewhere
@@ -173,12 +173,17 @@ impl Staleness {
         known.taken.remove(&source);
     }
 
-    /// Records that a session was just found in another region, or may have been written there for a client of this
-    /// one.
+    /// Records that a session was just found in another region.
     pub(crate) fn note_remote_session(&self, key: &Key, home: RegionId) {
+        self.note_remote_write(key, home, true);
+    }
+
+    /// Records that a session may have been written in another region for a client of this one. Unless it `was_found` there
+    /// before, the write may have missed, and another area may have the session.
+    pub(crate) fn note_remote_write(&self, key: &Key, home: RegionId, was_found: bool) {
         let now = self.clock.boot();
         let mut known = self.known.lock();
-        known.touched.insert(key.clone(), (home, now));
+        known.touched.insert(key.clone(), (home, now, was_found));
         known.order.push_back((now, key.clone()));
         if known.order.len() > TOUCHED_MAX {
             known.distrusted_before = now;
@@ -189,12 +194,14 @@ impl Staleness {
 
     /// The region in which a session was lately written or found, if the local copy does not include that yet.
     pub(crate) fn found(&self, key: &Key) -> Option<RegionId> {
-        self.known.lock().touched.get(key).map(|(home, _)| *home)
+        self.known.lock().touched.get(key).map(|(home, ..)| *home)
     }
 
-    /// The same, if that was within the last second. No copy comes of a session in another area, so nothing says when it has moved.
+    /// The same, if it existed there within the last second. No copy comes of a session in another area, so nothing says when it has
+    /// moved.
     pub(crate) fn found_lately(&self, key: &Key) -> Option<RegionId> {
-        self.known.lock().touched.get(key).filter(|(_, at)| self.is_fresh(*at)).map(|(home, _)| *home)
+        let (home, at, was_found) = *self.known.lock().touched.get(key)?;
+        (was_found && self.is_fresh(at)).then_some(home)
     }
 
     /// Whether the local copy of a session, or the fact that there is none, may stand for the answer of region
@@ -204,7 +211,7 @@ impl Staleness {
         let heard = known.heard_of(home, key.slot());
         // The copy may be of an earlier session with this id, while another region orders the one that was written.
         // So both regions must have been heard from since.
-        let is_told = known.touched.get(key).is_none_or(|(by, at)| {
+        let is_told = known.touched.get(key).is_none_or(|(by, at, _)| {
             let told = known.heard_of(*by, key.slot());
             heard > Some(*at) && told > Some(*at)
         });
@@ -267,7 +274,7 @@ impl StalenessState {
     fn forget_heard(&mut self, lost: Duration, began: Duration) {
         let Some(all) = self.heard.values().map(|heard| heard.at).min() else { return };
         while let Some((at, key)) = self.order.front().filter(|(at, _)| *at < all) {
-            if let Some((by, touched)) = self.touched.get(key).filter(|(_, touched)| touched == at) {
+            if let Some((by, touched, _)) = self.touched.get(key).filter(|(_, touched, _)| touched == at) {
                 let told = self.heard_of(*by, key.slot());
                 if told <= Some(*touched) && told.unwrap_or(began) >= lost {
                     return;
@@ -299,6 +306,15 @@ mod tests {
     fn heard(copies: &Staleness, region: RegionId, at_ms: u64) {
         let slots = [(Slot::new(0).expect("a slot"), Slot::new(SLOTS - 1).expect("a slot"))];
         copies.hear(Source { region, shard: ShardId(0) }, &slots, [region].into(), Duration::from_millis(at_ms));
+    }
+
+    #[test]
+    fn a_forwarded_write_that_may_have_missed_does_not_replace_the_next_lookup() {
+        let (_hands, copies) = new_leader();
+        copies.note_remote_write(&key(1), EU, false);
+        assert_eq!((copies.found(&key(1)), copies.found_lately(&key(1))), (Some(EU), None));
+        copies.note_remote_session(&key(1), EU);
+        assert_eq!(copies.found_lately(&key(1)), Some(EU));
     }
 
     #[test]

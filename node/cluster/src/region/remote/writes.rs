@@ -180,14 +180,19 @@ impl SessionRouter {
             return Err(WriteError::NotLeader);
         }
         self.waits.count(WaitReason::RemoteWrite);
-        let written = self.regions.write(home, commands.to_vec()).await;
         let mut keys = Vec::new();
         commands.iter().for_each(|command| command.push_keys(&mut keys));
+        let copies = held.updated_staleness();
+        let is_found = |key: &&Key| copies.as_ref().is_some_and(|copies| copies.found_lately(key) == Some(home));
+        let were_found = Vec::from_iter(keys.iter().map(is_found));
+        let written = self.regions.write(home, commands.to_vec()).await;
         self.release_leases(held, keys.iter().copied());
         if let Some(copies) = held.updated_staleness().filter(|_| !self.plants.has(Bug::ForwardedWritesForgotten)) {
             // Whatever the answers are: the writes may have been applied, so the local copies must not answer before
             // they include them.
-            keys.into_iter().for_each(|key| copies.note_remote_session(key, home));
+            keys.into_iter()
+                .zip(were_found)
+                .for_each(|(key, was_found)| copies.note_remote_write(key, home, was_found));
         }
         written.into_iter().map(|outcome| outcome.map_err(|error| not_proposed(home, &error))).collect()
     }
