@@ -330,7 +330,11 @@ impl Reference {
     pub fn is_behind(&self, key: &Key, answer: Option<&View>, floor: Rank) -> bool {
         match answer {
             Some(view) => (view.incarnation, view.version) < floor,
-            None => !self.history(key).iter().any(|change| !change.lives() && change.rank() >= floor),
+            None => !self.history(key).iter().any(|change| {
+                // A delete wins over every version of its session.
+                let is_deleted = matches!(change.record.life.get(), Life::Dead { expired: false, .. });
+                !change.lives() && change.rank() >= floor || is_deleted && change.record.incarnation == floor.0
+            }),
         }
     }
 }
