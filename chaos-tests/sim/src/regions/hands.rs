@@ -118,7 +118,8 @@ impl Hands {
 
     /// When all writes of that primary and of its successors were reconciled, if they ever were.
     pub fn reconciled_at(&self, by: &By) -> Option<Duration> {
-        self.reconciled_at.range((by.home, by.epoch + 1)..=(by.home, u32::MAX)).next().map(|(_, at)| *at)
+        let since = self.given_up_after(by).map_or(by.epoch + 1, |opening| opening.epoch);
+        self.reconciled_at.range((by.home, since)..=(by.home, u32::MAX)).next().map(|(_, at)| *at)
     }
 
     /// Whether a region had been failed over by then.
@@ -129,7 +130,13 @@ impl Hands {
     /// Whether what a shard ordered with this stamp may be missing where others began to act after it.
     pub fn is_cut(&self, by: &By) -> bool {
         let next = self.openings.iter().find(|opening| opening.home == by.home && opening.epoch > by.epoch);
-        next.is_some_and(|opening| opening.may_lack(by))
+        next.is_some_and(|opening| opening.may_lack(by)) || self.given_up_after(by).is_some()
+    }
+
+    /// The last takeover by another area that had not copied the sessions yet. It lacks the writes of all epochs in which they were pinned.
+    fn given_up_after(&self, by: &By) -> Option<&Opening> {
+        let mut later = self.openings.iter().filter(|opening| opening.home == by.home && opening.epoch > by.epoch);
+        later.rfind(|opening| opening.is_given_up && opening.may_lack(by))
     }
 
     fn take(&mut self, at: Duration, command: ControlCommand) {

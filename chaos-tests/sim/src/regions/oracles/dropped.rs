@@ -10,7 +10,11 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     }
     for dropped in &evidence.reference.dropped {
         let history = evidence.reference.history(&dropped.key).iter();
-        let mut ends = history.filter(|change| change.record.incarnation >= dropped.incarnation && !change.lives());
+        // A later session under the id replaces it.
+        let mut ends = history.filter(|change| {
+            let incarnation = change.record.incarnation;
+            incarnation > dropped.incarnation || incarnation == dropped.incarnation && !change.lives()
+        });
         if !dropped.is_overdue && !ends.any(|change| change.by.at <= dropped.at) {
             findings.report(format!(
                 "region {} has dropped {:?} ({:?}) at {:?}, which had not ended",
