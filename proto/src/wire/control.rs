@@ -72,6 +72,7 @@ wire_struct!(Region {
     @7 clients,
     @11 compliance,
     @12 nominees,
+    @12 unmerged,
 });
 wire_enum!(WayBack { 0 => Merge, 1 => Copy { tombstones, since }, 2 => Copying, 3 => Never { since } });
 wire_enum!(FailoverMode { 0 => Automatic, 1 => Operator });

@@ -294,8 +294,11 @@ impl Reference {
     pub fn effective(&self, command: &Command) -> Option<&Applied> {
         let all = self.applied(command);
         let done = || all.iter().filter(|applied| !matches!(applied.outcome, Outcome::Refused(_)));
-        let is_kept = |applied: &&Applied| applied.by.as_ref().is_none_or(|by| !self.hands.is_cut(by));
-        done().find(is_kept).or_else(|| done().next()).or_else(|| all.first())
+        // A fenced primary still repeats its answer to a late duplicate, which keeps nothing.
+        let is_kept = |(number, applied): &(usize, &Applied)| {
+            applied.by.as_ref().map_or(*number == 0, |by| !self.hands.is_cut(by))
+        };
+        done().enumerate().find(is_kept).map(|(_, applied)| applied).or_else(|| done().next()).or_else(|| all.first())
     }
 
     /// Whether the change of a session with this rank may be missing where others began to act after it.

@@ -49,6 +49,9 @@ pub struct Region {
     /// Regions that had not answered when the right to act changed hands. Writes that waited for other regions may be
     /// known only to them.
     pub unheard: BTreeSet<RegionId>,
+    /// Regions whose replicas the primary has yet to merge, because a former primary was forgotten and never reconciles. A
+    /// region that was in the middle of a copy has some of that one's writes beyond the position that it reported.
+    pub unmerged: BTreeSet<RegionId>,
     /// For each shard that wrote for this home region since it last acted itself: what may be missing of the shard's
     /// changes.
     pub cut: BTreeMap<(RegionId, ShardId), Gap>,
