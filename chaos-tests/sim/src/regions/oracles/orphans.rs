@@ -51,7 +51,14 @@ fn check_return(
         earlier.fold(Tally::default(), |sum, settlement| add(sum, settlement.tally))
     };
     let is_first_round = settled.values().any(|last| sum_until(last) == *reported);
-    if sum != *reported && !is_first_round {
+    // A round that began under an earlier epoch has another origin, and its report is refused.
+    let sum_of = |origin| {
+        let round = settled.values().filter(|settlement| settlement.request.0 == origin);
+        round.fold(Tally::default(), |sum, settlement| add(sum, settlement.tally))
+    };
+    let last = settled.values().max_by_key(|settlement| settlement.at);
+    let is_last_round = last.is_some_and(|last| sum_of(last.request.0) == *reported);
+    if sum != *reported && !is_first_round && !is_last_round {
         let (by, home) = (by.0, home.0);
         findings.report(format!(
             "region {by} reports {reported:?} of region {home} for epoch {epoch}, settled were {sum:?}"
