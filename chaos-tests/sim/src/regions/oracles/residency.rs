@@ -13,7 +13,7 @@ use crate::{
         reference::Change,
     },
 };
-use sojourn_core::{Body, Key, RegionId, state::JOURNAL};
+use sojourn_core::{Body, Key, Outcome, Refusal, RegionId, state::JOURNAL};
 use sojourn_proto::wire::encode;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,12 +28,17 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     }
     let sessions = sessions_by_mark(evidence);
     let (journaled, refused) = (journaled(evidence), sessions_by_request(evidence));
+    let early = logged_before_creation(evidence);
     let mut broken = BTreeMap::new();
     for ((since, region, find), Place { at, node, file }) in evidence.regions.audit.found() {
         let (key, until) = match &find {
             Find::Session(key, _) => (key, at),
             Find::Mark(mark) if journaled.contains(&(area(region), mark.clone())) => {
                 findings.coverage.count("exempt: values in the conflict log");
+                continue;
+            }
+            Find::Mark(mark) if early.contains(&(area(region), mark.clone())) => {
+                findings.coverage.count("exempt: values sent before their session existed");
                 continue;
             }
             Find::Mark(mark) => match sessions.get(mark) {
@@ -98,6 +103,24 @@ fn sessions_by_request<'a>(evidence: &'a Evidence<'_>) -> BTreeMap<String, &'a K
         }
     }
     sessions
+}
+
+/// The marks of requests that were sent before any session had their id, each with an area in which they found none. A retry may
+/// have reached the session afterwards.
+fn logged_before_creation(evidence: &Evidence<'_>) -> BTreeSet<(u16, String)> {
+    let mut early = BTreeSet::new();
+    for call in &evidence.calls {
+        let Asked::Write { command, .. } = &call.asked else { continue };
+        if evidence.reference.history(&command.key).iter().any(|change| change.by.at < call.invoked.at) {
+            continue;
+        }
+        let applied = evidence.reference.applied(command).iter();
+        for missed in applied.filter(|applied| applied.outcome == Outcome::Refused(Refusal::Gone)) {
+            let region = evidence.regions.all[missed.region].seat.region;
+            early.extend(marks(&encode(&**command)).into_iter().map(|mark| (area(region), mark)));
+        }
+    }
+    early
 }
 
 /// The marks in entries of the journal, each with the area that the entry is at home in.
