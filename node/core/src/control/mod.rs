@@ -275,7 +275,7 @@ impl ControlState {
         })
     }
 
-    /// Whether a handover is under way in which `region` has not reported. It gets no lease until that ends.
+    /// Whether a handover is in progress in which `region` has not reported. It gets no lease until that ends.
     pub fn is_awaited(&self, region: RegionId) -> bool {
         self.regions.values().any(|home| home.awaits(region))
     }
