@@ -8,7 +8,7 @@ use sojourn_core::Bug;
 
 /// Each with its name, where it is planted, and the seed that is pinned for it. First those that everyday faults bring out, then those
 /// that have a scene.
-pub const BUGS: [(&str, Stage, u64, Bug); 54] = [
+pub const BUGS: [(&str, Stage, u64, Bug); 55] = [
     ("acknowledge-before-sync", Region, 9, Bug::AcknowledgeBeforeSync),
     ("go-on-after-failed-sync", Region, 3, Bug::GoOnAfterFailedSync),
     ("keep-torn-tail", Region, 57, Bug::KeepTornTail),
@@ -43,6 +43,7 @@ pub const BUGS: [(&str, Stage, u64, Bug); 54] = [
     ("drops-orphans", Losses, 4, Bug::DropsOrphans),
     ("geo-opens-without-quorum", Losses, 23, Bug::GeoOpensWithoutQuorum),
     ("clears-are-forgotten", Losses, 1, Bug::ClearsAreForgotten),
+    ("copies-are-not-reported", Losses, 1, Bug::CopiesAreNotReported),
     ("copies-go-abroad", Areas, 1, Bug::CopiesGoAbroad),
     ("stamps-run-ahead", Region, 1, Bug::StampsRunAhead),
     ("wrong-clock-leads", Region, 2, Bug::WrongClockLeads),

@@ -136,7 +136,7 @@ impl Plan {
 
     /// Whether they do so all the time.
     pub fn shifts_often(&self) -> bool {
-        self.stress == Some("turned-slots-stand")
+        matches!(self.stress, Some("turned-slots-stand" | "copies-are-not-reported"))
     }
 
     /// Whether all writes wait for another region.

@@ -143,4 +143,6 @@ pub enum Bug {
     ReservationsAreShared,
     /// A region grants an absence lease while its own write that creates the key is being committed.
     ProposedKeysAreAbsent,
+    /// A region does not report that a copy or a catch-up has brought it records beyond its replication position.
+    CopiesAreNotReported,
 }

@@ -37,7 +37,7 @@ impl Wire for Coordinates {
 }
 
 wire_struct!(Tally { already_applied, merged, fast_forwarded, journaled });
-wire_struct!(FeedPosition { stamp, index, head, age_ms });
+wire_struct!(FeedPosition { stamp, index, head, age_ms, @12 copied });
 wire_struct!(Gap { at, index, stamp, entries, ms, fenced });
 wire_enum!(Cause { 0 => Lost, 1 => Operator { force }, 2 => Failback });
 wire_struct!(Handover { cause, since, holders, released, given_up, reports });
@@ -72,7 +72,6 @@ wire_struct!(Region {
     @7 clients,
     @11 compliance,
     @12 nominees,
-    @12 unmerged,
 });
 wire_enum!(WayBack { 0 => Merge, 1 => Copy { tombstones, since }, 2 => Copying, 3 => Never { since } });
 wire_enum!(FailoverMode { 0 => Automatic, 1 => Operator });

@@ -42,6 +42,7 @@ wire_struct!(ShardReport {
     homes,
     @11 residency,
     @11 strays,
+    @12 copied,
 });
 
 impl Wire for Revocation {
@@ -87,4 +88,5 @@ wire_struct!(Meta {
     @11 residency_as_of,
     @12 outbox,
     @12 clears,
+    @12 copied,
 });

@@ -64,7 +64,7 @@ pub fn discontent(regions: &Regions) -> Option<String> {
 fn is_at_rest(region: &Region) -> bool {
     let is_settled = region.lost_successors.values().all(Option::is_some);
     let has_primary = region.phase == Phase::Serving || region.is_forgotten() && region.handover().is_none();
-    has_primary && region.unheard.is_empty() && region.unmerged.is_empty() && is_settled
+    has_primary && region.unheard.is_empty() && is_settled
 }
 
 /// What a node lacks of a world of all regions that writes as it was founded to; nothing if every node knows that it does.

@@ -147,6 +147,8 @@ pub struct Reference {
     pub pieces: (u64, u64),
     /// When each region first received a record of each key from another one.
     pub arrivals: BTreeMap<(usize, Key), Duration>,
+    /// Which regions received each version of a session from another one, and when.
+    pub received: BTreeMap<(Key, Rank), Vec<(RegionId, Duration)>>,
     /// In no order.
     pub dropped: Vec<Dropped>,
     /// Tombstones that a region has dropped because all had them.
@@ -224,7 +226,8 @@ impl Reference {
                 self.last.extend(brought.map(|(key, record)| ((region, shard, key.clone()), rank_of(record))));
             }
             if matches!(op, Op::Absorb { .. }) {
-                for Effect { key, .. } in &effects {
+                for Effect { key, record, .. } in &effects {
+                    self.received.entry((key.clone(), rank_of(record))).or_default().push((id, seen.at));
                     let first = self.arrivals.entry((region, key.clone())).or_insert(seen.at);
                     *first = seen.at.min(*first);
                 }

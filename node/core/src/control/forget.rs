@@ -25,7 +25,6 @@ use crate::{
     ids::{RegionId, Stamp},
     tombstones::Return,
 };
-use std::collections::BTreeSet;
 
 /// How a region may come back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -101,7 +100,7 @@ impl ControlState {
     /// Whether slots may move between shards. That restarts a primary's search for writes that only a region has which missed the
     /// handover, so those come first.
     pub fn may_move_slots(&self) -> bool {
-        self.is_settled() && self.regions.values().all(|home| home.unheard.is_empty() && home.unmerged.is_empty())
+        self.is_settled() && self.regions.values().all(|home| home.unheard.is_empty())
     }
 
     /// The first region that is not settled.
@@ -146,15 +145,8 @@ impl ControlState {
         if !region.is_replaced() {
             return Err(ControlRefusal::NotGone(id));
         }
-        // Only format 12 has nominees, and earlier ones must be applied as they were.
-        let merges = self.regions.values().any(|region| !region.nominees.is_empty());
-        let holding = self.regions.values().filter(|region| merges && region.id != id && region.is_waited_for());
-        let holding: BTreeSet<RegionId> = holding.map(|region| region.id).collect();
         self.expect_nothing_of(id);
         for home in self.regions.values_mut() {
-            if home.id == id || home.is_unsettled(id) {
-                home.unmerged.extend(&holding - &home.holders());
-            }
             // What it wrote while it acted for others is never settled.
             home.lost_successors.remove(&id);
             if home.phase == Phase::Serving || home.id == id {
@@ -173,7 +165,6 @@ impl ControlState {
     fn expect_nothing_of(&mut self, id: RegionId) {
         for home in self.regions.values_mut() {
             home.unheard.remove(&id);
-            home.unmerged.remove(&id);
         }
     }
 

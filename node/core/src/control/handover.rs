@@ -122,7 +122,7 @@ impl ControlState {
             Step::Ready { region, reporters } => self.ready(home, region, &reporters)?,
             Step::Absorbed { from } => {
                 let region = self.region_mut(home)?;
-                if region.handover().is_some() || !(region.unheard.remove(&from) | region.unmerged.remove(&from)) {
+                if region.handover().is_some() || !region.unheard.remove(&from) {
                     return Err(ControlRefusal::Phase(home));
                 }
             }

@@ -49,9 +49,6 @@ pub struct Region {
     /// Regions that had not answered when the right to act changed hands. Writes that waited for other regions may be
     /// known only to them.
     pub unheard: BTreeSet<RegionId>,
-    /// Regions whose replicas the primary has yet to merge, because a former primary was forgotten and never reconciles. A
-    /// region that was in the middle of a copy has some of that one's writes beyond the position that it reported.
-    pub unmerged: BTreeSet<RegionId>,
     /// For each shard that wrote for this home region since it last acted itself: what may be missing of the shard's
     /// changes.
     pub cut: BTreeMap<(RegionId, ShardId), Gap>,
@@ -144,6 +141,9 @@ pub struct FeedPosition {
     /// The region had everything that the shard had committed this long before the report, in ms; `None` if that is
     /// not known.
     pub age_ms: Option<u64>,
+    /// For a shard of the reporting region: when the latest record of the home region was written that a copy or a catch-up has
+    /// brought to it. Such a record may be beyond the positions that the region reports.
+    pub copied: Option<Stamp>,
 }
 
 /// What may be missing of the changes of one shard, and which region has the rest.
@@ -285,7 +285,7 @@ impl Handover {
     /// Only regions `among` those that are told of all these changes count.
     pub fn gaps(&self, among: impl Fn(RegionId) -> bool) -> BTreeMap<(RegionId, ShardId), Gap> {
         let acted = self.furthest(among).into_iter().filter(|((region, _), _)| self.holders.contains(region));
-        let gaps = acted.map(|(shard, (at, FeedPosition { stamp, index, head, age_ms }))| {
+        let gaps = acted.map(|(shard, (at, FeedPosition { stamp, index, head, age_ms, .. }))| {
             let whole = self.reports.contains_key(&shard.0);
             let known = if index == 0 && stamp > 0 { 0 } else { head.saturating_sub(index) };
             // An idle shard logs nothing: its last entry may be old although nothing is missing.

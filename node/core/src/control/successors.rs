@@ -63,6 +63,14 @@ impl ControlState {
         let available = self.members().filter(|region| region.id != primary && !region.away && region.is_waited_for());
         available.map(|region| region.id).filter(|region| self.residency.allows(*region, namespace, home)).collect()
     }
+
+    /// A region that is no witness of moves from `home`, but may still have replicas from before the namespace was pinned. No move
+    /// is committed until it has evicted them: it would serve them if the pin were lifted and it took over.
+    pub fn move_blocker(&self, home: RegionId, namespace: NamespaceId) -> Option<RegionId> {
+        let evicting =
+            self.members().filter(|region| !region.away && region.compliance.sorted < self.residency.tightened);
+        evicting.map(|region| region.id).find(|region| !self.residency.allows(*region, namespace, home))
+    }
 }
 
 #[cfg(test)]

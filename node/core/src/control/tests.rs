@@ -48,6 +48,7 @@ fn any_report() -> impl Strategy<Value = Report> {
         index,
         head: index + ahead,
         age_ms,
+        copied: None,
     });
     proptest::collection::btree_map((any_region(), (0_u32..2).prop_map(ShardId)), reach, 0..3)
 }

@@ -2,7 +2,8 @@
 //!
 //! A region reports how far it has followed another one with all of its shards. Some of them may be further than that, and
 //! what they have beyond may have been answered to clients, or counted as stored by a write that waited for other regions.
-//! So it is not enough to ask the region that is furthest with all shards.
+//! So it is not enough to ask the region that is furthest with all shards. And a region that has made a copy or caught up may have
+//! records beyond any position that it reports.
 
 use super::{ShardReport, progress_report::reaches};
 use crate::{
@@ -16,9 +17,9 @@ use std::collections::BTreeMap;
 pub fn missing(
     here: RegionId,
     standing: &ShardReport,
-    (handover, residency): (&Handover, &Residency),
+    (home, handover, residency): (RegionId, &Handover, &Residency),
 ) -> BTreeMap<RegionId, Stamp> {
-    let mut missing = BTreeMap::new();
+    let mut missing = copied_beyond(here, standing, (home, handover));
     // A region that is further may lack the sessions that stay in another area.
     let areas = handover.reports.keys().filter(|_| !residency.staying.is_empty());
     let in_areas = areas.flat_map(|one| handover.furthest(|other| residency.is_same_area(*one, other)));
@@ -49,6 +50,20 @@ pub fn missing(
     missing
 }
 
+/// The regions to which a copy or a catch-up may have brought writes that this shard lacks. That matters only if a former primary
+/// has not reported: it has all of those.
+fn copied_beyond(
+    here: RegionId,
+    standing: &ShardReport,
+    (home, handover): (RegionId, &Handover),
+) -> BTreeMap<RegionId, Stamp> {
+    let is_lost = handover.holders.iter().any(|holder| !handover.reports.contains_key(holder));
+    let since = standing.rights.get(&home).and_then(|right| right.missing_since).filter(|_| is_lost);
+    let others = handover.reports.iter().filter(|(other, _)| **other != here);
+    let copied = others.map(|(other, report)| (*other, report.values().filter_map(|position| position.copied).max()));
+    copied.filter_map(|(other, copied)| Some((other, since.filter(|_| copied >= since)?))).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -75,7 +90,7 @@ mod tests {
         };
         let followed = [(Source { region: APAC, shard: ShardId(0) }, progress)].into();
         let standing = ShardReport { followed, ..ShardReport::default() };
-        let own = FeedPosition { stamp: 10 * index, index, head: index, age_ms: None };
+        let own = FeedPosition { stamp: 10 * index, index, head: index, ..FeedPosition::default() };
         let reports = [(NA, Report::from([(lost, own)])), (EU, Report::from([(lost, told)]))].into();
         let handover = Handover {
             cause: Cause::Lost,
@@ -85,12 +100,12 @@ mod tests {
             given_up: BTreeSet::new(),
             reports,
         };
-        missing(NA, &standing, (&handover, &Residency::default()))
+        missing(NA, &standing, (APAC, &handover, &Residency::default()))
     }
 
     #[test]
     fn who_has_more_with_some_shards_is_asked_although_others_of_its_shards_are_behind() {
-        let at = |index, head| FeedPosition { stamp: 10 * index, index, head, age_ms: None };
+        let at = |index, head| FeedPosition { stamp: 10 * index, index, head, ..FeedPosition::default() };
         assert_eq!(lacks(17, at(16, 28)), [(EU, 170)].into());
         assert_eq!(lacks(17, at(28, 28)), [(EU, 170)].into());
         assert_eq!(lacks(17, FeedPosition { index: 0, ..at(16, 28) }), [(EU, 170)].into(), "slots have moved there");

@@ -28,7 +28,7 @@ pub enum Duty {
     Assume { home: RegionId, epoch: u32 },
     /// Copy from the acting region the earlier writes that are missing here.
     Level { home: RegionId, epoch: u32, acting: RegionId },
-    /// Copy what `from` holds, then report that. It had not answered when this region began to act, or is [`Region::unmerged`].
+    /// Copy what `from` holds, then report that. It had not answered when this region began to act.
     Absorb { home: RegionId, epoch: u32, from: RegionId },
     /// Report that the shards know a later epoch for the home region than the control group has drawn, or `acted` for it
     /// without having been named: they have it from another founding of the group.
@@ -141,7 +141,7 @@ fn next(world: &ControlState, home: &Region, here: RegionId, shards: &BTreeMap<S
             if !acts {
                 return Some(Duty::Assume { home: id, epoch });
             }
-            home.unheard.first().or(home.unmerged.first()).map(|from| Duty::Absorb { home: id, epoch, from: *from })
+            home.unheard.first().map(|from| Duty::Absorb { home: id, epoch, from: *from })
         }
         // This region acted for the home region when it was lost, and the home region has taken over again meanwhile.
         // As long as this region believes that it acts, it follows no other. Or the acting region wants what this

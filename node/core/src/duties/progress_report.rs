@@ -8,21 +8,23 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// The report of a region with these shards. If several of them follow the same source, the one that is furthest
-/// behind counts.
-pub fn report(here: RegionId, shards: &BTreeMap<ShardId, ShardReport>) -> Report {
-    let own = shards.iter().map(|(shard, ShardReport { stamp, index, .. })| {
-        ((here, *shard), FeedPosition { stamp: *stamp, index: *index, head: *index, age_ms: Some(0) })
+/// The report of a region with these shards in a handover of `home`. If several of them follow the same source, the one that is
+/// furthest behind counts.
+pub fn report(here: RegionId, home: RegionId, shards: &BTreeMap<ShardId, ShardReport>) -> Report {
+    let own = shards.iter().map(|(shard, ShardReport { stamp, index, copied, .. })| {
+        let copied = copied.get(&home).copied();
+        ((here, *shard), FeedPosition { stamp: *stamp, index: *index, head: *index, age_ms: Some(0), copied })
     });
     let mut report: Report = own.collect();
     for (Source { region, shard }, reach) in shards.values().flat_map(reaches) {
         let least = report.entry((region, shard)).or_insert(reach);
-        let FeedPosition { stamp, index, head, age_ms } = *least;
+        let FeedPosition { stamp, index, head, age_ms, copied } = *least;
         *least = FeedPosition {
             stamp: stamp.min(reach.stamp),
             index: index.min(reach.index),
             head: head.max(reach.head),
             age_ms: age_ms.zip(reach.age_ms).map(|(one, other)| one.max(other)),
+            copied,
         };
     }
     // Some slots of that region may have moved to shards that are not followed here yet.
@@ -50,7 +52,7 @@ fn lagging(reach: FeedPosition, held: Stamp) -> FeedPosition {
 
 fn reach(progress: &Progress, age_ms: Option<u64>) -> FeedPosition {
     let index = progress.cursor.map_or(0, |cursor| cursor.index);
-    FeedPosition { stamp: progress.complete_until, index, head: index, age_ms }
+    FeedPosition { stamp: progress.complete_until, index, head: index, age_ms, copied: None }
 }
 
 #[cfg(test)]
@@ -79,25 +81,25 @@ mod tests {
             (ShardId(0), standing(50, 5, followed(40, 4), 700)),
             (ShardId(1), standing(60, 6, followed(30, 9), 800)),
         ]);
-        let reach = |stamp, index| FeedPosition { stamp, index, head: index, age_ms: Some(0) };
+        let reach = |stamp, index| FeedPosition { stamp, index, head: index, age_ms: Some(0), copied: None };
         let last = FeedPosition { head: 9, age_ms: Some(800), ..reach(30, 4) };
         let expected = [((na, 0), last), ((eu, 0), reach(50, 5)), ((eu, 1), reach(60, 6))];
         let expected = expected.map(|((region, shard), reach)| ((region, ShardId(shard)), reach));
-        assert_eq!(report(eu, &shards), Report::from(expected));
+        assert_eq!(report(eu, na, &shards), Report::from(expected));
 
         let mut parted = shards.clone();
         let last = parted.get_mut(&ShardId(1)).expect("a shard");
         last.lags_behind.insert(na, 20);
         let lacking = |stamp| FeedPosition { index: 0, age_ms: None, ..reach(stamp, 9) };
-        assert_eq!(report(eu, &parted)[&(na, ShardId(0))], lacking(20), "slots came that lack what na told");
+        assert_eq!(report(eu, na, &parted)[&(na, ShardId(0))], lacking(20), "slots came that lack what na told");
         let held = reaches(&parted[&ShardId(1)]).next();
         assert_eq!(held.map(|(_, reach)| reach), Some(lacking(20)));
         let last = parted.get_mut(&ShardId(1)).expect("a shard");
         last.lags_behind.clear();
         last.followed.values_mut().for_each(|progress| progress.slots = SlotSet::default());
         let other = FeedPosition { age_ms: Some(700), ..reach(40, 4) };
-        assert_eq!(report(eu, &parted)[&(na, ShardId(0))], other, "they share no slots any more");
+        assert_eq!(report(eu, na, &parted)[&(na, ShardId(0))], other, "they share no slots any more");
         parted.values_mut().for_each(|shard| shard.ages_ms.clear());
-        assert_eq!(report(eu, &parted)[&(na, ShardId(0))].age_ms, None, "a new leader has heard nobody yet");
+        assert_eq!(report(eu, na, &parted)[&(na, ShardId(0))].age_ms, None, "a new leader has heard nobody yet");
     }
 }

@@ -25,6 +25,8 @@ pub struct ShardReport {
     pub is_leased: bool,
     /// How far it has followed other regions' shards.
     pub followed: BTreeMap<Source, Progress>,
+    /// By home region: when the latest record was written that a copy or a catch-up has brought.
+    pub copied: BTreeMap<RegionId, Stamp>,
     /// The index of the last entry that may have changed which slots the shard serves.
     pub slots_changed_at: u64,
     /// Whether some of its slots came from another shard, or went to one.
@@ -65,6 +67,7 @@ impl ShardReport {
             adopted: state.adopted(),
             is_leased: false,
             followed: state.followed().clone(),
+            copied: state.copied().clone(),
             slots_changed_at: 0,
             has_moved: !state.holds().is_empty(),
             is_parted: state.is_parted(),

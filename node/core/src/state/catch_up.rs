@@ -10,6 +10,7 @@
 
 use super::{Edition, HomeEpochs, State, apply_context::ApplyContext};
 use crate::{
+    Bug,
     change_feed::FeedBounds,
     change_stream::{HeldPage, Span},
     command::{Outcome, Refusal},
@@ -64,6 +65,20 @@ impl State {
         });
         self.add_outbox(&mut page, (home, since), span, bounds);
         page
+    }
+
+    /// By home region: when the latest record was written that a copy or a catch-up has brought.
+    pub fn copied(&self) -> &BTreeMap<RegionId, Stamp> {
+        &self.copied
+    }
+
+    /// Notes that the record under `key` has come outside the order of a stream, so it may be beyond this shard's positions.
+    pub(super) fn note_copied(&mut self, key: &Key) {
+        let is_noted = self.edition >= Edition::Format12 && !self.plants.has(Bug::CopiesAreNotReported);
+        if let Some(record) = self.records.get(key).filter(|_| is_noted) {
+            let latest = self.copied.entry(record.home).or_default();
+            *latest = record.written.max(*latest);
+        }
     }
 
     /// Whether a record of a page for `home` is applied. One of another home region that the sender may not send now is
@@ -123,7 +138,10 @@ impl ApplyContext<'_> {
             } else {
                 self.state.takes_held(&believed, home, &key, &record)
             };
-            changed += i64::from(is_taken && self.take_in(region, &key, record, unreconciled));
+            if is_taken && self.take_in(region, &key, record, unreconciled) {
+                self.state.note_copied(&key);
+                changed += 1;
+            }
         }
         Ok(Outcome::Count(changed))
     }

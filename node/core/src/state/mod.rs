@@ -214,6 +214,8 @@ pub struct State {
     outbox: Outbox,
     /// Clears that sessions of lost regions may have missed.
     clears: Clears,
+    /// By home region: when the latest record was written that a copy or a catch-up has brought. No cursor accounts for those.
+    copied: BTreeMap<RegionId, Stamp>,
     /// How far this shard has followed the shards of other regions.
     followed: BTreeMap<Source, Progress>,
     /// By region: slots whose replicas of the region's sessions may lack changes, although cursors cover them,

@@ -59,6 +59,8 @@ pub struct Meta {
     pub outbox: Outbox,
     /// Clears that sessions of lost regions may have missed.
     pub clears: Clears,
+    /// By home region: when the latest record was written that a copy or a catch-up has brought.
+    pub copied: BTreeMap<RegionId, Stamp>,
 }
 
 impl State {
@@ -90,6 +92,7 @@ impl State {
             residency_as_of: self.residency_as_of,
             outbox: self.outbox.clone(),
             clears: self.clears.clone(),
+            copied: self.copied.clone(),
         }
     }
 
@@ -115,6 +118,7 @@ impl State {
             residency_as_of,
             outbox,
             clears,
+            copied,
         } = meta;
         let mut records: BTreeMap<Key, Arc<Record>> =
             records.into_iter().map(|(key, record)| (key, Arc::new(record))).collect();
@@ -131,6 +135,7 @@ impl State {
             residency_as_of,
             outbox,
             clears,
+            copied,
             swept,
             swept_at,
             last_stamp,

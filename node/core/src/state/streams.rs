@@ -331,7 +331,7 @@ impl ApplyContext<'_> {
                 let is_shared = || self.state.residency.is_shared((theirs.region, self.state.region), &key, known);
                 theirs.replaces && theirs.homes.contains(&known.home) && !theirs.is_older_than(known) && is_shared()
             };
-            changed += i64::from(match self.state.records.get(&key).filter(gives_way) {
+            let is_changed = match self.state.records.get(&key).filter(gives_way) {
                 Some(known) if is_same(known, &record) => false,
                 Some(_) => {
                     let event = told_as(&record);
@@ -339,7 +339,11 @@ impl ApplyContext<'_> {
                     true
                 }
                 None => self.take_in(theirs.region, &key, record, unreconciled),
-            });
+            };
+            if is_changed {
+                self.state.note_copied(&key);
+                changed += 1;
+            }
         }
         changed
     }

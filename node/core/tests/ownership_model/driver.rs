@@ -124,12 +124,12 @@ fn steps(duty: &Duty, view: &ControlState, shard: &Shard) -> Vec<Step> {
             vec![Step::Log(Op::Promise { home, epoch, holders: holders.clone() })]
         }
         Duty::Report { home, epoch } => {
-            vec![propose(home, epoch, control::Step::Report { region: here, report: report(here, &reports) })]
+            vec![propose(home, epoch, control::Step::Report { region: here, report: report(here, home, &reports) })]
         }
         Duty::CatchUp { home, epoch, ref reporters } => {
             let handover = view.regions[&home].handover().expect("a catch-up is part of a handover");
             let believed = Believed::to_catch_up(view, here);
-            let missing = missing(here, own_report, (handover, &view.residency)).into_iter();
+            let missing = missing(here, own_report, (home, handover, &view.residency)).into_iter();
             let pulls =
                 missing.map(|(from, since)| Step::Pull { from, home, epoch, since, believed: believed.clone() });
             let reporters = if shard.state.edition >= Edition::Format12 { reporters.clone() } else { BTreeSet::new() };

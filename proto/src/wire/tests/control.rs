@@ -55,7 +55,8 @@ fn founding() -> Vec<ControlCommand> {
 fn failover(epoch: u32) -> Vec<ControlCommand> {
     let step = |step| ControlCommand::Handover { home: RegionId(0), epoch, step };
     let report = |region, index| {
-        let reach = FeedPosition { stamp: 1_000 + index, index, head: index, age_ms: index.checked_sub(1) };
+        let reach =
+            FeedPosition { stamp: 1_000 + index, index, head: index, age_ms: index.checked_sub(1), copied: None };
         Step::Report { region: RegionId(region), report: BTreeMap::from([((RegionId(0), ShardId(3)), reach)]) }
     };
     let halves = [(8_000, 1), (16_383, 2)].map(|(slot, region)| (Slot::new(slot).expect("a slot"), RegionId(region)));
@@ -129,9 +130,9 @@ fn the_format_of_control_is_pinned() {
     let fence = ControlCommand::Fence { region: RegionId(2), cause: Cause::Operator { force: true }, at: 300 };
     assert_eq!(encode(&fence), [10, 2, 1, 1, 172, 2]);
     let step = |step| encode(&ControlCommand::Handover { home: RegionId(1), epoch: 9, step });
-    let reach = FeedPosition { stamp: 5, index: 6, head: 7, age_ms: Some(8) };
+    let reach = FeedPosition { stamp: 5, index: 6, head: 7, age_ms: Some(8), copied: None };
     let report = BTreeMap::from([((RegionId(1), ShardId(2)), reach)]);
-    assert_eq!(step(Step::Report { region: RegionId(3), report }), [12, 1, 9, 1, 3, 1, 1, 2, 5, 6, 7, 1, 8]);
+    assert_eq!(step(Step::Report { region: RegionId(3), report }), [12, 1, 9, 1, 3, 1, 1, 2, 5, 6, 7, 1, 8, 0]);
     let successors = Successors::one(RegionId(4));
     assert_eq!(step(Step::Name { successors }), [12, 1, 9, 2, 1, 255, 127, 4]);
     assert_eq!(step(Step::Return), [12, 1, 9, 6]);

@@ -38,10 +38,11 @@ fn is_unlogged(op: &Op, outcome: Option<&Outcome>) -> bool {
 }
 
 /// Whether a write found no session while a region that may have it was unreachable. With residency, such a write is not logged.
+/// That includes the client's own region, while another area is its primary.
 fn is_missed_in_outage(evidence: &Evidence<'_>, call: &Call, outcome: Option<&Outcome>) -> bool {
     let (Some(ended), here) = (call.ended, evidence.regions.all[call.region].seat.region) else { return false };
-    let mut others = evidence.regions.all.iter().map(|world| world.seat.region).filter(|region| *region != here);
+    let mut regions = evidence.regions.all.iter().map(|world| world.seat.region);
     evidence.regions.plan.areas
         && matches!(outcome, Some(Outcome::Nothing | Outcome::Refused(Refusal::Gone)))
-        && others.any(|region| evidence.is_unreachable(region, here, call.invoked.at, ended.at))
+        && regions.any(|region| evidence.is_unreachable(region, here, call.invoked.at, ended.at))
 }

@@ -37,7 +37,8 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             let mut regions = evidence.regions.all.iter().map(|world| world.seat.region);
             regions.any(|region| evidence.reference.collected.contains(&(region, session.key.clone(), last.rank())))
         };
-        if last.is_some_and(is_dropped) && records.iter().flatten().all(|record| record.life != Life::Live) {
+        let has_ended = last.is_some_and(|last| is_dropped(last) || evidence.has_expired_unlogged(last));
+        if has_ended && records.iter().flatten().all(|record| record.life != Life::Live) {
             continue;
         }
         let other = records.iter().position(|record| record.is_some_and(|record| record != first));

@@ -1,5 +1,5 @@
 //! The cut that is reported when others begin to act covers all that is missing: whatever a region had ordered up to there, those who
-//! act next hold. Nothing is missing of those that answered.
+//! act next hold. Nothing is missing of those that answered, neither their own writes nor those that they had received.
 //!
 //! A session that has changed its home may also be missing by the cut of the other home: a region that acted for both may have answered
 //! for one of them only. And it may come later if what is held of it has a home that another region acts for: requests go there, and
@@ -39,7 +39,7 @@ fn check_shard(evidence: &Evidence<'_>, findings: &mut Findings, opening: &Openi
                 let is_theirs = other.by.region == change.by.region && other.by.home != opening.home;
                 is_theirs && other.rank() < change.rank() && evidence.reference.hands.is_cut(&other.by)
             };
-            if opening.may_lack(&change.by)
+            if (opening.may_lack(&change.by) && !is_at_reporter(evidence, opening, key, change))
                 || (change.record.version.home_epoch > 0 && history.iter().any(is_cut_elsewhere))
             {
                 missing += u64::from(lacks(assumed, key, change));
@@ -68,6 +68,17 @@ fn check_shard(evidence: &Evidence<'_>, findings: &mut Findings, opening: &Openi
         }
     }
     findings.coverage.add("changes beyond a cut", missing);
+}
+
+/// Whether a region that answered had received a change by then. One of another area has evicted it, or never tells of it.
+fn is_at_reporter(evidence: &Evidence<'_>, opening: &Opening, key: &Key, change: &Change) -> bool {
+    let reference = &evidence.reference;
+    let mut received = reference.received.get(&(key.clone(), change.rank())).into_iter().flatten();
+    received.any(|(region, at)| {
+        let promised = reference.promised.get(&(*region, opening.home, opening.epoch));
+        let may_hold = !evidence.regions.plan.areas || area(*region) == area(opening.home);
+        may_hold && opening.answered.contains(region) && promised.is_some_and(|promised| at < promised)
+    })
 }
 
 fn lacks(assumed: &Assumed, key: &Key, change: &Change) -> bool {

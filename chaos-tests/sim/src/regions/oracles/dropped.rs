@@ -2,6 +2,7 @@
 //! reached its absolute deadline on its way to another home is over although nobody has ended it.
 
 use super::{Evidence, Findings};
+use sojourn_core::state::JOURNAL;
 
 /// Compares what pages have dropped with what became of the sessions.
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
@@ -15,7 +16,13 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             let incarnation = change.record.incarnation;
             incarnation > dropped.incarnation || incarnation == dropped.incarnation && !change.lives()
         });
-        if !dropped.is_overdue && !ends.any(|change| change.by.at <= dropped.at) {
+        // Both sides of a race make the same conflict log entry while they apply a stream, so it has no history.
+        let mut received = evidence.reference.received.iter().filter(|((key, _), _)| *key == dropped.key);
+        let is_replaced = dropped.key.namespace() == JOURNAL
+            && received.any(|((_, (later, _)), at)| {
+                *later > dropped.incarnation && at.iter().any(|(_, at)| *at <= dropped.at)
+            });
+        if !dropped.is_overdue && !is_replaced && !ends.any(|change| change.by.at <= dropped.at) {
             findings.report(format!(
                 "region {} has dropped {:?} ({:?}) at {:?}, which had not ended",
                 dropped.region, dropped.key, dropped.incarnation, dropped.at

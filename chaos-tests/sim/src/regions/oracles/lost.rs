@@ -70,7 +70,9 @@ fn what_is_known(evidence: &Evidence<'_>, key: &Key) -> BTreeSet<Rank> {
     let overdue = evidence.reference.dropped.iter().filter(|dropped| dropped.is_overdue && dropped.key == *key);
     let overdue: Vec<_> = overdue.map(|dropped| dropped.incarnation).collect();
     let ended = history
-        .filter(|change| !change.lives() || overdue.contains(&change.record.incarnation))
+        .filter(|change| {
+            !change.lives() || overdue.contains(&change.record.incarnation) || evidence.has_expired_unlogged(change)
+        })
         .map(|change| change.rank());
     let last = evidence.records.iter().filter_map(|records| records.get(key));
     let last = last.map(|record| (record.incarnation, record.version));

@@ -38,7 +38,7 @@ use super::{
 };
 use crate::{oracles::Findings, plan::Losses};
 use sojourn_cluster::region::remote::staleness::STALE_MAX;
-use sojourn_core::{Command, Key, RegionId, minted_ids};
+use sojourn_core::{Command, Key, RegionId, State, minted_ids};
 use std::{collections::BTreeMap, time::Duration};
 
 /// How old a copy may be that answers. Clocks of nodes drift while it ages.
@@ -72,6 +72,15 @@ impl Evidence<'_> {
     pub fn is_lost_for_good(&self, by: &By) -> bool {
         let hands = &self.reference.hands;
         self.regions.is_gone(usize::from(by.region.0)) && hands.is_cut(by) && hands.reconciled_at(by).is_none()
+    }
+
+    /// Whether a session has reached its absolute deadline, and its primary was lost for good before it could log that. A region
+    /// that receives such a session does not store it.
+    pub fn has_expired_unlogged(&self, change: &Change) -> bool {
+        let now = self.reference.shards.values().map(State::last_stamp).max().unwrap_or(0);
+        change.lives()
+            && change.record.absolute_deadline <= now
+            && self.regions.is_gone(usize::from(change.by.region.0))
     }
 
     /// Whether a version of a session may have been missing during a read: a failover had left it behind, and it was not reconciled

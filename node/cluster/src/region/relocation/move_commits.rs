@@ -49,12 +49,16 @@ impl Inner {
     /// the session until the missing region is back or has been failed over.
     ///
     /// # Errors
-    /// A witness does not follow the shard.
+    /// A witness does not follow the shard, or a change of residency is in progress.
     pub(crate) fn check_witnesses(&self, held: &Shard, key: &Key) -> Result<(), WriteError> {
         let record = held.group.machine().record(key).filter(|record| held.group.machine().acts_for(record.home));
         let router = self.router.get().filter(|_| self.written().now() >= TWO_PHASES_SINCE);
         let Some((router, record)) = router.zip(record) else { return Ok(()) };
-        let witnesses = router.witnesses(key, record.home).ok_or(WriteError::NotActing(record.home))?;
+        let witnesses = held
+            .group
+            .machine()
+            .audit(|state| router.witnesses(state, key, record.home))
+            .ok_or(WriteError::NotActing(record.home))?;
         absent_witness(held, key, &witnesses).map_or(Ok(()), |region| Err(WriteError::HomeAway(region)))
     }
 }
@@ -63,7 +67,8 @@ impl SessionRouter {
     /// Commits moves until none is left that can be committed now.
     async fn commit_moves(&self, held: &Shard) -> Result<(), WriteError> {
         while held.leads() {
-            let batches = held.group.machine().audit(|state| self.next_batches(held, state));
+            let (rule, batches) =
+                held.group.machine().audit(|state| (state.residency().version, self.next_batches(held, state)));
             if batches.is_empty() {
                 break;
             }
@@ -73,6 +78,10 @@ impl SessionRouter {
                 if !self.plants.has(Bug::MovesWithoutWitnesses) {
                     let slots = moves.iter().map(|(key, _)| key.slot()).collect();
                     held.geo_acks.wait(RequiredAcks::all_of(witnesses, slots), announced).await?;
+                }
+                // Under another rule of residency, a witness confirms an announcement that it was not sent.
+                if held.group.machine().residency().version != rule {
+                    break;
                 }
                 // The destination knows nothing of the leases that this shard has granted.
                 let keys = Vec::from_iter(moves.iter().map(|(key, _)| key));
@@ -86,7 +95,7 @@ impl SessionRouter {
     /// The next moves whose witnesses all follow the shard, by their witnesses.
     fn next_batches(&self, held: &Shard, state: &State) -> BTreeMap<BTreeSet<RegionId>, Moves> {
         let ready = state.pending_moves().filter_map(|(key, pending)| {
-            let witnesses = self.witnesses(key, pending.home)?;
+            let witnesses = self.witnesses(state, key, pending.home)?;
             absent_witness(held, key, &witnesses).is_none().then_some((witnesses, key, pending))
         });
         let (mut batches, mut bytes) = (BTreeMap::<_, Moves>::new(), 0);
@@ -100,9 +109,12 @@ impl SessionRouter {
         batches
     }
 
-    /// `None` if this node has no control state yet.
-    fn witnesses(&self, key: &Key, home: RegionId) -> Option<BTreeSet<RegionId>> {
-        self.world.borrow().as_ref().map(|world| world.move_witnesses(self.here, home, key.namespace()))
+    /// `None` if this node has no control state yet, or while a change of residency is in progress.
+    fn witnesses(&self, state: &State, key: &Key, home: RegionId) -> Option<BTreeSet<RegionId>> {
+        let world = self.world.borrow();
+        let world = world.as_ref().filter(|world| world.residency.version == state.residency().version)?;
+        let witnesses = || world.move_witnesses(self.here, home, key.namespace());
+        world.move_blocker(home, key.namespace()).is_none().then(witnesses)
     }
 }
 

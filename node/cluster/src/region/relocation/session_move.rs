@@ -40,6 +40,12 @@ pub enum NotMoved {
          region can deduplicate it; try again later"
     )]
     Busy,
+    /// Other areas may still have replicas of it.
+    #[error(
+        "the session was not moved: other areas are still evicting their replicas after a change of residency; try again \
+         when `sojourn namespace where` no longer shows `sorting`"
+    )]
+    ResidencyChanging,
     /// It has left, and the new region has not said that it orders it.
     #[error("the session has left its old home region, but region {} has not confirmed the move yet", .0.0)]
     OnItsWay(RegionId),
@@ -71,6 +77,7 @@ impl RegionNode {
                 Ok(Outcome::Refused(refusal)) => return Err(NotMoved::Refused(refusal)),
                 // Only a node of another version answers that.
                 Ok(_) => NotMoved::Unavailable(Unavailable::Loading),
+                Err(_) if self.is_being_pinned(&key) => NotMoved::ResidencyChanging,
                 Err(error) => NotMoved::Unavailable(error),
             };
             if Instant::now() >= deadline {
@@ -96,6 +103,11 @@ impl RegionNode {
         leaves_area: bool,
     ) -> Result<Outcome, Unavailable> {
         only(self.write_within(scope, vec![Command::internal(key.clone(), Op::Release { to, leaves_area })]).await)
+    }
+
+    fn is_being_pinned(&self, key: &Key) -> bool {
+        let Some(world) = self.inner.world() else { return false };
+        world.members().any(|home| world.move_blocker(home.id, key.namespace()).is_some())
     }
 
     async fn is_ordered_by(&self, region: RegionId, key: &Key) -> bool {

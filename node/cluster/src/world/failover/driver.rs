@@ -195,7 +195,7 @@ impl Driver {
                 self.log(Op::Promise { home: *home, epoch: *epoch, holders: holders.clone() }).await
             }
             Duty::Report { home, epoch } => {
-                let report = report(here, shards);
+                let report = report(here, *home, shards);
                 self.step(*home, *epoch, Step::Report { region: here, report }).await
             }
             Duty::CatchUp { home, epoch, reporters } => {
@@ -257,7 +257,7 @@ impl Driver {
         let handover = world.regions.get(&home.0).and_then(Region::handover).ok_or(Undone::Overtaken)?;
         let believed = &Believed::to_catch_up(world, here);
         for_each(shards, |shard, standing| async move {
-            for (from, since) in missing(here, standing, (handover, &world.residency)) {
+            for (from, since) in missing(here, standing, (home.0, handover, &world.residency)) {
                 self.pull(home, from, (shard, standing), since, believed).await?;
             }
             Ok(())

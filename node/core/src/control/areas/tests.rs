@@ -63,13 +63,27 @@ fn only_what_tightens_is_erased_and_a_region_leaves_its_area_only_if_that_is_mea
 }
 
 #[test]
+fn moves_wait_for_other_areas_to_evict_their_replicas() {
+    let (mut world, shop) = world();
+    assert_eq!(world.move_blocker(WEST, NamespaceId(0)), None, "it is not pinned");
+    for region in [NA, ASIA] {
+        assert_eq!(world.move_blocker(WEST, shop), Some(region));
+        let version = world.residency.version;
+        done(&mut world, ControlCommand::Comply { region, version, stage: Stage::Erasing });
+    }
+    assert_eq!(world.move_blocker(WEST, shop), None, "its own area are witnesses");
+}
+
+#[test]
 fn only_a_region_of_the_area_takes_over_and_the_cut_is_where_that_has_come() {
     let (mut world, _) = world();
     done(&mut world, give_up(WEST));
     gather(&mut world, WEST, []);
     for (region, index) in [(NORTH, 90), (NA, 100)] {
-        let report =
-            Report::from([((WEST, ShardId(0)), FeedPosition { stamp: index, index, head: index, age_ms: None })]);
+        let report = Report::from([(
+            (WEST, ShardId(0)),
+            FeedPosition { stamp: index, index, head: index, age_ms: None, copied: None },
+        )]);
         take(&mut world, WEST, Step::Report { region, report });
     }
     assert_eq!(refuse(&mut world, WEST, Step::Name { successors: Successors::one(NA) }), ControlRefusal::NotAble(NA));
@@ -105,7 +119,10 @@ fn an_area_that_is_lost_as_a_whole_can_be_given_up() {
     assert!(world.is_heirless(&world.regions[&WEST]));
     samples::namespace_done(&mut world, set(Policy::default()));
     assert_eq!(refuse(&mut world, WEST, Step::Name { successors: Successors::one(NA) }), ControlRefusal::NotAble(NA));
-    let late = Report::from([((WEST, ShardId(0)), FeedPosition { stamp: 100, index: 100, head: 100, age_ms: None })]);
+    let late = Report::from([(
+        (WEST, ShardId(0)),
+        FeedPosition { stamp: 100, index: 100, head: 100, age_ms: None, copied: None },
+    )]);
     take(&mut world, WEST, Step::Report { region: NA, report: late });
     hand_to(&mut world, WEST, NA);
     assert!(world.regions[&WEST].cut.is_empty(), "all that it has written is settled when it is back");

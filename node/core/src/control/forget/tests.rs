@@ -22,23 +22,6 @@ const OUTRUN: ControlCommand = ControlCommand::Outrun { region: APAC, tombstones
 const FORGET: ControlCommand = ControlCommand::Forget { region: APAC, at: 6 };
 
 #[test]
-fn the_successor_of_a_forgotten_region_merges_the_other_replicas() {
-    let forgotten = |nominees: &[NodeId]| {
-        let mut state = world(3);
-        done(&mut state, ControlCommand::Nominate { region: EU, nominees: nominees.iter().copied().collect() });
-        replace(&mut state, APAC, EU, &[]);
-        done(&mut state, FORGET);
-        state
-    };
-    assert_eq!(forgotten(&[]).regions[&APAC].unmerged, BTreeSet::new(), "before format 12");
-    let mut state = forgotten(&[NodeId(1)]);
-    assert_eq!(state.regions[&APAC].unmerged, BTreeSet::from([NA]));
-    assert!(!state.may_move_slots());
-    take(&mut state, APAC, Step::Absorbed { from: NA });
-    assert!(state.may_move_slots());
-}
-
-#[test]
 fn a_region_that_returns_by_copy_takes_over_only_with_a_whole_copy() {
     let mut state = world(3);
     assert_eq!(refused(&mut state, OUTRUN), ControlRefusal::Phase(APAC), "it serves");

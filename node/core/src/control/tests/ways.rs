@@ -13,7 +13,7 @@ fn acting(state: &ControlState, home: RegionId) -> Option<RegionId> {
 /// What a region has of the only shards of other regions: each with the index that it has, and the highest that it knows of.
 fn answers(region: RegionId, entries: &[(u16, u64, u64)]) -> Step {
     let report = entries.iter().map(|&(of, index, head)| {
-        ((RegionId(of), ShardId(0)), FeedPosition { stamp: 1_000 + index, index, head, age_ms: None })
+        ((RegionId(of), ShardId(0)), FeedPosition { stamp: 1_000 + index, index, head, age_ms: None, copied: None })
     });
     Step::Report { region, report: report.collect() }
 }
@@ -280,7 +280,7 @@ fn slots_wait_until_the_writes_of_a_region_that_missed_a_handover_are_recovered(
 #[test]
 fn where_only_a_stamp_says_how_far_somebody_is_no_entry_is_known_to_be_missing() {
     let gap = |index| {
-        let gap = gap(&[(APAC, FeedPosition { stamp: 1_093, index, head: 95, age_ms: None })]);
+        let gap = gap(&[(APAC, FeedPosition { stamp: 1_093, index, head: 95, age_ms: None, copied: None })]);
         (gap.index, gap.entries, gap.ms)
     };
     assert_eq!(gap(93), (93, 2, AT - 1_093));
@@ -289,7 +289,7 @@ fn where_only_a_stamp_says_how_far_somebody_is_no_entry_is_known_to_be_missing()
 
 #[test]
 fn nothing_is_missing_from_before_somebody_had_heard_of_all() {
-    let reach = |index, age_ms| FeedPosition { stamp: 1_000 + index, index, head: index, age_ms };
+    let reach = |index, age_ms| FeedPosition { stamp: 1_000 + index, index, head: index, age_ms, copied: None };
     let ms = |reports: &[(RegionId, FeedPosition)]| gap(reports).ms;
     assert_eq!(ms(&[(APAC, reach(9, Some(300)))]), 300, "the shard had logged nothing for long");
     assert_eq!(ms(&[(APAC, reach(9, Some(300))), (EU, reach(7, Some(200)))]), 200, "what came after that is held, too");

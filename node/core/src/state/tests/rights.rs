@@ -4,12 +4,17 @@
 use super::*;
 use crate::{
     ShardId,
-    control::samples::{give_up, onward, world},
+    control::{
+        Cause, Handover,
+        samples::{give_up, onward, world},
+    },
+    duties::{ShardReport, missing, report},
+    residency::Residency,
     samples::sent,
     session::Version,
     state::{Edition, Right},
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const NA: RegionId = RegionId(0);
 pub(super) const EU: RegionId = RegionId(1);
@@ -90,6 +95,39 @@ pub(super) fn parted() -> (State, State, State, Vec<Effect>) {
         assert_eq!(run(state, T, "any", promise(NA, 5)), Outcome::Done);
     }
     (na, eu, ap, effects)
+}
+
+#[test]
+fn a_successor_fetches_what_an_unfinished_copy_has_brought_to_another_region() {
+    let sources = |is_copying: bool, reporters: &[RegionId]| {
+        let [mut na, mut eu, mut ap] = together();
+        let told = does(&mut na, T + 1, "s", set("new", Expiry::Default));
+        for follower in [&mut eu, &mut ap] {
+            tell(follower, NA, na.acts(), changes(0, &told));
+        }
+        run(&mut na, T + 2, "t", set("created", Expiry::Default));
+        if is_copying {
+            let mut page = whole_copy(&na, cursor(1), false);
+            if let Piece::Page { span, records, .. } = &mut page {
+                span.until = records.last().map(|(key, _)| key.clone());
+            }
+            assert_eq!(tell(&mut ap, NA, na.acts(), page), Outcome::Count(1));
+        }
+        let shards = [&mut na, &mut eu, &mut ap].map(|state| {
+            run(state, T + 2, "any", promise(NA, 5));
+            // Only the copy can make EU ask anybody.
+            BTreeMap::from([(ShardId(0), ShardReport { stamp: 0, ..ShardReport::of(state, cursor(0), T + 2) })])
+        });
+        let reports = reporters.iter().map(|region| (*region, report(*region, NA, &shards[usize::from(region.0)])));
+        let (holders, none) = (BTreeSet::from([NA]), BTreeSet::new());
+        let reports = reports.collect();
+        let handover =
+            Handover { cause: Cause::Lost, since: 0, holders, released: none.clone(), given_up: none, reports };
+        missing(EU, &shards[1][&ShardId(0)], (NA, &handover, &Residency::default()))
+    };
+    assert_eq!(sources(true, &[EU, AP]), [(AP, T + 1)].into());
+    assert_eq!(sources(true, &[NA, EU, AP]), [].into(), "the former primary has all of it");
+    assert_eq!(sources(false, &[EU, AP]), [].into());
 }
 
 #[test]
