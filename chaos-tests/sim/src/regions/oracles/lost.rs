@@ -69,10 +69,14 @@ fn what_is_known(evidence: &Evidence<'_>, key: &Key) -> BTreeSet<Rank> {
     let settled = settled.filter(|(of, _)| of == key).map(|(_, rank)| *rank);
     let overdue = evidence.reference.dropped.iter().filter(|dropped| dropped.is_overdue && dropped.key == *key);
     let overdue: Vec<_> = overdue.map(|dropped| dropped.incarnation).collect();
+    // A successor does not store a version that is past its absolute deadline, and may end an earlier one instead.
+    let is_outlived = |change: &Change| {
+        let is_end = |end: &Change| end.record.incarnation == change.record.incarnation && !end.lives();
+        let mut ends = evidence.reference.history(key).iter().filter(|end| is_end(end));
+        ends.any(|end| change.record.absolute_deadline <= end.by.stamp) || evidence.has_expired_unlogged(change)
+    };
     let ended = history
-        .filter(|change| {
-            !change.lives() || overdue.contains(&change.record.incarnation) || evidence.has_expired_unlogged(change)
-        })
+        .filter(|change| !change.lives() || overdue.contains(&change.record.incarnation) || is_outlived(change))
         .map(|change| change.rank());
     let last = evidence.records.iter().filter_map(|records| records.get(key));
     let last = last.map(|record| (record.incarnation, record.version));

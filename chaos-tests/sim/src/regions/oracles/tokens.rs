@@ -16,6 +16,8 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         let is_same = answer.as_ref().is_some_and(|view| view.incarnation == token.incarnation);
         if evidence.is_undone(call, key, floor) {
             findings.coverage.count("exempt: tokens of writes that were not reconciled yet");
+        } else if evidence.is_split_brain(call, key) {
+            findings.coverage.count("exempt: reads during a split brain");
         } else if !is_same && evidence.is_contested(key) {
             findings.coverage.count("exempt: tokens of ids that several regions created");
         } else {
