@@ -252,8 +252,11 @@ impl Running {
             file.follow(&env, node.key_ring());
         }
         node.run_edge();
-        let founding =
-            ControlOptions { failover: config.other_regions.failover, lease_ms: config.other_regions.lease_ms };
+        let founding = ControlOptions {
+            failover: config.other_regions.failover,
+            lease_ms: config.other_regions.lease_ms,
+            consistency: sojourn_core::policy::Consistency::Strong,
+        };
         let control = gate.as_ref().zip(region_directory.as_ref());
         let control = control.map(|(gate, region_directory)| gate.control(node.clone(), region_directory, founding));
         let control = control.map(|control| control.with_areas(config.other_regions.areas(&config.region)));

@@ -37,13 +37,13 @@ pub const BUGS: [(&str, Stage, u64, Bug); 55] = [
     ("leases-are-not-recalled", World, 2, Bug::LeasesAreNotRecalled),
     ("leases-are-not-inherited", World, 3, Bug::LeasesAreNotInherited),
     ("reservations-are-shared", World, 6, Bug::ReservationsAreShared),
+    ("leased-tombstones-move", World, 1, Bug::LeasedTombstonesMove),
     ("lease-from-receipt", Losses, 29, Bug::LeaseFromReceipt),
     ("skips-old-lease", Losses, 5, Bug::SkipsOldLease),
     ("fences-by-term-alone", Losses, 2, Bug::FencesByTermAlone),
     ("drops-orphans", Losses, 4, Bug::DropsOrphans),
     ("geo-opens-without-quorum", Losses, 23, Bug::GeoOpensWithoutQuorum),
     ("clears-are-forgotten", Losses, 1, Bug::ClearsAreForgotten),
-    ("copies-are-not-reported", Losses, 1, Bug::CopiesAreNotReported),
     ("copies-go-abroad", Areas, 1, Bug::CopiesGoAbroad),
     ("stamps-run-ahead", Region, 1, Bug::StampsRunAhead),
     ("wrong-clock-leads", Region, 2, Bug::WrongClockLeads),
@@ -73,6 +73,7 @@ pub fn needs_losses(name: &str) -> bool {
 
 /// Whether the bug called `name` shows only in a `strong` namespace.
 pub fn is_of_key_leases(name: &str) -> bool {
-    let all = [Bug::LeasesAreNotRecalled, Bug::LeasesAreNotInherited, Bug::ReservationsAreShared];
+    let all =
+        [Bug::LeasesAreNotRecalled, Bug::LeasesAreNotInherited, Bug::ReservationsAreShared, Bug::LeasedTombstonesMove];
     BUGS.into_iter().any(|(of, .., bug)| of == name && all.contains(&bug))
 }

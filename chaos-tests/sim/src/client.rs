@@ -254,6 +254,7 @@ pub fn name(error: &Unavailable) -> &'static str {
         Unavailable::Overloaded { .. } => "overloaded",
         Unavailable::Loading => "loading",
         Unavailable::Undecided(_) => "undecided",
+        Unavailable::InUse { .. } => "key in use",
         Unavailable::OldStore { .. } => "old store away",
         Unavailable::Refused(_) => "refused",
     }

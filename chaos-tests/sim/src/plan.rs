@@ -136,7 +136,7 @@ impl Plan {
 
     /// Whether they do so all the time.
     pub fn shifts_often(&self) -> bool {
-        matches!(self.stress, Some("turned-slots-stand" | "copies-are-not-reported"))
+        self.stress == Some("turned-slots-stand")
     }
 
     /// Whether all writes wait for another region.

@@ -15,7 +15,7 @@ const SEEDS_MAX: u64 = 60;
 
 /// Bugs that make replicas look different, which some oracles see at once, and the oracles that see what they do to clients:
 /// one of these has to notice.
-const HARM: [(&str, &[&str]); 20] = [
+const HARM: [(&str, &[&str]); 19] = [
     ("forget-requests-at-snapshot", &["retries", "search"]),
     ("acknowledge-before-sync", &["acknowledged"]),
     ("cursor-apart-from-data", &["converged"]),
@@ -34,7 +34,6 @@ const HARM: [(&str, &[&str]); 20] = [
     ("time-jumps-ahead", &["jumps"]),
     ("tombstones-by-deadline", &["destroyed"]),
     ("missed-failbacks-unnoticed", &["seen"]),
-    ("copies-are-not-reported", &["cut"]),
     ("copies-go-abroad", &["residency"]),
 ];
 

@@ -36,6 +36,7 @@ pub mod reconciliation;
 pub mod region;
 pub mod region_drain;
 pub mod replica_reads;
+pub mod request_routing;
 pub mod residency;
 pub mod routing;
 mod rules;

@@ -530,6 +530,23 @@ operations! {
         /// Whether the session may leave an area in which it stays. Otherwise that is [`Refusal::Stays`].
         leaves_area: bool,
     } = Own, "rights", [];
+    /// As [`Op::Release`] within the session's area, if the session has this version. Otherwise it answers `Count(0)`.
+    ReleaseIf {
+        /// The new home region.
+        to: RegionId,
+        /// The version that a transaction watches.
+        version: Version,
+    } = Own, "rights", [];
+    /// Gives a tombstone another home region, which then decides about the id: see `state::tombstone_move`. Answers `Done`, or
+    /// `Nothing` if that is its home region already. [`Refusal::Exists`] if the session lives, [`Refusal::Missing`] if there is no
+    /// record, and [`Refusal::Busy`] as for [`Op::Release`].
+    MoveTombstone {
+        /// The new home region.
+        to: RegionId,
+    } = Own, "rights", [];
+    /// Follows a forwarded delete whose sender makes it durable, by waiting for its own replica. Answers `Written` with the version
+    /// to wait for; `Nothing` if there is no record, or one that [is brief](crate::Record::is_brief).
+    LogoutVersion = Own, "get", [];
     /// Sends a frozen session to followers again, so that the shard's leader can wait until they have it. Answers `Done`;
     /// `Nothing` if this move is not pending here.
     AnnounceMove {
@@ -672,6 +689,35 @@ impl Op {
     /// Whether it deletes the session that it addresses, or may.
     pub fn deletes(&self) -> bool {
         matches!(self, Self::Destroy | Self::GetDelete | Self::CompareDelete { .. })
+    }
+
+    /// The home region to which it moves its key, if it does.
+    pub fn destination(&self) -> Option<RegionId> {
+        match self {
+            Self::Release { to, .. } | Self::ReleaseIf { to, .. } | Self::MoveTombstone { to } => Some(*to),
+            _stays => None,
+        }
+    }
+
+    /// Whether it creates a session from what the client sends, if its key has none.
+    pub fn starts_session(&self) -> bool {
+        let is_other = matches!(self, Self::Set { condition: Condition::IfPresent, .. } | Self::CopyIn { .. });
+        self.may_create() && !is_other || matches!(self, Self::Edit { .. })
+    }
+
+    /// Whether it may name more than one key.
+    pub fn may_span_keys(&self) -> bool {
+        let has_second =
+            matches!(self, Self::Rename { .. } | Self::Login { .. } | Self::Copy { .. } | Self::ListMove { .. });
+        has_second || matches!(self, Self::Exec { .. } | Self::Prepared { .. })
+    }
+
+    /// The versions that must be unchanged for it to be applied.
+    pub fn watched_mut(&mut self) -> &mut [(Key, Option<Version>)] {
+        match self {
+            Self::Exec { watched, .. } | Self::Prepared { seen: watched, .. } => watched,
+            _unconditional => &mut [],
+        }
     }
 
     /// Whether it concerns the shard rather than a session, so that its outcome says nothing about a session.

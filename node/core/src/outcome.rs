@@ -165,4 +165,10 @@ pub enum Refusal {
         /// The region that orders its writes.
         region: RegionId,
     },
+    /// A key has to move to another region for this request, and cannot while recent writes to its slot may be retried.
+    #[error("a key of this request has to move from region {}, where it is in use", region.0)]
+    InUse {
+        /// Its primary.
+        region: RegionId,
+    },
 }

@@ -145,4 +145,6 @@ pub enum Bug {
     ProposedKeysAreAbsent,
     /// A region does not report that a copy or a catch-up has brought it records beyond its replication position.
     CopiesAreNotReported,
+    /// A tombstone moves to another region while a third one has a lease on it.
+    LeasedTombstonesMove,
 }

@@ -20,6 +20,14 @@ pub struct Version {
     pub sequence: u64,
 }
 
+impl Version {
+    /// The version with which a record of this version arrives in another home region.
+    #[must_use]
+    pub fn moved(self) -> Self {
+        Self { home_epoch: self.home_epoch.saturating_add(1), ..self }
+    }
+}
+
 /// Distinguishes a session from earlier ones under the same id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation {
@@ -247,6 +255,11 @@ pub struct Record {
 }
 
 impl Record {
+    /// Whether its timeout is as short as that of a lock.
+    pub fn is_brief(&self) -> bool {
+        (1..=crate::policy::EXACT_LIFETIME_MS_MAX).contains(&self.idle_timeout_ms)
+    }
+
     /// Whether the session is frozen for a move, so that no region serves it.
     pub fn is_frozen(&self) -> bool {
         self.life.destination().is_some()

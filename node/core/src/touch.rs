@@ -93,6 +93,15 @@ pub fn answer(
     (extends && near).then_some((Touch { version: record.version, deadline }, outcome))
 }
 
+/// The answer that another region may give to `command` from its `replica`, if it then sends [`Op::Touch`] in the background. That
+/// commutes with other writes, and extends the deadline at least as far. If it is lost, half of the timeout is still left.
+pub fn answer_from_replica(now: Stamp, command: &Command, replica: &Record) -> Option<(Touch, Outcome)> {
+    let is_far = replica.deadline().saturating_sub(now) >= EXACT_LIFETIME_MS_MAX.max(replica.idle_timeout_ms / 2);
+    let touched = Times::touched(now, &command.rules, replica).idle_deadline;
+    answer(now, command, replica, replica.idle_deadline, u64::MAX)
+        .filter(|(touch, _)| is_far && touch.deadline <= touched)
+}
+
 /// The latest idle deadline that an earlier leader can have confirmed without logging it; `None` if that is the logged
 /// one.
 ///

@@ -7,7 +7,7 @@
 
 mod waves;
 
-use self::waves::Waves;
+use self::waves::{Told, Waves};
 use super::{
     command_plan::{OnRead, OnWrite, Plan, READS_MAX, reply_from, reply_from_reads, unexpected},
     command_table::Spec,
@@ -20,7 +20,10 @@ use super::{
 use futures::future::{BoxFuture, join_all};
 use sojourn_cluster::region::backend::Read;
 use sojourn_core::{Answer, Command, Key};
-use std::{collections::BTreeSet, time::Instant};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 /// The most commands in one batch.
 pub const COMMANDS_MAX: usize = 1_024;
@@ -63,6 +66,13 @@ impl Default for Batch {
             reads_max: READS_AT_FIRST,
         }
     }
+}
+
+/// What the region has answered to a batch.
+pub struct Results {
+    waves: Vec<Told>,
+    replies: Vec<Result<Reply, Error>>,
+    took: Duration,
 }
 
 struct Entry {
@@ -186,21 +196,55 @@ impl Batch {
         if self.entries.is_empty() {
             return;
         }
-        let started = Instant::now();
-        let tasks = std::mem::take(&mut self.tasks);
-        self.task_keys.clear();
         let read = if session.unheard.is_empty() { Vec::new() } else { self.waves.read_keys() };
-        let (mut waves, replies) = match tasks.is_empty() {
-            true => (self.waves.carry_out(server).await, Vec::new()),
-            false => tokio::join!(self.waves.carry_out(server), join_all(tasks)),
-        };
-        for (key, answer) in read.iter().zip(waves.iter().flat_map(|wave| wave.answers.as_slice())) {
+        let results = self.execute(server).await;
+        for (key, answer) in read.iter().zip(results.waves.iter().flat_map(|wave| wave.answers.as_slice())) {
             if let (Some(key), Ok(Answer::Record(Some(view)))) = (key, answer) {
                 session.unheard.found(&*server.backend, key, view.home);
             }
         }
+        self.write_replies(results, server, session, reply);
+    }
+
+    /// Takes the commands out, to be sent while further ones are added.
+    pub fn take(&mut self) -> Self {
+        std::mem::replace(self, Self { reads_max: self.reads_max, ..Self::default() })
+    }
+
+    /// The keys that the commands use; `None` if one of them concerns keys that it does not name.
+    pub fn keys(&self) -> Option<Vec<Key>> {
+        let mut keys = self.waves.keys()?;
+        keys.extend(self.task_keys.iter().cloned());
+        Some(keys)
+    }
+
+    /// How much of a batch's limits the commands use, as the largest share of any.
+    pub fn load(&self) -> f64 {
+        let limits = [
+            (self.entries.len(), COMMANDS_MAX),
+            (self.tasks.len(), TASKS_MAX),
+            (self.waves.read_count(), self.reads_max),
+            (self.bytes + self.staged.len(), WRITE_BYTES_MAX),
+        ];
+        limits.into_iter().map(|(used, max)| used as f64 / max as f64).fold(0.0, f64::max)
+    }
+
+    /// Sends the commands to the region. [`Self::write_replies`] must follow.
+    pub async fn execute(&mut self, server: &Server) -> Results {
+        let started = Instant::now();
+        let tasks = std::mem::take(&mut self.tasks);
+        self.task_keys.clear();
+        let (waves, replies) = match tasks.is_empty() {
+            true => (self.waves.carry_out(server).await, Vec::new()),
+            false => tokio::join!(self.waves.carry_out(server), join_all(tasks)),
+        };
+        Results { waves, replies, took: started.elapsed() }
+    }
+
+    /// Writes all replies in order, which empties the batch.
+    pub fn write_replies(&mut self, results: Results, server: &Server, session: &mut Session, reply: &mut Reply) {
+        let Results { mut waves, replies, took } = results;
         let mut replies = replies.into_iter();
-        let took = started.elapsed();
         for alike in self.entries.chunk_by(|one, next| one.about.spec.index == next.about.spec.index) {
             let calls = alike.iter().filter(|entry| entry.is_timed()).count() as u64;
             server.stats.per_command.add_time(alike[0].about.spec, calls, took);

@@ -2,7 +2,8 @@
 //! for more.
 //!
 //! Each connection is one task. It does not read while the region works on a batch, so the socket slows down a client
-//! that sends faster than it is served. It does not run requests while the client does not read its replies, but
+//! that sends faster than it is served. Only if a batch may be waiting for another region does it [read ahead](super::pipeline).
+//! It does not run requests while the client does not read its replies, but
 //! [takes them in](super::sending). Between requests, a connection keeps only a few kilobytes of buffers. A pipeline that
 //! does not fit into them is read to its end before the region is asked, so it waits for the region once and not for each
 //! piece.
@@ -14,6 +15,7 @@ use super::{
     counter::Counter,
     namespace_policy,
     patience::Patience,
+    pipeline::{Pipeline, Sent},
     pushes,
     reply::{REPLY_BYTES_MAX, Reply},
     requests::Run,
@@ -32,7 +34,7 @@ use std::{
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     sync::mpsc,
-    time::{sleep, timeout},
+    time::{sleep, sleep_until, timeout},
 };
 
 /// How many bytes of replies are collected before they are written to the socket.
@@ -54,6 +56,9 @@ const GIVES_UP_AFTER: Duration = Duration::from_secs(1);
 /// How long to wait for the end of the stream of a client that has already hung up: the runtime learns of it from the
 /// operating system only after a moment.
 const LEFT_WITHIN: Duration = Duration::from_millis(5);
+
+/// How long a batch runs before later requests are started beside it: longer than most take within a region.
+const READ_AHEAD_AFTER: Duration = Duration::from_millis(10);
 
 /// The most messages written to a subscriber at once.
 const PUSHES_AT_ONCE: usize = 256;
@@ -140,14 +145,18 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
 
     async fn serve(&mut self) -> Result<(), End> {
         loop {
-            let ran = self.run_requests().await;
+            let ran = self.run_requests(None).await;
             if ran.is_ok() && self.read_on() {
                 continue;
             }
             let left_over = self.input.len();
-            self.finish().await?;
+            let has_read_ahead = if ran.is_ok() && self.may_read_ahead() {
+                self.finish_or_read_ahead().await?
+            } else {
+                self.finish().await.map(|()| false)?
+            };
             ran?;
-            self.tell_changed();
+            self.tell_changed(true);
             match self.next_invalidation() {
                 Some(push) => self.handle_pushes(Some(push)).await?,
                 None => self.write_out().await?,
@@ -156,14 +165,14 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                 return Ok(());
             }
             // If `finish` has read further bytes while it checked for a hang-up, process them first.
-            if self.input.len() == left_over {
+            if self.input.len() == left_over && !has_read_ahead {
                 self.wait().await?;
             }
         }
     }
 
-    /// Runs all requests that have arrived completely.
-    async fn run_requests(&mut self) -> Result<(), End> {
+    /// Runs all requests that have arrived completely. Beside a `pipeline`, it stops at the first one that has to wait for that.
+    async fn run_requests(&mut self, pipeline: Option<&Pipeline>) -> Result<(), End> {
         if self.input.is_empty() {
             return Ok(());
         }
@@ -192,6 +201,9 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
                 Parsed::Request(bytes) => {
                     let args = self.parser.args(&self.input);
                     if !args.is_empty() {
+                        if pipeline.is_some_and(|pipeline| !pipeline.is_independent(args)) {
+                            break;
+                        }
                         run.request(args, Some(now)).await;
                     }
                     bytes
@@ -200,7 +212,10 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
             self.input.advance(bytes);
             self.patience.renew();
             if self.reply.len() >= WRITE_BYTES {
-                self.tell_changed();
+                if pipeline.is_some() {
+                    break;
+                }
+                self.tell_changed(true);
                 self.write_out().await?;
             }
         }
@@ -246,8 +261,65 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         }
     }
 
-    /// Tells those who keep copies of what the client may have changed. Must be called before it has the replies.
-    fn tell_changed(&mut self) {
+    /// Whether the batch may wait for another region. A client that keeps copies needs its invalidations in order with its replies.
+    fn may_read_ahead(&self) -> bool {
+        !self.batch.is_empty() && self.session.tracking.is_none() && self.server.backend.world().is_some()
+    }
+
+    /// As [`Self::finish`], but reads ahead if the batch takes long. Returns whether it has.
+    async fn finish_or_read_ahead(&mut self) -> Result<bool, End> {
+        let mut sent = Sent::take(&mut self.batch, &self.server);
+        let Ok((batch, results)) = timeout(READ_AHEAD_AFTER, &mut sent.running).await else {
+            return Box::pin(self.read_ahead(sent)).await.map(|()| true);
+        };
+        self.batch = batch;
+        self.batch.write_replies(results, &self.server, &mut self.session, &mut self.reply);
+        Ok(false)
+    }
+
+    /// Starts independent requests as they arrive, and writes replies as they come, until nothing is in flight.
+    async fn read_ahead(&mut self, first: Sent) -> Result<(), End> {
+        let (mut pipeline, mut has_left, mut ran) = (Pipeline::default(), false, Ok(()));
+        pipeline.push(std::mem::take(&mut self.reply), first);
+        while let Some(since) = pipeline.since() {
+            // The connection has to get to its messages, which include the node's shutdown.
+            let is_plain = self.session.transaction.is_none() && self.inbox.is_empty();
+            if ran.is_ok() && !has_left && is_plain && pipeline.has_room() && !self.server.pauses.was_paused_recently()
+            {
+                ran = self.run_requests(Some(&pipeline)).await;
+                if !self.batch.is_empty() || !self.reply.is_empty() {
+                    pipeline.push(std::mem::take(&mut self.reply), Sent::take(&mut self.batch, &self.server));
+                }
+            }
+            self.make_room();
+            tokio::select! {
+                biased;
+                done = pipeline.next() => {
+                    let (ready, mut batch, results) = done.ok_or(End::Quietly)?;
+                    self.reply = ready;
+                    self.reply.set_protocol(self.session.protocol);
+                    batch.write_replies(results, &self.server, &mut self.session, &mut self.reply);
+                    self.batch = batch;
+                    self.tell_changed(pipeline.since().is_none());
+                    self.write_out().await?;
+                }
+                read = self.stream.read_buf(&mut self.input), if !has_left && self.input.len() < LEFT_BYTES_MAX => match read {
+                    Ok(0) | Err(_) => has_left = true,
+                    Ok(bytes) => self.server.stats.bytes_in.add(bytes as u64),
+                },
+                () = sleep_until(since + GIVES_UP_AFTER), if has_left => {
+                    tracing::debug!(client = self.session.client.id, "cancelling requests: client disconnected");
+                    slow_log::note_given_up(&self.server, &self.session, since.elapsed());
+                    return Err(End::Quietly);
+                }
+            }
+        }
+        ran
+    }
+
+    /// Tells those who keep copies of what the client may have changed. Must be called before it has the replies. Unless the
+    /// connection `is_idle`, other batches are still in flight.
+    fn tell_changed(&mut self, is_idle: bool) {
         if !self.session.unheard.is_empty() {
             self.session.unheard.tell(&self.session.client);
         }
@@ -256,7 +328,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection<S> {
         }
         self.server.hub.tracking.tell_readers(&self.session.changed, self.session.client.id);
         // The others are still to be changed.
-        if self.batch.is_empty() {
+        if is_idle && self.batch.is_empty() {
             self.session.changed.clear();
         }
     }

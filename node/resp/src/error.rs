@@ -109,7 +109,7 @@ impl From<Unavailable> for Error {
             | Unavailable::OldStore { .. } => format!("CLUSTERDOWN {unavailable}").into(),
             Unavailable::NotCopied { .. } => format!("NOREPLICAS {unavailable}").into(),
             Unavailable::DiskFull => format!("MISCONF {unavailable}").into(),
-            Unavailable::Overloaded { .. } => format!("TRYAGAIN {unavailable}").into(),
+            Unavailable::Overloaded { .. } | Unavailable::InUse { .. } => format!("TRYAGAIN {unavailable}").into(),
             Unavailable::Loading => Self::new("LOADING Redis is loading the dataset in memory"),
             Unavailable::Undecided(reason) | Unavailable::Refused(reason) => format!("ERR {reason}").into(),
         }
@@ -130,6 +130,7 @@ impl From<Refusal> for Error {
             Refusal::NotFinite => Self::new("ERR increment would produce NaN or Infinity"),
             Refusal::CrossSlot => CROSS_SLOT,
             Refusal::NotHere
+            | Refusal::InUse { .. }
             | Refusal::Unprepared
             | Refusal::UsedBefore { .. }
             | Refusal::Elsewhere { .. }

@@ -36,6 +36,7 @@ mod monitor;
 mod namespace_policy;
 mod patience;
 mod pauses;
+mod pipeline;
 mod primary;
 mod proxy_protocol;
 mod pushes;

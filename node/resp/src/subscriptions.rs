@@ -11,13 +11,16 @@ use super::{
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
-use sojourn_cluster::region::backend::{Backend, Topology};
+use sojourn_cluster::region::{
+    backend::{Backend, Topology},
+    subscribers,
+};
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{NamespaceId, glob};
 use std::{
     collections::{BTreeMap, HashMap, btree_map::Entry},
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
@@ -33,6 +36,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub struct Hub {
     subscriptions: Mutex<Subscriptions>,
+    /// What other nodes are told of these subscriptions.
+    counts: OnceLock<Arc<subscribers::Subscribers>>,
     monitors: Mutex<Subscribers>,
     monitor_count: AtomicUsize,
     /// The clients that keep copies of what they read.
@@ -76,7 +81,10 @@ impl Hub {
         client: &Arc<Client>,
     ) {
         let mut subscriptions = self.subscriptions.lock();
-        subscriptions.of(topic).entry((namespace, name)).or_default().insert(client.id, Arc::clone(client));
+        let subscribers = subscriptions.of(topic).entry((namespace, name.clone())).or_default();
+        if subscribers.insert(client.id, Arc::clone(client)).is_none() && topic == Topic::Channel {
+            self.counts.get_or_init(|| backend.subscribers()).add(namespace, &name);
+        }
         self.listen(backend, &mut subscriptions);
     }
 
@@ -104,7 +112,9 @@ impl Hub {
     /// Removes a subscription.
     pub fn unsubscribe(&self, topic: Topic, namespace: NamespaceId, name: &Bytes, client: u64) {
         if let Entry::Occupied(mut subscribers) = self.subscriptions.lock().of(topic).entry((namespace, name.clone())) {
-            subscribers.get_mut().remove(&client);
+            if subscribers.get_mut().remove(&client).is_some() && topic == Topic::Channel {
+                self.counts.get().inspect(|counts| counts.remove(namespace, name));
+            }
             if subscribers.get().is_empty() {
                 subscribers.remove();
             }

@@ -49,6 +49,7 @@ kinds! {
     AREA_CHANGE: "area_change", "areas", "SojournAreaChangeStuck", "15m", "the data residency change for the @ has not completed";
     AREA_ALONE: "area_alone", "areas";
     SLOW: "slow", "latency", "SojournSlow", "10m", "high p99 latency for @";
+    REGION_WAITS: "region_waits", "latency";
     BUSY: "busy", "latency", "SojournBusy", "15m", "@ has high CPU usage and needs more nodes";
     NAMESPACE_FULL: "namespace_full", "flood", "SojournNamespaceFull", "0s", "namespace @ is full or almost full";
     FLOOD: "flood", "flood", "SojournSessionFlood", "2m", "the number of @ is growing rapidly";

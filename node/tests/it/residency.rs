@@ -232,7 +232,15 @@ impl Story {
         }
         assert!(!world.answer_at(NORTH, "GET sess:eu").starts_with('-'));
         self.set(NA, "newcomer", &self.mark(AMERICAS));
+        self.an_id_is_used_in_one_area_after_the_other("refused");
         world.set_default(&[("abroad", "forward")]);
+        self.an_id_is_used_in_one_area_after_the_other("forwarded");
+    }
+
+    fn an_id_is_used_in_one_area_after_the_other(&self, id: &str) {
+        self.set(NA, id, &self.mark(AMERICAS));
+        self.world.change_at(EU, &format!("DEL {id}"), ":1", ":0");
+        self.set(EU, id, &self.mark(EUROPE));
     }
 
     fn only_its_area_takes_over_for_a_region(&self) {

@@ -211,6 +211,7 @@ impl Failure {
                     plain(Reason::Unspecified)
                 }
                 Refusal::NotHere
+                | Refusal::InUse { .. }
                 | Refusal::Unprepared
                 | Refusal::UsedBefore { .. }
                 | Refusal::Elsewhere { .. }

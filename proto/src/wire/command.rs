@@ -104,6 +104,9 @@ wire_enum!(Op {
     @11 65 => Bury,
     @12 66 => AnnounceMove { pending },
     @12 67 => CommitMove { pending },
+    @12 68 => ReleaseIf { to, version },
+    @12 69 => MoveTombstone { to },
+    @12 70 => LogoutVersion,
 });
 
 wire_struct!(PendingMove { home, epoch, version });
@@ -162,4 +165,5 @@ wire_enum!(Refusal {
     @7 24 => AnswersTooLarge,
     @11 25 => Stays,
     @11 26 => Abroad { region },
+    @12 27 => InUse { region },
 });

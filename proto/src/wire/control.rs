@@ -107,7 +107,7 @@ wire_struct!(Acting { region, epoch });
 wire_enum!(Grant { 0 => Lease { ms }, 1 => NoneNeeded });
 
 wire_enum!(ControlCommand {
-    0 => Found { world },
+    0 => Found { world, @12 consistency },
     1 => Join { region, mark, name, entrances, place, voter },
     2 => Amend { region, entrances, place, heirs, voter },
     3 => Drain { region, draining },

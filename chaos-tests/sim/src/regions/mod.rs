@@ -46,6 +46,7 @@ use sojourn_cluster::world::{Neighbour, StreamBounds, control::ControlOptions};
 use sojourn_consensus::peers::{RemoteRoster, simulated::SimulatedNetwork};
 use sojourn_core::{
     NodeId, RegionId, change_feed::FeedBounds, control::FailoverMode, lease::LEASE_MS_DEFAULT, minted_ids::MintKey,
+    policy::Consistency,
 };
 use sojourn_storage::env::tasks;
 use std::{
@@ -201,12 +202,14 @@ impl Regions {
 
 /// What a world is founded with.
 fn founding(plan: &Plan, rng: &mut StdRng) -> ControlOptions {
+    // `strong` has a namespace and a workload of its own.
+    let consistency = Consistency::Bounded;
     match plan.losses() {
         Losses::Automatic => {
-            ControlOptions { failover: FailoverMode::Automatic, lease_ms: losses::lease_ms(plan, rng) }
+            ControlOptions { failover: FailoverMode::Automatic, lease_ms: losses::lease_ms(plan, rng), consistency }
         }
         Losses::Person | Losses::Unmet => {
-            ControlOptions { failover: FailoverMode::Operator, lease_ms: LEASE_MS_DEFAULT }
+            ControlOptions { failover: FailoverMode::Operator, lease_ms: LEASE_MS_DEFAULT, consistency }
         }
     }
 }

@@ -245,7 +245,8 @@ impl Reference {
             let is_change = !matches!(op, Op::AnnounceMove { .. });
             let told = effects.into_iter().zip(bases).filter(|(effect, _)| effect.told && is_change);
             for (Effect { key: changed, record, .. }, base) in told {
-                let home = if matches!(op, Op::CommitMove { .. }) { home } else { record.home };
+                let home =
+                    if matches!(op, Op::CommitMove { .. } | Op::MoveTombstone { .. }) { home } else { record.home };
                 let by = by(home, state.acts_for(home).unwrap_or(0));
                 self.histories.entry(changed).or_default().push(Change { region, by, base, record, settled });
             }

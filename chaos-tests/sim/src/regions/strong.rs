@@ -23,6 +23,9 @@ pub const CALLS_MAX: usize = 128;
 const CLIENTS_PER_REGION: usize = 2;
 const PAUSE_MS_MAX: u64 = 120;
 
+/// The timeout of keys, which no run reaches.
+const TIMEOUT_S: u64 = 86_400;
+
 /// So many keys are in use at a time, and the oldest is replaced this often.
 const KEYS: u64 = 3;
 const NEXT_KEY_EVERY_MS: u64 = 1_000;
@@ -38,7 +41,15 @@ pub enum Request {
     SetIfAbsent(i64),
     SetIfPresent(i64),
     Increment,
+    Extend,
     Delete,
+}
+
+impl Request {
+    /// Whether it never changes the value.
+    pub fn is_read(self) -> bool {
+        matches!(self, Self::Get | Self::Extend)
+    }
 }
 
 /// What a client asked and was told.
@@ -100,7 +111,15 @@ async fn run(regions: Arc<Regions>, region: usize, mut rng: StdRng, end: watch::
             continue;
         }
         let may_set = number as usize % regions.all.len() == region;
-        if !ask(&regions, (region, redis), &key, choose(may_set, &mut rng)).await {
+        // Each key has a partner in its slot. It is used by itself too, so that the two get different homes.
+        let Ok(partner) = Key::new(NAMESPACE, format!("{id} partner").as_bytes()) else { return };
+        let keys = match rng.random_range(0..24) {
+            0 => vec![key, partner],
+            1..4 => vec![partner],
+            _ => vec![key],
+        };
+        let requests = Vec::from_iter(keys.into_iter().map(|key| (key, choose(may_set, &mut rng))));
+        if !ask(&regions, (region, redis), &requests).await {
             connection = None;
         }
     }
@@ -119,41 +138,70 @@ fn choose(may_set: bool, rng: &mut StdRng) -> Request {
         3..5 => Request::SetIfAbsent(value),
         5 => Request::SetIfPresent(value),
         6..8 => Request::Increment,
-        8 => Request::Delete,
+        8 | 9 => Request::Delete,
+        10 => Request::Extend,
         _ => Request::Get,
     }
 }
 
-/// Returns whether the connection is still usable.
-async fn ask(regions: &Regions, (region, redis): (usize, &mut Redis), key: &Key, request: Request) -> bool {
-    let invoked = regions.history.moment(format_args!("strong {key:?} in region {region}: {request:?}"));
-    let number = {
+/// Sends one command, or several as a transaction. Returns whether the connection is still usable.
+async fn ask(regions: &Regions, (region, redis): (usize, &mut Redis), requests: &[(Key, Request)]) -> bool {
+    let invoked = regions.history.moment(format_args!("strong {requests:?} in region {region}"));
+    let mut numbers = Vec::new();
+    {
         let mut record = regions.strong.lock();
-        let calls = record.calls.entry(key.clone()).or_default();
-        if calls.len() == CALLS_MAX {
+        if requests.iter().any(|(key, _)| record.calls.get(key).is_some_and(|calls| calls.len() == CALLS_MAX)) {
             return true;
         }
-        calls.push(Call { region, request, invoked, ended: None });
-        calls.len() - 1
+        for (key, request) in requests {
+            let calls = record.calls.entry(key.clone()).or_default();
+            numbers.push(calls.len());
+            calls.push(Call { region, request: *request, invoked, ended: None });
+        }
+    }
+    let reply = match requests {
+        [(key, request)] => send(redis, key, *request).await,
+        _several => transact(redis, requests).await,
     };
+    let ended = regions.history.moment(format_args!("strong {requests:?} in region {region} told {reply:?}"));
+    let replies = match reply {
+        None => return false,
+        Some(Reply::Array(replies)) => {
+            regions.history.ledger.count("strong: transactions");
+            replies
+        }
+        Some(reply) => vec![reply],
+    };
+    for (((key, _), number), reply) in requests.iter().zip(numbers).zip(replies) {
+        if matches!(reply, Reply::ServerError(_)) {
+            regions.history.ledger.count("strong: errors");
+        } else if let Some(calls) = regions.strong.lock().calls.get_mut(key) {
+            calls[number].ended = Some((ended, reply));
+        }
+    }
+    true
+}
+
+async fn transact(redis: &mut Redis, requests: &[(Key, Request)]) -> Option<Reply> {
+    redis.say(&[b"MULTI"]).await?;
+    for (key, request) in requests {
+        send(redis, key, *request).await?;
+    }
+    redis.say(&[b"EXEC"]).await
+}
+
+async fn send(redis: &mut Redis, key: &Key, request: Request) -> Option<Reply> {
     let (name, arguments) = match request {
         Request::Get => ("GET", String::new()),
-        Request::Set(value) => ("SET", value.to_string()),
-        Request::SetIfAbsent(value) => ("SET", format!("{value} NX")),
-        Request::SetIfPresent(value) => ("SET", format!("{value} XX")),
+        Request::Set(value) => ("SET", format!("{value} EX {TIMEOUT_S}")),
+        Request::SetIfAbsent(value) => ("SET", format!("{value} NX EX {TIMEOUT_S}")),
+        Request::SetIfPresent(value) => ("SET", format!("{value} XX EX {TIMEOUT_S}")),
         Request::Increment => ("INCR", String::new()),
+        Request::Extend => ("EXPIRE", TIMEOUT_S.to_string()),
         Request::Delete => ("DEL", String::new()),
     };
     let words = [name.as_bytes(), key.id()].into_iter().chain(arguments.split_whitespace().map(str::as_bytes));
-    let reply = redis.say(&Vec::from_iter(words)).await;
-    let ended = regions.history.moment(format_args!("strong {key:?} in region {region}: {request:?} told {reply:?}"));
-    let Some(reply) = reply else { return false };
-    if matches!(reply, Reply::ServerError(_)) {
-        regions.history.ledger.count("strong: errors");
-    } else if let Some(calls) = regions.strong.lock().calls.get_mut(key) {
-        calls[number].ended = Some((ended, reply));
-    }
-    true
+    redis.say(&Vec::from_iter(words)).await
 }
 
 async fn sample_lags(regions: Arc<Regions>, end: watch::Receiver<bool>) {

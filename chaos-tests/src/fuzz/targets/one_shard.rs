@@ -5,6 +5,7 @@ use parking_lot::Mutex;
 use sojourn_cluster::region::{
     admin::bulk::{BulkOperation, BulkOutcome},
     backend::{Backend, Read, ShardPlace, Topology, Unavailable},
+    subscribers::Subscribers,
 };
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{
@@ -138,6 +139,14 @@ impl Backend for OneShard {
 
     fn publish(&self, namespace: NamespaceId, channel: bytes::Bytes, message: bytes::Bytes) {
         self.tell(Notice::Published { namespace, channel, message });
+    }
+
+    fn subscribers(&self) -> Arc<Subscribers> {
+        Arc::default()
+    }
+
+    fn count_subscribers(&self, _namespace: NamespaceId, channels: Vec<Box<[u8]>>) -> BoxFuture<'static, Vec<u64>> {
+        Box::pin(ready(vec![0; channels.len()]))
     }
 
     fn now_ms(&self) -> Stamp {

@@ -84,7 +84,7 @@ impl From<Unavailable> for HttpError {
             Unavailable::Undecided(_) => {
                 (StatusCode::SERVICE_UNAVAILABLE, "`sojourn region status` shows which regions are reachable")
             }
-            Unavailable::Refused(_) => (StatusCode::CONFLICT, ""),
+            Unavailable::InUse { .. } | Unavailable::Refused(_) => (StatusCode::CONFLICT, ""),
         };
         Self::new(status, &error.to_string(), mend)
     }

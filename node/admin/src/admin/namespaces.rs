@@ -6,7 +6,7 @@ use axum::{Json, extract::Path, http::StatusCode};
 use sojourn_cluster::region::{admin::bulk::BulkOperation, backend::Unavailable};
 use sojourn_core::{
     ids::NEVER,
-    policy::{self, Policy},
+    policy::{self, DEFAULT_NAMESPACE_NAME, Policy},
     query::Filter,
     region::{RegionCommand, RegionOutcome},
 };
@@ -26,7 +26,8 @@ pub async fn show(node: Node, Path(name): Path<String>) -> Answer<Namespace> {
 pub async fn create(node: Node, Body(body): Body<Create>) -> Answer<Created> {
     let Create { namespace: name, settings, password_hash } = body;
     tracing::info!(target: "audit", namespace = name, "creating namespace");
-    let policy = changed(Policy::default(), &settings, password_hash)?;
+    let consistency = node.namespace(DEFAULT_NAMESPACE_NAME)?.policy.consistency;
+    let policy = changed(Policy { consistency, ..Policy::default() }, &settings, password_hash)?;
     free_database(&node, &name, &policy).await?;
     match agree(&node, RegionCommand::CreateNamespace { name, policy }).await? {
         RegionOutcome::Namespace(id) => Ok(Json(Created { id: id.0 })),

@@ -20,6 +20,8 @@ const APART: Duration = Duration::from_millis(500);
 /// The counters at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Sample {
+    /// How often the node has waited for another region, by reason.
+    pub region_waits: BTreeMap<&'static str, u64>,
     /// When, on the boot clock.
     pub at: Duration,
     /// What clients asked for since the node started, by the kind of operation.
@@ -74,6 +76,18 @@ impl Rates {
     pub fn failed(&self) -> u64 {
         let failed = |sample: &Sample| sample.operations.values().map(|all| all.unavailable).sum::<u64>();
         self.ends(RATE_OVER).map_or(0, |(then, now)| failed(now).saturating_sub(failed(then)))
+    }
+
+    /// How many requests a second have waited for another region, by the reasons that occurred.
+    pub fn region_waits(&self) -> BTreeMap<String, f64> {
+        let Some((then, now)) = self.ends(LATENCY_OVER) else { return BTreeMap::new() };
+        // Over a whole minute even after a start, so that a short burst does not count.
+        let seconds = (now.at - then.at).max(LATENCY_OVER).as_secs_f64();
+        let since = |(reason, count): (&&str, &u64)| {
+            let count = count.saturating_sub(then.region_waits.get(reason).copied().unwrap_or(0));
+            (count > 0).then(|| ((*reason).to_owned(), count as f64 / seconds))
+        };
+        now.region_waits.iter().filter_map(since).collect()
     }
 
     /// How many sessions begin and end in the shards of which this node has a replica.

@@ -101,6 +101,7 @@ impl Watcher {
             shards.iter().filter_map(|shard| Some((*shard, self.region.sessions(*shard)?))).collect();
         let mut rates = self.rates.lock();
         rates.add(Sample {
+            region_waits: self.region.region_waits().map(|(reason, count)| (reason.name(), count)).collect(),
             at: self.region.env().clock.boot(),
             operations: self.node.metrics.operations(),
             shards: held.iter().map(|(shard, held)| (*shard, (held.turnover(), held.last_stamp()))).collect(),
@@ -122,6 +123,7 @@ impl Watcher {
             failed: (failed > 0).then(|| symptoms.failed(failed, |region| self.node.region_name(region))),
             guesses: self.node.gate.guesses(),
             refused_save: symptoms.refused_save(&region),
+            region_waits_per_s: self.rates.lock().region_waits(),
         };
         let (loads, mut requests) = (symptoms.callers.loads(&region), BTreeMap::new());
         loads.iter().for_each(|load| *requests.entry(load.namespace.clone()).or_default() += load.per_s);

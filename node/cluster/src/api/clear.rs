@@ -8,7 +8,6 @@
 use crate::region::{
     admin::bulk::{BulkOperation, BulkOutcome, CLOCKS_APART_MS},
     backend::{Backend, Unavailable},
-    requests::forward::RETRY_AFTER_MS,
 };
 use futures::future::join_all;
 use sojourn_core::{NamespaceId, RegionId, Rules, Stamp, control::ControlState};
@@ -52,7 +51,7 @@ pub async fn clear(backend: &dyn Backend, namespace: NamespaceId, rules: Rules) 
         let (count, failure) = clear.round(&world, &mut left).await;
         destroyed += count;
         let failure = match left.first() {
-            Some(home) => failure.unwrap_or(Unavailable::NotActing { region: home.0, retry_after_ms: RETRY_AFTER_MS }),
+            Some(home) => failure.unwrap_or_else(|| Unavailable::not_acting(*home, Some(&world))),
             None => {
                 let Err(failure) = clear.confirm(&world, &homes).await else { return Ok(destroyed) };
                 left.clone_from(&homes);

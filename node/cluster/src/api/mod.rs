@@ -137,11 +137,12 @@ impl From<Unavailable> for Failure {
     fn from(unavailable: Unavailable) -> Self {
         match unavailable {
             Unavailable::NoLeader { shard, retry_after_ms } => Self::NoLeader { shard, retry_after_ms },
-            Unavailable::HomeAway { region, retry_after_ms } => Self::HomeAway { region, retry_after_ms },
+            Unavailable::HomeAway { region, retry_after_ms, .. } => Self::HomeAway { region, retry_after_ms },
             Unavailable::NotCopied { reached, retry_after_ms } => Self::NotCopied { reached, retry_after_ms },
-            Unavailable::NotActing { region, retry_after_ms } => Self::NotActing { region, retry_after_ms },
+            Unavailable::NotActing { region, retry_after_ms, .. } => Self::NotActing { region, retry_after_ms },
             // What callers do is the same: they try again.
             Unavailable::OldStore { retry_after_ms, .. } => Self::NoLeader { shard: 0, retry_after_ms },
+            Unavailable::InUse { retry_after_ms, .. } => Self::NoLeader { shard: 0, retry_after_ms },
             Unavailable::DiskFull => Self::DiskFull,
             Unavailable::Overloaded { requests_max } => Self::Overloaded { requests_max },
             Unavailable::Loading => Self::Loading,

@@ -9,6 +9,7 @@ use super::{
     resealing::run_resealing,
     rotation::run_rotation,
 };
+use crate::region::subscribers::Subscribers;
 use crate::{
     drafting::{Attempt, until_written},
     region::{
@@ -379,6 +380,14 @@ impl Backend for Edge {
 
     fn publish(&self, namespace: NamespaceId, channel: Bytes, message: Bytes) {
         self.node.publish(namespace, channel, message);
+    }
+
+    fn subscribers(&self) -> Arc<Subscribers> {
+        self.node.subscribers()
+    }
+
+    fn count_subscribers(&self, namespace: NamespaceId, channels: Vec<Box<[u8]>>) -> BoxFuture<'static, Vec<u64>> {
+        self.node.count_subscribers(namespace, channels)
     }
 
     fn now_ms(&self) -> Stamp {

@@ -3,13 +3,15 @@
 use super::{
     admin::bulk::{BulkOperation, BulkOutcome},
     asking::{as_session, as_usage},
-    requests::turns::Turn,
+    requests::{forward::RETRY_AFTER_MS, turns::Turn},
+    subscribers::Subscribers,
 };
 use futures::future::{BoxFuture, FutureExt};
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{
     Answer, Command, Fields, Key, Kind, NamespaceId, NodeId, Outcome, Projection, Query, RegionId, ShardId, Slot,
     SlotTable, Stamp, View,
+    control::ControlState,
     query::Filter,
     region::{Member, RegionCommand, RegionOutcome, RegionState},
     state::Usage,
@@ -33,10 +35,12 @@ pub enum Unavailable {
         retry_after_ms: u64,
     },
     /// The region that orders the session's writes does not answer.
-    #[error("region {region} is the session's primary and is unreachable; try again in {retry_after_ms} ms")]
+    #[error("region {} is needed for this request and is unreachable; try again in {retry_after_ms} ms", shown(*region, name))]
     HomeAway {
         /// The region's number.
         region: u16,
+        /// Its name; empty if that is not known.
+        name: String,
         /// When trying again makes sense.
         retry_after_ms: u64,
     },
@@ -54,12 +58,24 @@ pub enum Unavailable {
     /// No region may write the sessions of this home region now: the right to do so is changing hands, or it is not
     /// certain who has it.
     #[error(
-        "the sessions of region {region} currently have no primary that can accept writes; try again in \
-         {retry_after_ms} ms"
+        "the sessions of region {} currently have no primary that can accept writes; try again in {retry_after_ms} ms",
+        shown(*region, name)
     )]
     NotActing {
         /// The region's number.
         region: u16,
+        /// Its name; empty if that is not known.
+        name: String,
+        /// When trying again makes sense.
+        retry_after_ms: u64,
+    },
+    /// A key has to move to another region for this request, and cannot while recent writes to it may be retried.
+    #[error(
+        "a key of this request has to move from region {name}, where it is being written; try again in {retry_after_ms} ms"
+    )]
+    InUse {
+        /// The name of its primary.
+        name: String,
         /// When trying again makes sense.
         retry_after_ms: u64,
     },
@@ -90,6 +106,38 @@ pub enum Unavailable {
     /// The request was refused as a whole, with this reason; nothing was written.
     #[error("{0}")]
     Refused(String),
+}
+
+impl Unavailable {
+    /// [`Self::HomeAway`], with the name that `world` has for the region.
+    pub fn home_away(region: RegionId, world: Option<&ControlState>) -> Self {
+        Self::HomeAway { region: region.0, name: region_name(region, world), retry_after_ms: RETRY_AFTER_MS }
+    }
+
+    /// [`Self::NotActing`], likewise.
+    pub fn not_acting(home: RegionId, world: Option<&ControlState>) -> Self {
+        Self::NotActing { region: home.0, name: region_name(home, world), retry_after_ms: RETRY_AFTER_MS }
+    }
+
+    /// [`Self::InUse`], likewise.
+    pub fn in_use(region: RegionId, world: Option<&ControlState>) -> Self {
+        Self::InUse { name: region_name(region, world), retry_after_ms: RETRY_AFTER_MS }
+    }
+
+    /// The region that is unreachable, if that is the cause.
+    pub(crate) fn region(&self) -> Option<RegionId> {
+        if let Self::HomeAway { region, .. } = self { Some(RegionId(*region)) } else { None }
+    }
+}
+
+/// A region's name, or its number if `world` does not know it.
+pub(crate) fn region_name(region: RegionId, world: Option<&ControlState>) -> String {
+    world.and_then(|world| world.regions.get(&region)).map_or_else(|| region.0.to_string(), |known| known.name.clone())
+}
+
+/// Errors from nodes of earlier builds have no name.
+fn shown(region: u16, name: &str) -> String {
+    if name.is_empty() { region.to_string() } else { name.to_owned() }
 }
 
 /// A read and the shard that it goes to. Reads of one session go to the shard of its slot.
@@ -266,7 +314,7 @@ pub trait Backend: Send + Sync + 'static {
     fn silent_within_ms(&self, regions: &[RegionId]) -> Option<u64>;
 
     /// What all regions have agreed on, as far as this node knows; `None` in a world of one region.
-    fn world(&self) -> Option<Arc<sojourn_core::control::ControlState>> {
+    fn world(&self) -> Option<Arc<ControlState>> {
         None
     }
 
@@ -290,6 +338,12 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Sends a message to the subscribers at all nodes, at most once; the message is not stored.
     fn publish(&self, namespace: NamespaceId, channel: bytes::Bytes, message: bytes::Bytes);
+
+    /// Where this node's subscribers are counted.
+    fn subscribers(&self) -> Arc<Subscribers>;
+
+    /// How many subscribers each channel has on the nodes that [`Self::publish`] reaches.
+    fn count_subscribers(&self, namespace: NamespaceId, channels: Vec<Box<[u8]>>) -> BoxFuture<'static, Vec<u64>>;
 
     /// This node's time in ms since the Unix epoch, as it would stamp a log entry.
     fn now_ms(&self) -> Stamp;

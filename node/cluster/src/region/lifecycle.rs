@@ -105,6 +105,7 @@ impl RegionNode {
             storage,
             system,
             notices,
+            subscribers: Arc::default(),
             options,
             env,
         });

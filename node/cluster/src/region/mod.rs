@@ -19,6 +19,7 @@ pub mod requests;
 pub mod rpc_messages;
 pub(crate) mod rpc_server;
 pub(crate) mod shards;
+pub mod subscribers;
 #[cfg(test)]
 pub(crate) mod tests;
 

@@ -157,6 +157,7 @@ pub(crate) struct Inner {
     /// When this node started, on the boot clock.
     pub started: Duration,
     pub notices: broadcast::Sender<Arc<Notice>>,
+    pub subscribers: Arc<super::subscribers::Subscribers>,
     pub request_ids: RequestIds,
     /// Limits the requests that this node has in flight in each shard.
     pub backpressure: Backpressure,

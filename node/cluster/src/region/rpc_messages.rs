@@ -73,6 +73,9 @@ pub const WRITE_FOR: u8 = 34;
 /// From which format on that is sent.
 pub const WRITE_FOR_SINCE: u8 = 12;
 
+/// Asks a node how many subscribers it has on some channels.
+pub const SUBSCRIBERS: u8 = 35;
+
 /// How the refusal of a call ends that a node does not know, in all builds.
 pub const UNKNOWN_CALL: &str = "is unknown to this version";
 
@@ -182,15 +185,16 @@ pub type Published = (sojourn_core::NamespaceId, (Box<[u8]>, Box<[u8]>));
 
 wire_enum!(Unavailable {
     0 => NoLeader { shard, retry_after_ms },
-    1 => HomeAway { region, retry_after_ms },
+    1 => HomeAway { region, @12 name, retry_after_ms },
     2 => DiskFull,
     3 => Overloaded { requests_max },
     4 => Loading,
     5 => Refused[reason],
     6 => NotCopied { reached, retry_after_ms },
-    7 => NotActing { region, retry_after_ms },
+    7 => NotActing { region, @12 name, retry_after_ms },
     8 => Undecided[why],
     9 => OldStore { reason, retry_after_ms },
+    @12 10 => InUse { name, retry_after_ms },
 });
 
 /// The result of a call between regions.

@@ -5,6 +5,7 @@ use super::{
     node::Inner,
     remote::ForwardScope,
     rpc_messages::{self, encode_answer, encode_answer_in, take, take_u32, take_vote},
+    subscribers::Channels,
 };
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -51,6 +52,11 @@ impl Service for RpcServer {
                 if let Ok(published) = decode_all(&body) {
                     inner.tell_published(published);
                 }
+            }
+            rpc_messages::SUBSCRIBERS => {
+                take(FORMAT_VERSION, &body, reply, |(namespace, channels): Channels, reply| {
+                    reply.send(&[&encode(&inner.subscribers.count(namespace, &channels))]);
+                })
             }
             rpc_messages::CHANGE => answer_later(version, &body, reply, |command| async move {
                 encode_answer_in(version, &inner.change_once(&command).await)

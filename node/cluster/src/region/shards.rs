@@ -3,6 +3,7 @@
 use super::{
     relocation::use_counts::UseCounts,
     remote::{
+        extensions::Extensions,
         geo_acks::{GeoAcks, RequiredAcks, may_have_written},
         key_leases::ShardLeases,
         staleness::Staleness,
@@ -30,6 +31,8 @@ pub(crate) struct Shard {
     pub staleness: Mutex<Option<Arc<Staleness>>>,
     /// The leases on keys that this replica has granted and holds as leader.
     pub key_leases: OnceLock<ShardLeases>,
+    /// The deadlines of other regions' sessions that this replica has extended as leader.
+    pub extensions: Extensions,
     /// How far other regions have logged the writes of this shard.
     pub geo_acks: Arc<GeoAcks>,
     /// From which regions the sessions are used, counted while this replica leads.

@@ -14,7 +14,7 @@ use crate::{
             bulk::{BulkOperation, BulkOutcome},
             reports::{RegionFormats, RegionTrace},
         },
-        backend::{REQUEST_TIMEOUT, Unavailable},
+        backend::{REQUEST_TIMEOUT, Unavailable, region_name},
         remote::{Asked, RemoteRegions},
         requests::request_age::RequestAge,
     },
@@ -81,7 +81,7 @@ impl RemoteClient {
 
     /// Like [`RemoteClient::ask`], but fails at once while the region is known to be silent.
     async fn ask_soon<T: Wire>(&self, at: (RegionId, Slot), question: (u8, u8, &[u8])) -> Result<T, Unavailable> {
-        if self.silence.admit(at.0, Instant::now()) { self.ask(at, question).await } else { Err(away(at.0)) }
+        if self.silence.admit(at.0, Instant::now()) { self.ask(at, question).await } else { Err(self.away(at.0)) }
     }
 
     /// Asks the nodes of a region one after the other, the leader for the slot first, until one answers or
@@ -124,12 +124,13 @@ impl RemoteClient {
         }
         self.silence.note(region, began, Instant::now());
         self.directory.note_asked(region, false);
-        Err(away(region))
+        Err(self.away(region))
     }
-}
 
-fn away(region: RegionId) -> Unavailable {
-    Unavailable::HomeAway { region: region.0, retry_after_ms: RETRY_AFTER_MS }
+    fn away(&self, region: RegionId) -> Unavailable {
+        let name = region_name(region, self.directory.control_state().as_deref());
+        Unavailable::HomeAway { region: region.0, name, retry_after_ms: RETRY_AFTER_MS }
+    }
 }
 
 impl RemoteRegions for RemoteClient {

@@ -51,7 +51,7 @@ impl WriteBatch {
             Op::Settle { home, .. } => Some(home),
             _ => None,
         });
-        let begins_move = commands.iter().any(|command| matches!(command.op, Op::Release { .. }));
+        let begins_move = commands.iter().any(|command| command.op.destination().is_some());
         let clears = commands.iter().any(|command| matches!(command.op, Op::Clear { .. }));
         let mut deletes = false;
         commands.iter().for_each(|command| command.op.each_step(&command.key, &mut |_, op| deletes |= op.deletes()));
@@ -115,7 +115,7 @@ impl WriteBatch {
         self.settles
     }
 
-    /// Whether the batch freezes a session for a move to another home region.
+    /// Whether the batch freezes a session for a move to another home region, or moves a tombstone there.
     pub fn begins_move(&self) -> bool {
         self.begins_move
     }

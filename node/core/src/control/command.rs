@@ -5,7 +5,7 @@ use crate::{
     access::{User, UserRefusal},
     ids::{NamespaceId, NodeId, RegionId, Stamp},
     lease::{LEASE_MS_MAX, LEASE_MS_MIN, shortest_ms},
-    policy::{Namespace, Policy},
+    policy::{Consistency, Namespace, Policy},
     reconciliation::Tally,
     routing::Coordinates,
 };
@@ -18,6 +18,8 @@ pub enum ControlCommand {
     Found {
         /// Drawn at random, not 0.
         world: u128,
+        /// The consistency of the default namespace.
+        consistency: Consistency,
     },
     /// Adds a region, or returns the number of the region with this mark. Answers `Region`.
     Join {

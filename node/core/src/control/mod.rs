@@ -208,7 +208,7 @@ impl ControlState {
 
     fn change(&mut self, command: ControlCommand) -> Result<ControlOutcome, ControlRefusal> {
         match command {
-            ControlCommand::Found { world } => self.found(world)?,
+            ControlCommand::Found { world, consistency } => self.found(world, consistency)?,
             ControlCommand::Join { region, mark, name, entrances, place, voter } => {
                 return self.join(region, mark, name, entrances, place, voter);
             }

@@ -4,6 +4,7 @@ use super::{ControlOutcome, ControlRefusal, ControlState, FailoverMode, Failover
 use crate::{
     ids::{NodeId, RegionId},
     lease::{LEASE_MS_MAX, LEASE_MS_MIN},
+    policy::{Consistency, DEFAULT_NAMESPACE},
     routing::Coordinates,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,9 +13,12 @@ use std::collections::{BTreeMap, BTreeSet};
 const NAME_BYTES_MAX: usize = 32;
 
 impl ControlState {
-    pub(super) fn found(&mut self, world: u128) -> Result<(), ControlRefusal> {
+    pub(super) fn found(&mut self, world: u128, consistency: Consistency) -> Result<(), ControlRefusal> {
         if world == 0 || (self.world != 0 && self.world != world) {
             return Err(ControlRefusal::World(self.world));
+        }
+        if let Some(default) = self.namespaces.get_mut(&DEFAULT_NAMESPACE).filter(|_| self.world == 0) {
+            default.policy.consistency = consistency;
         }
         self.world = world;
         Ok(())

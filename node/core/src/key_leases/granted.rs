@@ -57,7 +57,9 @@ impl KeyLeases {
     /// Grants a lease on a version of a key, or on its absence. Returns false if it cannot now.
     pub fn grant(&mut self, key: &Key, to: RegionId, version: Option<Token>, intent: Intent, now_ms: u64) -> bool {
         let is_full = self.granted.len() >= KEYS_MAX && !self.granted.contains_key(key);
-        if is_full || version.is_none() && self.is_claimed_against(key, to, intent) {
+        // The tombstone may be about to move, and its next primary would not know of the lease.
+        let may_move = version.is_some_and(|version| version.ended) && self.claims.contains_key(key);
+        if is_full || may_move || version.is_none() && self.is_claimed_against(key, to, intent) {
             return false;
         }
         // A lease that was obtained without some region is unknown to that region, so it would not be recalled.
@@ -148,6 +150,17 @@ impl KeyLeases {
         if let Some(grants) = self.granted.get_mut(key) {
             grants.retain(|grant| grant.region != region || grant.serial > serial);
         }
+    }
+
+    /// Whether a key's tombstone may move from `home` to region `to`. That region knows of no lease on it but its own.
+    pub fn may_move_tombstone(&self, key: &Key, (home, to): (RegionId, RegionId), now_ms: u64) -> bool {
+        let is_leased = self.grants(key).any(|grant| now_ms < grant.until_ms && grant.region != to);
+        self.plants.has(Bug::LeasedTombstonesMove) || !is_leased && self.inherited(Some(home), now_ms).next().is_none()
+    }
+
+    /// Whether another region may hold an absence lease on a key, as after its tombstone has moved here.
+    pub fn is_leased_as_absent(&self, key: &Key, now_ms: u64) -> bool {
+        self.grants(key).any(|grant| now_ms < grant.until_ms && grant.version.is_none())
     }
 
     /// Whether another region may hold a lease on a key that is absent here.

@@ -96,3 +96,12 @@ fn a_tombstone_counts_as_absent_before_any_region_collects_it() {
     assert_eq!([239_999, 240_000].map(|now| is_absent(Some(&tombstone), now)), [false, true]);
     assert!(is_absent(None, 0) && !is_absent(Some(&live_record()), Stamp::MAX));
 }
+
+#[test]
+fn a_tombstone_moves_only_if_no_third_region_has_a_lease_and_gets_none_meanwhile() {
+    let (mut table, ended) = (table(), Some(version(1).ended()));
+    assert!(table.grant(&key(0), EU, ended, Intent::Read, T));
+    assert!(table.may_move_tombstone(&key(0), (NA, EU), T) && !table.may_move_tombstone(&key(0), (NA, APAC), T));
+    table.set_proposed(&key(0), true);
+    assert!(!table.grant(&key(0), APAC, ended, Intent::Read, T));
+}

@@ -163,7 +163,7 @@ impl RegionState {
         let bring = |own: &Namespace| match world.namespaces.get(&own.id) {
             None => Some(ControlCommand::BringNamespace { namespace: Box::new(own.clone()) }),
             // The default namespace, if nobody in the world has changed it yet.
-            Some(theirs) if theirs.version == 0 && theirs.policy != own.policy => {
+            Some(theirs) if theirs.version == 0 && theirs.policy != own.policy && *own != default_namespace() => {
                 let policy = own.policy.clone();
                 let (name, over) = (own.name.clone(), Some(theirs.version));
                 Some(ControlCommand::SetNamespace { name, over, policy: Box::new(policy) })

@@ -80,6 +80,12 @@ impl ApplyContext<'_> {
                 self.settle_orphans((home, epoch), how, is_contested, &orphans)
             }
             Op::Release { to, leaves_area } => self.release(key, to, leaves_area),
+            Op::ReleaseIf { version, .. } if self.live(key).is_some_and(|record| record.version != version) => {
+                Ok(Outcome::Count(0))
+            }
+            Op::ReleaseIf { to, .. } => self.release(key, to, false),
+            Op::MoveTombstone { to } => self.move_tombstone(key, to),
+            Op::LogoutVersion => Ok(self.logout_version(key)),
             Op::AnnounceMove { pending } => Ok(self.announce_move(key, pending)),
             Op::CommitMove { pending } => Ok(self.commit_move(key, pending)),
             Op::Confine { as_of, residency } => Ok(self.confine(as_of, *residency)),
@@ -317,7 +323,12 @@ impl ApplyContext<'_> {
 
     /// Moves the idle deadline of a live session without a new version.
     pub fn touch(&mut self, key: &Key, old: &Record, times: Times) -> Arc<Record> {
-        self.place(key, self.retimed(old, times, old.version), Event::Touched)
+        let mut touched = self.retimed(old, times, old.version);
+        // Replicas keep the later time of one version, and its last write may have been stamped by another region's clock.
+        if self.state.edition >= Edition::Format12 {
+            touched.written = touched.written.max(old.written);
+        }
+        self.place(key, touched, Event::Touched)
     }
 
     fn retimed(&self, old: &Record, times: Times, version: Version) -> Record {

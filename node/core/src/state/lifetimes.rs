@@ -3,6 +3,7 @@
 use super::{
     Edition, Event,
     apply_context::{ApplyContext, Contents},
+    sessions::written,
 };
 use crate::{
     Bug,
@@ -43,6 +44,11 @@ impl ApplyContext<'_> {
                 Ok(Outcome::Count(i64::from(lived)))
             }
         }
+    }
+
+    pub(super) fn logout_version(&self, key: &Key) -> Outcome {
+        let record = self.state.records.get(key).filter(|record| !record.is_brief());
+        record.map_or(Outcome::Nothing, |record| written(record))
     }
 
     /// Ends a session that the leader found overdue, unless it was written or got a later deadline since.

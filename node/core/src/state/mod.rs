@@ -44,6 +44,7 @@ mod strings;
 #[cfg(test)]
 mod tests;
 mod tombstone_collection;
+mod tombstone_move;
 mod transaction;
 mod transient;
 mod write_rights;

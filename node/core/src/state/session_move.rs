@@ -116,7 +116,7 @@ impl ApplyContext<'_> {
     pub(super) fn commit_move(&mut self, key: &Key, pending: PendingMove) -> Outcome {
         let Some(frozen) = self.frozen(key, pending) else { return Outcome::Nothing };
         let home = frozen.next_home();
-        let mut version = Version { home_epoch: frozen.version.home_epoch.saturating_add(1), ..frozen.version };
+        let mut version = frozen.version.moved();
         if self.state.plants.has(Bug::EpochLoweredByTravel) {
             version.epoch = self.state.promised(home);
         }

@@ -13,7 +13,7 @@ use crate::{
     session::{Fields, Kind, Owner, Record, Version},
 };
 
-fn written(record: &Record) -> Outcome {
+pub(super) fn written(record: &Record) -> Outcome {
     Outcome::Written { incarnation: record.incarnation, version: record.version, deadline: record.deadline() }
 }
 

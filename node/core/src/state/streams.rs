@@ -129,7 +129,13 @@ impl State {
             return later.then(|| (Record { written, idle_deadline, ..(**known).clone() }, Event::Touched));
         }
         let merged = merge_in(self.edition, known, record);
-        let event = told_as(&merged);
+        // Watchers have heard of the end already.
+        let is_moved_tombstone = known.life != Life::Live && known.life == merged.life && known.home != merged.home;
+        let event = if is_moved_tombstone && known.incarnation == merged.incarnation {
+            Event::Touched
+        } else {
+            told_as(&merged)
+        };
         (merged != **known).then_some((merged, event))
     }
 

@@ -91,3 +91,15 @@ fn a_new_leader_assumes_the_latest_deadline_that_can_have_been_confirmed_before_
     let absolute = Record { absolute_deadline: due + 5, ..record };
     assert_eq!(latest_confirmed(since, &absolute, MINUTE_MS), Some(due + 5));
 }
+
+#[test]
+fn a_replica_confirms_only_what_a_touch_covers_while_its_deadline_is_far() {
+    let confirmed = |after_ms, ms, timeout_ms| {
+        answer_from_replica(T + after_ms, &command(expire(ms)), &record(timeout_ms)).map(|(touch, _)| touch.deadline)
+    };
+    assert_eq!(confirmed(29 * MINUTE_MS, HOUR_MS, HOUR_MS), Some(T + 29 * MINUTE_MS + HOUR_MS));
+    assert_eq!(confirmed(31 * MINUTE_MS, HOUR_MS, HOUR_MS), None, "less than half is left");
+    assert_eq!(confirmed(MINUTE_MS, HOUR_MS + 500, HOUR_MS), None, "a touch would fall short");
+    assert_eq!(confirmed(MINUTE_MS, MINUTE_MS, HOUR_MS), None, "it shortens");
+    assert_eq!(confirmed(40_000, 90_000, 90_000), None, "less than a minute is left");
+}

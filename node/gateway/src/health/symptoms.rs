@@ -7,7 +7,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sojourn_cluster::region::backend::Unavailable;
 use sojourn_core::{NamespaceId, RegionId, region::RegionState};
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 /// For how long a refused save is told: longer than Prometheus waits between two looks.
 const REFUSAL_TOLD_FOR: Duration = Duration::from_secs(300);
@@ -28,6 +31,8 @@ pub struct Troubles {
     pub guesses: Option<Guesses>,
     /// The latest save that was too large, if that was in the last five minutes.
     pub refused_save: Option<RefusedSave>,
+    /// How many requests a second waited for another region in the last minute, by reason.
+    pub region_waits_per_s: BTreeMap<String, f64>,
 }
 
 /// Requests that got no answer.

@@ -4,6 +4,7 @@ use super::operations::{OperationResult, Operations, answered, became, kind_of_o
 use crate::health::Symptoms;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use sojourn_cluster::region::subscribers::Subscribers;
 use sojourn_cluster::region::{
     admin::bulk::{BulkOperation, BulkOutcome},
     backend::{Backend, Read, Topology, Unavailable},
@@ -173,6 +174,14 @@ impl Backend for Measured {
 
     fn publish(&self, namespace: NamespaceId, channel: Bytes, message: Bytes) {
         self.backend.publish(namespace, channel, message);
+    }
+
+    fn subscribers(&self) -> Arc<Subscribers> {
+        self.backend.subscribers()
+    }
+
+    fn count_subscribers(&self, namespace: NamespaceId, channels: Vec<Box<[u8]>>) -> BoxFuture<'static, Vec<u64>> {
+        self.backend.count_subscribers(namespace, channels)
     }
 
     fn now_ms(&self) -> Stamp {

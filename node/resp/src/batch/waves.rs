@@ -88,6 +88,20 @@ impl Waves {
         self.0.iter().flat_map(|wave| &wave.reads).map(|read| read.query.key().cloned()).collect()
     }
 
+    /// The keys of all reads and writes; `None` if one of them concerns keys that it does not name.
+    pub fn keys(&self) -> Option<Vec<Key>> {
+        let mut keys = Vec::new();
+        for wave in &self.0 {
+            for command in &wave.writes {
+                (!command.op.concerns_no_session()).then(|| command.push_keys(&mut keys))?;
+            }
+            for read in &wave.reads {
+                keys.push(read.query.key()?);
+            }
+        }
+        Some(keys.into_iter().cloned().collect())
+    }
+
     /// Whether any read or write concerns the session under `key`.
     pub fn uses(&self, key: &Key) -> bool {
         let names = |command: &Command| {

@@ -3,9 +3,10 @@
 use super::{Help, help};
 use crate::{
     call::Call,
-    command_plan::{Plan, Planned},
+    command_plan::{Plan, Planned, replying},
     command_table::{CHANNELS, Spec, flag::*},
     error::{self, Error},
+    reply::Reply,
     session::{SUBSCRIPTIONS_MAX, Session},
     subscriptions::Topic,
 };
@@ -54,7 +55,7 @@ const PUBSUB_COMMANDS: &[Spec] = &[
     CHANNELS.command("pubsub|numsub", -2, numsub).flags(PUBSUB | LOADING | STALE).docs(
         "2.8.0",
         "[channel [channel ...]]",
-        "Counts the subscribers of channels.",
+        "Counts the subscribers of channels on all nodes of the region.",
     ),
     CHANNELS.command("pubsub|numpat", 2, numpat).flags(PUBSUB | LOADING | STALE).docs(
         "2.8.0",
@@ -140,15 +141,27 @@ fn channels(call: &mut Call<'_>) -> Planned {
 }
 
 fn numsub(call: &mut Call<'_>) -> Planned {
-    let channels = call.server.hub.channels(call.namespace()?.id);
-    let asked = call.args.from(2);
-    // Redis replies with a flat array even to RESP3 clients.
-    call.reply.array(asked.len() * 2);
-    for channel in asked.iter() {
-        call.reply.bulk(channel);
-        call.reply.count(channels.get(channel).map_or(0, |count| *count as u64));
+    let (namespace, backend) = (call.namespace()?.id, &call.server.backend);
+    let channels = Vec::from_iter(call.args.from(2).iter().map(Box::from));
+    // Clients of a Redis Cluster add up the counts of all nodes themselves. A transaction cannot wait for other nodes.
+    if call.server.options.cluster || call.session.runs_steps {
+        reply_counts(call.reply, &channels, backend.subscribers().count(namespace, &channels));
+        return Ok(Plan::Done);
     }
-    Ok(Plan::Done)
+    let counts = backend.count_subscribers(namespace, channels.clone());
+    Ok(Plan::task(async move {
+        let counts = counts.await;
+        replying(move |reply| reply_counts(reply, &channels, counts))
+    }))
+}
+
+fn reply_counts(reply: &mut Reply, channels: &[Box<[u8]>], counts: Vec<u64>) {
+    // Redis replies with a flat array even to RESP3 clients.
+    reply.array(channels.len() * 2);
+    for (channel, count) in channels.iter().zip(counts) {
+        reply.bulk(channel);
+        reply.count(count);
+    }
 }
 
 fn numpat(call: &mut Call<'_>) -> Planned {

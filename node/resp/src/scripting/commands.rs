@@ -25,14 +25,23 @@ use tokio::runtime::Handle;
 /// The most sessions that a script uses.
 const SESSIONS_MAX: usize = 1_024;
 
-const UNKNOWN: Error = Error::new("ERR Unknown Redis command called from script");
 const ARITY: Error = Error::new("ERR Wrong number of args calling Redis command from script");
-const NOT_ALLOWED: Error = Error::new("ERR This Redis command is not allowed from script");
 const ONLY_READS: Error = Error::new("ERR Write commands are not allowed from read-only scripts.");
 const CROSS_SHARD: Error = Error::new(
     "CROSSSLOT Keys in request don't hash to the same slot: a script requires all keys to be in one shard; give them a \
      common hash {tag}",
 );
+
+/// The error of Redis, followed by the command: it may be one that Redis has.
+fn unknown(name: &[u8]) -> Error {
+    const SHOWN_BYTES_MAX: usize = 64;
+    let name = name[..name.len().min(SHOWN_BYTES_MAX)].escape_ascii();
+    format!("ERR Unknown Redis command called from script: Sojourn does not support '{name}'").into()
+}
+
+fn not_allowed(spec: &Spec) -> Error {
+    format!("ERR This Redis command is not allowed from script: '{}'", spec.name).into()
+}
 
 /// The commands of one run of a script, or of all scripts in one run of a transaction.
 pub struct Commands {
@@ -104,7 +113,7 @@ impl Commands {
         let args = words.as_args();
         let spec = match (call::find(args), table::find(args.at(0))) {
             (Ok(spec), _) => spec,
-            (Err(_), None) => return Err(UNKNOWN),
+            (Err(_), None) => return Err(unknown(args.at(0))),
             (Err(_), Some(spec)) if !spec.fits(args.len()) => return Err(ARITY),
             (Err(error), Some(_)) => return Err(error),
         };
@@ -129,7 +138,7 @@ impl Commands {
         let (reads, writes) = (spec.has(flag::READONLY), spec.has(flag::WRITE) || spec.name == "publish");
         let is_plain = matches!(spec.name, "ping" | "echo" | "time");
         match spec.has(flag::NOSCRIPT) || !(reads || writes || is_plain) {
-            true => Err(NOT_ALLOWED),
+            true => Err(not_allowed(spec)),
             false if writes && self.only_reads => Err(ONLY_READS),
             false => Ok(()),
         }
@@ -152,7 +161,7 @@ impl Commands {
                 let finish = self.runtime.block_on(task)?;
                 finish(&mut self.session, reply)
             }
-            Plan::Task(_) if is_of_all => Err(NOT_ALLOWED),
+            Plan::Task(_) if is_of_all => Err(not_allowed(spec)),
             Plan::Task(_) if spec.has(flag::READONLY) => {
                 Err(format!("ERR a command in a script can read at most {READS_MAX} keys").into())
             }

@@ -24,7 +24,12 @@ fn founding() -> Vec<ControlCommand> {
     };
     let policy = Policy { ack_regions: 1, ..Policy::default() };
     let brought = Namespace { id: NamespaceId(7), name: "blog".into(), policy: Policy::default() };
-    let mut commands = vec![ControlCommand::Found { world: u128::MAX }, join(0, "na"), join(1, "eu"), join(2, "apac")];
+    let mut commands = vec![
+        ControlCommand::Found { world: u128::MAX, consistency: Default::default() },
+        join(0, "na"),
+        join(1, "eu"),
+        join(2, "apac"),
+    ];
     commands.extend([
         ControlCommand::Amend {
             region: RegionId(0),

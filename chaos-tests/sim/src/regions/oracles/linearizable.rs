@@ -50,6 +50,7 @@ fn apply(value: Option<i64>, request: Request) -> (Option<i64>, Reply) {
         (Request::Get, Some(number)) => (value, Reply::BulkString(number.to_string().into())),
         (Request::Set(new) | Request::SetIfAbsent(new) | Request::SetIfPresent(new), _) => (Some(new), Reply::Okay),
         (Request::Increment, _) => (Some(value.unwrap_or(0) + 1), Reply::Int(value.unwrap_or(0) + 1)),
+        (Request::Extend, _) => (value, Reply::Int(value.is_some().into())),
         (Request::Delete, _) => (None, Reply::Int(value.is_some().into())),
     }
 }
@@ -59,7 +60,7 @@ fn apply(value: Option<i64>, request: Request) -> (Option<i64>, Reply) {
 /// # Errors
 /// There is none. No order explains this call.
 fn search(calls: &[Call]) -> Result<bool, &Call> {
-    let calls = Vec::from_iter(calls.iter().filter(|call| call.ended.is_some() || call.request != Request::Get));
+    let calls = Vec::from_iter(calls.iter().filter(|call| call.ended.is_some() || !call.request.is_read()));
     let (mut stack, mut seen, mut furthest) = (vec![(0_u128, None)], HashSet::new(), None);
     while let Some((done, value)) = stack.pop() {
         let open = || calls.iter().enumerate().filter(move |(number, _)| done & (1 << number) == 0);
@@ -72,7 +73,7 @@ fn search(calls: &[Call]) -> Result<bool, &Call> {
             let state = (done | 1 << number, after);
             match &call.ended {
                 // A call that changes nothing in any state in which it gives this reply may as well come first.
-                Some((_, told)) if *told == reply && (call.request == Request::Get || reply == Reply::Nil) => {
+                Some((_, told)) if *told == reply && (call.request.is_read() || reply == Reply::Nil) => {
                     next = vec![state];
                     break;
                 }

@@ -64,7 +64,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     }
     broken.into_values().for_each(|what| findings.report(what));
     for (key, history) in &evidence.reference.histories {
-        let pinned = history.iter().filter(|change| is_pinned(key, &change.record));
+        let pinned = history.iter().filter(|change| change.lives() && is_pinned(key, &change.record));
         for change in pinned.filter(|change| area(change.record.home) != area(change.by.home)) {
             findings.coverage.count("sessions moved to another area");
             if plan.staying() == Staying::FromTheStart && !plan.turns_in_the_end() && !plan.leaves_areas() {

@@ -4,7 +4,6 @@
 use crate::region::{
     asking,
     backend::{Backend, Unavailable, holding},
-    requests::forward::RETRY_AFTER_MS,
 };
 use futures::future::BoxFuture;
 use sojourn_core::{
@@ -96,7 +95,7 @@ impl BulkOperation {
             while !left.is_empty() {
                 let outcomes = write(left.iter().map(command).collect()).await;
                 for (key, outcome) in std::mem::take(&mut left).into_iter().zip(outcomes) {
-                    match outcome.and_then(|outcome| self.count_of(outcome, region.region)) {
+                    match outcome.and_then(|outcome| self.count_of(outcome, backend)) {
                         Ok(count) => {
                             ended += count;
                             left.extend((count >= count_max.max(1)).then_some(key));
@@ -113,16 +112,16 @@ impl BulkOperation {
         }
     }
 
-    /// How many sessions one entry of a shard in region `here` has ended.
-    fn count_of(&self, outcome: Outcome, here: RegionId) -> Result<u64, Unavailable> {
+    /// How many sessions one entry of a shard has ended.
+    fn count_of(&self, outcome: Outcome, backend: &dyn Backend) -> Result<u64, Unavailable> {
         match (outcome, &self.op) {
             (Outcome::Count(count), _) => Ok(count.unsigned_abs()),
             (Outcome::Refused(refusal), _) => {
                 Err(Unavailable::Undecided(format!("a shard rejected the operation: {refusal}")))
             }
             (_, Op::Clear { homes, .. }) => {
-                let region = homes.first().map_or(here, |(home, _)| *home).0;
-                Err(Unavailable::NotActing { region, retry_after_ms: RETRY_AFTER_MS })
+                let home = homes.first().map_or(backend.region().region, |(home, _)| *home);
+                Err(Unavailable::not_acting(home, backend.world().as_deref()))
             }
             (_, _) => Ok(0),
         }
@@ -136,7 +135,7 @@ impl BulkOperation {
         if acts || !world.residency.stays(*namespace) || world.neighbours(here).next().is_some() {
             return Ok(());
         }
-        Err(Unavailable::NotActing { region: here.0, retry_after_ms: RETRY_AFTER_MS })
+        Err(Unavailable::not_acting(here, Some(&world)))
     }
 }
 

@@ -84,6 +84,8 @@ impl RegionNode {
         // Set only once.
         let _open = router.set(Arc::new(SessionRouter {
             here: options.region,
+            node: Arc::downgrade(&self.inner),
+            written: self.written().clone(),
             agreed: system.clone(),
             regions,
             world,

@@ -85,9 +85,19 @@ impl Inner {
         let (clock, bounds) = (self.clock.clone(), options.proposer.clone());
         let leases = self.leases.clone();
         let proposer = Proposer::start(env.clone(), clock, log.clone(), group.clone(), reads.clone(), leases, bounds);
-        let (staleness, key_leases, geo_acks, use_counts, drain, is_committing_moves) = Default::default();
-        let held =
-            Shard { group, proposer, reads, staleness, key_leases, geo_acks, use_counts, drain, is_committing_moves };
+        let (staleness, key_leases, extensions, geo_acks, use_counts, drain, is_committing_moves) = Default::default();
+        let held = Shard {
+            group,
+            proposer,
+            reads,
+            staleness,
+            key_leases,
+            extensions,
+            geo_acks,
+            use_counts,
+            drain,
+            is_committing_moves,
+        };
         Ok(self.shards.insert(shard, held))
     }
 

@@ -44,7 +44,9 @@ impl RegionNode {
 
 /// Whether an operation comes from a user, and not from a region that puts its sessions in order.
 fn is_use(op: &Op) -> bool {
-    !(op.is_of_shard() || matches!(op, Op::Release { .. } | Op::Settle { .. } | Op::Swept { .. }))
+    !(op.is_of_shard()
+        || op.destination().is_some()
+        || matches!(op, Op::LogoutVersion | Op::Settle { .. } | Op::Swept { .. }))
 }
 
 impl Inner {

@@ -10,7 +10,7 @@ use crate::region::{
     shards::Shard,
 };
 use sojourn_consensus::shard::{WriteBatch, WriteError};
-use sojourn_core::{Bug, Command, Key, Op, RegionId, State, state::PendingMove};
+use sojourn_core::{Bug, Command, Key, Life, Op, Record, RegionId, State, state::PendingMove};
 use sojourn_storage::env::spawn;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -51,7 +51,8 @@ impl Inner {
     /// # Errors
     /// A witness does not follow the shard, or a change of residency is in progress.
     pub(crate) fn check_witnesses(&self, held: &Shard, key: &Key) -> Result<(), WriteError> {
-        let record = held.group.machine().record(key).filter(|record| held.group.machine().acts_for(record.home));
+        let is_served = |record: &Arc<Record>| record.life == Life::Live && held.group.machine().acts_for(record.home);
+        let record = held.group.machine().record(key).filter(is_served);
         let router = self.router.get().filter(|_| self.written().now() >= TWO_PHASES_SINCE);
         let Some((router, record)) = router.zip(record) else { return Ok(()) };
         let witnesses = held

@@ -7,7 +7,10 @@
 //! [`ANSWER_MS_MAX`](sojourn_core::state::ANSWER_MS_MAX).
 
 use crate::region::{node::Inner, rpc_messages, shards::Shard};
-use futures::future::join_all;
+use futures::{
+    future::join_all,
+    stream::{FuturesUnordered, StreamExt},
+};
 use sojourn_consensus::{
     peers::Lane,
     shard::{WriteBatch, WriteError},
@@ -15,7 +18,7 @@ use sojourn_consensus::{
 use sojourn_core::{Command, Key, NodeId, Op, Request, Slot, Version};
 use sojourn_proto::wire::{decode_all, encode};
 use std::{collections::BTreeSet, time::Duration};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 /// How long a node may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
@@ -49,11 +52,35 @@ impl Inner {
             held.group.machine().audit(|state| slots.iter().flat_map(|slot| state.askers(*slot)).collect());
         let origins = Vec::from_iter(origins);
         let abroad = self.router.get().map(|router| router.regions.clone());
-        let asked = abroad.iter().flat_map(|abroad| {
-            abroad.regions().into_iter().map(|region| timeout(ALL_TIMEOUT, abroad.settled(region, origins.clone())))
+        let asked = abroad
+            .iter()
+            .flat_map(|abroad| abroad.regions().into_iter().map(|region| abroad.settled(region, origins.clone())));
+        let mut asked = FuturesUnordered::from_iter(asked);
+        asked.push(Box::pin(self.settled(&origins)));
+        let (deadline, mut settled) = (Instant::now() + ALL_TIMEOUT, Vec::new());
+        // Mostly they are all nodes of this region.
+        while settled.len() < origins.len()
+            && let Ok(Some(told)) = timeout_at(deadline, asked.next()).await
+        {
+            settled.extend(told);
+        }
+        self.log_settled(held, key, settled).await
+    }
+
+    /// Makes a shard forget the answers that the senders of `commands` no longer need, if their slots have any.
+    ///
+    /// # Errors
+    /// It was not logged.
+    pub(crate) async fn settle_senders(&self, held: &Shard, commands: &[Command]) -> Result<(), WriteError> {
+        let Some(first) = commands.first() else { return Ok(()) };
+        let settled = held.group.machine().audit(|state| {
+            let is_asker = |command: &&Command| state.askers(command.key.slot()).contains(&command.request.origin);
+            commands.iter().filter(is_asker).map(|command| (command.request.origin, command.request.settled)).collect()
         });
-        let (mut settled, told) = futures::join!(self.settled(&origins), join_all(asked));
-        settled.extend(told.into_iter().flatten().flatten());
+        self.log_settled(held, &first.key, settled).await
+    }
+
+    async fn log_settled(&self, held: &Shard, key: &Key, settled: Vec<(u64, u64)>) -> Result<(), WriteError> {
         if settled.is_empty() {
             return Ok(());
         }

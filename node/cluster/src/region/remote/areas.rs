@@ -3,8 +3,12 @@
 //! No copy says that another area has a session, so every unknown id is looked for in all regions before anything is written. Only
 //! the id is sent for that. A command goes to one region as a whole, so its sessions have to be in one area.
 
-use super::{OrderedBy, SessionRouter, lookups::Lookups};
-use crate::region::{backend::Unavailable, node::Inner, shards::Shard};
+use super::{OrderedBy, SessionRouter, colocation::Primaries, lookups::Lookups};
+use crate::region::{
+    backend::{Unavailable, region_name},
+    node::Inner,
+    shards::Shard,
+};
 use futures::future::try_join_all;
 use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{
@@ -23,8 +27,12 @@ pub(super) enum Target {
     At(RegionId),
     /// The same, but only if it changes something. None of its sessions was found, and an unreachable area may have one.
     IfEffective(RegionId),
+    /// Where its keys are once they have been moved together. These are their primaries now.
+    Scattered(Primaries),
     /// Nowhere.
     Refused(Refusal),
+    /// In the background. This is its outcome.
+    Answered(Outcome),
 }
 
 /// What the search for one of a command's sessions has found.
@@ -51,19 +59,35 @@ impl Located {
 impl SessionRouter {
     /// The regions at which commands are written. All are looked for at once, as each may take a round trip.
     pub(super) async fn targets_in_areas(&self, held: &Shard, commands: &[Command]) -> Result<Vec<Target>, WriteError> {
-        try_join_all(commands.iter().map(|command| self.target_in_area(held, command))).await
+        try_join_all(commands.iter().map(|command| self.target_in_area(held, command, None))).await
     }
 
-    async fn target_in_area(&self, held: &Shard, command: &Command) -> Result<Target, WriteError> {
+    /// The same for one command, whose keys may just have been `moved_to` a region.
+    pub(super) async fn target_in_area(
+        &self,
+        held: &Shard,
+        command: &Command,
+        moved_to: Option<RegionId>,
+    ) -> Result<Target, WriteError> {
         let namespace = command.key.namespace();
         if !is_partial(held, &command.key) || matches!(command.op, Op::Revoke { .. } | Op::Clear { .. }) {
             let mut lookups = Lookups::new(self, held, std::slice::from_ref(command));
-            return self.target_of(held, command, &mut lookups).await.map(Target::At);
+            return self.target_of(held, command, &mut lookups).await;
         }
         let mut keys = Vec::new();
         command.push_keys(&mut keys);
         let keys: BTreeSet<&Key> = keys.into_iter().filter(|key| key.namespace() == namespace).collect();
-        let found = try_join_all(keys.into_iter().map(|key| self.locate(held, command, key))).await?;
+        let mut found = try_join_all(keys.iter().map(|key| self.locate(held, command, key))).await?;
+        let mut primaries = Primaries::new();
+        for (key, located) in
+            keys.into_iter().zip(&mut found).filter(|(_, located)| located.presence == Presence::Found)
+        {
+            located.region = moved_to.or(located.region);
+            primaries.extend(located.region.map(|region| (key.clone(), region)));
+        }
+        if self.is_scattered(command, &primaries) {
+            return Ok(Target::Scattered(primaries));
+        }
         let presence = found.iter().map(|located| located.presence).max();
         let found: Vec<RegionId> = found.into_iter().filter_map(|located| located.region).collect();
         let region = match found.iter().find(|region| **region != self.here).or(found.first()) {
@@ -76,7 +100,7 @@ impl SessionRouter {
         if !homes.iter().all(|home| residency.allows(region, namespace, *home)) {
             return Ok(Target::Refused(Refusal::Stays));
         }
-        let is_refused = self.refuses(&command.key, region) && !matches!(command.op, Op::Release { .. });
+        let is_refused = self.refuses(&command.key, region) && !carries_no_contents(command);
         Ok(match presence {
             _ if is_refused => Target::Refused(Refusal::Abroad { region }),
             Some(Presence::Uncertain) => Target::IfEffective(region),
@@ -162,6 +186,13 @@ impl SessionRouter {
     }
 }
 
+/// Whether a command and its answer say nothing about a session but that it exists, so that it may come from any area.
+fn carries_no_contents(command: &Command) -> bool {
+    let mut is_plain = true;
+    command.op.each_step(&command.key, &mut |_, op| is_plain &= *op == Op::Destroy || op.destination().is_some());
+    is_plain
+}
+
 /// The home region of the session that an operation brings under another id. It keeps its area there.
 fn comes_from(op: &Op) -> Option<RegionId> {
     match op {
@@ -190,9 +221,7 @@ impl Inner {
 
     /// Tells a client where to ask for a session of another area.
     pub(crate) fn refused_abroad(&self, region: RegionId) -> Unavailable {
-        let world = self.world();
-        let name = world.as_ref().and_then(|world| Some(world.regions.get(&region)?.name.clone()));
-        let name = name.unwrap_or_else(|| region.0.to_string());
+        let name = region_name(region, self.world().as_deref());
         Unavailable::Refused(format!(
             "the session is pinned to another area, and its namespace rejects out-of-area requests: send the request \
              to region {name}"

@@ -20,7 +20,7 @@ use tokio::{sync::oneshot, time::timeout};
 
 /// How long a write waits for other regions. Nodes that forwarded it look for another leader after two seconds of
 /// silence.
-const WAIT_MAX: Duration = Duration::from_millis(1_500);
+pub(super) const WAIT_MAX: Duration = Duration::from_millis(1_500);
 
 /// A stream to another region: the node that follows, and the stream's number there.
 pub type StreamId = (NodeId, u64);

@@ -8,7 +8,7 @@ use super::{ARRIVE_TIMEOUT, SessionRouter};
 use crate::region::shards::Shard;
 use parking_lot::Mutex;
 use sojourn_consensus::shard::WriteError;
-use sojourn_core::{Answer, Key, Life, Projection, RegionId};
+use sojourn_core::{Answer, Key, Life, Projection, RegionId, State};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, sleep};
 
@@ -52,9 +52,12 @@ impl SessionRouter {
     /// The home region that a session has moved to according to the local copy, unless it was seen there already. For a
     /// frozen session that is still the old one, whose primary knows whether the move takes place.
     pub(crate) fn on_its_way(&self, held: &Shard, key: &Key) -> Option<RegionId> {
-        let record = held.group.machine().record(key)?;
-        let (travelled, lives) = (record.version.home_epoch, record.life == Life::Live);
-        (record.is_frozen() || travelled > 0 && lives && !self.in_transit.has(key, travelled)).then_some(record.home)
+        let sessions = held.group.machine();
+        let record = sessions.record(key)?;
+        let travelled = record.version.home_epoch;
+        let matters = || record.life == Life::Live || sessions.audit(|state| state.is_tombstone_in_transit(key));
+        (record.is_frozen() || travelled > 0 && matters() && !self.in_transit.has(key, travelled))
+            .then_some(record.home)
     }
 
     /// The region that orders a session which the local copy places at `region`: once it has arrived, if it is moving.
@@ -70,6 +73,15 @@ impl SessionRouter {
             Answer::Elsewhere(home) | Answer::EndedElsewhere(home) => Some(*home),
             Answer::Seen { token: None, .. } => self.on_its_way(held, key),
             _known => None,
+        }
+    }
+
+    /// Waits up to `time` for a key that is moving to this region. Asking its old primary would take a round trip each time.
+    pub(super) async fn wait_locally(&self, held: &Shard, key: &Key, time: Duration) {
+        let has_arrived = |state: &State| state.record(key).is_some_and(|record| state.orders(key, record));
+        let deadline = Instant::now() + time;
+        while !held.group.machine().audit(has_arrived) && Instant::now() < deadline {
+            sleep(ASK_PAUSE).await;
         }
     }
 

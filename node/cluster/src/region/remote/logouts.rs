@@ -1,13 +1,21 @@
 //! Makes deletes in `strong` and `local` namespaces survive the loss of their region: another region logs them before the reply.
+//!
+//! A region that forwards a delete is such a region itself. So it waits for its own replica, which saves the second round trip.
 
-use super::{SessionRouter, geo_acks::RequiredAcks, key_leases::consistency, waits::WaitReason};
-use crate::region::shards::Shard;
-use sojourn_consensus::shard::WriteBatch;
-use sojourn_core::{
-    Key, RegionId, Slot,
-    policy::{Consistency, EXACT_LIFETIME_MS_MAX},
+use super::{
+    SessionRouter,
+    geo_acks::{RequiredAcks, WAIT_MAX},
+    key_leases::consistency,
+    waits::WaitReason,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use crate::region::shards::Shard;
+use sojourn_consensus::shard::{WriteBatch, WriteError};
+use sojourn_core::{Command, Key, Op, Outcome, RegionId, Slot, Token, policy::Consistency};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    pin::pin,
+};
+use tokio::time::{Instant, timeout_at};
 
 impl SessionRouter {
     /// The confirmations that the deletes in a batch need. A key that is deleted already counts too: the client may be retrying
@@ -20,21 +28,67 @@ impl SessionRouter {
         let successors = |key: &Key| {
             let record =
                 held.group.machine().record(key).filter(|_| consistency(&region, key) != Consistency::Bounded)?;
-            let is_brief = (1..=EXACT_LIFETIME_MS_MAX).contains(&record.idle_timeout_ms);
             Some(world.move_witnesses(self.here, record.home, key.namespace()))
-                .filter(|all| !is_brief && !all.is_empty())
+                .filter(|all| !record.is_brief() && !all.is_empty())
         };
         let mut slots = BTreeMap::<BTreeSet<RegionId>, BTreeSet<Slot>>::new();
-        for command in batch.commands() {
-            command.op.each_step(&command.key, &mut |key, op| {
-                if let Some(successors) = op.deletes().then(|| successors(key)).flatten() {
-                    slots.entry(successors).or_default().insert(key.slot());
-                }
-            });
+        let commands = batch.commands();
+        let by_sender = commands.iter().filter(|command| command.op == Op::LogoutVersion).map(|command| &command.key);
+        for key in deleted_keys(&commands).difference(&by_sender.collect()) {
+            if let Some(successors) = successors(key) {
+                slots.entry(successors).or_default().insert(key.slot());
+            }
         }
         if !slots.is_empty() {
             self.waits.count(WaitReason::Logout);
         }
         slots.into_iter().map(|(successors, slots)| RequiredAcks::one_of(successors, slots)).collect()
     }
+
+    /// The commands to send after `commands` to their `primary`, for the deletes that this region can make durable.
+    pub(super) fn logout_probes(&self, primary: RegionId, commands: &[Command]) -> Vec<Command> {
+        let mut keys = deleted_keys(commands);
+        keys.retain(|key| self.consistency(key) != Consistency::Bounded);
+        let world = self.world.borrow();
+        let Some(world) = world.as_ref().filter(|world| world.is_leased(primary)) else { return Vec::new() };
+        keys.retain(|key| world.move_witnesses(primary, primary, key.namespace()).contains(&self.here));
+        keys.into_iter().map(|key| Command::internal(key.clone(), Op::LogoutVersion)).collect()
+    }
+
+    /// Waits until the local replicas have the versions that the `probes` were answered with.
+    pub(super) async fn confirm_logouts(
+        &self,
+        held: &Shard,
+        (commands, outcomes): (&[Command], &[Outcome]),
+        (probes, versions): (&[Command], Vec<Outcome>),
+    ) -> Result<(), WriteError> {
+        let applied = commands.iter().zip(outcomes).filter(|(_, outcome)| !matches!(outcome, Outcome::Refused(_)));
+        let deleted = deleted_keys(applied.map(|(command, _)| command));
+        let (sessions, deadline) = (held.group.machine(), Instant::now() + WAIT_MAX);
+        for (Command { key, .. }, outcome) in probes.iter().zip(versions) {
+            let token = match outcome {
+                _ if !deleted.contains(key) => continue,
+                Outcome::Written { incarnation, version, .. } => Token { incarnation, version, ended: false },
+                Outcome::Nothing => continue,
+                _refused => return Err(WriteError::NotCopied { reached: 0 }),
+            };
+            loop {
+                let mut fed = pin!(sessions.fed());
+                fed.as_mut().enable();
+                if sessions.record(key).is_some_and(|replica| token.is_reached_by(&replica)) {
+                    break;
+                }
+                timeout_at(deadline, fed).await.map_err(|_| WriteError::NotCopied { reached: 0 })?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn deleted_keys<'a>(commands: impl IntoIterator<Item = &'a Command>) -> BTreeSet<&'a Key> {
+    let mut keys = BTreeSet::new();
+    for command in commands {
+        command.op.each_step(&command.key, &mut |key, op| keys.extend(op.deletes().then_some(key)));
+    }
+    keys
 }

@@ -6,6 +6,8 @@
 //! may be so new that its copy has not arrived yet. `strong` namespaces rely on leases instead of freshness (`key_leases`).
 
 mod areas;
+mod colocation;
+pub(crate) mod extensions;
 mod failbacks;
 pub mod geo_acks;
 pub(crate) mod in_transit;
@@ -13,6 +15,7 @@ pub(crate) mod key_leases;
 mod logouts;
 pub(crate) mod lookups;
 pub(crate) mod reads;
+mod reused_ids;
 mod rounds;
 pub mod staleness;
 pub mod waits;
@@ -25,6 +28,7 @@ use super::{
         reports::{RegionFormats, RegionTrace},
     },
     backend::Unavailable,
+    node::Inner,
     requests::moving_sessions::migration,
     shards::Shard,
 };
@@ -37,22 +41,30 @@ use sojourn_consensus::{
     shard::{Leases, WriteError},
 };
 use sojourn_core::{
-    Answer, Bug, Command, Key, Outcome, Projection, RegionId, ShardId, Slot,
+    Answer, Bug, Command, Key, Outcome, Projection, RegionId, Slot,
     control::ControlState,
     key_leases::Intent,
-    minted_ids::Provenance,
     query::{RevocationPage, RevocationsOf},
     region::RegionState,
     region_drain::takes_in,
+    request_routing::{Hints, OrderedBy, primary, route, route_home},
 };
+use sojourn_proto::wire::WrittenFormat;
 use sojourn_storage::env::{PlantedBugs, WatchReceiver};
 use staleness::{LOST_AFTER, Staleness};
-use std::{future::ready, sync::Arc, time::Duration};
+use std::{
+    future::ready,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 use tokio::time::Instant;
 use waits::WaitCounts;
 
 /// How long a request waits for a session that is moving to another home region.
 const ARRIVE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The format since which keys move because a request needs that.
+const KEYS_MOVE_SINCE: u8 = 12;
 
 /// How far a request may be forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,22 +168,11 @@ pub trait RemoteRegions: Send + Sync + 'static {
     fn regions(&self) -> Vec<RegionId>;
 }
 
-/// Which region orders the writes of a session, as far as a shard can tell.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum OrderedBy {
-    Here,
-    /// Another shard of this region serves the session's slot: the given one, if that is known.
-    Astray(Option<ShardId>),
-    Away(RegionId),
-    /// No region at present. The session belongs to the given home region.
-    Nobody(RegionId),
-    /// This region does not know the session; another one may.
-    Unknown,
-}
-
 /// Decides which region answers a request, for the shards that a node leads.
 pub struct SessionRouter {
     pub(crate) here: RegionId,
+    pub(crate) node: Weak<Inner>,
+    pub(crate) written: WrittenFormat,
     pub(crate) agreed: Arc<RunningGroup<Agreed<RegionState>>>,
     pub(crate) regions: Arc<dyn RemoteRegions>,
     /// The control group's state, as this node knows it.
@@ -190,52 +191,26 @@ pub struct SessionRouter {
 
 impl SessionRouter {
     fn place(&self, held: &Shard, key: &Key) -> OrderedBy {
-        let known = held.group.machine().audit(|state| match state.serves(key.slot()) {
-            true => Ok(state.record(key).map(|record| record.home).ok_or_else(|| state.is_partial(key.namespace()))),
-            false => Err(state.served_by(key.slot())),
-        });
-        match known {
-            Ok(Ok(home)) => return self.place_of(held, home, key),
-            // Even a minted id does not say whether its session has left the area.
-            Ok(Err(is_partial)) if is_partial => return OrderedBy::Unknown,
-            Ok(Err(_)) => {}
-            Err(shard) => return OrderedBy::Astray(shard),
-        }
-        let by_id = match self.agreed.machine().now().provenance(key.namespace(), key.id()) {
-            Provenance::Minted(minted) => self.place_of(held, minted.region, key),
-            Provenance::Foreign | Provenance::Forged => OrderedBy::Unknown,
-        };
-        if !matches!(by_id, OrderedBy::Here | OrderedBy::Unknown) {
-            return by_id;
-        }
-        // Also an id that was minted for this region may have been created elsewhere, by a write that was on its way at a failback.
-        held.updated_staleness().and_then(|copies| copies.found(key)).map_or(by_id, OrderedBy::Away)
-    }
-
-    /// Which region orders a session of the given home region.
-    fn place_of(&self, held: &Shard, home: RegionId, key: &Key) -> OrderedBy {
-        match self.acting(home, key) {
-            Some(region) if region != self.here => OrderedBy::Away(region),
-            // The control group says that this region acts. But this shard may not have logged that yet, or may have
-            // logged already that it no longer does.
-            Some(_) if held.group.machine().acts_for(home) => OrderedBy::Here,
-            Some(_) | None => OrderedBy::Nobody(home),
+        let route =
+            |hints| held.group.machine().audit(|state| route(state, self.world.borrow().as_deref(), key, hints));
+        match route(Hints::default()) {
+            // Checking an id's signature is too slow to do for every request.
+            OrderedBy::Unknown => {
+                let found_in = held.updated_staleness().and_then(|copies| copies.found(key));
+                route(Hints { minted_in: self.minted_in(key), found_in })
+            }
+            place => place,
         }
     }
 
-    /// The region that acts for a session's home region, as far as this node knows. A home region that the control
-    /// group does not know acts for itself. `None` while nobody acts, and while an acknowledged write that waited for
-    /// other regions (`ack`) may be known only to a region that has not answered since the home region changed hands.
-    /// Also if the session stays in an area of which no region is left.
+    /// The primary of a key with this `home`, as far as this node knows: see [`primary`].
     pub(crate) fn acting(&self, home: RegionId, key: &Key) -> Option<RegionId> {
-        let world = self.world.borrow();
-        let Some((world, known)) = world.as_ref().and_then(|world| Some((world, world.regions.get(&home)?))) else {
-            return Some(home);
-        };
-        let is_open = self.plants.has(Bug::GeoOpensWithoutQuorum) || world.is_covered(key.namespace(), known);
-        let may_hold =
-            |region: &RegionId| world.residency.allows(*region, key.namespace(), home) || known.is_forgotten();
-        world.acting(home, key.slot()).filter(|_| is_open).map(|acting| acting.region).filter(may_hold)
+        primary(self.world.borrow().as_deref(), home, key, self.plants)
+    }
+
+    /// Whether keys may move because a request needs that. During a store migration, one region has all of them.
+    fn moves_keys(&self, key: &Key) -> bool {
+        self.written.now() >= KEYS_MOVE_SINCE && migration(&self.agreed.machine().now(), Some(key)).is_none()
     }
 
     /// The home region of the first of these sessions that this region must not order now, though the shard acts for
@@ -255,7 +230,7 @@ impl SessionRouter {
 
     /// The region at which a session of the given home region is written.
     pub(crate) fn target(&self, held: &Shard, home: RegionId, key: &Key) -> Result<RegionId, WriteError> {
-        match self.place_of(held, home, key) {
+        match held.group.machine().audit(|state| route_home(state, self.world.borrow().as_deref(), home, key)) {
             OrderedBy::Here | OrderedBy::Unknown => Ok(self.here),
             OrderedBy::Astray(_) => Err(WriteError::NotLeader),
             OrderedBy::Away(region) => Ok(region),
@@ -345,6 +320,7 @@ fn not_proposed(home: RegionId, error: &Unavailable) -> WriteError {
         Unavailable::NotActing { region, .. } => WriteError::NotActing(RegionId(*region)),
         Unavailable::NoLeader { .. }
         | Unavailable::HomeAway { .. }
+        | Unavailable::InUse { .. }
         | Unavailable::Loading
         | Unavailable::Undecided(_)
         | Unavailable::OldStore { .. }

@@ -9,8 +9,8 @@ use futures::{
 };
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
-    Answer, Bug, Key, Life, Projection, Query, Record, RegionId, Stamp, Token,
-    key_leases::Intent,
+    Answer, Bug, Key, Life, Projection, Query, Record, RegionId, Stamp, State, Token,
+    key_leases::{Intent, version_of},
     policy::{Consistency, Policy, Reads},
     replica_reads::{self, ReplicaStatus, replica_status},
 };
@@ -186,7 +186,9 @@ impl SessionRouter {
                         let known = held.group.machine().record(key);
                         let has_ended =
                             known.is_some_and(|known| known.life != Life::Live || now >= known.absolute_deadline);
-                        let answer = if has_ended { Answer::EndedElsewhere } else { Answer::Elsewhere };
+                        let is_in_transit = held.group.machine().audit(|state| state.is_tombstone_in_transit(key));
+                        let answer =
+                            if has_ended && !is_in_transit { Answer::EndedElsewhere } else { Answer::Elsewhere };
                         Ok(AnswerSource::Elsewhere(answer(region)))
                     }
                     OrderedBy::Nobody(home) => Err(WriteError::NotActing(home)),
@@ -256,6 +258,21 @@ impl SessionRouter {
             }
         };
         as_asked(query, answer).map(AnswerSource::Elsewhere)
+    }
+
+    /// The local replica of a session whose primary is `region`, if it is alive and may answer a read at once.
+    pub(super) fn usable_replica(&self, held: &Shard, now: Stamp, region: RegionId, key: &Key) -> Option<Arc<Record>> {
+        let is_alive = |state: &State, record: &Record| state.is_alive(now, &|_, _| None, key, record);
+        let replica =
+            held.group.machine().audit(|state| state.record(key).filter(|record| is_alive(state, record)).cloned())?;
+        let is_usable = if self.consistency(key) == Consistency::Strong {
+            self.leased_version(held, now, (key, None)) == Ok(Some(version_of(&replica)))
+        } else {
+            let is_fresh = matches!(self.freshness(held, now, region, (key, None)), CopyFreshness::Answers(_));
+            let is_current = || held.group.machine().record(key).is_some_and(|record| Arc::ptr_eq(&record, &replica));
+            is_fresh && is_current() && !self.reads_at_home(key) && !is_unfollowed(held, key)
+        };
+        is_usable.then_some(replica)
     }
 
     fn place_of_read(&self, held: &Shard, now: Stamp, key: &Key) -> OrderedBy {

@@ -5,7 +5,7 @@
 //! key, not even a replica, it is missing whoever is primary for what. So a failover does not delay new logins.
 
 use super::{SessionRouter, areas::is_partial, key_leases::take_lease, reads::Searched};
-use crate::region::{backend::Unavailable, requests::forward::RETRY_AFTER_MS, shards::Shard};
+use crate::region::{backend::Unavailable, shards::Shard};
 use futures::{
     future::FutureExt,
     stream::{FuturesUnordered, StreamExt},
@@ -46,10 +46,10 @@ impl Round {
         let answer = match answer {
             answer if self.acting.contains(&region) => answer,
             answer @ Ok(Answer::Seen { token: None, .. }) => answer,
-            Ok(Answer::Seen { .. } | Answer::Withheld(_)) => {
-                Err(Unavailable::NotActing { region: region.0, retry_after_ms: RETRY_AFTER_MS })
+            Ok(Answer::Seen { .. } | Answer::Withheld(_)) | Err(Unavailable::NotActing { .. }) => {
+                Err(Unavailable::not_acting(region, None))
             }
-            Ok(_) | Err(_) => Err(Unavailable::HomeAway { region: region.0, retry_after_ms: RETRY_AFTER_MS }),
+            Ok(_) | Err(_) => Err(Unavailable::home_away(region, None)),
         };
         self.answers.insert(region, answer);
     }
@@ -141,12 +141,13 @@ impl SessionRouter {
             Some(answer) => matches!(answer, Err(Unavailable::HomeAway { .. })),
             None => round.began.elapsed() >= SILENT_AFTER || !self.regions.unanswered_for(region).is_zero(),
         };
-        if !is_unreachable || !round.acting.contains(&region) {
-            return is_unreachable;
+        let Some(world) = self.world.borrow().clone().filter(|_| is_unreachable) else { return false };
+        let has_majority = 2 * (round.answered().len() + 1) > world.members().count();
+        if !round.acting.contains(&region) {
+            // Until its successor has caught up, a session may be known to it and to few others.
+            return has_majority || world.regions.values().all(|home| home.handover().is_none());
         }
-        let has_majority = self.world.borrow().as_ref().is_some_and(|world| {
-            world.is_leased(self.here) && 2 * (round.answered().len() + 1) > world.members().count()
-        });
+        let has_majority = has_majority && world.is_leased(self.here);
         // A region that replicates is alive, and may only be waiting for a third one.
         let is_silent =
             held.updated_staleness().is_some_and(|copies| copies.is_silent(region, key.slot(), SILENT_AFTER));

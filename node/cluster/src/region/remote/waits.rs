@@ -18,11 +18,13 @@ pub enum WaitReason {
     Reservation,
     /// A delete is confirmed by another region.
     Logout,
+    /// The keys of a command are moved to one region.
+    Move,
 }
 
 impl WaitReason {
-    const ALL: [Self; 6] =
-        [Self::Lookup, Self::RemoteRead, Self::RemoteWrite, Self::Recall, Self::Reservation, Self::Logout];
+    const ALL: [Self; 7] =
+        [Self::Lookup, Self::RemoteRead, Self::RemoteWrite, Self::Recall, Self::Reservation, Self::Logout, Self::Move];
 
     /// Its label in metrics.
     pub fn name(self) -> &'static str {
@@ -33,6 +35,7 @@ impl WaitReason {
             Self::Recall => "recall",
             Self::Reservation => "reservation",
             Self::Logout => "logout",
+            Self::Move => "move",
         }
     }
 }

@@ -3,6 +3,7 @@
 use super::{
     ARRIVE_TIMEOUT, ForwardScope, OrderedBy, SessionRouter,
     areas::{Target, is_partial},
+    colocation::Primaries,
     lookups::Lookups,
     not_proposed,
     waits::WaitReason,
@@ -10,36 +11,38 @@ use super::{
 use crate::region::{node::Inner, requests::request_age::RequestAge, shards::Shard};
 use futures::future::{BoxFuture, Either, ready};
 use sojourn_consensus::shard::{WriteBatch, WriteError};
-use sojourn_core::{Bug, Command, Key, Op, Outcome, Refusal, RegionId};
-use std::{collections::BTreeSet, sync::Arc};
-use tokio::time::Instant;
+use sojourn_core::{Bug, Command, Key, Op, Outcome, Refusal, RegionId, policy::Consistency};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep};
 
 /// How often a write follows a session that moves to another home region meanwhile.
 const HOPS_MAX: u32 = 3;
 
+/// How long a write waits for a key that may just be moving, before it is tried again.
+const HOP_PAUSE: Duration = Duration::from_millis(100);
+
 impl SessionRouter {
     /// Writes commands, in order, at the regions that order their sessions.
-    async fn write(&self, held: &Shard, commands: Vec<Command>, age: &RequestAge) -> Result<Vec<Outcome>, WriteError> {
-        let targets = || async {
-            if commands.iter().any(|command| is_partial(held, &command.key)) {
-                return self.targets_in_areas(held, &commands).await;
-            }
-            let mut lookups = Lookups::new(self, held, &commands);
-            let mut homes = Vec::with_capacity(commands.len());
-            for command in &commands {
-                homes.push(Target::At(self.target_of(held, command, &mut lookups).await?));
-            }
-            Ok(homes)
-        };
-        let homes = self.patiently(Instant::now(), targets).await?;
+    async fn write(
+        &self,
+        held: &Arc<Shard>,
+        mut commands: Vec<Command>,
+        age: &RequestAge,
+    ) -> Result<Vec<Outcome>, WriteError> {
+        let targets = self.targets(held, &mut commands).await?;
         let mut outcomes = Vec::with_capacity(commands.len());
         let mut left = commands.into_iter();
-        for run in homes.chunk_by(|one, next| one == next) {
+        for run in targets.chunk_by(|one, next| one == next) {
             let run_commands: Vec<Command> = left.by_ref().take(run.len()).collect();
             let written = match &run[0] {
                 Target::At(home) => self.write_at(held, *home, &run_commands, age).await?,
                 Target::IfEffective(home) => self.write_if_effective(held, *home, &run_commands, age).await?,
-                Target::Refused(refusal) => vec![Outcome::Refused(refusal.clone()); run.len()],
+                Target::Answered(outcome) => vec![outcome.clone(); run.len()],
+                Target::Refused(refusal) => {
+                    outcomes.extend(vec![Outcome::Refused(refusal.clone()); run.len()]);
+                    continue;
+                }
+                Target::Scattered(_) => return Err(WriteError::NotLeader),
             };
             for (written, command) in written.into_iter().zip(run_commands) {
                 outcomes.push(match written {
@@ -51,24 +54,85 @@ impl SessionRouter {
         Ok(outcomes)
     }
 
+    /// Where each command is written. Keys that have to move do so before anything is written, since a write holds its key in place.
+    async fn targets(&self, held: &Arc<Shard>, commands: &mut [Command]) -> Result<Vec<Target>, WriteError> {
+        let find = || async {
+            if commands.iter().any(|command| is_partial(held, &command.key)) {
+                return self.targets_in_areas(held, commands).await;
+            }
+            let mut lookups = Lookups::new(self, held, commands);
+            let mut targets = Vec::with_capacity(commands.len());
+            for command in &*commands {
+                targets.push(self.target_of(held, command, &mut lookups).await?);
+            }
+            Ok(targets)
+        };
+        let found = self.patiently(Instant::now(), find).await?;
+        let (mut targets, mut written) = (Vec::with_capacity(found.len()), BTreeSet::new());
+        for (target, command) in found.into_iter().zip(commands) {
+            let target = match target {
+                Target::Scattered(primaries) => Box::pin(self.target_once_moved(held, command, primaries)).await?,
+                Target::Refused(Refusal::Abroad { region }) => {
+                    Box::pin(self.reuse_from_abroad(held, command, region)).await?
+                }
+                // The replica would not show what an earlier command does to the session.
+                target if written.contains(&command.key) => target,
+                target => self.extend_in_background(held, command).map_or(target, Target::Answered),
+            };
+            let mut keys = Vec::new();
+            command.push_keys(&mut keys);
+            written.extend(keys.into_iter().cloned());
+            targets.push(target);
+        }
+        Ok(targets)
+    }
+
+    /// Moves the keys of a command to one region, and returns where it is written then.
+    async fn target_once_moved(
+        &self,
+        held: &Shard,
+        command: &mut Command,
+        primaries: Primaries,
+    ) -> Result<Target, WriteError> {
+        match self.colocate(held, command, primaries).await? {
+            Ok(region) if is_partial(held, &command.key) => self.target_in_area(held, command, Some(region)).await,
+            Ok(region) => Ok(Target::At(region)),
+            Err(refusal) => Ok(Target::Refused(refusal)),
+        }
+    }
+
     /// Repeats a command that was refused because another region orders its session, in that region.
     pub(crate) async fn follow_up(
         &self,
         held: &Shard,
         mut refusal: Refusal,
-        command: Command,
+        mut command: Command,
         age: &RequestAge,
     ) -> Result<Outcome, WriteError> {
         let (began, mut hops) = (Instant::now(), 0);
         loop {
             let (home, region) = match refusal {
+                Refusal::Elsewhere { home } if command.op.may_span_keys() && self.moves_keys(&command.key) => {
+                    self.wait_for_reused_id(held, home, &command.key).await;
+                    let primaries = self.patiently(began, || self.primaries(held, &command)).await?;
+                    match Box::pin(self.target_once_moved(held, &mut command, primaries)).await? {
+                        Target::At(region) | Target::IfEffective(region) => (home, region),
+                        Target::Refused(refusal) => return Ok(Outcome::Refused(refusal)),
+                        Target::Scattered(_) | Target::Answered(_) => return Err(WriteError::HomeAway(home)),
+                    }
+                }
                 Refusal::Elsewhere { home } => {
+                    self.wait_for_reused_id(held, home, &command.key).await;
                     // The session may still be moving there, and that region does not know it before it arrives.
                     let arrival = || self.wait_for_arrival(held, home, &command.key, Instant::now() + ARRIVE_TIMEOUT);
                     (home, self.patiently(began, arrival).await?)
                 }
                 Refusal::Fenced { home, .. } => {
                     (home, self.patiently(began, || ready(self.target(held, home, &command.key))).await?)
+                }
+                Refusal::InUse { region } if hops < HOPS_MAX => {
+                    sleep(HOP_PAUSE).await;
+                    (region, region)
                 }
                 refusal => return Ok(Outcome::Refused(refusal)),
             };
@@ -82,39 +146,56 @@ impl SessionRouter {
             if is_astray && hops >= HOPS_MAX && !self.pause_for_failback(home, began).await {
                 return Err(WriteError::HomeAway(home));
             }
+            // Such a command goes by local replicas, which may be behind.
+            if is_astray && command.op.may_span_keys() {
+                sleep(HOP_PAUSE).await;
+            }
         }
     }
 
-    /// The region that orders the sessions of a command.
+    /// Waits briefly for a tombstone that was moved here for a write: the refusal may have overtaken it.
+    async fn wait_for_reused_id(&self, held: &Shard, home: RegionId, key: &Key) {
+        if home == self.here {
+            self.wait_locally(held, key, HOP_PAUSE).await;
+        }
+    }
+
+    /// Where a command is written, in a namespace that is not pinned.
     pub(super) async fn target_of<'a>(
         &self,
         held: &Shard,
         command: &'a Command,
         lookups: &mut Lookups<'a>,
-    ) -> Result<RegionId, WriteError> {
+    ) -> Result<Target, WriteError> {
         if matches!(command.op, Op::Revoke { .. } | Op::Clear { .. }) {
-            return Ok(self.here);
+            return Ok(Target::At(self.here));
         }
         let mut keys = Vec::new();
         command.push_keys(&mut keys);
+        let (mut primaries, mut away, has_several) = (Primaries::new(), None, keys.len() > 1);
         for key in keys {
-            match self.place(held, key) {
-                OrderedBy::Here => {}
+            let region = match self.place(held, key) {
+                OrderedBy::Here => self.here,
                 OrderedBy::Astray(_) => return Err(WriteError::NotLeader),
-                // If the session arrives here and the command names others that are ordered elsewhere, that shows afterwards.
-                OrderedBy::Away(region) => match self.once_arrived(held, key, region).await? {
-                    region if region == self.here => {}
-                    region => return Ok(region),
-                },
+                OrderedBy::Away(region) => self.once_arrived(held, key, region).await?,
                 OrderedBy::Nobody(home) => return Err(WriteError::NotActing(home)),
-                OrderedBy::Unknown => {
-                    if let Some(home) = lookups.primary_of(command, key).await? {
-                        return Ok(home);
-                    }
-                }
+                // The primary has to reserve the key anyway, which finds it.
+                OrderedBy::Unknown if away.is_some() && self.consistency(key) == Consistency::Strong => continue,
+                OrderedBy::Unknown => match lookups.primary_of(command, key).await? {
+                    Some(region) => region,
+                    None => continue,
+                },
+            };
+            away = away.or((region != self.here).then_some(region));
+            // A new minted id is created wherever the command goes.
+            if has_several && (held.group.machine().record(key).is_some() || self.minted_in(key).is_none()) {
+                primaries.insert(key.clone(), region);
             }
         }
-        self.target(held, self.here, &command.key)
+        if self.is_scattered(command, &primaries) {
+            return Ok(Target::Scattered(primaries));
+        }
+        away.map_or_else(|| self.target(held, self.here, &command.key), Ok).map(Target::At)
     }
 
     /// Writes commands whose sessions were not found, except those that would change nothing.
@@ -185,7 +266,8 @@ impl SessionRouter {
         let copies = held.updated_staleness();
         let is_found = |key: &&Key| copies.as_ref().is_some_and(|copies| copies.found_lately(key) == Some(home));
         let were_found = Vec::from_iter(keys.iter().map(is_found));
-        let written = self.regions.write(home, commands.to_vec()).await;
+        let probes = self.logout_probes(home, commands);
+        let written = self.regions.write(home, [commands, &probes].concat()).await;
         self.release_leases(held, keys.iter().copied());
         if let Some(copies) = held.updated_staleness().filter(|_| !self.plants.has(Bug::ForwardedWritesForgotten)) {
             // Whatever the answers are: the writes may have been applied, so the local copies must not answer before
@@ -194,7 +276,13 @@ impl SessionRouter {
                 .zip(were_found)
                 .for_each(|(key, was_found)| copies.note_remote_write(key, home, was_found));
         }
-        written.into_iter().map(|outcome| outcome.map_err(|error| not_proposed(home, &error))).collect()
+        let written = written.into_iter().map(|outcome| outcome.map_err(|error| not_proposed(home, &error)));
+        let mut outcomes = written.collect::<Result<Vec<_>, _>>()?;
+        if !probes.is_empty() {
+            let versions = outcomes.split_off(commands.len().min(outcomes.len()));
+            Box::pin(self.confirm_logouts(held, (commands, &outcomes), (&probes, versions))).await?;
+        }
+        Ok(outcomes)
     }
 
     /// Writes a batch that is [coordinated](Self::is_coordinated). It is queued before this returns, unless it has to reserve keys.
@@ -211,24 +299,35 @@ impl SessionRouter {
 
 impl Inner {
     /// Writes here what this region orders, and forwards the rest to other regions, if `scope` allows that. A batch
-    /// that belongs here as a whole is queued before this function returns its future, except during a failback.
+    /// that belongs here as a whole is queued before this function returns its future, except during a failback or if
+    /// it uses an id again for another region.
     pub fn write_here(
         self: &Arc<Self>,
         held: &Arc<Shard>,
         scope: ForwardScope,
         batch: WriteBatch,
     ) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
-        let Some(router) = self.router.get().filter(|router| router.is_too_early(held, &batch)) else {
+        let reused = |router: &SessionRouter, held: &Shard, batch: &WriteBatch, scope: ForwardScope| {
+            let caller = scope.caller()?;
+            Some((caller, router.reused_ids(held, caller, batch))).filter(|(_, ids)| !ids.is_empty())
+        };
+        let waits = |router: &&Arc<SessionRouter>| {
+            router.is_too_early(held, &batch) || reused(router, held, &batch, scope).is_some()
+        };
+        let Some(router) = self.router.get().filter(waits) else {
             return Either::Left(self.write_now(held, scope, batch));
         };
         let (inner, router, held) = (self.clone(), router.clone(), held.clone());
         Either::Right(Box::pin(async move {
             router.until_in_time(&held, &batch).await;
-            inner.write_now(&held, scope, batch).await
+            match reused(&router, &held, &batch, scope) {
+                Some((caller, ids)) => inner.write_reusing(&held, caller, (batch.commands(), ids)).await,
+                None => inner.write_now(&held, scope, batch).await,
+            }
         }))
     }
 
-    fn write_now(
+    pub(super) fn write_now(
         self: &Arc<Self>,
         held: &Arc<Shard>,
         scope: ForwardScope,
@@ -289,10 +388,13 @@ impl Inner {
         age: &RequestAge,
     ) -> Result<Vec<Outcome>, WriteError> {
         if let [Outcome::Refused(Refusal::Busy)] = outcomes[..]
-            && let [Command { key, op: Op::Release { .. }, .. }] = &batch.commands()[..]
+            && batch.begins_move()
         {
-            Box::pin(self.settle(held, std::slice::from_ref(key))).await?;
-            outcomes = Box::pin(held.write(&self.region(), batch.clone())).await?;
+            Box::pin(self.settle(held, batch.keys())).await?;
+            outcomes = match self.router.get().filter(|router| router.is_coordinated(&batch)) {
+                Some(router) => router.write_coordinated(held, batch.clone(), scope.caller()).await?,
+                None => Box::pin(held.write(&self.region(), batch.clone())).await?,
+            };
         }
         if batch.begins_move() {
             self.start_move_commits(held);

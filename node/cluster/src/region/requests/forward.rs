@@ -200,7 +200,7 @@ impl Inner {
             let (age, leased) = match self.route_read(shard, now, query).await? {
                 AnswerSource::Here { age } => (age, None),
                 AnswerSource::Leased(version) => (Duration::ZERO, Some(version)),
-                AnswerSource::Elsewhere(answer) => return Ok(answer),
+                AnswerSource::Elsewhere(answer) => return Ok(shard.extensions.apply(query.key(), answer)),
             };
             if let Query::Get { key, .. } | Query::GetCopy { key, .. } | Query::GetSince { key, .. } = query {
                 self.note_use(shard, self.options.region, key);
@@ -210,7 +210,8 @@ impl Inner {
             let current = || query.key().and_then(|key| sessions.record(key)).map(|record| version_of(&record));
             if leased.is_none() || leased == current() {
                 claim.map_or(Ok(()), |claim| sessions.uphold(&self.leases, &claim))?;
-                return Ok(lease.with(answer));
+                let is_replica = leased.is_some() || !age.is_zero();
+                return Ok(if is_replica { shard.extensions.apply(query.key(), answer) } else { lease.with(answer) });
             }
         }
     }
@@ -336,13 +337,13 @@ impl Inner {
                 }
                 Err(WriteError::NotLeader | WriteError::Stopped) if left().is_zero() => return Err(no_leader),
                 Err(WriteError::HomeAway(region)) => {
-                    return Err(Unavailable::HomeAway { region: region.0, retry_after_ms: RETRY_AFTER_MS });
+                    return Err(Unavailable::home_away(region, self.world().as_deref()));
                 }
                 Err(WriteError::NotCopied { reached }) => {
                     return Err(Unavailable::NotCopied { reached, retry_after_ms: RETRY_AFTER_MS });
                 }
                 Err(WriteError::NotActing(region)) => {
-                    return Err(Unavailable::NotActing { region: region.0, retry_after_ms: RETRY_AFTER_MS });
+                    return Err(Unavailable::not_acting(region, self.world().as_deref()));
                 }
                 Err(error @ WriteError::NotYet) => return Err(Unavailable::Refused(error.to_string())),
                 Err(WriteError::Overloaded) => {}

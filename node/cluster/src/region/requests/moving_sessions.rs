@@ -3,11 +3,7 @@
 //! One node serves such a session at a time, so that what it does in two stores keeps one order: the leader of the session's
 //! shard, in the region that talks to the old store. What it does there is up to a [`Mover`]. All other requests pass by.
 
-use super::{
-    forward::{RETRY_AFTER_MS, scatter},
-    leader_cache::KnownLeader,
-    request_age::RequestAge,
-};
+use super::{forward::scatter, leader_cache::KnownLeader, request_age::RequestAge};
 use crate::region::{
     backend::{Read, Unavailable, only},
     moving::{Mover, MovingAnswer, MovingRequest},
@@ -152,7 +148,7 @@ impl RegionNode {
                     match scope {
                         ForwardScope::World => inner.serve_abroad(at, request).await,
                         ForwardScope::Region | ForwardScope::For(_) => {
-                            Err(Unavailable::NotActing { region: at.0, retry_after_ms: RETRY_AFTER_MS })
+                            Err(Unavailable::not_acting(at, inner.world().as_deref()))
                         }
                     }
                 }
@@ -195,7 +191,7 @@ impl Inner {
                     return Ok(MovingAnswer::Read(Answer::Elsewhere(at)));
                 };
                 let answer = regions.read(at, key.clone(), projection.clone()).await?;
-                let away = Unavailable::HomeAway { region: at.0, retry_after_ms: RETRY_AFTER_MS };
+                let away = Unavailable::home_away(at, self.world().as_deref());
                 as_asked(&query, answer).map(MovingAnswer::Read).map_err(|_| away)
             }
         }

@@ -4,10 +4,14 @@ use parking_lot::Mutex;
 use sojourn_core::{Command, Op, Request, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The request ids that this node has in use, by shard.
+/// A shard, and whether the requests may span keys. Those are numbered apart: they may stay open while their keys move, and would
+/// keep later requests from being settled, and so other keys from moving.
+type Sequence = (ShardId, bool);
+
+/// The request ids that this node has in use.
 pub struct RequestIds {
     origin: u64,
-    shards: Mutex<BTreeMap<ShardId, UnderWay>>,
+    shards: Mutex<BTreeMap<Sequence, UnderWay>>,
 }
 
 #[derive(Default)]
@@ -26,17 +30,18 @@ impl RequestIds {
     /// answers, until the ticket is dropped.
     pub fn name<'a, 'c>(&'a self, shard: ShardId, commands: impl IntoIterator<Item = &'c mut Command>) -> Ticket<'a> {
         let mut shards = self.shards.lock();
-        let under_way = shards.entry(shard).or_default();
         let mut sequences = Vec::new();
-        let origin = self.origin_of(shard);
         for command in commands.into_iter().filter(|command| command.request.origin == 0 && is_remembered(&command.op))
         {
+            let spans_keys = command.op.may_span_keys();
+            let (origin, under_way) =
+                (self.origin_of((shard, spans_keys)), shards.entry((shard, spans_keys)).or_default());
             under_way.last += 1;
             let sequence = under_way.last;
             under_way.open.insert(sequence);
             let settled = under_way.open.first().copied().unwrap_or(sequence);
             command.request = Request { origin, sequence, settled };
-            sequences.push(sequence);
+            sequences.push((spans_keys, sequence));
         }
         Ticket { requests: self, shard, sequences }
     }
@@ -52,29 +57,29 @@ impl RequestIds {
 
     /// Each shard has an origin of its own. Sequence numbers are counted per shard here, but another region may hold
     /// all of these sessions in one shard.
-    fn origin_of(&self, shard: ShardId) -> u64 {
-        self.origin.wrapping_add(u64::from(shard.0)).max(1)
+    fn origin_of(&self, (shard, spans_keys): Sequence) -> u64 {
+        self.origin.wrapping_add(u64::from(shard.0) | u64::from(spans_keys) << 32).max(1)
     }
 }
 
 /// Whether a shard has to remember its answer to an operation. It need not for a release: a retry finds the session
 /// where it went, and a remembered answer would keep the next session of the slot from leaving.
 fn is_remembered(op: &Op) -> bool {
-    !matches!(op, Op::Release { .. })
+    op.destination().is_none() && *op != Op::LogoutVersion
 }
 
 /// Request ids that may still be sent again.
 pub struct Ticket<'a> {
     requests: &'a RequestIds,
     shard: ShardId,
-    sequences: Vec<u64>,
+    sequences: Vec<(bool, u64)>,
 }
 
 impl Drop for Ticket<'_> {
     fn drop(&mut self) {
         let mut shards = self.requests.shards.lock();
-        if let Some(under_way) = shards.get_mut(&self.shard) {
-            for sequence in &self.sequences {
+        for (spans_keys, sequence) in &self.sequences {
+            if let Some(under_way) = shards.get_mut(&(self.shard, *spans_keys)) {
                 under_way.open.remove(sequence);
             }
         }
@@ -103,5 +108,16 @@ mod tests {
         drop(open);
         assert_eq!(requests.settled(&[9]), [(9, 3)]);
         assert_eq!(requests.settled(&[8]), [], "of no shard that it has written to");
+    }
+
+    #[test]
+    fn a_command_that_waits_for_its_keys_to_move_lets_other_writes_settle() {
+        let requests = RequestIds::new(7);
+        let mut transaction = [command(Op::Exec { watched: Vec::new(), steps: Vec::new() })];
+        let _open = requests.name(ShardId(0), &mut transaction);
+        let mut write = [command(Op::Touch)];
+        drop(requests.name(ShardId(0), &mut write));
+        let Request { origin, sequence, .. } = write[0].request;
+        assert_eq!(requests.settled(&[origin]), [(origin, sequence + 1)]);
     }
 }

@@ -8,6 +8,7 @@ use crate::region::{
     node::{Inner, RegionNode},
     remote::ForwardScope,
     rpc_messages,
+    subscribers::Subscribers,
 };
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
@@ -40,9 +41,13 @@ impl RegionNode {
             let items = commands.into_iter().map(|command| (region.slots.shard(command.key.slot()), command)).collect();
             let mut written = scatter(items, |shard, commands| inner.write_shard(shard, scope, commands).boxed()).await;
             for outcome in &mut written {
-                if let Ok(Outcome::Refused(Refusal::Abroad { region })) = outcome {
-                    *outcome = Err(inner.refused_abroad(*region));
-                }
+                *outcome = match outcome {
+                    Ok(Outcome::Refused(Refusal::Abroad { region })) => Err(inner.refused_abroad(*region)),
+                    Ok(Outcome::Refused(Refusal::InUse { region })) if scope == ForwardScope::World => {
+                        Err(Unavailable::in_use(*region, inner.world().as_deref()))
+                    }
+                    _other => continue,
+                };
             }
             written
         })
@@ -212,6 +217,15 @@ impl Backend for RegionNode {
             }
         }
         self.inner.tell_published(published);
+    }
+
+    fn subscribers(&self) -> Arc<Subscribers> {
+        self.inner.subscribers.clone()
+    }
+
+    fn count_subscribers(&self, namespace: NamespaceId, channels: Vec<Box<[u8]>>) -> BoxFuture<'static, Vec<u64>> {
+        let inner = self.inner.clone();
+        Box::pin(async move { inner.count_subscribers((namespace, channels)).await })
     }
 
     fn now_ms(&self) -> Stamp {

@@ -9,7 +9,10 @@ use futures::future::BoxFuture;
 use sojourn_core::{
     Body, Fields, Incarnation, Kind, Life, Record, Token, Version,
     change_stream::{Absorbed, Piece, Source},
+    control::{Cause, ControlCommand, ControlOutcome, ControlState},
     ids::NEVER,
+    policy::Consistency,
+    region::RegionCommand,
     session::Used,
     state::HomeEpochs,
 };
@@ -117,4 +120,46 @@ async fn an_id_is_missing_without_a_region_only_if_that_answers_nothing_and_nobo
         (Incarnation { stamp: 1, region: HOME }, Version { epoch: 1, home_epoch: 0, sequence: 1 });
     let token = Some(Token { incarnation, version, ended: false });
     assert!(ask(&world, Query::GetSince { key, projection, token }).await.is_err());
+}
+
+/// Two regions that answer every read with this error.
+struct Failing(Unavailable);
+
+impl RemoteRegions for Failing {
+    fn read(&self, _: RegionId, _: Key, _: Projection) -> BoxFuture<'static, Result<Answer, Unavailable>> {
+        Box::pin(std::future::ready(Err(self.0.clone())))
+    }
+    fn regions(&self) -> Vec<RegionId> {
+        vec![HOME, RegionId(2)]
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_id_is_not_missing_while_all_other_regions_are_being_failed_over() {
+    let mut metadata = ControlState::default();
+    metadata.apply(ControlCommand::Found { world: 7, consistency: Consistency::Local });
+    for number in 0..3 {
+        let (region, name, entrances) = (RegionId(number), format!("r{number}"), [format!("r{number}:1")].into());
+        metadata.apply(ControlCommand::Join {
+            region,
+            mark: u128::from(number) + 1,
+            name,
+            entrances,
+            place: None,
+            voter: None,
+        });
+    }
+    for region in [HOME, RegionId(2)] {
+        let fence = ControlCommand::Fence { region, cause: Cause::Operator { force: true }, at: 1 };
+        assert_eq!(metadata.apply(fence), ControlOutcome::Done);
+    }
+    let policy = metadata.namespaces[&NamespaceId(0)].policy.clone();
+    let metadata = WatchSender::new(Some(Arc::new(metadata)));
+    for error in [Unavailable::not_acting(HOME, None), Unavailable::home_away(HOME, None)] {
+        let world = World::founded(73, 1).await;
+        let local = RegionCommand::SetNamespace { name: "default".to_owned(), policy: policy.clone() };
+        world.node(1).change_region(local).await.expect("changed");
+        world.node(1).connect_regions(Arc::new(Failing(error)), metadata.subscribe());
+        assert!(ask(&world, Query::Get { key: key(7), projection: Projection::Whole }).await.is_err());
+    }
 }

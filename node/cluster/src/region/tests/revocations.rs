@@ -27,7 +27,7 @@ struct Neighbour {
 
 impl Neighbour {
     fn answer<T: Send + 'static>(&self, answer: impl FnOnce(&mut State) -> T) -> Asked<T> {
-        let away = Unavailable::HomeAway { region: OTHER.0, retry_after_ms: 1 };
+        let away = Unavailable::home_away(OTHER, None);
         let answer = if self.is_away.load(Ordering::Relaxed) { Err(away) } else { Ok(answer(&mut self.state.lock())) };
         Box::pin(std::future::ready(answer))
     }

@@ -52,6 +52,8 @@ pub struct ControlOptions {
     pub failover: FailoverMode,
     /// How long leases last, in ms.
     pub lease_ms: u64,
+    /// The consistency of the default namespace.
+    pub consistency: sojourn_core::policy::Consistency,
 }
 
 pub(crate) struct Inner {

@@ -23,6 +23,9 @@ use std::{
     time::Duration,
 };
 
+/// The format since which namespaces have a consistency setting.
+const CONSISTENCY_SINCE: u8 = 12;
+
 /// How often a leader checks whether there is something to do.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
@@ -126,7 +129,10 @@ impl Inner {
             );
         }
         let world = self.node.region().world;
-        for command in [ControlCommand::SetFailover { mode, lease_ms }, ControlCommand::Found { world }] {
+        // A region that is in the middle of an upgrade has nodes that know no other setting.
+        let is_known = self.node.written().now() >= CONSISTENCY_SINCE;
+        let consistency = if is_known { self.options.consistency } else { Default::default() };
+        for command in [ControlCommand::SetFailover { mode, lease_ms }, ControlCommand::Found { world, consistency }] {
             // If the first one failed, the world would be founded with another failover policy than was configured.
             if !self.propose_change(group, command).await {
                 return;
@@ -307,7 +313,7 @@ mod tests {
             candidates(state, voters).into_values().flat_map(|region| region.nominees).collect()
         };
         let mut state = ControlState::default();
-        state.apply(ControlCommand::Found { world: 7 });
+        state.apply(ControlCommand::Found { world: 7, consistency: Default::default() });
         let number = |region, node| RemoteRoster::number(RegionId(region), NodeId(node));
         let founders: BTreeSet<NodeId> = [number(0, 1), number(1, 1), number(2, 1)].into();
         assert_eq!(nominees(&state, &founders), founders, "nobody has joined yet");

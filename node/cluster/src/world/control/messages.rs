@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn what_is_asked_and_answered_arrives() {
-        let command = ControlCommand::Found { world: 7 };
+        let command = ControlCommand::Found { world: 7, consistency: Default::default() };
         for question in [
             Question::Census,
             Question::Watch { seen: 300 },

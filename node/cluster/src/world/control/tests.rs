@@ -114,7 +114,7 @@ impl World {
         }
         let rpc = rpc(&self.wan, abroad(number));
         let directory = self.directory(number);
-        let founding = ControlOptions { failover: self.failover, lease_ms: LEASE_MS };
+        let founding = ControlOptions { failover: self.failover, lease_ms: LEASE_MS, consistency: Default::default() };
         let control = Control::new(node.clone(), rpc.clone(), &directory, founding);
         rpc.serve(Arc::new(Door(control.remote_control())));
         for other in directory.others() {

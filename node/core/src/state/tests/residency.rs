@@ -310,3 +310,48 @@ fn only_a_new_request_that_changes_nothing_is_answered_without_the_log() {
     run(&mut west, T, "s", set("v", Expiry::Default));
     assert_eq!(west.outcome_of_miss(&command("s", op)), None, "the session exists");
 }
+
+#[test]
+fn an_id_that_ended_in_another_area_begins_after_its_tombstone_where_that_has_moved() {
+    let [mut west, mut north, mut na] = confined();
+    // The clock of na is ahead.
+    run(&mut na, T + 900, "s", set("na", Expiry::Default));
+    let reuse = Command::internal(key("s"), set("west", Expiry::Default));
+    assert!(na.reused_ids(&reuse, T + 900).is_empty());
+    assert_eq!(run(&mut na, T + 900, "s", Op::MoveTombstone { to: WEST }), Outcome::Refused(Refusal::Exists));
+    run(&mut na, T + 901, "s", Op::Destroy);
+    assert_eq!(na.reused_ids(&reuse, T + 901), [&key("s"); 1]);
+    assert_eq!(run(&mut na, T + 901, "s", Op::MoveTombstone { to: WEST }), Outcome::Done);
+    assert_eq!(
+        run(&mut na, T + 902, "s", set("na", Expiry::Default)),
+        Outcome::Refused(Refusal::Elsewhere { home: WEST })
+    );
+    assert!(na.is_tombstone_in_transit(&key("s")));
+
+    copy(&na, &mut west);
+    assert!(west.is_tombstone_reserved(&key("s"), T + 902) && !west.is_tombstone_reserved(&key("s"), T + 9_000));
+    assert_eq!(run(&mut west, T + 6, "s", reuse.op), Outcome::Done);
+    copy(&west, &mut north);
+    copy(&na, &mut north);
+    copy(&west, &mut na);
+    assert!(lives(&west, "s") && lives(&north, "s") && !lives(&na, "s"));
+}
+
+#[test]
+fn a_tombstone_stays_while_its_delete_may_be_retried() {
+    let [_, _, mut na] = confined();
+    run(&mut na, T + 1, "s", set("na", Expiry::Default));
+    let request = crate::Request { origin: 7, sequence: 1, settled: 1 };
+    na.apply(T + 2, Command { request, ..Command::internal(key("s"), Op::Destroy) }, &mut Vec::new());
+    assert_eq!(run(&mut na, T + 3, "s", Op::MoveTombstone { to: WEST }), Outcome::Refused(Refusal::Busy));
+}
+
+#[test]
+fn a_touch_by_a_primary_whose_clock_is_behind_leaves_its_replicas_equal() {
+    let [mut west, mut north, _] = confined();
+    run(&mut west, T + 900, "s", set("v", Expiry::After { ms: 3_600_000 }));
+    copy(&west, &mut north);
+    run(&mut north, T + 6, "any", Op::Assume { home: WEST, epoch: 5 });
+    assert!(matches!(run(&mut north, T + 7, "s", Op::Touch), Outcome::Written { .. }));
+    assert_eq!(north.record(&key("s")).map(|record| record.written), Some(T + 900));
+}

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::{
-    ShardId,
+    Bug, PlantedBugs, ShardId,
     control::{
         Cause, Handover,
         samples::{give_up, onward, world},
@@ -99,8 +99,9 @@ pub(super) fn parted() -> (State, State, State, Vec<Effect>) {
 
 #[test]
 fn a_successor_fetches_what_an_unfinished_copy_has_brought_to_another_region() {
-    let sources = |is_copying: bool, reporters: &[RegionId]| {
+    let sources = |is_copying: bool, reporters: &[RegionId], bug: Option<Bug>| {
         let [mut na, mut eu, mut ap] = together();
+        ap.plants = PlantedBugs::of(bug);
         let told = does(&mut na, T + 1, "s", set("new", Expiry::Default));
         for follower in [&mut eu, &mut ap] {
             tell(follower, NA, na.acts(), changes(0, &told));
@@ -125,9 +126,10 @@ fn a_successor_fetches_what_an_unfinished_copy_has_brought_to_another_region() {
             Handover { cause: Cause::Lost, since: 0, holders, released: none.clone(), given_up: none, reports };
         missing(EU, &shards[1][&ShardId(0)], (NA, &handover, &Residency::default()))
     };
-    assert_eq!(sources(true, &[EU, AP]), [(AP, T + 1)].into());
-    assert_eq!(sources(true, &[NA, EU, AP]), [].into(), "the former primary has all of it");
-    assert_eq!(sources(false, &[EU, AP]), [].into());
+    assert_eq!(sources(true, &[EU, AP], None), [(AP, T + 1)].into());
+    assert_eq!(sources(true, &[EU, AP], Some(Bug::CopiesAreNotReported)), [].into());
+    assert_eq!(sources(true, &[NA, EU, AP], None), [].into(), "the former primary has all of it");
+    assert_eq!(sources(false, &[EU, AP], None), [].into());
 }
 
 #[test]

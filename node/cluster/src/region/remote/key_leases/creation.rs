@@ -9,11 +9,11 @@ use crate::region::{
     },
     shards::Shard,
 };
-use futures::future::{BoxFuture, FutureExt};
+use futures::future::{BoxFuture, FutureExt, ready};
 use parking_lot::Mutex;
 use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{
-    Command, Key, Life, Outcome, Projection, Refusal, RegionId,
+    Command, Key, Life, Op, Outcome, Projection, Refusal, RegionId,
     key_leases::{Intent, KeyLeases, is_absent},
     policy::Consistency,
 };
@@ -38,6 +38,18 @@ pub(in crate::region::remote) enum Attempt {
     Queued(BoxFuture<'static, Written>),
     /// It may create these keys, which are not reserved.
     Unreserved(Vec<Key>),
+}
+
+/// What a write needs of a key without a live session.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Need {
+    /// It creates the session whatever there was.
+    #[default]
+    Nothing,
+    /// It depends on there being none.
+    Absence,
+    /// It moves the tombstone to this region.
+    Move(RegionId),
 }
 
 /// Marks keys in the table until it is dropped.
@@ -69,14 +81,27 @@ impl SessionRouter {
     ) -> Result<Attempt, WriteError> {
         let queue = || held.write_confirmed(&self.agreed.machine().now(), batch.clone(), self.logout_acks(held, batch));
         let created = self.may_be_created(held, batch);
+        // If the session ended before the entry was applied, its tombstone would move without a look at its leases.
+        if batch.begins_move()
+            && let [Command { key, op: Op::MoveTombstone { .. }, .. }] = &batch.commands()[..]
+            && self.consistency(key) == Consistency::Strong
+            && created.is_empty()
+        {
+            return Ok(Attempt::Queued(ready(Ok(vec![Outcome::Refused(Refusal::Exists)])).boxed()));
+        }
         if created.is_empty() {
             return Ok(Attempt::Queued(queue().boxed()));
         }
         let now = held.proposer.lead()?;
         let unreserved = self.with_leases(held, |table, state, now_ms| {
-            let is_unreserved = |(key, is_conditional): &(&Key, &bool)| {
-                is_absent(state.record(key).map(|record| &**record), now)
-                    && !table.may_create(key, **is_conditional, now_ms)
+            let is_unreserved = |(key, need): &(&Key, &Need)| match need {
+                _ if is_absent(state.record(key).map(|record| &**record), now) => {
+                    !table.may_create(key, **need != Need::Nothing, now_ms)
+                }
+                Need::Move(to) => {
+                    state.record(key).is_some_and(|record| !table.may_move_tombstone(key, (record.home, *to), now_ms))
+                }
+                Need::Absence | Need::Nothing => table.is_leased_as_absent(key, now_ms),
             };
             let unreserved = Vec::from_iter(created.iter().filter(is_unreserved).map(|(key, _)| key.clone()));
             if unreserved.is_empty() {
@@ -111,8 +136,8 @@ impl SessionRouter {
         self.recall_outdated(held, batch.keys(), caller).await.map(|()| outcomes)
     }
 
-    /// The keys of `strong` namespaces that have no live session, each with whether the batch depends on that.
-    fn may_be_created(&self, held: &Shard, batch: &WriteBatch) -> BTreeMap<Key, bool> {
+    /// The keys of `strong` namespaces that have no live session, each with what the batch needs of it.
+    fn may_be_created(&self, held: &Shard, batch: &WriteBatch) -> BTreeMap<Key, Need> {
         let region = self.agreed.machine().now();
         let dead: BTreeSet<&Key> = held.group.machine().audit(|state| {
             let is_dead = |key: &&Key| state.record(key).is_none_or(|record| record.life != Life::Live);
@@ -122,8 +147,14 @@ impl SessionRouter {
         let mut created = BTreeMap::new();
         for command in commands.iter().filter(|command| !command.op.concerns_no_session()) {
             for key in keys_of(command).into_iter().filter(|key| dead.contains(key)) {
-                // Only one region creates a minted id.
-                *created.entry(key.clone()).or_default() |= !replaces(command) && self.minted_in(key).is_none();
+                let need = match command.op.destination() {
+                    Some(to) => Need::Move(to),
+                    // Only one region creates a minted id.
+                    None if replaces(command) || self.minted_in(key).is_some() => Need::Nothing,
+                    None => Need::Absence,
+                };
+                let greatest: &mut Need = created.entry(key.clone()).or_default();
+                *greatest = need.max(*greatest);
             }
         }
         created
@@ -173,7 +204,10 @@ impl SessionRouter {
         keys: &[Key],
         found: &mut BTreeMap<Key, RegionId>,
     ) -> Result<Option<WriteError>, WriteError> {
-        let inherited = self.with_leases(held, |table, _, now_ms| table.inherited(None, now_ms).collect())?;
+        let inherited = self.with_leases(held, |table, state, now_ms| {
+            let home = |key| state.record(key).map(|record| record.home);
+            keys.iter().flat_map(|key| table.inherited(home(key), now_ms)).collect()
+        })?;
         self.recall(held, inherited).await;
         let rounds = Vec::from_iter(keys.iter().map(|key| async move {
             (key, self.ask_everywhere(held, (key, &Projection::Summary), false, Some(Intent::Create)).await)

@@ -71,7 +71,8 @@ impl SessionRouter {
             }
             // The primary of an ended session is asked too, and knows better.
             let has_ended_elsewhere = |record: &Record| {
-                !state.is_primary_of(key, record) && (record.life != Life::Live || record.absolute_deadline <= now)
+                let has_ended = record.life != Life::Live || record.absolute_deadline <= now;
+                has_ended && !state.is_primary_of(key, record) && !state.is_tombstone_in_transit(key)
             };
             let record = state.record(key).map(|record| &**record).filter(|record| !has_ended_elsewhere(record));
             match record.filter(|record| !is_absent(Some(record), now)) {

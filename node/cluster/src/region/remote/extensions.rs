@@ -1,0 +1,102 @@
+//! Extends the deadline of another region's session in the background, in `strong` and `local` namespaces. The local replica answers
+//! the client, if it could answer a read.
+
+use super::{OrderedBy, SessionRouter};
+use crate::region::{RegionNode, backend::only, node::Inner, remote::ForwardScope, shards::Shard};
+use parking_lot::Mutex;
+use sojourn_core::{
+    Answer, Command, Key, Op, Outcome, Refusal,
+    policy::{Consistency, EXACT_LIFETIME_MS_MAX},
+    touch::{Touch, answer_from_replica, may_touch},
+};
+use sojourn_storage::env::spawn;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+use tokio::time::{Instant, sleep};
+
+/// For how many sessions a shard has extensions pending. Further ones are forwarded like other writes.
+const PENDING_MAX: usize = 16_384;
+
+/// The pause between two messages for one session.
+const SEND_PAUSE: Duration = Duration::from_secs(1);
+
+/// For how long an extension is retried: the least time that its session had left.
+const RETRY_FOR: Duration = Duration::from_millis(EXACT_LIFETIME_MS_MAX);
+
+/// The deadlines that a shard's leader has confirmed lately, each with when it did so if the primary has not heard of that yet.
+#[derive(Default)]
+pub(crate) struct Extensions(Mutex<BTreeMap<Key, (Touch, Option<Instant>)>>);
+
+impl Extensions {
+    /// Makes an answer show the deadline that was confirmed here.
+    pub fn apply(&self, key: Option<&Key>, mut answer: Answer) -> Answer {
+        if let (Some(key), Answer::Record(Some(view)) | Answer::Seen { view: Some(view), .. }) = (key, &mut answer)
+            && let Some((touch, _)) = self.0.lock().get(key).filter(|(touch, _)| touch.version == view.version)
+        {
+            view.idle_deadline = view.idle_deadline.max(touch.deadline);
+        }
+        answer
+    }
+
+    /// When the unsent extension of a session was confirmed. Without one, the session is forgotten.
+    fn unsent(&self, key: &Key) -> Option<Instant> {
+        let mut pending = self.0.lock();
+        let unsent = pending.get(key).and_then(|(_, confirmed)| *confirmed);
+        if unsent.is_none() {
+            pending.remove(key);
+        }
+        unsent
+    }
+
+    fn mark_sent(&self, key: &Key, confirmed: Instant) {
+        self.0.lock().get_mut(key).map(|(_, latest)| latest.take_if(|latest| *latest == confirmed));
+    }
+}
+
+impl SessionRouter {
+    /// Answers a command that only extends a deadline without waiting for the session's primary, if that is possible.
+    pub(super) fn extend_in_background(&self, held: &Arc<Shard>, command: &Command) -> Option<Outcome> {
+        let (key, sessions) = (&command.key, held.group.machine());
+        if !may_touch(&command.op) || self.consistency(key) == Consistency::Bounded || !sessions.vouches(&self.leases) {
+            return None;
+        }
+        let (OrderedBy::Away(region), Ok(now)) = (self.place(held, key), held.proposer.lead()) else { return None };
+        let replica = self.usable_replica(held, now, region, key)?;
+        let (touch, outcome) = answer_from_replica(now, command, &replica)?;
+        let mut pending = held.extensions.0.lock();
+        if pending.len() >= PENDING_MAX {
+            return None;
+        }
+        if pending.insert(key.clone(), (touch, Some(Instant::now()))).is_none() {
+            let command = Command::new(key.clone(), command.rules, Op::Touch);
+            drop(spawn(send(self.node.clone(), Arc::downgrade(held), command)));
+        }
+        Some(outcome)
+    }
+
+    /// Returns whether the primary has answered. This keeps the read lease, unlike a forwarded write.
+    async fn touch_at_primary(&self, held: &Shard, command: &Command) -> bool {
+        let commands = vec![command.clone()];
+        let touched = match (self.place(held, &command.key), self.node.upgrade()) {
+            (OrderedBy::Away(region), _) => self.regions.write(region, commands),
+            (_moved, Some(inner)) => RegionNode { inner }.write_within(ForwardScope::World, commands),
+            (_moved, None) => return false,
+        };
+        matches!(only(touched.await), Ok(Outcome::Written { .. } | Outcome::Refused(Refusal::Gone)))
+    }
+}
+
+/// Sends a session's extensions until none is left.
+async fn send(node: Weak<Inner>, held: Weak<Shard>, command: Command) {
+    while let Some((router, held)) = node.upgrade().and_then(|inner| inner.router.get().cloned()).zip(held.upgrade()) {
+        let Some(confirmed) = held.extensions.unsent(&command.key) else { return };
+        if confirmed.elapsed() >= RETRY_FOR || router.touch_at_primary(&held, &command).await {
+            held.extensions.mark_sent(&command.key, confirmed);
+        }
+        drop((router, held));
+        sleep(SEND_PAUSE).await;
+    }
+}

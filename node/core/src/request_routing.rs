@@ -1,0 +1,100 @@
+//! Decides which region serves a request for a key. Reads, writes and lease renewals all begin with [`route`].
+//!
+//! A read for another region may still be answered from the local replica: see [`crate::replica_reads`] and [`crate::key_leases`].
+
+use crate::{Bug, Key, PlantedBugs, RegionId, ShardId, State, control::ControlState};
+
+/// Which region orders the writes of a session, as far as a shard can tell.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OrderedBy {
+    /// This one.
+    Here,
+    /// Another shard of this region serves the session's slot: the given one, if that is known.
+    Astray(Option<ShardId>),
+    /// This other region.
+    Away(RegionId),
+    /// No region at present. The session belongs to the given home region.
+    Nobody(RegionId),
+    /// This region does not know the session; another one may.
+    Unknown,
+}
+
+/// What is known of a key besides its record. They matter only if there is none.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Hints {
+    /// The home region that its id states, if it was minted.
+    pub minted_in: Option<RegionId>,
+    /// The region in which this one has just written or found it.
+    pub found_in: Option<RegionId>,
+}
+
+/// Which region serves `key`, by a shard's `state` and the cluster metadata.
+pub fn route(state: &State, world: Option<&ControlState>, key: &Key, hints: Hints) -> OrderedBy {
+    if !state.serves(key.slot()) {
+        return OrderedBy::Astray(state.served_by(key.slot()));
+    }
+    if let Some(record) = state.record(key) {
+        return route_home(state, world, record.home, key);
+    }
+    // Even a minted id does not say whether its session has left the area.
+    if state.is_partial(key.namespace()) {
+        return OrderedBy::Unknown;
+    }
+    match hints.minted_in.map_or(OrderedBy::Unknown, |home| route_home(state, world, home, key)) {
+        // An id that was minted for this region may have been created elsewhere, by a write that was in flight at a failback.
+        by_id @ (OrderedBy::Here | OrderedBy::Unknown) => hints.found_in.map_or(by_id, OrderedBy::Away),
+        by_id => by_id,
+    }
+}
+
+/// Which region serves `key` if it has this `home`.
+pub fn route_home(state: &State, world: Option<&ControlState>, home: RegionId, key: &Key) -> OrderedBy {
+    match primary(world, home, key, state.plants) {
+        Some(region) if region != state.region() => OrderedBy::Away(region),
+        // The shard may not have logged yet that it is the primary, or may have logged already that it no longer is.
+        Some(_) if state.acts_for(home).is_some() => OrderedBy::Here,
+        Some(_) | None => OrderedBy::Nobody(home),
+    }
+}
+
+/// The primary of a key with this `home`. A home region that the control group does not know is its own.
+///
+/// `None` during a handover, while a write that waited for other regions (`ack`) may be known only to a region that has not
+/// answered since, and if the key is pinned to an area of which no region is left.
+pub fn primary(world: Option<&ControlState>, home: RegionId, key: &Key, plants: PlantedBugs) -> Option<RegionId> {
+    let Some((world, known)) = world.and_then(|world| Some((world, world.regions.get(&home)?))) else {
+        return Some(home);
+    };
+    let is_open = plants.has(Bug::GeoOpensWithoutQuorum) || world.is_covered(key.namespace(), known);
+    let may_hold = |region: &RegionId| world.residency.allows(*region, key.namespace(), home) || known.is_forgotten();
+    world.acting(home, key.slot()).filter(|_| is_open).map(|acting| acting.region).filter(may_hold)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        Command, NamespaceId, Op,
+        control::samples::{APAC, EU, NA, done, gather, give_up, hand_to, world},
+    };
+
+    #[test]
+    fn a_record_counts_before_the_id_and_the_id_before_a_recent_request() {
+        let (mut state, mut world) = (State::new(NA, 1), world(3));
+        let key = Key::new(NamespaceId(0), b"s").expect("an id");
+        let hints = |minted_in, found_in| Hints { minted_in, found_in };
+        assert_eq!(route(&state, Some(&world), &key, hints(None, None)), OrderedBy::Unknown);
+        assert_eq!(route(&state, Some(&world), &key, hints(Some(NA), None)), OrderedBy::Here);
+        assert_eq!(route(&state, Some(&world), &key, hints(Some(NA), Some(APAC))), OrderedBy::Away(APAC));
+        assert_eq!(route(&state, Some(&world), &key, hints(Some(EU), Some(APAC))), OrderedBy::Away(EU));
+
+        state.apply(1, Command::internal(key.clone(), Op::Increment { by: 1 }), &mut Vec::new());
+        let misleading = hints(Some(EU), Some(EU));
+        assert_eq!(route(&state, Some(&world), &key, misleading), OrderedBy::Here);
+        done(&mut world, give_up(NA));
+        assert_eq!(route(&state, Some(&world), &key, misleading), OrderedBy::Nobody(NA));
+        gather(&mut world, NA, [EU, APAC]);
+        hand_to(&mut world, NA, APAC);
+        assert_eq!(route(&state, Some(&world), &key, misleading), OrderedBy::Away(APAC));
+    }
+}
