@@ -5,7 +5,7 @@ use super::{
     scene::{self, Scene, Stage},
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use sojourn_core::{Bug, PlantedBugs};
+use sojourn_core::{Bug, PlantedBugs, policy::Consistency};
 use std::{fmt, time::Duration};
 
 /// Who has others act for a region that is lost.
@@ -45,8 +45,8 @@ pub struct Plan {
     pub losses: bool,
     /// Whether the regions are in areas, in which sessions stay.
     pub areas: bool,
-    /// Whether Redis clients race in a `strong` namespace.
-    pub strong: bool,
+    /// The consistency of a namespace in which Redis clients race, if there is one.
+    pub race: Option<Consistency>,
     /// The planted bug, by name.
     pub plant: Option<&'static str>,
     /// The bug whose circumstances are looked for, by name, whether it is planted or not.
@@ -82,7 +82,7 @@ impl Plan {
         let stage = Stage::of(self.regions, self.losses, self.areas);
         match self.stress {
             Some(fault) => scene::of(fault).filter(|(_, of)| *of == stage).map(|(scene, _)| scene),
-            None if self.strong => None,
+            None if self.race.is_some() => None,
             // Then regions are lost at random.
             None if self.losses && self.draws("random losses", 1, 2) => None,
             None => scene::drawn(self.seed, stage),
@@ -152,7 +152,7 @@ impl Plan {
     pub fn staying(&self) -> Staying {
         match self.areas {
             false => Staying::Never,
-            true if self.draws("residency is fixed", 1, 2) || self.stress.is_some() || self.strong => {
+            true if self.draws("residency is fixed", 1, 2) || self.stress.is_some() || self.race.is_some() => {
                 Staying::FromTheStart
             }
             true => Staying::OnAndOff,
@@ -178,7 +178,7 @@ impl Plan {
     pub fn turns_in_the_end(&self) -> bool {
         self.areas
             && self.stress.is_none()
-            && !self.strong
+            && self.race.is_none()
             && (self.staying() == Staying::OnAndOff || self.draws("residency at the end", 1, 2))
     }
 
@@ -199,7 +199,8 @@ impl Plan {
     /// Whether a region is lost while the world is being founded, and clients do not wait until it is.
     pub fn loses_early(&self) -> bool {
         // That writes wait for others, and areas, are agreed on by a world that was founded.
-        let may_begin = self.losses() == Losses::Automatic && !self.waits_for_others() && !self.areas && !self.strong;
+        let may_begin =
+            self.losses() == Losses::Automatic && !self.waits_for_others() && !self.areas && self.race.is_none();
         may_begin && self.stress.is_none() && self.scene().is_none() && self.draws("early loss", 1, 4)
     }
 
@@ -236,7 +237,7 @@ impl Plan {
 impl fmt::Display for Plan {
     /// The command that repeats the run.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, nodes, regions, faults, losses, areas, strong, plant, stress, print: _ } = self;
+        let Self { seed, nodes, regions, faults, losses, areas, race, plant, stress, print: _ } = self;
         write!(f, "cargo sim --seed {seed} ")?;
         match regions {
             1 => write!(f, "--nodes {nodes}")?,
@@ -244,7 +245,7 @@ impl fmt::Display for Plan {
         }
         write!(f, " --seconds {}{}", faults.as_secs(), if *losses { " --losses" } else { "" })?;
         write!(f, "{}", if *areas { " --areas" } else { "" })?;
-        write!(f, "{}", if *strong { " --strong" } else { "" })?;
+        race.map_or(Ok(()), |race| f.write_str(if race == Consistency::Strong { " --strong" } else { " --bounded" }))?;
         plant.map_or(Ok(()), |plant| write!(f, " --plant {plant}"))?;
         let stress = stress.filter(|_| plant.is_none());
         stress.map_or(Ok(()), |stress| write!(f, " --stress {stress}"))

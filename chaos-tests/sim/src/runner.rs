@@ -10,6 +10,7 @@ use super::{
     soak,
 };
 use anyhow::{Context, bail};
+use sojourn_core::policy::Consistency;
 use sojourn_storage::env::memory_bytes;
 use std::{
     iter,
@@ -76,6 +77,9 @@ pub struct SimArgs {
     /// Adds a `strong` namespace, in which Redis clients of all regions race.
     #[arg(long, requires = "regions")]
     strong: bool,
+    /// The same with a `bounded` namespace, in which only writes have to be linearizable.
+    #[arg(long, requires = "regions", conflicts_with = "strong")]
+    bounded: bool,
     /// How long faults go on in each run, in seconds of virtual time.
     #[arg(long, default_value_t = 8)]
     pub(super) seconds: u64,
@@ -111,8 +115,9 @@ impl SimArgs {
         let several = if plan::needs_five(stress) { REGIONS_MAX } else { self.regions };
         let regions = if self.regions > 1 { several } else { 1 };
         let (losses, areas) = (self.losses, self.areas && regions > 1);
-        let strong = regions > 1 && (self.strong || stress.is_some_and(bugs::is_of_key_leases));
-        let plan = Plan { seed, nodes, regions, faults, losses, areas, strong, plant, stress, print: self.trace };
+        let strong = (self.strong || stress.is_some_and(bugs::is_of_key_leases)).then_some(Consistency::Strong);
+        let race = self.bounded.then_some(Consistency::Bounded).or(strong).filter(|_| regions > 1);
+        let plan = Plan { seed, nodes, regions, faults, losses, areas, race, plant, stress, print: self.trace };
         let regions = if plan.scene() == Some(Scene::TwoRegions) { 2 } else { regions };
         Plan { regions, ..plan }
     }
@@ -134,9 +139,9 @@ impl SimArgs {
         Self { regions, losses, areas, seconds, ..self.clone() }
     }
 
-    /// The same with or without a `strong` namespace.
-    pub(super) fn with_strong(self, strong: bool) -> Self {
-        Self { strong, ..self }
+    /// The same with or without a namespace in which clients race.
+    pub(super) fn with_race(self, race: Option<Consistency>) -> Self {
+        Self { strong: race == Some(Consistency::Strong), bounded: race == Some(Consistency::Bounded), ..self }
     }
 
     /// Whether anything new may begin in a run that began at `started`.

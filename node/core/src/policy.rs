@@ -275,6 +275,11 @@ impl Policy {
         if self.moving.migration.is_some() { Consistency::Bounded } else { self.consistency }
     }
 
+    /// Whether a region has to reserve a key before it creates it conditionally. See [`crate::key_leases`].
+    pub fn reserves_keys(&self) -> bool {
+        self.consistency != Consistency::Local && self.moving.migration.is_none()
+    }
+
     /// Whether requests for sessions of other areas are refused.
     pub fn refuses_abroad(&self) -> bool {
         (self.stay, self.abroad) == (Stay::Area, Abroad::Refuse)

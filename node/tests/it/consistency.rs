@@ -55,10 +55,15 @@ fn a_new_cluster_behaves_like_one_redis() {
             world.shown_at(port + 1, &["namespace", "show", "default"])["settings"]["consistency"] == "strong"
         });
     }
-    races_have_one_winner_and_reads_are_current(&world);
+    races_have_one_winner(&world, "strong");
+    reads_are_current(&world);
     keys_of_two_homes_are_used_together(&world);
     an_id_that_is_used_again_gets_its_home_there(&world);
     a_visitor_extends_and_ends_a_session_with_few_round_trips(&world);
+
+    world.set_default(&[("consistency", "bounded")]);
+    races_have_one_winner(&world, "bounded");
+    wait_for_local_reply(&world, EU, "GET unknown", "$-1");
 }
 
 /// The first `count` lines of the replies to some commands.
@@ -115,12 +120,14 @@ fn a_visitor_extends_and_ends_a_session_with_few_round_trips(world: &World) {
     assert_eq!(waits_for(world, NA, "logout"), before, "eu has confirmed it by itself");
 }
 
-fn races_have_one_winner_and_reads_are_current(world: &World) {
+fn races_have_one_winner(world: &World, prefix: &str) {
     for number in 0..3 {
-        assert_eq!(race(world, &format!("SET lock:{number} owner NX EX 600")), ["$-1", "$-1", "+OK"]);
-        assert_eq!(race(world, &format!("INCR counter:{number}")), [":1", ":2", ":3"]);
+        assert_eq!(race(world, &format!("SET {prefix}:lock:{number} owner NX EX 600")), ["$-1", "$-1", "+OK"]);
+        assert_eq!(race(world, &format!("INCR {prefix}:counter:{number}")), [":1", ":2", ":3"]);
     }
+}
 
+fn reads_are_current(world: &World) {
     // Replication to apac takes 150 ms, so each of these reads would be stale without a recall.
     wait_for_local_reply(world, APAC, "GET session", "$-1");
     assert_eq!(world.answer_at(NA, "SET session first NX EX 3600"), "+OK");

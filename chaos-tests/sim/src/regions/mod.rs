@@ -250,7 +250,7 @@ pub async fn play(plan: &Plan) -> Report {
     let clients: Vec<Client> =
         clients.map(|(number, home)| Client::new(regions.clone(), number, home, &mut rng)).collect();
     let mut clients: Vec<_> = clients.into_iter().map(|client| tasks::spawn(client.run(ending.clone()))).collect();
-    if begun && plan.strong {
+    if begun && plan.race.is_some() {
         clients.extend(strong::start(&regions, own(8), &ending));
     }
     if plan.travels() {

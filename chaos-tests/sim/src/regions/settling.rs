@@ -58,14 +58,14 @@ pub async fn begin(regions: &Arc<Regions>) -> bool {
         while regions.plan.waits_for_others() && !wait_for_others(regions).await {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        if regions.plan.clears() || regions.plan.strong {
+        if regions.plan.clears() || regions.plan.race.is_some() {
             clears::begin(regions).await;
         }
         if regions.plan.areas {
             areas::begin(regions).await;
         }
-        if regions.plan.strong {
-            strong::begin(regions).await;
+        if let Some(consistency) = regions.plan.race {
+            strong::begin(regions, consistency).await;
         }
         for session in regions.catalog.all() {
             if let Some(home) = session.home {

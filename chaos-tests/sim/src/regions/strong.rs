@@ -1,5 +1,5 @@
-//! Redis clients in all regions race on a few keys of a `strong` namespace. Each key is used for some seconds, in which it is created,
-//! changed, deleted and created again. The oracle `linearizable` judges what they were told.
+//! Redis clients in all regions race on a few keys of a `strong` or `bounded` namespace. Each key is used for some seconds, in which it is
+//! created, changed, deleted and created again. The oracle `linearizable` judges what they were told.
 
 use super::{Regions, areas, history::Moment, settling};
 use crate::scenes::Redis;
@@ -75,9 +75,9 @@ pub struct Record {
 pub type Strong = Mutex<Record>;
 
 /// Creates the namespace, and waits until every node knows it.
-pub async fn begin(regions: &Arc<Regions>) {
+pub async fn begin(regions: &Arc<Regions>, consistency: Consistency) {
     let stay = if regions.plan.areas { Stay::Area } else { Stay::Anywhere };
-    let policy = Policy { consistency: Consistency::Strong, database: Some(1), stay, ..Policy::default() };
+    let policy = Policy { consistency, database: Some(1), stay, ..Policy::default() };
     settling::create_namespace(regions, (NAMESPACE, "strong"), policy).await;
     if regions.plan.areas {
         areas::until_done(regions).await;

@@ -10,7 +10,7 @@ use super::{
 use crate::region::{
     RegionNode,
     backend::{Backend, Read, Unavailable, only},
-    remote::{ForwardScope, key_leases::consistency},
+    remote::ForwardScope,
     requests::backpressure::COMMANDS_UNDER_WAY_MAX,
     rpc_messages::take,
 };
@@ -18,7 +18,6 @@ use bytes::Bytes;
 use sojourn_consensus::peers::{RemoteRoster, Reply, Service};
 use sojourn_core::{
     Command, Key, NodeId, Outcome, Projection, Query, RegionId, Stamp, key_leases::Intent, minted_ids::MintKey,
-    policy::Consistency,
 };
 use sojourn_proto::wire::{Wire, encode};
 use sojourn_storage::env::spawn;
@@ -56,7 +55,7 @@ impl RpcServer {
 
     fn read(&self, region: RegionId, (key, projection): (Key, Projection), intent: Option<Intent>, reply: Reply) {
         self.node.note_use(region, &key);
-        let read = match intent.filter(|_| consistency(&self.node.region(), &key) == Consistency::Strong) {
+        let read = match intent.filter(|_| self.node.inner.router.get().is_some_and(|router| router.reserves(&key))) {
             Some(intent) => {
                 let query = Query::GetLeased { key: key.clone(), projection, by: region, intent };
                 self.node.read_directly(vec![Read { shard: None, query }])

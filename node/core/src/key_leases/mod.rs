@@ -1,4 +1,5 @@
-//! Short leases on keys, which make a `strong` namespace linearizable across regions. `docs/consistency.md` specifies the protocol.
+//! Short leases on keys, which make a `strong` namespace linearizable across regions. A `bounded` one uses absence leases only, which
+//! order its writes. `docs/consistency.md` specifies the protocol.
 //!
 //! - A *read lease* is granted by a session's primary, on one version. The holder answers reads from its replica while that has
 //!   exactly this version. The primary recalls the lease before it shows or acknowledges another version.
@@ -17,7 +18,7 @@ mod held;
 pub use granted::Recall;
 pub use held::{Granted, Ticket};
 
-use crate::{Key, Life, PlantedBugs, Record, RegionId, Stamp, Token, state::Right};
+use crate::{Key, Life, PlantedBugs, Record, RegionId, Stamp, Token, state::Right, tombstones::CLOCK_SLACK_MS};
 use creation::Claims;
 use granted::{Grant, Inherited};
 use held::Held;
@@ -29,9 +30,6 @@ pub const LEASE_MS: u64 = 2_000;
 /// The most keys on which a shard grants leases, and on which it holds some. Beyond that, reads ask another region each time, and
 /// creating a key conditionally waits for room.
 pub const KEYS_MAX: usize = 1 << 17;
-
-/// How much earlier than its collection time a tombstone counts as absent, since another region's clock may be ahead.
-const COLLECTION_MARGIN_MS: u64 = 60_000;
 
 /// Why a region asks for a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -126,11 +124,13 @@ pub fn version_of(record: &Record) -> Token {
 }
 
 /// Whether a region with this record has to treat its key as unknown. A tombstone makes its home region decide about the key, but
-/// only as long as no region can have collected it.
+/// only as long as no region can have collected it. It does so until every clock is past its end, or it would win against the next session.
 pub fn is_absent(record: Option<&Record>, now: Stamp) -> bool {
     record.is_none_or(|record| match record.life.get() {
         Life::Live => false,
-        Life::Dead { collect_at, .. } => collect_at <= now.saturating_add(COLLECTION_MARGIN_MS),
+        Life::Dead { at, collect_at, .. } => {
+            collect_at <= now.saturating_add(CLOCK_SLACK_MS) && at.saturating_add(CLOCK_SLACK_MS) < now
+        }
     })
 }
 

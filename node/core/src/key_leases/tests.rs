@@ -95,6 +95,8 @@ fn a_tombstone_counts_as_absent_before_any_region_collects_it() {
     let tombstone = Record { life: Life::Dead { at: 0, collect_at: 300_000, expired: false }.into(), ..live_record() };
     assert_eq!([239_999, 240_000].map(|now| is_absent(Some(&tombstone), now)), [false, true]);
     assert!(is_absent(None, 0) && !is_absent(Some(&live_record()), Stamp::MAX));
+    let brief = Record { life: Life::Dead { at: 0, collect_at: 600, expired: false }.into(), ..live_record() };
+    assert_eq!([60_000, 60_001].map(|now| is_absent(Some(&brief), now)), [false, true], "clocks may be behind its end");
 }
 
 #[test]

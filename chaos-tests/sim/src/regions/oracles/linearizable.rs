@@ -1,4 +1,5 @@
-//! Each key of a `strong` namespace behaves as on one Redis: some order of all regions' calls explains their replies.
+//! Each key of a `strong` namespace behaves as on one Redis: some order of all regions' calls explains their replies. In a
+//! `bounded` one, that holds for writes.
 //!
 //! The search is that of Wing and Gong with Lowe's memory, over a model of its own. Logs are consulted only if it fails, for the
 //! exceptions in `docs/consistency.md`.
@@ -14,7 +15,7 @@ use crate::{
 };
 use redis::Value as Reply;
 use sojourn_cluster::region::remote::staleness::LOST_AFTER;
-use sojourn_core::{Key, key_leases::LEASE_MS};
+use sojourn_core::{Key, key_leases::LEASE_MS, policy::Consistency};
 use std::{collections::HashSet, time::Duration};
 
 /// States of one search before it gives up.
@@ -27,7 +28,7 @@ const SILENT_AFTER: Duration = Duration::from_secs(2);
 pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     let record = evidence.regions.strong.lock();
     for (key, calls) in &record.calls {
-        match search(calls) {
+        match search(calls, evidence.regions.plan.race == Some(Consistency::Strong)) {
             Ok(true) => findings.coverage.count("strong: keys linearizable"),
             Ok(false) => findings.coverage.count("strong: searches given up"),
             Err(stuck) => match exception(evidence, &record, key) {
@@ -59,8 +60,9 @@ fn apply(value: Option<i64>, request: Request) -> (Option<i64>, Reply) {
 ///
 /// # Errors
 /// There is none. No order explains this call.
-fn search(calls: &[Call]) -> Result<bool, &Call> {
-    let calls = Vec::from_iter(calls.iter().filter(|call| call.ended.is_some() || !call.request.is_read()));
+fn search(calls: &[Call], has_reads: bool) -> Result<bool, &Call> {
+    let calls =
+        Vec::from_iter(calls.iter().filter(|call| has_reads && call.ended.is_some() || !call.request.is_read()));
     let (mut stack, mut seen, mut furthest) = (vec![(0_u128, None)], HashSet::new(), None);
     while let Some((done, value)) = stack.pop() {
         let open = || calls.iter().enumerate().filter(move |(number, _)| done & (1 << number) == 0);
@@ -92,7 +94,9 @@ fn search(calls: &[Call]) -> Result<bool, &Call> {
 
 fn exception(evidence: &Evidence<'_>, record: &Record, key: &Key) -> Option<&'static str> {
     let (history, calls) = (evidence.reference.history(key), &record.calls[key]);
-    let is_automatic = evidence.regions.plan.losses() == Losses::Automatic;
+    // Otherwise logouts are not confirmed, and silent regions are waited for.
+    let is_automatic =
+        evidence.regions.plan.losses() == Losses::Automatic && evidence.regions.plan.race == Some(Consistency::Strong);
     let is_confirmed_logout = |change: &Change| {
         let spans = |call: &Call| {
             call.ended.as_ref().is_some_and(|(ended, reply)| {

@@ -4,7 +4,7 @@
 
 use super::{PATIENCE, Player};
 use crate::asking::set;
-use sojourn_core::{Expiry, Op, Outcome, tombstones::CLOCK_SLACK_MS};
+use sojourn_core::{Expiry, Op, Outcome, key_leases::LEASE_MS, tombstones::CLOCK_SLACK_MS};
 use std::time::Duration;
 
 /// The absolute timeout, in ms.
@@ -19,8 +19,10 @@ pub async fn play(mut player: Player) {
     let (others, using) = (player.regions.others(apart), set(b"used", Expiry::Never));
     let (Some(key), Some(beside)) = (player.key("on both sides"), player.key("beside")) else { return };
     let pass = |player: &Player| player.regions.suspend(Duration::from_millis(USED_EVERY_MS));
+    // Leaders that have just been elected create no key without the other regions.
+    tokio::time::sleep(Duration::from_millis(2 * LEASE_MS)).await;
     player.cut_off(apart, true);
-    player.write(&[apart], &key, &using, PATIENCE).await;
+    let is_first = player.write(&[apart], &key, &using, PATIENCE).await == Some(Outcome::Done);
     pass(&player);
     player.write(&others[..1], &key, &using, PATIENCE).await;
     let is_destroyed = player.write(&others[..1], &key, &Op::Destroy, PATIENCE).await == Some(Outcome::Count(1));
@@ -32,7 +34,7 @@ pub async fn play(mut player: Player) {
     }
     player.write(&[apart], &key, &using, PATIENCE).await;
     player.cut_off(apart, false);
-    for _look in 0..if is_destroyed { 100 } else { 0 } {
+    for _look in 0..if is_first && is_destroyed { 100 } else { 0 } {
         tokio::time::sleep(Duration::from_millis(30)).await;
         if player.has_living(others[0], &key) {
             let what = format!("{key:?} was destroyed during a cut, and lives again in region {}", others[0]);

@@ -1,12 +1,11 @@
-//! Extends the deadline of another region's session in the background, in `strong` and `local` namespaces. The local replica answers
-//! the client, if it could answer a read.
+//! Extends the deadline of another region's session in the background. The local replica answers the client, if it could answer a read.
 
 use super::{OrderedBy, SessionRouter};
 use crate::region::{RegionNode, backend::only, node::Inner, remote::ForwardScope, shards::Shard};
 use parking_lot::Mutex;
 use sojourn_core::{
     Answer, Command, Key, Op, Outcome, Refusal,
-    policy::{Consistency, EXACT_LIFETIME_MS_MAX},
+    policy::EXACT_LIFETIME_MS_MAX,
     touch::{Touch, answer_from_replica, may_touch},
 };
 use sojourn_storage::env::spawn;
@@ -60,7 +59,7 @@ impl SessionRouter {
     /// Answers a command that only extends a deadline without waiting for the session's primary, if that is possible.
     pub(super) fn extend_in_background(&self, held: &Arc<Shard>, command: &Command) -> Option<Outcome> {
         let (key, sessions) = (&command.key, held.group.machine());
-        if !may_touch(&command.op) || self.consistency(key) == Consistency::Bounded || !sessions.vouches(&self.leases) {
+        if !may_touch(&command.op) || !self.moves_keys(key) || !sessions.vouches(&self.leases) {
             return None;
         }
         let (OrderedBy::Away(region), Ok(now)) = (self.place(held, key), held.proposer.lead()) else { return None };

@@ -81,22 +81,22 @@ impl SessionRouter {
         projection: &Projection,
         has_seen: bool,
     ) -> Result<Searched, WriteError> {
-        let consistency = self.consistency(key);
-        let known = match consistency {
-            Consistency::Strong if !has_seen => self.leased_absence(held, key)?,
-            Consistency::Local if !has_seen && self.is_missing_in_fresh_replicas(held, key) => {
-                Some(Searched { found: None, is_partial: false })
-            }
-            Consistency::Strong | Consistency::Bounded | Consistency::Local => None,
-        };
-        if let Some(known) = known {
+        let (reserves, is_local) = (self.reserves(key), self.consistency(key) == Consistency::Local);
+        if reserves
+            && !has_seen
+            && let Some(known) = self.leased_absence(held, key)?
+        {
             return Ok(known);
         }
+        if is_local && !has_seen && self.is_missing_in_fresh_replicas(held, key) {
+            return Ok(Searched { found: None, is_partial: false });
+        }
         self.waits.count(WaitReason::Lookup);
-        if consistency != Consistency::Bounded {
-            let intent = (consistency == Consistency::Strong).then_some(Intent::Read);
+        if reserves || is_local {
+            let intent = reserves.then_some(Intent::Read);
             return Box::pin(self.ask_everywhere(held, (key, projection), has_seen, intent)).await;
         }
+        // Before format 12 and during a store migration, only primaries are asked.
         // A region that comes back meanwhile is not among those that are asked, and no copy stands in for it.
         let orphaned = if is_partial(held, key) { self.orphaned(key) } else { Vec::new() };
         let answers = self.ask_all(held, key, projection).await;

@@ -1,5 +1,5 @@
-//! Looks up an unknown key in `strong` and `local` namespaces: all other regions are asked at once, and one that is silent is left
-//! out if a majority has answered.
+//! Looks up an unknown key: all other regions are asked at once. In `strong` and `local` namespaces, one that is silent is left out if
+//! a majority has answered.
 //!
 //! Regions that were failed over are asked too, since this node may not have heard of their failback yet. If none has a record of the
 //! key, not even a replica, it is missing whoever is primary for what. So a failover does not delay new logins.
@@ -14,6 +14,7 @@ use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
     Answer, Key, Projection, RegionId,
     key_leases::{Granted, Intent, Ticket},
+    policy::Consistency,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -146,6 +147,10 @@ impl SessionRouter {
         if !round.acting.contains(&region) {
             // Until its successor has caught up, a session may be known to it and to few others.
             return has_majority || world.regions.values().all(|home| home.handover().is_none());
+        }
+        // Upgraded clusters rely on an error here, not on a miss.
+        if self.consistency(key) == Consistency::Bounded {
+            return false;
         }
         let has_majority = has_majority && world.is_leased(self.here);
         // A region that replicates is alive, and may only be waiting for a third one.

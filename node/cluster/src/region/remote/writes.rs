@@ -11,7 +11,7 @@ use super::{
 use crate::region::{node::Inner, requests::request_age::RequestAge, shards::Shard};
 use futures::future::{BoxFuture, Either, ready};
 use sojourn_consensus::shard::{WriteBatch, WriteError};
-use sojourn_core::{Bug, Command, Key, Op, Outcome, Refusal, RegionId, policy::Consistency};
+use sojourn_core::{Bug, Command, Key, Op, Outcome, Refusal, RegionId};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
@@ -180,7 +180,7 @@ impl SessionRouter {
                 OrderedBy::Away(region) => self.once_arrived(held, key, region).await?,
                 OrderedBy::Nobody(home) => return Err(WriteError::NotActing(home)),
                 // The primary has to reserve the key anyway, which finds it.
-                OrderedBy::Unknown if away.is_some() && self.consistency(key) == Consistency::Strong => continue,
+                OrderedBy::Unknown if away.is_some() && self.reserves(key) => continue,
                 OrderedBy::Unknown => match lookups.primary_of(command, key).await? {
                     Some(region) => region,
                     None => continue,

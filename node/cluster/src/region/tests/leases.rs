@@ -3,7 +3,7 @@
 use super::*;
 use crate::region::{backend::Unavailable, remote::ForwardScope};
 use futures::future::{BoxFuture, join_all};
-use sojourn_core::{Token, control::EPOCH_ALONE, region::RegionCommand};
+use sojourn_core::{Token, control::EPOCH_ALONE, key_leases::Intent, region::RegionCommand};
 
 const LEASE_MS: u64 = 2_000;
 
@@ -112,6 +112,15 @@ impl RemoteRegions for Elsewhere {
     }
     fn read(&self, _: RegionId, _: Key, _: Projection) -> BoxFuture<'static, Result<Answer, Unavailable>> {
         Box::pin(async { Ok(Answer::Seen { view: None, token: Some(Token::default()), age_ms: 0 }) })
+    }
+    fn lease(
+        &self,
+        region: RegionId,
+        key: Key,
+        projection: Projection,
+        _: Intent,
+    ) -> BoxFuture<'static, Result<Answer, Unavailable>> {
+        self.read(region, key, projection)
     }
     fn regions(&self) -> Vec<RegionId> {
         vec![RegionId(1)]

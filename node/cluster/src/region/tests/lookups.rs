@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::region::{backend::Read, remote::Asked};
+use sojourn_core::key_leases::{self, Intent};
 
 const ROUND_TRIP: Duration = Duration::from_millis(300);
 
@@ -10,11 +11,11 @@ const ROUND_TRIP: Duration = Duration::from_millis(300);
 struct Distant(AtomicU64);
 
 impl RemoteRegions for Distant {
-    fn read(&self, _: RegionId, _: Key, _: Projection) -> Asked<Answer> {
+    fn lease(&self, _: RegionId, _: Key, _: Projection, _: Intent) -> Asked<Answer> {
         self.0.fetch_add(1, Ordering::Relaxed);
         Box::pin(async {
             tokio::time::sleep(ROUND_TRIP).await;
-            Ok(Answer::Seen { view: None, token: None, age_ms: 0 })
+            Ok(Answer::Leased { view: None, token: None, rivals: [].into() })
         })
     }
     fn regions(&self) -> Vec<RegionId> {
@@ -28,6 +29,8 @@ async fn half_known() -> (World, Arc<Distant>) {
     let written = world.node(1).write((0..40).step_by(2).map(|id| set(id, 0)).collect()).await;
     assert!(written.iter().all(Result::is_ok));
     world.connect(distant.clone());
+    // New leaders first wait out the leases that a predecessor may have granted.
+    tokio::time::sleep(Duration::from_millis(2 * key_leases::LEASE_MS)).await;
     (world, distant)
 }
 

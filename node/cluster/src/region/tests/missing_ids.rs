@@ -11,6 +11,7 @@ use sojourn_core::{
     change_stream::{Absorbed, Piece, Source},
     control::{Cause, ControlCommand, ControlOutcome, ControlState},
     ids::NEVER,
+    key_leases::Intent,
     policy::Consistency,
     region::RegionCommand,
     session::Used,
@@ -27,6 +28,15 @@ impl RemoteRegions for Others {
         let forgotten = Answer::Seen { view: None, token: None, age_ms: 0 };
         let answer = if region == HOME { forgotten } else { self.0.clone() };
         Box::pin(async move { Ok(answer) })
+    }
+    fn lease(
+        &self,
+        region: RegionId,
+        key: Key,
+        projection: Projection,
+        _: Intent,
+    ) -> BoxFuture<'static, Result<Answer, Unavailable>> {
+        self.read(region, key, projection)
     }
     fn regions(&self) -> Vec<RegionId> {
         vec![HOME, RegionId(2)]

@@ -70,7 +70,8 @@ impl SessionRouter {
     /// Whether a batch has to be written by [`Self::attempt_write`] and [`Self::complete_write`].
     pub(in crate::region::remote) fn is_coordinated(&self, batch: &WriteBatch) -> bool {
         let region = self.agreed.machine().now();
-        batch.needs_lease() && batch.keys().iter().any(|key| consistency(&region, key) != Consistency::Bounded)
+        let is_coordinated = |key| consistency(&region, key) != Consistency::Bounded || self.reserves_by(&region, key);
+        batch.needs_lease() && batch.keys().iter().any(is_coordinated)
     }
 
     /// Queues a batch at once, unless it has to reserve keys first.
@@ -84,7 +85,7 @@ impl SessionRouter {
         // If the session ended before the entry was applied, its tombstone would move without a look at its leases.
         if batch.begins_move()
             && let [Command { key, op: Op::MoveTombstone { .. }, .. }] = &batch.commands()[..]
-            && self.consistency(key) == Consistency::Strong
+            && self.reserves(key)
             && created.is_empty()
         {
             return Ok(Attempt::Queued(ready(Ok(vec![Outcome::Refused(Refusal::Exists)])).boxed()));
@@ -136,12 +137,12 @@ impl SessionRouter {
         self.recall_outdated(held, batch.keys(), caller).await.map(|()| outcomes)
     }
 
-    /// The keys of `strong` namespaces that have no live session, each with what the batch needs of it.
+    /// The keys that have no live session and may need a reservation, each with what the batch needs of it.
     fn may_be_created(&self, held: &Shard, batch: &WriteBatch) -> BTreeMap<Key, Need> {
         let region = self.agreed.machine().now();
         let dead: BTreeSet<&Key> = held.group.machine().audit(|state| {
             let is_dead = |key: &&Key| state.record(key).is_none_or(|record| record.life != Life::Live);
-            batch.keys().iter().filter(is_dead).filter(|key| consistency(&region, key) == Consistency::Strong).collect()
+            batch.keys().iter().filter(is_dead).filter(|key| self.reserves_by(&region, key)).collect()
         });
         let commands = if dead.is_empty() { Vec::new() } else { batch.commands() };
         let mut created = BTreeMap::new();

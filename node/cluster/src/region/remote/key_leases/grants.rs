@@ -44,7 +44,7 @@ impl SessionRouter {
     /// Grants or gives up a lease, if the query asks for that. The caller has confirmed that this node leads the shard.
     pub(crate) fn serve_lease(&self, held: &Shard, now: Stamp, query: &Query) -> Result<LeaseReply, WriteError> {
         match query {
-            Query::GetLeased { key, by, intent, .. } if self.consistency(key) == Consistency::Strong => {
+            Query::GetLeased { key, by, intent, .. } if self.reserves(key) => {
                 self.grant(held, now, key, (*by, *intent))
             }
             Query::Recall { key } => self.with_leases(held, |table, state, _| {
@@ -65,6 +65,7 @@ impl SessionRouter {
         key: &Key,
         (to, intent): (RegionId, Intent),
     ) -> Result<LeaseReply, WriteError> {
+        let leases_reads = self.consistency(key) == Consistency::Strong;
         self.with_leases(held, |table, state, now_ms| {
             if !state.serves(key.slot()) {
                 return LeaseReply::Complete(Answer::SlotMoved { to: state.served_by(key.slot()) });
@@ -78,7 +79,8 @@ impl SessionRouter {
             match record.filter(|record| !is_absent(Some(record), now)) {
                 Some(record) => {
                     let is_replicated = state.orders(key, record) && state.residency().may_hold(to, key, record);
-                    let is_granted = is_replicated && table.grant(key, to, Some(version_of(record)), intent, now_ms);
+                    let is_granted =
+                        leases_reads && is_replicated && table.grant(key, to, Some(version_of(record)), intent, now_ms);
                     if is_granted { LeaseReply::Granted } else { LeaseReply::None }
                 }
                 None => {

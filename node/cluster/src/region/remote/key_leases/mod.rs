@@ -1,4 +1,4 @@
-//! Carries out the lease protocol of `strong` namespaces. [`sojourn_core::key_leases`] has its rules; this module has the IO.
+//! Carries out the lease protocol of `strong` and `bounded` namespaces. [`sojourn_core::key_leases`] has its rules; this module has the IO.
 //!
 //! - `grants`: answers other regions' requests, and recalls their leases.
 //! - `reads`: obtains and renews this region's leases.
@@ -29,6 +29,9 @@ use std::{
     },
 };
 
+/// The format since which regions grant each other leases on keys.
+const KEY_LEASES_SINCE: u8 = 12;
+
 /// The leases of one shard on this node.
 pub(crate) struct ShardLeases {
     /// Locked before the shard's state, so that a grant and the check after a write cannot miss each other.
@@ -41,6 +44,16 @@ pub(crate) struct ShardLeases {
 impl SessionRouter {
     pub(crate) fn consistency(&self, key: &Key) -> Consistency {
         consistency(&self.agreed.machine().now(), key)
+    }
+
+    /// Whether absence leases decide which region may create a key.
+    pub(crate) fn reserves(&self, key: &Key) -> bool {
+        self.reserves_by(&self.agreed.machine().now(), key)
+    }
+
+    fn reserves_by(&self, region: &RegionState, key: &Key) -> bool {
+        let namespace = region.namespaces.get(&key.namespace());
+        self.written.now() >= KEY_LEASES_SINCE && namespace.is_some_and(|namespace| namespace.policy.reserves_keys())
     }
 
     /// Periodic work. Noticing a leader change early means that its leases have usually ended before a request has to wait for them.
@@ -85,7 +98,7 @@ impl SessionRouter {
 }
 
 /// The consistency of a key's namespace.
-pub(crate) fn consistency(region: &RegionState, key: &Key) -> Consistency {
+pub(super) fn consistency(region: &RegionState, key: &Key) -> Consistency {
     region
         .namespaces
         .get(&key.namespace())

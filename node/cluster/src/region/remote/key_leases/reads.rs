@@ -47,7 +47,7 @@ impl SessionRouter {
     pub(in crate::region::remote) fn may_be_collected(&self, held: &Shard, now: Stamp, key: &Key) -> bool {
         let record = held.group.machine().record(key).filter(|record| record.life != Life::Live);
         record.is_some_and(|record| is_absent(Some(&record), now))
-            && self.consistency(key) == Consistency::Strong
+            && self.reserves(key)
             && self.minted_in(key).is_none()
     }
 
@@ -81,8 +81,7 @@ impl SessionRouter {
 
     /// Renews the lease on a key that was just read, in the background, if it is half over.
     pub(crate) fn renew_lease(self: &Arc<Self>, held: &Arc<Shard>, key: &Key) {
-        if self.consistency(key) != Consistency::Strong
-            || self.with_leases(held, |table, _, now_ms| table.take_renewal(key, now_ms)) != Ok(true)
+        if !self.reserves(key) || self.with_leases(held, |table, _, now_ms| table.take_renewal(key, now_ms)) != Ok(true)
         {
             return;
         }
