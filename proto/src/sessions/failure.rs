@@ -91,35 +91,22 @@ pub enum Failure {
         /// When to retry, in ms.
         retry_after_ms: u64,
     },
-    /// The session's home region does not respond.
-    #[error(
-        "the session's primary region {region} is unreachable; retry with the same request id in {retry_after_ms} ms"
-    )]
-    HomeAway {
-        /// The home region.
-        region: u16,
+    /// Another region or a store that the request needs cannot serve it now.
+    #[error("{cause}, with the same request id")]
+    Unavailable {
+        /// Names the region or store, and ends with when to retry.
+        cause: String,
         /// When to retry, in ms.
         retry_after_ms: u64,
     },
     /// The write is on disk in its region, but fewer other regions have it than the namespace requires.
     #[error(
-        "the write is durable in its region, but has reached only {reached} other regions, fewer than the namespace's \
-         `ack` requires; retry with the same request id in {retry_after_ms} ms"
+        "the write is durable in its region, but has reached only {reached} other regions, fewer than a logout or \
+         the namespace's `ack` requires; retry with the same request id in {retry_after_ms} ms"
     )]
     NotCopied {
         /// How many other regions have it.
         reached: u16,
-        /// When to retry, in ms.
-        retry_after_ms: u64,
-    },
-    /// No region may write the session now: the right to act for its home region is in doubt or changing hands.
-    #[error(
-        "no region is currently primary for the sessions of region {region} (failover, failback or expired lease); \
-         retry with the same request id in {retry_after_ms} ms"
-    )]
-    NotActing {
-        /// The home region.
-        region: u16,
         /// When to retry, in ms.
         retry_after_ms: u64,
     },
@@ -176,9 +163,9 @@ impl Failure {
             Self::NamespaceFull { .. } => plain(Reason::NamespaceFull),
             Self::BadToken(_) => plain(Reason::BadToken),
             Self::ClocksApart { now, .. } => v1::ErrorDetail { now_ms: *now, ..plain(Reason::ClocksApart) },
-            Self::NoLeader { retry_after_ms, .. }
-            | Self::HomeAway { retry_after_ms, .. }
-            | Self::NotActing { retry_after_ms, .. } => later(Reason::NoLeader, *retry_after_ms),
+            Self::NoLeader { retry_after_ms, .. } | Self::Unavailable { retry_after_ms, .. } => {
+                later(Reason::NoLeader, *retry_after_ms)
+            }
             Self::NotCopied { retry_after_ms, .. } => later(Reason::NotCopied, *retry_after_ms),
             Self::NotEverywhere => later(Reason::NotCopied, LOADING_RETRY_MS),
             Self::DiskFull => later(Reason::DiskFull, FULL_RETRY_MS),

@@ -137,16 +137,28 @@ impl From<Unavailable> for Failure {
     fn from(unavailable: Unavailable) -> Self {
         match unavailable {
             Unavailable::NoLeader { shard, retry_after_ms } => Self::NoLeader { shard, retry_after_ms },
-            Unavailable::HomeAway { region, retry_after_ms, .. } => Self::HomeAway { region, retry_after_ms },
             Unavailable::NotCopied { reached, retry_after_ms } => Self::NotCopied { reached, retry_after_ms },
-            Unavailable::NotActing { region, retry_after_ms, .. } => Self::NotActing { region, retry_after_ms },
-            // What callers do is the same: they try again.
-            Unavailable::OldStore { retry_after_ms, .. } => Self::NoLeader { shard: 0, retry_after_ms },
-            Unavailable::InUse { retry_after_ms, .. } => Self::NoLeader { shard: 0, retry_after_ms },
+            Unavailable::HomeAway { retry_after_ms, .. }
+            | Unavailable::NotActing { retry_after_ms, .. }
+            | Unavailable::OldStore { retry_after_ms, .. }
+            | Unavailable::InUse { retry_after_ms, .. } => {
+                Self::Unavailable { cause: unavailable.to_string(), retry_after_ms }
+            }
             Unavailable::DiskFull => Self::DiskFull,
             Unavailable::Overloaded { requests_max } => Self::Overloaded { requests_max },
             Unavailable::Loading => Self::Loading,
             Unavailable::Undecided(text) | Unavailable::Refused(text) => Self::Malformed(Malformed(text)),
         }
+    }
+}
+
+#[cfg(test)]
+mod failure_tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_names_the_region_and_may_be_retried() {
+        let failure = Failure::from(Unavailable::InUse { name: "apac".to_owned(), retry_after_ms: 500 });
+        assert!(failure.to_string().contains("from region apac") && failure.detail().retryable, "{failure}");
     }
 }

@@ -47,7 +47,7 @@ pub enum Unavailable {
     /// The write is on disk in its own region, but fewer other regions have logged it than its namespace requires.
     #[error(
         "the write is durable in its own region, but only {reached} other regions have acknowledged it, fewer than \
-         the namespace's `ack` setting requires; retry with the same request id in {retry_after_ms} ms"
+         a logout or the namespace's `ack` setting requires; retry with the same request id in {retry_after_ms} ms"
     )]
     NotCopied {
         /// How many other regions have logged it.
