@@ -99,6 +99,7 @@ fn a_new_world_needs_its_areas_first(backup: &str) {
     restore().reports(1, &["nothing was restored", "has no areas", "sojourn region areas set europe="]);
     world.done_at(EU_HTTP, &["region", "areas", "set", "americas=na", "europe=eu"]);
     restore().reports(0, &["Restored 1 session in"]);
+    assert_eq!(world.json(&["namespace", "show", "default"])["settings"]["consistency"], "strong");
     assert_eq!(world.get("/v1/regions/areas")["stage"], "done", "nothing was written before");
     assert_eq!([world.answer_at(1, "GET european"), world.answer_at(1, "DBSIZE")], ["v", ":0"]);
 }

@@ -17,7 +17,7 @@ use clap::Args;
 use sojourn_admin::api::{
     AreaOfNode, BackupHead, Change, Create, Created, ImportSessions, Namespace, Namespaces, PortableSession, Text,
 };
-use sojourn_core::policy::Policy;
+use sojourn_core::policy::{Consistency, Policy};
 use sojourn_gateway::notation::{SETTINGS, Setting};
 use std::{
     collections::BTreeMap,
@@ -169,12 +169,18 @@ fn confirm(origin: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+const CONSISTENCY: &str = "consistency";
+
 /// Creates the namespaces that this world lacks. Returns the names of those that keep other settings than the backup's.
 async fn create_missing(client: &Client, namespaces: Vec<Create>) -> anyhow::Result<Vec<String>> {
     let Namespaces { namespaces: known } = client.get("/v1/namespaces").await?;
     let mut kept = Vec::new();
-    for wanted in namespaces {
+    for mut wanted in namespaces {
         let name = wanted.namespace.clone();
+        // A backup leaves out `bounded`, and the namespace would get the cluster's default instead.
+        if known.iter().any(|known| known.settings.contains_key(CONSISTENCY)) {
+            wanted.settings.entry(CONSISTENCY.to_owned()).or_insert_with(|| "bounded".to_owned());
+        }
         match known.iter().find(|known| known.namespace == name) {
             None => {
                 let created = client.post::<Created>("/v1/namespaces", &wanted).await;
@@ -209,8 +215,10 @@ fn differs(known: &Namespace, wanted: &Create) -> bool {
 
 /// Whether nobody has changed a namespace since it was created, as `default` in a world that was just founded.
 fn is_untouched(namespace: &Namespace) -> bool {
-    let policy = Policy::default();
-    let is_usual = |setting: &Setting| namespace.settings.get(setting.name) == Some(&(setting.show)(&policy));
+    let founded = [Policy::default(), Policy { consistency: Consistency::Strong, ..Policy::default() }];
+    let is_usual = |setting: &Setting| {
+        founded.iter().any(|policy| namespace.settings.get(setting.name) == Some(&(setting.show)(policy)))
+    };
     // The number for SELECT is not a matter of taste: `default` has one from the start.
     !namespace.has_password && SETTINGS.iter().all(|setting| setting.name == "db" || is_usual(setting))
 }
@@ -240,6 +248,8 @@ mod tests {
     #[test]
     fn only_namespaces_as_founded_take_the_settings_of_a_backup() {
         let mut namespace = RegionState::default().namespaces[&DEFAULT_NAMESPACE].clone();
+        assert!(is_untouched(&Namespace::from(&namespace)));
+        namespace.policy.consistency = Consistency::Strong;
         assert!(is_untouched(&Namespace::from(&namespace)));
         namespace.policy.travel = true;
         assert!(!is_untouched(&Namespace::from(&namespace)));
