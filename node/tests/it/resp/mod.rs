@@ -9,6 +9,7 @@ mod monitoring;
 mod namespaces;
 mod proxied;
 mod random;
+mod regions;
 pub mod same;
 mod saves;
 mod spring;

@@ -124,9 +124,11 @@ const VALUES: [&str; 9] = ["text", "1", "-7", "1.5", "\"\"", "\"\\x00\\xff\\r\\n
 const INTEGERS: [&str; 8] = ["0", "1", "-1", "2", "-3", "100", "-100", "1000000007"];
 const FRACTIONS: [&str; 5] = ["0.5", "-2.25", "1.75", "3", "1e3"];
 
-/// Commands sent in one write.
-const CHUNK: usize = 50;
-const CHUNKS: usize = 60;
+/// How many writes are sent, and the commands in each.
+type Chunks = (usize, usize);
+
+const LONG_CHUNKS: Chunks = (60, 50);
+pub const SHORT_CHUNKS: Chunks = (250, 3);
 
 /// SplitMix64 (Steele, Lea, Flood 2014).
 struct Random(u64);
@@ -166,25 +168,30 @@ fn bytes_of(command: &str) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread")]
 async fn random_commands_are_answered_as_redis_does() {
     let Some(redis) = crate::redis_server() else { return };
-    let given = std::env::var("SOJOURN_SEED").ok().and_then(|seed| seed.parse().ok());
-    // The same commands every time, unless somebody asks for others.
-    let seed = given.unwrap_or(5989);
     let region = Region::start().await;
-    in_one_of(5, "the region does not answer everything", async |_| is_compared(&region, &redis, seed).await).await;
+    let compare = async |_| is_compared(Client::connect_all(&region, NODES).await, &redis, LONG_CHUNKS).await;
+    in_one_of(5, "the region does not answer everything", compare).await;
     region.stop().await;
 }
 
 /// Compares all answers; or `false` if the region had no leader for so long that one of them was refused.
-async fn is_compared(region: &Region, redis: &Server, seed: u64) -> bool {
-    let mut nodes = Client::connect_all(region, NODES).await;
+pub async fn is_compared(mut nodes: Vec<Client>, redis: &Server, (chunks, length): Chunks) -> bool {
+    let given = std::env::var("SOJOURN_SEED").ok().and_then(|seed| seed.parse().ok());
+    // The same commands every time, unless somebody asks for others.
+    let seed = given.unwrap_or(5989);
     let mut redis = Client::connect(redis.address).await;
     for client in [&mut nodes[0], &mut redis] {
         client.expect("FLUSHALL", "+OK").await;
     }
+    // Every region has to know of each key: plain `SET`s of a new one are not ordered between regions.
+    for key in KEYS {
+        nodes[0].expect(&format!("SET {key} known"), "+OK").await;
+        nodes[0].expect(&format!("DEL {key}"), ":1").await;
+    }
     let (mut random, mut late) = (Random(seed), Duration::ZERO);
-    for chunk in 0..CHUNKS {
+    for chunk in 0..chunks {
         let node = &mut nodes[chunk % NODES];
-        let commands: Vec<_> = (0..CHUNK).map(|_| random.command()).collect();
+        let commands: Vec<_> = (0..length).map(|_| random.command()).collect();
         let in_multi = random.below(4) == 0;
         let mut bytes: Vec<u8> = commands.iter().flat_map(|(_, command)| bytes_of(command)).collect();
         if in_multi {
@@ -194,14 +201,14 @@ async fn is_compared(region: &Region, redis: &Server, seed: u64) -> bool {
         node.send_raw(&bytes).await;
         redis.send_raw(&bytes).await;
         let (ours, theirs) = if in_multi {
-            let (ours, theirs) = (after_queued(node).await, after_queued(&mut redis).await);
+            let (ours, theirs) = (after_queued(node, length).await, after_queued(&mut redis, length).await);
             if is_refused(&ours, asked) {
                 return false;
             }
             let owned = |reply: &[u8]| parts(reply).into_iter().map(<[u8]>::to_vec).collect::<Vec<_>>();
             (owned(&ours), owned(&theirs))
         } else {
-            (node.replies(CHUNK).await, redis.replies(CHUNK).await)
+            (node.replies(length).await, redis.replies(length).await)
         };
         if ours.iter().any(|reply| is_refused(reply, asked)) {
             return false;
@@ -224,7 +231,7 @@ fn is_refused(reply: &[u8], asked: Instant) -> bool {
     reply.starts_with(b"-CLUSTERDOWN") && asked.elapsed() >= REQUEST_TIMEOUT
 }
 
-async fn after_queued(client: &mut Client) -> Vec<u8> {
-    client.replies(1 + CHUNK).await;
+async fn after_queued(client: &mut Client, length: usize) -> Vec<u8> {
+    client.replies(1 + length).await;
     client.reply().await
 }

@@ -13,8 +13,11 @@ use crate::{
     wire::{Client, bulk, parts, shown, words},
 };
 use sojourn_core::policy::Policy;
-use sojourn_test_kit::{region::Region, servers::Server};
-use std::time::{Duration, Instant};
+use sojourn_test_kit::{PATIENCE, region::Region, servers::Server};
+use std::{
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
 /// How two replies are compared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -82,8 +85,8 @@ pub struct Both {
 }
 
 impl Both {
-    pub async fn connect(region: &Region, node: usize, redis: &Server) -> Self {
-        let (ours, redis) = (Client::connect(region.resp(node)).await, Client::connect(redis.address).await);
+    pub async fn connect(ours: SocketAddr, redis: &Server) -> Self {
+        let (ours, redis) = (Client::connect(ours).await, Client::connect(redis.address).await);
         Self { ours, redis, differences: Vec::new(), late: Duration::ZERO }
     }
 
@@ -91,6 +94,17 @@ impl Both {
         let words = words(command);
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         self.ask_words(compared, &words, &format!("{context}: {command}")).await;
+    }
+
+    /// For a read that may lag behind.
+    pub async fn ask_until_same(&mut self, compared: Compared, command: &str, context: &str) {
+        let (began, known) = (Instant::now(), self.differences.len());
+        self.ask(compared, command, context).await;
+        while self.differences.len() > known && began.elapsed() < PATIENCE {
+            self.differences.truncate(known);
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            self.ask(compared, command, context).await;
+        }
     }
 
     pub async fn ask_words(&mut self, compared: Compared, words: &[&[u8]], context: &str) {
@@ -120,7 +134,7 @@ impl Both {
 /// again if this machine has stood still for so long that nobody led.
 pub async fn compare(region: &Region, node: usize, redis: &Server, ask: impl AsyncFn(&mut Both)) {
     for _try in 0..5 {
-        let mut both = Both::connect(region, node, redis).await;
+        let mut both = Both::connect(region.resp(node), redis).await;
         both.ask(Compared::Exactly, "FLUSHALL", "at first").await;
         ask(&mut both).await;
         if both.differences.is_empty() || !both.ours.has_repeated {

@@ -20,7 +20,7 @@ pub async fn compare_sessions(region: &Region, redis: &Server) {
 
     let table = include_str!("spring.txt").split_once("# Listeners were told of that\n");
     let (until_one_expires, afterwards) = table.expect("two parts");
-    let mut both = Both::connect(region, NODE, redis).await;
+    let mut both = Both::connect(region.resp(NODE), redis).await;
     run_table(&mut both, "3", until_one_expires).await;
     let mut wanted: Vec<String> = Vec::new();
     while wanted.last().is_none_or(|last| !last.starts_with("__keyevent@0__:expired")) {

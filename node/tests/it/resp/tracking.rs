@@ -195,7 +195,7 @@ async fn tracking_is_described_as_redis_does() {
     let Some(redis) = crate::redis_server() else { return };
     let region = Region::start().await;
     until_all_replicas_run(&region).await;
-    let mut both = Both::connect(&region, 0, &redis).await;
+    let mut both = Both::connect(region.resp(0), &redis).await;
     both.ask(Compared::Roughly, "HELLO 3", "handshake").await;
     for line in [
         "CLIENT TRACKING",
