@@ -12,6 +12,7 @@ pub mod peers;
 pub mod process;
 pub mod resp;
 pub mod scale;
+pub mod sites;
 pub mod upgrade;
 pub mod visitors;
 pub mod world;

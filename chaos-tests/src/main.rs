@@ -28,6 +28,8 @@ enum Commands {
     Migrate(sojourn_chaos_tests::migration::MigrateArgs),
     /// Grows a region node by node while users visit, spreads its sessions, and shrinks it again.
     Scale(sojourn_chaos_tests::scale::ScaleArgs),
+    /// Measures logins, page views and logouts of real web frameworks on three regions, beside Redis.
+    Sites(sojourn_chaos_tests::sites::SitesArgs),
     /// Replaces the build of a region's nodes one by one while users visit.
     Upgrade(sojourn_chaos_tests::upgrade::UpgradeArgs),
     /// Measures three regions with 80 ms between them.
@@ -43,6 +45,7 @@ fn main() -> ExitCode {
         Commands::Sim(args) => sojourn_simulation::run(&args),
         Commands::Migrate(args) => sojourn_chaos_tests::migration::run(&args),
         Commands::Scale(args) => sojourn_chaos_tests::scale::run(&args),
+        Commands::Sites(args) => sojourn_chaos_tests::sites::run(&args),
         Commands::Upgrade(args) => sojourn_chaos_tests::upgrade::run(&args),
         Commands::World(args) => sojourn_chaos_tests::world::run(&args),
     };

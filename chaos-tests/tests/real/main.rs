@@ -15,6 +15,7 @@ mod libraries;
 mod losses;
 mod migration;
 mod outside;
+mod sites;
 mod tools;
 mod upgrade;
 mod world;

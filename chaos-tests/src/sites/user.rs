@@ -1,0 +1,73 @@
+//! A user with a browser, who checks every answer.
+
+use super::{Site, USERS};
+use crate::process::Request;
+use anyhow::{anyhow, ensure};
+use serde_json::{Value, json};
+use std::{thread::scope, time::Duration};
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// See the module's documentation.
+pub struct User {
+    number: usize,
+    /// That of the last login. It is kept after a logout, as by somebody who has stolen it.
+    cookie: Option<String>,
+    is_logged_in: bool,
+}
+
+impl User {
+    /// Logs in, as a new visitor.
+    ///
+    /// # Errors
+    /// The site fails.
+    pub fn log_in(&mut self, site: &Site) -> anyhow::Result<()> {
+        self.cookie = None;
+        (_, self.cookie) = self.ask(site, "POST", "/login", &json!({ "user": self.name() }).to_string())?;
+        self.is_logged_in = true;
+        Ok(())
+    }
+
+    /// Views a page.
+    ///
+    /// # Errors
+    /// The site fails, or is wrong about whether the user is logged in.
+    pub fn view(&self, site: &Site) -> anyhow::Result<()> {
+        let ((page, _), expected) = (self.ask(site, "GET", "/", "")?, self.is_logged_in.then(|| self.name()));
+        ensure!(page["user"].as_str() == expected.as_deref(), "the page is {page}, but the user is {expected:?}");
+        Ok(())
+    }
+
+    /// Logs out.
+    ///
+    /// # Errors
+    /// The site fails.
+    pub fn log_out(&mut self, site: &Site) -> anyhow::Result<()> {
+        self.is_logged_in = false;
+        self.ask(site, "POST", "/logout", "{}").map(drop)
+    }
+
+    fn name(&self) -> String {
+        format!("user{}", self.number)
+    }
+
+    fn ask(&self, site: &Site, method: &str, path: &str, json: &str) -> anyhow::Result<(Value, Option<String>)> {
+        let request = Request { method, path, cookie: self.cookie.as_deref(), json, timeout: ANSWER_TIMEOUT };
+        let response = request.send(site.address(self.number))?;
+        ensure!(response.status == 200, "{method} {path} is answered with {}: {}", response.status, response.body);
+        Ok((serde_json::from_str(&response.body)?, response.cookie))
+    }
+}
+
+/// Lets all users act at the same time.
+///
+/// # Errors
+/// The first error of any.
+pub fn with_users<T: Send>(act: impl Fn(User) -> anyhow::Result<T> + Sync) -> anyhow::Result<Vec<T>> {
+    scope(|scope| {
+        let act = &act;
+        let users =
+            (0..USERS).map(|number| scope.spawn(move || act(User { number, cookie: None, is_logged_in: false })));
+        Vec::from_iter(users).into_iter().map(|user| user.join().map_err(|_| anyhow!("a user panicked"))?).collect()
+    })
+}

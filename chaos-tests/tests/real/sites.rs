@@ -1,0 +1,35 @@
+//! Users of real web frameworks change their region with every request, 80 ms apart.
+
+use anyhow::Context;
+use sojourn_chaos_tests::{
+    process::{RegionOptions, World},
+    sites::{DELAY, Framework, Site, set_consistency, with_users},
+};
+
+#[test]
+#[ignore = "third-party applications: run by .ci/full"]
+fn logins_and_logouts_hold_in_all_regions_at_once() -> anyhow::Result<()> {
+    if ["node", "npm", "python3", "php"].into_iter().any(|program| crate::app::required(program).is_none()) {
+        return Ok(());
+    }
+    let _alone = crate::alone();
+    let world = World::start(&RegionOptions { nodes: 1, ..RegionOptions::default() }, DELAY)?;
+    set_consistency(&world, "strong")?;
+    for framework in Framework::ALL {
+        let sites = world.regions().iter().map(|region| Site::start(framework, region.name(), region.first().resp));
+        let sites = sites.collect::<anyhow::Result<Vec<_>>>()?;
+        let visits = with_users(|mut user| {
+            for first in 0..sites.len() {
+                let site = |step: usize| &sites[(first + step) % sites.len()];
+                user.log_in(site(0))?;
+                (1..=3).try_for_each(|step| user.view(site(step)))?;
+                user.log_out(site(first))?;
+                (1..=3).try_for_each(|step| user.view(site(first + step)))?;
+            }
+            Ok(())
+        });
+        visits
+            .with_context(|| format!("{}: {}", framework.name(), sites.iter().map(Site::tail).collect::<String>()))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,28 @@
+// @fastify/session with connect-redis. By default it saves the session on every page view.
+// Versions from 11.2 need a store with `compareAndSet`, which connect-redis lacks.
+
+import cookie from "@fastify/cookie";
+import session from "@fastify/session";
+import { RedisStore } from "connect-redis";
+import fastify from "fastify";
+import { announce, client, port, secret } from "./common.js";
+
+const app = fastify();
+app.register(cookie);
+app.register(session, { store: new RedisStore({ client }), secret, saveUninitialized: false, cookie: { secure: false } });
+
+app.get("/", async (request) => ({ user: request.session.get("user") ?? null }));
+
+app.post("/login", async (request) => {
+  await request.session.regenerate();
+  request.session.set("user", request.body.user);
+  return {};
+});
+
+app.post("/logout", async (request) => {
+  await request.session.destroy();
+  return {};
+});
+
+await app.listen({ port, host: "127.0.0.1" });
+announce();
