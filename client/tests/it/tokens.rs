@@ -3,7 +3,7 @@
 use crate::region::{Region, SOON, connect, connect_hasty, live};
 use sojourn_client::{Client, Error, NewSession, Patch, Read, SessionId, Token};
 use sojourn_core::{
-    policy::{Policy, Reads},
+    policy::{Consistency, Policy, Reads},
     region::DEFAULT_NAMESPACE_NAME,
 };
 use std::time::{Duration, Instant};
@@ -14,6 +14,9 @@ const STALE_AFTER: Duration = Duration::from_millis(1_100);
 #[tokio::test]
 async fn whoever_passes_a_token_along_never_sees_less() {
     let [mut na, eu, apac] = Region::start_world([("na", 2), ("eu", 3), ("apac", 1)]).await;
+    // In `strong`, no read would need its token.
+    let bounded = Policy { database: Some(0), consistency: Consistency::Bounded, ..Policy::default() };
+    eu.change_namespace(DEFAULT_NAMESPACE_NAME, bounded).await;
     let clients = [connect(&na).await, connect(&eu).await, connect(&apac).await];
 
     for home in 0..3 {

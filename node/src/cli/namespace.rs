@@ -107,7 +107,10 @@ const FLAG_NAMES: [(&str, &str); 4] =
 impl Table for Settings {
     fn flags() -> impl Iterator<Item = Arg> {
         SETTINGS.iter().map(|setting| {
-            let default = (setting.show)(&sojourn_core::policy::Policy::default());
+            let default = match setting.name {
+                "consistency" => "that of the namespace `default`".to_owned(),
+                _ => (setting.show)(&sojourn_core::policy::Policy::default()),
+            };
             let default = if default.is_empty() { String::new() } else { format!(" [initial value: {default}]") };
             let flag = match FLAG_NAMES.iter().find(|(name, _)| *name == setting.name) {
                 Some(&(name, long)) => Arg::new(name).long(long).visible_alias(name),

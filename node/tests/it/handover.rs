@@ -48,7 +48,10 @@ fn region(world: &World, port: u16, name: &str) -> Value {
 
 fn write_under_leases(world: &World) {
     until("the regions agree", || region(world, eu(0), "apac")["phase"] == "serving");
-    world.done(&["region", "policy", "--failover", "automatic", "--lease", "2s"]);
+    // While nodes start, the measured round trips may be too long for this lease.
+    until("the lease is accepted", || {
+        world.run(&["region", "policy", "--failover", "automatic", "--lease", "2s"]).code == 0
+    });
     for name in ["na", "eu", "apac"] {
         until("a region writes under leases", || region(world, eu(0), name)["leased"] == true);
     }

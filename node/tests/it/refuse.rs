@@ -71,7 +71,8 @@ fn while_the_region_that_knows_is_cut_off(world: &World) {
     for pair in ["na-eu", "na-apac"] {
         world.dev(&["wan", "cut", pair]).done();
     }
-    assert_eq!(world.redis_at(port(0), "DEL sess:cut"), ":1", "its lease is not over yet");
+    let said = world.redis_at(port(0), "DEL sess:cut");
+    assert!(said.starts_with("-NOREPLICAS"), "it is deleted in na alone: {said}");
     for region in 1..REGIONS {
         let said = world.redis_at(port(region), "SET sess:cut new NX EX 3600");
         assert!(said == "$-1" || said.starts_with("-CLUSTERDOWN"), "nobody else may know that it is over: {said}");

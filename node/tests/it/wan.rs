@@ -15,6 +15,7 @@ const DELAY: Duration = Duration::from_millis(60);
 fn a_delayed_world_replicates_and_a_cut_one_says_what_it_cannot_know() {
     let arguments = ["--regions", "na,eu", "--nodes", "1", "--wan-delay", "na-eu=60ms"];
     let world = World::start(300, &arguments);
+    world.set_default(&[("consistency", "bounded")]);
 
     what_is_new_is_asked_for_and_then_copied(&world);
     figures_tell_how_far_copies_are_behind(&world, true);
@@ -84,9 +85,7 @@ fn figures_tell_how_far_copies_are_behind(world: &World, fresh: bool) {
 fn what_is_cut_is_unavailable_until_it_is_healed(world: &World) {
     world.dev(&["wan", "cut", "na-eu"]).prints(0, &["na-eu is partitioned"]);
     let carried = link(world, "na")["bytes_total"].clone();
-    until("the copy is too old", || {
-        world.redis_at(EU, "GET sess:1").starts_with("-CLUSTERDOWN region 0 is the session's primary")
-    });
+    until("the copy is too old", || world.redis_at(EU, "GET sess:1").starts_with("-CLUSTERDOWN region na is needed"));
     assert_eq!(world.answer_at(NA, "SET sess:1 third EX 3600"), "+OK", "its home goes on");
     assert_eq!(link(world, "na")["bytes_total"], carried, "nothing gets across");
     figures_tell_how_far_copies_are_behind(world, false);

@@ -120,7 +120,7 @@ fn a_lost_region_takes_its_own_sessions_with_it_and_no_others(world: &World) {
     until("its home is named", || {
         let refused = world.redis_at(eu(2), "SET sess:5 no EX 3600");
         assert!(refused.starts_with("-CLUSTERDOWN"), "{refused}");
-        refused.starts_with("-CLUSTERDOWN region 0 is the session's primary")
+        refused.starts_with("-CLUSTERDOWN region na is needed")
     });
     until("it is said why nothing is decided", || {
         let lonely = world.run_at(102, &["namespace", "create", "shop"]);
