@@ -16,7 +16,7 @@ use crate::{
     },
 };
 use futures::{
-    future::BoxFuture,
+    future::{BoxFuture, join_all},
     stream::{self, StreamExt, TryStreamExt},
 };
 use sojourn_consensus::peers::{Lane, Rpc};
@@ -257,10 +257,11 @@ impl Driver {
         let handover = world.regions.get(&home.0).and_then(Region::handover).ok_or(Undone::Overtaken)?;
         let believed = &Believed::to_catch_up(world, here);
         for_each(shards, |shard, standing| async move {
-            for (from, since) in missing(here, standing, (home.0, handover, &world.residency)) {
-                self.pull(home, from, (shard, standing), since, believed).await?;
-            }
-            Ok(())
+            // All at once, because requests wait meanwhile. Records merge in any order.
+            let missing = missing(here, standing, (home.0, handover, &world.residency)).into_iter();
+            let pulls =
+                join_all(missing.map(|(from, since)| self.pull(home, from, (shard, standing), since, believed)));
+            pulls.await.into_iter().collect()
         })
         .await
     }
