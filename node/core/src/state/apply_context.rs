@@ -236,6 +236,7 @@ impl ApplyContext<'_> {
         self.check_unused(key)?;
         let incarnation = self.next_incarnation(key);
         let version = self.next_version(key, home, old.unwrap_or_default());
+        self.announce_new_home(key, home);
         Ok(self.place(key, self.live_record(incarnation, version, home, contents, times), event))
     }
 

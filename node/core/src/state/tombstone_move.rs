@@ -3,13 +3,14 @@
 //! While a tombstone exists, its primary decides about the id. Unlike a session, it moves in one step and without witnesses. If a
 //! failover misses the move, two regions may create the id, as after any failover, and the loser goes to the conflict log.
 
-use super::{Event, State, apply_context::ApplyContext};
+use super::{Edition, Effect, Event, State, apply_context::ApplyContext};
 use crate::{
     command::{Command, Outcome, Refusal},
     ids::{Key, RegionId, Stamp},
     key_leases::is_absent,
     session::{Life, Record},
 };
+use std::sync::Arc;
 
 /// How long a tombstone that has moved is kept for the region that asked for it. Otherwise regions that race for an id could take it
 /// from each other before any has used it.
@@ -58,6 +59,16 @@ fn has_moved_since_its_end(record: &Record) -> bool {
 }
 
 impl ApplyContext<'_> {
+    /// Tells followers that a tombstone has moved to `home`, if a successor is about to replace it with a session of its own. A region
+    /// that is behind when the namespace is pinned never gets that session, and would take the old home's word for the id.
+    pub(super) fn announce_new_home(&mut self, key: &Key, home: RegionId) {
+        let is_of_other_home = |ended: &&Arc<Record>| ended.home != home && ended.life != Life::Live;
+        let ended = self.state.records.get(key).filter(is_of_other_home);
+        let Some(ended) = ended.filter(|_| self.state.edition >= Edition::Format12) else { return };
+        let record = Arc::new(Record { home, version: ended.version.moved(), ..(**ended).clone() });
+        self.effects.push(Effect { key: key.clone(), event: Event::Touched, record, told: true, created: false });
+    }
+
     pub(super) fn move_tombstone(&mut self, key: &Key, to: RegionId) -> Result<Outcome, Refusal> {
         let ended = self.state.records.get(key).cloned().ok_or(Refusal::Missing)?;
         let Life::Dead { at, .. } = ended.life.get() else { return Err(Refusal::Exists) };

@@ -355,3 +355,16 @@ fn a_touch_by_a_primary_whose_clock_is_behind_leaves_its_replicas_equal() {
     assert!(matches!(run(&mut north, T + 7, "s", Op::Touch), Outcome::Written { .. }));
     assert_eq!(north.record(&key("s")).map(|record| record.written), Some(T + 900));
 }
+
+#[test]
+fn an_area_that_is_pinned_before_it_hears_of_a_reused_id_learns_its_new_home() {
+    let [mut west, mut na] = [WEST, NA].map(|region| State::new(region, 1));
+    run(&mut west, T, "s", set("west", Expiry::Default));
+    copy(&west, &mut na);
+    run(&mut na, T + 1, "any", Op::Assume { home: WEST, epoch: 5 });
+    let mut sent = super::rights::does(&mut na, T + 2, "s", Op::Destroy);
+    sent.extend(super::rights::does(&mut na, T + 3, "s", set("na", Expiry::Default)));
+    confine(&mut na, 1, true);
+    let last = sent.iter().rfind(|effect| na.tells(NORTH, &effect.key, &effect.record)).expect("a tombstone");
+    assert!(last.record.home == NA && last.record.version > sent[0].record.version);
+}
