@@ -8,7 +8,7 @@ use sojourn_core::Bug;
 
 /// Each with its name, where it is planted, and the seed that is pinned for it. First those that everyday faults bring out, then those
 /// that have a scene.
-pub const BUGS: [(&str, Stage, u64, Bug); 55] = [
+pub const BUGS: [(&str, Stage, u64, Bug); 54] = [
     ("acknowledge-before-sync", Region, 9, Bug::AcknowledgeBeforeSync),
     ("go-on-after-failed-sync", Region, 3, Bug::GoOnAfterFailedSync),
     ("keep-torn-tail", Region, 57, Bug::KeepTornTail),
@@ -24,25 +24,24 @@ pub const BUGS: [(&str, Stage, u64, Bug); 55] = [
     ("feed-denies-gaps", Region, 4, Bug::FeedDeniesGaps),
     ("both-owners-after-adopt", Region, 8, Bug::BothOwnersAfterAdopt),
     ("cursor-apart-from-data", World, 6, Bug::CursorApartFromData),
-    ("pieces-in-any-order", World, 47, Bug::PiecesInAnyOrder),
+    ("pieces-in-any-order", World, 48, Bug::PiecesInAnyOrder),
     ("page-drops-beyond-its-span", World, 2, Bug::PageDropsBeyondItsSpan),
     ("turned-slots-stand", World, 1, Bug::TurnedSlotsStand),
     ("tombstones-by-window", World, 1, Bug::TombstonesByWindow),
     ("raft-index-as-version", World, 1, Bug::RaftIndexAsVersion),
-    ("miss-without-asking", World, 2, Bug::MissWithoutAsking),
-    ("stale-copies-answer", World, 8, Bug::StaleCopiesAnswer),
+    ("miss-without-asking", World, 3, Bug::MissWithoutAsking),
+    ("stale-copies-answer", World, 17, Bug::StaleCopiesAnswer),
     ("forwarded-writes-forgotten", World, 2, Bug::ForwardedWritesForgotten),
     ("epoch-lowered-by-travel", World, 1, Bug::EpochLoweredByTravel),
-    ("revokes-by-wall-clock", World, 2, Bug::RevokesByWallClock),
-    ("leases-are-not-recalled", World, 2, Bug::LeasesAreNotRecalled),
-    ("leases-are-not-inherited", World, 3, Bug::LeasesAreNotInherited),
-    ("reservations-are-shared", World, 6, Bug::ReservationsAreShared),
-    ("leased-tombstones-move", World, 1, Bug::LeasedTombstonesMove),
-    ("lease-from-receipt", Losses, 29, Bug::LeaseFromReceipt),
+    ("revokes-by-wall-clock", World, 4, Bug::RevokesByWallClock),
+    ("leases-are-not-recalled", World, 3, Bug::LeasesAreNotRecalled),
+    ("leases-are-not-inherited", World, 80, Bug::LeasesAreNotInherited),
+    ("reservations-are-shared", World, 9, Bug::ReservationsAreShared),
+    ("lease-from-receipt", Losses, 37, Bug::LeaseFromReceipt),
     ("skips-old-lease", Losses, 5, Bug::SkipsOldLease),
     ("fences-by-term-alone", Losses, 2, Bug::FencesByTermAlone),
     ("drops-orphans", Losses, 4, Bug::DropsOrphans),
-    ("geo-opens-without-quorum", Losses, 23, Bug::GeoOpensWithoutQuorum),
+    ("geo-opens-without-quorum", Losses, 33, Bug::GeoOpensWithoutQuorum),
     ("clears-are-forgotten", Losses, 1, Bug::ClearsAreForgotten),
     ("copies-go-abroad", Areas, 1, Bug::CopiesGoAbroad),
     ("stamps-run-ahead", Region, 1, Bug::StampsRunAhead),
@@ -74,6 +73,6 @@ pub fn needs_losses(name: &str) -> bool {
 /// Whether the bug called `name` shows only in a `strong` namespace.
 pub fn is_of_key_leases(name: &str) -> bool {
     let all =
-        [Bug::LeasesAreNotRecalled, Bug::LeasesAreNotInherited, Bug::ReservationsAreShared, Bug::LeasedTombstonesMove];
+        [Bug::LeasesAreNotRecalled, Bug::LeasesAreNotInherited, Bug::ReservationsAreShared];
     BUGS.into_iter().any(|(of, .., bug)| of == name && all.contains(&bug))
 }

@@ -179,7 +179,15 @@ impl Hands {
             }
             if let Some(Region { phase: Phase::CatchingUp { handover, .. }, cut, .. }) = before.regions.get(home) {
                 let mut cut = cut.clone();
-                cut.extend(handover.gaps(|other| before.may_succeed(*home, other)));
+                // Just after a pin is lifted, the positions of other areas still say nothing about the sessions that it held.
+                let has_all = |other: RegionId| {
+                    let is_sorting =
+                        before.regions.get(&other).is_some_and(|other| before.stage(other) == Stage::Sorting);
+                    !is_sorting
+                        || before.residency.is_same_area(*home, other)
+                        || before.neighbours(*home).next().is_none()
+                };
+                cut.extend(handover.gaps(|other| before.may_succeed(*home, other) && has_all(other)));
                 let is_copying =
                     |region: &Region| area(region.id) != area(*home) && self.world.stage(region) == Stage::Sorting;
                 let is_given_up = now.holders().iter().filter_map(|id| self.world.regions.get(id)).any(is_copying);

@@ -104,6 +104,8 @@ fn a_tombstone_moves_only_if_no_third_region_has_a_lease_and_gets_none_meanwhile
     let (mut table, ended) = (table(), Some(version(1).ended()));
     assert!(table.grant(&key(0), EU, ended, Intent::Read, T));
     assert!(table.may_move_tombstone(&key(0), (NA, EU), T) && !table.may_move_tombstone(&key(0), (NA, APAC), T));
+    let planted = KeyLeases { plants: PlantedBugs::of([crate::Bug::LeasedTombstonesMove]), ..table.clone() };
+    assert!(planted.may_move_tombstone(&key(0), (NA, APAC), T));
     table.set_proposed(&key(0), true);
     assert!(!table.grant(&key(0), APAC, ended, Intent::Read, T));
 }
