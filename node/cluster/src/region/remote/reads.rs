@@ -232,11 +232,16 @@ impl SessionRouter {
                     return Ok(AnswerSource::Here { age });
                 }
                 self.waits.count(WaitReason::RemoteRead);
+                let is_hinted = held.group.machine().record(key).is_none() && self.minted_in(key).is_none();
                 let (asked, answer) = self.read_at(held, home, (key, projection)).await;
                 // The answer may be later than the next update of the local copy, so the copy must not answer until
                 // it has caught up with it. That is not needed if the copy shows the answer already: otherwise a
                 // session that is read all the time would never be answered from its copy.
                 let known = held.group.machine().record(key);
+                // Only a recent request led there, and a third region may have created the key since.
+                if matches!(answer, Ok(Answer::Seen { token: None, .. })) && is_hinted {
+                    return Box::pin(self.read_unknown(held, query, (key, projection, token))).await;
+                }
                 let is_shown = answer.as_ref().is_ok_and(|answer| shows(known.as_deref(), answer));
                 if let Some(copies) = held.updated_staleness().filter(|_| !is_shown) {
                     copies.note_remote_session(key, asked);
@@ -248,14 +253,22 @@ impl SessionRouter {
                 }
             }
             OrderedBy::Unknown if self.plants.has(Bug::MissWithoutAsking) => return Ok(HERE),
-            OrderedBy::Unknown => {
-                let found = self.find(held, key, projection, token.is_some_and(|token| !token.ended)).await?;
-                match found {
-                    Some((region, _)) if region == self.here => return Ok(HERE),
-                    Some((_, answer)) => answer,
-                    None => Answer::Record(None),
-                }
-            }
+            OrderedBy::Unknown => return self.read_unknown(held, query, (key, projection, token)).await,
+        };
+        as_asked(query, answer).map(AnswerSource::Elsewhere)
+    }
+
+    /// Reads a key in whichever region has it.
+    async fn read_unknown(
+        &self,
+        held: &Shard,
+        query: &Query,
+        (key, projection, token): (&Key, &Projection, Option<Token>),
+    ) -> Result<AnswerSource, WriteError> {
+        let answer = match self.find(held, key, projection, token.is_some_and(|token| !token.ended)).await? {
+            Some((region, _)) if region == self.here => return Ok(HERE),
+            Some((_, answer)) => answer,
+            None => Answer::Record(None),
         };
         as_asked(query, answer).map(AnswerSource::Elsewhere)
     }

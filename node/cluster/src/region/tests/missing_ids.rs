@@ -66,6 +66,20 @@ async fn an_id_whose_home_has_forgotten_it_is_missing_although_another_region_st
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_key_that_the_region_of_a_recent_write_lacks_is_looked_up_everywhere() {
+    let created = Answer::Seen { view: None, token: Some(Token::default()), age_ms: 0 };
+    let world = beside(74, created.clone()).await;
+    let node = world.node(1);
+    for led in node.led() {
+        let copies = Staleness::new(led.term, node.env().clock.clone(), PlantedBugs::default());
+        copies.note_remote_write(&key(7), HOME, false);
+        led.set_staleness(Arc::new(copies));
+    }
+    let get = Query::GetSince { key: key(7), projection: Projection::Whole, token: None };
+    assert_eq!(ask(&world, get).await, Ok(created));
+}
+
+#[tokio::test(start_paused = true)]
 async fn who_has_a_copy_of_another_region_s_session_says_whether_it_has_ended() {
     let world = beside(71, Answer::EndedElsewhere(HOME)).await;
     let copy = |life: Life| Record {
