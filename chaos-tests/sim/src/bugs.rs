@@ -72,7 +72,6 @@ pub fn needs_losses(name: &str) -> bool {
 
 /// Whether the bug called `name` shows only in a `strong` namespace.
 pub fn is_of_key_leases(name: &str) -> bool {
-    let all =
-        [Bug::LeasesAreNotRecalled, Bug::LeasesAreNotInherited, Bug::ReservationsAreShared];
+    let all = [Bug::LeasesAreNotRecalled, Bug::LeasesAreNotInherited, Bug::ReservationsAreShared];
     BUGS.into_iter().any(|(of, .., bug)| of == name && all.contains(&bug))
 }

@@ -284,7 +284,13 @@ pub fn difference(regions: &Regions) -> Option<String> {
             let both = || ours.into_iter().chain(theirs);
             let is_ours = |record: &Record| is_held(regions, one, record.home) || key.namespace() == clears::NAMESPACE;
             let is_foreign = !both().all(is_ours) && !both().any(|record| is_ours(record) && record.life == Life::Live);
-            if !is_foreign && !both().any(|record| is_abandoned(regions, record, now)) && !alike(ours, theirs, now) {
+            // The successor of a forgotten region ignores a version that arrives too late, and so never ends it.
+            let is_over = both().all(|record| record.life != Life::Live && regions.is_gone(usize::from(record.home.0)));
+            if !is_foreign
+                && !is_over
+                && !both().any(|record| is_abandoned(regions, record, now))
+                && !alike(ours, theirs, now)
+            {
                 return Some(format!("{key:?}: {ours:?} in region {one}, {theirs:?} in region {number}"));
             }
         }

@@ -38,11 +38,14 @@ fn is_unlogged(op: &Op, outcome: Option<&Outcome>) -> bool {
 }
 
 /// Whether a write found no session while a region that may have it was unreachable. With residency, such a write is not logged.
-/// That includes the client's own region, while another area is its primary.
+/// That includes any region that is failed over: it may have sessions that it never replicated.
 fn is_missed_in_outage(evidence: &Evidence<'_>, call: &Call, outcome: Option<&Outcome>) -> bool {
     let (Some(ended), here) = (call.ended, evidence.regions.all[call.region].seat.region) else { return false };
     let mut regions = evidence.regions.all.iter().map(|world| world.seat.region);
     evidence.regions.plan.areas
         && matches!(outcome, Some(Outcome::Nothing | Outcome::Refused(Refusal::Gone)))
-        && regions.any(|region| evidence.is_unreachable(region, here, call.invoked.at, ended.at))
+        && regions.any(|region| {
+            evidence.is_unreachable(region, here, call.invoked.at, ended.at)
+                || evidence.is_failed_over(region, call.invoked.at, ended.at)
+        })
 }

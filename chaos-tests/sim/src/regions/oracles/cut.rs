@@ -86,11 +86,19 @@ fn lacks(assumed: &Assumed, key: &Key, change: &Change) -> bool {
 }
 
 /// Whether the change need not be there: the session had ended, and its tombstone may have gone by then; or its absolute deadline has
-/// passed, and it is not taken in any more; or it is held as a session of another home.
+/// passed, and it is not taken in any more; or it is held as a session of another home; or it only moves a tombstone.
 fn may_be_gone(assumed: &Assumed, (key, history): (&Key, &[Change]), change: &Change) -> bool {
     let ends =
         |end: &Change| end.rank() >= change.rank() && end.record.life != Life::Live && end.by.at <= assumed.by.at;
     let is_forgotten = !assumed.held.contains_key(key) && history.iter().any(ends);
     let is_foreign = |(_, home): &(_, _)| *home != assumed.by.home && *home != assumed.by.region;
-    is_forgotten || assumed.held.get(key).is_some_and(is_foreign) || change.record.absolute_deadline <= assumed.by.stamp
+    let is_held_end = |end: &Change| {
+        let is_held = assumed.held.get(key).is_some_and(|(held, _)| *held == end.rank());
+        is_held && end.record.life != Life::Live && end.record.incarnation == change.record.incarnation
+    };
+    let is_tombstone_move = change.record.life != Life::Live && history.iter().any(is_held_end);
+    is_forgotten
+        || is_tombstone_move
+        || assumed.held.get(key).is_some_and(is_foreign)
+        || change.record.absolute_deadline <= assumed.by.stamp
 }

@@ -169,14 +169,16 @@ impl Evidence<'_> {
 
     /// Whether `here` could not ask for the pinned sessions of a home region at some time from `from` to `to`.
     pub fn is_unreachable(&self, home: RegionId, here: RegionId, from: Duration, to: Duration) -> bool {
-        let is_absent = |region: RegionId| {
-            let mut absences =
-                self.reference.hands.absences.iter().filter(|(of, since, _)| *of == region && *since <= to);
-            absences.any(|(.., until)| until.is_none_or(|until| from < until + NEWS_WITHIN))
-        };
         let regions = self.regions.all.iter().map(|world| world.seat.region);
-        let is_closed = regions.filter(|region| area(*region) == area(home)).all(is_absent);
+        let is_closed =
+            regions.filter(|region| area(*region) == area(home)).all(|region| self.is_failed_over(region, from, to));
         is_closed || self.regions.contacts.were_apart(here, home, to)
+    }
+
+    /// Whether a region was not its own primary at some time from `from` to `to`, while sessions were pinned.
+    pub fn is_failed_over(&self, region: RegionId, from: Duration, to: Duration) -> bool {
+        let mut absences = self.reference.hands.absences.iter().filter(|(of, since, _)| *of == region && *since <= to);
+        absences.any(|(.., until)| until.is_none_or(|until| from < until + NEWS_WITHIN))
     }
 
     /// Whether several sessions may live under an id at once: regions create it at the same time, or one did so while the session
