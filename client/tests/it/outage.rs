@@ -115,7 +115,7 @@ async fn visitors_of_a_lost_region_stay_logged_in_and_keep_their_carts() {
     let (began, stale) = (Instant::now(), in_eu.reads(Read::Stale { max_age: SOON }));
     // Only a leader that has heard the home knows how old its copies are, and a lead may be on its way as the home stops.
     loop {
-        while live(&in_eu, &id).await.age_ms == 0 {
+        while live(&stale, &id).await.age_ms == 0 {
             assert!(began.elapsed() < SOON, "the copy answers in time");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
