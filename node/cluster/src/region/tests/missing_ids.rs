@@ -7,11 +7,12 @@ use crate::region::{
 };
 use futures::future::BoxFuture;
 use sojourn_core::{
-    Body, Fields, Incarnation, Kind, Life, Record, Token, Version,
+    Body, Fields, Incarnation, Kind, Life, Record, Slot, Token, Version,
     change_stream::{Absorbed, Piece, Source},
-    control::{Cause, ControlCommand, ControlOutcome, ControlState},
+    control::{Cause, ControlCommand, ControlOutcome, ControlState, sample_world},
     ids::NEVER,
     key_leases::Intent,
+    minted_ids::Minted,
     policy::Consistency,
     region::RegionCommand,
     session::Used,
@@ -185,5 +186,45 @@ async fn an_id_is_not_missing_while_all_other_regions_are_being_failed_over() {
         world.node(1).change_region(local).await.expect("changed");
         world.node(1).connect_regions(Arc::new(Failing(error)), metadata.subscribe());
         assert!(ask(&world, Query::Get { key: key(7), projection: Projection::Whole }).await.is_err());
+    }
+}
+
+/// Two regions that know no session. When they are asked for a reservation, the control group's state becomes `later`.
+struct Reserving {
+    metadata: WatchSender<Option<Arc<ControlState>>>,
+    later: Arc<ControlState>,
+}
+
+impl RemoteRegions for Reserving {
+    fn lease(&self, _: RegionId, _: Key, _: Projection, _: Intent) -> BoxFuture<'static, Result<Answer, Unavailable>> {
+        self.metadata.send_if_modified(|known| known.replace(self.later.clone()).is_some());
+        Box::pin(std::future::ready(Ok(Answer::Leased { view: None, token: None, rivals: [].into() })))
+    }
+    fn regions(&self) -> Vec<RegionId> {
+        vec![HOME, RegionId(2)]
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_minted_id_is_not_created_by_a_region_that_stopped_serving_its_home_during_the_reservation() {
+    let serving = sample_world(ControlState::default(), &["r0", "r1", "r2"], None);
+    let mut fenced = serving.clone();
+    let fence = ControlCommand::Fence { region: RegionId(0), cause: Cause::Operator { force: true }, at: 1 };
+    assert_eq!(fenced.apply(fence), ControlOutcome::Done);
+    for (later, is_created) in [(serving.clone(), true), (fenced, false)] {
+        let world = World::founded(75, 1).await;
+        let node = world.node(1);
+        let metadata = WatchSender::new(Some(Arc::new(serving.clone())));
+        let changes = metadata.subscribe();
+        node.connect_regions(Arc::new(Reserving { metadata, later: Arc::new(later) }), changes);
+        let minted = Minted { region: RegionId(0), absolute_deadline: node.now_ms() + Policy::default().absolute_ms };
+        let id = node.region().mint_key.mint(NamespaceId(0), minted, 7, Slot::default());
+        let key = Key::new(NamespaceId(0), &id).expect("an id");
+        // Another region's absence lease makes the write wait for a reservation.
+        let lease =
+            Query::GetLeased { key: key.clone(), projection: Projection::Whole, by: HOME, intent: Intent::Read };
+        assert!(matches!(ask(&world, lease).await, Ok(Answer::Leased { .. })));
+        let written = node.write_one(Command { key, ..set(7, 1) }).await;
+        assert_eq!(written == Ok(Outcome::Done), is_created, "{written:?}");
     }
 }

@@ -171,8 +171,14 @@ impl SessionRouter {
         let primary_of = |command: &Command, found: &BTreeMap<Key, RegionId>| {
             keys_of(command).into_iter().find_map(|key| found.get(key).copied())
         };
+        // A minted id is looked for where its home region is served, and a failback may change that meanwhile.
+        let is_served_here = |key: &Key| self.minted_in(key).and_then(|home| self.acting(home, key)) == Some(self.here);
+        let minted = Vec::from_iter(unreserved.iter().filter(|key| is_served_here(key)).cloned());
         let written = loop {
             let failure = self.reserve(held, &unreserved, &mut found).await?;
+            if !minted.iter().all(is_served_here) {
+                return Err(WriteError::NotLeader);
+            }
             let local =
                 Vec::from_iter(commands.iter().filter(|command| primary_of(command, &found).is_none()).cloned());
             if local.is_empty() {
