@@ -194,6 +194,18 @@ impl AnswerStore {
         }
     }
 
+    /// Each origin with the sequence below which it retries nothing.
+    pub(super) fn settled(&self) -> impl Iterator<Item = (u64, u64)> {
+        let all = self.known.origins.iter().map(|(number, origin)| (*number, origin.settled));
+        all.filter(|(_, settled)| *settled > 0)
+    }
+
+    /// Notes what an origin has told another shard: that it retries nothing below `settled`.
+    pub(super) fn settle(&mut self, origin: u64, settled: u64) {
+        self.known.origins.entry(origin).or_default().heard_ms = self.known.clock_ms;
+        self.recall(Request { origin, sequence: 0, settled });
+    }
+
     /// Advances the clock from one stamp to the next.
     pub(super) fn pass(&mut self, from: Stamp, to: Stamp) {
         let passed_ms = to.saturating_sub(from).min(ANSWER_LEAP_MS_MAX);

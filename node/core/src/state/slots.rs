@@ -74,6 +74,9 @@ pub struct SlotPage {
     pub others: Vec<Key>,
     /// Everything else that belongs to frozen slots; on the last page only.
     pub belongings: Vec<(Slot, SlotMetadata)>,
+    /// For each sender, the sequence below which it retries nothing; comes with `belongings`. The answers to these
+    /// requests are forgotten, so nothing else would keep the target from applying a delayed copy of one.
+    pub settled: Vec<(u64, u64)>,
 }
 
 /// The state of a shard's slots that were ever moved.
@@ -187,6 +190,9 @@ impl State {
         }
         let belongings = slots.iter().filter_map(|slot| Some((*slot, self.slots.belongings.get(slot)?.clone())));
         page.belongings = belongings.collect();
+        if !page.belongings.is_empty() && self.edition >= Edition::Format12 {
+            page.settled = self.answers.settled().collect();
+        }
         page
     }
 
@@ -354,7 +360,7 @@ impl ApplyContext<'_> {
 
     /// Stores a page of slots that are arriving by a move.
     pub(super) fn take_slots(&mut self, number: u64, page: SlotPage) -> Result<Outcome, Refusal> {
-        let SlotPage { holds, as_of: _, rights: _, after, until, records, others, belongings } = page;
+        let SlotPage { holds, as_of: _, rights: _, after, until, records, others, belongings, settled } = page;
         let arrives = |slot: &Slot| matches!(self.state.slots.holds.get(slot), Some(SlotState::Arriving { from, .. }) if from.number == number);
         let slots: BTreeMap<Slot, Option<SlotState>> = holds.into_iter().collect();
         if !slots.keys().all(arrives) || !records.iter().all(|(key, _)| slots.contains_key(&key.slot())) {
@@ -378,6 +384,7 @@ impl ApplyContext<'_> {
             slots.aside.insert(key, record);
         }
         self.state.slots.belongings.extend(belongings.into_iter().filter(|(slot, _)| slots.contains_key(slot)));
+        settled.into_iter().for_each(|(origin, settled)| self.state.answers.settle(origin, settled));
         Ok(Outcome::Done)
     }
 }

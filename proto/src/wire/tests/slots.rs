@@ -80,6 +80,7 @@ fn what_goes_with_a_slot_survives() {
         records: Vec::new(),
         others: vec![key("b")],
         belongings: vec![(slot(5), belongings)],
+        settled: vec![(7, 300)],
     };
     holds(&Op::TakeSlots { number: 300, page: Box::new(page.clone()) });
     holds(&Op::Slot { slot: slot(5), step: SlotStep::Leave(moved) });

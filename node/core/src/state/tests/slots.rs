@@ -232,6 +232,24 @@ fn a_slot_takes_along_all_that_belongs_to_it() {
 }
 
 #[test]
+fn a_delayed_copy_of_a_finished_request_is_not_applied_where_its_slot_goes() {
+    for (edition, is_applied) in [(Edition::Format12, false), (Edition::Format11, true)] {
+        let mut shards = Shards::new();
+        shards.both.iter_mut().for_each(|state| state.edition = edition);
+        let command = |id, sequence| {
+            let request = Request { origin: 7, sequence, settled: sequence };
+            Command { request, key: key(id), rules: rules(), touched: None, op: set("v", Expiry::Default) }
+        };
+        shards.ask(command("{a}1", 1));
+        // With this one the source forgets the sender's only answer in the slot.
+        shards.ask(command("stays", 2));
+        carried(&mut shards);
+        let outcome = shards.both[1].apply(shards.stamp + 1, command("{a}1", 1), &mut Vec::new());
+        assert_eq!(!matches!(outcome, Outcome::Refused(_)), is_applied, "{edition:?}: {outcome:?}");
+    }
+}
+
+#[test]
 fn the_note_of_an_earlier_rename_does_not_replace_that_of_a_later_one_where_its_slot_goes() {
     for (edition, returns) in [(Edition::Format10, false), (Edition::Format9, true)] {
         let mut elsewhere = State::new(RegionId(0), 1);
