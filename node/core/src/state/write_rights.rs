@@ -139,6 +139,8 @@ impl State {
         let known = self.rights.iter().filter(|(_, right)| **right != Right::default());
         let rights = known.map(|(home, right)| {
             let Right { epoch, acts, former, missing_since } = right;
+            // A shard that missed a step of a handover knows less about former primaries than the others, and always will.
+            let former = if self.edition < Edition::Format12 { former } else { &Right::default().former };
             let former = former.as_ref().map_or(0, |former| {
                 former.iter().fold(1, |sum, region| digest::mixed([sum, u64::from(region.0), 0, 0]))
             });

@@ -250,6 +250,20 @@ fn a_delayed_copy_of_a_finished_request_is_not_applied_where_its_slot_goes() {
 }
 
 #[test]
+fn a_slot_moves_to_a_shard_that_missed_who_the_former_primary_was() {
+    for (edition, moves) in [(Edition::Format12, true), (Edition::Format11, false)] {
+        let mut shards = Shards::new();
+        let (home, epoch) = (RegionId(2), 10);
+        for (at, holders) in [(0, BTreeSet::from([RegionId(3)])), (1, BTreeSet::new())] {
+            shards.both[at].edition = edition;
+            shards.tell(at, Op::Promise { home, epoch, holders });
+            shards.tell(at, Op::CaughtUp { home, epoch });
+        }
+        assert_eq!((0..32).any(|_| shards.drive()), moves, "{edition:?}");
+    }
+}
+
+#[test]
 fn the_note_of_an_earlier_rename_does_not_replace_that_of_a_later_one_where_its_slot_goes() {
     for (edition, returns) in [(Edition::Format10, false), (Edition::Format9, true)] {
         let mut elsewhere = State::new(RegionId(0), 1);
