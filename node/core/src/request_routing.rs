@@ -40,11 +40,19 @@ pub fn route(state: &State, world: Option<&ControlState>, key: &Key, hints: Hint
     if state.is_partial(key.namespace()) {
         return OrderedBy::Unknown;
     }
+    // Requests to a region that was failed over would fail, and each would renew the hint.
+    let found_in = hints.found_in.filter(|region| !world.is_some_and(|world| is_replaced(world, *region)));
     match hints.minted_in.map_or(OrderedBy::Unknown, |home| route_home(state, world, home, key)) {
         // An id that was minted for this region may have been created elsewhere, by a write that was in flight at a failback.
-        by_id @ (OrderedBy::Here | OrderedBy::Unknown) => hints.found_in.map_or(by_id, OrderedBy::Away),
+        by_id @ (OrderedBy::Here | OrderedBy::Unknown) => found_in.map_or(by_id, OrderedBy::Away),
         by_id => by_id,
     }
+}
+
+/// Whether others have taken over from a region. Until then, its newest keys must not count as missing.
+fn is_replaced(world: &ControlState, region: RegionId) -> bool {
+    let primaries = world.regions.get(&region).map(|known| known.holders()).unwrap_or_default();
+    !primaries.is_empty() && world.regions.values().all(|home| !home.holders().contains(&region))
 }
 
 /// Which region serves `key` if it has this `home`.
@@ -96,5 +104,18 @@ mod tests {
         gather(&mut world, NA, [EU, APAC]);
         hand_to(&mut world, NA, APAC);
         assert_eq!(route(&state, Some(&world), &key, misleading), OrderedBy::Away(APAC));
+    }
+
+    #[test]
+    fn a_recent_request_does_not_lead_to_a_region_that_was_failed_over() {
+        let (state, mut world) = (State::new(EU, 1), world(3));
+        let (key, hints) =
+            (Key::new(NamespaceId(0), b"s").expect("an id"), Hints { minted_in: None, found_in: Some(NA) });
+        assert_eq!(route(&state, Some(&world), &key, hints), OrderedBy::Away(NA));
+        done(&mut world, give_up(NA));
+        assert_eq!(route(&state, Some(&world), &key, hints), OrderedBy::Away(NA));
+        gather(&mut world, NA, [EU, APAC]);
+        hand_to(&mut world, NA, APAC);
+        assert_eq!(route(&state, Some(&world), &key, hints), OrderedBy::Unknown);
     }
 }
