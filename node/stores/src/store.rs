@@ -104,4 +104,9 @@ pub trait SessionStore: Send + Sync + 'static {
     async fn run_id(&self) -> Result<Option<String>, StoreError> {
         Ok(None)
     }
+
+    /// As [`Self::run_id`], but it stays when somebody empties the store on purpose.
+    async fn server_id(&self) -> Result<Option<String>, StoreError> {
+        self.run_id().await
+    }
 }

@@ -70,19 +70,29 @@ pub(super) async fn check(
     Ok((Health { version, warnings, obstacles, others, namespace }, missing_rights))
 }
 
+/// The runs of all servers.
+pub(super) async fn server_id(mut server: Server) -> RedisResult<Option<String>> {
+    let Some(all) = info_if_allowed(&mut server, "server").await? else { return Ok(None) };
+    // Each node of a Sojourn has a run of its own, and none forgets.
+    let runs = all.values().filter(|info| line(info, "sojourn_version").is_empty()).map(|info| line(info, "run_id"));
+    Ok(Some(runs.collect::<Vec<_>>().join(" ")))
+}
+
+async fn info_if_allowed(server: &mut Server, section: &str) -> RedisResult<Option<BTreeMap<String, String>>> {
+    match server.info(section).await {
+        Err(error) if matches!(error.code(), Some("ERR" | "NOPERM")) => Ok(None),
+        told => told.map(Some),
+    }
+}
+
 /// The runs of all servers, and how often each was emptied.
 pub(super) async fn run_id(mut server: Server) -> RedisResult<Option<String>> {
-    let (runs, calls) =
-        match async { Ok::<_, RedisError>((server.info("server").await?, server.info("commandstats").await?)) }.await {
-            Err(error) if matches!(error.code(), Some("ERR" | "NOPERM")) => return Ok(None),
-            told => told?,
-        };
-    // Each node of a Sojourn has a run of its own, and none forgets.
-    let runs = runs.values().filter(|info| line(info, "sojourn_version").is_empty()).map(|info| line(info, "run_id"));
+    let (runs, calls) = (server_id(server.clone()).await?, info_if_allowed(&mut server, "commandstats").await?);
+    let Some((runs, calls)) = runs.zip(calls) else { return Ok(None) };
     let emptied = calls.values().flat_map(|info| {
         ["cmdstat_flushall", "cmdstat_flushdb", "cmdstat_swapdb"].map(|name| line(info, name).split(',').next())
     });
-    Ok(Some(runs.chain(emptied.flatten()).collect::<Vec<_>>().join(" ")))
+    Ok(Some(runs.split_terminator(' ').chain(emptied.flatten()).collect::<Vec<_>>().join(" ")))
 }
 
 /// About how many keys have another prefix, and the most frequent of those.

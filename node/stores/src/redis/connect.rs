@@ -10,9 +10,20 @@ use redis::{
     aio::{ConnectionLike, MultiplexedConnection},
     cluster::ClusterClientBuilder,
     cluster_async::ClusterConnection,
-    sentinel::{SentinelClientBuilder, SentinelServerType},
+    sentinel::{SentinelClient, SentinelClientBuilder, SentinelServerType},
 };
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+use tokio::time::{sleep, timeout};
+
+/// How often Sentinel is asked whether the server is still the primary.
+const ASK_SENTINEL_EVERY: Duration = Duration::from_millis(500);
 
 /// What it takes to connect, beside the address.
 pub(super) struct Access {
@@ -86,6 +97,8 @@ pub(super) struct Server {
     pub connection: Connection,
     /// The lowest version among its nodes; zeros if it does not tell, so that it is spoken to as the oldest.
     pub version: (u32, u32),
+    /// Set once Sentinel names another primary.
+    is_replaced: Arc<AtomicBool>,
 }
 
 impl Server {
@@ -94,12 +107,15 @@ impl Server {
     /// # Errors
     /// Nobody answers, or the user and password are refused.
     pub async fn connect(address: &Address, access: &Access) -> RedisResult<Self> {
+        let is_replaced = Arc::default();
         let connection = match &address.topology {
             Topology::Node => Connection::Node(connect_node(address, access).await?),
-            Topology::Sentinel(primary) => Connection::Node(connect_primary(address, access, primary).await?),
+            Topology::Sentinel(primary) => {
+                Connection::Node(connect_primary(address, access, primary, &is_replaced).await?)
+            }
             Topology::Cluster => Connection::Cluster(connect_cluster(address, access).await?),
         };
-        let mut server = Self { connection, version: (0, 0) };
+        let mut server = Self { connection, version: (0, 0), is_replaced };
         server.version = match server.info("server").await {
             Ok(nodes) => nodes.values().map(|text| version(text)).min().unwrap_or_default(),
             // A cluster is of use while one of its nodes is down.
@@ -107,6 +123,10 @@ impl Server {
             Err(error) => return Err(error),
         };
         Ok(server)
+    }
+
+    pub fn is_replaced(&self) -> bool {
+        self.is_replaced.load(Ordering::Relaxed)
     }
 
     pub fn is_cluster(&self) -> bool {
@@ -173,7 +193,12 @@ async fn connect_node(address: &Address, access: &Access) -> RedisResult<Multipl
 }
 
 /// Asks Sentinel for the primary and connects to it. Some Sentinels want the password of the servers, others refuse any.
-async fn connect_primary(address: &Address, access: &Access, primary: &str) -> RedisResult<MultiplexedConnection> {
+async fn connect_primary(
+    address: &Address,
+    access: &Access,
+    primary: &str,
+    is_replaced: &Arc<AtomicBool>,
+) -> RedisResult<MultiplexedConnection> {
     let client = async |sentinel_password: Option<&String>| {
         let mut builder = SentinelClientBuilder::new(hosts(address), primary, SentinelServerType::Master)?
             .set_client_to_redis_db(address.database);
@@ -192,15 +217,38 @@ async fn connect_primary(address: &Address, access: &Access, primary: &str) -> R
                 .set_client_to_redis_certificates(access.certificates.clone())
                 .set_client_to_sentinel_certificates(access.certificates.clone());
         }
-        builder.build()?.async_get_client().await
+        let mut sentinel = builder.build()?;
+        sentinel.async_get_client().await.map(|client| (sentinel, client))
     };
-    let client = match client(None).await {
+    let found = match client(None).await {
         Err(error) if error.code() == Some("NOAUTH") && access.password.is_some() => {
             client(access.password.as_ref()).await
         }
         other => other,
     };
-    client?.get_multiplexed_async_connection_with_config(&config(access)).await
+    let (sentinel, client) = found?;
+    let connection = client.get_multiplexed_async_connection_with_config(&config(access)).await?;
+    drop(tokio::spawn(watch_primary(sentinel, client, access.timeout, Arc::downgrade(is_replaced))));
+    Ok(connection)
+}
+
+/// Ends with the connection, or when Sentinel names another primary. The former one would not tell: after a planned failover it
+/// accepts writes for some seconds, and then discards them.
+async fn watch_primary(
+    mut sentinel: SentinelClient,
+    primary: Client,
+    patience: Duration,
+    is_replaced: Weak<AtomicBool>,
+) {
+    loop {
+        sleep(ASK_SENTINEL_EVERY).await;
+        let Some(is_replaced) = is_replaced.upgrade() else { return };
+        if let Ok(Ok(named)) = timeout(patience, sentinel.async_get_client()).await
+            && named.get_connection_info().addr() != primary.get_connection_info().addr()
+        {
+            return is_replaced.store(true, Ordering::Relaxed);
+        }
+    }
 }
 
 async fn connect_cluster(address: &Address, access: &Access) -> RedisResult<ClusterConnection> {

@@ -69,7 +69,7 @@ impl Link {
     fn connecting(&self) -> Result<Connecting, StoreError> {
         let mut current = self.current.lock();
         if let Some(connecting) = &*current
-            && !matches!(connecting.peek(), Some(Err(_)))
+            && connecting.peek().is_none_or(|made| made.as_ref().is_ok_and(|server| !server.is_replaced()))
         {
             return Ok(connecting.clone());
         }

@@ -164,6 +164,10 @@ impl SessionStore for RedisStore {
         self.link.call(check::run_id).await
     }
 
+    async fn server_id(&self) -> Result<Option<String>, StoreError> {
+        self.link.call(check::server_id).await
+    }
+
     async fn check(&self) -> Result<Health, StoreError> {
         let link = Link::new(&self.settings)?;
         let findings = link.call(|server| check::check(server, &self.prefix, &link.address.topology)).await;

@@ -4,6 +4,7 @@ use super::statement::{Statement, Value};
 use crate::{StoreError, StoreSettings};
 use async_trait::async_trait;
 use futures::TryStreamExt;
+use parking_lot::Mutex;
 use sqlx::{
     AssertSqlSafe, ColumnIndex, ConnectOptions, Connection, Database, Decode, Either, Encode, Error, Executor,
     IntoArguments, Pool, Row as _, Type,
@@ -11,7 +12,7 @@ use sqlx::{
     error::DatabaseError,
     pool::{PoolConnection, PoolOptions},
 };
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 /// The cells of a row, each as text.
 pub type Row = Vec<Option<Vec<u8>>>;
@@ -19,6 +20,11 @@ pub type Row = Vec<Option<Vec<u8>>>;
 /// How long a connection may have been idle before it is tried first. A connection that was just used most likely works, and
 /// trying it would take as long as the statement itself.
 const IDLE_MAX: Duration = Duration::from_secs(1);
+
+/// What a server means that refuses writes as a replica.
+pub fn read_only() -> StoreError {
+    StoreError::Away("it is read-only: unless a failover is in progress, use the primary's address".to_owned())
+}
 
 /// What runs statements.
 #[async_trait]
@@ -54,9 +60,10 @@ pub trait Driver: Database + HasStatementCache {
 
 type Options<DB> = <<DB as Database>::Connection as Connection>::Options;
 
-/// Connections that are kept open and made anew when they break.
+/// Connections that are kept open. If one breaks, is silent or leads to a replica, all are made anew: the address may lead to
+/// another server by now.
 pub struct Pooled<DB: Driver> {
-    pool: Pool<DB>,
+    pool: Mutex<Arc<Pool<DB>>>,
     settings: StoreSettings,
     options: fn(&StoreSettings) -> Result<Options<DB>, StoreError>,
 }
@@ -83,17 +90,41 @@ impl<DB: Driver> Pooled<DB> {
                 })
             })
             .connect_lazy_with(options(settings)?.disable_statement_logging());
-        Ok(Self { pool, settings: settings.clone(), options })
+        Ok(Self { pool: Mutex::new(Arc::new(pool)), settings: settings.clone(), options })
     }
 
-    async fn connection(&self) -> Result<PoolConnection<DB>, StoreError> {
-        match self.pool.acquire().await {
+    async fn connection(&self, pool: &Pool<DB>) -> Result<PoolConnection<DB>, StoreError> {
+        match pool.acquire().await {
             // The password may have been changed since it was read.
             Err(Error::Database(_)) => {
-                self.pool.set_connect_options((self.options)(&self.settings)?.disable_statement_logging());
-                self.pool.acquire().await.map_err(explain::<DB>)
+                pool.set_connect_options((self.options)(&self.settings)?.disable_statement_logging());
+                pool.acquire().await.map_err(explain::<DB>)
             }
             other => other.map_err(explain::<DB>),
+        }
+    }
+}
+
+/// A statement under way. Unless the server has answered as a primary when this is dropped, the pool is replaced. That includes
+/// a caller who has given up.
+struct Attempt<'a, DB: Driver> {
+    current: &'a Mutex<Arc<Pool<DB>>>,
+    pool: Arc<Pool<DB>>,
+    connection: Option<PoolConnection<DB>>,
+    is_answered: bool,
+}
+
+impl<DB: Driver> Drop for Attempt<'_, DB> {
+    fn drop(&mut self) {
+        if self.is_answered {
+            return;
+        }
+        // The pool would wait for the server's answer before it takes the connection back.
+        drop(self.connection.take().map(PoolConnection::detach));
+        let mut current = self.current.lock();
+        if Arc::ptr_eq(&current, &self.pool) {
+            let (options, connect) = (self.pool.options().clone(), (*self.pool.connect_options()).clone());
+            *current = Arc::new(options.connect_lazy_with(connect));
         }
     }
 }
@@ -115,7 +146,9 @@ where
     }
 
     async fn run(&self, Statement { text, values }: Statement) -> Result<Answer, StoreError> {
-        let mut connection = self.connection().await?;
+        let pool = self.pool.lock().clone();
+        let mut attempt = Attempt { current: &self.pool, pool, connection: None, is_answered: false };
+        let connection = attempt.connection.insert(self.connection(&attempt.pool).await?);
         // Its names are quoted, and its values are bound.
         let query = values.into_iter().fold(sqlx::query::<DB>(AssertSqlSafe(text)), |query, value| match value {
             Value::Text(text) => query.bind(text),
@@ -130,7 +163,12 @@ where
             let parts = transaction.fetch_many(query.persistent(false)).try_collect().await?;
             transaction.commit().await.map(|()| parts)
         };
-        let parts: Vec<Either<DB::QueryResult, DB::Row>> = run.await.map_err(explain::<DB>)?;
+        let parts: Result<Vec<Either<DB::QueryResult, DB::Row>>, Error> = run.await;
+        attempt.is_answered = match &parts {
+            Err(Error::Database(error)) => DB::explain(&**error) != read_only(),
+            other => other.is_ok(),
+        };
+        let parts = parts.map_err(explain::<DB>)?;
         let cells = |row: &DB::Row| (0..row.len()).map(|cell| row.try_get_unchecked(cell)).collect::<Result<Row, _>>();
         let mut answer = Answer::default();
         for part in parts {

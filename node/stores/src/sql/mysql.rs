@@ -1,7 +1,7 @@
 //! MySQL and MariaDB: express-mysql-session and Sequelize.
 
 use super::{
-    connections::Driver,
+    connections::{Driver, read_only},
     dialect::{Dialect, Time, quoted},
     settings,
     statement::Values,
@@ -153,9 +153,7 @@ impl Driver for MySql {
             1044 | 1045 | 1698 => StoreError::Credentials(error.message().to_owned()),
             1046 | 1049 | 1054 | 1146 => StoreError::Layout(error.message().to_owned()),
             1142 | 1143 | 1370 => StoreError::Layout(format!("{}: GRANT this user the privilege", error.message())),
-            1290 | 1792 | 1836 => {
-                StoreError::Layout("the server is read-only: use the primary's address in the URL".to_owned())
-            }
+            1290 | 1792 | 1836 => read_only(),
             1153 | 1264 | 1366 | 1406 | 3140 | 4025 => {
                 StoreError::Unfit(format!("a column rejected the value (server error {number})"))
             }

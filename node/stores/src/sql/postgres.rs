@@ -1,7 +1,7 @@
 //! PostgreSQL: connect-pg-simple and Sequelize.
 
 use super::{
-    connections::Driver,
+    connections::{Driver, read_only},
     dialect::{Dialect, Time, quoted},
     settings,
     statement::Values,
@@ -141,7 +141,7 @@ impl Driver for Postgres {
             "3D000" | "42P01" | "42703" | "3F000" | "42P10" => StoreError::Layout(error.message().to_owned()),
             "42501" => StoreError::Layout(format!("{}: GRANT this user the privilege", error.message())),
             "22023" => settings::unknown_zone(),
-            "25006" => StoreError::Layout("the server is read-only: use the primary's address in the URL".to_owned()),
+            "25006" => read_only(),
             "22001" | "22021" | "22P02" | "22P05" | "54000" => {
                 StoreError::Unfit(format!("a column rejected the value (SQLSTATE {code})"))
             }

@@ -4,7 +4,7 @@ use crate::{assert_layout, get, now_ms, records, scan, store};
 use serde_json::Value;
 use sojourn_stores::{Found, SessionStore, StoreError, StoredSession};
 use sojourn_test_kit::{
-    required,
+    eventually, required,
     servers::{self, Server},
 };
 use std::{sync::Arc, time::Duration};
@@ -86,6 +86,37 @@ where
 /// A text as a literal of every server.
 fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
+}
+
+#[tokio::test]
+async fn postgresql_connections_that_are_read_only_or_silent_are_replaced() {
+    let Some(_installed) = required("initdb") else { return };
+    let server = Server::start(|address, directory| Ok(servers::postgres(address, directory, None)?.arguments(["-F"])));
+    let server = server.expect("it starts");
+    let url = format!("postgres://app@127.0.0.1:{}/postgres", server.address.port());
+    let admin = sqlx::postgres::PgPoolOptions::new().max_connections(1).connect(&url).await.expect("PostgreSQL");
+    execute(&admin, "CREATE TABLE session (sid varchar PRIMARY KEY, sess json NOT NULL, expire timestamp(6) NOT NULL)")
+        .await;
+    // It applies to new connections, as if the address led to a replica for a while.
+    execute(&admin, "ALTER ROLE app SET default_transaction_read_only = on").await;
+    let store = store(&[("url", &url), ("connections", "1"), ("timeout", "2s")]).await;
+    let save = async || store.set(b"a", &StoredSession::value(*b"{}", None)).await;
+    eventually("it refuses", async || save().await.is_err_and(|error| error.to_string().contains("read-only"))).await;
+    assert_eq!(get(&store, "a").await, Found::Nothing);
+    execute(&admin, "ALTER ROLE app RESET default_transaction_read_only").await;
+    eventually("it writes to the primary", async || save().await.is_ok()).await;
+
+    let listed = sqlx::query_scalar("SELECT pid FROM pg_stat_activity WHERE application_name = 'sojourn'");
+    let backends: Vec<i32> = listed.fetch_all(&admin).await.expect("listed");
+    // By its own children, so that the test needs no right to signal them.
+    let signal = |name: &str| {
+        let pids = Vec::from_iter(backends.iter().map(i32::to_string)).join(" ");
+        execute(&admin, format!("COPY (SELECT 1 WHERE false) TO PROGRAM 'kill -{name} {pids} || true'"))
+    };
+    signal("STOP").await;
+    assert!(save().await.is_err(), "the only connection is silent");
+    eventually("it connects anew", async || save().await.is_ok()).await;
+    signal("CONT").await;
 }
 
 #[tokio::test]

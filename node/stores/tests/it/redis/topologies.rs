@@ -29,8 +29,9 @@ async fn tls_trusts_whom_ca_file_names() {
 }
 
 #[tokio::test]
-async fn sentinel_names_the_primary() {
-    let Some(primary) = Server::start(&[]) else { return };
+async fn sentinel_names_the_primary_and_its_successor() {
+    let Some(primary) = Server::start(&["--repl-diskless-sync-delay", "0"]) else { return };
+    let replica = Server::start(&["--replicaof", "127.0.0.1", &primary.port.to_string()]).expect("installed");
     let file = primary.directory().join("sentinel.conf");
     std::fs::write(&file, format!("sentinel monitor main 127.0.0.1 {} 1\n", primary.port)).expect("written");
     let sentinel = Server::start(&[file.to_str().expect("a path"), "--sentinel"]).expect("installed");
@@ -39,6 +40,14 @@ async fn sentinel_names_the_primary() {
     retried(PATIENCE, StoreError::is_passing, async || behind.set(b"a", &session).await).await.expect("written");
     let direct = store(&[("url", &format!("redis://127.0.0.1:{}/2", primary.port))]).await;
     assert_eq!(get(&direct, "a").await, Found::Session(session));
+
+    // The former primary never learns of this, and goes on accepting writes.
+    ask(&mut replica.client().await, "REPLICAOF NO ONE").await;
+    ask(&mut sentinel.client().await, "SENTINEL REMOVE main").await;
+    ask(&mut sentinel.client().await, &format!("SENTINEL MONITOR main 127.0.0.1 {} 1", replica.port)).await;
+    let successor = replica.store(&[]).await.server_id().await;
+    assert_ne!(successor, direct.server_id().await);
+    eventually("the store follows", async || behind.server_id().await == successor).await;
 }
 
 async fn ask(client: &mut MultiplexedConnection, command: &str) -> String {
