@@ -17,32 +17,71 @@ pub struct Kind {
     losses: bool,
     areas: bool,
     race: Option<Consistency>,
+    migrates: bool,
     /// How many seeds, from 1 on, every change has to pass: at least as many as it takes to play the scenes.
     gate: u64,
     /// How many new seeds a release has to pass. Other runs play the kinds in the same proportions.
     release: u64,
 }
 
-const KINDS: [Kind; 12] = [
-    Kind { name: "a region", regions: 1, losses: false, areas: false, race: None, gate: 100, release: 20_000 },
-    Kind { name: "three regions", regions: 3, losses: false, areas: false, race: None, gate: 40, release: 5_000 },
+const KINDS: [Kind; 13] = [
+    Kind {
+        name: "a region",
+        regions: 1,
+        losses: false,
+        areas: false,
+        race: None,
+        migrates: false,
+        gate: 100,
+        release: 20_000,
+    },
+    Kind {
+        name: "three regions",
+        regions: 3,
+        losses: false,
+        areas: false,
+        race: None,
+        migrates: false,
+        gate: 40,
+        release: 5_000,
+    },
     Kind {
         name: "three regions, some lost",
         regions: 3,
         losses: true,
         areas: false,
         race: None,
+        migrates: false,
         gate: 130,
         release: 2_000,
     },
-    Kind { name: "five regions", regions: 5, losses: false, areas: false, race: None, gate: 4, release: 250 },
-    Kind { name: "five regions, some lost", regions: 5, losses: true, areas: false, race: None, gate: 6, release: 250 },
+    Kind {
+        name: "five regions",
+        regions: 5,
+        losses: false,
+        areas: false,
+        race: None,
+        migrates: false,
+        gate: 4,
+        release: 250,
+    },
+    Kind {
+        name: "five regions, some lost",
+        regions: 5,
+        losses: true,
+        areas: false,
+        race: None,
+        migrates: false,
+        gate: 6,
+        release: 250,
+    },
     Kind {
         name: "three regions in areas",
         regions: 3,
         losses: false,
         areas: true,
         race: None,
+        migrates: false,
         gate: 16,
         release: 1_000,
     },
@@ -52,16 +91,27 @@ const KINDS: [Kind; 12] = [
         losses: true,
         areas: true,
         race: None,
+        migrates: false,
         gate: 12,
         release: 1_000,
     },
-    Kind { name: "five regions in areas", regions: 5, losses: false, areas: true, race: None, gate: 2, release: 250 },
+    Kind {
+        name: "five regions in areas",
+        regions: 5,
+        losses: false,
+        areas: true,
+        race: None,
+        migrates: false,
+        gate: 2,
+        release: 250,
+    },
     Kind {
         name: "five regions in areas, some lost",
         regions: 5,
         losses: true,
         areas: true,
         race: None,
+        migrates: false,
         gate: 2,
         release: 250,
     },
@@ -71,6 +121,7 @@ const KINDS: [Kind; 12] = [
         losses: false,
         areas: false,
         race: Some(Consistency::Strong),
+        migrates: false,
         gate: 12,
         release: 1_000,
     },
@@ -80,6 +131,7 @@ const KINDS: [Kind; 12] = [
         losses: true,
         areas: false,
         race: Some(Consistency::Strong),
+        migrates: false,
         gate: 12,
         release: 1_000,
     },
@@ -89,8 +141,19 @@ const KINDS: [Kind; 12] = [
         losses: false,
         areas: false,
         race: Some(Consistency::Bounded),
+        migrates: false,
         gate: 4,
         release: 250,
+    },
+    Kind {
+        name: "three regions, migration, some lost",
+        regions: 3,
+        losses: true,
+        areas: false,
+        race: None,
+        migrates: true,
+        gate: 6,
+        release: 1_000,
     },
 ];
 
@@ -153,8 +216,8 @@ pub fn release(args: &SimArgs, first: u64) -> anyhow::Result<()> {
         if let Err(error) = run_seeds(&args, first, kind.release, None) {
             failed.push(format!("{}: {error}", kind.name));
         }
-        // Worlds of five regions have no bugs of their own, nor have those that lose regions in areas or have races.
-        if kind.regions < 5 && kind.race.is_none() && !(kind.areas && kind.losses) {
+        // Worlds of five regions have no bugs of their own, nor have those that lose regions in areas or have races or migrations.
+        if kind.regions < 5 && kind.race.is_none() && !kind.migrates && !(kind.areas && kind.losses) {
             println!("-- {}: planted bugs", kind.name);
             if let Err(error) = prove::run(&args) {
                 failed.push(format!("planted bugs of {}: {error}", kind.name));
@@ -167,7 +230,7 @@ pub fn release(args: &SimArgs, first: u64) -> anyhow::Result<()> {
 impl Kind {
     /// The same options for worlds of this kind.
     fn of(&self, args: &SimArgs) -> SimArgs {
-        args.of_world(self.regions, self.losses, self.areas, args.seconds).with_race(self.race)
+        args.of_world(self.regions, self.losses, self.areas, args.seconds).with_workload(self.race, self.migrates)
     }
 }
 
@@ -193,7 +256,20 @@ mod tests {
         let played_in = |kind: &Kind, seed| {
             let (faults, nodes, print) = (Duration::from_secs(8), 3, false);
             let (regions, losses, areas, plant, stress) = (kind.regions, kind.losses, kind.areas, None, None);
-            Plan { seed, nodes, regions, faults, losses, areas, race: kind.race, plant, stress, print }.scene()
+            Plan {
+                seed,
+                nodes,
+                regions,
+                faults,
+                losses,
+                areas,
+                race: kind.race,
+                migrates: kind.migrates,
+                plant,
+                stress,
+                print,
+            }
+            .scene()
         };
         let played: Vec<Scene> =
             KINDS.iter().flat_map(|kind| (1..=kind.gate).filter_map(move |seed| played_in(kind, seed))).collect();

@@ -47,6 +47,8 @@ pub struct Plan {
     pub areas: bool,
     /// The consistency of a namespace in which Redis clients race, if there is one.
     pub race: Option<Consistency>,
+    /// Whether a namespace is migrated from another store, and back.
+    pub migrates: bool,
     /// The planted bug, by name.
     pub plant: Option<&'static str>,
     /// The bug whose circumstances are looked for, by name, whether it is planted or not.
@@ -82,7 +84,7 @@ impl Plan {
         let stage = Stage::of(self.regions, self.losses, self.areas);
         match self.stress {
             Some(fault) => scene::of(fault).filter(|(_, of)| *of == stage).map(|(scene, _)| scene),
-            None if self.race.is_some() => None,
+            None if self.race.is_some() || self.migrates => None,
             // Then regions are lost at random.
             None if self.losses && self.draws("random losses", 1, 2) => None,
             None => scene::drawn(self.seed, stage),
@@ -201,7 +203,7 @@ impl Plan {
         // That writes wait for others, and areas, are agreed on by a world that was founded.
         let may_begin =
             self.losses() == Losses::Automatic && !self.waits_for_others() && !self.areas && self.race.is_none();
-        may_begin && self.stress.is_none() && self.scene().is_none() && self.draws("early loss", 1, 4)
+        may_begin && !self.migrates && self.stress.is_none() && self.scene().is_none() && self.draws("early loss", 1, 4)
     }
 
     /// Whether a second namespace is used, and cleared now and then. A clear relies on clocks.
@@ -237,7 +239,7 @@ impl Plan {
 impl fmt::Display for Plan {
     /// The command that repeats the run.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, nodes, regions, faults, losses, areas, race, plant, stress, print: _ } = self;
+        let Self { seed, nodes, regions, faults, losses, areas, race, migrates, plant, stress, print: _ } = self;
         write!(f, "cargo sim --seed {seed} ")?;
         match regions {
             1 => write!(f, "--nodes {nodes}")?,
@@ -246,6 +248,7 @@ impl fmt::Display for Plan {
         write!(f, " --seconds {}{}", faults.as_secs(), if *losses { " --losses" } else { "" })?;
         write!(f, "{}", if *areas { " --areas" } else { "" })?;
         race.map_or(Ok(()), |race| f.write_str(if race == Consistency::Strong { " --strong" } else { " --bounded" }))?;
+        write!(f, "{}", if *migrates { " --migration" } else { "" })?;
         plant.map_or(Ok(()), |plant| write!(f, " --plant {plant}"))?;
         let stress = stress.filter(|_| plant.is_none());
         stress.map_or(Ok(()), |stress| write!(f, " --stress {stress}"))

@@ -80,6 +80,9 @@ pub struct SimArgs {
     /// The same with a `bounded` namespace, in which only writes have to be linearizable.
     #[arg(long, requires = "regions", conflicts_with = "strong")]
     bounded: bool,
+    /// Migrates a namespace from a simulated store and back, while users in all regions log in, save and log out.
+    #[arg(long, requires = "regions", conflicts_with_all = ["strong", "bounded", "areas"])]
+    pub(super) migration: bool,
     /// How long faults go on in each run, in seconds of virtual time.
     #[arg(long, default_value_t = 8)]
     pub(super) seconds: u64,
@@ -117,7 +120,9 @@ impl SimArgs {
         let (losses, areas) = (self.losses, self.areas && regions > 1);
         let strong = (self.strong || stress.is_some_and(bugs::is_of_key_leases)).then_some(Consistency::Strong);
         let race = self.bounded.then_some(Consistency::Bounded).or(strong).filter(|_| regions > 1);
-        let plan = Plan { seed, nodes, regions, faults, losses, areas, race, plant, stress, print: self.trace };
+        let migrates = self.migration && regions > 1;
+        let plan =
+            Plan { seed, nodes, regions, faults, losses, areas, race, migrates, plant, stress, print: self.trace };
         let regions = if plan.scene() == Some(Scene::TwoRegions) { 2 } else { regions };
         Plan { regions, ..plan }
     }
@@ -139,9 +144,14 @@ impl SimArgs {
         Self { regions, losses, areas, seconds, ..self.clone() }
     }
 
-    /// The same with or without a namespace in which clients race.
-    pub(super) fn with_race(self, race: Option<Consistency>) -> Self {
-        Self { strong: race == Some(Consistency::Strong), bounded: race == Some(Consistency::Bounded), ..self }
+    /// The same with or without a namespace in which clients race, or one that is migrated.
+    pub(super) fn with_workload(self, race: Option<Consistency>, migration: bool) -> Self {
+        Self {
+            strong: race == Some(Consistency::Strong),
+            bounded: race == Some(Consistency::Bounded),
+            migration,
+            ..self
+        }
     }
 
     /// Whether anything new may begin in a run that began at `started`.

@@ -18,7 +18,9 @@ use sojourn_core::{
     minted_ids::MintKey,
     region::{Addresses, Member},
 };
+use sojourn_migrate::{Migrations, SessionMover};
 use sojourn_storage::env::{Env, Life, tasks};
+use sojourn_stores::SessionStore;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// How often regions find out which tombstones are known everywhere, in virtual time.
@@ -56,6 +58,8 @@ pub struct Abroad {
     pub mint_key: MintKey,
     /// What the world is founded with.
     pub founding: ControlOptions,
+    /// The store from which a namespace is migrated, if one is.
+    pub old_store: Option<Arc<dyn SessionStore>>,
 }
 
 /// What a node has of the other regions, as long as it lives.
@@ -64,6 +68,8 @@ pub struct Joined {
     _directory: Arc<RegionDirectory>,
     /// Its part in what all regions agree on.
     pub control: Control,
+    /// Its part in a migration.
+    pub migrations: Option<Migrations>,
 }
 
 impl Seat {
@@ -125,7 +131,8 @@ impl Seat {
         let enquiry = Arc::new(abroad.network.node(RemoteRoster::number(self.region, number)));
         let control = gate.control(node.clone(), &directory, abroad.founding);
         drop(tasks::spawn(world::join(gate, node.clone(), directory.clone(), control.clone(), enquiry)));
-        Some(Joined { _directory: directory, control })
+        let mover = abroad.old_store.clone().map(|store| SessionMover::with_store(node.clone(), Some(store)));
+        Some(Joined { _directory: directory, control, migrations: mover.map(Migrations::start) })
     }
 
     /// A node is down: nobody abroad reaches it.

@@ -25,6 +25,7 @@ use sojourn_core::{
     control::{ControlCommand, ControlOutcome, ControlState},
     region::RegionState,
 };
+use sojourn_migrate::Migrations;
 use sojourn_storage::{
     engine::StorageOptions,
     env::{Env, Life, simulated::SimulatedDisk},
@@ -112,6 +113,8 @@ pub struct Running {
     pub node: RegionNode,
     /// Its part in what all regions agree on, if there are several.
     pub control: Option<Control>,
+    /// Its part in a migration, if there is one.
+    pub migrations: Option<Migrations>,
 }
 
 /// What is asked here runs as a task of the node, and ends with it.
@@ -351,7 +354,8 @@ impl World {
     pub fn running(&self, number: usize) -> Option<Running> {
         let state = self.machines[number].state.lock();
         let control = state.joined.as_ref().map(|joined| joined.control.clone());
-        Some(Running { life: state.life.clone()?, node: state.node.clone()?, control })
+        let migrations = state.joined.as_ref().and_then(|joined| joined.migrations.clone());
+        Some(Running { life: state.life.clone()?, node: state.node.clone()?, control, migrations })
     }
 
     /// The node of some machine, if the one that is chosen is up.

@@ -10,14 +10,13 @@
 //!
 //! Sessions are destroyed in both stores in every phase. Nodes learn of a phase one after the other. Phases 1 to 3 get along
 //! with each other, because the old store has every acknowledged write in them; so do 4 and 5. Only between 3 and 4 would it
-//! matter which store a node asks, so all nodes hold their writes until they know that the other one answers
-//! ([`Migration::changes_store`]).
+//! matter which store a node asks, so writes wait until the other one answers ([`Migration::is_held`]).
 
-use crate::{
-    ids::{Key, NamespaceId, RegionId, Stamp},
-    minted_ids::id_after,
-};
-use sha2::{Digest, Sha256};
+mod notes;
+
+pub use notes::{Note, NotedCommand, has_notes, named_sessions, note_key};
+
+use crate::ids::{Key, NamespaceId, RegionId, Stamp};
 use std::collections::BTreeMap;
 
 /// The reserved namespace in which each shard notes the sessions that one of the stores may lack.
@@ -25,15 +24,6 @@ pub const NOTES: NamespaceId = NamespaceId(u32::MAX - 1);
 
 /// The reserved namespace where migrations keep what they have reached.
 pub const PROGRESS: NamespaceId = NamespaceId(u32::MAX - 2);
-
-/// How much of a hash an id in [`NOTES`] has.
-const HASH_BYTES: usize = 15;
-
-/// The key of the note about a session, in the session's slot.
-pub fn note_key(session: &Key) -> Option<Key> {
-    let hash = Sha256::new().chain_update(session.namespace().0.to_be_bytes()).chain_update(session.id()).finalize();
-    Key::new(NOTES, &id_after(&hash[..HASH_BYTES], session.slot())).ok()
-}
 
 /// How far a migration is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -98,7 +88,7 @@ impl Phase {
 pub struct Migration {
     /// Where the old store is and how it keeps sessions, by the names of the settings. No passwords.
     pub store: BTreeMap<String, String>,
-    /// The region that talks to the old store. Until phase 5 it orders all sessions of the namespace.
+    /// The home region of the migrated sessions. Its primary talks to the old store, and until phase 5 serves all writes.
     pub region: RegionId,
     /// How far it is.
     pub phase: Phase,
@@ -115,6 +105,9 @@ pub struct Migration {
     pub paused: bool,
     /// When the phase began, by the clock of the node that was asked for it.
     pub since: Stamp,
+    /// Whether writes wait, because the other store is about to answer. Agreed like the phase itself, so that it holds however
+    /// late that change is committed, and for a successor too.
+    pub is_held: bool,
 }
 
 /// A namespace's migration with the number of its last change. The number stays when the migration has ended, so that a
@@ -170,7 +163,14 @@ impl Migration {
             is_copied: false,
             paused: false,
             since: now,
+            is_held: false,
         }
+    }
+
+    /// Whether only the primary of [`Self::region`] can have a session that has not been replicated yet. After phase 5, other
+    /// regions may have their own.
+    pub fn has_one_source(&self) -> bool {
+        self.phase < Phase::Switched || self.phase == Phase::Switched && self.falls_back
     }
 
     /// How a session is served. In phase 2 the share is chosen by a hash of the id, so a session stays in it or outside.
@@ -229,7 +229,7 @@ impl Migration {
 /// What a migration has reached, as far as it decides about its next phase.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reached {
-    /// Whether every node of the region has taken in the last change, and serves by it.
+    /// Whether every node that has to know the last change serves by it.
     pub is_known_everywhere: bool,
     /// How many sessions one of the stores may lack.
     pub behind: u64,

@@ -547,6 +547,12 @@ operations! {
     /// Follows a forwarded delete whose sender makes it durable, by waiting for its own replica. Answers `Written` with the version
     /// to wait for; `Nothing` if there is no record, or one that [is brief](crate::Record::is_brief).
     LogoutVersion = Own, "get", [];
+    /// Writes the [`Note`](crate::migration::Note) about a session, with the session's home region. Answers `Count` with the
+    /// number of that region.
+    Note {
+        /// Drawn at random for each write.
+        token: u64,
+    } = Own, "set", [];
     /// Sends a frozen session to followers again, so that the shard's leader can wait until they have it. Answers `Done`;
     /// `Nothing` if this move is not pending here.
     AnnounceMove {

@@ -267,6 +267,7 @@ impl Policy {
             refuse_after_destroy: refuse,
             tombstone_ms: if refuse { absolute_ms } else { TOMBSTONE_MS_MIN },
             minted_ids: if minted { MintedIds::New } else { MintedIds::UsedOnce { absolute_ms: self.absolute_ms } },
+            migration_home: None,
         }
     }
 

@@ -1,7 +1,7 @@
 //! The rules by which a write is decided, and what they say of ids that Sojourn minted.
 
 use crate::{
-    ids::Stamp,
+    ids::{RegionId, Stamp},
     minted_ids::{self, Minted},
     policy::TOMBSTONE_MS_MIN,
 };
@@ -25,6 +25,9 @@ pub struct Rules {
     pub tombstone_ms: u64,
     /// What applies instead to sessions whose ids Sojourn minted: see [`Rules::of`].
     pub minted_ids: MintedIds,
+    /// Set by the node that carries out a store migration for this home region. The command creates sessions with that home,
+    /// whichever region is its primary, and keeps the home of a key that has one. So one epoch fences all of the migration's writes.
+    pub migration_home: Option<RegionId>,
 }
 
 /// How a command treats the sessions whose ids Sojourn minted, whichever of its keys they are.

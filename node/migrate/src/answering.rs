@@ -3,18 +3,21 @@
 use crate::{
     conversion,
     mover::{Served, SessionMover, away},
-    notes::Note,
+    store_failover::read_repaired,
 };
 use sojourn_cluster::region::{
     backend::{Backend, Read, Unavailable, only},
     remote::ForwardScope,
+    requests::migration_primary::MigrationPrimary,
 };
 use sojourn_core::{
-    Answer, Command, Key, Life, Op, Outcome, Projection, Query, Record, Request, Rules, State, command::MintedIds,
-    migration::Course,
+    Answer, Command, Key, Life, Op, Outcome, Projection, Query, Record, Request, Rules, State,
+    command::MintedIds,
+    migration::{Course, Note, NotedCommand, named_sessions},
 };
-use sojourn_stores::{Found, StoredSession};
-use std::collections::BTreeSet;
+use sojourn_storage::env::spawn;
+use sojourn_stores::{Found, StoreError, StoredSession};
+use std::{collections::BTreeSet, slice};
 
 /// A session before and after a command.
 struct Change {
@@ -26,7 +29,7 @@ struct Change {
 impl SessionMover {
     /// Carries out a write at the stores that the phase names.
     pub(crate) async fn write(&self, command: Command) -> Result<Outcome, Unavailable> {
-        let keys = sessions(&command);
+        let keys = named_sessions(&command);
         let _open = self.gate.read().await;
         let _locked = self.locks.lock(&keys).await;
         let Some(served) = self.served(command.key.namespace())? else { return self.write_here(command).await };
@@ -47,10 +50,17 @@ impl SessionMover {
                     .to_owned(),
             ));
         }
+        if self.is_held() {
+            return Err(Unavailable::POSTPONED);
+        }
+        let primary = self.primary(&served, &keys)?;
         match served.migration.course(&command.key) {
-            Course::Old { .. } => self.relay(&served, command, &keys).await,
-            Course::New { falls_back } => self.write_noted(&served, command, &keys, falls_back).await,
-            Course::Alone => self.write_noted(&served, command, &keys, false).await,
+            Course::Old { .. } => self.relay(&primary, &served, command, &keys).await,
+            Course::New { falls_back: true } => {
+                let adopted = self.adoptions(&primary, &served, &keys).await?;
+                self.write_noted(&primary, adopted, command).await
+            }
+            Course::New { falls_back: false } | Course::Alone => self.write_noted(&primary, Vec::new(), command).await,
         }
     }
 
@@ -61,7 +71,10 @@ impl SessionMover {
         let Some(served) = served else { return self.read_here(query).await };
         match served.migration.course(&key) {
             Course::Old { .. } => {
-                let found = self.fetch(&served, std::slice::from_ref(&key)).await?.pop().flatten();
+                let primary = self.primary(&served, slice::from_ref(&key))?;
+                let found = self.fetch(&primary, &served, slice::from_ref(&key)).await?.pop().flatten();
+                // A successor may have gone on to a phase in which that store is behind.
+                primary.check(&key)?;
                 let now = self.node.now_ms();
                 let region = served.migration.region;
                 let record = found.map(|found| (key, conversion::record(&found, now, &served.policy, region)));
@@ -69,8 +82,9 @@ impl SessionMover {
             }
             Course::New { falls_back: true } => {
                 let _locked = self.locks.lock([&key]).await;
-                let steps = self.adoptions(&served, std::slice::from_ref(&key)).await?;
-                self.write_steps(&served, steps).await?;
+                let primary = self.primary(&served, slice::from_ref(&key))?;
+                let steps = self.adoptions(&primary, &served, slice::from_ref(&key)).await?;
+                self.write_all(&primary, &served, steps).await?;
                 self.read_here(query).await
             }
             Course::New { falls_back: false } | Course::Alone => self.read_here(query).await,
@@ -79,8 +93,15 @@ impl SessionMover {
 
     /// The old store decides: the command is applied to what that has, and the result goes back there. A copy is logged before,
     /// with a note that the two may differ.
-    async fn relay(&self, served: &Served, command: Command, keys: &[Key]) -> Result<Outcome, Unavailable> {
-        let found = self.fetch(served, keys).await?;
+    async fn relay(
+        &self,
+        primary: &MigrationPrimary,
+        served: &Served,
+        command: Command,
+        keys: &[Key],
+    ) -> Result<Outcome, Unavailable> {
+        self.wait_for_predecessor(primary, keys).await;
+        let found = self.fetch(primary, served, keys).await?;
         let (now, region) = (self.node.now_ms(), served.migration.region);
         let sessions = keys.iter().zip(&found).filter_map(|(key, found)| {
             Some((key.clone(), conversion::record(found.as_ref()?, now, &served.policy, region)))
@@ -95,86 +116,90 @@ impl SessionMover {
             Change { key: key.clone(), before, after }
         });
         let changes: Vec<Change> = changes.collect();
-        let notes = self.copy(served, &changes).await?;
+        let notes = self.copy(primary, served, &changes).await?;
         // A session that is renamed must not end under its old id before it is under the new one.
         let (kept, ended): (Vec<_>, Vec<_>) = changes.iter().partition(|change| change.after.is_some());
-        for change in kept.into_iter().chain(ended) {
-            self.pass_on(served, change).await.map_err(away)?;
+        for (done, change) in kept.into_iter().chain(ended).enumerate() {
+            match pass_on(primary, served, change).await {
+                // It must not be tried again, since a part of it is applied.
+                Err(Unavailable::POSTPONED) if done > 0 => {
+                    return Err(away(StoreError::Away("the write was interrupted by a leader change".to_owned())));
+                }
+                passed => passed?,
+            }
+        }
+        if changes.is_empty() {
+            primary.check(&keys[0])?;
         }
         if !notes.is_empty() {
-            drop(tokio::spawn(self.remove(&notes)));
+            drop(spawn(self.remove(&notes)));
         }
         Ok(restated(outcome, changes.first()))
     }
 
     /// Logs copies of sessions that the old store is about to have. Returns the notes about them.
-    async fn copy(&self, served: &Served, changes: &[Change]) -> Result<Vec<Note>, Unavailable> {
-        let (mut steps, mut views, mut notes) = (Vec::new(), Vec::new(), Vec::new());
+    async fn copy(
+        &self,
+        primary: &MigrationPrimary,
+        served: &Served,
+        changes: &[Change],
+    ) -> Result<Vec<Note>, Unavailable> {
+        let (mut steps, mut views) = (Vec::new(), Vec::new());
         for Change { key, after, .. } in changes {
             let copied = served.migration.course(key) == Course::Old { copied: true };
             match after {
                 Some(record) if copied => views.extend(conversion::view(record).map(|view| (key.clone(), view))),
-                Some(_) => continue,
+                Some(_) => {}
                 // There may be a copy from a later phase.
                 None => steps.push((key.clone(), Op::Destroy)),
             }
-            notes.extend(Note::about(key, self.node.random_u64()));
         }
-        if !notes.is_empty() {
-            steps.extend(self.placed(views, true).await?);
-            steps.extend(notes.iter().map(Note::step));
-            self.write_steps(served, steps).await?;
-        }
-        Ok(notes)
-    }
-
-    async fn pass_on(&self, served: &Served, change: &Change) -> Result<(), sojourn_stores::StoreError> {
-        let Some(id) = served.store.id(&change.key) else { return Ok(()) };
-        let after = change.after.as_ref().and_then(conversion::stored);
-        let Some(after) = after.map(|after| served.store.fitted(after)) else {
-            return served.store.destroy(&[id]).await;
-        };
-        let only_later = change.before.as_ref().is_some_and(|before| conversion::has_same_contents(before, &after));
-        if only_later && served.store.call(|store| store.touch(&id, after.deadline)).await? {
-            return Ok(());
-        }
-        served.store.save(&id, &after).await
+        steps.extend(self.placed(views, true).await?);
+        let Some((key, _)) = steps.first() else { return Ok(Vec::new()) };
+        let command = Command::new(key.clone(), copy_rules(served), Op::Exec { watched: Vec::new(), steps });
+        let (outcome, notes) = self.write_with_notes(primary, Vec::new(), command).await?;
+        check_taken(&outcome)?;
+        let Outcome::Many(outcomes) = outcome else { return Err(Unavailable::Loading) };
+        outcomes.iter().try_for_each(check_taken).map(|()| notes)
     }
 
     /// Sojourn decides, and notes in the same log entry that the old store lacks the result.
     async fn write_noted(
         &self,
-        served: &Served,
+        primary: &MigrationPrimary,
+        adopted: Vec<(Key, Op)>,
         command: Command,
-        keys: &[Key],
-        falls_back: bool,
     ) -> Result<Outcome, Unavailable> {
-        let mut steps = if falls_back { self.adoptions(served, keys).await? } else { Vec::new() };
-        let (watched, own, is_exec) = match command.op {
-            Op::Exec { watched, steps } => (watched, steps, true),
-            op => (Vec::new(), vec![(command.key.clone(), op)], false),
-        };
-        let count = own.len();
-        steps.extend(own);
-        let notes: Vec<Note> = keys.iter().filter_map(|key| Note::about(key, self.node.random_u64())).collect();
-        steps.extend(notes.iter().map(Note::step));
-        let outcome = self.write_here(Command { op: Op::Exec { watched, steps }, ..command }).await?;
-        let Outcome::Many(outcomes) = outcome else { return Ok(outcome) };
+        let (outcome, _) = self.write_with_notes(primary, adopted, command).await?;
         self.behind.notify_one();
-        let mut own = own_outcomes(outcomes, count, notes.len());
-        if is_exec { Ok(Outcome::Many(own)) } else { own.pop().ok_or(Unavailable::Loading) }
+        Ok(outcome)
+    }
+
+    async fn write_with_notes(
+        &self,
+        primary: &MigrationPrimary,
+        before: Vec<(Key, Op)>,
+        command: Command,
+    ) -> Result<(Outcome, Vec<Note>), Unavailable> {
+        let (noted, command) = NotedCommand::new(before, command, self.node.random_u64(), self.is_fenced());
+        Ok(noted.split(primary.write(vec![command]).await?.pop().ok_or(Unavailable::Loading)?))
     }
 
     /// The steps that take over sessions that only the old store has, and that Sojourn has never seen.
-    async fn adoptions(&self, served: &Served, keys: &[Key]) -> Result<Vec<(Key, Op)>, Unavailable> {
+    async fn adoptions(
+        &self,
+        primary: &MigrationPrimary,
+        served: &Served,
+        keys: &[Key],
+    ) -> Result<Vec<(Key, Op)>, Unavailable> {
         let unknown: Vec<Key> =
-            self.own(keys).await?.into_iter().filter(|own| !own.is_known).map(|own| own.key).collect();
+            self.own(primary, keys).await?.into_iter().filter(|own| !own.is_known).map(|own| own.key).collect();
         if unknown.is_empty() {
             return Ok(Vec::new());
         }
         // By the gate before this phase Sojourn has everything, so it answers alone while the old store is away.
         let look_up = async {
-            let found = self.fetch(served, &unknown).await?;
+            let found = self.fetch(primary, served, &unknown).await?;
             let is_taken =
                 found.iter().any(Option::is_some) && self.is_believed(unknown[0].namespace(), served).await?;
             Ok(if is_taken { found } else { Vec::new() })
@@ -195,9 +220,13 @@ impl SessionMover {
     }
 
     /// What the old store has under these keys.
-    pub(crate) async fn fetch(&self, served: &Served, keys: &[Key]) -> Result<Vec<Option<StoredSession>>, Unavailable> {
-        let ids: Vec<Box<[u8]>> = keys.iter().map(|key| served.store.id(key).unwrap_or_default()).collect();
-        let found = served.store.get(&ids).await.map_err(away)?;
+    async fn fetch(
+        &self,
+        primary: &MigrationPrimary,
+        served: &Served,
+        keys: &[Key],
+    ) -> Result<Vec<Option<StoredSession>>, Unavailable> {
+        let found = read_repaired(primary, served, keys).await.map_err(away)?;
         let session = |found| match self.taken(served, found) {
             Found::Nothing => Ok(None),
             Found::Session(session) => Ok(Some(session)),
@@ -206,16 +235,6 @@ impl SessionMover {
             ))),
         };
         found.into_iter().map(session).collect()
-    }
-
-    /// Writes steps that clients did not ask for.
-    async fn write_steps(&self, served: &Served, steps: Vec<(Key, Op)>) -> Result<(), Unavailable> {
-        let Some((key, _)) = steps.first() else { return Ok(()) };
-        let (key, op) = (key.clone(), Op::Exec { watched: Vec::new(), steps });
-        let outcome = self.write_here(Command::new(key, copy_rules(served), op)).await?;
-        check_taken(&outcome)?;
-        let Outcome::Many(outcomes) = outcome else { return Err(Unavailable::Loading) };
-        outcomes.iter().try_for_each(check_taken)
     }
 
     pub(crate) async fn write_here(&self, command: Command) -> Result<Outcome, Unavailable> {
@@ -227,6 +246,19 @@ impl SessionMover {
     }
 }
 
+/// Gives the old store the result of a command.
+async fn pass_on(primary: &MigrationPrimary, served: &Served, change: &Change) -> Result<(), Unavailable> {
+    let after = change.after.as_ref().and_then(conversion::stored);
+    let Some(after) = after.map(|after| served.store.fitted(after)) else {
+        return served.store.destroy(primary, slice::from_ref(&change.key)).await;
+    };
+    let only_later = change.before.as_ref().is_some_and(|before| conversion::has_same_contents(before, &after));
+    if only_later && served.store.touch(primary, &change.key, &after).await? {
+        return Ok(());
+    }
+    served.store.save(primary, &change.key, after).await?.map_err(away)
+}
+
 /// Fails if a write that no client asked for was refused.
 pub(crate) fn check_taken(outcome: &Outcome) -> Result<(), Unavailable> {
     if let Outcome::Refused(refusal) = outcome { Err(Unavailable::Refused(refusal.to_string())) } else { Ok(()) }
@@ -235,27 +267,6 @@ pub(crate) fn check_taken(outcome: &Outcome) -> Result<(), Unavailable> {
 /// The rules for copies of sessions that the old store has: that decides which ids are in use.
 pub(crate) fn copy_rules(served: &Served) -> Rules {
     Rules { refuse_after_destroy: false, minted_ids: MintedIds::AsOthers, ..served.policy.rules(false) }
-}
-
-/// The sessions that a command names, each once, its own first.
-fn sessions(command: &Command) -> Vec<Key> {
-    let mut keys = Vec::new();
-    command.push_keys(&mut keys);
-    let mut seen = BTreeSet::new();
-    keys.into_iter().filter(|key| is_named(command, key) && seen.insert(*key)).cloned().collect()
-}
-
-/// Whether a step or a condition of a transaction is about this key. Its own key may only say which slot it is for.
-fn is_named(command: &Command, key: &Key) -> bool {
-    let Op::Exec { watched, steps } = &command.op else { return true };
-    watched.iter().any(|(watched, _)| watched == key) || steps.iter().any(|(named, _)| named == key) || steps.is_empty()
-}
-
-/// The outcomes of the client's own steps, which stand before those of the notes. Whatever stands in front was taken over from
-/// the old store, perhaps by an earlier attempt whose answer is remembered.
-fn own_outcomes(outcomes: Vec<Outcome>, count: usize, notes: usize) -> Vec<Outcome> {
-    let first = outcomes.len().saturating_sub(count + notes);
-    outcomes.into_iter().skip(first).take(count).collect()
 }
 
 /// An outcome with the version that a read of the old store will tell.
@@ -281,7 +292,7 @@ pub(crate) struct Own {
 
 impl SessionMover {
     /// What Sojourn has under these keys.
-    pub(crate) async fn own(&self, keys: &[Key]) -> Result<Vec<Own>, Unavailable> {
+    pub(crate) async fn own(&self, primary: &MigrationPrimary, keys: &[Key]) -> Result<Vec<Own>, Unavailable> {
         let read = |key: &Key| {
             let query = Query::GetSince { key: key.clone(), projection: Projection::Whole, token: None };
             Read { shard: None, query }
@@ -290,22 +301,11 @@ impl SessionMover {
         let own = keys.iter().zip(answers).map(|(key, answer)| match answer? {
             Answer::Seen { view, token, .. } => {
                 let session = view.as_deref().map(conversion::stored_view);
-                Ok(Own { key: key.clone(), session, is_known: token.is_some() })
+                // The logout of a session that only the old store has leaves a note, but no tombstone.
+                Ok(Own { key: key.clone(), session, is_known: token.is_some() || primary.is_noted(key) })
             }
             _other => Err(Unavailable::Loading),
         });
         own.collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_repeated_request_gets_its_own_outcome_whoever_took_the_session_over() {
-        let logged = vec![Outcome::Count(1), Outcome::Nothing, Outcome::Done];
-        assert_eq!(own_outcomes(logged.clone(), 1, 1), [Outcome::Nothing]);
-        assert_eq!(own_outcomes(logged[1..].to_vec(), 1, 1), [Outcome::Nothing]);
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     mover::{Served, SessionMover, away},
     old_store::rate,
     progress::{Ahead, DONE, Progress},
-    questions::{Question, Reply, Tally},
+    questions::{Question, Reply, Tally, all_done},
 };
 use futures::future::join_all;
 use sojourn_cluster::{
@@ -17,16 +17,13 @@ use sojourn_cluster::{
     region::backend::{Backend, Unavailable},
 };
 use sojourn_core::{
-    Key, NamespaceId, NodeId, ShardId,
+    Key, NamespaceId, NodeId, RegionId, ShardId,
     migration::{Migration, Phase},
     policy::Namespace,
     query::Filter,
 };
-use std::{
-    collections::BTreeMap,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::time::Instant;
 
 /// How many ids are listed at a time.
 const PAGE: usize = 2_000;
@@ -50,19 +47,33 @@ impl SessionMover {
     /// Copies pages for about as long as `slice`. Returns whether everything was copied.
     pub(crate) async fn copy_some(
         &self,
-        namespace: NamespaceId,
+        moving: &Namespace,
         served: &Served,
         slice: Duration,
     ) -> Result<bool, Unavailable> {
+        let (namespace, phase_since, primary_epoch) =
+            (moving.id, served.migration.since, self.primary_epoch(&served.migration));
         let mut progress = self.progress(namespace).await?;
-        let phase_since = served.migration.since;
-        if progress.phase_since != phase_since {
+        // A successor may have the progress of pages whose copies it lacks.
+        let follows_handover = progress.is_of_other_primary(primary_epoch);
+        if progress.phase_since != phase_since || follows_handover {
             if served.migration.phase == Phase::Copied {
                 progress.run_id = served.store.run_id().await.map_err(away)?;
+            } else {
+                self.gather_unnoted(moving, &served.migration).await?;
             }
             self.forget_refused(namespace).await?;
-            let (total, is_awaited) = (self.total(namespace, served).await?, progress.is_awaited);
-            progress = Progress { phase_since, total, is_awaited, began_at: self.node.now_ms(), ..progress.again() };
+            let (total, is_awaited, began_at) =
+                (self.total(namespace, served).await?, progress.is_awaited, self.node.now_ms());
+            progress = Progress {
+                phase_since,
+                total,
+                is_awaited,
+                began_at,
+                primary_epoch,
+                follows_handover,
+                ..progress.again()
+            };
         }
         let began = Instant::now();
         while progress.stage < DONE && began.elapsed() < slice {
@@ -70,7 +81,7 @@ impl SessionMover {
             let cursor = if is_ahead { &progress.ahead.cursor } else { &progress.cursor };
             let (keys, next) = self.list(namespace, served, !is_ahead && progress.stage == 0, cursor.clone()).await?;
             let count = keys.len();
-            let tally = self.reconcile_everywhere(keys, true).await?;
+            let tally = self.reconcile_everywhere(served, keys, true).await?;
             if is_ahead {
                 progress.ahead =
                     Ahead { seen: progress.ahead.seen + tally.seen, is_done: next.is_none(), cursor: next };
@@ -82,13 +93,24 @@ impl SessionMover {
             progress.trouble = None;
             if progress.stage == DONE && progress.was_copied {
                 let compared = progress.ahead.seen.max(progress.seen - progress.ahead.seen).max(progress.copied);
-                (progress.compared, progress.different) = (compared, progress.copied);
+                (progress.compared, progress.different) =
+                    (compared, if progress.follows_handover { 0 } else { progress.copied });
                 progress.compared_at = self.node.now_ms();
             }
             self.save(namespace, &mut progress).await?;
             tokio::time::sleep(pause(served, count).saturating_sub(page.elapsed())).await;
         }
         Ok(progress.stage == DONE)
+    }
+
+    /// Waits until the primaries have all writes of phase 5. Those have no notes, so the round of a rollback must find them.
+    async fn gather_unnoted(&self, moving: &Namespace, migration: &Migration) -> Result<(), Unavailable> {
+        if !self.is_fenced() || !migration.returns() {
+            return Ok(());
+        }
+        let drain = Question::Drain { namespace: moving.id, epoch: moving.policy.moving.epoch, follows_up: false };
+        all_done(self.ask_all(&self.node.serving_regions(), &drain).await)?;
+        all_done(self.ask_all(&self.primaries(migration)?, &Question::CatchUp).await)
     }
 
     /// Compares about `count` sessions in both stores: some from the beginning of each listing.
@@ -101,7 +123,7 @@ impl SessionMover {
                 let (mut keys, next) = self.list(namespace.id, &served, answers, cursor).await?;
                 keys.truncate(left);
                 left -= keys.len();
-                sum = sum.plus(self.reconcile_everywhere(keys, false).await?);
+                sum = sum.plus(self.reconcile_everywhere(&served, keys, false).await?);
                 cursor = next;
                 if cursor.is_none() {
                     break;
@@ -148,8 +170,30 @@ impl SessionMover {
         Ok((keys, Some(hex::encode(&page.next)).filter(|next| !next.is_empty())))
     }
 
-    /// Has the leaders of all shards compare sessions, and bring them in line if `write`.
-    pub(crate) async fn reconcile_everywhere(&self, keys: Vec<Key>, write: bool) -> Result<Tally, Unavailable> {
+    /// Has the primaries of sessions compare them, and bring them in line if `write`.
+    pub(crate) async fn reconcile_everywhere(
+        &self,
+        served: &Served,
+        keys: Vec<Key>,
+        write: bool,
+    ) -> Result<Tally, Unavailable> {
+        let (home, mut by_region) = (served.migration.region, BTreeMap::<RegionId, Vec<Key>>::new());
+        for key in keys {
+            let primary = self.node.primary_region(home, &key);
+            let primary = primary.ok_or_else(|| Unavailable::not_acting(home, self.node.world().as_deref()))?;
+            by_region.entry(primary).or_default().push(key);
+        }
+        let asked = by_region.into_iter().map(|(region, keys)| async move {
+            if region == self.node.region().region {
+                return self.reconcile_in_region(keys, write).await;
+            }
+            tally(self.ask_abroad(region, &Question::Dispatch { keys, write }).await)
+        });
+        sum(join_all(asked).await)
+    }
+
+    /// The same for sessions that this region is the primary of.
+    pub(crate) async fn reconcile_in_region(&self, keys: Vec<Key>, write: bool) -> Result<Tally, Unavailable> {
         let topology = self.node.topology();
         let mut by_leader: BTreeMap<(NodeId, ShardId), Vec<Key>> = BTreeMap::new();
         for key in keys {
@@ -161,17 +205,24 @@ impl SessionMover {
         let asked = by_leader.into_iter().map(|((leader, _), keys)| async move {
             let mut sum = Tally::default();
             for keys in keys.chunks(SESSIONS_AT_ONCE) {
-                match self.ask(leader, &Question::Reconcile { keys: keys.to_vec(), write }).await {
-                    Ok(Reply::Tally(tally)) => sum = sum.plus(tally),
-                    Ok(_other) => return Err(Unavailable::Loading),
-                    Err(reason) => return Err(Unavailable::OldStore { reason, retry_after_ms: 500 }),
-                }
+                sum = sum.plus(tally(self.ask(leader, &Question::Reconcile { keys: keys.to_vec(), write }).await)?);
             }
             Ok(sum)
         });
-        let tallies: Result<Vec<Tally>, Unavailable> = join_all(asked).await.into_iter().collect();
-        Ok(tallies?.into_iter().fold(Tally::default(), Tally::plus))
+        sum(join_all(asked).await)
     }
+}
+
+fn tally(reply: Result<Reply, String>) -> Result<Tally, Unavailable> {
+    match reply {
+        Ok(Reply::Tally(tally)) => Ok(tally),
+        Ok(_other) => Err(Unavailable::Loading),
+        Err(reason) => Err(Unavailable::OldStore { reason, retry_after_ms: 500 }),
+    }
+}
+
+fn sum(tallies: Vec<Result<Tally, Unavailable>>) -> Result<Tally, Unavailable> {
+    tallies.into_iter().try_fold(Tally::default(), |sum, tally| Ok(sum.plus(tally?)))
 }
 
 /// How long a page of `count` sessions has to take so that the rate is kept.

@@ -1,23 +1,22 @@
 //! Takes the steps of a migration that are due by themselves.
 //!
-//! The leader of the region's system group does this. It goes by agreed state and saved progress alone, so the next leader goes on
-//! where the last one stopped.
+//! The leader of the system group does this, in the (first) primary of the migration's home region. It goes by agreed state and
+//! saved progress alone, so the next leader or a successor goes on where the last one stopped.
 
 use crate::{
     mover::SessionMover,
     questions::{Question, Reply, Report},
 };
-use futures::future::{join_all, try_join};
 use sojourn_cluster::region::backend::{Backend, Unavailable};
 use sojourn_core::{
-    NamespaceId, NodeId,
-    migration::{Migration, NOTES, Phase, Reached},
+    NamespaceId, RegionId,
+    migration::{Migration, Moving, NOTES, Phase, Reached},
     policy::Namespace,
     query::Filter,
     region::{RegionCommand, RegionOutcome},
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -35,6 +34,9 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long sessions live that say nothing else: what connect-redis does.
 const IDLE_TIMEOUT_MS: u64 = 24 * 60 * 60_000;
 
+/// How nodes see a migration, by their names.
+pub(crate) type Reports = BTreeMap<String, Result<Report, String>>;
+
 impl SessionMover {
     /// Takes what is due until the mover is gone.
     pub(crate) async fn run_migrations(mover: Weak<Self>) {
@@ -49,7 +51,8 @@ impl SessionMover {
             let region = mover.node.region();
             for namespace in region.namespaces.values() {
                 let migration = namespace.policy.moving.migration.as_ref();
-                let Some(migration) = migration.filter(|migration| migration.region == region.region) else { continue };
+                let drives = |it: &&Migration| mover.node.primary_regions(it.region).first() == Some(&region.region);
+                let Some(migration) = migration.filter(drives) else { continue };
                 if let Err(error) = mover.take_step(namespace, migration).await {
                     tracing::debug!(%error, namespace = namespace.name, "migration step failed; will retry");
                     mover.note_trouble(namespace.id, &error).await;
@@ -60,6 +63,9 @@ impl SessionMover {
     }
 
     async fn take_step(self: &Arc<Self>, namespace: &Namespace, migration: &Migration) -> Result<(), Unavailable> {
+        if migration.is_held {
+            return self.release_if_abandoned(namespace).await;
+        }
         let now = self.node.now_ms();
         let copies = matches!(migration.phase, Phase::Copied | Phase::Switched) && !migration.is_copied;
         let best = Reached { is_known_everywhere: true, ..Reached::default() };
@@ -76,21 +82,21 @@ impl SessionMover {
             }
         }
         if !is_due {
-            return Ok(());
+            // A successor may lack the last copies.
+            let is_outdated = migration.phase == Phase::Copied
+                && self.progress(namespace.id).await?.is_of_other_primary(self.primary_epoch(migration));
+            return if is_outdated { self.begin_round(namespace, migration.clone(), false).await } else { Ok(()) };
         }
-        let mut reached = self.reached(namespace).await?;
+        let reached = self.reached(namespace).await?;
         let returns_now = migration.next(&Reached { behind: 0, ..reached }, now);
-        if returns_now.is_some_and(|next| migration.changes_store(&next)) {
+        if let Some(next) = returns_now.filter(|next| migration.changes_store(next)) {
             if self.has_lost_some(namespace.id, &served).await? {
                 return self.begin_round(namespace, migration.clone(), false).await;
             }
             // Under load there is always some session that the old store lacks, but not while nobody writes.
-            self.hold_everywhere(namespace.id, namespace.policy.moving.epoch).await?;
-            let (behind, has_forgotten) = try_join(self.count(NOTES), self.follow_run(namespace, &served)).await?;
-            if has_forgotten {
-                return Ok(());
-            }
-            reached.behind = behind;
+            self.switch_store(namespace, next, false).await?;
+            tracing::info!(target: "audit", namespace = namespace.name, phase = 3, "migration state advanced");
+            return Ok(());
         }
         if let Some(next) = migration.next(&reached, now) {
             tracing::info!(target: "audit", namespace = namespace.name, phase = next.phase.number(), "migration state advanced");
@@ -99,34 +105,49 @@ impl SessionMover {
         if !copies || migration.paused || !reached.is_known_everywhere {
             return Ok(());
         }
-        if self.copy_some(namespace.id, &served, COPY_FOR).await? {
+        if self.copy_some(namespace, &served, COPY_FOR).await? {
             return self.change(namespace, Some(Migration { is_copied: true, ..migration.clone() })).await;
         }
         Ok(())
     }
 
-    /// Agrees on the next state of a namespace's migration.
+    /// Agrees on the next state of a namespace's migration, in which writes go on.
     ///
     /// # Errors
     /// Somebody else has changed it, or nobody can agree on anything now.
     pub(crate) async fn change(&self, namespace: &Namespace, migration: Option<Migration>) -> Result<(), Unavailable> {
-        let mut policy = namespace.policy.clone();
-        let forward =
-            |now: &Migration| migration.as_ref().is_some_and(|next| now.phase < next.phase && now.changes_store(next));
-        if policy.moving.migration.as_ref().is_some_and(forward) {
-            self.hold_everywhere(namespace.id, policy.moving.epoch).await?;
-        }
-        policy.moving = policy.moving.changed(migration);
+        self.agree(namespace, migration.map(|migration| Migration { is_held: false, ..migration })).await.map(drop)
+    }
+
+    /// The same for any state. Returns it with its number.
+    pub(crate) async fn agree(
+        &self,
+        namespace: &Namespace,
+        migration: Option<Migration>,
+    ) -> Result<Moving, Unavailable> {
+        let (region, moving) = (self.node.region(), namespace.policy.moving.changed(migration));
+        // Other settings may have changed since the caller has read them.
+        let mut policy = region.namespaces.get(&namespace.id).unwrap_or(namespace).policy.clone();
+        policy.moving = moving.clone();
         let command = RegionCommand::SetNamespace { name: namespace.name.clone(), policy };
         match self.node.change_region(command).await? {
             RegionOutcome::Refused(refusal) => Err(Unavailable::Refused(refusal.to_string())),
-            _done => Ok(()),
+            _done => Ok(moving),
         }
+    }
+
+    /// The epoch of the primary of a migration's home region.
+    pub(crate) fn primary_epoch(&self, migration: &Migration) -> Option<u32> {
+        Some(self.node.world()?.regions.get(&migration.region)?.epoch)
     }
 
     /// What a namespace's migration has reached.
     pub(crate) async fn reached(&self, namespace: &Namespace) -> Result<Reached, Unavailable> {
-        let reports = self.reports(namespace.id).await;
+        self.reached_by(namespace, &self.reports(namespace).await?).await
+    }
+
+    /// The same with `reports` that the caller has.
+    pub(crate) async fn reached_by(&self, namespace: &Namespace, reports: &Reports) -> Result<Reached, Unavailable> {
         let epoch = namespace.policy.moving.epoch;
         let knows = |report: &Result<Report, String>| report.as_ref().is_ok_and(|report| report.epoch >= epoch);
         let progress = self.progress(namespace.id).await?;
@@ -146,18 +167,27 @@ impl SessionMover {
         })
     }
 
-    /// How each node of the region sees the migration.
-    pub(crate) async fn reports(&self, namespace: NamespaceId) -> BTreeMap<NodeId, Result<Report, String>> {
-        let region = self.node.region();
-        let asked = region.members.keys().map(|node| async move {
-            let report = match self.ask(*node, &Question::Report { namespace }).await {
-                Ok(Reply::Report(report)) => Ok(report),
-                Ok(_other) => Err("the node runs a different version".to_owned()),
-                Err(reason) => Err(reason),
-            };
-            (*node, report)
-        });
-        join_all(asked).await.into_iter().collect()
+    /// How the nodes see the migration that have to know a change before the next one. Other regions pass their writes on to the
+    /// primary, so they matter only for a rollback: they must stop answering by themselves.
+    pub(crate) async fn reports(&self, namespace: &Namespace) -> Result<Reports, Unavailable> {
+        let Some(migration) = &namespace.policy.moving.migration else { return Ok(Reports::new()) };
+        let mut regions = self.primaries(migration)?;
+        if migration.returns() {
+            regions.extend(self.node.serving_regions());
+        }
+        Ok(self.reports_of(regions, namespace.id).await)
+    }
+
+    pub(crate) async fn reports_of(&self, mut regions: BTreeSet<RegionId>, namespace: NamespaceId) -> Reports {
+        if !self.is_fenced() {
+            regions = [self.node.region().region].into();
+        }
+        let report = |reply: Result<Reply, String>| match reply? {
+            Reply::Report(report) => Ok(report),
+            _other => Err("the node runs a different version".to_owned()),
+        };
+        let replies = self.ask_all(&regions, &Question::Report { namespace }).await;
+        replies.into_iter().map(|(node, reply)| (node, report(reply))).collect()
     }
 
     /// How many sessions a namespace has here.

@@ -41,6 +41,11 @@ impl SessionMover {
         self.save(namespace.id, &mut progress).await.map(|()| true)
     }
 
+    /// Whether the old store is in another run than was noted.
+    pub(crate) async fn has_other_run(&self, namespace: NamespaceId, served: &Served) -> Result<bool, Unavailable> {
+        Ok(served.store.run_id().await.map_err(away)? != self.progress(namespace).await?.run_id)
+    }
+
     /// Whether a session that only the old store has may be taken over in phase 4, and is none that has come back.
     pub(crate) async fn is_believed(&self, namespace: NamespaceId, served: &Served) -> Result<bool, Unavailable> {
         let progress = self.progress(namespace).await?;
@@ -56,6 +61,6 @@ impl SessionMover {
         let found = served.store.get(&ids).await.map_err(away)?;
         let missing = keys.into_iter().zip(found).filter(|(_, found)| *found == Found::Nothing);
         // Their leaders know which of them are on their way, or cannot go there.
-        Ok(self.reconcile_everywhere(missing.map(|(key, _)| key).collect(), true).await?.different > 0)
+        Ok(self.reconcile_everywhere(served, missing.map(|(key, _)| key).collect(), true).await?.different > 0)
     }
 }

@@ -1,27 +1,137 @@
-//! Keeps everybody from writing for the moment in which another store begins to answer.
+//! Changes which store answers. Nobody writes meanwhile: see [`Migration::is_held`].
 
 use crate::{
-    mover::{SessionMover, away},
-    questions::{Question, Reply},
+    mover::{Served, SessionMover, away},
+    questions::{Question, all_done},
 };
-use futures::future::join_all;
+use futures::future::try_join;
 use sojourn_cluster::region::backend::{Backend, Unavailable};
-use sojourn_core::NamespaceId;
-use std::time::Duration;
+use sojourn_core::{
+    NamespaceId, RegionId,
+    migration::{Migration, NOTES, Phase},
+    policy::Namespace,
+};
+use sojourn_storage::env::spawn;
+use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{sleep, timeout};
 
 /// How long a node waits for the writes that are under way.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long writes are held at most if nothing comes of the change.
+/// How long writes are held if nothing comes of the change.
 const HOLD_MAX: Duration = Duration::from_secs(4);
 
-/// How often a node looks whether it knows the change.
+/// How often a node looks whether it knows a change.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
 impl SessionMover {
-    /// Waits for the writes that are under way at this node, brings both stores in line, and lets nobody write until the node
-    /// knows a change after `epoch`.
+    /// Whether writes wait. Those of all migrations do, because notes are counted together.
+    pub(crate) fn is_held(&self) -> bool {
+        let region = self.node.region();
+        region
+            .namespaces
+            .values()
+            .filter_map(|it| it.policy.moving.migration.as_ref())
+            .any(|migration| migration.is_held)
+    }
+
+    /// Goes from phase 3 to 4, or back. If `is_forced`, the old store is not needed for that.
+    ///
+    /// # Errors
+    /// A node does not answer, or the old store lacks writes. The phase stays, and writes go on.
+    pub(crate) async fn switch_store(
+        &self,
+        namespace: &Namespace,
+        next: Migration,
+        is_forced: bool,
+    ) -> Result<(), Unavailable> {
+        let served = self.served(namespace.id)?.ok_or(Unavailable::Loading)?;
+        if !is_forced {
+            // One that is down must not keep anybody from writing.
+            served.store.ping().await.map_err(away)?;
+        }
+        let mut held = namespace.clone();
+        if self.is_fenced() {
+            let migration = namespace.policy.moving.migration.clone().map(|now| Migration { is_held: true, ..now });
+            held.policy.moving = self.agree(namespace, migration).await?;
+        }
+        let mut switched = self.settle(&held, &served, next.phase < Phase::Switched, is_forced).await;
+        if switched.is_ok() {
+            switched = self.change(&held, Some(next)).await;
+        }
+        if switched.is_err() && self.is_fenced() {
+            // If this fails too, the driver does it.
+            let _released = self.change(&held, held.policy.moving.migration.clone()).await;
+        }
+        switched
+    }
+
+    /// Waits until the store that is to answer has every acknowledged write.
+    async fn settle(
+        &self,
+        held: &Namespace,
+        served: &Served,
+        returns: bool,
+        is_forced: bool,
+    ) -> Result<(), Unavailable> {
+        let (namespace, epoch) = (held.id, held.policy.moving.epoch);
+        // A primary that is appointed later knows that writes are held.
+        let is_known = || self.node.agreed_migration_epoch(namespace).is_none_or(|agreed| agreed >= epoch);
+        timeout(GATHER_TIMEOUT, until(is_known)).await.map_err(|_| Unavailable::Loading)?;
+        let primaries = self.primaries(&served.migration)?;
+        let ask = async |question| all_done(self.ask_all(&primaries, &question).await);
+        // Sessions and notes of other home regions are logged there.
+        let replicates = returns && self.is_fenced() && self.node.serving_regions().len() > 1;
+        if replicates {
+            ask(Question::Drain { namespace, epoch, follows_up: false }).await?;
+            ask(Question::CatchUp).await?;
+        }
+        ask(match self.is_fenced() {
+            true => Question::Drain { namespace, epoch, follows_up: !is_forced },
+            false => Question::Hold { namespace, epoch },
+        })
+        .await?;
+        if !returns {
+            return Ok(());
+        }
+        if replicates && self.count(NOTES).await? > 0 {
+            ask(Question::CatchUp).await?;
+        }
+        let (behind, has_forgotten) = try_join(self.count(NOTES), self.has_other_run(namespace, served)).await?;
+        if behind > 0 || has_forgotten {
+            let reason = "the old store does not have the latest writes yet".to_owned();
+            return Err(Unavailable::OldStore { reason, retry_after_ms: 1_000 });
+        }
+        Ok(())
+    }
+
+    /// The regions that serve a migration's writes.
+    ///
+    /// # Errors
+    /// There are none, as during a handover.
+    pub(crate) fn primaries(&self, migration: &Migration) -> Result<BTreeSet<RegionId>, Unavailable> {
+        let primaries = Some(self.node.primary_regions(migration.region)).filter(|all| !all.is_empty());
+        primaries.ok_or_else(|| Unavailable::not_acting(migration.region, self.node.world().as_deref()))
+    }
+
+    /// Lets writes go on if whoever holds them does not: that node may have crashed.
+    pub(crate) async fn release_if_abandoned(&self, namespace: &Namespace) -> Result<(), Unavailable> {
+        let has_changed = || self.migration_epoch(namespace.id) > namespace.policy.moving.epoch;
+        if timeout(HOLD_MAX, until(has_changed)).await.is_ok() {
+            return Ok(());
+        }
+        self.change(namespace, namespace.policy.moving.migration.clone()).await
+    }
+
+    /// Answers [`Question::Drain`].
+    pub(crate) async fn drain(&self, namespace: NamespaceId, epoch: u64, follows_up: bool) -> Result<(), Unavailable> {
+        until(|| self.migration_epoch(namespace) >= epoch).await;
+        self.node.drain_direct_writes().await;
+        drop(self.gate.write().await);
+        if follows_up { self.follow_up_all(true).await } else { Ok(()) }
+    }
+
+    /// Answers [`Question::Hold`].
     pub(crate) async fn hold(&self, namespace: NamespaceId, epoch: u64) -> Result<(), Unavailable> {
         let busy = || Unavailable::OldStore {
             reason: "timed out waiting for in-flight requests to the old store".to_owned(),
@@ -31,38 +141,18 @@ impl SessionMover {
         // If this fails, the others go on at once.
         timeout(GATHER_TIMEOUT, self.follow_up_all(true)).await.map_err(|_| busy())??;
         let node = self.node.clone();
-        drop(tokio::spawn(async move {
+        drop(spawn(async move {
             let knows =
                 || node.region().namespaces.get(&namespace).is_none_or(|known| known.policy.moving.epoch > epoch);
-            let known = async {
-                while !knows() {
-                    sleep(LOOK_EVERY).await;
-                }
-            };
-            let _known_or_given_up = timeout(HOLD_MAX, known).await;
+            let _known_or_given_up = timeout(HOLD_MAX, until(knows)).await;
             drop(held);
         }));
         Ok(())
     }
+}
 
-    /// Has all nodes of the region hold their writes.
-    ///
-    /// # Errors
-    /// One does not. The others go on after a moment.
-    pub(crate) async fn hold_everywhere(&self, namespace: NamespaceId, epoch: u64) -> Result<(), Unavailable> {
-        // One that is down must not keep anybody from writing.
-        if let Some(served) = self.served(namespace)? {
-            served.store.ping().await.map_err(away)?;
-        }
-        let region = self.node.region();
-        let question = Question::Hold { namespace, epoch };
-        let asked = region.members.keys().map(|node| self.ask(*node, &question));
-        for reply in join_all(asked).await {
-            let failed = |reason| Unavailable::OldStore { reason, retry_after_ms: 1_000 };
-            if reply.map_err(failed)? != Reply::Held {
-                return Err(failed("a node runs a different version".to_owned()));
-            }
-        }
-        Ok(())
+async fn until(holds: impl Fn() -> bool) {
+    while !holds() {
+        sleep(LOOK_EVERY).await;
     }
 }

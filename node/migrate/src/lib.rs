@@ -15,11 +15,13 @@ mod locks;
 mod logging_out;
 mod migrations;
 mod mover;
-mod notes;
 mod old_store;
+mod primary;
 mod progress;
 pub mod questions;
+mod recent_writes;
 mod reconciling;
+mod store_failover;
 mod survey;
 mod unreadable;
 

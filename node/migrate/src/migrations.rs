@@ -4,6 +4,7 @@ mod start;
 
 use crate::{
     mover::SessionMover,
+    old_store::rate,
     progress::{DONE, Progress},
     questions::Report,
     unreadable::UnreadablePage,
@@ -16,12 +17,10 @@ use sojourn_core::{
     policy::Namespace,
     region::RegionRefusal,
 };
+use sojourn_storage::env::spawn;
 use sojourn_stores::StoreError;
-use std::{
-    collections::BTreeMap,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::time::Instant;
 
 /// Why a migration did not do what was asked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -126,7 +125,8 @@ impl MigrationStatus {
 
 const OVERTAKEN: &str = "the phase was changed concurrently: check `sojourn migrate status`, then try again";
 
-/// For how long a request waits for a comparison of all sessions, which goes on afterwards.
+/// For how long a request waits for a comparison of all sessions, which goes on afterwards: in all if it is in a hurry, otherwise
+/// while that makes no progress.
 const COMPARISON_WAIT: Duration = Duration::from_secs(7);
 
 /// For how long after its end the comparison counts that phase 4 has waited for.
@@ -145,8 +145,9 @@ pub struct Migrations(Arc<SessionMover>);
 impl Migrations {
     /// Begins to carry out what is agreed on. It ends when the last clone is dropped.
     pub fn start(mover: Arc<SessionMover>) -> Self {
-        drop(tokio::spawn(SessionMover::run_notes(Arc::downgrade(&mover))));
-        drop(tokio::spawn(SessionMover::run_migrations(Arc::downgrade(&mover))));
+        drop(spawn(SessionMover::run_notes(Arc::downgrade(&mover))));
+        drop(spawn(SessionMover::run_migrations(Arc::downgrade(&mover))));
+        drop(spawn(SessionMover::run_store_failovers(Arc::downgrade(&mover))));
         Self(mover)
     }
 
@@ -170,15 +171,13 @@ impl Migrations {
     /// The namespace does not move, or the region does not answer.
     pub async fn status(&self, name: &str) -> Result<MigrationStatus, MigrationError> {
         let (namespace, migration) = self.migration(name)?;
-        let reached = self.0.reached(&namespace).await?;
+        let reports = self.0.reports(&namespace).await?;
+        let reached = self.0.reached_by(&namespace, &reports).await?;
         let progress = self.0.progress(namespace.id).await?;
-        let region = self.0.node.region();
-        let named = |node| region.members.get(&node).map_or_else(String::new, |member| member.name.clone());
-        let reports = self.0.reports(namespace.id).await;
         let failing = reports.values().flatten().find_map(|report| report.trouble.clone());
         let trouble = reports.into_iter().filter_map(|(node, report)| {
             let trouble = report.map_or_else(Some, |report| report.trouble)?;
-            Some((named(node), trouble))
+            Some((node, trouble))
         });
         let blockers = reached.blockers(&migration, self.0.node.now_ms());
         Ok(MigrationStatus {
@@ -206,18 +205,26 @@ impl Migrations {
     }
 
     /// Begins the next phase; with a share, changes that of phase 2 instead if the migration is there. Phase 4 begins only after
-    /// all sessions were compared, since a forgotten instance of the application may have written to any. With `force`, it begins although something still speaks against it, unless that is a node that does not know.
+    /// all sessions were compared, since a forgotten instance of the application may have written to any. With `force`, it begins
+    /// although something still speaks against it, unless that is a node that does not know. Unless the caller `waits`, a comparison
+    /// that takes more than a few seconds counts as something that does.
     ///
     /// # Errors
     /// Something speaks against it.
-    pub async fn advance(&self, name: &str, share: Option<u8>, force: bool) -> Result<MigrationStatus, MigrationError> {
+    pub async fn advance(
+        &self,
+        name: &str,
+        share: Option<u8>,
+        force: bool,
+        waits: bool,
+    ) -> Result<MigrationStatus, MigrationError> {
         let (namespace, migration) = self.migration(name)?;
         if let Some(percent) = share.filter(|_| migration.phase == Phase::Sampled) {
             self.change(&namespace, Some(Migration { percent: percent.min(100), ..migration })).await?;
             return self.status(name).await;
         }
         if migration.phase == Phase::Copied && !migration.returns() && !force {
-            self.compare_for_switch(&namespace, &migration).await?;
+            self.compare_for_switch(&namespace, &migration, waits).await?;
         }
         let (phase, now) = (migration.phase, self.0.node.now_ms());
         let (namespace, migration) = self.migration(name)?;
@@ -239,12 +246,22 @@ impl Migrations {
             self.0.save(namespace.id, &mut Progress::default()).await?;
         }
         let percent = share.unwrap_or(next.percent).min(100);
-        self.change(&namespace, Some(Migration { percent, ..next })).await?;
+        if migration.changes_store(&next) {
+            self.0.switch_store(&namespace, Migration { percent, ..next }, force).await?;
+            self.until_known(&namespace).await;
+        } else {
+            self.change(&namespace, Some(Migration { percent, ..next })).await?;
+        }
         self.status(name).await
     }
 
     /// Has all sessions compared, unless that has just been done for an earlier request, and waits a while for the result.
-    async fn compare_for_switch(&self, namespace: &Namespace, migration: &Migration) -> Result<(), MigrationError> {
+    async fn compare_for_switch(
+        &self,
+        namespace: &Namespace,
+        migration: &Migration,
+        waits: bool,
+    ) -> Result<(), MigrationError> {
         let progress = self.0.progress(namespace.id).await?;
         let is_fresh = progress.is_awaited && self.0.node.now_ms() < progress.compared_at + COMPARISON_COUNTS_MS;
         if migration.is_copied && !is_fresh {
@@ -252,7 +269,7 @@ impl Migrations {
         } else if !progress.is_whole() {
             return Ok(());
         }
-        self.wait_for_round(&namespace.name).await?;
+        self.wait_for_round(&namespace.name, waits).await?;
         let progress = self.0.progress(namespace.id).await?;
         if progress.stage == DONE && progress.is_awaited {
             // This request tells the result, and the next one needs another.
@@ -262,19 +279,25 @@ impl Migrations {
     }
 
     /// Waits a while until the round has ended, and all nodes know that.
-    async fn wait_for_round(&self, name: &str) -> Result<(), MigrationError> {
-        let ended = async {
-            loop {
-                // This node may not know yet that the round has begun.
-                tokio::time::sleep(LOOK_EVERY).await;
-                let (namespace, migration) = self.migration(name)?;
-                let is_done = migration.is_copied && self.0.progress(namespace.id).await?.stage == DONE;
-                if migration.paused || is_done && self.0.reached(&namespace).await?.is_known_everywhere {
-                    return Ok(());
-                }
+    async fn wait_for_round(&self, name: &str, waits: bool) -> Result<(), MigrationError> {
+        let (mut since, mut seen) = (Instant::now(), 0);
+        while since.elapsed() < COMPARISON_WAIT {
+            // This node may not know yet that the round has begun.
+            tokio::time::sleep(LOOK_EVERY).await;
+            let (namespace, migration) = self.migration(name)?;
+            let progress = self.0.progress(namespace.id).await?;
+            let is_done = migration.is_copied && progress.stage == DONE;
+            if migration.paused || is_done && self.0.reached(&namespace).await?.is_known_everywhere {
+                break;
             }
-        };
-        tokio::time::timeout(COMPARISON_WAIT, ended).await.unwrap_or(Ok(()))
+            // With a low `--rate`, the pause after a page is no standstill.
+            let goes_on =
+                progress.seen != seen || !is_done && rate(&migration.store).is_some() && progress.trouble.is_none();
+            if waits && goes_on {
+                (since, seen) = (Instant::now(), progress.seen);
+            }
+        }
+        Ok(())
     }
 
     /// Returns to an earlier phase, by default to the one before. It goes there step by step, as soon as the old store was
@@ -331,7 +354,7 @@ impl Migrations {
             if migration.is_copied {
                 self.0.begin_round(&namespace, migration, false).await?;
             }
-            self.wait_for_round(name).await?;
+            self.wait_for_round(name, false).await?;
             return self.status(name).await;
         }
         let tally = self.0.compare(&namespace, count).await?;
@@ -397,15 +420,21 @@ impl Migrations {
     /// Agrees on a change, and waits a moment until all nodes serve by it: whoever is told of it goes on at once.
     async fn change(&self, namespace: &Namespace, migration: Option<Migration>) -> Result<(), Unavailable> {
         self.0.change(namespace, migration).await?;
+        self.until_known(namespace).await;
+        Ok(())
+    }
+
+    /// Waits a moment until the nodes that answer know the latest change.
+    async fn until_known(&self, namespace: &Namespace) {
         let known = async {
-            let is_behind = |report: Report| report.epoch <= namespace.policy.moving.epoch;
-            while self.0.reports(namespace.id).await.into_values().flatten().any(is_behind) {
+            let epoch = self.0.migration_epoch(namespace.id).max(namespace.policy.moving.epoch + 1);
+            let reports = || self.0.reports_of(self.0.node.serving_regions(), namespace.id);
+            while reports().await.into_values().flatten().any(|report: Report| report.epoch < epoch) {
                 tokio::time::sleep(LOOK_EVERY).await;
             }
         };
         // The status names a node that takes longer.
         let _late = tokio::time::timeout(KNOWN_WAIT, known).await;
-        Ok(())
     }
 
     fn namespace(&self, name: &str) -> Result<Namespace, MigrationError> {

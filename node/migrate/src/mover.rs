@@ -3,6 +3,7 @@
 use crate::{
     locks::SessionLocks,
     old_store::OldStore,
+    primary::Tenures,
     questions::{Question, Reply},
 };
 use bytes::Bytes;
@@ -13,12 +14,12 @@ use sojourn_cluster::{
     region::{
         RegionNode,
         backend::{Backend, LISTS_SINCE, Unavailable},
-        moving::{Mover, MovingAnswer, MovingRequest},
+        moving::{FENCED_MIGRATION_SINCE, Mover, MovingAnswer, MovingRequest},
     },
 };
 use sojourn_core::{Key, Kind, NamespaceId, migration::Migration, policy::Policy, region::RegionState};
 use sojourn_proto::wire::{decode_all, encode};
-use sojourn_stores::{Found, StoreError, StoredSession};
+use sojourn_stores::{Found, SessionStore, StoreError, StoredSession};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Weak},
@@ -38,6 +39,9 @@ pub struct SessionMover {
     pub(crate) gate: Arc<RwLock<()>>,
     /// Woken when a session was written that the old store lacks.
     pub(crate) behind: Notify,
+    pub(crate) tenures: Tenures,
+    /// The store that stands for any that the settings name.
+    pub(crate) simulated: Option<Arc<dyn SessionStore>>,
 }
 
 /// A namespace that moves, as it is served now.
@@ -52,8 +56,13 @@ pub(crate) struct Served {
 impl SessionMover {
     /// The mover of a node. It answers once the node knows it: see [`RegionNode::set_mover`].
     pub fn new(node: RegionNode) -> Arc<Self> {
-        let (locks, known, gate, behind) = (SessionLocks::default(), Mutex::default(), Arc::default(), Notify::new());
-        let mover = Arc::new(Self { node, locks, known, gate, behind });
+        Self::with_store(node, None)
+    }
+
+    /// The same with a `simulated` old store.
+    pub fn with_store(node: RegionNode, simulated: Option<Arc<dyn SessionStore>>) -> Arc<Self> {
+        let (locks, known, gate, behind, tenures) = Default::default();
+        let mover = Arc::new(Self { node, locks, known, gate, behind, tenures, simulated });
         let weak: Weak<Self> = Arc::downgrade(&mover);
         mover.node.set_mover(weak);
         mover
@@ -76,11 +85,25 @@ impl SessionMover {
         };
         let store = match known.get(&namespace).filter(|served| served.migration.store == migration.store) {
             Some(served) => served.store.clone(),
-            None => Arc::new(OldStore::new(&migration.store).map_err(away)?),
+            None => Arc::new(OldStore::new(&migration.store, self.simulated.clone()).map_err(away)?),
         };
         let served = Arc::new(Served { region: region.clone(), migration, policy, store });
         known.insert(namespace, served.clone());
         Ok(Some(served))
+    }
+
+    /// The namespaces that move, and whose home region this region is a primary of.
+    pub(crate) fn served_here(&self) -> Vec<(NamespaceId, Arc<Served>)> {
+        let region = self.node.region();
+        let served = region.namespaces.keys().filter_map(|id| Some((*id, self.served(*id).ok()??)));
+        served
+            .filter(|(_, served)| self.node.primary_regions(served.migration.region).contains(&region.region))
+            .collect()
+    }
+
+    /// Whether the data format lets movers of different regions work together.
+    pub(crate) fn is_fenced(&self) -> bool {
+        self.node.written_format() >= FENCED_MIGRATION_SINCE
     }
 
     /// What was found in an old store, as far as this region can have it, and without what the namespace never stores.
@@ -122,9 +145,16 @@ impl Mover for SessionMover {
                 chains.entry(request.key().cloned()).or_default().push((at, request));
             }
             let run = chains.into_values().map(|chain| async {
-                let mut answers = Vec::with_capacity(chain.len());
+                let mut answers: Vec<(usize, Result<MovingAnswer, Unavailable>)> = Vec::with_capacity(chain.len());
                 for (at, request) in chain {
-                    answers.push((at, self.serve_one(request).await));
+                    let answer = match answers.last() {
+                        // These are tried again, and must not be overtaken.
+                        Some((_, Err(error @ (Unavailable::NoLeader { .. } | Unavailable::Overloaded { .. })))) => {
+                            Err(error.clone())
+                        }
+                        Some(_) | None => self.serve_one(request).await,
+                    };
+                    answers.push((at, answer));
                 }
                 answers
             });

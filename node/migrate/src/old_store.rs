@@ -1,15 +1,16 @@
 //! The old store of one namespace as this node reaches it: its ids, and what happens while it does not answer.
 
+use crate::{mover::away, recent_writes::RecentWrites};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use sojourn_cluster::region::{
+    backend::Unavailable,
+    requests::migration_primary::{MigrationPrimary, Tenure},
+};
 use sojourn_core::Key;
 use sojourn_stores::{Found, ScanPage, SessionStore, StoreError, StoreSettings, StoredSession, open};
-use std::{
-    collections::BTreeMap,
-    sync::Arc,
-    time::{Duration, Instant},
-};
-use tokio::sync::OnceCell;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::{sync::OnceCell, time::Instant};
 
 /// The setting for what a Redis client puts before an id when it talks to Sojourn. The store itself does not know it.
 pub const CLIENT_PREFIX: &str = "client_prefix";
@@ -48,6 +49,7 @@ pub struct OldStore {
     breaker: Mutex<Breaker>,
     /// When and why the last save failed. A store that is full or a replica answers all reads.
     failed_save: Mutex<Option<(Instant, StoreError)>>,
+    pub recent: Mutex<RecentWrites<Tenure>>,
 }
 
 /// Whether a store is asked at all.
@@ -88,11 +90,14 @@ impl Breaker {
 }
 
 impl OldStore {
-    /// The store that these settings name.
+    /// The store that these settings name, or the `simulated` one.
     ///
     /// # Errors
     /// A setting is missing or unknown.
-    pub fn new(settings: &BTreeMap<String, String>) -> Result<Self, StoreError> {
+    pub fn new(
+        settings: &BTreeMap<String, String>,
+        simulated: Option<Arc<dyn SessionStore>>,
+    ) -> Result<Self, StoreError> {
         let mut settings = settings.clone();
         let client_prefix = settings.remove(CLIENT_PREFIX);
         settings.remove(RATE);
@@ -100,8 +105,8 @@ impl OldStore {
         let is_redis = ["redis", "valkey", "sojourn"].iter().any(|name| settings.scheme().starts_with(name));
         let own = settings.values().get("prefix").filter(|_| is_redis).cloned();
         let client_prefix = client_prefix.or(own).unwrap_or_else(|| USUAL_PREFIX.to_owned());
-        let (store, breaker, failed_save) = Default::default();
-        Ok(Self { settings, client_prefix, store, breaker, failed_save })
+        let (breaker, failed_save, recent) = Default::default();
+        Ok(Self { settings, client_prefix, store: OnceCell::new_with(simulated), breaker, failed_save, recent })
     }
 
     /// What decides which sessions the store shows.
@@ -168,13 +173,46 @@ impl OldStore {
         self.call(|store| store.get(ids)).await
     }
 
-    /// Ends the sessions under these ids. The store is not asked if there are none.
-    pub async fn destroy(&self, ids: &[Box<[u8]>]) -> Result<(), StoreError> {
-        if ids.is_empty() { Ok(()) } else { self.call(|store| store.destroy(ids)).await }
+    /// Ends sessions. The store is not asked if there are none.
+    pub async fn destroy(&self, primary: &MigrationPrimary, keys: &[Key]) -> Result<(), Unavailable> {
+        let Some(first) = keys.first() else { return Ok(()) };
+        let ids = Vec::from_iter(keys.iter().filter_map(|key| self.id(key)));
+        primary.confirm(first).await?;
+        keys.iter().try_for_each(|key| primary.check(key))?;
+        self.call(|store| store.destroy(&ids)).await.map_err(away)?;
+        keys.iter().for_each(|key| self.recent.lock().add(key, primary.tenure, None));
+        Ok(())
     }
 
-    /// Saves a session.
-    pub async fn save(&self, id: &[u8], session: &StoredSession) -> Result<(), StoreError> {
+    /// Saves a session. The inner error is the store's.
+    pub async fn save(
+        &self,
+        primary: &MigrationPrimary,
+        key: &Key,
+        session: StoredSession,
+    ) -> Result<Result<(), StoreError>, Unavailable> {
+        primary.confirm(key).await?;
+        let saved = self.set(&self.id(key).unwrap_or_default(), &session).await;
+        Ok(saved.map(|()| self.recent.lock().add(key, primary.tenure, Some(session))))
+    }
+
+    /// Gives a session whose contents the store has its new deadline. Returns whether it was there.
+    pub async fn touch(
+        &self,
+        primary: &MigrationPrimary,
+        key: &Key,
+        session: &StoredSession,
+    ) -> Result<bool, Unavailable> {
+        let id = self.id(key).unwrap_or_default();
+        primary.confirm(key).await?;
+        let was_there = self.call(|store| store.touch(&id, session.deadline)).await.map_err(away)?;
+        if was_there {
+            self.recent.lock().add(key, primary.tenure, Some(session.clone()));
+        }
+        Ok(was_there)
+    }
+
+    async fn set(&self, id: &[u8], session: &StoredSession) -> Result<(), StoreError> {
         let saved = self.call(|store| store.set(id, session)).await;
         *self.failed_save.lock() = saved.clone().err().map(|error| (Instant::now(), error));
         saved
@@ -232,13 +270,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_store_that_refuses_is_in_trouble_too() {
-        let store = |url: String| OldStore::new(&[("url".to_owned(), url)].into()).expect("valid settings");
+        let store = |url: String| OldStore::new(&[("url".to_owned(), url)].into(), None).expect("valid settings");
         let trouble = store("file:/there/is/no/such/directory".to_owned()).trouble().await;
         assert!(trouble.as_ref().is_some_and(|trouble| trouble.contains("not set up")), "{trouble:?}");
 
         let store = store(format!("file:{}", std::env::temp_dir().display()));
         assert_eq!(store.trouble().await, None);
-        store.save(b"id", &StoredSession::value(*b"no JSON", None)).await.expect_err("refused");
+        store.set(b"id", &StoredSession::value(*b"no JSON", None)).await.expect_err("refused");
         let trouble = store.trouble().await;
         assert!(trouble.as_ref().is_some_and(|trouble| trouble.starts_with("the last write")), "{trouble:?}");
     }
@@ -247,7 +285,7 @@ mod tests {
     fn ids_lose_what_the_client_put_before_them() {
         let store = |pairs: &[(&str, &str)]| {
             let pairs = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-            OldStore::new(&pairs.collect()).expect("valid settings")
+            OldStore::new(&pairs.collect(), None).expect("valid settings")
         };
         let key = |id: &str| Key::new(NamespaceId(1), id.as_bytes()).expect("a key");
         let postgres = store(&[("url", "postgres://db/app")]);

@@ -3,7 +3,9 @@
 use crate::{mover::SessionMover, questions::Tally};
 use serde::{Deserialize, Serialize};
 use sojourn_cluster::region::backend::{Backend, Unavailable};
-use sojourn_core::{Command, Condition, Expiry, Fields, Key, NamespaceId, Op, Projection, Stamp, migration::PROGRESS};
+use sojourn_core::{
+    Answer, Command, Condition, Expiry, Fields, Key, NamespaceId, Op, Projection, Query, Stamp, migration::PROGRESS,
+};
 use std::collections::BTreeMap;
 
 /// The last stage: everything was looked at.
@@ -51,6 +53,10 @@ pub struct Progress {
     pub run_id: Option<String>,
     /// When it was last noticed in phase 4 that the old store may have forgotten something.
     pub forgot_at: Option<Stamp>,
+    /// The epoch of the primary under which the round began.
+    pub primary_epoch: Option<u32>,
+    /// Whether the round is the first since a failover or failback, which explains the differences that it finds.
+    pub follows_handover: bool,
 }
 
 /// How far a listing is.
@@ -72,7 +78,13 @@ impl Progress {
 
     /// The beginning of another round.
     pub(crate) fn again(self) -> Self {
-        Self { was_copied: self.is_whole(), run_id: self.run_id, forgot_at: self.forgot_at, ..Self::default() }
+        let (was_copied, Self { run_id, forgot_at, primary_epoch, .. }) = (self.is_whole(), self);
+        Self { was_copied, run_id, forgot_at, primary_epoch, ..Self::default() }
+    }
+
+    /// Whether the last round began under another primary than the one with this `epoch`.
+    pub(crate) fn is_of_other_primary(&self, epoch: Option<u32>) -> bool {
+        self.primary_epoch.zip(epoch).is_some_and(|(then, now)| then != now)
     }
 
     /// Adds a page.
@@ -147,12 +159,21 @@ impl SessionMover {
 
     /// A round finds them all again.
     pub(crate) async fn forget_refused(&self, namespace: NamespaceId) -> Result<(), Unavailable> {
+        if self.refused(namespace).await?.is_empty() {
+            return Ok(());
+        }
         self.write_progress(REFUSED, namespace, Op::Destroy).await
     }
 
     async fn read_progress(&self, kind: &str, namespace: NamespaceId) -> Result<Fields, Unavailable> {
         let Some(key) = place(kind, namespace) else { return Ok(Fields::new()) };
-        Ok(self.node.read_session(key, Projection::Whole).await?.map_or_else(Fields::new, |view| view.fields))
+        // Unlike an ordinary read, this one does not look for an unknown key in all regions, any of which may be down.
+        let query = Query::GetAtHome { key: key.clone(), projection: Projection::Whole };
+        let view = match self.node.read_one(None, query).await? {
+            Answer::Seen { view, .. } => view,
+            _elsewhere => self.node.read_session(key, Projection::Whole).await?,
+        };
+        Ok(view.map_or_else(Fields::new, |view| view.fields))
     }
 
     async fn write_progress(&self, kind: &str, namespace: NamespaceId, op: Op) -> Result<(), Unavailable> {

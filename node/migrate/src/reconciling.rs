@@ -4,20 +4,19 @@ use crate::{
     answering::{Own, check_taken, copy_rules},
     conversion,
     mover::{Served, SessionMover, away},
-    notes::Note,
     questions::Tally,
 };
-use futures::stream::{StreamExt, TryStreamExt, iter};
+use futures::stream::{StreamExt, iter};
 use sojourn_cluster::region::{
     asking,
     backend::{Backend, Read, Unavailable, holding, only},
     remote::ForwardScope,
+    requests::migration_primary::MigrationPrimary,
 };
 use sojourn_core::{
-    Answer, Command, Key, Op, Projection, Query, ShardId, Slot, Stamp, View,
+    Answer, Command, Key, Op, Projection, Query, ShardId, Stamp, View,
     ids::NEVER,
-    migration::{Course, NOTES, Phase, note_key},
-    policy::Namespace,
+    migration::{Course, NOTES, Note, Phase},
     query::Filter,
 };
 use sojourn_stores::{Found, StoreError, StoredSession};
@@ -29,51 +28,48 @@ use std::{
 use tokio::time::timeout;
 
 /// How many sessions are written to the old store at the same time.
-const WRITES_AT_ONCE: usize = 32;
+pub(crate) const WRITES_AT_ONCE: usize = 32;
 
 /// How many notes are read at a time, and how many sessions are held at a time to follow them up.
 const NOTES_AT_ONCE: u64 = 1_000;
 const SESSIONS_AT_ONCE: usize = 100;
 
-/// How often notes are looked for that nobody has announced: those of a node that has crashed.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// How often notes are looked for that nobody has announced: those of a node that has crashed, and of logouts in phase 5.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// While the old store answers, whoever writes a session follows up its own note. After this time it has given up.
 const OWN_MS: u64 = 5_000;
 
 impl SessionMover {
-    /// Compares sessions of one namespace in both stores. With `write`, those that differ are written to the store that does
+    /// Compares sessions of one namespace and one shard in both stores. With `write`, those that differ are written to the store that does
     /// not answer.
     pub(crate) async fn reconcile(&self, keys: &[Key], write: bool) -> Result<Tally, Unavailable> {
         let _locked = self.locks.lock(keys).await;
         let Some(key) = keys.first() else { return Ok(Tally::default()) };
         let Some(served) = self.served(key.namespace())? else { return Ok(Tally::default()) };
-        let (tally, differing) = self.bring_in_line(&served, keys, write).await?;
-        let noted = if served.migration.phase >= Phase::Switched { self.count_noted(&differing).await? } else { 0 };
-        Ok(Tally { different: (differing.len() - noted) as u64, ..tally })
-    }
-
-    /// How many of these sessions were about to be written to the other store anyway.
-    async fn count_noted(&self, keys: &[Key]) -> Result<usize, Unavailable> {
-        let read = |key| Read { shard: None, query: Query::Get { key, projection: Projection::Summary } };
-        let answers = self.node.read_directly(keys.iter().filter_map(note_key).map(read).collect()).await;
-        answers.into_iter().map(|answer| Ok(usize::from(answer? != Answer::Record(None)))).sum()
+        let primary = self.primary(&served, keys)?;
+        let (tally, mut differing) = self.bring_in_line(&primary, &served, keys, write).await?;
+        // These were about to be written to the other store anyway.
+        differing.retain(|key| served.migration.phase < Phase::Switched || !primary.is_noted(key));
+        Ok(Tally { different: differing.len() as u64, ..tally })
     }
 
     /// The same as [`Self::reconcile`] for sessions that the caller has locked. Those that differ are listed, not counted.
-    async fn bring_in_line(
+    pub(crate) async fn bring_in_line(
         &self,
+        primary: &MigrationPrimary,
         served: &Served,
         keys: &[Key],
         write: bool,
     ) -> Result<(Tally, Vec<Key>), Unavailable> {
         let (ids, keys): (Vec<_>, Vec<_>) =
             keys.iter().filter_map(|key| Some((served.store.id(key)?, key.clone()))).unzip();
-        let (found, own) = (served.store.get(&ids).await.map_err(away)?, self.own(&keys).await?);
+        self.wait_for_predecessor(primary, &keys).await;
+        let (found, own) = (served.store.get(&ids).await.map_err(away)?, self.own(primary, &keys).await?);
         let mut tally = Tally { seen: keys.len() as u64, ..Tally::default() };
         let (mut copies, mut ended, mut returned) = (Vec::new(), Vec::new(), Vec::new());
         let (mut differing, mut is_believed, now) = (Vec::new(), None, self.node.now_ms());
-        for ((own, id), found) in own.into_iter().zip(ids).zip(found) {
+        for (own, found) in own.into_iter().zip(found) {
             let Own { key, session, is_known } = own;
             let session = session.map(|session| served.store.fitted(session));
             let theirs = match self.taken(served, found) {
@@ -106,16 +102,18 @@ impl SessionMover {
                 (Course::Old { copied: true }, Some(theirs)) => copies.push((key, Some(theirs))),
                 (Course::Old { .. }, _) => ended.push((key, Op::Destroy)),
                 (_, Some(theirs)) if is_new && is_believed == Some(true) => copies.push((key, Some(theirs))),
-                (Course::New { .. } | Course::Alone, _) => returned.push((key, id, session)),
+                (Course::New { .. } | Course::Alone, _) => returned.push((key, session)),
             }
         }
         if write {
             let mut steps = self.copies(served, copies, true).await?;
             steps.extend(ended);
-            self.write_all(served, steps).await?;
-            let refused = self.write_back(served, returned).await?;
+            self.write_all(primary, served, steps).await?;
+            let refused = self.write_back(primary, served, returned).await?;
             differing.retain(|key| !refused.contains(key));
         }
+        // What a successor has written meanwhile may be on either side.
+        keys.iter().try_for_each(|key| primary.check(key))?;
         Ok((tally, differing))
     }
 
@@ -155,32 +153,36 @@ impl SessionMover {
     }
 
     /// Writes each step by itself, since they are in different slots.
-    async fn write_all(&self, served: &Served, steps: Vec<(Key, Op)>) -> Result<(), Unavailable> {
-        let rules = copy_rules(served);
-        let command = |(key, op)| Command::new(key, rules, op);
-        let written = self.node.write_within(ForwardScope::World, steps.into_iter().map(command).collect()).await;
-        written.into_iter().try_for_each(|outcome| check_taken(&outcome?))
+    pub(crate) async fn write_all(
+        &self,
+        primary: &MigrationPrimary,
+        served: &Served,
+        steps: Vec<(Key, Op)>,
+    ) -> Result<(), Unavailable> {
+        let command = |(key, op)| Command::new(key, copy_rules(served), op);
+        primary.write(steps.into_iter().map(command).collect()).await?.iter().try_for_each(check_taken)
     }
 
     /// Writes sessions to the old store, or ends them there. Returns those that it does not take, and is left without.
     async fn write_back(
         &self,
+        primary: &MigrationPrimary,
         served: &Served,
-        sessions: Vec<(Key, Box<[u8]>, Option<StoredSession>)>,
+        sessions: Vec<(Key, Option<StoredSession>)>,
     ) -> Result<Vec<Key>, Unavailable> {
-        let (live, ended): (Vec<_>, Vec<_>) = sessions.into_iter().partition(|(_, _, session)| session.is_some());
-        let ended: Vec<_> = ended.into_iter().map(|(_, id, _)| id).collect();
-        served.store.destroy(&ended).await.map_err(away)?;
-        let write = |(key, id, session): (Key, Box<[u8]>, Option<StoredSession>)| async move {
+        let (live, ended): (Vec<_>, Vec<_>) = sessions.into_iter().partition(|(_, session)| session.is_some());
+        served.store.destroy(primary, &Vec::from_iter(ended.into_iter().map(|(key, _)| key))).await?;
+        let write = |(key, session): (Key, Option<StoredSession>)| async move {
             let Some(session) = session else { return Ok(None) };
-            match served.store.save(&id, &session).await {
-                Err(StoreError::Unfit(reason)) => self.note_refused(&key, &reason).await.map(|()| Some((key, id))),
+            match served.store.save(primary, &key, session).await? {
+                Err(StoreError::Unfit(reason)) => self.note_refused(&key, &reason).await.map(|()| Some(key)),
                 saved => saved.map(|()| None).map_err(away),
             }
         };
-        let written: Vec<_> = iter(live).map(write).buffer_unordered(WRITES_AT_ONCE).try_collect().await?;
-        let (refused, ids): (_, Vec<_>) = written.into_iter().flatten().unzip();
-        served.store.destroy(&ids).await.map_err(away).map(|()| refused)
+        // All of them end before the locks are released, also after an error.
+        let written: Vec<_> = iter(live).map(write).buffer_unordered(WRITES_AT_ONCE).collect().await;
+        let refused: Vec<Key> = written.into_iter().filter_map(Result::transpose).collect::<Result<_, _>>()?;
+        served.store.destroy(primary, &refused).await.map(|()| refused)
     }
 
     /// Removes notes that are followed up. What fails is found by the next look.
@@ -195,9 +197,7 @@ impl SessionMover {
         loop {
             let Some(now) = mover.upgrade() else { return };
             let _woken = timeout(LOOK_EVERY, now.behind.notified()).await;
-            let moves = |namespace: &Namespace| namespace.policy.moving.migration.is_some();
-            let any_moves = now.node.region().namespaces.values().any(moves);
-            if any_moves && let Err(error) = now.follow_up_all(false).await {
+            if let Err(error) = now.follow_up_all(false).await {
                 tracing::debug!(%error, "failed to write pending sessions to the old store; will retry");
             }
         }
@@ -206,19 +206,16 @@ impl SessionMover {
     /// Follows up the notes in all shards that this node leads. With `is_held` nobody writes meanwhile, so there is no need to
     /// leave out those that somebody works on.
     pub(crate) async fn follow_up_all(&self, is_held: bool) -> Result<(), Unavailable> {
-        for shard in holding(&self.node.region().slots) {
-            self.follow_up(shard, is_held).await?;
+        let homes = BTreeSet::from_iter(self.served_here().iter().map(|(_, served)| served.migration.region));
+        let is_led = |shard: &ShardId| homes.iter().any(|home| self.node.migration_primary(*shard, *home).is_some());
+        let mut followed_up = Ok(());
+        for shard in holding(&self.node.region().slots).into_iter().filter(is_led) {
+            followed_up = followed_up.and(self.follow_up(shard, is_held).await);
         }
-        Ok(())
+        followed_up
     }
 
     async fn follow_up(&self, shard: ShardId, is_held: bool) -> Result<(), Unavailable> {
-        let first = self.node.region().slots.ranges().into_iter().find(|(_, _, of)| *of == shard);
-        let address =
-            first.and_then(|(slot, ..)| Key::new(NOTES, &sojourn_core::minted_ids::id_in(Slot::new(slot)?)).ok());
-        if !address.is_some_and(|address| self.node.leads(&address)) {
-            return Ok(());
-        }
         let filter = Filter { expiring_before: Some(NEVER), ..Filter::default() };
         let mut from = None;
         loop {
@@ -245,11 +242,15 @@ impl SessionMover {
         let now = self.node.now_ms();
         let mut by_namespace: BTreeMap<_, Vec<Note>> = BTreeMap::new();
         for ((at, written), answer) in written.into_iter().zip(answers) {
-            let Answer::Record(Some(view)) = answer? else { continue };
+            // The note of an unreachable region must not hold up the others.
+            let Ok(Answer::Record(Some(view))) = answer else { continue };
             let Some(note) = view.fields.get(b"").and_then(|value| Note::read(at, value)) else { continue };
-            let course = self.served(note.about.namespace())?.map(|served| served.migration.course(&note.about));
-            let is_in_hand = matches!(course, Some(Course::Old { .. }));
-            if is_held || !is_in_hand || written.saturating_add(OWN_MS) < now {
+            let is_due = self.served(note.about.namespace())?.is_none_or(|served| {
+                let is_in_hand = matches!(served.migration.course(&note.about), Course::Old { .. });
+                let is_own = self.primary(&served, std::slice::from_ref(&note.about)).is_ok();
+                is_own && (is_held || !is_in_hand || written.saturating_add(OWN_MS) < now)
+            });
+            if is_due {
                 by_namespace.entry(note.about.namespace()).or_default().push(note);
             }
         }

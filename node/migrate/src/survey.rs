@@ -6,11 +6,9 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 use sojourn_core::{migration::Phase, policy::Namespace};
-use sojourn_stores::{Found, Health, StoreError};
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use sojourn_stores::{Found, Health, SessionStore, StoreError};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::time::Instant;
 
 /// For how long sessions are read.
 pub const READ_FOR: Duration = Duration::from_secs(3);
@@ -67,12 +65,16 @@ pub struct Survey {
 
 impl Survey {
     /// Checks a store, and reads one page of it and more until the time is over.
-    pub async fn of(settings: &BTreeMap<String, String>, read_for: Duration) -> Result<Self, StoreError> {
-        let mut store = OldStore::new(settings)?;
+    pub async fn of(
+        settings: &BTreeMap<String, String>,
+        simulated: Option<&Arc<dyn SessionStore>>,
+        read_for: Duration,
+    ) -> Result<Self, StoreError> {
+        let mut store = OldStore::new(settings, simulated.cloned())?;
         let mut health = store.call(|store| store.check()).await?;
         let found = store.call(|store| store.find_settings()).await?;
         if !found.is_empty() {
-            store = OldStore::new(&settings.clone().into_iter().chain(found.clone()).collect())?;
+            store = OldStore::new(&settings.clone().into_iter().chain(found.clone()).collect(), simulated.cloned())?;
             health = store.call(|store| store.check()).await?;
         }
         let sessions = store.call(|store| store.count()).await?;
@@ -149,9 +151,15 @@ impl Survey {
                 "The old store has no live sessions. If users are logged in, check {selection} against the \
                  application's settings."
             )),
-            (Some(others), 0) => obstacles.push(format!(
-                "No key has this prefix, but other keys exist: {others}. Set --prefix to the application's prefix."
-            )),
+            (Some(others), 0) => {
+                let finding = format!(
+                    "No key has this prefix, but other keys exist: {others}. If they are sessions, set --prefix to the \
+                     application's prefix."
+                );
+                // Otherwise they are probably a cache, beside which nobody has logged in yet.
+                obstacles.extend(others.to_lowercase().contains("sess").then(|| finding.clone()));
+                warnings.push(finding);
+            }
             (Some(others), _) => warnings.push(format!(
                 "The old store also has other keys: {others}. They are not migrated and read as missing through \
                  Sojourn. Keep the connections that use them on the old store, or migrate all keys with an empty \

@@ -200,7 +200,8 @@ pub async fn run(args: MigrateArgs) -> anyhow::Result<()> {
                 consent.ask(&foreseen)?;
             }
             let asked = client.post(&path(&namespace, "/rollback"), &RollBack { to }).await?;
-            follow(&client, asked, |status| status.returns_to.is_some()).await?
+            let status = follow(&client, asked, |status| status.returns_to.is_some()).await?;
+            return completed(&status, status.returns_to.is_none(), "rollback");
         }
         Act::Pause { namespace } => client.post(&path(&namespace, "/pause"), &PauseMigration { paused: true }).await?,
         Act::Resume { namespace } => {
@@ -209,7 +210,9 @@ pub async fn run(args: MigrateArgs) -> anyhow::Result<()> {
         Act::Verify { namespace, sessions } => {
             let asked = VerifyMigration { sessions: sessions.unwrap_or(u64::MAX) };
             let asked = client.post(&path(&namespace, "/verify"), &asked).await?;
-            follow(&client, asked, |status| sessions.is_none() && status.is_copying()).await?
+            let goes_on = |status: &MigrationStatus| sessions.is_none() && status.is_copying();
+            let status = follow(&client, asked, goes_on).await?;
+            return completed(&status, !goes_on(&status), "comparison");
         }
         Act::Unreadable { namespace } => {
             let mut from = None;
@@ -235,9 +238,21 @@ pub async fn run(args: MigrateArgs) -> anyhow::Result<()> {
     output::print(&show::status(&status))
 }
 
-/// Begins the next phase. A node waits for the comparison before phase 4 only for a moment, so this waits for the rest.
+/// Shows the status, and fails unless what was waited for `is_complete`.
+fn completed(status: &MigrationStatus, is_complete: bool, what: &str) -> anyhow::Result<()> {
+    output::print(&show::status(status))?;
+    let (namespace, state) = (&status.namespace, if status.paused { "paused" } else { "making no progress" });
+    anyhow::ensure!(
+        is_complete,
+        "the {what} is not complete: it is {state}. It continues by itself when it can; follow it with `sojourn \
+         migrate status {namespace} --watch`"
+    );
+    Ok(())
+}
+
+/// Begins the next phase. This waits for the comparison before phase 4 by itself, so that it can show the progress.
 async fn advance(client: &Client, namespace: &str, asked: AdvanceMigration) -> anyhow::Result<MigrationStatus> {
-    let (status, advance) = (path(namespace, ""), path(namespace, "/advance"));
+    let (status, advance) = (path(namespace, ""), path(namespace, "/advance?wait=false"));
     // Somebody else's comparison may have to end first.
     for _ in 0..2 {
         let refused = match client.post(&advance, &asked).await {
@@ -263,9 +278,9 @@ async fn follow(
     let (mut moved, mut told) = (Instant::now(), Instant::now());
     while goes_on(&status) && !status.paused && moved.elapsed() < STANDS_STILL {
         tokio::time::sleep(LOOK_EVERY).await;
-        let seen = status.progress.seen;
+        let reached = (status.current_phase, status.progress.seen);
         status = client.get(&path(&status.namespace, "")).await?;
-        if status.progress.seen != seen {
+        if (status.current_phase, status.progress.seen) != reached {
             moved = Instant::now();
         }
         if status.is_copying() && told.elapsed() >= TELL_EVERY {

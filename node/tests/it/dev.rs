@@ -5,7 +5,7 @@ use serde_json::Value;
 use sojourn_cluster::region::backend::REQUEST_TIMEOUT;
 use sojourn_test_kit::{Attended, PATIENCE, Request, Response, Said, free_ports, said, until, until_found};
 use std::{
-    io::{BufRead, BufReader, Write},
+    io::{BufRead, BufReader, Read, Write},
     net::{SocketAddr, TcpStream},
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -133,6 +133,18 @@ impl World {
         let Said { code, out, err } = self.run(&[&["doctor", "--output=json"], flags].concat());
         let mut said: Value = serde_json::from_str(&out).unwrap_or_else(|_| panic!("{out}{err}"));
         (code, serde_json::from_value(said["findings"].take()).expect("a list"))
+    }
+
+    /// The first message that a node sends to the dashboard.
+    pub fn live(&self, port: u16) -> Value {
+        let mut stream = BufReader::new(TcpStream::connect(self.at(port)).expect("connected"));
+        let request = "GET /v1/live HTTP/1.1\r\nHost: localhost\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\
+                       Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n";
+        stream.get_mut().write_all(request.as_bytes()).expect("written");
+        stream.by_ref().lines().map_while(Result::ok).find(String::is_empty);
+        // So long is the head of a frame of 126 bytes to 64 KiB.
+        stream.read_exact(&mut [0; 4]).expect("a frame");
+        serde_json::Deserializer::from_reader(stream).into_iter().next().expect("one").expect("JSON")
     }
 
     /// The figures of the node with this HTTP port.

@@ -28,6 +28,15 @@ const ROUTES: [(&str, &str); 3] = [
     ("/v1", include_str!("../../admin/src/admin/mod.rs")),
 ];
 
+/// The same for routes whose answers have names that depend on the moment. Only the outermost ones are recorded.
+const MONITORING_ROUTES: [&str; 5] = [
+    include_str!("../../admin/src/admin/audit.rs"),
+    include_str!("../../admin/src/admin/live.rs"),
+    include_str!("../../admin/src/admin/login.rs"),
+    include_str!("../../admin/src/admin/slow.rs"),
+    include_str!("../../admin/src/admin/stats.rs"),
+];
+
 /// The namespace that stands for `{name}` in a path.
 const NAMESPACE: &str = "moving";
 
@@ -250,16 +259,38 @@ fn answers(world: &World, lines: &mut Lines) {
 /// All routes of the HTTP endpoint.
 fn routes(world: &World, lines: &mut Lines) {
     for (before, source) in ROUTES {
-        for route in source.split(".route(\"").skip(1) {
-            let (path, handlers) = route.split_once('"').expect("a path");
-            let handlers = handlers.lines().next().unwrap_or_default();
-            for method in ["GET", "POST", "PATCH", "DELETE"] {
-                if handlers.contains(&format!("{}(", method.to_lowercase())) {
-                    requests(world, method, &format!("{before}{path}"), lines);
-                }
-            }
-        }
+        declared(source)
+            .into_iter()
+            .for_each(|(method, path)| requests(world, method, &format!("{before}{path}"), lines));
     }
+    let outermost = |answer: Value| Vec::from_iter(answer.as_object().into_iter().flat_map(|all| all.keys().cloned()));
+    for (method, path) in MONITORING_ROUTES.into_iter().flat_map(declared) {
+        let route = format!("http {method} /v1{path}");
+        let (status, answer) = ask(world, method, &format!("/v1{path}"), "");
+        if method == "GET" && status == 200 {
+            lines.extend(outermost(answer).iter().map(|name| format!("{route} gives {name}")));
+        }
+        lines.insert(route);
+    }
+    // These are left out until the node knows them.
+    let is_always_there =
+        |name: &&String| !["advice", "disk", "rebalance", "upgrade", "world"].contains(&name.as_str());
+    lines.extend(
+        outermost(world.live(2)).iter().filter(is_always_there).map(|name| format!("websocket /v1/live gives {name}")),
+    );
+    lines.extend((ask(world, "GET", "/dashboard", "").0 == 200).then(|| "http GET /dashboard".to_owned()));
+}
+
+/// The methods and paths of the routes in a source file.
+fn declared(source: &str) -> Vec<(&'static str, &str)> {
+    let mut routes = Vec::new();
+    for route in source.split(".route(\"").skip(1) {
+        let (path, handlers) = route.split_once('"').expect("a path");
+        let handlers = handlers.lines().next().unwrap_or_default();
+        let is_handled = |method: &&str| handlers.contains(&format!("{}(", method.to_lowercase()));
+        routes.extend(["GET", "POST", "PATCH", "DELETE"].into_iter().filter(is_handled).map(|method| (method, path)));
+    }
+    routes
 }
 
 /// What a route takes, or what it answers if it only shows something.

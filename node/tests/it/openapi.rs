@@ -7,19 +7,6 @@ use std::collections::BTreeSet;
 const SPEC: &str = include_str!("../../../docs/openapi.json");
 const INTERFACE: &str = include_str!("../released/interface.txt");
 
-/// Routes that nodes serve but the record lacks, because they are declared outside the files that `interface.rs` scans.
-const UNRECORDED: [&str; 9] = [
-    "GET /dashboard",
-    "GET /v1/audit",
-    "GET /v1/audit/verify",
-    "GET /v1/live",
-    "GET /v1/slow",
-    "GET /v1/stats",
-    "GET /v1/stats/history",
-    "POST /v1/login",
-    "POST /v1/logout",
-];
-
 #[test]
 fn the_spec_has_exactly_the_routes_that_nodes_serve() {
     let spec = spec();
@@ -29,7 +16,7 @@ fn the_spec_has_exactly_the_routes_that_nodes_serve() {
             documented.insert(format!("{} {path}", method.to_uppercase()));
         }
     }
-    let mut served = BTreeSet::from(UNRECORDED.map(str::to_owned));
+    let mut served = BTreeSet::new();
     for words in recorded() {
         served.insert(words[..2].join(" "));
     }

@@ -19,6 +19,7 @@ wire_struct!(Rules {
     refuse_after_destroy,
     tombstone_ms,
     @4 minted_ids,
+    @12 migration_home,
 });
 wire_enum!(MintedIds { 0 => AsOthers, 1 => UsedOnce { absolute_ms }, 2 => New });
 wire_struct!(Command { request, key, rules, touched, op });
@@ -107,6 +108,7 @@ wire_enum!(Op {
     @12 68 => ReleaseIf { to, version },
     @12 69 => MoveTombstone { to },
     @12 70 => LogoutVersion,
+    @12 71 => Note { token },
 });
 
 wire_struct!(PendingMove { home, epoch, version });

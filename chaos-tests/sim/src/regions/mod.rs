@@ -3,7 +3,8 @@
 //! Each region is a [`World`](super::world::World) of its own with real nodes; their streams, contacts and calls between regions are
 //! the real ones too. `workload` says which sessions there are, `client` asks for them in every region, `faults` part regions and
 //! lose them whole, `losses` does so until others act for them, `person` decides over regions, `travels` gives sessions other homes,
-//! `shifts` gives slots other shards, `areas` has sessions stay, `strong` adds Redis clients that race,
+//! `shifts` gives slots other shards, `areas` has sessions stay, `strong` adds Redis clients that race, `migration` moves
+//! a namespace from another store,
 //! `scenes` plays what everyday faults do not bring about, `history` writes
 //! down what clients were told and `contacts` who could reach whom, `settling` waits until all copies are equal, `reference` replays
 //! what every region ordered, `oracles` judge, and `story` is what a failing run is read by. Start at [`play`].
@@ -16,6 +17,7 @@ mod faults;
 mod hands;
 mod history;
 mod losses;
+mod migration;
 mod oracles;
 mod permanent_losses;
 mod person;
@@ -86,6 +88,8 @@ pub struct Regions {
     pub clears: clears::Clears,
     /// What the clients of the `strong` namespace were told.
     pub strong: strong::Strong,
+    /// The migration, and what its users were told.
+    pub migration: migration::Migration,
     /// How long leases last, in ms, where there are some.
     pub lease_ms: u64,
     /// Whether a scene keeps the person from deciding.
@@ -113,6 +117,7 @@ impl Regions {
             let entrances = nodes.map(|node| RemoteRoster::number(RegionId(region), node).0.to_string()).collect();
             (RegionId(region), Neighbour { name: name_of(region).to_owned(), entrances })
         };
+        let migration = migration::Migration::default();
         let has_two_shards = plan.scene() == Some(Scene::OvertakenPages);
         let regions = (0..plan.regions).zip(sizes.iter().copied()).map(|(region, nodes)| {
             let neighbours = (0..plan.regions).filter(|other| *other != region).map(neighbour).collect();
@@ -123,6 +128,7 @@ impl Regions {
                 mint_key: mint_key.clone(),
                 founding,
                 contacts: contacts.clone(),
+                old_store: plan.migrates.then(|| migration.store.clone() as _),
             };
             let shards = rng.random_range(1..=2);
             let seat = Seat {
@@ -148,6 +154,7 @@ impl Regions {
             audit: Audit::default(),
             clears: clears::Clears::default(),
             strong: strong::Strong::default(),
+            migration,
             lease_ms,
             person_waits,
         }
@@ -253,6 +260,10 @@ pub async fn play(plan: &Plan) -> Report {
     if begun && plan.race.is_some() {
         clients.extend(strong::start(&regions, own(8), &ending));
     }
+    let migrating = begun && plan.migrates;
+    if migrating {
+        clients.extend(migration::start(&regions, own(9), &ending));
+    }
     if plan.travels() {
         travels::run(&regions, own(0), &ending);
     }
@@ -267,6 +278,7 @@ pub async fn play(plan: &Plan) -> Report {
     if begun && plan.staying() == Staying::OnAndOff {
         drop(tasks::spawn(areas::change(regions.clone(), own(5), over)));
     }
+    let operating = migrating.then(|| tasks::spawn(migration::operate(regions.clone(), own(10), over)));
     let clearing = (begun && plan.clears()).then(|| tasks::spawn(clears::run(regions.clone(), own(6), over)));
     if begun && plan.loses_nodes() {
         drop(tasks::spawn(permanent_losses::lose_nodes(regions.clone(), own(7))));
@@ -300,12 +312,19 @@ pub async fn play(plan: &Plan) -> Report {
         settling::settle_homes(&regions).await;
         permanent_losses::forget(&regions, gone).await;
     }
+    if let Some(operating) = operating {
+        let _panicked = operating.await;
+        migration::complete(&regions, own(11)).await;
+    }
     // Clients see the healed world, too.
     tokio::time::sleep(Duration::from_secs(1)).await;
     end.send_replace(true);
     for client in clients {
         // A client that panicked is a finding of its own.
         let _panicked = client.await;
+    }
+    if migrating {
+        migration::read_all(&regions, own(12)).await;
     }
     settling::converge(&regions).await;
     if plan.turns_in_the_end() {

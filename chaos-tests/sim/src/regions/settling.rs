@@ -4,7 +4,7 @@
 use super::{
     Records, Regions,
     areas::{self, area},
-    clears, faults,
+    clears, faults, migration,
     oracles::revocations,
     person, strong,
     workload::{Nature, Session, rules},
@@ -58,7 +58,7 @@ pub async fn begin(regions: &Arc<Regions>) -> bool {
         while regions.plan.waits_for_others() && !wait_for_others(regions).await {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        if regions.plan.clears() || regions.plan.race.is_some() {
+        if regions.plan.clears() || regions.plan.race.is_some() || regions.plan.migrates {
             clears::begin(regions).await;
         }
         if regions.plan.areas {
@@ -66,6 +66,9 @@ pub async fn begin(regions: &Arc<Regions>) -> bool {
         }
         if let Some(consistency) = regions.plan.race {
             strong::begin(regions, consistency).await;
+        }
+        if regions.plan.migrates {
+            migration::begin(regions).await;
         }
         for session in regions.catalog.all() {
             if let Some(home) = session.home {

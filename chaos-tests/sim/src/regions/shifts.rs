@@ -4,7 +4,10 @@ use super::Regions;
 use rand::{Rng, rngs::StdRng};
 use sojourn_cluster::region::{admin::AdminError, backend::Backend};
 use sojourn_core::{ShardId, region::RegionRefusal};
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 use tokio::sync::watch;
 
 /// The longest pause between two wishes, in ms; and where slots move all the time.
@@ -16,6 +19,10 @@ pub async fn run(regions: Arc<Regions>, mut rng: StdRng, end: watch::Receiver<bo
     let pause_ms_max = if regions.plan.shifts_often() { SHORT_PAUSE_MS_MAX } else { PAUSE_MS_MAX };
     while !*end.borrow() {
         tokio::time::sleep(Duration::from_millis(rng.random_range(0..=pause_ms_max))).await;
+        // Each move restarts streams, and a rollback waits for a moment in which all of them are current.
+        if regions.migration.is_completing.load(Ordering::Relaxed) {
+            return;
+        }
         let Some(session) = regions.catalog.to_read(&mut rng) else { continue };
         let number = rng.random_range(0..regions.all.len());
         let world = &regions.all[number];

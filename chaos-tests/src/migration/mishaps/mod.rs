@@ -17,9 +17,10 @@ pub const CROWD: usize = 200_000;
 
 type Mishap = fn(&mut Stage<'_>) -> anyhow::Result<()>;
 
-const MISHAPS: [(&str, StoreKind, Mishap); 10] = [
+const MISHAPS: [(&str, StoreKind, Mishap); 11] = [
     ("a start that would log users out", StoreKind::Redis, redis::wrong_starts),
     ("a Redis that forgets in phase 4", StoreKind::Redis, redis::forgets),
+    ("a Redis that is lost in phase 3", StoreKind::Redis, redis::is_lost),
     ("a Redis that is full", StoreKind::Redis, redis::is_full),
     ("Spring Session", StoreKind::Redis, redis::spring),
     ("what is never stored", StoreKind::Redis, redis::redacts),

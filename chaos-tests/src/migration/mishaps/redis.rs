@@ -11,8 +11,11 @@ pub fn wrong_starts(stage: &mut Stage<'_>) -> anyhow::Result<()> {
         &format!("migrate start default --url redis://{}", stage.region.nodes()[2].resp),
         "points to this namespace itself",
     )?;
-    redis.say("SET shop:a {}")?;
-    stage.refuses(&start, r#"other keys exist: about 1 with "shop:""#)?;
+    redis.say("SET cache:a {}")?;
+    stage.says(&start, r#"Warning: No key has this prefix, but other keys exist: about 1 with "cache:""#)?;
+    stage.says("migrate finish default", "")?;
+    redis.say("SET session:a {}")?;
+    stage.refuses(&start, r#"1 with "session:""#)?;
 
     stage.says("namespace set default --size-max 100KiB", "")?;
     for (bytes, mend) in [(1_500_000, "Shrink them first"), (300_000, "namespace set default --size-max 1MiB")] {
@@ -64,6 +67,20 @@ pub fn forgets(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     stage.store.connect()?.say("FLUSHALL")?;
     stage.says("migrate rollback default --to 1", "phase 1 of 5")?;
     all_is_well(stage)
+}
+
+pub fn is_lost(stage: &mut Stage<'_>) -> anyhow::Result<()> {
+    (0..20).try_for_each(|user| stage.store.add(&format!("before-{user}"), SESSION, LIFETIME))?;
+    stage.says(&stage.start(), "phase 1 of 5")?;
+    stage.go(1, 3)?;
+    stage.status_until(|status| status.contains("sojourn migrate advance"))?;
+    stage.store.kill()?;
+    stage.refuses("migrate advance default", "")?;
+    stage.says("migrate advance default --force", "phase 4 of 5")?;
+    stage.are_logged_in("before", 20, 20)?;
+    stage.refuses("migrate rollback default --to 1", "the rollback is not complete")?;
+    stage.says("migrate rollback default --to 4", "phase 4 of 5")?;
+    stage.go(4, 5)
 }
 
 pub fn is_full(stage: &mut Stage<'_>) -> anyhow::Result<()> {

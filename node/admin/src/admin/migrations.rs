@@ -2,8 +2,8 @@
 
 use super::{Answer, Body, DONE, HttpError, Node};
 use crate::api::{
-    AdvanceMigration, BeginMigration, CheckStore, CheckedFor, Done, ListUnreadable, MigrationList, PauseMigration,
-    RollBack, VerifyMigration,
+    AdvanceMigration, AdvanceWait, BeginMigration, CheckStore, CheckedFor, Done, ListUnreadable, MigrationList,
+    PauseMigration, RollBack, VerifyMigration,
 };
 use axum::{
     Json,
@@ -38,10 +38,11 @@ pub async fn begin(node: Node, Body(body): Body<BeginMigration>) -> Answer<Migra
 pub async fn advance(
     node: Node,
     Path(name): Path<String>,
+    Query(AdvanceWait { wait }): Query<AdvanceWait>,
     Body(AdvanceMigration { percent, force }): Body<AdvanceMigration>,
 ) -> Answer<MigrationStatus> {
     tracing::info!(target: "audit", namespace = name, percent, force, "advancing migration");
-    Ok(Json(node.migrations.advance(&name, percent, force).await?))
+    Ok(Json(node.migrations.advance(&name, percent, force, wait.unwrap_or(true)).await?))
 }
 
 pub async fn roll_back(node: Node, Path(name): Path<String>, Body(body): Body<RollBack>) -> Answer<MigrationStatus> {

@@ -59,6 +59,13 @@ pub struct AdvanceMigration {
     pub force: bool,
 }
 
+/// The query of `POST /v1/migrations/{namespace}/advance`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+pub struct AdvanceWait {
+    /// Whether to wait for the comparison before phase 4, which is the default. Otherwise the answer is 409 after a few seconds.
+    pub wait: Option<bool>,
+}
+
 /// `POST /v1/migrations/{namespace}/rollback`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -34,8 +34,8 @@ pub use failover::{FailBack, FailOver, FailOverPlan, FailOverWhatIf, ForgetRegio
 pub use home_choice::{Candidate, Degrees, GeoDatabase, Route, RouteOf};
 pub use keys::{SealingKey, SealingKeys};
 pub use migration::{
-    AdvanceMigration, BeginMigration, CheckStore, CheckedFor, ListUnreadable, MigrationList, PauseMigration, RollBack,
-    VerifyMigration,
+    AdvanceMigration, AdvanceWait, BeginMigration, CheckStore, CheckedFor, ListUnreadable, MigrationList,
+    PauseMigration, RollBack, VerifyMigration,
 };
 pub use namespace::{Change, Create, Created, Namespace, Namespaces};
 pub use rebalance::{Advice, Coming, Kept, Lead, Move, Rebalance, SetRebalancing, WhatIf};

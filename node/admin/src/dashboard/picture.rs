@@ -33,6 +33,8 @@ pub struct Picture {
     pub elsewhere: BTreeMap<String, RegionLoad>,
     /// How old this region's copies of another region's sessions are at most, in ms.
     pub lags_ms: BTreeMap<String, u64>,
+    /// Shards whose leader needs a lease and has none. Only for programs: people get an alert.
+    pub unleased: Vec<u32>,
     /// Where the regions are.
     pub places: BTreeMap<String, Degrees>,
     /// Namespaces that move from or to another store.

@@ -160,7 +160,8 @@ impl Watcher {
             *self.named_at.lock() = (!told.is_empty() && told.values().all(Option::is_some)).then(Instant::now);
             told
         };
-        let (mut world, elsewhere) = tokio::join!(control::regions(&self.node, self.is_viewed()), elsewhere);
+        let (mut world, elsewhere, unleased) =
+            tokio::join!(control::regions(&self.node, self.is_viewed()), elsewhere, self.unleased());
         // When regions were heard changes all the time, and nobody needs it to the millisecond.
         world.regions.iter_mut().for_each(|region| region.silent_ms = region.silent_ms.map(|ms| ms / 1_000 * 1_000));
         let names: BTreeMap<u16, String> = world.regions.iter().map(|known| (known.id, known.region.clone())).collect();
@@ -174,7 +175,21 @@ impl Watcher {
         self.learn(|known| {
             (known.picture.places, known.picture.elsewhere) = (places, loads);
             known.picture.world = Some(world);
+            // Without a leader that answers, what is known stays.
+            if let Some(unleased) = unleased {
+                known.picture.unleased = unleased;
+            }
         });
+    }
+
+    /// The shards whose leader needs a lease and has none; `None` if a leader does not answer in time.
+    async fn unleased(&self) -> Option<Vec<u32>> {
+        let here = self.region.region().region;
+        if !self.is_viewed() || !self.region.world().is_some_and(|world| world.is_leased(here)) {
+            return Some(Vec::new());
+        }
+        let reports = tokio::time::timeout(Duration::from_secs(1), self.region.shard_reports()).await.ok()?.ok()?;
+        Some(reports.into_iter().filter(|(_, report)| !report.is_leased).map(|(shard, _)| shard.0).collect())
     }
 
     /// Where the regions are, as far as that is configured.

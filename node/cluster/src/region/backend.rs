@@ -119,6 +119,10 @@ impl Unavailable {
         Self::NotActing { region: home.0, name: region_name(home, world), retry_after_ms: RETRY_AFTER_MS }
     }
 
+    /// For a request of a migrating namespace that has to wait, and has changed nothing. The node that got it from the client tries
+    /// again. All releases take this error to mean that.
+    pub const POSTPONED: Self = Self::Overloaded { requests_max: 0 };
+
     /// [`Self::InUse`], likewise.
     pub fn in_use(region: RegionId, world: Option<&ControlState>) -> Self {
         Self::InUse { name: region_name(region, world), retry_after_ms: RETRY_AFTER_MS }

@@ -88,6 +88,7 @@ impl RegionNode {
             router: OnceLock::new(),
             control_plane: OnceLock::new(),
             mover: OnceLock::new(),
+            direct_writes: tokio::sync::RwLock::default(),
             activity_counter: OnceLock::new(),
             key_ring: Arc::default(),
             resealing: Default::default(),

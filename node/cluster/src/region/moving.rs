@@ -8,6 +8,9 @@ use sojourn_core::{Answer, Command, Key, NamespaceId, Outcome, Query};
 use sojourn_proto::wire_enum;
 use std::sync::Arc;
 
+/// The format since which a migration's writes name its home region, and movers of different regions talk to each other.
+pub const FENCED_MIGRATION_SINCE: u8 = 12;
+
 /// A request for a session that moves between two stores.
 #[derive(Clone, Debug, PartialEq)]
 pub enum MovingRequest {

@@ -177,6 +177,8 @@ pub(crate) struct Inner {
     pub control_plane: OnceLock<Weak<dyn ControlPlane>>,
     /// Serves sessions that move between this world and another store.
     pub mover: OnceLock<Weak<dyn Mover>>,
+    /// Shared by the writes of migrating namespaces that bypass the mover, while they are in flight.
+    pub direct_writes: tokio::sync::RwLock<()>,
     /// Counts what this node does.
     pub activity_counter: OnceLock<Weak<dyn ActivityCounter>>,
     /// The keys that hide the values of sessions.

@@ -225,6 +225,21 @@ impl RemoteRegions for RemoteClient {
         self.try_any(region, rpc_messages::SESSION_TRACE, encode(&key))
     }
 
+    fn ask_mover(&self, region: RegionId, question: Vec<u8>, patience: Duration) -> Asked<Bytes> {
+        let client = self.clone();
+        Box::pin(async move {
+            // Not by `ask`: a slow old store must not make the region count as silent.
+            let deadline = Instant::now() + patience;
+            for node in client.directory.nodes_for(region, Slot::default()) {
+                let left = deadline.saturating_duration_since(Instant::now());
+                if let Ok(answer) = client.rpc.call(node, Lane::Fast, rpc_messages::MOVER, &[&question], left).await {
+                    return Ok(answer);
+                }
+            }
+            Err(client.away(region))
+        })
+    }
+
     fn activity(&self, region: RegionId) -> Asked<RegionActivity> {
         let client = self.clone();
         Box::pin(async move {

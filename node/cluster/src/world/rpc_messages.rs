@@ -86,6 +86,9 @@ pub(crate) const LEASE: u8 = 57;
 /// Has the called region give up its lease on a key, or all its leases.
 pub(crate) const RECALL: u8 = 58;
 
+/// A question for the [`Mover`](crate::region::moving::Mover) of the called node, from format 12 on.
+pub(crate) const MOVER: u8 = 59;
+
 /// Asks to follow the change stream of a shard.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Follow {

@@ -61,7 +61,12 @@ impl RpcServer {
                 self.node.read_directly(vec![Read { shard: None, query }])
             }
             None => {
-                self.node.read(vec![Read { shard: None, query: Query::GetAtHome { key: key.clone(), projection } }])
+                let reads = vec![Read { shard: None, query: Query::GetAtHome { key: key.clone(), projection } }];
+                if self.node.is_migrated_by(region, &key) {
+                    self.node.read_directly(reads)
+                } else {
+                    self.node.read(reads)
+                }
             }
         };
         let (node, served) = (self.node.clone(), reply.served("read"));
@@ -132,6 +137,7 @@ impl Service for RpcServer {
                 take(version, &body, reply, |(asked, intent), reply| self.read(region, asked, Some(intent), reply))
             }
             rpc_messages::RECALL => take(version, &body, reply, |key, reply| self.recall(key, reply)),
+            rpc_messages::MOVER => self.node.inner.handle_mover(body, reply),
             rpc_messages::BULK => take(version, &body, reply, |operation, reply| {
                 self.later(reply, |node| async move { WireResult(node.run_bulk(operation).await) });
             }),

@@ -85,6 +85,7 @@ impl ApplyContext<'_> {
             }
             Op::ReleaseIf { to, .. } => self.release(key, to, false),
             Op::MoveTombstone { to } => self.move_tombstone(key, to),
+            Op::Note { token } => self.note(key, token),
             Op::LogoutVersion => Ok(self.logout_version(key)),
             Op::AnnounceMove { pending } => Ok(self.announce_move(key, pending)),
             Op::CommitMove { pending } => Ok(self.commit_move(key, pending)),
@@ -221,6 +222,13 @@ impl ApplyContext<'_> {
         self.state.acts_for(home).map(|_| home).ok_or(fenced)
     }
 
+    /// The home region of a session that is created under `key`: see [`Rules::migration_home`].
+    pub fn home_of(&self, key: &Key) -> Result<RegionId, Refusal> {
+        let Some(migrating) = self.command_rules.migration_home else { return self.home() };
+        let home = self.state.records.get(key).map_or(migrating, |record| record.home);
+        self.state.acts_for(home).map(|_| home).ok_or(Refusal::Fenced { home, epoch: self.state.promised(home) })
+    }
+
     /// Creates a session where no live one exists.
     pub fn create(
         &mut self,
@@ -229,7 +237,7 @@ impl ApplyContext<'_> {
         times: Times,
         event: Event,
     ) -> Result<Arc<Record>, Refusal> {
-        let home = self.home()?;
+        let home = self.home_of(key)?;
         self.check_owner(key, contents.owner.as_deref())?;
         self.check_size(contents.kind, &contents.fields)?;
         let old = self.state.records.get(key).map(|old| old.version);

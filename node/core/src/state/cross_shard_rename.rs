@@ -254,7 +254,7 @@ impl ApplyContext<'_> {
     pub(super) fn revive(&mut self, key: &Key, view: View, event: Event) -> bool {
         let View { kind, version, idle_timeout_ms, idle_deadline, absolute_deadline, owner, fields, .. } = view;
         let old = self.state.records.get(key).map(|old| old.version);
-        let home = self.state.region;
+        let home = self.home_of(key).unwrap_or(self.state.region);
         let sequence = self.next_version(key, home, old.unwrap_or_default()).sequence;
         let version = Version { epoch: self.epoch_after(home, version), sequence, ..version };
         let times = Times { idle_timeout_ms, idle_deadline, absolute_deadline };

@@ -24,6 +24,7 @@ mod legacy;
 mod lifetimes;
 mod listings;
 mod lists;
+mod migration;
 mod number;
 mod outbox;
 mod prepared;
@@ -272,7 +273,7 @@ impl State {
         // These refusals are not remembered: a retry, here or wherever the slot or the session is by then, is decided
         // anew.
         let refusal = self.not_served(&key, &op, request.origin != 0).or_else(|| self.settles_nothing(&op));
-        let refusal = refusal.or_else(|| self.elsewhere(&key, &op));
+        let refusal = refusal.or_else(|| self.elsewhere(&key, &op)).or_else(|| self.fences_migration(&key, &rules));
         if let Some(refusal) = refusal {
             return Outcome::Refused(refusal);
         }

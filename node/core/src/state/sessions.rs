@@ -131,7 +131,7 @@ impl ApplyContext<'_> {
 
     /// Copies a session of another shard.
     fn copy_in(&mut self, key: &Key, view: View, replace: bool) -> Result<Outcome, Refusal> {
-        self.home()?;
+        self.home_of(key)?;
         let lives = self.make_way(key, replace)? && self.revive(key, view, Event::Changed("copy_to"));
         Ok(Outcome::Count(i64::from(lives)))
     }

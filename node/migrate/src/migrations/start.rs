@@ -46,12 +46,12 @@ impl Migrations {
         store: &BTreeMap<String, String>,
         phase: Phase,
     ) -> Result<StoreStatus, MigrationError> {
-        OldStore::new(store).map_err(MigrationError::Setting)?;
+        OldStore::new(store, None).map_err(MigrationError::Setting)?;
         let (region, this_node) = (self.0.node.region(), self.0.node.topology().this_node);
         let others = region.members.values().filter(|member| member.id != this_node).map(|member| async move {
             (member.name.clone(), self.0.ask(member.id, &Question::Check { store: store.clone() }).await)
         });
-        let (survey, replies) = join(Survey::of(store, READ_FOR), join_all(others)).await;
+        let (survey, replies) = join(Survey::of(store, self.0.simulated.as_ref(), READ_FOR), join_all(others)).await;
         let node = region.members.get(&this_node).map_or_else(String::new, |member| member.name.clone());
         let survey = survey.map_err(|error| MigrationError::Store { node, reason: error.to_string() })?;
         if namespace.is_some_and(|namespace| survey.health.namespace == Some((region.world, namespace.id.0))) {

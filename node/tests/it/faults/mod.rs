@@ -11,8 +11,7 @@ use std::{
     cell::Cell,
     env,
     fs::{self, File},
-    io::{BufRead, BufReader, Read, Write},
-    net::TcpStream,
+    io::Write,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::Command,
@@ -137,16 +136,7 @@ impl Ward {
 
     /// The alerts in the first message that the dashboard gets.
     fn on_the_dashboard(&self) -> Vec<Value> {
-        let mut stream = BufReader::new(TcpStream::connect(self.world.at(self.port())).expect("connected"));
-        let request = "GET /v1/live HTTP/1.1\r\nHost: localhost\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\
-                       Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n";
-        stream.get_mut().write_all(request.as_bytes()).expect("written");
-        stream.by_ref().lines().map_while(Result::ok).find(String::is_empty);
-        // So long is the head of a frame of 126 bytes to 64 KiB.
-        stream.read_exact(&mut [0; 4]).expect("a frame");
-        let mut picture: Value =
-            serde_json::Deserializer::from_reader(stream).into_iter().next().expect("one").expect("JSON");
-        serde_json::from_value(picture["alerts"].take()).expect("a list")
+        serde_json::from_value(self.world.live(self.port())["alerts"].take()).expect("a list")
     }
 
     /// Waits until nobody has anything to say.

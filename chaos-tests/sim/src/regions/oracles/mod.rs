@@ -15,6 +15,7 @@ mod homes;
 mod kept;
 mod linearizable;
 mod lost;
+mod migrated;
 mod missing;
 mod moves;
 mod orphans;
@@ -200,7 +201,7 @@ impl Evidence<'_> {
 
 type Oracle = fn(&Evidence<'_>, &mut Findings);
 
-const ALL: [(&str, Oracle); 23] = [
+const ALL: [(&str, Oracle); 24] = [
     ("converged", converged::check),
     ("replicas", replicas::check),
     ("acknowledged", acknowledged::check),
@@ -214,6 +215,7 @@ const ALL: [(&str, Oracle); 23] = [
     ("kept", kept::check),
     ("linearizable", linearizable::check),
     ("lost", lost::check),
+    ("migrated", migrated::check),
     ("missing", missing::check),
     ("moves", moves::check),
     ("orphans", orphans::check),

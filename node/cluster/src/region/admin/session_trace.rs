@@ -66,7 +66,8 @@ impl Inner {
         };
         let record = sessions.record(key);
         let age = record.as_ref().and_then(|record| held.updated_staleness()?.age_of_home(record.home, key.slot()));
-        let note = note_key(key).and_then(|note| sessions.record(&note));
+        let homes = [None, Some(record.as_ref().map_or(self.options.region, |record| record.home))];
+        let mut notes = homes.into_iter().filter_map(|home| sessions.record(&note_key(key, home)?));
         Some(ReplicaTrace {
             leads: lead.is_some(),
             applied: sessions.applied().unwrap_or(0),
@@ -76,7 +77,7 @@ impl Inner {
             }),
             ending: sessions.ending(key),
             is_leaving: sessions.audit(|state| state.is_leaving(key)),
-            is_noted: note.is_some_and(|note| note.life == Life::Live),
+            is_noted: notes.any(|note| note.life == Life::Live),
             copied_ms: age.map(millis),
         })
     }

@@ -33,6 +33,7 @@ use super::{
     shards::Shard,
 };
 use crate::edge::KeyMark;
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use in_transit::InTransit;
 use parking_lot::Mutex;
@@ -148,6 +149,11 @@ pub trait RemoteRegions: Send + Sync + 'static {
 
     /// What another region knows of a session.
     fn trace(&self, _region: RegionId, _key: Key) -> Asked<RegionTrace> {
+        Box::pin(ready(Err(Unavailable::Loading)))
+    }
+
+    /// Asks the mover of some node of another region.
+    fn ask_mover(&self, _region: RegionId, _question: Vec<u8>, _patience: Duration) -> Asked<Bytes> {
         Box::pin(ready(Err(Unavailable::Loading)))
     }
 
@@ -269,7 +275,7 @@ impl SessionRouter {
     }
 
     /// The other regions that act for some home region. One that acts for none orders no sessions.
-    fn acting_regions(&self) -> Vec<RegionId> {
+    pub(crate) fn acting_regions(&self) -> Vec<RegionId> {
         let mut regions = self.regions.regions();
         if let Some(world) = self.world.borrow().as_ref() {
             let acts = |region: &RegionId| world.regions.values().any(|home| home.holders().contains(region));
@@ -281,7 +287,7 @@ impl SessionRouter {
     /// Those of them that may order a session which is unknown here. While a namespace moves from another store, one region orders
     /// all its sessions, and the others only point there.
     fn may_order(&self, key: &Key) -> Vec<RegionId> {
-        match migration(&self.agreed.machine().now(), Some(key)) {
+        match migration(&self.agreed.machine().now(), Some(key)).filter(|migration| migration.has_one_source()) {
             Some(migration) => {
                 self.acting(migration.region, key).filter(|region| *region != self.here).into_iter().collect()
             }

@@ -112,7 +112,12 @@ impl Inner {
                 }
             }
         }
-        self.own_lead(shard)
+        let own = self.own_lead(shard)?;
+        // A shard with one replica has nobody else to name its leader again.
+        if self.shards.get(shard).is_some_and(|held| held.group.leading_term() == Some(own.term)) {
+            self.leaders.hear(shard, own);
+        }
+        Some(own)
     }
 
     /// Sends a call that is written in `version` to the leader of a shard, which is another node.
@@ -410,6 +415,17 @@ impl Inner {
         commands: &[Command],
         age: &RequestAge,
     ) -> Result<Vec<Outcome>, Unavailable> {
+        self.write_if((shard, scope), commands, age, |_| Ok(())).await
+    }
+
+    /// As [`Self::write_named`], as long as `check` accepts the leader before each attempt.
+    pub(super) async fn write_if(
+        self: &Arc<Self>,
+        (shard, scope): (ShardId, ForwardScope),
+        commands: &[Command],
+        age: &RequestAge,
+        check: impl Fn(KnownLeader) -> Result<(), WriteError>,
+    ) -> Result<Vec<Outcome>, Unavailable> {
         let batch = WriteBatch::new(commands);
         if batch.bytes().len() > WRITTEN_AT_ONCE_MIB_MAX << 20 {
             let text =
@@ -424,8 +440,9 @@ impl Inner {
         let attempts = AtomicUsize::new(0);
         let once = |lead| {
             let is_again = attempts.fetch_add(1, Ordering::Relaxed) > 0 && scope == ForwardScope::World;
-            match self.router.get().filter(|router| is_again && router.is_failing_back()) {
-                Some(router) => Either::Left(ready(Err(WriteError::NotActing(router.here)))),
+            let failback = self.router.get().filter(|router| is_again && router.is_failing_back());
+            match failback.map(|router| WriteError::NotActing(router.here)).or_else(|| check(lead).err()) {
+                Some(error) => Either::Left(ready(Err(error))),
                 None => Either::Right(self.write_once(shard, lead, (scope, &batch))),
             }
         };

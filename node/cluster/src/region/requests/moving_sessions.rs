@@ -1,18 +1,18 @@
 //! Requests for sessions that move between this world and another store.
 //!
 //! One node serves such a session at a time, so that what it does in two stores keeps one order: the leader of the session's
-//! shard, in the region that talks to the old store. What it does there is up to a [`Mover`]. All other requests pass by.
+//! shard, in the primary of the migration's home region. What it does there is up to a [`Mover`]. All other requests pass by.
 
-use super::{forward::scatter, leader_cache::KnownLeader, request_age::RequestAge};
+use super::{forward::RETRY_AFTER_MS, leader_cache::KnownLeader, request_age::RequestAge};
 use crate::region::{
-    backend::{Read, Unavailable, only},
-    moving::{Mover, MovingAnswer, MovingRequest},
+    backend::{Backend, Read, Unavailable},
+    moving::{FENCED_MIGRATION_SINCE, Mover, MovingAnswer, MovingRequest},
     node::{Inner, RegionNode},
     remote::{ForwardScope, reads::as_asked},
     rpc_messages::{self, WireResult},
 };
 use bytes::Bytes;
-use futures::future::{BoxFuture, FutureExt, join, join_all};
+use futures::future::{BoxFuture, join, join_all};
 use sojourn_consensus::{
     peers::{Lane, Reply},
     shard::WriteError,
@@ -20,19 +20,51 @@ use sojourn_consensus::{
 };
 use sojourn_core::{
     Answer, Command, Key, NamespaceId, NodeId, Op, Outcome, Query, RegionId, ShardId,
-    migration::{Migration, Phase},
+    migration::{Migration, NotedCommand, Phase, has_notes, named_sessions},
     policy::Namespace,
     region::RegionState,
 };
 use sojourn_proto::wire::encode_in;
 use sojourn_storage::env::spawn;
 use std::{
+    collections::BTreeMap,
     sync::{Arc, Weak},
     time::Duration,
 };
+use tokio::time::{Instant, sleep};
 
 /// How long the leader of a shard may take for requests that also concern another store.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a request waits for a phase change, a handover or a new leader: a little less than it may take.
+const WAIT_MAX: Duration = Duration::from_millis(4_500);
+
+/// The same for one from another region, which asks again by itself.
+const WAIT_FOR_OTHERS_MAX: Duration = Duration::from_millis(500);
+
+/// The pause before it is tried again.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// Where a request is served.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Place {
+    /// At the leader of this shard.
+    Here(ShardId),
+    /// In this other region. It belongs to the given shard here.
+    Away(ShardId, RegionId),
+    /// Nowhere at present: this home region has no primary.
+    Nobody(RegionId),
+}
+
+impl Place {
+    /// The other region that serves the request, if any; the home region if none does.
+    fn primary(self) -> Option<RegionId> {
+        match self {
+            Self::Here(_) => None,
+            Self::Away(_, region) | Self::Nobody(region) => Some(region),
+        }
+    }
+}
 
 type Results<T> = Vec<Result<T, Unavailable>>;
 
@@ -51,6 +83,24 @@ impl RegionNode {
         inner.rpc.call(node, Lane::Fast, rpc_messages::MOVER, &[question], patience).await.ok()
     }
 
+    /// Asks the mover of some node of another region.
+    ///
+    /// # Errors
+    /// None answers in time.
+    pub async fn ask_mover_in(
+        &self,
+        region: RegionId,
+        question: Vec<u8>,
+        patience: Duration,
+    ) -> Result<Bytes, Unavailable> {
+        self.inner.remote()?.ask_mover(region, question, patience).await
+    }
+
+    /// Waits for the writes in flight that this node has let bypass the mover, as it does in phase 5.
+    pub async fn drain_direct_writes(&self) {
+        drop(self.inner.direct_writes.write().await);
+    }
+
     /// Ends a user's sessions in the other store too, if the namespace moves: a revocation reaches only this one.
     pub(crate) async fn log_out_elsewhere(self, namespace: NamespaceId, user: Box<[u8]>) -> Result<u64, Unavailable> {
         let region = self.inner.region();
@@ -61,11 +111,6 @@ impl RegionNode {
         self.inner.mover().ok_or(Unavailable::Loading)?.log_out(namespace, user).await
     }
 
-    /// Whether this node leads the shard of a session, as far as it knows.
-    pub fn leads(&self, key: &Key) -> bool {
-        self.inner.leads(self.inner.region().slots.shard(key.slot()))
-    }
-
     /// As [`Self::write_within`], also for sessions that move.
     pub(crate) fn write_wherever(
         &self,
@@ -73,10 +118,15 @@ impl RegionNode {
         commands: Vec<Command>,
     ) -> BoxFuture<'static, Results<Outcome>> {
         let region = self.inner.region();
-        if commands.iter().any(|command| is_write_moving(&region, command)) {
+        if commands.iter().any(|command| migration_of(&region, &command.key).is_some()) {
             return Box::pin(self.clone().write_moving(scope, commands));
         }
         self.write_within(scope, commands)
+    }
+
+    /// Whether a region carries out the migration of a session. What it reads here is for its mover, so the old store has no say.
+    pub(crate) fn is_migrated_by(&self, region: RegionId, key: &Key) -> bool {
+        migration_of(&self.inner.region(), key).is_some_and(|it| self.primary_region(it.region, key) == Some(region))
     }
 
     /// As [`Self::read_directly`], also for sessions that move.
@@ -89,7 +139,9 @@ impl RegionNode {
     }
 
     async fn write_moving(self, scope: ForwardScope, commands: Vec<Command>) -> Results<Outcome> {
-        let (node, region) = (&self, self.inner.region());
+        // Before the phase is read, so that whoever drains them after a change has seen all that go by an earlier one.
+        let in_flight = self.inner.direct_writes.read().await;
+        let (node, region) = (&self, &self.inner.region());
         let moving = |commands: Vec<Command>| async move {
             let requests = commands.into_iter().map(|command| MovingRequest::Write(Box::new(command))).collect();
             let written = |answer| match answer {
@@ -98,8 +150,45 @@ impl RegionNode {
             };
             node.serve_moving(scope, requests).await.into_iter().map(|answer| answer.and_then(written)).collect()
         };
-        let others = |commands| self.write_within(scope, commands);
-        apart(commands, |command| is_write_moving(&region, command), moving, others).await
+        let others = |commands| async move {
+            let _in_flight = in_flight;
+            node.write_directly(region, scope, commands).await
+        };
+        let is_fenced = self.written().now() >= FENCED_MIGRATION_SINCE;
+        apart(commands, |command| needs_mover(region, command, is_fenced), moving, others).await
+    }
+
+    /// Writes commands that need no mover. A logout in phase 5 leaves a note, by which it reaches the old store.
+    async fn write_directly(
+        &self,
+        region: &RegionState,
+        scope: ForwardScope,
+        commands: Vec<Command>,
+    ) -> Results<Outcome> {
+        let is_deposed = |command: &Command| {
+            let sent = command.rules.migration_home.zip(scope.caller());
+            sent.filter(|(home, sender)| self.primary_region(*home, &command.key) != Some(*sender))
+                .map(|(home, _)| home)
+        };
+        if let Some(home) = commands.iter().find_map(is_deposed) {
+            return vec![Err(Unavailable::not_acting(home, self.inner.world().as_deref())); commands.len()];
+        }
+        let with_notes = |command: Command| {
+            if !is_from_client(&command) || migration_of(region, &command.key).is_none() {
+                return (None, command);
+            }
+            if !ends(&command.op) {
+                return (Some(NotedCommand::of(&command)), command);
+            }
+            let (noted, command) = NotedCommand::new(Vec::new(), command, self.random_u64(), true);
+            (Some(noted), command)
+        };
+        let (noted, commands): (Vec<_>, Vec<_>) = commands.into_iter().map(with_notes).unzip();
+        let own = |(noted, outcome): (Option<NotedCommand>, Result<Outcome, Unavailable>)| match noted {
+            Some(noted) => Ok(noted.split(outcome?).0),
+            None => outcome,
+        };
+        noted.into_iter().zip(self.write_within(scope, commands).await).map(own).collect()
     }
 
     /// From phase 4 on, Sojourn answers if it has the session.
@@ -137,33 +226,58 @@ impl RegionNode {
         self.serve_moving(ForwardScope::World, requests).await.into_iter().map(|answer| answer.and_then(read)).collect()
     }
 
-    /// Has requests served where their sessions are: in the region that talks to the old store, at the leader of the shard.
-    async fn serve_moving(&self, scope: ForwardScope, requests: Vec<MovingRequest>) -> Results<MovingAnswer> {
-        let (inner, region) = (&self.inner, &self.inner.region());
-        let away = &|request: &MovingRequest| inner.region_of(region, request).filter(|at| *at != region.region);
-        let abroad = |requests: Vec<MovingRequest>| async move {
-            let asked = requests.into_iter().map(|request| {
-                let at = away(&request).unwrap_or(region.region);
-                async move {
-                    match scope {
-                        ForwardScope::World => inner.serve_abroad(at, request).await,
-                        ForwardScope::Region | ForwardScope::For(_) => {
-                            Err(Unavailable::not_acting(at, inner.world().as_deref()))
-                        }
-                    }
+    /// Has requests served where their sessions are: in the primary of the migration's home region, at the leader of the shard.
+    async fn serve_moving(&self, scope: ForwardScope, mut requests: Vec<MovingRequest>) -> Results<MovingAnswer> {
+        let (inner, began, age) = (&self.inner, Instant::now(), &RequestAge::new(&self.inner.env));
+        let slots = &inner.region().slots;
+        // Open until this returns, so that the shards remember their answers as long as a request may be repeated.
+        let _tickets = Vec::from_iter(requests.iter_mut().filter_map(|request| match request {
+            MovingRequest::Write(command) => {
+                Some(inner.request_ids.name(slots.shard(command.key.slot()), [&mut **command]))
+            }
+            MovingRequest::Read(_) => None,
+        }));
+        let wait_max = if scope == ForwardScope::World { WAIT_MAX } else { WAIT_FOR_OTHERS_MAX };
+        let mut results: Results<MovingAnswer> = vec![Err(Unavailable::POSTPONED); requests.len()];
+        let mut tried_in = vec![None; requests.len()];
+        loop {
+            let (region, mut places) = (inner.region(), BTreeMap::<Place, Vec<usize>>::new());
+            for (at, (request, result)) in requests.iter().zip(&results).enumerate() {
+                let place = inner.place_of(&region, request);
+                // Another region would not know whether the first attempt was applied.
+                let is_retried = matches!(result, Err(Unavailable::NoLeader { .. })) && place.primary() == tried_in[at];
+                if is_retried || *result == Err(Unavailable::POSTPONED) {
+                    places.entry(place).or_default().push(at);
+                    tried_in[at] = place.primary();
                 }
+            }
+            if places.is_empty() || began.elapsed() >= wait_max || !age.may_be_sent() {
+                return results.into_iter().map(|result| result.map_err(|error| given_up(error, scope))).collect();
+            }
+            let attempts = places.iter().map(|(place, part)| {
+                inner.serve_at(*place, (scope, began, age), part.iter().map(|at| requests[*at].clone()).collect())
             });
-            join_all(asked).await
-        };
-        let here = |requests: Vec<MovingRequest>| async move {
-            let shard_of =
-                |request: &MovingRequest| region.slots.shard(request.key().map(Key::slot).unwrap_or_default());
-            let items = requests.into_iter().map(|request| (shard_of(&request), request)).collect();
-            let served = scatter(items, |shard, requests| inner.serve_at_leader(shard, requests).boxed()).await;
-            served.into_iter().map(|result| result?.0).collect()
-        };
-        apart(requests, |request| away(request).is_some(), abroad, here).await
+            let (answers, mut is_over) = (join_all(attempts).await.into_iter().flatten(), true);
+            for (at, answer) in places.into_values().flatten().zip(answers) {
+                is_over &= !matches!(answer, Err(Unavailable::NoLeader { .. } | Unavailable::Overloaded { .. }));
+                if answer != Err(Unavailable::POSTPONED) {
+                    results[at] = answer;
+                }
+            }
+            if !is_over {
+                sleep(PAUSE).await;
+            }
+        }
     }
+}
+
+/// The error for a request that waits no longer.
+fn given_up(error: Unavailable, scope: ForwardScope) -> Unavailable {
+    if error != Unavailable::POSTPONED || scope != ForwardScope::World {
+        return error;
+    }
+    let reason = "the namespace's store migration is changing its phase or its primary".to_owned();
+    Unavailable::OldStore { reason, retry_after_ms: RETRY_AFTER_MS }
 }
 
 impl Inner {
@@ -175,41 +289,69 @@ impl Inner {
         self.mover.get().and_then(Weak::upgrade)
     }
 
-    /// The region that serves a migrating session: the one that talks to the old store, or the one that acts for it.
-    fn region_of(&self, region: &RegionState, request: &MovingRequest) -> Option<RegionId> {
-        let key = request.key()?;
-        let home = migration_of(region, key)?.region;
-        Some(self.router.get().and_then(|router| router.acting(home, key)).unwrap_or(home))
-    }
-
-    async fn serve_abroad(&self, at: RegionId, request: MovingRequest) -> Result<MovingAnswer, Unavailable> {
-        let regions = self.remote()?;
-        match request {
-            MovingRequest::Write(command) => only(regions.write(at, vec![*command]).await).map(MovingAnswer::Written),
-            MovingRequest::Read(query) => {
-                let (Query::Get { key, projection } | Query::GetSince { key, projection, .. }) = &*query else {
-                    return Ok(MovingAnswer::Read(Answer::Elsewhere(at)));
-                };
-                let answer = regions.read(at, key.clone(), projection.clone()).await?;
-                let away = Unavailable::home_away(at, self.world().as_deref());
-                as_asked(&query, answer).map(MovingAnswer::Read).map_err(|_| away)
-            }
+    fn place_of(&self, region: &RegionState, request: &MovingRequest) -> Place {
+        let shard = region.slots.shard(request.key().map(Key::slot).unwrap_or_default());
+        let migrating = request.key().and_then(|key| Some((key, migration_of(region, key)?.region)));
+        let Some((key, home)) = migrating else { return Place::Here(shard) };
+        match self.router.get().map_or(Some(home), |router| router.acting(home, key)) {
+            Some(primary) if primary == region.region => Place::Here(shard),
+            Some(primary) => Place::Away(shard, primary),
+            None => Place::Nobody(home),
         }
     }
 
-    async fn serve_at_leader(
+    /// One attempt, with a result for each request.
+    async fn serve_at(
         self: &Arc<Self>,
-        shard: ShardId,
-        mut requests: Vec<MovingRequest>,
-    ) -> Result<Vec<WireResult<MovingAnswer>>, Unavailable> {
-        let writes = requests.iter_mut().filter_map(|request| match request {
-            MovingRequest::Write(command) => Some(&mut **command),
-            MovingRequest::Read(_) => None,
-        });
-        // Open until this returns, so that the shard remembers its answers as long as a request may be repeated.
-        let _ticket = self.request_ids.name(shard, writes);
-        let (age, pace) = (RequestAge::new(&self.env), self.backpressure.of(shard));
-        self.retry_at_leader(shard, &pace, Some(&age), |lead| self.serve_once(shard, lead, &requests)).await
+        place: Place,
+        (scope, began, age): (ForwardScope, Instant, &RequestAge),
+        requests: Vec<MovingRequest>,
+    ) -> Results<MovingAnswer> {
+        let is_write = matches!(requests.first(), Some(MovingRequest::Write(_)));
+        let error = match place {
+            // One of the two regions has yet to hear of a handover.
+            Place::Away(..) if scope != ForwardScope::World => Unavailable::POSTPONED,
+            Place::Away(_, region) if !is_write || self.written().now() < FENCED_MIGRATION_SINCE => {
+                return self.serve_abroad(region, requests).await;
+            }
+            // The leader forwards writes, so that it knows which of its replicas are outdated.
+            Place::Here(shard) | Place::Away(shard, _) => {
+                let pace = self.backpressure.of(shard);
+                let once = |lead| self.serve_once(shard, lead, &requests);
+                match self.retry_at_leader(shard, &pace, Some(age), once).await {
+                    Ok(served) if served.len() == requests.len() => return served.into_iter().map(|it| it.0).collect(),
+                    Ok(_) => Unavailable::Loading,
+                    Err(error) => error,
+                }
+            }
+            Place::Nobody(home) => match self.router.get() {
+                Some(router) if router.pause_for_failback(home, began).await => Unavailable::POSTPONED,
+                Some(_) | None => Unavailable::not_acting(home, self.world().as_deref()),
+            },
+        };
+        vec![Err(error); requests.len()]
+    }
+
+    /// Writes go together, so that those of one session keep their order.
+    async fn serve_abroad(&self, at: RegionId, requests: Vec<MovingRequest>) -> Results<MovingAnswer> {
+        let Ok(regions) = self.remote() else { return vec![Err(Unavailable::Loading); requests.len()] };
+        let (mut commands, mut queries) = (Vec::new(), Vec::new());
+        for request in requests {
+            match request {
+                MovingRequest::Write(command) => commands.push(*command),
+                MovingRequest::Read(query) => queries.push(*query),
+            }
+        }
+        let read = |query: Query| async move {
+            let (Query::Get { key, projection } | Query::GetSince { key, projection, .. }) = &query else {
+                return Ok(MovingAnswer::Read(Answer::Elsewhere(at)));
+            };
+            let answer = regions.read(at, key.clone(), projection.clone()).await?;
+            as_asked(&query, answer).map(MovingAnswer::Read).map_err(|_| Unavailable::POSTPONED)
+        };
+        // A call has only one of the two kinds.
+        let (written, read) = join(regions.write(at, commands), join_all(queries.into_iter().map(read))).await;
+        written.into_iter().map(|outcome| outcome.map(MovingAnswer::Written)).chain(read).collect()
     }
 
     async fn serve_once(
@@ -233,8 +375,53 @@ impl Inner {
         requests: Vec<MovingRequest>,
     ) -> Result<Vec<WireResult<MovingAnswer>>, WriteError> {
         let mover = self.mover().filter(|_| self.leads(shard)).ok_or(WriteError::NotLeader)?;
-        // What the mover asks of this region is noted by itself.
-        Ok(waiting(Reason::OldStore, mover.serve(requests)).await.into_iter().map(WireResult).collect())
+        let region = self.region();
+        let place = |request: &MovingRequest| self.place_of(&region, request);
+        let away = requests.iter().find_map(|request| match (request, place(request)) {
+            (MovingRequest::Write(_), away @ Place::Away(_, primary)) => Some((away, primary)),
+            _other => None,
+        });
+        // The mover postpones whatever is for yet another region. What it asks of this one is noted by itself.
+        let here = |requests| waiting(Reason::OldStore, mover.serve(requests));
+        let served = match away {
+            Some((away, primary)) => {
+                let is_away = |request: &MovingRequest| place(request) == away;
+                apart(requests, is_away, |requests| self.forward_writes(shard, primary, requests), here).await
+            }
+            None => here(requests).await,
+        };
+        Ok(served.into_iter().map(WireResult).collect())
+    }
+
+    /// Sends writes from the leader of their shard to the `primary`, as [`Inner::write_here`] does with all others.
+    async fn forward_writes(
+        &self,
+        shard: ShardId,
+        primary: RegionId,
+        requests: Vec<MovingRequest>,
+    ) -> Results<MovingAnswer> {
+        let keys = Vec::from_iter(requests.iter().flat_map(|request| match request {
+            MovingRequest::Write(command) => named_sessions(command),
+            MovingRequest::Read(_) => Vec::new(),
+        }));
+        // After a pause longer than the lease, their clients have given up and gone on elsewhere.
+        let Some(held) = self.shards.get(shard).filter(|held| held.group.machine().vouches(&self.leases)) else {
+            return vec![Err(Unavailable::POSTPONED); requests.len()];
+        };
+        let served = self.serve_abroad(primary, requests).await;
+        if let Some(copies) = held.updated_staleness() {
+            keys.iter().for_each(|key| copies.note_remote_write(key, primary, false));
+        }
+        // Another leader's replicas may answer without them.
+        let region = self.region();
+        let reads_replicas =
+            keys.iter().any(|key| migration_of(&region, key).is_none_or(|it| it.phase >= Phase::Switched));
+        if reads_replicas
+            && !(held.reads.confirm().await && keys.iter().all(|key| held.group.machine().serves(key.slot())))
+        {
+            return vec![Err(Unavailable::NoLeader { shard: shard.0, retry_after_ms: RETRY_AFTER_MS }); served.len()];
+        }
+        served
     }
 
     /// Answers [`rpc_messages::MOVING`].
@@ -267,10 +454,19 @@ pub(crate) fn migration<'a>(region: &'a RegionState, key: Option<&Key>) -> Optio
     migration_of(region, key?).filter(|migration| migration.phase != Phase::Alone)
 }
 
-/// Whether a write concerns another store. In phase 5 those do that end a session.
-fn is_write_moving(region: &RegionState, command: &Command) -> bool {
-    let migration = migration_of(region, &command.key);
-    !command.op.is_of_shard() && migration.is_some_and(|migration| migration.phase != Phase::Alone || ends(&command.op))
+/// Whether a command is a client's, and has not been through a migration yet. Moves between regions and the reconciliation after a
+/// failover concern only Sojourn's own records.
+fn is_from_client(command: &Command) -> bool {
+    let is_internal = command.op.is_of_shard()
+        || command.op.destination().is_some()
+        || matches!(command.op, Op::Settle { .. } | Op::LogoutVersion);
+    !is_internal && command.rules.migration_home.is_none() && !has_notes(&command.op)
+}
+
+/// Whether a write has to go through the mover. Before format 12, that includes logouts in phase 5.
+fn needs_mover(region: &RegionState, command: &Command, is_fenced: bool) -> bool {
+    let is_served = |migration: &Migration| migration.phase != Phase::Alone || !is_fenced && ends(&command.op);
+    is_from_client(command) && migration_of(region, &command.key).is_some_and(is_served)
 }
 
 /// Whether an operation ends a session on purpose.

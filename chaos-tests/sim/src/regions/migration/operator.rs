@@ -1,0 +1,141 @@
+//! Somebody who starts the migration, and takes it forward and back through any node, whatever else happens.
+
+use super::{NAME, NAMESPACE, users};
+use crate::regions::{Regions, settling};
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use sojourn_core::{
+    migration::Phase,
+    policy::{Consistency, Policy},
+};
+use sojourn_migrate::{MigrationError, MigrationStatus, Migrations};
+use sojourn_storage::env::tasks;
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+use tokio::time::{sleep, timeout};
+
+/// The longest pause between two commands, and between two outages of the old store, in ms.
+const PAUSE_MS_MAX: u64 = 1_000;
+const UP_MS_MAX: u64 = 20_000;
+
+/// The longest outage, in ms.
+const DOWN_MS_MAX: u64 = 2_000;
+
+/// How long the operator waits for a node, which may be frozen.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// How long a healed cluster may take to reach phase 1 or 5.
+const COMPLETED_WITHIN: Duration = Duration::from_secs(90);
+
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+/// Creates the namespace, fills the old store, and takes the migration to some phase before the faults begin.
+pub async fn begin(regions: &Arc<Regions>) {
+    let mut rng = StdRng::seed_from_u64(regions.plan.seed.rotate_left(17));
+    let consistency = [Consistency::Strong, Consistency::Bounded, Consistency::Local][rng.random_range(0..3)];
+    let policy = Policy { consistency, database: Some(1), ..Policy::default() };
+    settling::create_namespace(regions, (NAMESPACE, NAME), policy).await;
+    users::log_in_before(regions);
+    let store = || [("url".to_owned(), "redis://simulated".to_owned())].into();
+    while ask(regions, &mut rng, |all| async move { all.status(NAME).await }).await.is_err() {
+        let _started =
+            ask(regions, &mut rng, |all| async move { all.begin(NAME, store(), Phase::Relayed, false).await }).await;
+        sleep(LOOK_EVERY).await;
+    }
+    let phase = *Phase::ALL.choose(&mut rng).unwrap_or(&Phase::Relayed);
+    while step_to(regions, &mut rng, phase).await.is_err() {
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Changes phases, and takes the old store down now and then, until the faults are `over`.
+pub async fn operate(regions: Arc<Regions>, mut rng: StdRng, over: Duration) {
+    let outages = tasks::spawn(take_down(regions.clone(), StdRng::seed_from_u64(rng.random())));
+    let mut goal = Phase::Alone;
+    while regions.history.ledger.now() < over {
+        sleep(Duration::from_millis(rng.random_range(0..PAUSE_MS_MAX))).await;
+        if step_to(&regions, &mut rng, goal).await.is_ok() || rng.random_ratio(1, 20) {
+            goal = *Phase::ALL.choose(&mut rng).unwrap_or(&Phase::Alone);
+        }
+    }
+    outages.abort();
+    regions.migration.store.set_down(false);
+}
+
+async fn take_down(regions: Arc<Regions>, mut rng: StdRng) {
+    loop {
+        for (is_down, ms_max) in [(true, UP_MS_MAX), (false, DOWN_MS_MAX)] {
+            sleep(Duration::from_millis(rng.random_range(0..ms_max))).await;
+            regions.history.ledger.note(format_args!("MIGRATION old store is down: {is_down}"));
+            regions.migration.store.set_down(is_down);
+        }
+    }
+}
+
+/// Takes the migration of a healed cluster to one of its ends.
+pub async fn complete(regions: &Regions, mut rng: StdRng) {
+    regions.migration.is_completing.store(true, Ordering::Relaxed);
+    let (goal, began) = (if rng.random() { Phase::Relayed } else { Phase::Alone }, regions.history.ledger.now());
+    while let Err(state) = step_to(regions, &mut rng, goal).await {
+        if regions.history.ledger.now() > began + COMPLETED_WITHIN {
+            return regions
+                .history
+                .ledger
+                .violation("progress", format!("the migration does not reach {goal:?}: {state}"));
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Gives the next command towards a phase.
+///
+/// # Errors
+/// The migration was not there yet, with its state.
+async fn step_to(regions: &Regions, rng: &mut StdRng, goal: Phase) -> Result<(), String> {
+    let status = ask(regions, rng, |all| async move { all.status(NAME).await }).await?;
+    let (phase, state) = (status.current_phase, format!("{status:?}"));
+    // Phase 5 would wait for a day without fallback reads. Phase 4 can do without its comparison.
+    let force = phase == 4 || phase == 3 && status.is_copied && rng.random_ratio(1, 4);
+    let (what, done) = match status.returns_to {
+        None if phase == goal.number() => return Ok(()),
+        Some(to) if to == goal.number() => return Err(state),
+        None if phase < goal.number() => {
+            // Another node may know a later phase, which must not be forced.
+            let advance = |all: Migrations| async move {
+                match all.status(NAME).await? {
+                    now if now.current_phase == phase => all.advance(NAME, None, force, false).await,
+                    _ => Err(MigrationError::Blocked("the phase has changed".to_owned())),
+                }
+            };
+            ("advance", ask(regions, rng, advance).await)
+        }
+        Some(_) | None => {
+            let to = Phase::of(phase.min(goal.number()));
+            ("rollback", ask(regions, rng, |all| async move { all.roll_back(NAME, to).await }).await)
+        }
+    };
+    let told = done.as_ref().map(|status| (status.current_phase, status.returns_to));
+    regions.history.ledger.note(format_args!("MIGRATION {what} in phase {phase}, force {force}: {told:?}"));
+    regions
+        .history
+        .ledger
+        .count(format!("migration: {what} in phase {phase}{}", if done.is_ok() { "" } else { " failed" }));
+    Err(format!("{state}; {what}: {told:?}"))
+}
+
+/// Asks some node of some region.
+async fn ask<F>(
+    regions: &Regions,
+    rng: &mut StdRng,
+    command: impl FnOnce(Migrations) -> F,
+) -> Result<MigrationStatus, String>
+where
+    F: Future<Output = Result<MigrationStatus, MigrationError>> + Send + 'static,
+{
+    let running = regions.all.choose(rng).and_then(|world| world.any(rng)).ok_or("the node is down")?;
+    let asked = running.life.spawn(command(running.migrations.clone().ok_or("the node is starting")?));
+    drop(running);
+    let answer = timeout(PATIENCE, asked).await.map_err(|error| error.to_string())?;
+    answer.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+}

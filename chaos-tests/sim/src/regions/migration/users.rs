@@ -1,0 +1,163 @@
+//! Users of an application that talks Redis. Each has one session at a time, and now and then goes to another region.
+
+use super::{key, note_phases};
+use crate::{
+    regions::{Regions, history::Moment},
+    scenes::Redis,
+};
+use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use redis::Value as Reply;
+use sojourn_core::{Key, RegionId};
+use sojourn_stores::StoredSession;
+use std::{sync::Arc, time::Duration};
+use tokio::{sync::watch, time::sleep};
+
+/// Sessions that the old store has from the start. Each user takes some of them up.
+const SLEEPERS: u64 = 48;
+
+const PAUSE_MS_MAX: u64 = 200;
+
+/// The timeout of sessions, which no run reaches.
+const TIMEOUT_S: &str = "86400";
+
+/// How often the last read of a session is tried.
+const TRIES_MAX: usize = 20;
+
+/// What a user asked and was told.
+#[derive(Clone, Debug)]
+pub struct Call {
+    pub region: usize,
+    pub invoked: Moment,
+    pub ended: Moment,
+    pub is_write: bool,
+    /// Whether there was a reply that is no error.
+    pub is_answered: bool,
+    /// The value that it wrote or saw; `None` for no session.
+    pub value: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Request {
+    Get,
+    Set(u64),
+    SetIfPresent(u64),
+    Delete,
+}
+
+fn sleeper(number: u64) -> String {
+    format!("{{contested {}}}sleeper-{number}", number % 3)
+}
+
+/// Fills the old store.
+pub fn log_in_before(regions: &Regions) {
+    let at = regions.history.moment(format_args!("the old store is filled"));
+    for id in (0..SLEEPERS).map(sleeper) {
+        regions.migration.store.with(|all| all.insert(id.as_bytes().into(), StoredSession::value(*b"0", None)));
+        let call = Call { region: 0, invoked: at, ended: at, is_write: true, is_answered: true, value: Some(0) };
+        regions.migration.calls.lock().extend(key(&id).map(|key| (key, vec![call])));
+    }
+}
+
+pub async fn run(regions: Arc<Regions>, user: u64, mut rng: StdRng, end: watch::Receiver<bool>) {
+    let mut sleepers = (user..SLEEPERS / 2).step_by(super::USERS as usize).map(sleeper);
+    let (mut region, mut connection) = (user as usize % regions.all.len(), None);
+    // The region of the login. Elsewhere, a plain `SET` may create a second session, as `docs/consistency.md` says.
+    let (mut session, mut born_in, mut past, mut written) = (None::<Key>, None, Vec::new(), 0);
+    while !*end.borrow() {
+        sleep(Duration::from_millis(rng.random_range(1..=PAUSE_MS_MAX))).await;
+        if rng.random_ratio(1, 15) {
+            (region, connection) = (rng.random_range(0..regions.all.len()), None);
+        }
+        let Some(redis) = &mut connection else {
+            connection = connect(&regions, region, &mut rng).await;
+            continue;
+        };
+        written += 1;
+        let (key, request) = match (session.clone(), rng.random_range(0..20)) {
+            (None, 0..5) => {
+                (session, born_in) = (sleepers.next().and_then(|id| key(&id)), None);
+                continue;
+            }
+            (None, _) => {
+                // In the slots that move between shards.
+                let Some(key) = key(&format!("{{contested {}}}{user}-{written}", written % 3)) else { return };
+                (session, born_in) = (Some(key.clone()), Some(region));
+                (key, Request::Set(written))
+            }
+            (Some(key), 0) => {
+                past.extend(session.take());
+                (key, Request::Delete)
+            }
+            (Some(key), 1) => {
+                past.extend(session.take());
+                (key, Request::Get)
+            }
+            (Some(key), 2) if regions.plan.travels() => {
+                let (to, running) =
+                    (RegionId(rng.random_range(0..regions.plan.regions)), regions.all[region].any(&mut rng));
+                drop(
+                    running.map(|running| running.spawn(|node| async move { node.move_session(key, to, false).await })),
+                );
+                continue;
+            }
+            (Some(key), 2..6) if born_in == Some(region) => (key, Request::Set(written)),
+            (Some(key), 2..10) => (key, Request::SetIfPresent(written)),
+            (Some(key), 10..14) => (past.choose(&mut rng).cloned().unwrap_or(key), Request::Get),
+            (Some(key), _) => (key, Request::Get),
+        };
+        if ask(&regions, (region, redis), &key, request).await.is_none() {
+            connection = None;
+        }
+    }
+}
+
+/// Reads every session once more, when all is quiet.
+pub async fn read_all(regions: &Regions, mut rng: StdRng) {
+    sleep(Duration::from_secs(2)).await;
+    let (keys, remaining) = (Vec::from_iter(regions.migration.calls.lock().keys().cloned()), regions.remaining());
+    let region = remaining.choose(&mut rng).copied().unwrap_or(0);
+    let (mut connection, mut failures) = (None, 0);
+    for key in keys {
+        loop {
+            note_phases(regions);
+            if let Some(redis) = &mut connection
+                && ask(regions, (region, redis), &key, Request::Get).await == Some(true)
+            {
+                break;
+            }
+            if failures == TRIES_MAX {
+                return regions.history.ledger.violation("progress", format!("{key:?} cannot be read in the end"));
+            }
+            (connection, failures) = (connect(regions, region, &mut rng).await, failures + 1);
+        }
+    }
+}
+
+async fn connect(regions: &Regions, region: usize, rng: &mut StdRng) -> Option<Redis> {
+    let mut redis = Redis::connect(&regions.all[region].any(rng)?);
+    (redis.say(&[b"SELECT", b"1"]).await? == Reply::Okay).then_some(redis)
+}
+
+/// Whether the reply was no error; `None` if the connection is of no more use.
+async fn ask(regions: &Regions, (region, redis): (usize, &mut Redis), key: &Key, request: Request) -> Option<bool> {
+    let id = String::from_utf8_lossy(key.id());
+    let invoked = regions.history.moment(format_args!("migrated {id} {key:?} {request:?} in region {region}"));
+    let (name, arguments, written) = match request {
+        Request::Get => ("GET", String::new(), None),
+        Request::Set(value) => ("SET", format!("{value} EX {TIMEOUT_S}"), Some(Some(value))),
+        Request::SetIfPresent(value) => ("SET", format!("{value} XX EX {TIMEOUT_S}"), Some(Some(value))),
+        Request::Delete => ("DEL", String::new(), Some(None)),
+    };
+    let words = [name.as_bytes(), key.id()].into_iter().chain(arguments.split_whitespace().map(str::as_bytes));
+    let reply = redis.say(&Vec::from_iter(words)).await;
+    let ended = regions.history.moment(format_args!("migrated {id} {request:?} in region {region} told {reply:?}"));
+    let (is_write, value) = match &reply {
+        Some(Reply::Nil) => (false, None),
+        Some(Reply::BulkString(text)) => (false, String::from_utf8_lossy(text).parse().ok()),
+        _ => (written.is_some(), written.flatten()),
+    };
+    let is_answered = !matches!(reply, None | Some(Reply::ServerError(_)));
+    let call = Call { region, invoked, ended, is_write, is_answered, value };
+    regions.migration.calls.lock().entry(key.clone()).or_default().push(call);
+    reply.map(|_| is_answered)
+}

@@ -1,0 +1,82 @@
+//! In every phase of a migration, a user sees the last acknowledged save or logout.
+//!
+//! While the old store answers, there is no exception, whichever regions fail. From phase 4 on there are those of a `bounded`
+//! namespace.
+
+use super::{COPY_AGE_MAX, Evidence, Findings};
+use crate::regions::{
+    history::{self, Asked},
+    migration::{Call, SAMPLE_EVERY},
+};
+use sojourn_core::Key;
+use std::time::Duration;
+
+/// How long after its client has given up a write may still be applied.
+const LATE_MAX: Duration = Duration::from_secs(10);
+
+pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
+    for (key, calls) in &*evidence.regions.migration.calls.lock() {
+        for (at, read) in calls.iter().enumerate().filter(|(_, call)| call.is_answered && !call.is_write) {
+            let earlier = &calls[..at];
+            let last = earlier.iter().rfind(|call| call.is_write && call.is_answered);
+            let is_switched =
+                was_switched(evidence, last.map_or(Duration::ZERO, |last| last.invoked.at), read.ended.at);
+            // A replica may answer, unless the write went through its region.
+            let is_certain = |write: &Call| {
+                !is_switched || write.region == read.region || write.ended.at + COPY_AGE_MAX < read.invoked.at
+            };
+            if may_see(earlier, read.value, is_certain) {
+                findings.coverage.count(if is_switched {
+                    "migration: reads from Sojourn"
+                } else {
+                    "migration: reads from the old store"
+                });
+            } else if let Some(exception) = exception(evidence, key, (earlier, read)) {
+                findings.coverage.count(exception);
+            } else {
+                findings.report(format!("{}: {read:?} after {last:?}", String::from_utf8_lossy(key.id())));
+                break;
+            }
+        }
+    }
+}
+
+/// Whether `value` is that of the last write that the reader is certain to see, or of one that may be applied after it.
+fn may_see(earlier: &[Call], value: Option<u64>, is_certain: impl Fn(&Call) -> bool) -> bool {
+    let writes = || earlier.iter().filter(|call| call.is_write);
+    let Some(last) = writes().rfind(|write| write.is_answered && is_certain(write)) else {
+        return value.is_none() || writes().any(|write| write.value == value);
+    };
+    let may_be_later = |write: &Call| {
+        write.invoked >= last.invoked || !write.is_answered && write.ended.at + LATE_MAX > last.invoked.at
+    };
+    writes().any(|write| write.value == value && may_be_later(write))
+}
+
+fn was_switched(evidence: &Evidence<'_>, from: Duration, to: Duration) -> bool {
+    evidence
+        .regions
+        .migration
+        .switched_at
+        .lock()
+        .iter()
+        .any(|at| from <= *at + SAMPLE_EVERY && *at <= to + SAMPLE_EVERY)
+}
+
+fn exception(evidence: &Evidence<'_>, key: &Key, (earlier, read): (&[Call], &Call)) -> Option<&'static str> {
+    let last = earlier.iter().rfind(|call| call.is_write && call.is_answered)?;
+    if !was_switched(evidence, last.invoked.at, read.ended.at) {
+        return None;
+    }
+    let mut changes = evidence.reference.history(key).iter().filter(|change| change.by.at <= read.ended.at);
+    if changes.any(|change| !change.settled && evidence.reference.hands.is_cut(&change.by)) {
+        return Some("exempt: migrated sessions with writes that a failover left behind");
+    }
+    [last, read].into_iter().find_map(|Call { region, invoked, ended, .. }| {
+        let asked = Asked::Read { key: key.clone(), token: None, answer: None };
+        let call = history::Call { region: *region, invoked: *invoked, ended: Some(*ended), asked };
+        let is_hidden =
+            evidence.is_out_of_reach(&call, key).then_some("exempt: migrated sessions of unreachable regions");
+        evidence.is_split_brain(&call, key).then_some("exempt: migrated sessions during a split brain").or(is_hidden)
+    })
+}

@@ -1,0 +1,34 @@
+//! The part of a store migration that a shard applies: see [`crate::migration`].
+
+use super::{
+    Event, State,
+    apply_context::{ApplyContext, Contents},
+};
+use crate::{
+    command::{Expiry, Outcome, Refusal, Rules},
+    ids::Key,
+    migration::Note,
+    session::{Fields, Kind, Version},
+};
+
+impl State {
+    /// Refuses a migration's command for a new key, unless this shard is the primary of the home region that the key would get.
+    pub(super) fn fences_migration(&self, key: &Key, rules: &Rules) -> Option<Refusal> {
+        let home = rules.migration_home.filter(|_| !self.records.contains_key(key))?;
+        self.acts_for(home).is_none().then(|| Refusal::Fenced { home, epoch: self.promised(home) })
+    }
+}
+
+impl ApplyContext<'_> {
+    pub(super) fn note(&mut self, key: &Key, token: u64) -> Result<Outcome, Refusal> {
+        let home = self.state.records.get(key).map_or_else(|| self.home_of(key), |record| Ok(record.home))?;
+        let Note { at, value, .. } = Note::about(key, Some(home), token).ok_or(Refusal::WrongKind)?;
+        let old = self.state.records.get(&at).map_or_else(Version::default, |old| old.version);
+        // Each write is a new incarnation, so that a former primary's removal of an earlier one does not end it.
+        let (incarnation, version) = (self.next_incarnation(&at), self.next_version(&at, home, old));
+        let contents = Contents { kind: Kind::String, fields: Fields::value(value), owner: None };
+        let note = self.live_record(incarnation, version, home, contents, self.times(Expiry::Never, None));
+        self.place(&at, note, Event::Changed("set"));
+        Ok(Outcome::Count(home.0.into()))
+    }
+}
