@@ -1,11 +1,13 @@
 //! Moves sessions from another store to Sojourn and back while users visit: `chaos-tests migrate`.
 //!
 //! While users visit, the migration goes through all phases, back, and forward again, and in each phase a node or the
-//! old store is killed. [`mishaps`] are what else goes wrong in a move.
+//! old store is killed. [`world`] does so in three regions. [`mishaps`] are what else goes wrong in a move.
 
 pub mod mishaps;
 mod old_store;
 mod operator;
+mod sentinel;
+pub mod world;
 
 pub use old_store::{OldStore, StoreKind};
 
@@ -42,6 +44,9 @@ pub struct MigrateArgs {
     /// Only the mishaps whose names contain this, such as `forgets`; all of them if it is empty.
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["quick", "from"])]
     mishaps: Option<String>,
+    /// In three regions with WAN delay instead, with a region loss and failovers of a Redis behind Sentinel.
+    #[arg(long, conflicts_with_all = ["from", "mishaps"])]
+    world: bool,
     /// How many users visit at the same time.
     #[arg(long, default_value_t = 8)]
     visitors: usize,
@@ -104,6 +109,11 @@ impl Plan {
 pub fn run(args: &MigrateArgs) -> anyhow::Result<()> {
     if let Some(name) = &args.mishaps {
         return mishaps::play(name, mishaps::CROWD, &mut tell);
+    }
+    if args.world {
+        let report = world::migrate(if args.quick { 1 } else { 3 }, args.visitors.div_ceil(3), &mut tell)?;
+        writeln!(stdout(), "{report}")?;
+        return report.check();
     }
     let plan = if args.quick { Plan::quick() } else { Plan::full() };
     let report = migrate(&Plan { from: args.from, visitors: args.visitors, ..plan }, &mut tell)?;

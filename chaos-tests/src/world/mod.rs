@@ -8,7 +8,7 @@ mod bytes;
 mod join;
 mod lag;
 mod loads;
-mod losses;
+pub(crate) mod losses;
 mod lost;
 mod near;
 mod plan;

@@ -1,7 +1,7 @@
 //! Sessions move from Redis to Sojourn and back while users visit, and nodes and that Redis are killed.
 
 use crate::app::required;
-use sojourn_chaos_tests::migration::{Plan, migrate, mishaps};
+use sojourn_chaos_tests::migration::{Plan, migrate, mishaps, world};
 
 #[test]
 fn nobody_notices_that_sessions_move_there_and_back() -> anyhow::Result<()> {
@@ -10,6 +10,16 @@ fn nobody_notices_that_sessions_move_there_and_back() -> anyhow::Result<()> {
         return Ok(());
     }
     migrate(&Plan::quick(), &mut |_| {})?.check()
+}
+
+#[test]
+#[ignore = "takes two minutes: run by .ci/full"]
+fn three_regions_migrate_through_a_region_loss_and_failovers_of_the_old_store() -> anyhow::Result<()> {
+    let _alone = crate::alone();
+    if required("redis-server").is_none() {
+        return Ok(());
+    }
+    world::migrate(1, 2, &mut |_| {})?.check()
 }
 
 #[test]

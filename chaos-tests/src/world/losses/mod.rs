@@ -10,7 +10,7 @@
 mod frozen;
 mod judge;
 mod load;
-mod operator;
+pub(crate) mod operator;
 mod script;
 mod told;
 

@@ -17,7 +17,7 @@ const PHASE_MAX: Duration = Duration::from_secs(300);
 const PAGE: u64 = 1_000;
 
 /// Asks one node about a region.
-pub(super) struct Operator {
+pub(crate) struct Operator {
     http: SocketAddr,
     /// The region's name.
     pub name: String,
