@@ -103,6 +103,8 @@ impl Evidence<'_> {
             "reads of revoked sessions"
         } else if is_missing && self.is_out_of_reach(call, key) {
             "exempt: reads of ids in unreachable regions"
+        } else if is_missing && self.is_only_in_fenced_region(call, key) {
+            "exempt: new sessions that had not left a fenced region"
         } else if self.is_split_brain(call, key) {
             "exempt: reads during a split brain"
         } else {
@@ -110,6 +112,18 @@ impl Evidence<'_> {
         };
         findings.coverage.count(exemption);
         true
+    }
+
+    /// Whether the region that created a session was fenced by the end of a read, and no other had the session when it began. If
+    /// that region is back before a successor is named, nothing is left behind, so [`Self::is_undone`] does not cover this.
+    fn is_only_in_fenced_region(&self, call: &Call, key: &Key) -> bool {
+        let fenced =
+            self.reference.history(key).first().and_then(|created| self.reference.hands.fenced_at(&created.by));
+        let mut arrivals =
+            (0..self.regions.all.len()).filter_map(|region| self.reference.arrivals.get(&(region, key.clone())));
+        !self.regions.plan.waits_for_others()
+            && fenced.zip(call.ended).is_some_and(|(fenced, ended)| fenced <= ended.at)
+            && arrivals.all(|arrived| call.invoked.at < *arrived)
     }
 
     /// Whether a read may have been answered from the data of a primary that was failed over by force and did not know
