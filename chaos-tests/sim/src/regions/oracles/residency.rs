@@ -114,8 +114,9 @@ fn logged_before_creation(evidence: &Evidence<'_>) -> BTreeSet<(u16, String)> {
         if evidence.reference.history(&command.key).iter().any(|change| change.by.at < call.invoked.at) {
             continue;
         }
-        let applied = evidence.reference.applied(command).iter();
-        for missed in applied.filter(|applied| applied.outcome == Outcome::Refused(Refusal::Gone)) {
+        // A region that was fenced after the lookup refuses the write that would have created the session there.
+        let is_miss = |outcome: &Outcome| matches!(outcome, Outcome::Refused(Refusal::Gone | Refusal::Fenced { .. }));
+        for missed in evidence.reference.applied(command).iter().filter(|applied| is_miss(&applied.outcome)) {
             let region = evidence.regions.all[missed.region].seat.region;
             early.extend(marks(&encode(&**command)).into_iter().map(|mark| (area(region), mark)));
         }
