@@ -13,7 +13,7 @@ fn nobody_notices_that_sessions_move_there_and_back() -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "takes two minutes: run by .ci/full"]
+#[ignore = "three regions and two Sentinel failovers: run by .ci/full"]
 fn three_regions_migrate_through_a_region_loss_and_failovers_of_the_old_store() -> anyhow::Result<()> {
     let _alone = crate::alone();
     if required("redis-server").is_none() {

@@ -60,7 +60,7 @@ pub trait Driver: Database + HasStatementCache {
 
 type Options<DB> = <<DB as Database>::Connection as Connection>::Options;
 
-/// Connections that are kept open. If one breaks, is silent or leads to a replica, all are made anew: the address may lead to
+/// Connections that are kept open. If one breaks, is silent or leads to a replica, all are reopened: the address may lead to
 /// another server by now.
 pub struct Pooled<DB: Driver> {
     pool: Mutex<Arc<Pool<DB>>>,
@@ -105,7 +105,7 @@ impl<DB: Driver> Pooled<DB> {
     }
 }
 
-/// A statement under way. Unless the server has answered as a primary when this is dropped, the pool is replaced. That includes
+/// A statement in flight. Unless the server has answered as a primary when this is dropped, the pool is replaced. That includes
 /// a caller who has given up.
 struct Attempt<'a, DB: Driver> {
     current: &'a Mutex<Arc<Pool<DB>>>,

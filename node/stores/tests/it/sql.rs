@@ -115,7 +115,7 @@ async fn postgresql_connections_that_are_read_only_or_silent_are_replaced() {
     };
     signal("STOP").await;
     assert!(save().await.is_err(), "the only connection is silent");
-    eventually("it connects anew", async || save().await.is_ok()).await;
+    eventually("it reconnects", async || save().await.is_ok()).await;
     signal("CONT").await;
 }
 
