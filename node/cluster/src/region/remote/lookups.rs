@@ -53,9 +53,11 @@ impl<'a> Lookups<'a> {
             return Some(Need::Required);
         }
         let copies = self.held.updated_staleness();
+        // A region whose stream is far behind still answers, and may just have created the session for this client.
+        let is_silent = |region| self.router.regions.unanswered_for(region) > OPTIONAL_TIMEOUT;
         let is_heard = |region| {
             copies.as_ref().is_some_and(|copies| {
-                copies.answers_for(region, key) || self.router.is_lost(copies, region, key.slot())
+                copies.answers_for(region, key) || self.router.is_lost(copies, region, key.slot()) && is_silent(region)
             })
         };
         (!self.router.acting_regions().into_iter().all(is_heard)).then_some(Need::Optional)

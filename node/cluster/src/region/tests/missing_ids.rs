@@ -147,6 +147,19 @@ async fn an_id_is_missing_without_a_region_only_if_that_answers_nothing_and_nobo
     assert!(ask(&world, Query::GetSince { key, projection, token }).await.is_err());
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_plain_set_finds_the_session_of_a_region_that_answers_although_its_stream_is_far_behind() {
+    let (incarnation, version) =
+        (Incarnation { stamp: 1, region: RegionId(2) }, Version { epoch: 1, home_epoch: 0, sequence: 1 });
+    let token = Some(Token { incarnation, version, ended: false });
+    let world = beside(74, Answer::Seen { view: None, token, age_ms: 0 }).await;
+    let node = world.node(1);
+    let unheard = |term| Arc::new(Staleness::new(term, node.env().clock.clone(), PlantedBugs::default()));
+    node.led().iter().for_each(|led| led.set_staleness(unheard(led.term)));
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert!(node.write_one(set(7, 0)).await.is_err(), "it goes to that region, which takes no writes here");
+}
+
 /// Two regions that answer every read with this error.
 struct Failing(Unavailable);
 
