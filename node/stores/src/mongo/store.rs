@@ -96,6 +96,12 @@ impl SessionStore for MongoStore {
         self.watched(self.sessions.estimated_document_count()).await
     }
 
+    /// The election of a replica set's primary. Other servers have none.
+    async fn run_id(&self) -> Result<Option<String>, StoreError> {
+        let primary = self.watched(self.sessions.client().database("admin").run_command(doc! {"isMaster": 1})).await?;
+        Ok(primary.get_object_id("electionId").ok().map(|election| election.to_hex()))
+    }
+
     async fn check(&self) -> Result<Health, StoreError> {
         let (database, name) = (self.sessions.client().database(&self.sessions.namespace().db), self.sessions.name());
         let about = self.watched(database.run_command(doc! {"buildInfo": 1})).await?;

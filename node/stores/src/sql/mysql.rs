@@ -107,6 +107,11 @@ impl Dialect for MySqlDialect {
         ))
     }
 
+    // Replication requires it to be unique, and it is the same on servers that lose nothing, as those of Galera usually are.
+    fn run_id(&self) -> Option<&'static str> {
+        Some("SELECT CAST(@@server_id AS CHAR)")
+    }
+
     fn version(&self) -> &'static str {
         "SELECT CAST(VERSION() AS CHAR)"
     }

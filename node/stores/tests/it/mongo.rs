@@ -36,6 +36,8 @@ impl Server {
 #[tokio::test]
 async fn sessions_of_connect_mongo() {
     let Some(server) = Server::start() else { return };
+    let server_id = async || server.store("sessions", &[]).await.server_id().await.expect("an answer");
+    assert_eq!(server_id().await, server_id().await, "without an election");
     let database = Client::with_uri_str(&server.url).await.expect("a client").database("app");
     documents_keep_their_form(&server, &database).await;
     sessions_begin_and_end(&server, &database.collection("begun")).await;

@@ -260,6 +260,11 @@ async fn mariadb() {
     );
     let refused = store(&[("url", &url)]).await.check().await;
     assert!(matches!(&refused, Err(StoreError::Credentials(_))), "{refused:?}");
+    let server_id = async || store(&login).await.server_id().await.expect("an answer").expect("it tells");
+    let first = server_id().await;
+    assert_eq!(server_id().await, first);
+    execute(&pool, "SET GLOBAL server_id = 77").await;
+    assert_ne!(server_id().await, first, "as a replica would answer");
 }
 
 #[tokio::test]
