@@ -206,6 +206,15 @@ impl Plan {
         may_begin && !self.migrates && self.stress.is_none() && self.scene().is_none() && self.draws("early loss", 1, 4)
     }
 
+    /// How many old stores a migration has. If several, the first regions have one each.
+    pub fn old_stores(&self) -> usize {
+        match (self.draws("several stores", 1, 2), self.draws("a store in each region", 1, 2)) {
+            (false, _) => 1,
+            (true, false) => 2,
+            (true, true) => self.regions.into(),
+        }
+    }
+
     /// Whether a second namespace is used, and cleared now and then. A clear relies on clocks.
     pub fn clears(&self) -> bool {
         let sometimes = self.stress.is_none() && self.scene().is_none() && self.draws("clear", 1, 4);

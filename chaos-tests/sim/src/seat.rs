@@ -18,9 +18,8 @@ use sojourn_core::{
     minted_ids::MintKey,
     region::{Addresses, Member},
 };
-use sojourn_migrate::{Migrations, SessionMover};
+use sojourn_migrate::{Migrations, SessionMover, SimulatedStores};
 use sojourn_storage::env::{Env, Life, tasks};
-use sojourn_stores::SessionStore;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// How often regions find out which tombstones are known everywhere, in virtual time.
@@ -58,8 +57,8 @@ pub struct Abroad {
     pub mint_key: MintKey,
     /// What the world is founded with.
     pub founding: ControlOptions,
-    /// The store from which a namespace is migrated, if one is.
-    pub old_store: Option<Arc<dyn SessionStore>>,
+    /// The stores from which a namespace is migrated, if one is.
+    pub old_stores: Option<SimulatedStores>,
 }
 
 /// What a node has of the other regions, as long as it lives.
@@ -131,7 +130,7 @@ impl Seat {
         let enquiry = Arc::new(abroad.network.node(RemoteRoster::number(self.region, number)));
         let control = gate.control(node.clone(), &directory, abroad.founding);
         drop(tasks::spawn(world::join(gate, node.clone(), directory.clone(), control.clone(), enquiry)));
-        let mover = abroad.old_store.clone().map(|store| SessionMover::with_store(node.clone(), Some(store)));
+        let mover = abroad.old_stores.clone().map(|stores| SessionMover::with_stores(node.clone(), stores));
         Some(Joined { _directory: directory, control, migrations: mover.map(Migrations::start) })
     }
 

@@ -29,7 +29,7 @@ impl Operator {
         let change = admin::request("PATCH", DEFAULT_NAMESPACE, json);
         until_done("the namespace to change", PHASE_TIMEOUT, || self.answer(&change))?;
         let store = [("url".to_owned(), url.to_owned())].into();
-        let begin = BeginMigration { namespace: NAMESPACE.to_owned(), store, phase: 1, force: false };
+        let begin = BeginMigration { namespace: NAMESPACE.to_owned(), store, phase: 1, force: false, add: false };
         let json = serde_json::to_string(&begin)?;
         // An answer may be lost, and then the same is refused.
         until_done("phase 1", PHASE_TIMEOUT, || {

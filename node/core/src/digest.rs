@@ -74,7 +74,7 @@ pub(crate) fn name(key: &Key) -> u64 {
 }
 
 /// Hashes bytes to one word.
-pub(crate) fn bytes(bytes: &[u8]) -> u64 {
+pub fn bytes(bytes: &[u8]) -> u64 {
     mix_bytes(0, bytes)
 }
 

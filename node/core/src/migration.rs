@@ -108,6 +108,8 @@ pub struct Migration {
     /// Whether writes wait, because the other store is about to answer. Agreed like the phase itself, so that it holds however
     /// late that change is committed, and for a successor too.
     pub is_held: bool,
+    /// The old stores of further regions, in the form of `store`. Each region is the home of the sessions from its store.
+    pub other_stores: BTreeMap<RegionId, BTreeMap<String, String>>,
 }
 
 /// A namespace's migration with the number of its last change. The number stays when the migration has ended, so that a
@@ -164,12 +166,23 @@ impl Migration {
             paused: false,
             since: now,
             is_held: false,
+            other_stores: BTreeMap::new(),
         }
     }
 
-    /// Whether only the primary of [`Self::region`] can have a session that has not been replicated yet. After phase 5, other
-    /// regions may have their own.
-    pub fn has_one_source(&self) -> bool {
+    /// All old stores with their regions, the first one first.
+    pub fn stores(&self) -> impl Iterator<Item = (RegionId, &BTreeMap<String, String>)> {
+        [(self.region, &self.store)].into_iter().chain(self.other_stores.iter().map(|(home, store)| (*home, store)))
+    }
+
+    /// Whether a session's home region says which old store has it. Then sessions must not be rehomed.
+    pub fn has_several_stores(&self) -> bool {
+        !self.other_stores.is_empty()
+    }
+
+    /// Whether only the primaries of the regions with an old store can have a session that has not been replicated yet. After
+    /// phase 5, other regions may have their own.
+    pub fn has_only_migrated_sessions(&self) -> bool {
         self.phase < Phase::Switched || self.phase == Phase::Switched && self.falls_back
     }
 

@@ -1,11 +1,12 @@
 //! All operations, each with what others have to know of it.
 
 #[cfg(doc)]
-use crate::outcome::{Outcome, Refusal};
+use crate::outcome::Refusal;
 use crate::{
     change_stream::Absorbed,
     command::{Condition, ExpireCondition, Expiry, ListEnd, MoveStep, ScoreRules},
     ids::{Key, NamespaceId, RegionId, Slot, Stamp},
+    outcome::Outcome,
     query::{Projection, View},
     reconciliation::Orphaned,
     residency::Residency,
@@ -553,6 +554,11 @@ operations! {
         /// Drawn at random for each write.
         token: u64,
     } = Own, "set", [];
+    /// Changes nothing and answers `outcome`. So the shard deduplicates a request that a migration's old store has carried out.
+    Remember {
+        /// What that request was answered.
+        outcome: Box<Outcome>,
+    } = Own, "rights", [NO_SESSION];
     /// Sends a frozen session to followers again, so that the shard's leader can wait until they have it. Answers `Done`;
     /// `Nothing` if this move is not pending here.
     AnnounceMove {

@@ -2,34 +2,38 @@
 //! crash. The first one copies what was there before; later ones are comparisons that mend what they find.
 //!
 //! The store that does not answer is listed first, for sessions that are over: before the first round it has only a few.
+//! Several old stores are gone through one after the other.
+//!
 //! Only ids are listed; whoever leads a session's shard reads and writes it, in one order with the requests of clients. So nothing
 //! newer is overwritten and nothing destroyed comes back.
 
 use crate::{
+    dispatch::{Compared, KeyTask, sum},
+    locating::source_of,
     mover::{Served, SessionMover, away},
     old_store::rate,
     progress::{Ahead, DONE, Progress},
-    questions::{Question, Reply, Tally, all_done},
+    questions::{Question, Tally, all_done},
+    store_tasks::StoreTask,
 };
-use futures::future::join_all;
 use sojourn_cluster::{
     api::Pages,
     region::backend::{Backend, Unavailable},
 };
 use sojourn_core::{
-    Key, NamespaceId, NodeId, RegionId, ShardId,
+    Key,
     migration::{Migration, Phase},
     policy::Namespace,
-    query::Filter,
+    query::{Filter, Line},
 };
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 /// How many ids are listed at a time.
 const PAGE: usize = 2_000;
 
-/// How many sessions a leader gets at a time. It keeps clients away from them while it works.
-const SESSIONS_AT_ONCE: usize = 250;
+/// What the comparison of a page found, how many ids the page had, and where the next one begins.
+pub(crate) type ComparedPage = (Compared, u64, Option<String>);
 
 impl SessionMover {
     /// Has another round made.
@@ -58,13 +62,12 @@ impl SessionMover {
         let follows_handover = progress.is_of_other_primary(primary_epoch);
         if progress.phase_since != phase_since || follows_handover {
             if served.migration.phase == Phase::Copied {
-                progress.run_id = served.store.run_id().await.map_err(away)?;
+                progress.set_run_ids(self.at_all_stores(served, StoreTask::RunId).await?);
             } else {
                 self.gather_unnoted(moving, &served.migration).await?;
             }
             self.forget_refused(namespace).await?;
-            let (total, is_awaited, began_at) =
-                (self.total(namespace, served).await?, progress.is_awaited, self.node.now_ms());
+            let (total, is_awaited, began_at) = (self.total(served).await?, progress.is_awaited, self.node.now_ms());
             progress = Progress {
                 phase_since,
                 total,
@@ -75,21 +78,26 @@ impl SessionMover {
                 ..progress.again()
             };
         }
-        let began = Instant::now();
+        let (began, sources) = (Instant::now(), self.sources(namespace)?);
         while progress.stage < DONE && began.elapsed() < slice {
+            let source = sources.get(progress.store_index).ok_or(Unavailable::POSTPONED)?;
             let (page, is_ahead) = (Instant::now(), progress.stage == 0 && !progress.ahead.is_done);
             let cursor = if is_ahead { &progress.ahead.cursor } else { &progress.cursor };
-            let (keys, next) = self.list(namespace, served, !is_ahead && progress.stage == 0, cursor.clone()).await?;
-            let count = keys.len();
-            let tally = self.reconcile_everywhere(served, keys, true).await?;
+            let task = page_task(served, !is_ahead && progress.stage == 0, cursor.clone(), u64::MAX, true);
+            let ((tally, duplicates), count, next): ComparedPage = self.at_store(source, task).await?;
             if is_ahead {
                 progress.ahead =
                     Ahead { seen: progress.ahead.seen + tally.seen, is_done: next.is_none(), cursor: next };
             } else {
-                progress.stage = if next.is_none() { DONE } else { progress.stage };
+                if next.is_none() && progress.store_index + 1 < sources.len() {
+                    (progress.store_index, progress.ahead.is_done) = (progress.store_index + 1, false);
+                } else if next.is_none() {
+                    progress.stage = DONE;
+                }
                 progress.cursor = next;
             }
             progress.add(tally);
+            progress.duplicates += duplicates;
             progress.trouble = None;
             if progress.stage == DONE && progress.was_copied {
                 let compared = progress.ahead.seen.max(progress.seen - progress.ahead.seen).max(progress.copied);
@@ -98,7 +106,7 @@ impl SessionMover {
                 progress.compared_at = self.node.now_ms();
             }
             self.save(namespace, &mut progress).await?;
-            tokio::time::sleep(pause(served, count).saturating_sub(page.elapsed())).await;
+            tokio::time::sleep(pause(source, count).saturating_sub(page.elapsed())).await;
         }
         Ok(progress.stage == DONE)
     }
@@ -115,117 +123,84 @@ impl SessionMover {
 
     /// Compares about `count` sessions in both stores: some from the beginning of each listing.
     pub(crate) async fn compare(&self, namespace: &Namespace, count: u64) -> Result<Tally, Unavailable> {
-        let Some(served) = self.served(namespace.id)? else { return Ok(Tally::default()) };
-        let mut sum = Tally::default();
-        for answers in [true, false] {
-            let (mut cursor, mut left) = (None, usize::try_from(count / 2).unwrap_or(usize::MAX).max(1));
+        let (sources, mut total) = (self.sources(namespace.id)?, Tally::default());
+        for (served, answers) in sources.iter().flat_map(|served| [(served, true), (served, false)]).collect::<Vec<_>>()
+        {
+            let (mut cursor, mut left) = (None, (count / 2 / sources.len() as u64).max(1));
             while left > 0 {
-                let (mut keys, next) = self.list(namespace.id, &served, answers, cursor).await?;
-                keys.truncate(left);
-                left -= keys.len();
-                sum = sum.plus(self.reconcile_everywhere(&served, keys, false).await?);
-                cursor = next;
+                let task = page_task(served, answers, cursor, left, false);
+                let ((tally, _), listed, next): ComparedPage = self.at_store(served, task).await?;
+                (total, left, cursor) = (total.plus(tally), left - listed, next);
                 if cursor.is_none() {
                     break;
                 }
             }
         }
-        Ok(sum)
+        Ok(total)
     }
 
-    async fn total(&self, namespace: NamespaceId, served: &Served) -> Result<u64, Unavailable> {
-        let theirs = served.store.call(|store| store.count()).await.map_err(away)?;
-        Ok(theirs + self.count(namespace).await?)
+    async fn total(&self, served: &Served) -> Result<u64, Unavailable> {
+        let theirs: Vec<u64> = self.at_all_stores(served, StoreTask::Count).await?;
+        Ok(theirs.iter().sum::<u64>() + self.count(served.namespace).await?)
     }
 
-    /// The next page of the store that `answers`, or of the other one.
-    async fn list(
+    /// Compares up to `limit` sessions of the next page, from Sojourn's listing or the old store's, and brings them in line if `write`.
+    pub(crate) async fn compare_page(
         &self,
-        namespace: NamespaceId,
         served: &Served,
-        answers: bool,
-        cursor: Option<String>,
-    ) -> Result<(Vec<Key>, Option<String>), Unavailable> {
-        if answers == (served.migration.phase >= Phase::Switched) {
-            return self.list_own(namespace, cursor.as_deref()).await;
-        }
-        let page = served.store.call(|store| store.scan(cursor.as_deref(), PAGE)).await.map_err(away)?;
-        // Ids that are too long for Sojourn cannot have come from its clients.
-        let keys = page.ids.iter().filter_map(|id| Key::new(namespace, &served.store.client_id(id)).ok());
-        Ok((keys.collect(), page.next))
+        (lists_own, cursor): (bool, Option<String>),
+        limit: u64,
+        write: bool,
+    ) -> Result<ComparedPage, Unavailable> {
+        let (mut keys, next) = if lists_own {
+            self.list_own(served, cursor.as_deref()).await?
+        } else {
+            let page = served.store.call(|store| store.scan(cursor.as_deref(), PAGE)).await.map_err(away)?;
+            // Ids that are too long for Sojourn cannot have come from its clients.
+            let keys = page.ids.iter().filter_map(|id| Key::new(served.namespace, &served.store.client_id(id)).ok());
+            (keys.collect(), page.next)
+        };
+        keys.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
+        Ok((self.reconcile_everywhere(served, &keys, write).await?, keys.len() as u64, next))
     }
 
+    /// The next page of Sojourn's sessions, without those of other old stores.
     pub(crate) async fn list_own(
         &self,
-        namespace: NamespaceId,
+        served: &Served,
         cursor: Option<&str>,
     ) -> Result<(Vec<Key>, Option<String>), Unavailable> {
+        let (namespace, sources) = (served.namespace, self.sources(served.namespace)?);
         let token = cursor.and_then(|cursor| hex::decode(cursor).ok()).unwrap_or_default();
         let backend: Arc<dyn Backend> = Arc::new(self.node.clone());
         let failed = |error: sojourn_proto::sessions::Failure| Unavailable::Refused(error.to_string());
         let mut pages = Pages::of(backend, (namespace, Filter::default()), PAGE as u64, &token).map_err(failed)?;
         let Some(page) = pages.next().await else { return Ok((Vec::new(), None)) };
         let page = page.map_err(failed)?;
-        let keys = page.lines.iter().filter_map(|line| Key::new(namespace, &line.id).ok()).collect();
-        Ok((keys, Some(hex::encode(&page.next)).filter(|next| !next.is_empty())))
+        let own = |line: &Line| {
+            let key = Key::new(namespace, &line.id).ok()?;
+            source_of(&sources, &key, line.view.home).is_none_or(|source| source.home == served.home).then_some(key)
+        };
+        Ok((page.lines.iter().filter_map(own).collect(), Some(hex::encode(&page.next)).filter(|next| !next.is_empty())))
     }
 
     /// Has the primaries of sessions compare them, and bring them in line if `write`.
     pub(crate) async fn reconcile_everywhere(
         &self,
         served: &Served,
-        keys: Vec<Key>,
+        keys: &[Key],
         write: bool,
-    ) -> Result<Tally, Unavailable> {
-        let (home, mut by_region) = (served.migration.region, BTreeMap::<RegionId, Vec<Key>>::new());
-        for key in keys {
-            let primary = self.node.primary_region(home, &key);
-            let primary = primary.ok_or_else(|| Unavailable::not_acting(home, self.node.world().as_deref()))?;
-            by_region.entry(primary).or_default().push(key);
-        }
-        let asked = by_region.into_iter().map(|(region, keys)| async move {
-            if region == self.node.region().region {
-                return self.reconcile_in_region(keys, write).await;
-            }
-            tally(self.ask_abroad(region, &Question::Dispatch { keys, write }).await)
-        });
-        sum(join_all(asked).await)
-    }
-
-    /// The same for sessions that this region is the primary of.
-    pub(crate) async fn reconcile_in_region(&self, keys: Vec<Key>, write: bool) -> Result<Tally, Unavailable> {
-        let topology = self.node.topology();
-        let mut by_leader: BTreeMap<(NodeId, ShardId), Vec<Key>> = BTreeMap::new();
-        for key in keys {
-            let shard = topology.shard_of(&key);
-            let leader = topology.shards.get(&shard).and_then(|place| place.leader);
-            let no_leader = Unavailable::NoLeader { shard: shard.0, retry_after_ms: 500 };
-            by_leader.entry((leader.ok_or(no_leader)?, shard)).or_default().push(key);
-        }
-        let asked = by_leader.into_iter().map(|((leader, _), keys)| async move {
-            let mut sum = Tally::default();
-            for keys in keys.chunks(SESSIONS_AT_ONCE) {
-                sum = sum.plus(tally(self.ask(leader, &Question::Reconcile { keys: keys.to_vec(), write }).await)?);
-            }
-            Ok(sum)
-        });
-        sum(join_all(asked).await)
+    ) -> Result<Compared, Unavailable> {
+        self.ask_leaders(served.home, keys, &KeyTask::Reconcile { write }).await.map(sum)
     }
 }
 
-fn tally(reply: Result<Reply, String>) -> Result<Tally, Unavailable> {
-    match reply {
-        Ok(Reply::Tally(tally)) => Ok(tally),
-        Ok(_other) => Err(Unavailable::Loading),
-        Err(reason) => Err(Unavailable::OldStore { reason, retry_after_ms: 500 }),
-    }
-}
-
-fn sum(tallies: Vec<Result<Tally, Unavailable>>) -> Result<Tally, Unavailable> {
-    tallies.into_iter().try_fold(Tally::default(), |sum, tally| Ok(sum.plus(tally?)))
+/// The task for the next page of the store that `answers`, or of the other one.
+fn page_task(served: &Served, answers: bool, cursor: Option<String>, limit: u64, write: bool) -> StoreTask {
+    StoreTask::ComparePage { lists_own: answers == (served.migration.phase >= Phase::Switched), cursor, limit, write }
 }
 
 /// How long a page of `count` sessions has to take so that the rate is kept.
-fn pause(served: &Served, count: usize) -> Duration {
-    rate(&served.migration.store).map_or(Duration::ZERO, |rate| Duration::from_secs_f64(count as f64 / f64::from(rate)))
+fn pause(served: &Served, count: u64) -> Duration {
+    rate(&served.settings).map_or(Duration::ZERO, |rate| Duration::from_secs_f64(count as f64 / f64::from(rate)))
 }

@@ -6,8 +6,12 @@
 use crate::{
     mover::SessionMover,
     questions::{Question, Reply, Report},
+    store_tasks::StoreTask,
 };
-use sojourn_cluster::region::backend::{Backend, Unavailable};
+use sojourn_cluster::region::{
+    backend::{Backend, Unavailable},
+    relocation::migrating_rename::Resumer,
+};
 use sojourn_core::{
     NamespaceId, RegionId,
     migration::{Migration, Moving, NOTES, Phase, Reached},
@@ -30,6 +34,9 @@ const COPY_FOR: Duration = Duration::from_secs(1);
 
 /// The pause after a page that could not be copied.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// How often interrupted renames are looked for. One is completed when it is found for the second time.
+const RENAMES_EVERY: Duration = Duration::from_secs(5);
 
 /// How long sessions live that say nothing else: what connect-redis does.
 const IDLE_TIMEOUT_MS: u64 = 24 * 60 * 60_000;
@@ -62,6 +69,20 @@ impl SessionMover {
         }
     }
 
+    /// Completes interrupted renames until the mover is gone, also those that a finished migration has left.
+    pub(crate) async fn run_renames(mover: Weak<Self>) {
+        let (mut resumer, mut may_have_some) = (Resumer::default(), false);
+        loop {
+            tokio::time::sleep(RENAMES_EVERY).await;
+            let Some(node) = mover.upgrade().map(|mover| mover.node.clone()) else { return };
+            let migrates = node.region().namespaces.values().any(|it| it.policy.moving.migration.is_some());
+            if (migrates || may_have_some) && node.is_coordinator() {
+                may_have_some = resumer.pass(&node).await.unwrap_or(true);
+            }
+            may_have_some |= migrates;
+        }
+    }
+
     async fn take_step(self: &Arc<Self>, namespace: &Namespace, migration: &Migration) -> Result<(), Unavailable> {
         if migration.is_held {
             return self.release_if_abandoned(namespace).await;
@@ -70,7 +91,7 @@ impl SessionMover {
         let copies = matches!(migration.phase, Phase::Copied | Phase::Switched) && !migration.is_copied;
         let best = Reached { is_known_everywhere: true, ..Reached::default() };
         let is_due = copies || migration.next(&best, now).is_some();
-        let Some(served) = self.served(namespace.id)?.filter(|served| served.migration == *migration) else {
+        let Some(served) = self.source(namespace.id, None)?.filter(|served| served.migration == *migration) else {
             return Ok(());
         };
         if migration.phase == Phase::Switched {
@@ -90,7 +111,7 @@ impl SessionMover {
         let reached = self.reached(namespace).await?;
         let returns_now = migration.next(&Reached { behind: 0, ..reached }, now);
         if let Some(next) = returns_now.filter(|next| migration.changes_store(next)) {
-            if self.has_lost_some(namespace.id, &served).await? {
+            if self.at_all_stores(&served, StoreTask::FindLost).await?.contains(&true) {
                 return self.begin_round(namespace, migration.clone(), false).await;
             }
             // Under load there is always some session that the old store lacks, but not while nobody writes.
@@ -136,9 +157,10 @@ impl SessionMover {
         }
     }
 
-    /// The epoch of the primary of a migration's home region.
+    /// A number that changes whenever the region of an old store gets another primary.
     pub(crate) fn primary_epoch(&self, migration: &Migration) -> Option<u32> {
-        Some(self.node.world()?.regions.get(&migration.region)?.epoch)
+        let world = self.node.world()?;
+        migration.stores().map(|(home, _)| Some(world.regions.get(&home)?.epoch)).sum()
     }
 
     /// What a namespace's migration has reached.

@@ -3,23 +3,27 @@
 //! A Redis that is killed comes back with its last snapshot: without the latest logins, and with sessions that have ended since.
 //! So in phase 4 the old store is believed only in the run in which it was last gone through, and gets everything anew in another.
 
-use crate::mover::{Served, SessionMover, away};
+use crate::{
+    mover::{Served, SessionMover, away},
+    store_tasks::StoreTask,
+};
 use sojourn_cluster::region::backend::{Backend, Unavailable};
-use sojourn_core::{Key, NamespaceId, migration::Migration, policy::Namespace};
+use sojourn_core::{Key, migration::Migration, policy::Namespace};
 use sojourn_stores::Found;
 
 /// How many of the sessions that were copied first are looked for again.
 const WITNESSES: usize = 200;
 
 impl SessionMover {
-    /// Takes the next step if the old store is in another run than was noted. Returns whether it is.
+    /// Takes the next step if an old store is in another run than was noted. Returns whether it is.
     pub(crate) async fn follow_run(&self, namespace: &Namespace, served: &Served) -> Result<bool, Unavailable> {
-        let run_id = served.store.run_id().await.map_err(away)?;
+        let run_ids = self.at_all_stores(served, StoreTask::RunId).await?;
         let mut progress = self.progress(namespace.id).await?;
-        if run_id == progress.run_id {
+        let ended = progress.ended_runs(&run_ids);
+        if ended.is_empty() {
             return Ok(false);
         }
-        if progress.run_id.is_some() {
+        if ended.iter().any(Option::is_some) {
             // If phase 4 was forced before the copy was complete, there still are sessions that only the old store has.
             let falls_back = served.migration.falls_back && !progress.is_whole();
             let wanted = Migration { falls_back, is_copied: false, ..served.migration.clone() };
@@ -37,30 +41,32 @@ impl SessionMover {
             progress = progress.again();
             progress.forgot_at = Some(self.node.now_ms());
         }
-        progress.run_id = run_id;
+        progress.set_run_ids(run_ids);
         self.save(namespace.id, &mut progress).await.map(|()| true)
     }
 
-    /// Whether the old store is in another run than was noted.
-    pub(crate) async fn has_other_run(&self, namespace: NamespaceId, served: &Served) -> Result<bool, Unavailable> {
-        Ok(served.store.run_id().await.map_err(away)? != self.progress(namespace).await?.run_id)
+    /// Whether an old store is in another run than was noted.
+    pub(crate) async fn has_other_run(&self, served: &Served) -> Result<bool, Unavailable> {
+        let run_ids = self.at_all_stores(served, StoreTask::RunId).await?;
+        Ok(!self.progress(served.namespace).await?.ended_runs(&run_ids).is_empty())
     }
 
     /// Whether a session that only the old store has may be taken over in phase 4, and is none that has come back.
-    pub(crate) async fn is_believed(&self, namespace: NamespaceId, served: &Served) -> Result<bool, Unavailable> {
-        let progress = self.progress(namespace).await?;
-        let is_unknown = !progress.is_whole() || progress.run_id.is_none();
-        Ok(is_unknown || served.store.run_id().await.map_err(away)? == progress.run_id)
+    pub(crate) async fn is_believed(&self, served: &Served) -> Result<bool, Unavailable> {
+        let progress = self.progress(served.namespace).await?;
+        let noted = progress.run_of(served.migration.stores().take_while(|(home, _)| *home != served.home).count());
+        Ok(!progress.is_whole() || noted.is_none() || served.store.run_id().await.map_err(away)?.as_ref() == noted)
     }
 
     /// Whether the old store lacks sessions that it was given. Not every server tells that it was emptied.
-    pub(crate) async fn has_lost_some(&self, namespace: NamespaceId, served: &Served) -> Result<bool, Unavailable> {
-        let (keys, _) = self.list_own(namespace, None).await?;
+    pub(crate) async fn has_lost_some(&self, served: &Served) -> Result<bool, Unavailable> {
+        let (keys, _) = self.list_own(served, None).await?;
         let with_id = |key: Key| Some((served.store.id(&key)?, key));
         let (ids, keys): (Vec<_>, Vec<_>) = keys.into_iter().filter_map(with_id).take(WITNESSES).unzip();
         let found = served.store.get(&ids).await.map_err(away)?;
         let missing = keys.into_iter().zip(found).filter(|(_, found)| *found == Found::Nothing);
         // Their leaders know which of them are on their way, or cannot go there.
-        Ok(self.reconcile_everywhere(served, missing.map(|(key, _)| key).collect(), true).await?.different > 0)
+        let (tally, _) = self.reconcile_everywhere(served, &Vec::from_iter(missing.map(|(key, _)| key)), true).await?;
+        Ok(tally.different > 0)
     }
 }

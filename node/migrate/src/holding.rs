@@ -1,8 +1,9 @@
 //! Changes which store answers. Nobody writes meanwhile: see [`Migration::is_held`].
 
 use crate::{
-    mover::{Served, SessionMover, away},
+    mover::{Served, SessionMover},
     questions::{Question, all_done},
+    store_tasks::StoreTask,
 };
 use futures::future::try_join;
 use sojourn_cluster::region::backend::{Backend, Unavailable};
@@ -45,10 +46,10 @@ impl SessionMover {
         next: Migration,
         is_forced: bool,
     ) -> Result<(), Unavailable> {
-        let served = self.served(namespace.id)?.ok_or(Unavailable::Loading)?;
+        let served = self.source(namespace.id, None)?.ok_or(Unavailable::Loading)?;
         if !is_forced {
             // One that is down must not keep anybody from writing.
-            served.store.ping().await.map_err(away)?;
+            self.at_all_stores::<bool>(&served, StoreTask::Ping).await?;
         }
         let mut held = namespace.clone();
         if self.is_fenced() {
@@ -97,7 +98,7 @@ impl SessionMover {
         if replicates && self.count(NOTES).await? > 0 {
             ask(Question::CatchUp).await?;
         }
-        let (behind, has_forgotten) = try_join(self.count(NOTES), self.has_other_run(namespace, served)).await?;
+        let (behind, has_forgotten) = try_join(self.count(NOTES), self.has_other_run(served)).await?;
         if behind > 0 || has_forgotten {
             let reason = "the old store does not have the latest writes yet".to_owned();
             return Err(Unavailable::OldStore { reason, retry_after_ms: 1_000 });
@@ -108,10 +109,12 @@ impl SessionMover {
     /// The regions that serve a migration's writes.
     ///
     /// # Errors
-    /// There are none, as during a handover.
+    /// An old store's region has none, as during a handover.
     pub(crate) fn primaries(&self, migration: &Migration) -> Result<BTreeSet<RegionId>, Unavailable> {
-        let primaries = Some(self.node.primary_regions(migration.region)).filter(|all| !all.is_empty());
-        primaries.ok_or_else(|| Unavailable::not_acting(migration.region, self.node.world().as_deref()))
+        migration.stores().try_fold(BTreeSet::new(), |all, (home, _)| match self.node.primary_regions(home) {
+            none if none.is_empty() => Err(Unavailable::not_acting(home, self.node.world().as_deref())),
+            primaries => Ok(&all | &primaries),
+        })
     }
 
     /// Lets writes go on if whoever holds them does not: that node may have crashed.

@@ -5,7 +5,8 @@
 
 use crate::{
     conversion,
-    mover::{SessionMover, away},
+    mover::{Served, SessionMover, away},
+    store_tasks::StoreTask,
 };
 use sojourn_cluster::{
     api::Pages,
@@ -25,9 +26,47 @@ impl SessionMover {
         namespace: NamespaceId,
         user: Box<[u8]>,
     ) -> Result<u64, Unavailable> {
-        let Some(served) = self.served(namespace)? else { return Ok(0) };
+        let mut ended = 0;
+        for served in &*self.sources(namespace)? {
+            let mut from = None;
+            loop {
+                let task = StoreTask::LogOut { user: user.clone(), from };
+                let (count, next): (u64, Option<String>) = self.at_store(served, task).await?;
+                (ended, from) = (ended + count, next);
+                if from.is_none() {
+                    break;
+                }
+            }
+        }
+        Ok(ended)
+    }
+
+    /// Ends a user's sessions in a page of an old store, and with the first page those that Sojourn has. Returns how many there
+    /// were, and where to go on.
+    pub(crate) async fn log_out_page(
+        &self,
+        served: &Served,
+        user: &[u8],
+        from: Option<String>,
+    ) -> Result<(u64, Option<String>), Unavailable> {
+        let namespace = served.namespace;
+        let ended = if from.is_none() { self.end_listed(namespace, user).await? } else { 0 };
+        if served.migration.phase >= Phase::Switched || served.policy.fields != FieldsFormat::Json {
+            return Ok((ended, None));
+        }
+        let (page, found) = served.store.read_page(from, PAGE).await.map_err(away)?;
+        let is_users = |found: &Found| {
+            let Found::Session(session) = found else { return false };
+            conversion::owner(session, &served.policy).is_some_and(|owner| *owner.user == *user)
+        };
+        let theirs = page.ids.iter().zip(&found).filter(|(_, found)| is_users(found));
+        let keys = theirs.filter_map(|(id, _)| Key::new(namespace, &served.store.client_id(id)).ok());
+        Ok((ended + self.end_all(namespace, keys.collect()).await?, page.next))
+    }
+
+    async fn end_listed(&self, namespace: NamespaceId, user: &[u8]) -> Result<u64, Unavailable> {
         let backend: Arc<dyn Backend> = Arc::new(self.node.clone());
-        let filter = Filter { user: Some(user.clone()), ..Filter::default() };
+        let filter = Filter { user: Some(user.into()), ..Filter::default() };
         let failed = |error: sojourn_proto::sessions::Failure| Unavailable::Refused(error.to_string());
         let mut pages = Pages::of(backend, (namespace, filter), PAGE as u64, &[]).map_err(failed)?;
         let mut ended = 0;
@@ -35,24 +74,7 @@ impl SessionMover {
             let keys = page.map_err(failed)?.lines.into_iter().filter_map(|line| Key::new(namespace, &line.id).ok());
             ended += self.end_all(namespace, keys.collect()).await?;
         }
-        if served.migration.phase >= Phase::Switched || served.policy.fields != FieldsFormat::Json {
-            return Ok(ended);
-        }
-        let mut from = None;
-        loop {
-            let (page, found) = served.store.read_page(from, PAGE).await.map_err(away)?;
-            let is_users = |found: &Found| {
-                let Found::Session(session) = found else { return false };
-                conversion::owner(session, &served.policy).is_some_and(|owner| owner.user == user)
-            };
-            let theirs = page.ids.iter().zip(&found).filter(|(_, found)| is_users(found));
-            let keys = theirs.filter_map(|(id, _)| Key::new(namespace, &served.store.client_id(id)).ok());
-            ended += self.end_all(namespace, keys.collect()).await?;
-            from = page.next;
-            if from.is_none() {
-                return Ok(ended);
-            }
-        }
+        Ok(ended)
     }
 
     async fn end_all(&self, namespace: NamespaceId, keys: Vec<Key>) -> Result<u64, Unavailable> {

@@ -2,6 +2,8 @@
 
 mod start;
 
+pub use start::Start;
+
 use crate::{
     mover::SessionMover,
     old_store::rate,
@@ -32,7 +34,10 @@ pub enum MigrationError {
     #[error("namespace {0} has no migration in progress; start one with `sojourn migrate start {0} --url URL`")]
     None(String),
     /// The namespace moves already.
-    #[error("namespace {0} already has a migration in progress; see `sojourn migrate status {0}`")]
+    #[error(
+        "namespace {0} already has a migration in progress; see `sojourn migrate status {0}`. To add the store of \
+         another region, use --add with a node of that region"
+    )]
     Begun(String),
     /// The namespace has sessions that its clients would no longer see.
     #[error(
@@ -97,6 +102,9 @@ pub struct MigrationStatus {
     pub is_copied: bool,
     /// The settings of the old store. They hold no passwords.
     pub store: BTreeMap<String, String>,
+    /// The same for all old stores by their regions' names, if there are several.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stores: BTreeMap<String, BTreeMap<String, String>>,
     /// What nodes say of the old store, by their names, if it gives them trouble.
     pub trouble: BTreeMap<String, String>,
     /// Why requests of users fail because of the old store, if they do.
@@ -148,6 +156,7 @@ impl Migrations {
         drop(spawn(SessionMover::run_notes(Arc::downgrade(&mover))));
         drop(spawn(SessionMover::run_migrations(Arc::downgrade(&mover))));
         drop(spawn(SessionMover::run_store_failovers(Arc::downgrade(&mover))));
+        drop(spawn(SessionMover::run_renames(Arc::downgrade(&mover))));
         Self(mover)
     }
 
@@ -180,6 +189,8 @@ impl Migrations {
             Some((node, trouble))
         });
         let blockers = reached.blockers(&migration, self.0.node.now_ms());
+        let stores = migration.stores().filter(|_| migration.has_several_stores());
+        let stores = stores.map(|(home, store)| (self.0.region_name(home), store.clone())).collect();
         Ok(MigrationStatus {
             namespace: name.to_owned(),
             current_phase: migration.phase.number(),
@@ -200,6 +211,7 @@ impl Migrations {
             behind: reached.behind,
             refused: self.0.refused(namespace.id).await?,
             store: migration.store,
+            stores,
             progress,
         })
     }
@@ -291,8 +303,8 @@ impl Migrations {
                 break;
             }
             // With a low `--rate`, the pause after a page is no standstill.
-            let goes_on =
-                progress.seen != seen || !is_done && rate(&migration.store).is_some() && progress.trouble.is_none();
+            let is_limited = migration.stores().any(|(_, store)| rate(store).is_some());
+            let goes_on = progress.seen != seen || !is_done && is_limited && progress.trouble.is_none();
             if waits && goes_on {
                 (since, seen) = (Instant::now(), progress.seen);
             }

@@ -1,8 +1,9 @@
 //! Serves the sessions of the shards that this node leads while they move between two stores.
 
 use crate::{
+    locating::Creations,
     locks::SessionLocks,
-    old_store::OldStore,
+    old_store::{OldStore, SimulatedStores},
     primary::Tenures,
     questions::{Question, Reply},
 };
@@ -17,9 +18,9 @@ use sojourn_cluster::{
         moving::{FENCED_MIGRATION_SINCE, Mover, MovingAnswer, MovingRequest},
     },
 };
-use sojourn_core::{Key, Kind, NamespaceId, migration::Migration, policy::Policy, region::RegionState};
+use sojourn_core::{Key, Kind, NamespaceId, RegionId, migration::Migration, policy::Policy, region::RegionState};
 use sojourn_proto::wire::{decode_all, encode};
-use sojourn_stores::{Found, SessionStore, StoreError, StoredSession};
+use sojourn_stores::{Found, StoreError, StoredSession};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Weak},
@@ -34,71 +35,91 @@ pub struct SessionMover {
     pub(crate) node: RegionNode,
     pub(crate) locks: SessionLocks,
     /// The namespaces that move, as they were last served.
-    known: Mutex<BTreeMap<NamespaceId, Arc<Served>>>,
+    known: Mutex<BTreeMap<NamespaceId, Sources>>,
     /// Shared by all that write; whoever has it alone keeps the others waiting.
     pub(crate) gate: Arc<RwLock<()>>,
     /// Woken when a session was written that the old store lacks.
     pub(crate) behind: Notify,
     pub(crate) tenures: Tenures,
-    /// The store that stands for any that the settings name.
-    pub(crate) simulated: Option<Arc<dyn SessionStore>>,
+    pub(crate) creations: Creations,
+    pub(crate) simulated: SimulatedStores,
 }
 
-/// A namespace that moves, as it is served now.
+/// The migration of a namespace with one of its old stores, as it is served now.
 pub(crate) struct Served {
     /// The agreed state that this follows from.
     region: Arc<RegionState>,
+    pub namespace: NamespaceId,
     pub migration: Migration,
     pub policy: Policy,
+    /// The store's region, which is the home of the sessions from it.
+    pub home: RegionId,
+    pub settings: BTreeMap<String, String>,
     pub store: Arc<OldStore>,
 }
+
+/// The same for each store of a namespace, in the order of [`Migration::stores`].
+pub(crate) type Sources = Arc<[Arc<Served>]>;
 
 impl SessionMover {
     /// The mover of a node. It answers once the node knows it: see [`RegionNode::set_mover`].
     pub fn new(node: RegionNode) -> Arc<Self> {
-        Self::with_store(node, None)
+        Self::with_stores(node, SimulatedStores::new())
     }
 
-    /// The same with a `simulated` old store.
-    pub fn with_store(node: RegionNode, simulated: Option<Arc<dyn SessionStore>>) -> Arc<Self> {
-        let (locks, known, gate, behind, tenures) = Default::default();
-        let mover = Arc::new(Self { node, locks, known, gate, behind, tenures, simulated });
+    /// The same with `simulated` old stores.
+    pub fn with_stores(node: RegionNode, simulated: SimulatedStores) -> Arc<Self> {
+        let (locks, known, gate, behind, tenures, creations) = Default::default();
+        let mover = Arc::new(Self { node, locks, known, gate, behind, tenures, creations, simulated });
         let weak: Weak<Self> = Arc::downgrade(&mover);
         mover.node.set_mover(weak);
         mover
     }
 
-    /// How a namespace is served now; `None` if it does not move.
+    /// The old stores of a namespace; none if it is not being migrated.
     ///
     /// # Errors
-    /// The settings of its old store are not valid.
-    pub(crate) fn served(&self, namespace: NamespaceId) -> Result<Option<Arc<Served>>, Unavailable> {
+    /// The settings of one are not valid.
+    pub(crate) fn sources(&self, namespace: NamespaceId) -> Result<Sources, Unavailable> {
         let region = self.node.region();
         let mut known = self.known.lock();
-        if let Some(served) = known.get(&namespace).filter(|served| Arc::ptr_eq(&served.region, &region)) {
-            return Ok(Some(served.clone()));
+        if let Some(sources) = known.get(&namespace).filter(|sources| Arc::ptr_eq(&sources[0].region, &region)) {
+            return Ok(sources.clone());
         }
         let policy = region.namespaces.get(&namespace).map(|namespace| &namespace.policy);
-        let Some((policy, migration)) = policy.and_then(|it| Some((it.clone(), it.moving.migration.clone()?))) else {
+        let Some((policy, migration)) = policy.and_then(|it| Some((it, it.moving.migration.as_ref()?))) else {
             known.remove(&namespace);
-            return Ok(None);
+            return Ok(Sources::default());
         };
-        let store = match known.get(&namespace).filter(|served| served.migration.store == migration.store) {
-            Some(served) => served.store.clone(),
-            None => Arc::new(OldStore::new(&migration.store, self.simulated.clone()).map_err(away)?),
+        let serve = |(home, settings): (RegionId, &BTreeMap<String, String>)| {
+            let mut before = known.get(&namespace).into_iter().flat_map(|sources| sources.iter());
+            let store = match before.find(|served| served.home == home && served.settings == *settings) {
+                Some(served) => served.store.clone(),
+                None => Arc::new(OldStore::new(settings, &self.simulated).map_err(away)?),
+            };
+            let (region, migration, policy) = (region.clone(), migration.clone(), policy.clone());
+            Ok(Arc::new(Served { region, namespace, migration, policy, home, settings: settings.clone(), store }))
         };
-        let served = Arc::new(Served { region: region.clone(), migration, policy, store });
-        known.insert(namespace, served.clone());
-        Ok(Some(served))
+        let sources: Sources = migration.stores().map(serve).collect::<Result<_, Unavailable>>()?;
+        known.insert(namespace, sources.clone());
+        Ok(sources)
     }
 
-    /// The namespaces that move, and whose home region this region is a primary of.
-    pub(crate) fn served_here(&self) -> Vec<(NamespaceId, Arc<Served>)> {
+    /// The old store of a region; the first one if none is named.
+    pub(crate) fn source(
+        &self,
+        namespace: NamespaceId,
+        home: Option<RegionId>,
+    ) -> Result<Option<Arc<Served>>, Unavailable> {
+        let sources = self.sources(namespace)?;
+        Ok(sources.iter().find(|served| home.is_none_or(|home| served.home == home)).cloned())
+    }
+
+    /// The old stores of all namespaces whose region this region is a primary of.
+    pub(crate) fn served_here(&self) -> Vec<Arc<Served>> {
         let region = self.node.region();
-        let served = region.namespaces.keys().filter_map(|id| Some((*id, self.served(*id).ok()??)));
-        served
-            .filter(|(_, served)| self.node.primary_regions(served.migration.region).contains(&region.region))
-            .collect()
+        let all = region.namespaces.keys().flat_map(|id| self.sources(*id).unwrap_or_default().to_vec());
+        all.filter(|served| self.node.primary_regions(served.home).contains(&region.region)).collect()
     }
 
     /// Whether the data format lets movers of different regions work together.

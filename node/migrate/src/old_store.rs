@@ -33,6 +33,9 @@ const FAILURES_MAX: u32 = 5;
 /// How long they do, before one call finds out whether the store answers again.
 const REST: Duration = Duration::from_secs(1);
 
+/// After this time without an answer a store counts as lost, and other regions go on without it. Longer than a planned failover.
+const LOST_AFTER: Duration = Duration::from_secs(5);
+
 /// The beginning of a session of express-session whose cookie lives as long as the browser.
 const COOKIE: &[u8] = br#"{"cookie":{"originalMaxAge":null,"expires":null,"httpOnly":true,"path":"/"}"#;
 
@@ -41,9 +44,14 @@ pub fn rate(settings: &BTreeMap<String, String>) -> Option<u32> {
     settings.get(RATE)?.parse().ok().filter(|rate| *rate > 0)
 }
 
+/// The stores that stand for those with these URLs.
+pub type SimulatedStores = BTreeMap<String, Arc<dyn SessionStore>>;
+
 /// The connection to an old store.
 pub struct OldStore {
     settings: StoreSettings,
+    /// How long a call may take.
+    pub timeout: Duration,
     client_prefix: String,
     store: OnceCell<Arc<dyn SessionStore>>,
     breaker: Mutex<Breaker>,
@@ -58,6 +66,8 @@ struct Breaker {
     failures: u32,
     rests_until: Option<Instant>,
     last: Option<StoreError>,
+    /// The first and the latest of the calls that have failed in a row.
+    failing: Option<(Instant, Instant)>,
 }
 
 impl Breaker {
@@ -82,22 +92,25 @@ impl Breaker {
             return *self = Self { last, ..Self::default() };
         }
         self.failures += 1;
+        self.failing = Some((self.failing.map_or(now, |(since, _)| since), now));
         self.last = last;
         if self.failures >= FAILURES_MAX {
             self.rests_until = Some(now + REST);
         }
     }
+
+    fn is_lost(&self) -> bool {
+        self.failing.is_some_and(|(since, latest)| latest - since >= LOST_AFTER)
+    }
 }
 
 impl OldStore {
-    /// The store that these settings name, or the `simulated` one.
+    /// The store that these settings name, unless it is `simulated`.
     ///
     /// # Errors
     /// A setting is missing or unknown.
-    pub fn new(
-        settings: &BTreeMap<String, String>,
-        simulated: Option<Arc<dyn SessionStore>>,
-    ) -> Result<Self, StoreError> {
+    pub fn new(settings: &BTreeMap<String, String>, simulated: &SimulatedStores) -> Result<Self, StoreError> {
+        let store = OnceCell::new_with(settings.get("url").and_then(|url| simulated.get(url)).cloned());
         let mut settings = settings.clone();
         let client_prefix = settings.remove(CLIENT_PREFIX);
         settings.remove(RATE);
@@ -106,7 +119,12 @@ impl OldStore {
         let own = settings.values().get("prefix").filter(|_| is_redis).cloned();
         let client_prefix = client_prefix.or(own).unwrap_or_else(|| USUAL_PREFIX.to_owned());
         let (breaker, failed_save, recent) = Default::default();
-        Ok(Self { settings, client_prefix, store: OnceCell::new_with(simulated), breaker, failed_save, recent })
+        Ok(Self { timeout: settings.timeout()?, settings, client_prefix, store, breaker, failed_save, recent })
+    }
+
+    /// Whether it has not answered for several seconds. [`crate::store_failover`] keeps asking it.
+    pub fn is_lost(&self) -> bool {
+        self.breaker.lock().is_lost()
     }
 
     /// What decides which sessions the store shows.
@@ -264,13 +282,16 @@ mod tests {
         assert_eq!(breaker.admit(began), Some(away.clone()));
         assert_eq!(breaker.admit(began + REST), None, "one finds out");
         assert_eq!(breaker.admit(began + REST), Some(away), "the others do not");
-        breaker.note(None, began + REST);
-        assert_eq!(breaker.admit(began + REST), None);
+        assert!(!breaker.is_lost());
+        breaker.note(Some(&StoreError::Away("gone".to_owned())), began + LOST_AFTER);
+        assert!(breaker.is_lost());
+        breaker.note(None, began + LOST_AFTER);
+        assert_eq!((breaker.admit(began + LOST_AFTER), breaker.is_lost()), (None, false));
     }
 
     #[tokio::test]
     async fn a_store_that_refuses_is_in_trouble_too() {
-        let store = |url: String| OldStore::new(&[("url".to_owned(), url)].into(), None).expect("valid settings");
+        let store = |url: String| OldStore::new(&[("url".to_owned(), url)].into(), &[].into()).expect("valid settings");
         let trouble = store("file:/there/is/no/such/directory".to_owned()).trouble().await;
         assert!(trouble.as_ref().is_some_and(|trouble| trouble.contains("not set up")), "{trouble:?}");
 
@@ -285,7 +306,7 @@ mod tests {
     fn ids_lose_what_the_client_put_before_them() {
         let store = |pairs: &[(&str, &str)]| {
             let pairs = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-            OldStore::new(&pairs.collect(), None).expect("valid settings")
+            OldStore::new(&pairs.collect(), &[].into()).expect("valid settings")
         };
         let key = |id: &str| Key::new(NamespaceId(1), id.as_bytes()).expect("a key");
         let postgres = store(&[("url", "postgres://db/app")]);

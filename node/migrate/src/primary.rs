@@ -9,15 +9,18 @@ use sojourn_cluster::region::{
     backend::{Backend, Unavailable, holding},
     requests::migration_primary::{CONFIRMED_MS_MAX, MigrationPrimary, Tenure},
 };
-use sojourn_core::{Key, RegionId, ShardId};
+use sojourn_core::{Key, RegionId, ShardId, migration::Phase};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, sleep_until};
 
-/// How long a predecessor's write may take to reach the old store, in ms.
+/// How long a predecessor's write may take to reach the old store if this node has no note of it, in ms.
 const STORE_WRITE_MS_MAX: u64 = 250;
 
 /// How long a node waits for such writes.
 const PREDECESSOR_WAIT: Duration = Duration::from_millis(CONFIRMED_MS_MAX + STORE_WRITE_MS_MAX);
+
+/// The longest wait for a write that is known to be in flight. Requests must not time out meanwhile.
+const NOTED_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Since when this node has been the primary in each shard.
 #[derive(Default)]
@@ -52,26 +55,33 @@ impl SessionMover {
     /// [`Unavailable::POSTPONED`] if this node lacks it for one of them.
     pub(crate) fn primary(&self, served: &Served, keys: &[Key]) -> Result<MigrationPrimary, Unavailable> {
         let shard = keys.first().map(|key| self.node.region().slots.shard(key.slot()));
-        let primary = shard.and_then(|shard| self.node.migration_primary(shard, served.migration.region));
+        let primary = shard.and_then(|shard| self.node.migration_primary(shard, served.home));
         let primary = primary.ok_or(Unavailable::POSTPONED)?;
         keys.iter().try_for_each(|key| primary.check(key)).map(|()| primary)
     }
 
     /// Waits until the old store has what other nodes have written of these sessions.
-    pub(crate) async fn wait_for_predecessor(&self, primary: &MigrationPrimary, keys: &[Key]) {
+    pub(crate) async fn wait_for_predecessor(&self, primary: &MigrationPrimary, served: &Served, keys: &[Key]) {
         let Observed { since, slots_changed, .. } = self.tenures.observe(primary);
-        let is_recent = |since: Instant| since.elapsed() < PREDECESSOR_WAIT;
-        if is_recent(slots_changed.1) && keys.iter().any(|key| primary.has_moved(key)) {
-            sleep_until(slots_changed.1 + PREDECESSOR_WAIT).await;
-        } else if is_recent(since) {
-            sleep_until(since + PREDECESSOR_WAIT).await;
+        let is_recent = |since: Instant| since.elapsed() < NOTED_WAIT_MAX;
+        let has_arrived = is_recent(slots_changed.1) && keys.iter().any(|key| primary.has_moved(key));
+        let since = if has_arrived { slots_changed.1 } else { since };
+        if !is_recent(since) {
+            return;
+        }
+        // A note precedes each write to the store that answers, so that write gets all the time that its sender gives it.
+        let is_in_flight = served.migration.phase < Phase::Switched && keys.iter().any(|key| primary.is_noted(key));
+        let in_flight = (Duration::from_millis(CONFIRMED_MS_MAX) + served.store.timeout).min(NOTED_WAIT_MAX);
+        let until = since + if is_in_flight { in_flight.max(PREDECESSOR_WAIT) } else { PREDECESSOR_WAIT };
+        if Instant::now() < until {
+            sleep_until(until).await;
         }
     }
 
     /// Periodic work, so that the wait is usually over before a request comes.
     pub(crate) fn observe_tenures(&self, served: &Served) {
         for shard in holding(&self.node.region().slots) {
-            self.node.migration_primary(shard, served.migration.region).map(|primary| self.tenures.observe(&primary));
+            self.node.migration_primary(shard, served.home).map(|primary| self.tenures.observe(&primary));
         }
     }
 }

@@ -57,6 +57,19 @@ pub struct Progress {
     pub primary_epoch: Option<u32>,
     /// Whether the round is the first since a failover or failback, which explains the differences that it finds.
     pub follows_handover: bool,
+    /// Which of several old stores the round is at, from 0.
+    #[serde(skip_serializing_if = "is_default")]
+    pub store_index: usize,
+    /// How many ids it has left out because their session is taken from another old store.
+    #[serde(skip_serializing_if = "is_default")]
+    pub duplicates: u64,
+    /// As `run_id`, for the old stores after the first.
+    #[serde(skip_serializing_if = "is_default")]
+    pub other_run_ids: Vec<Option<String>>,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// How far a listing is.
@@ -78,8 +91,24 @@ impl Progress {
 
     /// The beginning of another round.
     pub(crate) fn again(self) -> Self {
-        let (was_copied, Self { run_id, forgot_at, primary_epoch, .. }) = (self.is_whole(), self);
-        Self { was_copied, run_id, forgot_at, primary_epoch, ..Self::default() }
+        let (was_copied, Self { run_id, other_run_ids, forgot_at, primary_epoch, .. }) = (self.is_whole(), self);
+        Self { was_copied, run_id, other_run_ids, forgot_at, primary_epoch, ..Self::default() }
+    }
+
+    /// The noted run of the old store with this index.
+    pub(crate) fn run_of(&self, store: usize) -> Option<&String> {
+        store.checked_sub(1).map_or(self.run_id.as_ref(), |other| self.other_run_ids.get(other)?.as_ref())
+    }
+
+    /// The noted runs of those old stores that are not in the run of `run_ids`.
+    pub(crate) fn ended_runs(&self, run_ids: &[Option<String>]) -> Vec<Option<&String>> {
+        let runs = run_ids.iter().enumerate().map(|(store, now)| (self.run_of(store), now.as_ref()));
+        runs.filter(|(noted, now)| noted != now).map(|(noted, _)| noted).collect()
+    }
+
+    pub(crate) fn set_run_ids(&mut self, run_ids: Vec<Option<String>>) {
+        let mut run_ids = run_ids.into_iter();
+        (self.run_id, self.other_run_ids) = (run_ids.next().flatten(), run_ids.collect());
     }
 
     /// Whether the last round began under another primary than the one with this `epoch`.

@@ -1,6 +1,11 @@
 //! What the movers of different nodes ask each other.
 
-use crate::{mover::SessionMover, survey::Survey};
+use crate::{
+    dispatch::{KeyTask, Results},
+    mover::SessionMover,
+    store_tasks::StoreTask,
+    survey::Survey,
+};
 use futures::future::{BoxFuture, join_all};
 use sojourn_cluster::region::backend::{Backend, Unavailable};
 use sojourn_core::{Key, NamespaceId, NodeId, RegionId};
@@ -19,6 +24,9 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long it may take to say something about itself.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long it may take for a part of a client's request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// How much longer another region may take.
 const WAN_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -31,7 +39,7 @@ pub(crate) type Replies = BTreeMap<String, Result<Reply, String>>;
 /// A question. Those after `Check` need data format 12.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Question {
-    /// Compare sessions of one namespace, whose shards the node leads, and bring them in line if `write`.
+    /// Before format 12: compare sessions of one namespace, whose shards the node leads, and bring them in line if `write`.
     Reconcile { keys: Vec<Key>, write: bool },
     /// How the node sees a namespace's migration.
     Report { namespace: NamespaceId },
@@ -41,8 +49,12 @@ pub enum Question {
     Check { store: BTreeMap<String, String> },
     /// Ask all nodes of the region this encoded question.
     AskAll { question: Box<[u8]> },
-    /// As `Reconcile`, for sessions of any shard of the region.
-    Dispatch { keys: Vec<Key>, write: bool },
+    /// Carry out a task for sessions from the old store of `home`, in one shard that the node leads.
+    Work { home: RegionId, keys: Vec<Key>, task: KeyTask },
+    /// As `Work`, for sessions of any shard of the region.
+    Dispatch { home: RegionId, keys: Vec<Key>, task: KeyTask },
+    /// Carry out a task at the old store of `home`.
+    AtStore { namespace: NamespaceId, home: RegionId, task: StoreTask },
     /// Wait until the node knows the migration's change `epoch`, and the writes that began before have ended. Then follow up all
     /// notes, if asked to.
     Drain { namespace: NamespaceId, epoch: u64, follows_up: bool },
@@ -65,6 +77,8 @@ pub enum Reply {
     Done,
     /// The encoded reply of each node, with its name.
     All(Vec<(String, Box<[u8]>)>),
+    /// What a task answers, encoded.
+    Results(Results),
 }
 
 /// What a comparison found.
@@ -112,11 +126,21 @@ wire_enum!(Question {
     2 => Check { store },
     3 => Hold { namespace, epoch },
     4 => AskAll { question },
-    5 => Dispatch { keys, write },
+    5 => Dispatch { home, keys, task },
     6 => Drain { namespace, epoch, follows_up },
     7 => CatchUp,
+    8 => Work { home, keys, task },
+    9 => AtStore { namespace, home, task },
 });
-wire_enum!(Reply { 0 => Failed[reason], 1 => Tally[tally], 2 => Report[report], 3 => Checked[checked], 4 => Done, 5 => All[replies] });
+wire_enum!(Reply {
+    0 => Failed[reason],
+    1 => Tally[tally],
+    2 => Report[report],
+    3 => Checked[checked],
+    4 => Done,
+    5 => All[replies],
+    6 => Results[results],
+});
 wire_struct!(Tally { seen, same, different, unreadable, reason });
 wire_struct!(Report { epoch, trouble });
 wire_struct!(Checked { version, warnings, sessions, readable, unreadable });
@@ -137,7 +161,14 @@ impl Tally {
 
 impl Question {
     fn timeout(&self) -> Duration {
-        if matches!(self, Self::Reconcile { .. } | Self::Dispatch { .. }) { PAGE_TIMEOUT } else { REPORT_TIMEOUT }
+        match self {
+            Self::Work { task, .. } | Self::Dispatch { task, .. } if !matches!(task, KeyTask::Reconcile { .. }) => {
+                REQUEST_TIMEOUT
+            }
+            Self::AtStore { task: StoreTask::Ping | StoreTask::RunId, .. } => REPORT_TIMEOUT,
+            Self::Reconcile { .. } | Self::Work { .. } | Self::Dispatch { .. } | Self::AtStore { .. } => PAGE_TIMEOUT,
+            _about_the_node => REPORT_TIMEOUT,
+        }
     }
 }
 
@@ -165,18 +196,21 @@ impl SessionMover {
         };
         let late = |what| Reply::Failed(format!("timed out waiting for {what}"));
         match question {
-            Question::Reconcile { keys, write } => self.reconcile(&keys, write).await.map_or_else(failed, Reply::Tally),
-            Question::Dispatch { keys, write } => {
-                self.reconcile_in_region(keys, write).await.map_or_else(failed, Reply::Tally)
+            Question::Reconcile { keys, write } => {
+                self.reconcile(None, &keys, write).await.map_or_else(failed, |found| Reply::Tally(found.compared.0))
+            }
+            Question::Work { home, keys, task } => {
+                self.work(home, &keys, task).await.map_or_else(failed, Reply::Results)
+            }
+            Question::Dispatch { home, keys, task } => {
+                self.dispatch(home, keys, &task).await.map_or_else(failed, Reply::Results)
+            }
+            Question::AtStore { namespace, home, task } => {
+                let served = self.source(namespace, Some(home)).and_then(|served| served.ok_or(Unavailable::POSTPONED));
+                async { self.carry_out(&*served?, task).await }.await.map_or_else(failed, Reply::Results)
             }
             Question::Report { namespace } => {
-                let epoch = self.migration_epoch(namespace);
-                // Other regions need not reach the store.
-                let trouble = match self.served_here().into_iter().find(|(id, _)| *id == namespace) {
-                    Some((_, served)) => served.store.trouble().await,
-                    None => None,
-                };
-                Reply::Report(Report { epoch, trouble })
+                Reply::Report(Report { epoch: self.migration_epoch(namespace), trouble: self.trouble(namespace).await })
             }
             Question::Hold { namespace, epoch } => {
                 self.hold(namespace, epoch).await.map_or_else(failed, |()| Reply::Done)
@@ -191,7 +225,7 @@ impl SessionMover {
                 caught_up.map_or_else(|_| late("replication from other regions"), |()| Reply::Done)
             }
             Question::Check { store } => {
-                let survey = Survey::of(&store, self.simulated.as_ref(), Duration::ZERO).await;
+                let survey = Survey::of(&store, &self.simulated, Duration::ZERO).await;
                 survey.map_or_else(|error| Reply::Failed(error.to_string()), |survey| Reply::Checked(survey.checked()))
             }
             Question::AskAll { question } => match decode_all(&question) {
@@ -203,6 +237,16 @@ impl SessionMover {
                 }
             },
         }
+    }
+
+    /// What is wrong with an old store that this region has to reach.
+    async fn trouble(&self, namespace: NamespaceId) -> Option<String> {
+        let asked = self.served_here().into_iter().filter(|served| served.namespace == namespace).map(async |served| {
+            let trouble = served.store.trouble().await?;
+            let has_name = served.migration.has_several_stores();
+            Some(if has_name { format!("{}: {trouble}", self.region_label(served.home)) } else { trouble })
+        });
+        join_all(asked).await.into_iter().flatten().next()
     }
 
     /// The number of the last change of a migration that this node knows.
@@ -272,7 +316,11 @@ impl SessionMover {
     }
 
     pub(crate) fn region_label(&self, region: RegionId) -> String {
+        format!("region {}", self.region_name(region))
+    }
+
+    pub(crate) fn region_name(&self, region: RegionId) -> String {
         let name = self.node.world().and_then(|world| Some(world.regions.get(&region)?.name.clone()));
-        format!("region {}", name.unwrap_or_else(|| region.0.to_string()))
+        name.unwrap_or_else(|| region.0.to_string())
     }
 }

@@ -3,7 +3,10 @@
 use crate::{
     answering::{Own, check_taken, copy_rules},
     conversion,
+    dispatch::Compared,
+    locating::source_of,
     mover::{Served, SessionMover, away},
+    other_stores::Claim,
     questions::Tally,
 };
 use futures::stream::{StreamExt, iter};
@@ -14,7 +17,7 @@ use sojourn_cluster::region::{
     requests::migration_primary::MigrationPrimary,
 };
 use sojourn_core::{
-    Answer, Command, Key, Op, Projection, Query, ShardId, Stamp, View,
+    Answer, Command, Key, Op, Projection, Query, RegionId, ShardId, Stamp, View,
     ids::NEVER,
     migration::{Course, NOTES, Note, Phase},
     query::Filter,
@@ -40,35 +43,48 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// While the old store answers, whoever writes a session follows up its own note. After this time it has given up.
 const OWN_MS: u64 = 5_000;
 
+/// The result of comparing some sessions.
+#[derive(Default)]
+pub(crate) struct Comparison {
+    pub compared: Compared,
+    /// Those that the store which answers does not have.
+    absent: Vec<Key>,
+}
+
 impl SessionMover {
-    /// Compares sessions of one namespace and one shard in both stores. With `write`, those that differ are written to the store that does
-    /// not answer.
-    pub(crate) async fn reconcile(&self, keys: &[Key], write: bool) -> Result<Tally, Unavailable> {
+    /// Compares sessions of one namespace and one shard in Sojourn and in the old store of `home`, or the only one. With `write`,
+    /// those that differ are written to the store that does not answer.
+    pub(crate) async fn reconcile(
+        &self,
+        home: Option<RegionId>,
+        keys: &[Key],
+        write: bool,
+    ) -> Result<Comparison, Unavailable> {
         let _locked = self.locks.lock(keys).await;
-        let Some(key) = keys.first() else { return Ok(Tally::default()) };
-        let Some(served) = self.served(key.namespace())? else { return Ok(Tally::default()) };
-        let primary = self.primary(&served, keys)?;
-        let (tally, mut differing) = self.bring_in_line(&primary, &served, keys, write).await?;
-        // These were about to be written to the other store anyway.
-        differing.retain(|key| served.migration.phase < Phase::Switched || !primary.is_noted(key));
-        Ok(Tally { different: differing.len() as u64, ..tally })
+        let Some(key) = keys.first() else { return Ok(Comparison::default()) };
+        let Some(served) = self.source(key.namespace(), home)? else { return Ok(Comparison::default()) };
+        self.bring_in_line(&self.primary(&served, keys)?, &served, keys, write).await
     }
 
-    /// The same as [`Self::reconcile`] for sessions that the caller has locked. Those that differ are listed, not counted.
+    /// The same as [`Self::reconcile`] for sessions that the caller has locked.
     pub(crate) async fn bring_in_line(
         &self,
         primary: &MigrationPrimary,
         served: &Served,
         keys: &[Key],
         write: bool,
-    ) -> Result<(Tally, Vec<Key>), Unavailable> {
+    ) -> Result<Comparison, Unavailable> {
         let (ids, keys): (Vec<_>, Vec<_>) =
             keys.iter().filter_map(|key| Some((served.store.id(key)?, key.clone()))).unzip();
-        self.wait_for_predecessor(primary, &keys).await;
-        let (found, own) = (served.store.get(&ids).await.map_err(away)?, self.own(primary, &keys).await?);
+        self.wait_for_predecessor(primary, served, &keys).await;
         let mut tally = Tally { seen: keys.len() as u64, ..Tally::default() };
-        let (mut copies, mut ended, mut returned) = (Vec::new(), Vec::new(), Vec::new());
+        let mut found = Vec::from_iter(keys.iter().cloned().zip(served.store.get(&ids).await.map_err(away)?));
+        let duplicates = self.retain_own(served, &mut found).await?;
+        let (own_keys, found): (Vec<_>, Vec<_>) = found.into_iter().unzip();
+        let own = self.own(primary, served, &own_keys).await?;
+        let (mut copies, mut ended, mut returned, mut absent) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         let (mut differing, mut is_believed, now) = (Vec::new(), None, self.node.now_ms());
+        let is_switched = served.migration.phase >= Phase::Switched;
         for (own, found) in own.into_iter().zip(found) {
             let Own { key, session, is_known } = own;
             let session = session.map(|session| served.store.fitted(session));
@@ -81,6 +97,9 @@ impl SessionMover {
                     continue;
                 }
             };
+            if if is_switched { session.is_none() } else { theirs.is_none() } {
+                absent.push(key.clone());
+            }
             let is_same = match (&session, &theirs) {
                 (Some(ours), Some(theirs)) => conversion::is_same(ours, theirs),
                 (ours, theirs) => ours.is_none() && theirs.is_none(),
@@ -96,7 +115,7 @@ impl SessionMover {
             // It was never seen here, so the old store is the only one that has it.
             let is_new = course == Course::New { falls_back: true } && !is_known;
             if is_new && is_believed.is_none() {
-                is_believed = Some(self.is_believed(key.namespace(), served).await?);
+                is_believed = Some(self.is_believed(served).await?);
             }
             match (course, theirs) {
                 (Course::Old { copied: true }, Some(theirs)) => copies.push((key, Some(theirs))),
@@ -114,7 +133,28 @@ impl SessionMover {
         }
         // What a successor has written meanwhile may be on either side.
         keys.iter().try_for_each(|key| primary.check(key))?;
-        Ok((tally, differing))
+        // These were about to be written to the other store anyway.
+        differing.retain(|key| !is_switched || !primary.is_noted(key));
+        Ok(Comparison { compared: (Tally { different: differing.len() as u64, ..tally }, duplicates), absent })
+    }
+
+    /// Leaves out what belongs to other old stores. Returns how many of those ids this store has too.
+    async fn retain_own(&self, served: &Served, found: &mut Vec<(Key, Found)>) -> Result<u64, Unavailable> {
+        let sources = self.sources(served.namespace)?;
+        if sources.len() < 2 {
+            return Ok(0);
+        }
+        let is_new = |(key, found): &&(Key, Found)| *found != Found::Nothing && self.holder(&sources, key).is_none();
+        let new = Vec::from_iter(found.iter().filter(is_new).map(|(key, _)| key.clone()));
+        let (best, _) = self.best_claims(&self.other_sources(served)?, &new, None).await?;
+        let rank = |home| sources.iter().position(|served| served.home == home);
+        let loses = |key: &Key, found: &Found| {
+            let own = Claim::of(found);
+            best.get(key).is_some_and(|(claim, home)| (Some(*claim), rank(served.home)) > (own, rank(*home)))
+        };
+        let others =
+            found.extract_if(.., |(key, found)| loses(key, found) || self.belongs_elsewhere(&sources, served, key));
+        Ok(others.filter(|(_, found)| *found != Found::Nothing).count() as u64)
     }
 
     /// The steps that write sessions of the old store here.
@@ -125,9 +165,8 @@ impl SessionMover {
         replace: bool,
     ) -> Result<Vec<(Key, Op)>, Unavailable> {
         let now = self.node.now_ms();
-        let view = |stored: &StoredSession| {
-            conversion::view(&conversion::record(stored, now, &served.policy, served.migration.region))
-        };
+        let view =
+            |stored: &StoredSession| conversion::view(&conversion::record(stored, now, &served.policy, served.home));
         let views = found.into_iter().filter_map(|(key, found)| Some((key, view(&found?)?))).collect();
         self.placed(views, replace).await
     }
@@ -206,7 +245,7 @@ impl SessionMover {
     /// Follows up the notes in all shards that this node leads. With `is_held` nobody writes meanwhile, so there is no need to
     /// leave out those that somebody works on.
     pub(crate) async fn follow_up_all(&self, is_held: bool) -> Result<(), Unavailable> {
-        let homes = BTreeSet::from_iter(self.served_here().iter().map(|(_, served)| served.migration.region));
+        let homes = BTreeSet::from_iter(self.served_here().iter().map(|served| served.home));
         let is_led = |shard: &ShardId| homes.iter().any(|home| self.node.migration_primary(*shard, *home).is_some());
         let mut followed_up = Ok(());
         for shard in holding(&self.node.region().slots).into_iter().filter(is_led) {
@@ -217,7 +256,7 @@ impl SessionMover {
 
     async fn follow_up(&self, shard: ShardId, is_held: bool) -> Result<(), Unavailable> {
         let filter = Filter { expiring_before: Some(NEVER), ..Filter::default() };
-        let mut from = None;
+        let (mut from, mut followed_up) = (None, Ok(()));
         loop {
             let query =
                 Query::Scan { namespace: NOTES, filter: filter.clone(), from, count: NOTES_AT_ONCE, until: None };
@@ -225,9 +264,10 @@ impl SessionMover {
             let Answer::Page { lines, next } = only(page)? else { return Ok(()) };
             let written: Vec<(Key, Stamp)> =
                 lines.iter().filter_map(|line| Some((Key::new(NOTES, &line.id).ok()?, line.view.written))).collect();
-            self.follow_up_page(written, is_held).await?;
+            // An old store that is down must not hold up the notes for others.
+            followed_up = followed_up.and(self.follow_up_page(written, is_held).await);
             if next.is_none() {
-                return Ok(());
+                return followed_up;
             }
             from = next;
         }
@@ -240,26 +280,47 @@ impl SessionMover {
         };
         let answers = self.node.read_directly(written.iter().map(read).collect()).await;
         let now = self.node.now_ms();
-        let mut by_namespace: BTreeMap<_, Vec<Note>> = BTreeMap::new();
+        let mut by_store: BTreeMap<_, Vec<Note>> = BTreeMap::new();
         for ((at, written), answer) in written.into_iter().zip(answers) {
             // The note of an unreachable region must not hold up the others.
             let Ok(Answer::Record(Some(view))) = answer else { continue };
             let Some(note) = view.fields.get(b"").and_then(|value| Note::read(at, value)) else { continue };
-            let is_due = self.served(note.about.namespace())?.is_none_or(|served| {
+            let sources = self.sources(note.about.namespace())?;
+            let served = source_of(&sources, &note.about, view.home).or(sources.first());
+            let is_due = served.is_none_or(|served| {
                 let is_in_hand = matches!(served.migration.course(&note.about), Course::Old { .. });
-                let is_own = self.primary(&served, std::slice::from_ref(&note.about)).is_ok();
+                let is_own = self.primary(served, std::slice::from_ref(&note.about)).is_ok();
                 is_own && (is_held || !is_in_hand || written.saturating_add(OWN_MS) < now)
             });
             if is_due {
-                by_namespace.entry(note.about.namespace()).or_default().push(note);
+                by_store.entry((note.about.namespace(), served.map(|served| served.home))).or_default().push(note);
             }
         }
-        for notes in by_namespace.into_values() {
-            for notes in notes.chunks(SESSIONS_AT_ONCE) {
-                let about: Vec<Key> = notes.iter().map(|note| note.about.clone()).collect();
-                self.reconcile(&about, true).await?;
-                self.remove(notes).await;
-            }
+        let mut followed_up = Ok(());
+        for ((_, home), notes) in by_store {
+            let all = async {
+                for notes in notes.chunks(SESSIONS_AT_ONCE) {
+                    self.follow_up_notes(home, notes.to_vec()).await?;
+                }
+                Ok(())
+            };
+            followed_up = followed_up.and(all.await);
+        }
+        followed_up
+    }
+
+    /// The note of a logout stays until all old stores have deleted the session.
+    async fn follow_up_notes(&self, home: Option<RegionId>, mut notes: Vec<Note>) -> Result<(), Unavailable> {
+        let about = Vec::from_iter(notes.iter().map(|note| note.about.clone()));
+        let Comparison { absent, .. } = self.reconcile(home, &about, true).await?;
+        let served = absent.first().map(|key| self.source(key.namespace(), home)).transpose()?.flatten();
+        let served = served.filter(|served| served.migration.has_several_stores());
+        let logouts = Vec::from_iter(notes.extract_if(.., |note| served.is_some() && absent.contains(&note.about)));
+        self.remove(&notes).await;
+        if let Some(served) = served
+            && self.delete_in_other_stores(&served, &absent).await?
+        {
+            self.remove(&logouts).await;
         }
         Ok(())
     }

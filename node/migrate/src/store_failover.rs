@@ -25,7 +25,7 @@ impl SessionMover {
             let Some(mover) = mover.upgrade() else { return };
             let served = mover.served_here();
             for error in
-                join_all(served.iter().map(|(_, it)| mover.follow_server(it))).await.into_iter().filter_map(Result::err)
+                join_all(served.iter().map(|it| mover.follow_server(it))).await.into_iter().filter_map(Result::err)
             {
                 tracing::debug!(%error, "cannot check the old store for a failover; will retry");
             }
@@ -51,7 +51,8 @@ impl SessionMover {
     async fn write_again(&self, served: &Served, key: Key) -> Result<(), Unavailable> {
         let keys = slice::from_ref(&key);
         let _locked = self.locks.lock(keys).await;
-        let Some(served) = self.served(key.namespace())?.filter(|now| now.migration.store == served.migration.store)
+        let Some(served) =
+            self.source(key.namespace(), Some(served.home))?.filter(|now| now.settings == served.settings)
         else {
             return Ok(());
         };

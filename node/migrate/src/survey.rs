@@ -1,13 +1,13 @@
 //! What is found out about an old store before anything moves: whatever would log users out is an obstacle.
 
 use crate::{
-    old_store::{OldStore, rate},
+    old_store::{OldStore, SimulatedStores, rate},
     questions::Checked,
 };
 use serde::{Deserialize, Serialize};
 use sojourn_core::{migration::Phase, policy::Namespace};
-use sojourn_stores::{Found, Health, SessionStore, StoreError};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use sojourn_stores::{Found, Health, StoreError};
+use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 
 /// For how long sessions are read.
@@ -17,6 +17,9 @@ pub const READ_FOR: Duration = Duration::from_secs(3);
 const PAGE_MIN: usize = 16;
 const PAGE_MAX: usize = 1_024;
 const QUICK: Duration = Duration::from_millis(200);
+
+/// How many ids are looked for in the other old stores of a namespace.
+const SAMPLE_MAX: usize = 200;
 
 /// How many sessions are copied in a second, a little below what three nodes on two cores do: see `docs/performance.md`.
 const COPIED_PER_S: u64 = 10_000;
@@ -61,25 +64,28 @@ pub struct Survey {
     hashed: u64,
     /// How many have a value that is larger than clients can send.
     unsendable: u64,
+    /// The first ids, as clients name them.
+    pub sample: Vec<Vec<u8>>,
 }
 
 impl Survey {
     /// Checks a store, and reads one page of it and more until the time is over.
     pub async fn of(
         settings: &BTreeMap<String, String>,
-        simulated: Option<&Arc<dyn SessionStore>>,
+        simulated: &SimulatedStores,
         read_for: Duration,
     ) -> Result<Self, StoreError> {
-        let mut store = OldStore::new(settings, simulated.cloned())?;
+        let mut store = OldStore::new(settings, simulated)?;
         let mut health = store.call(|store| store.check()).await?;
         let found = store.call(|store| store.find_settings()).await?;
         if !found.is_empty() {
-            store = OldStore::new(&settings.clone().into_iter().chain(found.clone()).collect(), simulated.cloned())?;
+            store = OldStore::new(&settings.clone().into_iter().chain(found.clone()).collect(), simulated)?;
             health = store.call(|store| store.check()).await?;
         }
         let sessions = store.call(|store| store.count()).await?;
         let status = StoreStatus { sessions, found_settings: found.into_iter().collect(), ..StoreStatus::default() };
-        let mut survey = Self { store, health, status, reason: String::new(), objects: 0, hashed: 0, unsendable: 0 };
+        let (reason, objects, hashed, unsendable, sample) = Default::default();
+        let mut survey = Self { store, health, status, reason, objects, hashed, unsendable, sample };
         survey.read(read_for).await?;
         survey.status.copied_per_s = survey.status.copied_per_s.min(rate(settings).map_or(u64::MAX, u64::from));
         Ok(survey)
@@ -112,6 +118,9 @@ impl Survey {
             Found::Unreadable(reason) => (self.status.unreadable, self.reason) = (self.status.unreadable + 1, reason),
             Found::Session(session) => {
                 self.status.readable += 1;
+                if self.sample.len() < SAMPLE_MAX {
+                    self.sample.push(self.store.client_id(id));
+                }
                 self.status.largest_bytes = self.status.largest_bytes.max(session.fields.bytes());
                 self.objects += u64::from(session.as_value().is_some_and(|text| text.trim_ascii().starts_with(b"{")));
                 self.unsendable += u64::from(session.fields.iter().any(|(_, value)| value.len() as u64 > MIB));

@@ -1,9 +1,13 @@
 //! Lists what the old store has that cannot move.
 
-use crate::mover::{SessionMover, away};
+use crate::{
+    mover::{Served, SessionMover, away},
+    store_tasks::StoreTask,
+};
 use serde::{Deserialize, Serialize};
 use sojourn_cluster::region::backend::Unavailable;
 use sojourn_core::{Key, NamespaceId};
+use sojourn_proto::wire_struct;
 use sojourn_stores::Found;
 
 /// How many entries are looked at for one page.
@@ -27,16 +31,40 @@ pub struct UnreadablePage {
     pub next: Option<String>,
 }
 
+wire_struct!(UnreadableEntry { id, reason });
+wire_struct!(UnreadablePage { entries, next });
+
 impl SessionMover {
-    /// Looks at some entries of the old store.
+    /// Looks at some entries of the old stores. With several, `from` is a store's index, then a colon and the place in it.
     pub(crate) async fn unreadable(
         &self,
         namespace: NamespaceId,
         from: Option<String>,
     ) -> Result<UnreadablePage, Unavailable> {
-        let Some(served) = self.served(namespace)? else { return Ok(UnreadablePage::default()) };
+        let sources = self.sources(namespace)?;
+        if let [only] = &*sources {
+            return self.unreadable_in(only, from).await;
+        }
+        let from = from.as_deref().unwrap_or("0");
+        let (index, from) = from.split_once(':').map_or((from, None), |(index, from)| (index, Some(from.to_owned())));
+        let Some((index, served)) = index.parse().ok().and_then(|index: usize| Some((index, sources.get(index)?)))
+        else {
+            return Err(Unavailable::Refused("`from` is not the `next` of an earlier page".to_owned()));
+        };
+        let page: UnreadablePage = self.at_store(served, StoreTask::Unreadable { from }).await?;
+        let next_store = (index + 1 < sources.len()).then(|| (index + 1).to_string());
+        Ok(UnreadablePage { next: page.next.map(|next| format!("{index}:{next}")).or(next_store), ..page })
+    }
+
+    /// The same for one store.
+    pub(crate) async fn unreadable_in(
+        &self,
+        served: &Served,
+        from: Option<String>,
+    ) -> Result<UnreadablePage, Unavailable> {
+        let namespace = served.namespace;
         let (page, found) = served.store.read_page(from, PAGE).await.map_err(away)?;
-        let reason = |id: &[u8], found| match self.taken(&served, found) {
+        let reason = |id: &[u8], found| match self.taken(served, found) {
             Found::Unreadable(reason) => Some(reason),
             Found::Nothing => None,
             Found::Session(_) => Key::new(namespace, &served.store.client_id(id)).err().map(|error| error.to_string()),

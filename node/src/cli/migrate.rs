@@ -27,6 +27,7 @@ const EXAMPLES: &str = "\
 Examples:
   sojourn migrate start shop --url redis://cache:6379 --password-file /etc/sojourn/cache-password --dry-run
   sojourn migrate start shop --url postgres://app@db/shop --password-env SHOP_DB_PASSWORD
+  sojourn migrate start shop --url redis://cache.eu:6379 --add --node eu-1:7402
   sojourn migrate status shop --watch
   sojourn migrate advance shop
   sojourn migrate rollback shop --to 1";
@@ -55,6 +56,9 @@ enum Act {
         /// Initial phase: 1, or 5 to migrate from Sojourn to the other store by rolling back
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=5))]
         phase: u8,
+        /// Add the old store of another region to the namespace's migration; --node must be in that region
+        #[arg(long)]
+        add: bool,
         /// Only run the preflight checks: every node can use the store, and no user would be logged out
         #[arg(long)]
         dry_run: bool,
@@ -162,17 +166,17 @@ impl Table for OldStore {
 pub async fn run(args: MigrateArgs) -> anyhow::Result<()> {
     let client = Client::new(&args.node);
     let status: MigrationStatus = match args.act {
-        Act::Start { namespace, store: Flags { given: store, .. }, phase, dry_run, force, consent, output } => {
-            let check = format!("/v1/migrations/check?phase={phase}&namespace={}", encoded(&namespace));
+        Act::Start { namespace, store: Flags { given: store, .. }, phase, add, dry_run, force, consent, output } => {
+            let check = format!("/v1/migrations/check?phase={phase}&add={add}&namespace={}", encoded(&namespace));
             let found: StoreStatus = client.post(&check, &CheckStore { store: store.clone() }).await?;
             if dry_run {
                 return output.print(&found, |found| show::store(found) + "Nothing was changed.\n");
             }
             // Else the node refuses, and says why.
             if force || found.obstacles.is_empty() {
-                consent.ask(&(show::store(&found) + &show::begin(&namespace, phase)))?;
+                consent.ask(&(show::store(&found) + &show::begin(&namespace, phase, add)))?;
             }
-            let begun = client.post("/v1/migrations", &BeginMigration { namespace, store, phase, force }).await?;
+            let begun = client.post("/v1/migrations", &BeginMigration { namespace, store, phase, force, add }).await?;
             return output.print(&begun, show::status);
         }
         Act::Status { namespace, shown } => {

@@ -6,8 +6,9 @@ use super::{
     output::{self, table},
     watch::Shown,
 };
+use crate::health::migration_at_risk;
 use clap::{Args, Subcommand};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use sojourn_admin::api::{Done, FinalizeUpgrade, Member, Upgrade};
 
 /// Looks at an upgrade, or ends it.
@@ -30,7 +31,10 @@ enum Act {
 /// Runs `sojourn cluster upgrade`.
 pub async fn run(client: &Client, args: UpgradeArgs) -> anyhow::Result<()> {
     match args.act {
-        Act::Status(shown) => shown.run(client, async |client: &Client| client.get("/v1/upgrade").await, page).await,
+        Act::Status(shown) => {
+            warn_of_migrations(client).await;
+            shown.run(client, async |client: &Client| client.get("/v1/upgrade").await, page).await
+        }
         Act::Finalize(consent) => {
             consent.ask(
                 "All regions will switch to the newest data format. After that, no node can be rolled back to an \
@@ -43,6 +47,29 @@ pub async fn run(client: &Client, args: UpgradeArgs) -> anyhow::Result<()> {
             )
         }
     }
+}
+
+/// Warns of store migrations that an upgrade would disturb. Nodes that do not say are no reason to fail the command.
+pub async fn warn_of_migrations(client: &Client) {
+    let Ok(upgrade) = client.get::<Upgrade>("/v1/upgrade").await else { return };
+    if !upgrade.endangers_migrations() {
+        return;
+    }
+    let Ok(Namespaces { migrations }) = client.get("/v1/migrations").await else { return };
+    for Migrating { namespace } in migrations {
+        output::say(&format!("Warning: {} Finish or abort it before you upgrade.\n", migration_at_risk(&namespace)));
+    }
+}
+
+/// `GET /v1/migrations`, as far as all releases agree.
+#[derive(Deserialize)]
+struct Namespaces {
+    migrations: Vec<Migrating>,
+}
+
+#[derive(Deserialize)]
+struct Migrating {
+    namespace: String,
 }
 
 fn page(upgrade: &Upgrade) -> String {
@@ -71,6 +98,7 @@ struct Turn {
 
 /// Runs `sojourn cluster restart-plan`.
 pub async fn plan(client: &Client, shown: Shown) -> anyhow::Result<()> {
+    warn_of_migrations(client).await;
     let ask = async |client: &Client| Ok(turns(client.status().await?.members));
     shown.run(client, ask, |turns: &Vec<Turn>| order(turns)).await
 }

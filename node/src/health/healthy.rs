@@ -94,8 +94,8 @@ fn region(number: usize) -> SeenRegion {
         })),
         world: Some(read(regions(name))),
         upgrade: Some(read(json!({
-            "newest_format": 10, "finalized": true, "blocked_by": [],
-            "regions": REGIONS.map(|name| json!({ "region": name, "written_format": 10, "known_format": 10 })),
+            "newest_format": 12, "finalized": true, "blocked_by": [],
+            "regions": REGIONS.map(|name| json!({ "region": name, "written_format": 12, "known_format": 12 })),
         }))),
         migrations: Some(Vec::new()),
         namespaces: Some(vec![read(json!({

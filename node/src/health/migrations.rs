@@ -22,10 +22,25 @@ pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
         let about = format!("migration of {}", migration.namespace);
         // All regions know of it.
         if !findings.iter().any(|finding| finding.about == about) {
-            findings.extend(of_migration(region, migration, &about, (seen.now_ms, thresholds.stuck)));
+            let finding = of_migration(region, migration, &about, (seen.now_ms, thresholds.stuck));
+            findings.extend(finding.or_else(|| during_upgrade(seen, region, &migration.namespace, &about)));
         }
     }
     Some(findings)
+}
+
+/// Why a migration should not go on during an upgrade.
+pub fn migration_at_risk(namespace: &str) -> String {
+    format!(
+        "Namespace {namespace} is being migrated in several regions before data format 12. A rolling upgrade can \
+         stall it and make its writes fail, and a failover can undo them."
+    )
+}
+
+fn during_upgrade(seen: &Seen, region: &SeenRegion, name: &str, about_it: &str) -> Option<Finding> {
+    seen.regions.iter().find_map(|region| region.upgrade.as_ref()).filter(|it| it.endangers_migrations())?;
+    let remedy = remedy::sojourn(&format!("migrate status {name}"), region);
+    Some(kinds::MIGRATION_TROUBLE.warning(about_it, migration_at_risk(name), remedy))
 }
 
 fn of_migration(

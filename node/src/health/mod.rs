@@ -31,6 +31,7 @@ mod topic;
 mod versions;
 
 pub use certificates::AUTHORITY;
+pub use migrations::migration_at_risk;
 pub use topic::tells_troubles;
 
 use sojourn_admin::Seen;

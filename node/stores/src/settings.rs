@@ -171,7 +171,10 @@ impl StoreSettings {
     }
 
     /// How long a call may take.
-    pub(crate) fn timeout(&self) -> Result<Duration, StoreError> {
+    ///
+    /// # Errors
+    /// The setting is not a duration.
+    pub fn timeout(&self) -> Result<Duration, StoreError> {
         self.duration("timeout", Duration::from_secs(2))
     }
 

@@ -109,6 +109,7 @@ wire_enum!(Op {
     @12 69 => MoveTombstone { to },
     @12 70 => LogoutVersion,
     @12 71 => Note { token },
+    @12 72 => Remember { outcome },
 });
 
 wire_struct!(PendingMove { home, epoch, version });

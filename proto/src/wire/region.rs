@@ -165,7 +165,9 @@ wire_struct!(Envelope { compress, seal, key, is_used }, may_be_left_out: |envelo
 
 // Nodes that know nothing of a migration would answer without the other store.
 wire_struct!(Moving { epoch, migration }, may_be_left_out: |moving| moving.migration.is_none());
-wire_struct!(Migration { store, region, phase, target, percent, falls_back, is_copied, paused, since, @12 is_held });
+wire_struct!(Migration {
+    store, region, phase, target, percent, falls_back, is_copied, paused, since, @12 is_held, @12 other_stores
+});
 wire_enum!(Phase { 1 => Relayed, 2 => Sampled, 3 => Copied, 4 => Switched, 5 => Alone });
 wire_enum!(Reason { 0 => Busy, 1 => Idle, 2 => Steady, 3 => Settling, 4 => Least });
 wire_struct!(Situation { nodes, replicas, busy_permille, settled });

@@ -117,7 +117,7 @@ impl Regions {
             let entrances = nodes.map(|node| RemoteRoster::number(RegionId(region), node).0.to_string()).collect();
             (RegionId(region), Neighbour { name: name_of(region).to_owned(), entrances })
         };
-        let migration = migration::Migration::default();
+        let migration = migration::Migration::new(plan.old_stores());
         let has_two_shards = plan.scene() == Some(Scene::OvertakenPages);
         let regions = (0..plan.regions).zip(sizes.iter().copied()).map(|(region, nodes)| {
             let neighbours = (0..plan.regions).filter(|other| *other != region).map(neighbour).collect();
@@ -128,7 +128,7 @@ impl Regions {
                 mint_key: mint_key.clone(),
                 founding,
                 contacts: contacts.clone(),
-                old_store: plan.migrates.then(|| migration.store.clone() as _),
+                old_stores: plan.migrates.then(|| migration.simulated()),
             };
             let shards = rng.random_range(1..=2);
             let seat = Seat {

@@ -16,6 +16,8 @@ use sojourn_cluster::{
 use sojourn_core::{
     NodeId, RegionId,
     control::{ControlCommand, ControlState, FailoverMode, Phase, Region},
+    migration::Migration,
+    policy::Namespace,
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::timeout;
@@ -124,6 +126,12 @@ fn cannot_take_over(node: &Node, region: &str) -> Option<HttpError> {
 
 pub async fn drain(node: Node, Body(DrainRegion { region, draining }): Body<DrainRegion>) -> Answer<Done> {
     tracing::info!(target: "audit", region, draining, "setting region drain state");
+    let local = node.backend.region();
+    let migrates = |it: &&Namespace| it.policy.moving.migration.as_ref().is_some_and(Migration::has_several_stores);
+    if let Some(Namespace { name, .. }) = local.namespaces.values().find(migrates).filter(|_| draining) {
+        let error = format!("namespace {name} is being migrated from several stores, so sessions cannot be rehomed");
+        return Err(HttpError::new(StatusCode::CONFLICT, &error, "finish that migration first"));
+    }
     agree(&node, &region, |region| ControlCommand::Drain { region, draining }).await
 }
 

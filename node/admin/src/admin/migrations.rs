@@ -11,7 +11,7 @@ use axum::{
     http::StatusCode,
 };
 use sojourn_core::migration::Phase;
-use sojourn_migrate::{MigrationError, MigrationStatus, StoreStatus, UnreadablePage};
+use sojourn_migrate::{MigrationError, MigrationStatus, Start, StoreStatus, UnreadablePage};
 
 pub async fn list(node: Node) -> Answer<MigrationList> {
     Ok(Json(MigrationList { migrations: node.migrations.list().await? }))
@@ -23,16 +23,18 @@ pub async fn show(node: Node, Path(name): Path<String>) -> Answer<MigrationStatu
 
 pub async fn check(
     node: Node,
-    Query(CheckedFor { namespace, phase }): Query<CheckedFor>,
+    Query(CheckedFor { namespace, phase, add }): Query<CheckedFor>,
     Body(CheckStore { store }): Body<CheckStore>,
 ) -> Answer<StoreStatus> {
-    Ok(Json(node.migrations.check(namespace.as_deref(), &store, phase_of(phase)?).await?))
+    let start = Start { phase: phase_of(phase)?, adds: add };
+    Ok(Json(node.migrations.check(namespace.as_deref(), &store, start).await?))
 }
 
 pub async fn begin(node: Node, Body(body): Body<BeginMigration>) -> Answer<MigrationStatus> {
-    let BeginMigration { namespace, store, phase, force } = body;
-    tracing::info!(target: "audit", namespace, phase, force, "starting migration");
-    Ok(Json(node.migrations.begin(&namespace, store, phase_of(phase)?, force).await?))
+    let BeginMigration { namespace, store, phase, force, add } = body;
+    tracing::info!(target: "audit", namespace, phase, force, add, "starting migration");
+    let start = Start { phase: phase_of(phase)?, adds: add };
+    Ok(Json(node.migrations.begin(&namespace, store, start, force).await?))
 }
 
 pub async fn advance(

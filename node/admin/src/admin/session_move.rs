@@ -57,7 +57,9 @@ fn refused(state: &ControlState, to: &str, error: NotMoved) -> HttpError {
             let mend = "try again shortly; an idle client blocks the move for at most five minutes";
             HttpError::new(StatusCode::CONFLICT, &error.to_string(), mend)
         }
-        NotMoved::ResidencyChanging => HttpError::new(StatusCode::CONFLICT, &error.to_string(), ""),
+        NotMoved::ResidencyChanging | NotMoved::Migrating => {
+            HttpError::new(StatusCode::CONFLICT, &error.to_string(), "")
+        }
         NotMoved::OnItsWay(_) => {
             let error = format!("the move is still in progress: region {to} has not received the session yet");
             let mend = "it completes once the regions can reach each other (see `sojourn region status`); it is safe \

@@ -27,6 +27,9 @@ pub struct CheckedFor {
     /// The phase in which it would begin.
     #[serde(default = "first_phase")]
     pub phase: u8,
+    /// As [`BeginMigration::add`].
+    #[serde(default)]
+    pub add: bool,
 }
 
 /// `POST /v1/migrations`.
@@ -43,6 +46,9 @@ pub struct BeginMigration {
     /// Whether to begin although the check finds obstacles.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
+    /// Whether to add the store to the namespace's migration, as that of the answering node's region.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub add: bool,
 }
 
 fn first_phase() -> u8 {

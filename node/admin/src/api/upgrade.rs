@@ -1,6 +1,7 @@
 //! JSON types for the end of an upgrade.
 
 use serde::{Deserialize, Serialize};
+use sojourn_cluster::region::moving::FENCED_MIGRATION_SINCE;
 
 /// `GET /v1/upgrade`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,6 +14,13 @@ pub struct Upgrade {
     pub blocked_by: Vec<String>,
     /// All regions that answer, that of the node first.
     pub regions: Vec<RegionUpgrade>,
+}
+
+impl Upgrade {
+    /// Whether there are several regions, and some write a format in which store migrations are not fenced.
+    pub fn endangers_migrations(&self) -> bool {
+        self.regions.len() > 1 && self.regions.iter().any(|it| it.written_format < u64::from(FENCED_MIGRATION_SINCE))
+    }
 }
 
 /// `POST /v1/upgrade/finalize`: has all regions write the newest format.

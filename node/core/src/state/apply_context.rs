@@ -86,6 +86,7 @@ impl ApplyContext<'_> {
             Op::ReleaseIf { to, .. } => self.release(key, to, false),
             Op::MoveTombstone { to } => self.move_tombstone(key, to),
             Op::Note { token } => self.note(key, token),
+            Op::Remember { outcome } => Ok(*outcome),
             Op::LogoutVersion => Ok(self.logout_version(key)),
             Op::AnnounceMove { pending } => Ok(self.announce_move(key, pending)),
             Op::CommitMove { pending } => Ok(self.commit_move(key, pending)),

@@ -3,15 +3,25 @@
 use super::{
     Event, State,
     apply_context::{ApplyContext, Contents},
+    deduplication::needs_record,
 };
 use crate::{
-    command::{Expiry, Outcome, Refusal, Rules},
+    command::{Expiry, Outcome, Refusal, Request, Rules},
     ids::Key,
     migration::Note,
     session::{Fields, Kind, Version},
 };
 
 impl State {
+    /// What a repeated request would be answered; `None` if it is new here, or failed with a conflict and may be decided again.
+    pub fn remembered(&self, request: Request) -> Option<Outcome> {
+        let sender = self.answers.known().origins.get(&request.origin)?;
+        match sender.answers.get(&request.sequence) {
+            Some(known) => Some(known.outcome.clone()).filter(|outcome| !needs_record(outcome)),
+            None => (request.sequence < sender.settled).then_some(Outcome::Refused(Refusal::Gone)),
+        }
+    }
+
     /// Refuses a migration's command for a new key, unless this shard is the primary of the home region that the key would get.
     pub(super) fn fences_migration(&self, key: &Key, rules: &Rules) -> Option<Refusal> {
         let home = rules.migration_home.filter(|_| !self.records.contains_key(key))?;

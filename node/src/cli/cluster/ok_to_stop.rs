@@ -2,7 +2,7 @@
 
 use super::group_label;
 use crate::{
-    cli::{client::Client, output},
+    cli::{client::Client, output, upgrade::warn_of_migrations},
     health::thresholds::duration,
 };
 use anyhow::bail;
@@ -37,6 +37,7 @@ pub struct OkToStopArgs {
 /// # Errors
 /// The node is needed, or does not answer.
 pub async fn run(client: &Client, OkToStopArgs { wait, then }: OkToStopArgs) -> anyhow::Result<()> {
+    warn_of_migrations(client).await;
     let mut said = None;
     loop {
         let (status, world): (Status, Regions) = (client.status().await?, client.get("/v1/regions").await?);

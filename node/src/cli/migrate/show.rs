@@ -4,7 +4,7 @@ use crate::cli::output::{self, counted};
 use sojourn_admin::api::{MigrationList, MigrationStatus, StoreStatus};
 use sojourn_core::migration::Phase;
 use sojourn_gateway::notation::{about, about_bytes, show_duration};
-use std::fmt::Write;
+use std::{collections::BTreeMap, fmt::Write};
 
 /// How many of the sessions are named that the old store does not take.
 const REFUSED_NAMED: usize = 10;
@@ -17,7 +17,13 @@ pub fn status(status: &MigrationStatus) -> String {
         // Writing to a string does not fail.
         let _written = writeln!(text, "  {name:<14} {value}");
     };
-    line("old store", status.store.get("url").map_or("", String::as_str));
+    let url = |store: &BTreeMap<String, String>| store.get("url").cloned().unwrap_or_default();
+    if status.stores.is_empty() {
+        line("old store", &url(&status.store));
+    }
+    for (region, store) in &status.stores {
+        line("old store", &format!("{} in {region}", url(store)));
+    }
     if let Some(reason) = &status.failing {
         line("LOGINS FAIL", reason);
     }
@@ -41,6 +47,9 @@ pub fn status(status: &MigrationStatus) -> String {
     if progress.unreadable > 0 {
         let reason = progress.reason.as_deref().unwrap_or_default();
         line("unreadable", &format!("entries left in the old store: {} ({reason})", progress.unreadable));
+    }
+    if progress.duplicates > 0 {
+        line("duplicates", &format!("{} taken from another region's store", counted(progress.duplicates, "id")));
     }
     if status.behind > 0 {
         line("to write", &format!("{} not yet in the other store", counted(status.behind, "session")));
@@ -83,7 +92,10 @@ pub fn all(MigrationList { migrations }: &MigrationList) -> String {
 }
 
 /// What it means to begin.
-pub fn begin(namespace: &str, phase: u8) -> String {
+pub fn begin(namespace: &str, phase: u8, adds: bool) -> String {
+    if adds {
+        return format!("The store will be added to the migration of {namespace}, for this node's region.\n");
+    }
     format!("{namespace} will start in phase {phase}: {}\n", Phase::of(phase).map_or("", Phase::meaning))
 }
 

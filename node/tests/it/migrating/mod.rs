@@ -1,6 +1,55 @@
-//! What people are told who move sessions from another store.
+//! Migrations from other stores, and what their operators are told.
+
+mod interrupted_writes;
+mod several_stores;
 
 use crate::dev::World;
+use redis::FromRedisValue;
+use sojourn_test_kit::{
+    free_ports, released, required,
+    servers::{self, Server},
+    until,
+};
+use std::{net::SocketAddr, process::Command};
+
+/// A Redis that keeps its data when it is killed.
+fn start_redis() -> Option<Server> {
+    required("redis-server")?;
+    let synced = ["--save", "", "--appendonly", "yes", "--appendfsync", "always"];
+    Some(Server::start(|address, directory| servers::redis(address, directory, &synced)).expect("it starts"))
+}
+
+/// Sends one command to a Redis or a node.
+fn query<T: FromRedisValue>(address: SocketAddr, line: &str) -> redis::RedisResult<T> {
+    let (name, arguments) = line.split_once(' ').unwrap_or((line, ""));
+    let mut connection = redis::Client::open(format!("redis://{address}"))?.get_connection()?;
+    redis::cmd(name).arg(Vec::from_iter(arguments.split_whitespace())).query(&mut connection)
+}
+
+fn stored(store: &Server, key: &str) -> Option<String> {
+    query(store.address, &format!("GET {key}")).expect("the store answers")
+}
+
+#[test]
+fn a_migration_in_several_regions_is_named_before_an_upgrade() {
+    if !released::are_available() {
+        return;
+    }
+    let (files, directory) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    let program = released::sojourn(released::SECOND, directory.path()).expect("the release");
+    let arguments = ["--regions", "na,eu", "--nodes", "1"];
+    let world = World::start_in(Command::new(program), free_ports(200), &directory.path().join("data"), &arguments);
+    let commands: [&[&str]; 3] =
+        [&["cluster", "restart-plan"], &["cluster", "ok-to-stop"], &["cluster", "upgrade", "status"]];
+    let warns = |command: &[&str]| world.run(command).err.contains("Namespace default is being migrated");
+    assert!(!commands.into_iter().any(warns));
+    let url = format!("file:{}", files.path().display());
+    until("it starts", || world.run(&["migrate", "start", "default", "--url", &url]).code == 0);
+    for command in commands {
+        until(&format!("{command:?} warns"), || warns(command));
+    }
+    until("doctor warns", || world.run(&["doctor"]).out.contains("Namespace default is being migrated"));
+}
 
 #[test]
 fn a_dry_run_names_what_speaks_against_a_migration() {

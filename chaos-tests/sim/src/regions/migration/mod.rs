@@ -1,5 +1,5 @@
-//! A namespace is migrated from a simulated store and back. `operator` changes phases through any node, `users` log in, save and log
-//! out in all regions, and `store` is the old store. The oracle `migrated` judges what the users were told.
+//! A namespace is migrated from simulated stores and back. `operator` changes phases through any node, `users` log in, save and log
+//! out in all regions, and `store` is an old store. The oracle `migrated` judges what the users were told.
 
 mod operator;
 mod store;
@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use sojourn_cluster::region::backend::Backend;
 use sojourn_core::{Key, NamespaceId, migration::Phase};
+use sojourn_migrate::SimulatedStores;
 use sojourn_storage::env::tasks;
 use std::{
     collections::BTreeMap,
@@ -34,13 +35,29 @@ pub const SAMPLE_EVERY: Duration = Duration::from_millis(50);
 /// What a run has for its migration.
 #[derive(Default)]
 pub struct Migration {
-    pub store: Arc<OldStore>,
+    /// One, or those of the first regions.
+    pub stores: Vec<Arc<OldStore>>,
     /// The calls for each session. One user has it, so they do not overlap.
     pub calls: Mutex<BTreeMap<Key, Vec<Call>>>,
     /// When some node was in phase 4 or 5.
     pub switched_at: Mutex<Vec<Duration>>,
     /// Whether the faults are over, and it has to reach one of its ends.
     pub is_completing: AtomicBool,
+}
+
+impl Migration {
+    pub fn new(stores: usize) -> Self {
+        Self { stores: (0..stores).map(|_| Arc::default()).collect(), ..Self::default() }
+    }
+
+    /// The stores as nodes know them.
+    pub fn simulated(&self) -> SimulatedStores {
+        self.stores.iter().enumerate().map(|(index, store)| (url(index), store.clone() as _)).collect()
+    }
+}
+
+fn url(store: usize) -> String {
+    format!("redis://simulated-{store}")
 }
 
 /// Starts the users, who ask until told to end.

@@ -1,13 +1,16 @@
 //! Somebody who starts the migration, and takes it forward and back through any node, whatever else happens.
 
-use super::{NAME, NAMESPACE, users};
-use crate::regions::{Regions, settling};
+use super::{NAME, NAMESPACE, url, users};
+use crate::{
+    regions::{Regions, settling},
+    world::World,
+};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use sojourn_core::{
     migration::Phase,
     policy::{Consistency, Policy},
 };
-use sojourn_migrate::{MigrationError, MigrationStatus, Migrations};
+use sojourn_migrate::{MigrationError, MigrationStatus, Migrations, Start};
 use sojourn_storage::env::tasks;
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -37,11 +40,18 @@ pub async fn begin(regions: &Arc<Regions>) {
     let policy = Policy { consistency, database: Some(1), ..Policy::default() };
     settling::create_namespace(regions, (NAMESPACE, NAME), policy).await;
     users::log_in_before(regions);
-    let store = || [("url".to_owned(), "redis://simulated".to_owned())].into();
-    while ask(regions, &mut rng, |all| async move { all.status(NAME).await }).await.is_err() {
-        let _started =
-            ask(regions, &mut rng, |all| async move { all.begin(NAME, store(), Phase::Relayed, false).await }).await;
-        sleep(LOOK_EVERY).await;
+    let count = regions.migration.stores.len();
+    for index in 0..count {
+        let region = if count > 1 { index } else { rng.random_range(0..regions.all.len()) };
+        let (store, start) =
+            (|| [("url".to_owned(), url(index))].into(), Start { phase: Phase::Relayed, adds: index > 0 });
+        let status = |all: Migrations| async move { all.status(NAME).await };
+        while !ask(regions, &mut rng, status).await.is_ok_and(|status| status.stores.len().max(1) > index) {
+            let settings = store();
+            let begin = |all: Migrations| async move { all.begin(NAME, settings, start, false).await };
+            let _started = ask_in(&regions.all[region], &mut rng, begin).await;
+            sleep(LOOK_EVERY).await;
+        }
     }
     let phase = *Phase::ALL.choose(&mut rng).unwrap_or(&Phase::Relayed);
     while step_to(regions, &mut rng, phase).await.is_err() {
@@ -60,15 +70,16 @@ pub async fn operate(regions: Arc<Regions>, mut rng: StdRng, over: Duration) {
         }
     }
     outages.abort();
-    regions.migration.store.set_down(false);
+    regions.migration.stores.iter().for_each(|store| store.set_down(false));
 }
 
 async fn take_down(regions: Arc<Regions>, mut rng: StdRng) {
     loop {
+        let store = rng.random_range(0..regions.migration.stores.len());
         for (is_down, ms_max) in [(true, UP_MS_MAX), (false, DOWN_MS_MAX)] {
             sleep(Duration::from_millis(rng.random_range(0..ms_max))).await;
-            regions.history.ledger.note(format_args!("MIGRATION old store is down: {is_down}"));
-            regions.migration.store.set_down(is_down);
+            regions.history.ledger.note(format_args!("MIGRATION old store {store} is down: {is_down}"));
+            regions.migration.stores[store].set_down(is_down);
         }
     }
 }
@@ -133,7 +144,18 @@ async fn ask<F>(
 where
     F: Future<Output = Result<MigrationStatus, MigrationError>> + Send + 'static,
 {
-    let running = regions.all.choose(rng).and_then(|world| world.any(rng)).ok_or("the node is down")?;
+    ask_in(regions.all.choose(rng).ok_or("there is no region")?, rng, command).await
+}
+
+async fn ask_in<F>(
+    region: &Arc<World>,
+    rng: &mut StdRng,
+    command: impl FnOnce(Migrations) -> F,
+) -> Result<MigrationStatus, String>
+where
+    F: Future<Output = Result<MigrationStatus, MigrationError>> + Send + 'static,
+{
+    let running = region.any(rng).ok_or("the node is down")?;
     let asked = running.life.spawn(command(running.migrations.clone().ok_or("the node is starting")?));
     drop(running);
     let answer = timeout(PATIENCE, asked).await.map_err(|error| error.to_string())?;

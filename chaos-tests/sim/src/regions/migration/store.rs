@@ -12,6 +12,9 @@ use tokio::time::{Instant, sleep};
 const DELAY_MS_MAX: u64 = 10;
 const SLOW_MS_MAX: u64 = 200;
 
+/// How much longer one write in two hundred takes, in ms: more than a leader change, less than the store's timeout.
+const STALLED_MS_MAX: u64 = 1_400;
+
 /// The most ids in a page.
 const PAGE_MAX: usize = 16;
 
@@ -58,7 +61,9 @@ impl OldStore {
     /// If the store goes down meanwhile, the write is applied and its answer is lost.
     async fn write(&self, change: Change) -> Result<(), StoreError> {
         self.check_up()?;
-        let arrives_in = delay();
+        let drawn = tasks::simulated_u64().unwrap_or(1);
+        let stalled_ms = if drawn.is_multiple_of(200) { drawn / 200 % STALLED_MS_MAX } else { 0 };
+        let arrives_in = delay() + Duration::from_millis(stalled_ms);
         self.0.lock().sent.push((Instant::now() + arrives_in, change));
         sleep(arrives_in + delay()).await;
         self.check_up()

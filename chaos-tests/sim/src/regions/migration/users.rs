@@ -15,6 +15,9 @@ use tokio::{sync::watch, time::sleep};
 /// Sessions that the old store has from the start. Each user takes some of them up.
 const SLEEPERS: u64 = 48;
 
+/// In the ids of those that all old stores have. Each region would save to its own, so they are only read and deleted.
+const SHARED: &str = "shared-";
+
 const PAUSE_MS_MAX: u64 = 200;
 
 /// The timeout of sessions, which no run reaches.
@@ -45,14 +48,22 @@ enum Request {
 }
 
 fn sleeper(number: u64) -> String {
-    format!("{{contested {}}}sleeper-{number}", number % 3)
+    format!("{{contested {}}}{}sleeper-{number}", number % 3, if number.is_multiple_of(5) { SHARED } else { "" })
 }
 
-/// Fills the old store.
+fn is_shared(id: &[u8]) -> bool {
+    String::from_utf8_lossy(id).contains(SHARED)
+}
+
+/// Fills the old stores.
 pub fn log_in_before(regions: &Regions) {
     let at = regions.history.moment(format_args!("the old store is filled"));
-    for id in (0..SLEEPERS).map(sleeper) {
-        regions.migration.store.with(|all| all.insert(id.as_bytes().into(), StoredSession::value(*b"0", None)));
+    let stores = &regions.migration.stores;
+    for (number, id) in (0..SLEEPERS).map(sleeper).enumerate() {
+        let has_it = |(index, _): &(usize, _)| *index == number / 3 % stores.len() || is_shared(id.as_bytes());
+        for (_, store) in stores.iter().enumerate().filter(has_it) {
+            store.with(|all| all.insert(id.as_bytes().into(), StoredSession::value(*b"0", None)));
+        }
         let call = Call { region: 0, invoked: at, ended: at, is_write: true, is_answered: true, value: Some(0) };
         regions.migration.calls.lock().extend(key(&id).map(|key| (key, vec![call])));
     }
@@ -92,6 +103,11 @@ pub async fn run(regions: Arc<Regions>, user: u64, mut rng: StdRng, end: watch::
                 past.extend(session.take());
                 (key, Request::Get)
             }
+            (Some(key), 2..5) if is_shared(key.id()) => {
+                past.extend(session.take());
+                (key, Request::Delete)
+            }
+            (Some(key), _) if is_shared(key.id()) => (key, Request::Get),
             (Some(key), 2) if regions.plan.travels() => {
                 let (to, running) =
                     (RegionId(rng.random_range(0..regions.plan.regions)), regions.all[region].any(&mut rng));

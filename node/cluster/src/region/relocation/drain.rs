@@ -6,7 +6,7 @@
 //! session goes. Only the position in the list of sessions is remembered, and only by the leader: a new one begins
 //! anew, and finds the sessions that are left.
 
-use crate::region::{node::Inner, remote::SessionRouter, shards::Shard};
+use crate::region::{node::Inner, remote::SessionRouter, requests::moving_sessions::pins_homes, shards::Shard};
 use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{Command, Key, Op, Outcome, Refusal, RegionId, control::ControlState, region_drain::destination};
 use sojourn_storage::env::spawn;
@@ -33,7 +33,8 @@ impl Inner {
     /// not been started yet.
     pub(crate) fn start_drain(self: &Arc<Self>, held: &Arc<Shard>) {
         let drained = self.router.get().and_then(|router| router.drained());
-        if drained.is_none() || held.drain.under_way.swap(true, Ordering::Relaxed) {
+        let waits = || self.region().namespaces.values().any(pins_homes);
+        if drained.is_none() || waits() || held.drain.under_way.swap(true, Ordering::Relaxed) {
             return;
         }
         let (node, held) = (Arc::downgrade(self), held.clone());

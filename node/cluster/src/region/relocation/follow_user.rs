@@ -7,6 +7,7 @@
 use crate::region::{
     node::{Inner, RegionNode},
     remote::ForwardScope,
+    requests::moving_sessions::pins_homes,
     shards::Shard,
 };
 use sojourn_core::{Command, Key, Op, Outcome, Refusal, RegionId};
@@ -55,7 +56,7 @@ impl Inner {
     pub(crate) fn note_use(self: &Arc<Self>, held: &Arc<Shard>, from: RegionId, key: &Key) {
         let Some(router) = self.router.get() else { return };
         let region = self.region();
-        let travels = region.namespaces.get(&key.namespace()).is_some_and(|namespace| namespace.policy.travel);
+        let travels = region.namespaces.get(&key.namespace()).is_some_and(|it| it.policy.travel && !pins_homes(it));
         if !travels {
             return;
         }

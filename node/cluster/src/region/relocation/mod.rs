@@ -2,6 +2,7 @@
 
 pub(crate) mod drain;
 pub(crate) mod follow_user;
+pub mod migrating_rename;
 mod move_commits;
 pub mod rename;
 pub mod session_move;

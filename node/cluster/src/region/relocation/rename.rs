@@ -4,6 +4,7 @@
 //! finds the session and completes the move. Every step may be repeated: see `cross_shard_rename` in
 //! `sojourn_core::state`.
 
+use super::migrating_rename;
 use crate::region::{
     backend::{Backend, Unavailable},
     node::{Inner, RegionNode},
@@ -31,9 +32,6 @@ const LEFT_AFTER: Duration = Duration::from_secs(10);
 /// How many renames are completed in one round.
 const RESUMED_MAX: usize = 64;
 
-/// How often a session that moves between stores is copied to its new id while others write to the old one.
-const COPIES_MAX: usize = 16;
-
 /// Gives a session a new id in another shard, with the outcomes of [`Op::Rename`]. After an error the session may
 /// have been renamed, or may still be later.
 ///
@@ -51,10 +49,10 @@ pub async fn rename(
         return Ok(if lives(&from).await?.is_some() { Outcome::Count(0) } else { Outcome::Refused(Refusal::Missing) });
     }
     let (region, namespace) = (backend.region(), from.namespace());
-    let rename = Rename { backend: backend.clone(), rules, from, to, replace };
     if region.namespaces.get(&namespace).is_some_and(|namespace| namespace.policy.moving.migration.is_some()) {
-        return rename.copy_and_destroy().await;
+        return migrating_rename::rename(backend, rules, (from, to), replace).await;
     }
+    let rename = Rename { backend: backend.clone(), rules, from, to, replace };
     let began = backend.now_ms();
     match rename.step(&rename.from, MoveStep::Depart { to: rename.to.clone(), replace }).await? {
         Outcome::Record(Some(view)) => {
@@ -79,34 +77,6 @@ struct Rename {
 }
 
 impl Rename {
-    /// Renames by steps that another store can take as well, for a namespace that moves. The old id ends only once the new one has
-    /// its last version; if this fails on the way, both live.
-    async fn copy_and_destroy(&self) -> Result<Outcome, Unavailable> {
-        let Self { backend, from, to, replace, .. } = self;
-        let mut refusal = Refusal::Busy;
-        for tries in 0..COPIES_MAX {
-            let Some(view) = backend.read_session(from.clone(), Projection::Whole).await? else {
-                if tries == 0 {
-                    return Ok(Outcome::Refused(Refusal::Missing));
-                }
-                // Whoever destroyed it was told that it has ended.
-                refusal = Refusal::Missing;
-                break;
-            };
-            let watched = vec![(from.clone(), Some(view.version))];
-            match self.write(to, Op::CopyIn { view, replace: *replace || tries > 0 }).await? {
-                Outcome::Count(1) => {}
-                other => return Ok(other),
-            }
-            let destroy = Op::Exec { watched, steps: vec![(from.clone(), Op::Destroy)] };
-            if matches!(self.write(from, destroy).await?, Outcome::Many(_)) {
-                return Ok(Outcome::Count(1));
-            }
-        }
-        self.write(to, Op::Destroy).await?;
-        Ok(Outcome::Refused(refusal))
-    }
-
     /// Checks that the session's new shard still knows whether the session has arrived. It forgets that some minutes after
     /// the move was completed by another node. A node that was suspended meanwhile would bring the session back to life.
     fn check_age(&self, began: Stamp) -> Result<(), Unavailable> {

@@ -8,6 +8,7 @@ use crate::region::{
     RegionNode,
     backend::{Backend, Unavailable, only},
     remote::ForwardScope,
+    requests::moving_sessions::pins_homes,
 };
 use sojourn_core::{Answer, Command, Key, Op, Outcome, Projection, Query, Refusal, RegionId};
 use std::time::Duration;
@@ -46,6 +47,9 @@ pub enum NotMoved {
          when `sojourn namespace where` no longer shows `sorting`"
     )]
     ResidencyChanging,
+    /// Its home region says which old store has it.
+    #[error("the session was not moved: its namespace is being migrated from several stores; try again afterwards")]
+    Migrating,
     /// It has left, and the new region has not said that it orders it.
     #[error("the session has left its old home region, but region {} has not confirmed the move yet", .0.0)]
     OnItsWay(RegionId),
@@ -64,6 +68,9 @@ impl RegionNode {
     /// # Errors
     /// See [`NotMoved`]; whatever it is, asking again is safe.
     pub async fn move_session(&self, key: Key, to: RegionId, leaves_area: bool) -> Result<Moved, NotMoved> {
+        if self.region().namespaces.get(&key.namespace()).is_some_and(pins_homes) {
+            return Err(NotMoved::Migrating);
+        }
         let deadline = Instant::now() + MOVE_TIMEOUT;
         loop {
             let why_not = match self.release(ForwardScope::World, &key, to, leaves_area).await {

@@ -45,6 +45,7 @@ use sojourn_core::{
     Answer, Bug, Command, Key, Outcome, Projection, RegionId, Slot,
     control::ControlState,
     key_leases::Intent,
+    migration::Phase,
     query::{RevocationPage, RevocationsOf},
     region::RegionState,
     region_drain::takes_in,
@@ -54,6 +55,7 @@ use sojourn_proto::wire::WrittenFormat;
 use sojourn_storage::env::{PlantedBugs, WatchReceiver};
 use staleness::{LOST_AFTER, Staleness};
 use std::{
+    collections::BTreeSet,
     future::ready,
     sync::{Arc, Weak},
     time::Duration,
@@ -214,7 +216,7 @@ impl SessionRouter {
         primary(self.world.borrow().as_deref(), home, key, self.plants)
     }
 
-    /// Whether keys may move because a request needs that. During a store migration, one region has all of them.
+    /// Whether keys may move because a request needs that. Not during a store migration, which decides where they are.
     fn moves_keys(&self, key: &Key) -> bool {
         self.written.now() >= KEYS_MOVE_SINCE && migration(&self.agreed.machine().now(), Some(key)).is_none()
     }
@@ -284,15 +286,26 @@ impl SessionRouter {
         regions
     }
 
-    /// Those of them that may order a session which is unknown here. While a namespace moves from another store, one region orders
-    /// all its sessions, and the others only point there.
+    /// Those of them that may order a session which is unknown here. During a store migration, the regions with an old store order
+    /// all sessions, and the others only point there.
     fn may_order(&self, key: &Key) -> Vec<RegionId> {
-        match migration(&self.agreed.machine().now(), Some(key)).filter(|migration| migration.has_one_source()) {
-            Some(migration) => {
-                self.acting(migration.region, key).filter(|region| *region != self.here).into_iter().collect()
-            }
-            None => self.acting_regions(),
+        let region = self.agreed.machine().now();
+        let Some(migration) = migration(&region, Some(key)).filter(|it| it.has_only_migrated_sessions()) else {
+            return self.acting_regions();
+        };
+        // Until the cutover only the migration uses these records, and it has found the session's region by itself.
+        if migration.has_several_stores() && migration.phase < Phase::Switched {
+            return Vec::new();
         }
+        let primaries = BTreeSet::from_iter(migration.stores().filter_map(|(home, _)| self.acting(home, key)));
+        primaries.into_iter().filter(|region| *region != self.here).collect()
+    }
+
+    /// Whether nobody serves keys like this one for a home region until a region of its area is back.
+    pub(crate) fn is_out_of_reach(&self, home: RegionId, key: &Key) -> bool {
+        let world = self.world.borrow();
+        let home = world.as_ref().and_then(|world| Some((world, world.regions.get(&home)?)));
+        home.is_some_and(|(world, home)| areas::is_out_of_reach(world, home, key))
     }
 
     /// Checks that an answer from another region may still be passed on: this node has to lead the shard, and the

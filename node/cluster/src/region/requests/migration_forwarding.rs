@@ -7,7 +7,7 @@ use super::{
     request_age::RequestAge,
 };
 use crate::region::{
-    backend::Unavailable,
+    backend::{Unavailable, only},
     moving::{FENCED_MIGRATION_SINCE, Mover, MovingAnswer, MovingRequest},
     node::{Inner, RegionNode},
     remote::{ForwardScope, reads::as_asked},
@@ -21,8 +21,8 @@ use sojourn_consensus::{
     trace::{Reason, waiting},
 };
 use sojourn_core::{
-    Answer, Key, Query, RegionId, ShardId,
-    migration::{Phase, named_sessions},
+    Answer, Command, Key, Outcome, Query, RegionId, ShardId,
+    migration::{Migration, Phase, named_sessions},
     region::RegionState,
 };
 use sojourn_proto::wire::encode_in;
@@ -68,6 +68,18 @@ impl Place {
 }
 
 impl RegionNode {
+    /// Sends a client's write from the leader of its shard to the `primary` of the region whose old store has the session.
+    ///
+    /// # Errors
+    /// This node no longer leads, or that region cannot carry it out.
+    pub async fn forward_migrating(&self, primary: RegionId, command: Command) -> Result<Outcome, Unavailable> {
+        let shard = self.inner.region().slots.shard(command.key.slot());
+        match only(self.inner.forward_writes(shard, primary, vec![MovingRequest::Write(Box::new(command))]).await)? {
+            MovingAnswer::Written(outcome) => Ok(outcome),
+            MovingAnswer::Read(_) => Err(Unavailable::Loading),
+        }
+    }
+
     /// Has requests served where their sessions are: in the primary of the migration's home region, at the leader of the shard.
     pub(super) async fn serve_moving(
         &self,
@@ -83,6 +95,9 @@ impl RegionNode {
             }
             MovingRequest::Read(_) => None,
         }));
+        if scope != ForwardScope::World {
+            requests.iter_mut().for_each(|request| mark_as_forwarded(&inner.region(), request));
+        }
         let wait_max = if scope == ForwardScope::World { WAIT_MAX } else { WAIT_FOR_OTHERS_MAX };
         let mut results: Results<MovingAnswer> = vec![Err(Unavailable::POSTPONED); requests.len()];
         let mut tried_in = vec![None; requests.len()];
@@ -117,6 +132,15 @@ impl RegionNode {
     }
 }
 
+/// With several old stores, the mover chooses the region. This tells it that another one has chosen, so that no write goes in circles.
+fn mark_as_forwarded(region: &RegionState, request: &mut MovingRequest) {
+    if let MovingRequest::Write(command) = request
+        && migration_of(region, &command.key).is_some_and(Migration::has_several_stores)
+    {
+        command.rules.migration_home = Some(region.region);
+    }
+}
+
 /// The error for a request that waits no longer.
 fn given_up(error: Unavailable, scope: ForwardScope) -> Unavailable {
     if error != Unavailable::POSTPONED || scope != ForwardScope::World {
@@ -137,7 +161,8 @@ impl Inner {
 
     fn place_of(&self, region: &RegionState, request: &MovingRequest) -> Place {
         let shard = region.slots.shard(request.key().map(Key::slot).unwrap_or_default());
-        let migrating = request.key().and_then(|key| Some((key, migration_of(region, key)?.region)));
+        let only_home = |key| migration_of(region, key).filter(|it| !it.has_several_stores()).map(|it| it.region);
+        let migrating = request.key().and_then(|key| Some((key, only_home(key)?)));
         let Some((key, home)) = migrating else { return Place::Here(shard) };
         match self.router.get().map_or(Some(home), |router| router.acting(home, key)) {
             Some(primary) if primary == region.region => Place::Here(shard),

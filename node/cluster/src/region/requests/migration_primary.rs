@@ -1,5 +1,5 @@
 //! The right to carry out a store migration for a session: it belongs to the leader of the session's shard, in the region that is
-//! the primary of the migration's home region. So the migration is fenced by the same terms, epochs and leases as any write.
+//! the primary of the old store's region. So the migration is fenced by the same terms, epochs and leases as any write.
 
 use super::{forward::RETRY_AFTER_MS, leader_cache::KnownLeader, request_age::RequestAge};
 use crate::region::{
@@ -28,7 +28,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
 pub struct Tenure {
     /// The shard.
     pub shard: ShardId,
-    /// The migration's home region.
+    /// The old store's region.
     pub home: RegionId,
     term: u64,
     epoch: u32,
@@ -53,6 +53,20 @@ impl RegionNode {
     /// The primary of `home` for a key; `None` during a handover.
     pub fn primary_region(&self, home: RegionId, key: &Key) -> Option<RegionId> {
         self.inner.router.get().map_or(Some(home), |router| router.acting(home, key))
+    }
+
+    /// Whether a key with this `home` has no primary until a region of its residency area is back.
+    pub fn is_out_of_reach(&self, home: RegionId, key: &Key) -> bool {
+        self.inner.router.get().is_some_and(|router| router.is_out_of_reach(home, key))
+    }
+
+    /// The home region of what this node's replica has of a session: its record or tombstone, or else a note from one of `homes`.
+    pub fn known_home(&self, key: &Key, homes: impl IntoIterator<Item = RegionId>) -> Option<RegionId> {
+        let held = self.inner.shards.get(self.inner.region().slots.shard(key.slot()))?;
+        let sessions = held.group.machine();
+        let note = |home: &RegionId| sessions.record(&note_key(key, Some(*home))?);
+        let noted = || homes.into_iter().find(|home| note(home).is_some_and(|note| note.life == Life::Live));
+        sessions.record(key).map(|record| record.home).or_else(noted)
     }
 
     /// The primaries of `home` for all slots; none during a handover.
@@ -147,6 +161,11 @@ impl MigrationPrimary {
     /// Whether the slot of a key was ever moved between shards.
     pub fn has_moved(&self, key: &Key) -> bool {
         self.held.group.machine().audit(|state| state.holds().contains_key(&key.slot()))
+    }
+
+    /// Whether the shard has a record or tombstone of a session.
+    pub fn has_record(&self, key: &Key) -> bool {
+        self.held.group.machine().record(key).is_some()
     }
 
     /// Whether the shard has a note about a session.

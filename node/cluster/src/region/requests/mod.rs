@@ -8,6 +8,7 @@ mod migration_forwarding;
 pub mod migration_primary;
 pub(crate) mod moving_sessions;
 pub mod quota;
+mod relayed_outcomes;
 pub(crate) mod request_age;
 pub(crate) mod request_ids;
 pub(crate) mod serve;

@@ -1,7 +1,7 @@
 //! Requests for sessions that move between this world and another store.
 //!
 //! One node serves such a session at a time, so that what it does in two stores keeps one order: the leader of the session's
-//! shard, in the primary of the migration's home region. What it does there is up to a [`Mover`]. All other requests pass by.
+//! shard, in the primary of the region that has its old store. What it does there is up to a [`Mover`]. All other requests pass by.
 
 use crate::region::{
     backend::{Backend, Read, Unavailable},
@@ -81,7 +81,9 @@ impl RegionNode {
 
     /// Whether a region carries out the migration of a session. What it reads here is for its mover, so the old store has no say.
     pub(crate) fn is_migrated_by(&self, region: RegionId, key: &Key) -> bool {
-        migration_of(&self.inner.region(), key).is_some_and(|it| self.primary_region(it.region, key) == Some(region))
+        // With several stores, movers pass on the reads of clients by themselves.
+        migration_of(&self.inner.region(), key)
+            .is_some_and(|it| it.has_several_stores() || self.primary_region(it.region, key) == Some(region))
     }
 
     /// As [`Self::read_directly`], also for sessions that move.
@@ -187,7 +189,12 @@ pub(super) fn migration_of<'a>(region: &'a RegionState, key: &Key) -> Option<&'a
     region.namespaces.get(&key.namespace())?.policy.moving.migration.as_ref()
 }
 
-/// The same, if the old store still has a say in what is answered.
+/// Whether the sessions of a namespace have to keep their home regions: see [`Migration::has_several_stores`].
+pub(crate) fn pins_homes(namespace: &Namespace) -> bool {
+    namespace.policy.moving.migration.as_ref().is_some_and(Migration::has_several_stores)
+}
+
+/// The migration of a session's namespace, if the old store still has a say in what is answered.
 pub(crate) fn migration<'a>(region: &'a RegionState, key: Option<&Key>) -> Option<&'a Migration> {
     migration_of(region, key?).filter(|migration| migration.phase != Phase::Alone)
 }
