@@ -32,6 +32,22 @@ pub struct ClientLocation {
     pub country: Option<Country>,
     /// The exact position, if the database has it.
     pub coordinates: Option<Coordinates>,
+    /// The centre of the continent: see [`continent_center`].
+    pub continent: Option<Coordinates>,
+}
+
+/// Roughly the middle of a continent's population, by the two-letter code of geo-IP databases.
+pub fn continent_center(code: &str) -> Option<Coordinates> {
+    let (north, east) = match code.to_ascii_uppercase().as_str() {
+        "AF" => (6, 20),
+        "AS" => (25, 100),
+        "EU" => (50, 15),
+        "NA" => (35, -93),
+        "OC" => (-31, 149),
+        "SA" => (-14, -58),
+        _antarctica_or_unknown => return None,
+    };
+    Coordinates::new(north * 1_000, east * 1_000)
 }
 
 /// How precisely a position is known.
@@ -41,14 +57,17 @@ pub enum Precision {
     Address,
     /// The centre of the client's country.
     Country,
+    /// The centre of the client's continent.
+    Continent,
 }
 
 impl ClientLocation {
     /// The position from which distances are measured: the coordinates of the address, else the centre of the
-    /// country.
+    /// country, else that of the continent.
     pub fn position(&self) -> Option<(Coordinates, Precision)> {
         let own = self.coordinates.map(|own| (own, Precision::Address));
         own.or_else(|| Some((self.country?.centroid()?, Precision::Country)))
+            .or_else(|| Some((self.continent?, Precision::Continent)))
     }
 }
 
@@ -205,6 +224,7 @@ impl fmt::Display for Precision {
         f.write_str(match self {
             Self::Address => "address",
             Self::Country => "country",
+            Self::Continent => "continent",
         })
     }
 }

@@ -3,7 +3,11 @@
 use sojourn_cluster::{api, world::routing::client_address::parse_address};
 use sojourn_gateway::{access::Credentials, connections::Peer};
 use sojourn_proto::sessions::{CLIENT_ADDRESS_METADATA, NAMESPACE_METADATA, PASSWORD_METADATA, USER_METADATA};
-use std::{net::IpAddr, time::Duration};
+use std::{
+    net::IpAddr,
+    sync::{Mutex, PoisonError},
+    time::{Duration, Instant},
+};
 use tonic::codegen::http::{Extensions, HeaderMap, header::AUTHORIZATION};
 
 /// The timeout of a call that does not carry one.
@@ -11,6 +15,9 @@ const TIME_DEFAULT: Duration = Duration::from_secs(30);
 
 /// How much of the caller's timeout is reserved for sending the answer, at most.
 const MARGIN_MAX: Duration = Duration::from_millis(50);
+
+/// How often unreadable addresses of end users are logged, at most.
+const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// A caller and its timeout.
 #[derive(Clone)]
@@ -36,7 +43,7 @@ impl Caller {
         let who = api::Caller {
             namespace: text(NAMESPACE_METADATA),
             password: secret.map(Into::into),
-            address: text(CLIENT_ADDRESS_METADATA).and_then(|text| parse_address(&text).ok()),
+            address: text(CLIENT_ADDRESS_METADATA).and_then(|text| end_user_address(&text)),
             is_local: peer.as_ref().is_some_and(|peer| trusts(peer.address.ip())),
         };
         let time = timeout(headers).map_or(TIME_DEFAULT, time_to_work);
@@ -48,7 +55,7 @@ impl Caller {
     pub fn for_call(&self, timeout_ms: u32, end_user: &str) -> Self {
         let mut caller = self.clone();
         if !end_user.is_empty() {
-            caller.who.address = parse_address(end_user).ok();
+            caller.who.address = end_user_address(end_user);
         }
         caller.time = match timeout_ms {
             0 => TIME_DEFAULT,
@@ -56,6 +63,21 @@ impl Caller {
         };
         caller
     }
+}
+
+/// An unreadable address must not fail a login, so it is logged instead.
+fn end_user_address(text: &str) -> Option<IpAddr> {
+    static LAST_WARNING: Mutex<Option<Instant>> = Mutex::new(None);
+    let error = match parse_address(text) {
+        Ok(address) => return Some(address),
+        Err(error) => error,
+    };
+    let mut last = LAST_WARNING.lock().unwrap_or_else(PoisonError::into_inner);
+    if !text.trim().is_empty() && last.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
+        *last = Some(Instant::now());
+        tracing::warn!(%error, "ignoring `{CLIENT_ADDRESS_METADATA}`: new sessions are not routed by the user's location");
+    }
+    None
 }
 
 /// What a node may use of a caller's timeout.

@@ -21,7 +21,7 @@ pub struct Route {
     pub country: Option<String>,
     /// The coordinates from which distances are measured, if known.
     pub coordinates: Option<Degrees>,
-    /// What the coordinates stand for: the `address`, or the middle of the `country`.
+    /// What the coordinates stand for: the `address`, or the middle of the `country` or `continent`.
     pub measured_from: Option<String>,
     /// The country's region according to the country table, even if the world has no such region.
     pub table_region: Option<String>,

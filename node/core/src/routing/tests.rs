@@ -29,7 +29,7 @@ fn all() -> Atlas {
 }
 
 fn from_country(letters: &str) -> Newcomer {
-    newcomer(Origin::At(ClientLocation { country: Some(country(letters)), coordinates: None }))
+    newcomer(Origin::At(ClientLocation { country: Some(country(letters)), coordinates: None, continent: None }))
 }
 
 fn newcomer(origin: Origin) -> Newcomer {
@@ -74,7 +74,11 @@ fn other_countries_go_to_the_nearest_region() {
 #[test]
 fn the_address_counts_more_than_the_middle_of_its_country() {
     // Vladivostok is nearer to Singapore than to Frankfurt; the middle of its country is not.
-    let place = ClientLocation { country: Some(country("RU")), coordinates: Coordinates::new(43_120, 131_890) };
+    let place = ClientLocation {
+        country: Some(country("RU")),
+        coordinates: Coordinates::new(43_120, 131_890),
+        continent: None,
+    };
     let decision = all().decide(&newcomer(Origin::At(place))).expect("a home");
     assert_eq!(decision.region, APAC);
     assert!(matches!(decision.why, Why::Nearest { distance_km: 5_300..5_600, precision: Precision::Address }));

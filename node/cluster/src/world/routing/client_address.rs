@@ -21,12 +21,12 @@ pub struct BadAddress(pub String);
 /// The longest part of an invalid text that an error repeats, in bytes.
 const REPEATED_BYTES_MAX: usize = 64;
 
-/// Reads an address, with or without a port or brackets.
+/// Reads an address, with or without a port or brackets. Of a list as in `X-Forwarded-For` it is the first, which is the client's.
 ///
 /// # Errors
 /// The text is not an address.
 pub fn parse_address(text: &str) -> Result<IpAddr, BadAddress> {
-    let text = text.trim();
+    let text = text.split(',').next().unwrap_or_default().trim();
     let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
     let with_port = || text.parse().map(|address: SocketAddr| address.ip());
     let refused = |_| BadAddress(text[..text.floor_char_boundary(REPEATED_BYTES_MAX)].to_owned());

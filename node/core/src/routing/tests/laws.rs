@@ -18,7 +18,7 @@ fn some_origin() -> impl Strategy<Value = Origin> {
     prop_oneof![
         Just(Origin::Nowhere(Placeless::Private)),
         (option::of(some_country()), option::of(some_coordinates()))
-            .prop_map(|(country, coordinates)| Origin::At(ClientLocation { country, coordinates })),
+            .prop_map(|(country, coordinates)| Origin::At(ClientLocation { country, coordinates, continent: None })),
     ]
 }
 

@@ -98,6 +98,8 @@ fn addresses_are_read_in_all_their_forms() {
         ("[2a00:1450::1]", "2a00:1450::1"),
         ("[2a00:1450::1]:80", "2a00:1450::1"),
         ("::ffff:81.2.69.142", "::ffff:81.2.69.142"),
+        ("81.2.69.142, 10.0.0.1", "81.2.69.142"),
+        ("[2a00:1450::1]:443,10.0.0.1", "2a00:1450::1"),
     ] {
         assert_eq!(parse_address(text).map(|address| address.to_string()), Ok(address.to_owned()));
     }

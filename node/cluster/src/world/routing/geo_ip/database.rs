@@ -1,8 +1,8 @@
 //! A database in memory. It maps addresses to countries and coordinates.
 
 use super::GeoError;
-use maxminddb::{LookupResult, MaxMindDbError, Reader, WithinOptions, path};
-use sojourn_core::routing::{ClientLocation, Coordinates, Country};
+use maxminddb::{LookupResult, MaxMindDbError, PathElement, Reader, WithinOptions, path};
+use sojourn_core::routing::{ClientLocation, Coordinates, Country, continent_center};
 use std::{borrow::Cow, collections::HashSet, net::IpAddr};
 
 /// The built-in database, described in `deploy/geo`. It stays in the binary, whose pages are loaded when they are
@@ -51,7 +51,7 @@ impl Database {
     }
 
     /// Visits every network and decodes every record. Returns the number of networks, and the number of records with
-    /// a country.
+    /// a location.
     fn census(&self) -> Result<(u64, u64), MaxMindDbError> {
         let (mut networks, mut countries, mut seen) = (0, 0, HashSet::new());
         // A tree has one leaf more than it has nodes. One with far more leaves is damaged and contains a cycle.
@@ -66,7 +66,7 @@ impl Database {
             // Many networks share a record.
             if found.offset().is_some_and(|offset| seen.insert(offset)) {
                 found.decode::<serde::de::IgnoredAny>()?;
-                countries += u64::from(country(&found).is_some());
+                countries += u64::from(location(&found) != ClientLocation::default());
             }
         }
         Ok((networks, countries))
@@ -76,10 +76,7 @@ impl Database {
     /// address.
     pub fn place(&self, address: IpAddr) -> ClientLocation {
         let found = self.reader.lookup(address.to_canonical());
-        found.map_or_else(
-            |_| ClientLocation::default(),
-            |found| ClientLocation { country: country(&found), coordinates: coordinates(&found) },
-        )
+        found.map_or_else(|_| ClientLocation::default(), |found| location(&found))
     }
 
     /// What the database states about itself.
@@ -93,12 +90,26 @@ impl Database {
     }
 }
 
-/// The country of a record, in the nested form of MaxMind's databases or in the flat form. Any other form counts as
-/// no country, because valid files have records without one too.
-fn country(found: &LookupResult<'_, Bytes>) -> Option<Country> {
-    let nested = || found.decode_path::<&str>(&path!["country", "iso_code"]).ok().flatten();
-    let flat = || found.decode_path::<&str>(&path!["country_code"]).ok().flatten();
-    nested().or_else(flat)?.parse().ok()
+/// What a record says, in the nested form of MaxMind's databases or in the flat forms of others. Any other form counts as no
+/// location, because valid files have records without one too.
+fn location(found: &LookupResult<'_, Bytes>) -> ClientLocation {
+    let text = |path: &[PathElement<'_>]| found.decode_path::<&str>(path).ok().flatten();
+    let country = |path: &[PathElement<'_>]| text(path)?.parse::<Country>().ok();
+    let continent = |path: &[PathElement<'_>]| continent_center(text(path)?);
+    let location = ClientLocation {
+        country: [&path!["country", "iso_code"][..], &path!["country_code"], &path!["country"]]
+            .into_iter()
+            .find_map(country),
+        coordinates: coordinates(found),
+        continent: [&path!["continent", "code"][..], &path!["continent_code"], &path!["continent"]]
+            .into_iter()
+            .find_map(continent),
+    };
+    if location != ClientLocation::default() {
+        return location;
+    }
+    // That of the network's owner, whose users may be anywhere.
+    ClientLocation { country: country(&path!["registered_country", "iso_code"]), ..location }
 }
 
 fn coordinates(found: &LookupResult<'_, Bytes>) -> Option<Coordinates> {

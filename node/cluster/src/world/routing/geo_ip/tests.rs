@@ -3,7 +3,7 @@ pub(crate) mod file;
 use super::{database::Database, *};
 use file::{Value, address_of, city, database, flat, map};
 use proptest::prelude::*;
-use sojourn_core::routing::{Coordinates, Country};
+use sojourn_core::routing::{Coordinates, Country, continent_center, coordinates_of_region};
 use sojourn_storage::env::{Disk, RealEnv, Spawn, Work, simulated::SimulatedDisk};
 
 fn country(letters: &str) -> Option<Country> {
@@ -69,7 +69,7 @@ fn real_addresses_are_in_the_database_that_is_built_in() {
     ] {
         assert_eq!(
             place(&database, address),
-            ClientLocation { country: country(letters), coordinates: None },
+            ClientLocation { country: country(letters), coordinates: None, continent: None },
             "{address}"
         );
     }
@@ -88,19 +88,44 @@ fn all_of_the_database_that_is_built_in_is_in_order() {
 #[test]
 fn both_forms_of_records_are_read() {
     let cities = Database::checked("cities", cities()).expect("in order");
-    let oxford = ClientLocation { country: country("GB"), coordinates: Coordinates::new(51_752, -1_258) };
+    let oxford =
+        ClientLocation { country: country("GB"), coordinates: Coordinates::new(51_752, -1_258), continent: None };
     assert_eq!(place(&cities, "81.2.69.142"), oxford);
     assert_eq!(place(&cities, "::ffff:81.2.69.142"), oxford);
     assert_eq!(place(&cities, "2001:db8:7::1").coordinates, Coordinates::new(63_825, 20_263));
-    assert_eq!(place(&cities, "9.9.9.9"), ClientLocation::default());
+    assert_eq!(place(&cities, "9.9.9.9").country, None);
     assert_eq!(place(&cities, "81.2.70.1"), ClientLocation::default());
     assert_eq!(cities.about().networks, Some(3));
 
     let flat = database("flat", 4, &[("81.2.69.0/24", flat("gb"))]);
     let flat = Database::checked("flat", flat).expect("in order");
-    assert_eq!(place(&flat, "81.2.69.142"), ClientLocation { country: country("GB"), coordinates: None });
+    assert_eq!(
+        place(&flat, "81.2.69.142"),
+        ClientLocation { country: country("GB"), coordinates: None, continent: None }
+    );
     // This database has no IPv6 networks.
     assert_eq!(place(&flat, "2a00:1450::1"), ClientLocation::default());
+}
+
+#[test]
+fn records_with_little_in_them_still_locate_a_client() {
+    let (text, code) = (Value::Text, |letters| map([("iso_code", Value::Text(letters))]));
+    let europe = ClientLocation { continent: continent_center("EU"), ..ClientLocation::default() };
+    let germany = ClientLocation { country: country("DE"), ..ClientLocation::default() };
+    for (record, expected) in [
+        (map([("continent", map([("code", text("EU"))]))]), europe),
+        (map([("continent", map([("code", text("EU"))])), ("registered_country", code("US"))]), europe),
+        (map([("continent", text("Europe")), ("continent_code", text("EU"))]), europe),
+        (map([("registered_country", code("DE"))]), germany),
+        (map([("country", text("DE"))]), germany),
+        (map([("country", text("Germany")), ("country_code", text("DE"))]), germany),
+    ] {
+        let database = Database::checked("sparse", database("sparse", 4, &[("81.2.69.0/24", record)]));
+        assert_eq!(place(&database.expect("accepted"), "81.2.69.142"), expected);
+    }
+    let (position, _) = europe.position().expect("a position");
+    let distance = |region: &&str| coordinates_of_region(region).map(|site| site.distance_km(position));
+    assert_eq!(["na", "eu", "apac"].into_iter().min_by_key(distance), Some("eu"));
 }
 
 #[test]
@@ -108,7 +133,10 @@ fn coordinates_off_the_globe_are_none() {
     for (latitude, longitude) in [(91.0, 0.0), (0.0, 180.5), (f64::NAN, 0.0), (0.0, f64::INFINITY), (1e300, 0.0)] {
         let odd = database("odd", 4, &[("81.2.69.0/24", city("GB", latitude, longitude))]);
         let odd = Database::checked("odd", odd).expect("in order");
-        assert_eq!(place(&odd, "81.2.69.142"), ClientLocation { country: country("GB"), coordinates: None });
+        assert_eq!(
+            place(&odd, "81.2.69.142"),
+            ClientLocation { country: country("GB"), coordinates: None, continent: None }
+        );
     }
 }
 

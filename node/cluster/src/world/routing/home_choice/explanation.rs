@@ -87,11 +87,13 @@ impl Explanation {
         let from = match precision {
             Precision::Address => "the address".to_owned(),
             Precision::Country => format!("the center of {country}"),
+            Precision::Continent => "the center of the continent".to_owned(),
         };
         let listed = match &self.listed {
             Some(listed) => {
                 format!("the routing table maps {country} to {listed}, which is not a region of this cluster")
             }
+            None if country.is_empty() => "the country is unknown".to_owned(),
             None => "the country is not in the routing table".to_owned(),
         };
         format!("{listed}; {name} is the nearest to {from}, {distance_km} km")
