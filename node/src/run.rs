@@ -179,8 +179,12 @@ impl Running {
             |protocol| client_tls.as_ref().map(|tls| PortTls { tls: tls.clone(), protocol, is_open: config.insecure });
         let connections = Arc::new(OpenConnections::new(config.address_connections_max));
         let http_options = (shares.http, port_tls(Protocol::Http), connections.clone());
-        let http =
-            tokio::spawn(endpoint.clone().serve(listeners.http, http_options, Box::pin(is_set(stopped.clone()))));
+        let http = tokio::spawn(endpoint.clone().serve(
+            listeners.http,
+            http_options,
+            config.resp_proxy,
+            Box::pin(is_set(stopped.clone())),
+        ));
         let geo = match &config.geo.database {
             Some(file) => Geo::open(&env, file).await?,
             None => Geo::built_in()?,

@@ -122,6 +122,7 @@ impl Endpoint {
     }
 
     /// Serves at most `connections_max` connections at a time until `stop` completes. They count among the node's `open` ones.
+    /// If `is_proxied`, they may begin with a PROXY header.
     ///
     /// # Errors
     /// The listener failed.
@@ -129,6 +130,7 @@ impl Endpoint {
         self: Arc<Self>,
         listener: TcpListener,
         (connections_max, tls, open): (usize, Option<PortTls>, Arc<OpenConnections>),
+        is_proxied: bool,
         stop: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, std::io::Result<()>> {
         // Boxed, so that connections are compiled in this crate and not where they are served.
@@ -136,7 +138,7 @@ impl Endpoint {
         let starting = self.clone().starting();
         let routes = Router::new().fallback(async move |request| self.answer(&starting, request).await);
         let service = routes.into_make_service_with_connect_info::<Peer>();
-        let connections = Connections::new(listener, port);
+        let connections = Connections::new(listener, port).with_proxy_headers(is_proxied);
         let stop = stop.shared();
         let serving = axum::serve(connections, service).with_graceful_shutdown(stop.clone());
         Box::pin(async move {

@@ -3,10 +3,15 @@
 use crate::{
     access::{AddressPlace, OpenConnections, Visitors},
     client_stream::{ClientStream, PortTls},
+    proxy_header,
     turn_away::turn_away,
 };
 use axum::{extract::connect_info, serve};
-use futures::{Stream, stream};
+use futures::{
+    Stream, StreamExt,
+    future::BoxFuture,
+    stream::{self, FuturesUnordered},
+};
 use sojourn_consensus::certificates::Protocol;
 use std::{
     fmt, io,
@@ -18,7 +23,7 @@ use std::{
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpListener,
+    net::{TcpListener, TcpStream},
     sync::{OwnedSemaphorePermit, Semaphore},
     time::{Instant, Sleep, sleep},
 };
@@ -52,50 +57,88 @@ pub struct Connections {
     port: Port,
     free: Arc<Semaphore>,
     idle_max: Duration,
+    /// Those that may be sending a PROXY header; `None` if the port takes none.
+    proxied: Option<FuturesUnordered<BoxFuture<'static, Option<Accepted>>>>,
+}
+
+/// A connection that has yet to be admitted.
+struct Accepted {
+    stream: TcpStream,
+    /// Its other end, and the client for whom that has opened it.
+    peer: SocketAddr,
+    client: SocketAddr,
+    permit: OwnedSemaphorePermit,
 }
 
 impl Connections {
     /// Accepts what the port takes.
     pub fn new(listener: TcpListener, port: Port) -> Self {
         let free = Arc::new(Semaphore::new(port.connections_max));
-        Self { listener, port, free, idle_max: IDLE_MAX }
+        Self { listener, port, free, idle_max: IDLE_MAX, proxied: None }
+    }
+
+    /// If `is_proxied`, connections may begin with a PROXY header. It is optional, since probes also come past the load balancer.
+    #[must_use]
+    pub fn with_proxy_headers(self, is_proxied: bool) -> Self {
+        Self { proxied: is_proxied.then(FuturesUnordered::new), ..self }
     }
 
     /// The accepted connections, as a stream.
     pub fn stream(self) -> impl Stream<Item = io::Result<Connection>> {
-        stream::unfold(self, async |connections| {
+        stream::unfold(self, async |mut connections| {
             let (connection, _) = connections.next().await?;
             Some((Ok(connection), connections))
         })
     }
 
     /// Accepts the next connection. Returns it with its other end.
-    async fn next(&self) -> Option<(Connection, Peer)> {
-        let Port { protocol, connections_max, tls, open } = &self.port;
-        let permit = Arc::clone(&self.free).acquire_owned().await.ok()?;
+    async fn next(&mut self) -> Option<(Connection, Peer)> {
         loop {
-            match self.listener.accept().await {
-                Ok((stream, address)) => {
-                    let place = match open.of_address(address.ip(), (*protocol, *connections_max)) {
-                        Ok(place) => place,
-                        Err(error) => {
-                            turn_away(stream, address, (*protocol, tls.as_ref()), &error.to_string());
-                            continue;
-                        }
-                    };
-                    if let Err(error) = stream.set_nodelay(true) {
-                        tracing::debug!(%error, "cannot set TCP_NODELAY on a connection");
-                    }
-                    let peer = Peer { address, visitors: Visitors::default() };
-                    let stream = ClientStream::new(stream, address, tls.as_ref());
-                    let silence = Silence::new(self.idle_max);
-                    let connection = Connection { stream, peer: peer.clone(), silence, _held: (permit, place) };
-                    return Some((connection, peer));
-                }
+            let Accepted { stream, peer, client, permit } = self.next_with_client().await?;
+            let Port { protocol, connections_max, tls, open } = &self.port;
+            let place = match open.of_address(client.ip(), (*protocol, *connections_max)) {
+                Ok(place) => place,
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection; if there are too many open files, raise the limit");
-                    sleep(ACCEPT_PAUSE).await;
+                    turn_away(stream, peer, (*protocol, tls.as_ref()), &error.to_string());
+                    continue;
                 }
+            };
+            if let Err(error) = stream.set_nodelay(true) {
+                tracing::debug!(%error, "cannot set TCP_NODELAY on a connection");
+            }
+            let (stream, silence) = (ClientStream::new(stream, peer, tls.as_ref()), Silence::new(self.idle_max));
+            let peer = Peer { address: client, visitors: Visitors::default() };
+            return Some((Connection { stream, peer: peer.clone(), silence, _held: (permit, place) }, peer));
+        }
+    }
+
+    /// The next connection whose client is known.
+    async fn next_with_client(&mut self) -> Option<Accepted> {
+        let Some(proxied) = &mut self.proxied else { return accept(&self.listener, &self.free).await };
+        loop {
+            let mut accepted = tokio::select! {
+                Some(known) = proxied.next() => match known {
+                    Some(known) => return Some(known),
+                    None => continue,
+                },
+                accepted = accept(&self.listener, &self.free) => accepted?,
+            };
+            proxied.push(Box::pin(async move {
+                accepted.client = proxy_header::client_if_any(&mut accepted.stream, accepted.peer).await?;
+                Some(accepted)
+            }));
+        }
+    }
+}
+
+async fn accept(listener: &TcpListener, free: &Arc<Semaphore>) -> Option<Accepted> {
+    let permit = Arc::clone(free).acquire_owned().await.ok()?;
+    loop {
+        match listener.accept().await {
+            Ok((stream, peer)) => return Some(Accepted { stream, peer, client: peer, permit }),
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept a connection; if there are too many open files, raise the limit");
+                sleep(ACCEPT_PAUSE).await;
             }
         }
     }
@@ -232,7 +275,7 @@ mod tests {
         let address = listener.local_addr().expect("an address");
         let open = Arc::new(OpenConnections::new(None));
         let port = Port { protocol: Protocol::Http, connections_max: 1, tls: None, open };
-        let connections = Connections { idle_max: Duration::from_millis(50), ..Connections::new(listener, port) };
+        let mut connections = Connections { idle_max: Duration::from_millis(50), ..Connections::new(listener, port) };
         let mut silent = TcpStream::connect(address).await.expect("a connection");
         let mut waiting = TcpStream::connect(address).await.expect("another one");
         // What they say is there before their time begins to run, however busy this machine is.

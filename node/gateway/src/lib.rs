@@ -9,6 +9,7 @@ pub mod connections;
 pub mod health;
 pub mod metrics;
 pub mod notation;
+pub mod proxy_header;
 pub mod slow_operations;
 pub mod turn_away;
 mod wrong_port;

@@ -247,7 +247,7 @@ pub const KEYS: &[Key] = &[
         "resp.proxy",
         Form::Switch,
         Some("false"),
-        "Expect a PROXY protocol v2 header from a load balancer on Redis connections",
+        "Expect a PROXY protocol v2 header from a load balancer on Redis connections, and accept one on HTTP connections",
     ),
     typed(
         "resp.primaries",

@@ -7,6 +7,10 @@ use sojourn_proto::sessions::{
 };
 use sojourn_test_kit::{region::Region, retried};
 use std::{fs, net::SocketAddr, path::Path};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
 use tonic::Status;
 
 /// The header of version 2 for a connection from `client`, as HAProxy's `send-proxy-v2` writes it.
@@ -52,6 +56,18 @@ async fn a_client_is_who_the_balancer_says() {
     // Others can end its connection.
     local.expect("CLIENT KILL ADDR 81.2.69.142:51235", ":1").await;
     assert_eq!(remote.try_reply().await, None);
+    // Its health checks have a header too. That gives their client no rights of this machine.
+    for (path, client, status) in
+        [("/readyz", [81, 2, 69, 144], 200), ("/v1/status", [81, 2, 69, 145], 401), ("/v1/status", [127, 0, 0, 1], 200)]
+    {
+        let mut stream = TcpStream::connect(region.http(0)).await.expect("connected");
+        let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
+        stream.write_all(&[&header(client, 51_237)[..], request.as_bytes()].concat()).await.expect("sent");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.expect("answered");
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{path}: {response}");
+    }
+    assert_eq!(sojourn_test_kit::Request::get("/readyz").send(region.http(0)).expect("answered").status, 200);
     // Who comes past the balancer is turned away, and nobody else notices.
     let mut direct = Client::connect(region.resp(0)).await;
     direct.send(&[b"GET", b"proxied"]).await;
