@@ -1,7 +1,8 @@
 //! The serialisation format of `DUMP` and `RESTORE`, so that tools can copy keys between Redis servers and Sojourn.
 //!
 //! Values are written in version 9 of the format with its plain encodings, which Redis 5 and newer can read.
-//! Everything that Redis up to 7.4 writes for strings, hashes, sets, sorted sets and lists can be read. Source: `rdb.c`
+//! What Redis and Valkey write for strings, hashes without field expiry, sets, sorted sets and lists can be read.
+//! Source: `rdb.c`
 //! and `rdb.h` of Redis 7. The module `reader` has the primitives, `packed` the compact encodings of small collections,
 //! and `lzf` the compression.
 
@@ -22,8 +23,9 @@ use sojourn_core::{
 /// The format version that is written: the oldest with all the encodings used here.
 const VERSION_WRITTEN: u16 = 9;
 
-/// The newest format version that can be read, which is that of Redis 7.4.
-const VERSION_READ_MAX: u16 = 12;
+/// The highest format version that is read. Redis counts on from 12 and Valkey from 80. Both give new encodings new type bytes, so
+/// the type byte decides whether a value is understood.
+const VERSION_READ_MAX: u16 = 255;
 
 /// The type bytes of the encodings, from `rdb.h`.
 mod form {
@@ -49,7 +51,7 @@ mod form {
 /// Why a payload cannot be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RdbError {
-    /// It is truncated, damaged, or from a newer version of Redis.
+    /// It is truncated or damaged.
     #[error("DUMP payload version or checksum are wrong")]
     Footer,
     /// It is intact, but has a value of a kind that Sojourn does not support.
@@ -125,7 +127,7 @@ fn checksum(bytes: &[u8]) -> u64 {
 /// The kind and the fields of a serialised value.
 ///
 /// # Errors
-/// The payload is damaged, from a newer version of Redis, or of an unsupported kind.
+/// The payload is damaged, or of an unsupported kind.
 pub fn restore(payload: &[u8]) -> Result<(Kind, Fields), RdbError> {
     let (summed, stored) = payload.split_last_chunk().ok_or(RdbError::Footer)?;
     let (body, version) = summed.split_last_chunk().ok_or(RdbError::Footer)?;

@@ -115,6 +115,15 @@ fn what_redis_dumped_is_restored() {
     }
 }
 
+/// From Valkey 9.1.0.
+#[test]
+fn what_valkey_dumped_is_restored() {
+    let restored = |payload: &str| restore(&hex::decode(payload).unwrap());
+    assert_eq!(restored("000568656c6c6f5000ac5816e7fb6647fe"), Ok((Kind::String, fields(&[("", b"hello")]))));
+    assert_eq!(restored("100c0c00000002008161020101ff50004b8c5a793445832f"), Ok((Kind::Hash, fields(&[("a", b"1")]))));
+    assert_eq!(restored("16010161c0016a01bdc3a201000050006f12e1c1e3a2d70b"), Err(RdbError::Form), "a field expires");
+}
+
 #[test]
 fn damage_is_seen() {
     let mut payload = dump(Kind::String, &fields(&[("", b"hello")]));
