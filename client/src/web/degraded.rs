@@ -27,6 +27,9 @@ pub(super) const KEPT_FOR: Duration = Duration::from_secs(3_600);
 /// The most that browsers take as a cookie's value, less what its name needs.
 const COOKIE_BYTES_MAX: usize = 3_900;
 
+/// By default nginx answers 502 if all headers of a response exceed 4 KiB (`proxy_buffer_size`). This leaves the others 1.5 KiB.
+const COOKIE_BYTES_DEFAULT: usize = 2_560;
+
 /// How long the store may take before a request goes on without it. A region replaces a silent leader in half of that.
 const PATIENCE_DEFAULT: Duration = Duration::from_secs(3);
 
@@ -71,6 +74,7 @@ pub struct Degraded {
     pub(super) recovery: Recovery,
     patience: Duration,
     copy_age_max: Duration,
+    cookie_bytes_max: usize,
     /// When each home region was last tried, of those that do not answer; `None` for that of new sessions.
     silent: Mutex<BTreeMap<Option<RegionId>, Instant>>,
 }
@@ -95,7 +99,8 @@ impl Degraded {
         digest.update(secret.as_ref());
         let key = UnboundKey::new(&AES_256_GCM, digest.finish().as_ref()).map_err(|_| refused)?;
         let (recovery, patience, silent) = (Recovery::default(), PATIENCE_DEFAULT, Mutex::default());
-        Ok(Self { key: LessSafeKey::new(key), recovery, patience, copy_age_max: COPY_AGE_MAX_DEFAULT, silent })
+        let (copy_age_max, cookie_bytes_max) = (COPY_AGE_MAX_DEFAULT, COOKIE_BYTES_DEFAULT);
+        Ok(Self { key: LessSafeKey::new(key), recovery, patience, copy_age_max, cookie_bytes_max, silent })
     }
 
     /// Sets what happens to buffered changes after an outage. By default they are merged.
@@ -118,6 +123,14 @@ impl Degraded {
     #[must_use]
     pub fn copy_age_max(mut self, age: Duration) -> Self {
         self.copy_age_max = age;
+        self
+    }
+
+    /// Sets the maximum size of the cookie that buffers changes, up to the 3 900 bytes that browsers accept. The default of 2 560
+    /// bytes fits behind nginx with its default `proxy_buffer_size`.
+    #[must_use]
+    pub fn cookie_bytes_max(mut self, bytes: usize) -> Self {
+        self.cookie_bytes_max = bytes.min(COOKIE_BYTES_MAX);
         self
     }
 
@@ -202,7 +215,7 @@ impl Degraded {
         let nonce: [u8; NONCE_LEN] = rand::random();
         self.key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), bound_to(id), &mut sealed).ok()?;
         let cookie = BASE64_URL_SAFE_NO_PAD.encode([nonce.as_slice(), &sealed].concat());
-        (cookie.len() <= COOKIE_BYTES_MAX).then_some(cookie)
+        (cookie.len() <= self.cookie_bytes_max).then_some(cookie)
     }
 
     /// Opens what a browser kept. `None` for what is altered, too old, or of another session.
@@ -251,8 +264,10 @@ mod tests {
         for bad in [altered.as_str(), "", "AAAA", "ä"] {
             assert_eq!(ours.open(bad, Some(&id)), None);
         }
-        let large = Kept::from([("a".to_owned(), change(Some(Bytes::from(vec![b'1'; 3_000]))))]);
-        assert_eq!(ours.seal(&large, None), None);
+        let of = |bytes| Kept::from([("a".to_owned(), change(Some(Bytes::from(vec![b'1'; bytes]))))]);
+        let fits = |degraded: &Degraded| [1_500, 2_500, 3_000].map(|bytes| degraded.seal(&of(bytes), None).is_some());
+        assert_eq!(fits(&ours), [true, false, false], "behind nginx");
+        assert_eq!(fits(&degraded(1).cookie_bytes_max(usize::MAX)), [true, true, false], "in a browser");
         assert!(Degraded::new("short").is_err());
     }
 
