@@ -1,6 +1,6 @@
 //! When this node's certificates end, as a metric: alerts say so weeks before.
 
-use crate::config::NodeConfig;
+use crate::{config::NodeConfig, small_file};
 use prometheus::{GaugeVec, Opts, Registry};
 use sojourn_consensus::certificates::Description;
 use std::{
@@ -41,7 +41,7 @@ pub fn measure(config: &NodeConfig, registry: &Registry) -> anyhow::Result<()> {
             loop {
                 for (name, file) in &files {
                     // An unreadable file is reported by those who use it.
-                    let pem = tokio::fs::read(file).await.unwrap_or_default();
+                    let pem = small_file::read(file).unwrap_or_default();
                     if let Some(certificate) = Description::that_counts(&pem) {
                         let file = absolute(file).unwrap_or_else(|_| file.clone()).display().to_string();
                         ends.with_label_values(&[*name, file.as_str()]).set(certificate.ends_at_s as f64);

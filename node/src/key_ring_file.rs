@@ -1,5 +1,6 @@
 //! Reads the keys that encrypt sessions from their file, and again whenever that changes.
 
+use crate::small_file;
 use anyhow::{Context, ensure};
 use sojourn_cluster::edge::{KeyRing, Keys};
 use sojourn_storage::env::{Env, WatchedFiles};
@@ -43,7 +44,7 @@ fn read(path: &Path) -> anyhow::Result<Keys> {
         mode & 0o007 == 0,
         "the key file `sealing.keys` ({file}) is accessible to other users: run chmod o= {file}"
     );
-    let text = fs::read_to_string(path).with_context(|| format!("cannot read `sealing.keys` ({file})"))?;
+    let text = small_file::read_text(path).with_context(|| format!("cannot read `sealing.keys` ({file})"))?;
     Keys::parse(&text).with_context(|| format!("`sealing.keys` ({file}) is not a valid key file"))
 }
 

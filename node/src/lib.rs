@@ -14,6 +14,7 @@ mod key_ring_file;
 mod node_options;
 mod reload;
 pub mod run;
+mod small_file;
 pub mod telemetry;
 pub mod wan;
 mod wrong_clock;

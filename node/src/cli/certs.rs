@@ -163,7 +163,7 @@ fn pem_files(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 fn describe(file: &Path) -> anyhow::Result<Description> {
-    let pem = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+    let pem = crate::small_file::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     Description::of_pem(&pem).with_context(|| format!("{} contains no PEM certificate", file.display()))
 }
 
@@ -274,7 +274,7 @@ fn init(OutputDirectory { dir, days }: &OutputDirectory) -> anyhow::Result<()> {
 /// has certified, so the new one can be handed out at leisure until the old one ends.
 fn renew_authority(file: &Path, OutputDirectory { dir, days }: &OutputDirectory) -> anyhow::Result<()> {
     let renewed = authority_params(*days).self_signed(&authority_key(dir)?)?.pem();
-    let before = fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
+    let before = crate::small_file::read_text(file).with_context(|| format!("cannot read {}", file.display()))?;
     let others = before.split_once("-----END CERTIFICATE-----").map_or("", |(_, others)| others.trim_start());
     write(file, CERTIFICATE_MODE, &(renewed + others))?;
     tell(&format!(
@@ -293,7 +293,7 @@ fn authority_params(days: u32) -> CertificateParams {
 
 fn authority_key(dir: &Path) -> anyhow::Result<KeyPair> {
     let file = dir.join("authority.key");
-    let pem = fs::read_to_string(&file).with_context(|| {
+    let pem = crate::small_file::read_text(&file).with_context(|| {
         format!("cannot read {}: create a CA with `sojourn certs init --dir {}`", file.display(), dir.display())
     })?;
     KeyPair::from_pem(&pem).with_context(|| format!("{} contains no private key", file.display()))

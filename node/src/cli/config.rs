@@ -2,7 +2,8 @@
 
 use super::output::{self, json};
 use crate::config::{Form, Given, KEYS, NodeConfig, Texts, describe, describe_as_json};
-use anyhow::ensure;
+use crate::telemetry::misspelled_level;
+use anyhow::{bail, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 use sojourn_core::region::Member;
 use std::path::{Path, PathBuf};
@@ -66,7 +67,9 @@ pub fn run(args: ConfigArgs) -> anyhow::Result<()> {
             let file = file.or_else(installed);
             ensure!(file.is_some(), "{INSTALLED} does not exist: pass the file to check");
             let given = Given::read(Texts::new(), file.as_deref())?;
-            output::print(&summary(&given, &given.node()?))
+            let config = given.node()?;
+            check_usable(&config)?;
+            output::print(&summary(&given, &config))
         }
         Act::Show { file, effective, output } => {
             let given = Given::read(Texts::new(), file.or_else(installed).as_deref())?;
@@ -78,6 +81,21 @@ pub fn run(args: ConfigArgs) -> anyhow::Result<()> {
             })
         }
     }
+}
+
+/// Fails on what a node would accept as a configuration, but not do as meant.
+fn check_usable(config: &NodeConfig) -> anyhow::Result<()> {
+    if let Some(word) = misspelled_level(&config.log.level) {
+        bail!("`log.level` has {word:?}, which is neither a level nor a module; use error, warn, info, debug or trace");
+    }
+    for (key, file) in [("geo.database", &config.geo.database), ("sealing.keys", &config.sealing_keys)] {
+        // Without its directory, the configuration is probably for another machine.
+        let has_directory = |file: &&PathBuf| file.parent().is_some_and(|it| it.as_os_str().is_empty() || it.is_dir());
+        if let Some(file) = file.as_ref().filter(has_directory).filter(|file| matches!(file.try_exists(), Ok(false))) {
+            bail!("`{key}` is {}, which does not exist, so the node would not start; correct the path", file.display());
+        }
+    }
+    Ok(())
 }
 
 /// What a good configuration means, so that people see whether it is what they meant.
@@ -113,13 +131,27 @@ fn missing_files(given: &Given) -> impl Iterator<Item = String> {
     files.filter_map(move |key| {
         let file = sources.iter().find_map(|texts| texts.get(key.name))?;
         let is_there = Path::new(file).exists();
-        (!is_there).then(|| format!("Note: {file} (`{}`) does not exist on this machine.", key.name))
+        (!is_there).then(|| {
+            format!("Warning: {file} (`{}`) does not exist on this machine, so a node would not start here.", key.name)
+        })
     })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_misspelled_level_or_file_name_fails_the_check() {
+        let check = |key: &str, value: &str| {
+            let config = NodeConfig::from_texts(&[&[(key.to_owned(), value.to_owned())].into()]).expect("accepted");
+            check_usable(&config).map_err(|error| error.to_string())
+        };
+        for (key, value) in [("log.level", "info."), ("geo.database", "/no.mmdb"), ("sealing.keys", "no-keys")] {
+            assert!(check(key, value).is_err_and(|error| error.contains(key) && error.contains(value)), "{key}");
+        }
+        assert_eq!(check("sealing.keys", "/of/another/machine"), Ok(()));
+    }
 
     #[test]
     fn a_summary_says_what_was_understood() {

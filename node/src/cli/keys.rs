@@ -90,7 +90,7 @@ pub fn add(file: &Path, name: Option<String>) -> anyhow::Result<String> {
     let shown = file.display();
     let (text, mode) = match fs::metadata(file) {
         Ok(metadata) => {
-            let text = fs::read_to_string(file).with_context(|| format!("cannot read {shown}"))?;
+            let text = crate::small_file::read_text(file).with_context(|| format!("cannot read {shown}"))?;
             (text, metadata.mode() & 0o777)
         }
         Err(_missing) => (String::new(), MODE),

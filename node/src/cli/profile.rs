@@ -3,6 +3,7 @@
 
 use super::password;
 use crate::address::remote_host;
+use crate::small_file;
 use anyhow::{Context, bail, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::Deserialize;
@@ -151,7 +152,7 @@ impl Access {
         match &self.authority {
             Some(file) => {
                 let cannot = || format!("cannot read the CA certificate {}", file.display());
-                for certificate in CertificateDer::pem_file_iter(file).with_context(cannot)? {
+                for certificate in CertificateDer::pem_slice_iter(&small_file::read(file).with_context(cannot)?) {
                     roots.add(certificate.with_context(cannot)?)?;
                 }
                 ensure!(!roots.is_empty(), "{} contains no PEM certificate", file.display());
@@ -163,9 +164,10 @@ impl Access {
             None => config.with_no_client_auth(),
             Some((certificate, key)) => {
                 let cannot = |file: &Path| format!("cannot read {}", file.display());
-                let chain = CertificateDer::pem_file_iter(certificate).with_context(|| cannot(certificate))?;
-                let chain = chain.collect::<Result<Vec<_>, _>>().with_context(|| cannot(certificate))?;
-                let key = PrivateKeyDer::from_pem_file(key).with_context(|| cannot(key))?;
+                let read = |file: &Path| small_file::read(file).with_context(|| cannot(file));
+                let chain = CertificateDer::pem_slice_iter(&read(certificate)?).collect::<Result<Vec<_>, _>>();
+                let chain = chain.with_context(|| cannot(certificate))?;
+                let key = PrivateKeyDer::from_pem_slice(&read(key)?).with_context(|| cannot(key))?;
                 config.with_client_auth_cert(chain, key)?
             }
         };
@@ -183,7 +185,7 @@ fn place() -> PathBuf {
 
 fn profile(world: &str) -> anyhow::Result<(Profile, PathBuf)> {
     let file = place();
-    let text = std::fs::read_to_string(&file).with_context(|| {
+    let text = small_file::read_text(&file).with_context(|| {
         format!(
             "cannot read {}, which should define the profile {world}, for example:\n  [{world}]\n  nodes = \
              [\"10.0.0.1:7402\"]",
@@ -205,7 +207,7 @@ fn read_secret(file: &Path) -> anyhow::Result<String> {
     let cannot = || format!("cannot read {}", file.display());
     let mode = std::fs::metadata(file).with_context(cannot)?.mode();
     ensure!(mode & 0o077 == 0, "the secret in {0} is accessible to other users: run chmod 600 {0}", file.display());
-    Ok(std::fs::read_to_string(file).with_context(cannot)?.trim().to_owned())
+    Ok(small_file::read_text(file).with_context(cannot)?.trim().to_owned())
 }
 
 #[cfg(test)]

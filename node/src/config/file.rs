@@ -7,9 +7,9 @@ use super::{
     errors::{Fault, Faults},
     keys, saved_text, tables,
 };
+use crate::small_file;
 use std::{
     collections::BTreeMap,
-    fs,
     io::{self, ErrorKind},
     path::Path,
 };
@@ -17,6 +17,9 @@ use toml::de::{DeTable, DeValue};
 
 /// How many lines are told of that are not in TOML. After the first ones, others may only follow from them.
 const SYNTAX_FAULTS_MAX: usize = 5;
+
+/// How many wrong keys and values are told of. Each takes a search for its line, and for what was meant.
+const FAULTS_MAX: usize = 50;
 
 /// A file that was read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,7 +39,7 @@ impl ConfigFile {
     /// The file cannot be read, or it is not in TOML.
     pub fn read(path: &Path) -> Result<Self, Faults> {
         let file = path.display().to_string();
-        let bytes = fs::read(path).map_err(|error| unreadable(&file, &reason(&file, &error)))?;
+        let bytes = small_file::read(path).map_err(|error| unreadable(&file, &reason(&file, &error)))?;
         Self::parse(&file, &bytes)
     }
 
@@ -52,6 +55,9 @@ impl ConfigFile {
         }
         let mut read = Self::default();
         read.take("", table.get_ref(), &|at| format!("{file}:{}", saved_text::line_at(text.as_bytes(), at)));
+        if read.faults.len() >= FAULTS_MAX {
+            read.faults.push(Fault::of_file(None, format!("{file}: stopped reading after {FAULTS_MAX} errors")));
+        }
         Ok(read)
     }
 
@@ -66,6 +72,9 @@ impl ConfigFile {
             Fault::of_file(Some(place(at)), format!("`{key}` has an invalid value; {mend}"))
         };
         for (name, value) in table {
+            if self.faults.len() >= FAULTS_MAX {
+                return;
+            }
             let mut key = format!("{within}{}", name.get_ref());
             // `node = "na-1"` is its name.
             let named = format!("{key}.name");
@@ -86,9 +95,11 @@ impl ConfigFile {
                     Err(rows) if rows.is_empty() => {
                         self.faults.push(misshapen(&key, name.span().start, &format!("use {}", known.form)));
                     }
-                    Err(rows) => self
-                        .faults
-                        .extend(rows.iter().map(|row| misshapen(&format!("{key}.{}", row.name), row.at, &row.mend))),
+                    Err(rows) => self.faults.extend(
+                        rows.iter()
+                            .take(FAULTS_MAX)
+                            .map(|row| misshapen(&format!("{key}.{}", row.name), row.at, &row.mend)),
+                    ),
                 },
                 (None, DeValue::Table(table)) if keys::is_section(&key) => self.take(&format!("{key}."), table, place),
                 (None, _) => {
@@ -120,7 +131,7 @@ fn reason(file: &str, error: &io::Error) -> String {
 /// What is wrong with a file that is not in TOML, line by line.
 fn syntax_faults(file: &str, text: &str, errors: &[toml::de::Error]) -> Faults {
     let mut found = BTreeMap::new();
-    for error in errors {
+    for error in errors.iter().take(FAULTS_MAX) {
         let span = error.span().unwrap_or_default();
         let line = saved_text::line_at(text.as_bytes(), span.start);
         let whole = text.lines().nth(line - 1).unwrap_or_default();
@@ -163,6 +174,7 @@ fn explain(message: &str, line: &str, at: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     fn read(text: &str) -> Result<ConfigFile, String> {
         let directory = tempfile::tempdir().expect("a directory");
@@ -265,5 +277,13 @@ mod tests {
         let told = |path: &Path| ConfigFile::read(path).expect_err("nothing to read").to_string();
         assert!(told(directory.path()).contains("it is a directory; pass a file"));
         assert!(told(&directory.path().join("nothing.toml")).contains("there is no such file"));
+        assert!(told(Path::new("/dev/zero")).contains("larger than the limit of 1 MiB"));
+    }
+
+    #[test]
+    fn a_flood_of_unknown_keys_is_cut_short() {
+        let faults = read(&String::from_iter((0..20_000).map(|key| format!("key{key} = 1\n")))).expect("TOML").faults;
+        assert_eq!(faults.len(), FAULTS_MAX + 1);
+        assert!(faults[FAULTS_MAX].to_string().ends_with("stopped reading after 50 errors"));
     }
 }

@@ -37,10 +37,20 @@ pub fn are_levels(text: &str) -> bool {
     filter(text).is_ok()
 }
 
-/// A single word that is no level is the name of a module, or a misspelled level. So the others are logged as usual.
+/// The first part of `levels` that is neither a level nor a module, such as `info.`. It is valid as the name of a module that does
+/// not exist, and released versions start with it.
+pub fn misspelled_level(levels: &str) -> Option<&str> {
+    let is_module = |word: &str| word.contains(['=', '[', '_']) || word.contains("::") || MODULES.contains(&word);
+    levels.split(',').map(str::trim).find(|word| word.parse::<LevelFilter>().is_err() && !is_module(word))
+}
+
+/// The modules whose names are single words.
+const MODULES: [&str; 12] =
+    ["audit", "axum", "fjall", "h2", "hyper", "mongodb", "openraft", "redis", "rustls", "sojourn", "sqlx", "tonic"];
+
+/// With a misspelled level or a single word that is none, the other modules are logged as usual.
 fn filter(levels: &str) -> Result<EnvFilter, ParseError> {
-    let is_word = levels.chars().all(|letter| letter.is_ascii_alphabetic());
-    let usual = if is_word && levels.parse::<LevelFilter>().is_err() { "info," } else { "" };
+    let usual = if MODULES.contains(&levels) || misspelled_level(levels).is_some() { "info," } else { "" };
     // Later directives override earlier ones, so the user can still set a level for openraft.
     EnvFilter::try_new(format!("{QUIET},{usual}{}", with_present_names(levels)))
 }
@@ -60,6 +70,9 @@ pub fn init_logs(options: &LogOptions) -> anyhow::Result<()> {
         LogFormat::Json => filtered.with(lines.json().flatten_event(true)).try_init()?,
     }
     LEVELS.get_or_init(|| levels);
+    if let Some(word) = misspelled_level(&options.level) {
+        tracing::warn!(word, "`log.level` is misspelled: use error, warn, info, debug or trace");
+    }
     Ok(())
 }
 
@@ -120,10 +133,11 @@ mod tests {
     #[test]
     fn a_misspelled_level_hides_nothing() {
         for level in ["info", "DEBUG", "off", "warn,sojourn_consensus::raft=debug", "sojourn_consensus::raft"] {
-            assert!(are_levels(level), "{level}");
+            assert!(are_levels(level) && misspelled_level(level).is_none(), "{level}");
         }
         assert!(!are_levels("info,sojourn_consensus=debgu"));
-        for misspelled in ["inof", "warning"] {
+        for misspelled in ["inof", "warning", "info.", "inof,sojourn_consensus=debug"] {
+            assert!(misspelled_level(misspelled).is_some());
             let most = filter(misspelled).expect("taken for a module").to_string();
             assert!(most.split(',').any(|directive| directive == "info"), "{most}");
         }

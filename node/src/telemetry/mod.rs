@@ -5,6 +5,6 @@ pub mod notify;
 mod otlp;
 mod traces;
 
-pub use logs::{LogFormat, LogOptions, are_levels, init_logs, set_levels};
+pub use logs::{LogFormat, LogOptions, are_levels, init_logs, misspelled_level, set_levels};
 pub use otlp::Sender;
 pub use traces::{Collector, TraceSender};

@@ -1,13 +1,21 @@
 //! Connects to a store by its settings.
 
 use crate::{SessionStore, StoreError, StoreSettings};
-use std::sync::Arc;
+use std::{fs, sync::Arc};
+
+/// The largest file with certificates or a secret.
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Opens a store. Connections are made when they are first needed, so a store that is down is no error here.
 ///
 /// # Errors
 /// The settings name an unknown store or one whose driver is not in this build, or do not fit it.
 pub async fn open(settings: &StoreSettings) -> Result<Arc<dyn SessionStore>, StoreError> {
+    // Drivers read these whole.
+    let is_large = |file: &str| fs::metadata(file).is_ok_and(|file| file.len() > FILE_BYTES_MAX);
+    if let Some((name, _)) = settings.values().iter().find(|(name, file)| name.ends_with("_file") && is_large(file)) {
+        return Err(StoreError::setting(name, "the file is larger than the limit of 1 MiB: check the path"));
+    }
     match driver(&settings.scheme())? {
         #[cfg(feature = "redis")]
         "redis" => crate::redis::open(settings),

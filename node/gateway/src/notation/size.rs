@@ -2,14 +2,18 @@
 
 const UNITS: [(&str, u64); 5] = [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
 
-/// Reads `100KiB`, `1MiB`, `4096`, `4096B`; `None` if the text is not a size.
+/// Reads `100KiB`, `1.5GiB`, `1Gi` as in Kubernetes, `4096`, `4096B`; `None` if the text is not a size. `1G` and `1GB` are none,
+/// because programs disagree on what they mean.
 pub fn parse_size(text: &str) -> Option<u64> {
-    let digits = text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len());
-    let number: u64 = text[..digits].parse().ok()?;
-    let unit = text[digits..].trim_start();
-    let named = UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit)).map(|(_, bytes)| *bytes);
-    let bytes = if unit.is_empty() { 1 } else { named? };
-    number.checked_mul(bytes)
+    let digits = text.find(|letter: char| !letter.is_ascii_digit() && letter != '.').unwrap_or(text.len());
+    let (number, unit) = (&text[..digits], text[digits..].trim_start());
+    let is_named =
+        |name: &str| name.eq_ignore_ascii_case(unit) || name.trim_end_matches('B').eq_ignore_ascii_case(unit);
+    let unit = u128::from(UNITS.iter().find(|(name, _)| is_named(name))?.1);
+    let (whole, fraction) = number.split_once('.').filter(|_| unit > 1).unwrap_or((number, "0"));
+    let part = fraction.parse::<u64>().ok().zip(10_u128.checked_pow(u32::try_from(fraction.len()).ok()?));
+    let part = part.map(|(digits, scale)| u128::from(digits) * unit / scale)?;
+    u64::try_from(u128::from(whole.parse::<u64>().ok()?) * unit + part).ok()
 }
 
 /// The exact size. [`parse_size`] reads it back.
@@ -37,11 +41,25 @@ mod tests {
             assert_eq!(parse_size(text), Some(bytes));
         }
         assert_eq!((parse_size("4096"), parse_size("50 kib")), (Some(4_096), Some(51_200)));
+        for (text, bytes) in [("1Gi", 1 << 30), ("512Mi", 512 << 20), ("1.5GiB", 3 << 29), ("0.25 Ki", 256)] {
+            assert_eq!(parse_size(text), Some(bytes), "{text}");
+        }
     }
 
     #[test]
     fn what_is_no_size_is_refused() {
-        for text in ["", "KiB", "1KB", "1.5MiB", "-1", "99999999999999999999B", "18446744073709551615KiB"] {
+        for text in [
+            "",
+            "KiB",
+            "1KB",
+            "1G",
+            "1.5",
+            "1.MiB",
+            "1.2.3MiB",
+            "-1",
+            "99999999999999999999B",
+            "18446744073709551615KiB",
+        ] {
             assert_eq!(parse_size(text), None, "{text:?}");
         }
     }
