@@ -32,8 +32,13 @@ pods fixed "$work/after.yaml" >"$work/after"
 ! cmp -s "$work/before" "$work/after" || fail "the pods would not hear of another configuration"
 
 echo "runs"
+# With all that can be mounted, and listeners that take both address families.
+optional=ipv6=true,sealingSecret=sojourn-keys,geo.volume.secret.secretName=sojourn-geo,geo.volume.secret.defaultMode=288
+render --set "$optional" >"$work/region.yaml"
 secrets=$work/secrets
-for secret in nodes clients; do mkdir -p "$secrets/sojourn-$secret"; done
+for secret in nodes clients keys geo; do mkdir -p "$secrets/sojourn-$secret"; done
+"$sojourn" keys new "$secrets/sojourn-keys/keys" >"$work/made"
+cp "$source_directory/deploy/geo/country.mmdb" "$secrets/sojourn-geo/GeoLite2-Country.mmdb"
 "$sojourn" certs init --dir "$work/certs"
 "$sojourn" certs node nodes --dir "$work/certs"
 "$sojourn" certs server clients --host '*.sojourn-na-nodes.sojourn.svc.cluster.local' --dir "$work/certs"
@@ -44,7 +49,7 @@ for secret in nodes clients; do
 done >"$work/made"
 pods lay "$work/region.yaml" "$work"
 "$source_directory/deploy/container/assemble.sh" "$sojourn" "$work/image"
-mkdir -p "$work"/image/{proc,dev,etc/sojourn/{configuration,nodes,clients}}
+mkdir -p "$work"/image/{proc,dev,etc/sojourn/{configuration,nodes,clients,sealing,geo}}
 network 10.77.0.1/16
 name() { echo "sojourn-na-$1.sojourn-na-nodes.sojourn.svc.cluster.local"; }
 for at in 0 1 2; do
@@ -88,6 +93,8 @@ for at in 0 1 2; do eventually 240 probes $at; done
 # Each pod hears of the password by itself.
 eventually 60 says OK redis 0 SET cart apples EX 600
 eventually 60 says apples redis 2 GET cart
+(in_pod sojourn-na-0 namespace create sealed --encrypt true) >"$work/sealed" || fail "the pods have no keys"
+eventually 60 says ok nsenter --net=/run/netns/sojourn-na-0 curl -sfk 'https://[::1]:7402/livez'
 
 echo "keeps its majority"
 before_stop() {
@@ -104,7 +111,7 @@ eventually 60 grep -q "until sojourn-na-1 is back" "$work/may-stop"
 
 echo "loses a volume"
 rm -r "$work/sojourn-na-1/data"
-render --set "$region,regions[0].founders=0" >"$work/founded.yaml"
+render --set "$optional,$region,regions[0].founders=0" >"$work/founded.yaml"
 pods lay "$work/founded.yaml" "$work"
 start 1
 ! wait "${running[1]}" || fail "a pod without its volume comes back before anybody has said that it is lost"

@@ -47,6 +47,10 @@ if [ ! -x $tools/bin/kubernetes-validate ]; then
     $tools/python/bin/pip install --quiet $schemas
     ln -sf ../python/bin/kubernetes-validate $tools/bin/kubernetes-validate
 fi
+# Debian has no Kubernetes. Without micromamba, the test that needs its servers is skipped.
+if [ ! -x $tools/kubernetes/bin/kube-apiserver ] && command -v micromamba >/dev/null; then
+    micromamba create --quiet --yes --prefix "$PWD/$tools/kubernetes" --channel conda-forge kubernetes-server kubernetes-client etcd
+fi
 express=$tools/express
 mkdir -p $express
 cp -r deploy/examples/express/{*.js*,*.css,sojourn-degraded} $express

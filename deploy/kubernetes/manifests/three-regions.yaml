@@ -910,7 +910,8 @@ spec:
   commonName: Sojourn authority
   secretName: sojourn-authority
   duration: 87600h
-  privateKey: {algorithm: ECDSA, size: 256}
+  # With a new key, pods that have the renewed certificate and those that do not would reject each other.
+  privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Never}
   issuerRef: {name: sojourn-root, kind: Issuer}
 ---
 # Nodes know each other by this name; it is the same for all of them.

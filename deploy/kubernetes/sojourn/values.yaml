@@ -25,12 +25,26 @@ here: []
 
 clusterDomain: cluster.local
 
+# Whether the pods listen on IPv6 too. IPv6-only clusters need it.
+ipv6: false
+
 # A Secret with what all regions share. Needed with several regions, and good to have from the start if there may be some later:
 #   kubectl create secret generic sojourn-world --from-literal=id=$(openssl rand -hex 16) --from-literal=secret=$(openssl rand -hex 32)
 worldSecret: ""
 
 # Further keys of a node's configuration, such as {"log.level": "debug"}. A change restarts the pods, one after the other.
 config: {}
+
+# A Secret whose entry `keys` is the key file for encryption at rest. Nodes reload it when it changes:
+#   kubectl create secret generic sojourn-keys --from-file=keys
+sealingSecret: ""
+
+# A geo-IP database that replaces the built-in one.
+geo:
+  # Any volume source, such as {persistentVolumeClaim: {claimName: geoip, readOnly: true}}.
+  volume: {}
+  # The file in that volume.
+  file: GeoLite2-Country.mmdb
 
 certificates:
   # cert-manager   has them made and renewed
@@ -55,7 +69,7 @@ nodeServices:
   annotations: {}
 
 storage:
-  # For the log (4Gi) and the sessions. Fast and durable writes matter most; ext4 or XFS.
+  # For the log (4Gi) and the sessions. Fast and durable writes matter most; ext4 or XFS. The README says how to raise it later.
   size: 20Gi
   # By default the cluster's default class.
   className: ""

@@ -67,10 +67,17 @@ world.regions = [
 {{- end }}
 ]
 {{- end }}
-listen.grpc = "0.0.0.0:7400"
-listen.resp = "0.0.0.0:7401"
-listen.http = "0.0.0.0:7402"
-listen.peers = "0.0.0.0:7403"
+{{- $any := ternary "[::]" "0.0.0.0" (eq (toString $values.ipv6) "true") }}
+listen.grpc = "{{ $any }}:7400"
+listen.resp = "{{ $any }}:7401"
+listen.http = "{{ $any }}:7402"
+listen.peers = "{{ $any }}:7403"
+{{- if $values.sealingSecret }}
+sealing.keys = "/etc/sojourn/sealing/keys"
+{{- end }}
+{{- if ($values.geo).volume }}
+geo.database = {{ printf "/etc/sojourn/geo/%s" $values.geo.file | toJson }}
+{{- end }}
 {{- if eq $values.certificates.from "none" }}
 insecure = true
 {{- else }}
@@ -84,4 +91,33 @@ log.format = {{ toJson (get $values.config "log.format" | default "json") }}
 {{- range $key, $value := omit $values.config "log.format" }}
 {{ $key }} = {{ toJson $value }}
 {{- end }}
+{{- end -}}
+
+{{/* A storage size in bytes. The API server rewrites sizes, for example 1.5Gi as 1536Mi. */}}
+{{- define "sojourn.bytes" -}}
+{{- $unit := regexFind "[A-Za-z]*$" (toString .) -}}
+{{- $bytes := float64 (trimSuffix $unit (toString .)) -}}
+{{- range until (int (get (dict "k" 1 "K" 1 "M" 2 "G" 3 "T" 4 "P" 5) (trimSuffix "i" $unit) | default 0)) -}}
+{{- $bytes = mulf $bytes (ternary 1024 1000 (hasSuffix "i" $unit)) -}}
+{{- end -}}
+{{- printf "%.0f" (ternary (divf $bytes 1000) $bytes (eq $unit "m")) -}}
+{{- end -}}
+
+{{/* Fails if the volumes of a running StatefulSet would change, which Kubernetes refuses without saying what to do. */}}
+{{- define "sojourn.checkStorage" -}}
+{{- $namespace := .root.Release.Namespace -}}
+{{- $wanted := .root.Values.storage -}}
+{{- range dig "spec" "volumeClaimTemplates" list .running -}}
+{{- $size := .spec.resources.requests.storage -}}
+{{- if ne (dig "spec" "storageClassName" "" .) $wanted.className -}}
+{{- fail (printf "storage.className: the volumes of %s cannot change their class; keep %q" $.service (dig "spec" "storageClassName" "" .)) -}}
+{{- end -}}
+{{- if ne (include "sojourn.bytes" $size) (include "sojourn.bytes" $wanted.size) -}}
+{{- $claims := printf "$(kubectl get pvc --namespace %s --selector app.kubernetes.io/instance=%s,sojourn/region=%s --output name)" $namespace $.root.Release.Name $.region -}}
+{{- fail (join "\n" (list
+    (printf "storage.size: %s has volumes of %s, and Kubernetes cannot change that in a StatefulSet. Volumes cannot shrink. To grow them while the pods keep running, run these commands and upgrade again:" $.service $size)
+    (printf "    kubectl patch --namespace %s %s --patch '{\"spec\":{\"resources\":{\"requests\":{\"storage\":\"%s\"}}}}'" $namespace $claims $wanted.size)
+    (printf "    kubectl delete statefulset --namespace %s %s --cascade=orphan" $namespace $.service))) -}}
+{{- end -}}
+{{- end -}}
 {{- end -}}

@@ -22,7 +22,8 @@ spec:
   commonName: Sojourn authority
   secretName: {{ $authority }}
   duration: 87600h
-  privateKey: {algorithm: ECDSA, size: 256}
+  # With a new key, pods that have the renewed certificate and those that do not would reject each other.
+  privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Never}
   issuerRef: {name: {{ .Release.Name }}-root, kind: Issuer}
 ---
 apiVersion: cert-manager.io/v1

@@ -3,10 +3,19 @@
 {{- if .here }}
 {{- $labels := include "sojourn.labels" (dict "release" $.Release.Name "region" .name) }}
 {{- $replicas := int .nodes }}
+{{- $running := lookup "apps/v1" "StatefulSet" $.Release.Namespace .service | default dict }}
+{{- include "sojourn.checkStorage" (dict "root" $ "service" .service "region" .name "running" $running) }}
 {{- if gt (int .nodesMax) $replicas }}
 {{- /* Pods that were added since must not be taken away by an upgrade. */}}
-{{- $running := lookup "apps/v1" "StatefulSet" $.Release.Namespace .service | default dict }}
 {{- $replicas = max $replicas (int (dig "spec" "replicas" 0 $running)) }}
+{{- if not $running }}
+{{- /* Nor by the one that creates the StatefulSet again for larger volumes. */}}
+{{- range $at := until (int .nodesMax) }}
+{{- if lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $region.service $at) }}
+{{- $replicas = max $replicas (add $at 1) }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- end }}
 ---
 apiVersion: apps/v1
@@ -137,6 +146,12 @@ spec:
             - {name: nodes, mountPath: /etc/sojourn/nodes, readOnly: true}
             - {name: clients, mountPath: /etc/sojourn/clients, readOnly: true}
             {{- end }}
+            {{- if $.Values.sealingSecret }}
+            - {name: sealing, mountPath: /etc/sojourn/sealing, readOnly: true}
+            {{- end }}
+            {{- if ($.Values.geo).volume }}
+            - {name: geo, mountPath: /etc/sojourn/geo, readOnly: true}
+            {{- end }}
       volumes:
         - name: configuration
           configMap:
@@ -150,6 +165,16 @@ spec:
           secret:
             secretName: {{ $.Release.Name }}-clients
             defaultMode: 0440
+        {{- end }}
+        {{- with $.Values.sealingSecret }}
+        - name: sealing
+          secret:
+            secretName: {{ . }}
+            defaultMode: 0440
+        {{- end }}
+        {{- with ($.Values.geo).volume }}
+        - name: geo
+          {{- toYaml . | nindent 10 }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:
