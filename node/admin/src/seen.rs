@@ -18,8 +18,10 @@ pub struct Seen {
     pub regions: Vec<SeenRegion>,
     /// The nodes that told their figures.
     pub nodes: Vec<SeenNode>,
-    /// The newest backup, if files were named.
-    pub backup: Option<Backup>,
+    /// The backups that were named.
+    pub backups: Vec<Backup>,
+    /// The areas that they have to cover; all if none is named.
+    pub backup_areas: Vec<String>,
     /// Where certificates are made, if the directory with the authority's key was looked for.
     pub authority: Option<String>,
     /// What could not be looked at, and why.
@@ -69,6 +71,8 @@ pub struct Backup {
     pub path: String,
     /// The world it is of and when it was begun, or why it cannot be read.
     pub head: Result<(String, u64), String>,
+    /// The only area whose pinned sessions it has; `None` if no namespace was pinned.
+    pub area: Option<String>,
 }
 
 impl Seen {

@@ -209,6 +209,7 @@ pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
         Act::List { which, limit, show_ids, output, watch } => {
             let list = List { which: which.within(&namespace), limit: None, from: None, show_ids, listed_as: None };
             let limit = if limit == 0 { u64::MAX } else { limit };
+            warn_of_other_areas(client, &namespace).await;
             let answer = async || {
                 let page = collect(client, list.clone(), limit).await?;
                 output.text(&page.sessions, |_| lines(&page))
@@ -217,6 +218,7 @@ pub async fn run(args: SessionArgs) -> anyhow::Result<()> {
         }
         Act::Count { which, output, watch } => {
             let which = which.within(&namespace);
+            warn_of_other_areas(client, &namespace).await;
             let answer = async || {
                 let counted: Counted = client.post("/v1/sessions/count", &which).await?;
                 output.text(&counted, |counted| count_line(*counted))
@@ -275,6 +277,23 @@ async fn look_up(client: &Client, namespace: &str, id: &mut String) -> anyhow::R
     Ok(())
 }
 
+/// Says so if lists and counts of a namespace lack the sessions of other areas.
+async fn warn_of_other_areas(client: &Client, namespace: &str) {
+    let list = List {
+        which: Which { namespace: namespace.to_owned(), ..Which::default() },
+        limit: Some(1),
+        ..List::default()
+    };
+    let Ok(Page { area: Some(area), .. }) = client.post("/v1/sessions/list", &list).await else { return };
+    let others =
+        Vec::from_iter(area.others.iter().map(|(area, regions)| format!("region {} for {area}", regions.join(" or "))));
+    output::say(&format!(
+        "Warning: {namespace} is pinned, so this covers only area {}. Use --node with a node in {}.\n",
+        area.name,
+        others.join(", and in ")
+    ));
+}
+
 /// Says so if a namespace has sessions, and the first page of them names no user.
 async fn knows_no_users(client: &Client, namespace: &str) -> Option<String> {
     let which = Which { namespace: namespace.to_owned(), ..Which::default() };
@@ -307,7 +326,7 @@ async fn collect(client: &Client, mut list: List, limit: u64) -> anyhow::Result<
         let page: Page = client.post("/v1/sessions/list", &list).await?;
         sessions.extend(page.sessions);
         if page.next.is_none() || sessions.len() as u64 >= limit {
-            return Ok(Page { sessions, next: page.next });
+            return Ok(Page { sessions, ..page });
         }
         list.from = page.next;
     }
@@ -315,7 +334,8 @@ async fn collect(client: &Client, mut list: List, limit: u64) -> anyhow::Result<
 
 fn lines(page: &Page) -> String {
     if page.sessions.is_empty() {
-        return "No sessions.\n".to_owned();
+        let area = page.area.as_ref().map(|area| format!(" in area {}", area.name));
+        return format!("No sessions{}.\n", area.unwrap_or_default());
     }
     let columns = ["SESSION", "USER", "LABELS", "KIND", ">SIZE", ">AGE", ">EXPIRES IN"];
     let rows = page.sessions.iter().map(|session| {
@@ -422,7 +442,7 @@ mod tests {
 
     #[test]
     fn a_list_lines_up_and_says_when_there_is_more() {
-        let page = Page { sessions: vec![session()], next: Some(sojourn_admin::api::Place::default()) };
+        let page = Page { sessions: vec![session()], next: Some(sojourn_admin::api::Place::default()), area: None };
         assert_eq!(
             lines(&page),
             "SESSION  USER  LABELS      KIND     SIZE    AGE  EXPIRES IN\n\

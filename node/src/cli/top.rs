@@ -99,7 +99,7 @@ fn regions(seen: &Seen, rates: &AllRates) -> String {
         let phase = region.world.iter().flat_map(|world| &world.regions).find(|known| known.region == name);
         vec![
             name.to_owned(),
-            or_dash(phase.map(|known| phase_label(&known.phase))),
+            or_dash(phase.map(|known| phase_label(known.state()))),
             format!("{:.0}", sum("sojourn_sessions")),
             about_bytes(sum("sojourn_session_bytes") as u64),
             format!("{:.0}", rate.operations),

@@ -1,28 +1,74 @@
-//! The age of the newest backup, if files were named. Nodes do not know of backups.
+//! The age of the newest backup, with data residency that of each area, if files were named. Nodes do not know of backups.
 
 use super::{kinds, remedy, thresholds::Thresholds};
-use sojourn_admin::Seen;
+use sojourn_admin::{Backup, Seen, SeenRegion};
 use sojourn_gateway::{
     health::{Finding, Severity},
     notation::about,
 };
+use std::collections::BTreeSet;
 
 pub fn judge(seen: &Seen, thresholds: &Thresholds) -> Option<Vec<Finding>> {
-    let (backup, region) = (seen.backup.as_ref()?, seen.regions.first()?);
-    let path = &backup.path;
-    let (severity, problem) = match &backup.head {
-        Err(error) => (Severity::Critical, format!("No readable backup was found: {error}")),
-        Ok((world, _)) if *world != region.status.world => {
-            (Severity::Critical, format!("The newest backup, {path}, belongs to another cluster."))
+    let region = seen.regions.first().filter(|_| !seen.backups.is_empty())?;
+    let areas = Vec::from_iter(expected_areas(seen).into_iter().map(Some));
+    let found = if areas.is_empty() { vec![None] } else { areas }.into_iter().filter_map(|area| {
+        let covers = |backup: &&Backup| area.is_none() || backup.area.is_none() || backup.area.as_deref() == area;
+        let newest = seen.backups.iter().filter(covers).max_by_key(|it| it.head.as_ref().ok().map(|(_, at)| *at));
+        let (severity, problem) = problem(newest, area, (seen.now_ms, &region.status.world), thresholds)?;
+        let file = newest.map_or_else(|| format!("{}.sojourn", area.unwrap_or_default()), |it| it.path.clone());
+        let flag = area.map(|area| format!(" --area {}", remedy::word(area))).unwrap_or_default();
+        // The command names the region to use, if no node of the area was asked.
+        let is_in_area = |region: &&SeenRegion| area.is_some() && area_of(seen, &region.status.region) == area;
+        let remedy = remedy::sojourn(
+            &format!("backup {}{flag}", remedy::word(&file)),
+            seen.regions.iter().find(is_in_area).unwrap_or(region),
+        );
+        let about = area.map_or_else(|| "backup".to_owned(), |area| format!("backup of {area}"));
+        Some(kinds::BACKUP.found(severity, &about, problem, remedy))
+    });
+    Some(found.collect())
+}
+
+/// The areas that need their own backups: none unless a namespace is pinned.
+fn expected_areas(seen: &Seen) -> BTreeSet<&str> {
+    let worlds = seen.regions.iter().filter_map(|region| region.world.as_ref()).filter(|it| !it.staying.is_empty());
+    let regions = worlds.flat_map(|world| &world.regions).filter(|region| region.phase != "forgotten");
+    let all = BTreeSet::from_iter(regions.filter_map(|region| area_of(seen, &region.region)));
+    if all.is_empty() || seen.backup_areas.is_empty() {
+        all
+    } else {
+        seen.backup_areas.iter().map(String::as_str).collect()
+    }
+}
+
+/// A region that is in no area is one of its own.
+fn area_of<'a>(seen: &'a Seen, region: &str) -> Option<&'a str> {
+    let mut known = seen.regions.iter().filter_map(|region| region.world.as_ref()).flat_map(|world| &world.regions);
+    known.find(|known| known.region == region).map(|known| known.residency.area.as_deref().unwrap_or(&known.region))
+}
+
+fn problem(
+    newest: Option<&Backup>,
+    area: Option<&str>,
+    (now_ms, world): (u64, &str),
+    thresholds: &Thresholds,
+) -> Option<(Severity, String)> {
+    let of_area = area.map(|area| format!(" of area {area}")).unwrap_or_default();
+    let Some(Backup { path, head, .. }) = newest else {
+        let problem = format!("No backup has the sessions{of_area}. If that area checks its own, pass --backup-area.");
+        return Some((Severity::Critical, problem));
+    };
+    Some(match head {
+        Err(error) => (Severity::Critical, format!("No readable backup{of_area} was found: {error}")),
+        Ok((theirs, _)) if theirs != world => {
+            (Severity::Critical, format!("The newest backup{of_area}, {path}, belongs to another cluster."))
         }
         Ok((_, at)) => {
-            let age_ms = seen.now_ms.saturating_sub(*at);
-            let Some(severity) = thresholds.backup_age.worst(|level| age_ms >= level) else { return Some(Vec::new()) };
-            (severity, format!("The newest backup, {path}, is {} old.", about(age_ms)))
+            let age_ms = now_ms.saturating_sub(*at);
+            let severity = thresholds.backup_age.worst(|level| age_ms >= level)?;
+            (severity, format!("The newest backup{of_area}, {path}, is {} old.", about(age_ms)))
         }
-    };
-    let remedy = remedy::sojourn(&format!("backup {}", remedy::word(path)), region);
-    Some(vec![kinds::BACKUP.found(severity, "backup", problem, remedy)])
+    })
 }
 
 #[cfg(test)]
@@ -35,7 +81,7 @@ mod tests {
         const DAY_MS: u64 = 86_400_000;
         let judged = |head: &dyn Fn(u64) -> Result<(String, u64), String>| {
             let mut seen = healthy::world();
-            seen.backup.as_mut().expect("a backup").head = head(seen.now_ms);
+            seen.backups[0].head = head(seen.now_ms);
             judge(&seen, &Thresholds::usual()).expect("known")
         };
         assert!(judged(&|now| Ok(("7".to_owned(), now - DAY_MS))).is_empty());

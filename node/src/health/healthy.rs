@@ -21,12 +21,14 @@ pub fn world() -> Seen {
             figures: figures(&region.status.region),
         })
     });
-    let backup = Backup { path: "/backup/world".to_owned(), head: Ok(("7".to_owned(), NOW_MS - 3_600_000)) };
+    let backup =
+        Backup { path: "/backup/world".to_owned(), head: Ok(("7".to_owned(), NOW_MS - 3_600_000)), area: None };
     Seen {
         now_ms: NOW_MS,
         nodes: nodes.collect(),
         regions,
-        backup: Some(backup),
+        backups: vec![backup],
+        backup_areas: Vec::new(),
         authority: Some("certs".to_owned()),
         ..Seen::default()
     }

@@ -2,6 +2,7 @@
 
 use crate::{dev::World, process::Process};
 use serde_json::Value;
+use sojourn_client::{Client, NewSession};
 use sojourn_test_kit::until;
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
@@ -49,6 +50,25 @@ async fn sessions_go_into_files_and_come_back() {
     another_region_gets_the_same(&world, &lines);
     what_people_write_is_read(&world, &file("by-hand.jsonl"));
     another_world_gets_the_same(&world, &Process::start().await, &backup);
+    an_accidental_flush_is_undone(&world, &backup).await;
+}
+
+async fn an_accidental_flush_is_undone(world: &World, backup: &str) {
+    let restore = |file: &str, more: &[&str]| world.run(&[&["restore", file, "--accept-revived"][..], more].concat());
+    let client = Client::connect([world.at(0)]).await.expect("connected");
+    let minted = client.create(NewSession::new().field("cart", "3")).await.expect("created").id;
+    let later = format!("{backup}.later");
+    world.done(&["backup", &later]);
+    assert_eq!(world.answer_at(1, "FLUSHALL"), "+OK");
+    restore(backup, &["--quiet"]).reports(1, &["nothing was restored", "--undelete"]);
+    restore(backup, &["--undelete"]).reports(0, &["Restored 8 sessions"]);
+    for port in [1, EU_HTTP - 1] {
+        assert_eq!(["forever", REVOKED].map(|id| world.answer_at(port, &format!("GET {id}"))), ["v", "$-1"]);
+    }
+    restore(&later, &["--quiet"]).reports(0, &["Note: this cluster has deleted", "--undelete"]);
+    restore(&later, &["--undelete"]).done();
+    let client = Client::connect([world.at(EU_HTTP - 2)]).await.expect("connected");
+    assert_eq!(client.get(&minted).await.expect("read").expect("it lives").text("cart"), Some("3"));
 }
 
 #[tokio::test]
@@ -78,6 +98,16 @@ async fn sessions_that_stay_come_back_in_their_area() {
     assert_eq!(version(), 3, "earlier programs would restore it anywhere");
     let verified = world.done(&["backup", "verify", &backup]).out;
     assert!(verified.contains("1 session, 0 revoked users") && verified.contains("area europe"), "{verified}");
+    let americas = file("americas.backup");
+    world.done(&["backup", &americas, "--quiet"]);
+    let doctor =
+        |more: &[&str]| world.run(&[&["doctor", "--lasting", "1ms", "--backup", &americas][..], more].concat()).out;
+    assert!(doctor(&[]).contains("No backup has the sessions of area europe"), "{}", doctor(&[]));
+    assert!(![doctor(&[&backup]), doctor(&["--backup-area", "americas"])].iter().any(|out| out.contains("No backup")));
+    for command in ["list", "count"] {
+        world.run(&["session", command, "--user", "8"]).reports(0, &["only area americas", "region eu"]);
+    }
+    assert_eq!(world.done(&["session", "list", "--user", "8"]).out, "No sessions in area americas.\n");
 
     world.done(&["namespace", "create", "everywhere"]);
     let restore = ["restore", &backup, "--accept-revived"];

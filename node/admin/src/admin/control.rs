@@ -44,6 +44,10 @@ pub async fn regions(node: &Node, with_counts: bool) -> Regions {
     let mut regions = Regions { contradictions, ..regions };
     for region in &mut regions.regions {
         region.voter_name = region.voter.and_then(|voter| node.name_of(RegionId(region.id), NodeId(voter)));
+        let needs_lease = region.region == regions.here && region.phase == "serving" && region.leased;
+        if needs_lease && node.admin.leases().remaining_ms(RegionId(region.id)) == 0 {
+            region.condition = Some("no_lease".to_owned());
+        }
     }
     if let Some(control) = &mut regions.control {
         for voter in control.voters.iter_mut().chain([&mut control.leader]) {

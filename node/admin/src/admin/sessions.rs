@@ -1,11 +1,14 @@
 //! Requests about sessions: one by its id, or many by a filter.
 
-use super::{Answer, Body, HttpError, Node, error::other_version, scan::Scan};
+use super::{Answer, Body, HttpError, Node, error::other_version, scan::Scan, transfer::area_of_node};
 use crate::api::{
     Counted, Destroyed, Find, Found, List, Page, RevokeOthers, RevokeUser, RevokedUser, Session, SetTtl, Which,
 };
 use axum::{Extension, Json, http::StatusCode};
-use sojourn_cluster::api::revocations::{self, Revoked};
+use sojourn_cluster::api::{
+    Horizon,
+    revocations::{self, Revoked},
+};
 use sojourn_consensus::trace;
 use sojourn_core::{
     Command, Key, Op, Outcome, Projection, RegionId,
@@ -135,7 +138,8 @@ pub async fn list(node: Node, Body(List { which, limit, from, show_ids, listed_a
     let scan = Scan::new(&node, namespace, filter(&node, which));
     let region = node.backend.topology().region.clone();
     let name = |id: &[u8]| if show_ids { escape(id) } else { region.mint_key.pseudonym(namespace, id) };
-    let mut page = Page { sessions: Vec::new(), next: from.or(scan.first()) };
+    let area = Horizon::of(&*node.backend, namespace).and_then(|_| area_of_node(&node));
+    let mut page = Page { sessions: Vec::new(), next: from.or(scan.first()), area };
     let mut looked = 0;
     while let Some(place) = page.next {
         let left = limit.saturating_sub(page.sessions.len() as u64);

@@ -21,6 +21,10 @@ pub struct RegionStatus {
     /// `open` (other regions), `returning` (still other regions, while this one settles its old writes), `forgotten`
     /// (other regions, for good).
     pub phase: String,
+    /// Why a region in phase `serving` may not be serving: `unreachable` (the control group does not hear from it), `no_lease` (it
+    /// is the answering region, and its lease has expired) or `unknown` (the control group has no leader that could tell).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<String>,
     /// The epoch under which its sessions are written.
     pub epoch: u32,
     /// Which region writes its sessions, by ranges of slots. Empty while that is being decided.
@@ -128,7 +132,24 @@ pub struct Orphans {
     pub journaled: u64,
 }
 
+/// After this time without a word, in ms, a region is shown as unreachable.
+const UNREACHABLE_AFTER_MS: u64 = 5_000;
+
+/// What the agreed phase of another region does not say.
+fn condition(region: &Region, here: RegionId, figures: Option<&Figures>) -> Option<&'static str> {
+    if region.id == here || phase_name(region) != "serving" {
+        return None;
+    }
+    let Some(figures) = figures else { return Some("unknown") };
+    (*figures.silent_ms.get(&region.id)? > UNREACHABLE_AFTER_MS).then_some("unreachable")
+}
+
 impl RegionStatus {
+    /// Its condition if it has one, or else its phase.
+    pub fn state(&self) -> &str {
+        self.condition.as_deref().unwrap_or(&self.phase)
+    }
+
     /// The status of the only region of a world.
     pub(super) fn alone(name: &str, id: RegionId) -> Self {
         let acting = Acts { region: name.to_owned(), first: 0, last: SLOTS - 1 };
@@ -159,6 +180,7 @@ impl RegionStatus {
             id: region.id.0,
             region: region.name.clone(),
             phase: phase_name(region).to_owned(),
+            condition: condition(region, here, figures).map(str::to_owned),
             epoch: region.epoch,
             acting: acting(state, region),
             cause: handover.map(|handover| cause_name(handover.cause).to_owned()),

@@ -1,5 +1,6 @@
 //! Sessions in JSON.
 
+use super::AreaOfNode;
 use serde::{Deserialize, Serialize};
 use sojourn_core::{Fields, Kind, Life, Version, View, ids::NEVER, region::DEFAULT_NAMESPACE_NAME, state::list_place};
 use sojourn_gateway::notation::escape;
@@ -202,6 +203,9 @@ pub struct Page {
     pub sessions: Vec<Session>,
     /// Where the next page starts; `None` after the last one.
     pub next: Option<Place>,
+    /// The only area whose sessions are listed, if the namespace is pinned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub area: Option<AreaOfNode>,
 }
 
 /// A position in a list, to be passed back as `from`. Its content has a meaning for nodes only.

@@ -11,6 +11,7 @@ use std::{collections::BTreeMap, fmt};
 
 /// Fields that are recorded as they are. Neither credentials nor contents may be among them.
 const TOLD: &[&str] = &[
+    "add",
     "bytes_per_s_max",
     "connections_max",
     "draining",
@@ -38,6 +39,7 @@ const TOLD: &[&str] = &[
     "to",
     "tombstones_max",
     "ttl_ms",
+    "undelete",
     "values",
 ];
 

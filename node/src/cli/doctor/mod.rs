@@ -12,7 +12,7 @@ pub use report::problems;
 use super::{
     client::{Client, NodeArgs},
     output,
-    transfer::archive::Reader,
+    transfer::archive::{Reader, stays},
 };
 use crate::health::{
     self, Judgement,
@@ -21,7 +21,10 @@ use crate::health::{
 use clap::Args;
 use report::{Form, State};
 use sojourn_admin::{Backup, Seen};
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 const EXIT_CODES: &str = "\
 Exit codes:
@@ -54,9 +57,12 @@ pub struct DoctorArgs {
     /// Report only problems that last this long, to ignore elections and restarts
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = thresholds::duration)]
     lasting: u64,
-    /// Backup files; the newest one is checked
+    /// Backup files; the newest one is checked, with data residency that of each area
     #[arg(long, value_name = "FILE", num_args = 1..)]
     backup: Vec<PathBuf>,
+    /// Expect backups of only this area, because the others keep and check their own; repeatable
+    #[arg(long, value_name = "NAME", requires = "backup")]
+    backup_area: Vec<String>,
     #[command(flatten)]
     thresholds: Thresholds,
 }
@@ -81,16 +87,16 @@ pub async fn run(args: DoctorArgs) -> anyhow::Result<()> {
 
 async fn look(client: &Client, args: &DoctorArgs) -> (Seen, Judgement) {
     let mut seen = gather::gather(client, Duration::from_millis(args.timeout)).await;
-    seen.backup = newest(&args.backup);
+    (seen.backups, seen.backup_areas) =
+        (args.backup.iter().map(|path| backup(path)).collect(), args.backup_area.clone());
     let found = health::judge(&seen, &args.thresholds);
     (seen, found)
 }
 
-/// The newest of these backups; `None` if none is named.
-fn newest(files: &[PathBuf]) -> Option<Backup> {
-    let read = files.iter().map(|path| {
-        let head = Reader::open(path).map(|(head, _)| (head.world, head.at)).map_err(|error| format!("{error:#}"));
-        Backup { path: path.display().to_string(), head }
-    });
-    read.max_by_key(|backup| backup.head.as_ref().ok().map(|(_, at)| *at))
+/// What the beginning of a backup says.
+fn backup(path: &Path) -> Backup {
+    let head = Reader::open(path).map(|(head, _)| head).map_err(|error| format!("{error:#}"));
+    let pinned = head.as_ref().ok().filter(|head| head.namespaces.iter().any(stays));
+    let area = pinned.and_then(|head| Some(head.area.as_ref()?.name.clone()));
+    Backup { path: path.display().to_string(), head: head.map(|head| (head.world, head.at)), area }
 }

@@ -189,7 +189,7 @@ mod tests {
     fn unwell() -> Seen {
         let mut seen = healthy::world();
         healthy::stop(&mut seen, "na-1");
-        seen.backup = None;
+        seen.backups.clear();
         seen.unseen.push("nodes of apac: pass one of them with --node".to_owned());
         seen
     }

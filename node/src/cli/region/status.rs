@@ -87,7 +87,7 @@ fn row(status: &Regions, region: &RegionStatus) -> Vec<String> {
     };
     vec![
         region.region.clone(),
-        phase_label(&region.phase),
+        phase_label(region.state()),
         region.epoch.to_string(),
         written_by(&region.acting),
         leases.to_owned(),
@@ -261,10 +261,10 @@ mod tests {
         let expected = "\
 Control group: leader apac/1, term 4, voters na/1, eu/1, apac/1; automatic failover, lease 10s
 
-REGION  PHASE    EPOCH  PRIMARY  LEASES   LAST SEEN  VOTER   NOTES
-na      serving      2  na       not yet  1m ago     na/1
-eu      serving      3  eu       not yet  -          eu/1    queried
-apac    serving      4  apac     not yet  now        apac/1
+REGION  PHASE        EPOCH  PRIMARY  LEASES   LAST SEEN  VOTER   NOTES
+na      unreachable      2  na       not yet  1m ago     na/1
+eu      serving          3  eu       not yet  -          eu/1    queried
+apac    serving          4  apac     not yet  now        apac/1
 ";
         assert_eq!(text, expected);
     }
@@ -279,7 +279,7 @@ Control group: no leader reachable, so metadata cannot change; showing the last 
 REGION  PHASE    EPOCH  PRIMARY  LEASES   LAST SEEN  VOTER   NOTES
 na      fenced       5  none     not yet  -          na/1    absent
 eu      serving      3  eu       not yet  -          eu/1    queried
-apac    serving      4  apac     not yet  -          apac/1
+apac    unknown      4  apac     not yet  -          apac/1
 
 na: changing primary (forced failover); regions that have reported: none
 The conflict log has 2 entries: see `sojourn region conflicts`
@@ -307,7 +307,7 @@ The conflict log has 2 entries: see `sojourn region conflicts`
     #[test]
     fn the_open_phase_is_shown_as_failed_over() {
         let mut status = Regions::new("eu", RegionId(1), Some(&view(false)));
-        status.regions[0].phase = "open".to_owned();
+        (status.regions[0].phase, status.regions[0].condition) = ("open".to_owned(), None);
         let text = regions(&status);
         assert!(text.contains("\nna      failed over  "), "{text}");
     }

@@ -98,6 +98,11 @@ pub fn other_form(begin: &[u8], file: &str, namespace: &str) -> Option<String> {
         [0x28, 0xb5, 0x2f, 0xfd, ..] => ("compressed", piped("zstdcat")),
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => ("UTF-16", piped("iconv -f UTF-16 -t UTF-8")),
         [b'[', ..] => ("a JSON array, not JSON Lines", piped("jq -c '.[]'")),
+        dump if dump.starts_with(b"REDIS0") || dump.starts_with(b"VALKEY0") => {
+            let command =
+                format!("load it into a server, then run `sojourn migrate start {namespace} --url redis://HOST`");
+            ("an RDB file of Redis or Valkey", command)
+        }
         backup if backup.starts_with(b"SOJOURN") => ("a backup", format!("sojourn restore '{file}'")),
         _ => return None,
     };
@@ -128,8 +133,20 @@ fn parse(line: &[u8]) -> Result<Option<PortableSession>, String> {
         let text = error.to_string();
         // What the parser calls line 1 is the only one that it has seen.
         let what = text.split(" at line ").next().unwrap_or_default();
-        format!("column {}: {what}", error.column())
+        let field = invalid_field(line).filter(|field| error.is_data() && !what.contains(&format!("`{field}`")));
+        format!(
+            "column {}: {what}{}",
+            error.column(),
+            field.map(|field| format!(" (in `{field}`)")).unwrap_or_default()
+        )
     })
+}
+
+/// The outermost field in which a line is not valid. Names inside it may be a session's contents.
+fn invalid_field(line: &[u8]) -> Option<String> {
+    let mut json = serde_json::Deserializer::from_slice(line);
+    let error = serde_path_to_error::deserialize::<_, PortableSession>(&mut json).err()?;
+    error.path().iter().next().map(ToString::to_string)
 }
 
 #[cfg(test)]
@@ -160,6 +177,9 @@ mod tests {
         assert!(form(b"\xff\xfe{\0").is_some_and(|text| text.contains("is UTF-16")));
         assert!(form(b"\xef\xbb\xbf\r\n [\n {\"id\"").is_some_and(|text| text.contains("jq")));
         assert!(form(b"SOJOURN\x01").is_some_and(|text| text.ends_with("sojourn restore 'a b'")));
+        for dump in [b"REDIS0011", b"VALKEY080"] {
+            assert!(form(dump).is_some_and(|text| text.contains("sojourn migrate start shop")));
+        }
         assert_eq!((form(b"{\"id\""), form(b"id,value"), form(b"")), (None, None, None));
     }
 
@@ -169,6 +189,24 @@ mod tests {
         let reasons: Vec<&str> = pages[0].1.unreadable.iter().map(|(_, reason)| without_column(reason)).collect();
         assert!(reasons[0].contains("not a JSON object") && reasons[0] == reasons[1], "{reasons:?}");
         assert!(reasons[2].starts_with("invalid TTL"), "{reasons:?}");
+    }
+
+    #[test]
+    fn numbers_are_read_as_other_programs_write_them_and_errors_name_the_field() {
+        let read = |fields: &str| parse(format!(r#"{{"id":"a",{fields}}}"#).as_bytes());
+        let usual = read(r#""user":"7","idle_timeout_ms":18000000000,"fields":{"a":"1.5"}"#);
+        assert_eq!(read(r#""user":7,"idle_timeout_ms":18000000000.0,"fields":{"a":1.5}"#), usual);
+        assert_eq!(read(r#""user":7.0,"idle_timeout_ms":"18000000000","fields":{"a":1.5}"#), usual);
+        for (fields, field) in [
+            (r#""user":true"#, "user"),
+            (r#""user":123456789012345678901234567890"#, "user"),
+            (r#""idle_timeout_ms":1.5"#, "idle_timeout_ms"),
+            (r#""revocation_epoch":-1"#, "revocation_epoch"),
+            (r#""fields":{"secret":[]}"#, "fields"),
+        ] {
+            let reason = read(fields).expect_err(fields);
+            assert!(reason.ends_with(&format!("(in `{field}`)")) && !reason.contains("secret"), "{reason}");
+        }
     }
 
     #[test]

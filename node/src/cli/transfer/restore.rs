@@ -27,8 +27,8 @@ use std::{
 
 /// Restore a backup into this cluster, which may have different regions and nodes
 ///
-/// Existing sessions are not overwritten, and ids that this cluster has destroyed stay destroyed, so a restore is safe
-/// to repeat. Missing namespaces are created.
+/// Existing sessions are not overwritten, and without --undelete, ids that this cluster has deleted stay deleted. So a
+/// restore is safe to repeat. Missing namespaces are created.
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
     #[command(flatten)]
@@ -42,6 +42,10 @@ pub struct RestoreArgs {
     /// the deletion
     #[arg(long)]
     accept_revived: bool,
+    /// Also restore ids that this cluster has deleted, as after an accidental FLUSHALL. This undoes all logouts since
+    /// the backup, except those by `sojourn session revoke`
+    #[arg(long)]
+    undelete: bool,
     /// Restore sessions even if they leave their data residency area; recorded in the audit log
     #[arg(long)]
     leave_area: bool,
@@ -57,7 +61,7 @@ type Epochs = BTreeMap<(String, Text), u64>;
 /// # Errors
 /// What went wrong, and what to do about it.
 pub async fn run(args: RestoreArgs) -> anyhow::Result<()> {
-    let RestoreArgs { node, file, namespace, accept_revived, leave_area, quiet } = args;
+    let RestoreArgs { node, file, namespace, accept_revived, undelete, leave_area, quiet } = args;
     let client = Client::new(&node);
     // The whole file is checked first: a damaged one must not be restored by half.
     let (head, epochs, totals) = check(&file)?;
@@ -78,7 +82,7 @@ pub async fn run(args: RestoreArgs) -> anyhow::Result<()> {
         }
     }
     if !accept_revived {
-        confirm(&origin(&head))?;
+        confirm(&origin(&head), undelete)?;
     }
     let kept = create_missing(&client, namespaces).await?;
 
@@ -90,7 +94,7 @@ pub async fn run(args: RestoreArgs) -> anyhow::Result<()> {
             let number = sessions.len() as u64;
             let sessions = not_revoked(&epochs, &namespace, sessions);
             left_out += number - sessions.len() as u64;
-            Some(Ok((ImportSessions { namespace, replace: false, sealed, leave_area, sessions }, number)))
+            Some(Ok((ImportSessions { namespace, replace: false, undelete, sealed, leave_area, sessions }, number)))
         }
         Ok(_other) => None,
         Err(error) => Some(Err(error)),
@@ -111,6 +115,15 @@ pub async fn run(args: RestoreArgs) -> anyhow::Result<()> {
         summary.push_str(&format!("  namespace {name} keeps its current settings, which differ from the backup's\n"));
     }
     quiet.say(&summary);
+    if tally.deleted > 0 {
+        let advice = format!(
+            "this cluster has deleted {} of the backup. If that was an accident, such as FLUSHALL, restore with --undelete",
+            counted(tally.deleted, "session")
+        );
+        // Some logouts since the backup are usual.
+        ensure!(tally.written + tally.present > 0, "nothing was restored: {advice}");
+        output::say(&format!("Note: {advice}.\n"));
+    }
     match tally.rejected() {
         0 => Ok(()),
         count if quiet.quiet => bail!("{} rejected; run without --quiet to see the reasons", counted(count, "session")),
@@ -156,11 +169,17 @@ fn not_revoked(epochs: &Epochs, namespace: &str, mut sessions: Vec<PortableSessi
 }
 
 /// Asks whether to go on.
-fn confirm(origin: &str) -> anyhow::Result<()> {
-    let warning = format!(
-        "The backup was {origin}. Sessions deleted since then will come back unless this cluster still has a record \
-         of the deletion. It keeps deleted ids for at least five minutes, and user revocations for at least a day."
-    );
+fn confirm(origin: &str, undelete: bool) -> anyhow::Result<()> {
+    let unless = match undelete {
+        true => {
+            ", including those of users who have logged out. Only user revocations hold, which this cluster keeps for at least a day"
+        }
+        false => {
+            " unless this cluster still has a record of the deletion. It keeps deleted ids for at least five minutes, and \
+             user revocations for at least a day"
+        }
+    };
+    let warning = format!("The backup was {origin}. Sessions deleted since then will come back{unless}.");
     ensure!(stdin().is_terminal(), "{warning}\n  add --accept-revived to restore it anyway");
     output::say(&format!("{warning}\nRestore it? [y/N] "));
     let mut answer = String::new();

@@ -12,7 +12,9 @@ pub struct Tally {
     /// Sessions that were written.
     pub written: u64,
     /// Ids that had a live session, which stayed.
-    present: u64,
+    pub present: u64,
+    /// Sessions that a tombstone has kept out.
+    pub deleted: u64,
     /// Sessions whose time was over.
     ended: u64,
     /// Sessions that stay out because this world has ended them.
@@ -24,9 +26,10 @@ pub struct Tally {
 impl Tally {
     /// Adds what became of a page.
     pub fn add(&mut self, imported: &Imported) {
-        let Imported { written, present, ended, rejected, area: _ } = imported;
+        let Imported { written, present, ended, rejected, deleted, area: _ } = imported;
         self.written += written;
         self.present += present;
+        self.deleted += deleted;
         self.ended += ended;
         for rejected in rejected {
             let reasons = if rejected.is_over { &mut self.over } else { &mut self.rejected };
@@ -78,7 +81,7 @@ mod tests {
         let rejected = |number: usize, is_over| Rejected { at: 0, reason: format!("{number:02} bytes"), is_over };
         let mut tally = Tally::default();
         let rejected = (0..12).map(|number| rejected(number, false)).chain([rejected(5, false), rejected(7, true)]);
-        tally.add(&Imported { written: 3, present: 2, ended: 0, rejected: rejected.collect(), area: None });
+        tally.add(&Imported { written: 3, present: 2, ended: 0, rejected: rejected.collect(), ..Imported::default() });
         let summary = tally.summary();
         assert!(
             summary.starts_with("  2 already existed (left unchanged)\n  1 skipped as deleted: 07 bytes\n"),

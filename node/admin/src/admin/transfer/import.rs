@@ -1,6 +1,6 @@
 //! Writes sessions that come from a file: a page of them with few log entries.
 //!
-//! Nothing that lives is overwritten unless the caller says so, and nothing that this world has ended lives again. So a page
+//! Unless the caller says so, nothing that lives is overwritten, and nothing that this world has ended lives again. So a page
 //! may be sent twice.
 
 use super::{
@@ -33,7 +33,7 @@ use std::collections::BTreeMap;
 pub const BODY_BYTES_MAX: usize = 128 << 20;
 
 pub async fn import(node: Node, Body(body): Body<ImportSessions>) -> Result<Json<Imported>, HttpError> {
-    let ImportSessions { namespace, replace, sealed, leave_area, sessions } = body;
+    let ImportSessions { namespace, replace, undelete, sealed, leave_area, sessions } = body;
     let namespace = node.namespace(&namespace)?;
     if node.backend.written_format() < COPY_IN_SINCE {
         // Not as something that passes by itself, which would be tried again.
@@ -46,7 +46,7 @@ pub async fn import(node: Node, Body(body): Body<ImportSessions>) -> Result<Json
         areas::check_settled(&node, &namespace)?;
     }
     let count = sessions.len();
-    tracing::info!(target: "audit", namespace = namespace.name, count, replace, leave_area, "importing sessions");
+    tracing::info!(target: "audit", namespace = namespace.name, count, replace, undelete, leave_area, "importing sessions");
     let region = node.backend.region();
     let world = node.world();
     let now = node.backend.now_ms();
@@ -68,7 +68,10 @@ pub async fn import(node: Node, Body(body): Body<ImportSessions>) -> Result<Json
     let arrivals =
         if replace && !leave_area { not_abroad(&node, namespace.id, arrivals, &mut imported).await? } else { arrivals };
     let arrivals = with_room(&node, &namespace, replace, arrivals, &mut imported).await?;
-    write(&node, &namespace.policy, replace, arrivals, &mut imported).await?;
+    let rules = rules(&namespace.policy);
+    let rules =
+        if undelete { Rules { refuse_after_destroy: false, minted_ids: MintedIds::AsOthers, ..rules } } else { rules };
+    write(&node, rules, replace, arrivals, &mut imported).await?;
     imported.rejected.sort_by_key(|rejected| rejected.at);
     Ok(Json(imported))
 }
@@ -181,12 +184,11 @@ async fn summaries(node: &Node, keys: impl Iterator<Item = Key>) -> Vec<Result<A
 
 async fn write(
     node: &Node,
-    policy: &Policy,
+    rules: Rules,
     replace: bool,
     arrivals: Vec<Arrival>,
     imported: &mut Imported,
 ) -> Result<(), HttpError> {
-    let rules = rules(policy);
     let placed: Vec<(usize, Key)> = arrivals.iter().map(|arrival| (arrival.at, arrival.key.clone())).collect();
     let commands =
         arrivals.into_iter().map(|Arrival { key, view, .. }| Command::new(key, rules, Op::CopyIn { view, replace }));
@@ -196,7 +198,10 @@ async fn write(
         match outcome? {
             Outcome::Count(0) => unclear.push((at, key)),
             Outcome::Count(_) => imported.written += 1,
-            Outcome::Refused(Refusal::Destroyed) => imported.rejected.push(Reason::Destroyed.at(at)),
+            Outcome::Refused(Refusal::Destroyed) => {
+                imported.deleted += 1;
+                imported.rejected.push(Reason::Destroyed.at(at));
+            }
             Outcome::Refused(refusal) => imported.rejected.push(Reason::Refused(refusal.to_string()).at(at)),
             _other => return Err(other_version()),
         }

@@ -6,6 +6,7 @@ mod export;
 mod import;
 mod import_checks;
 
+pub use areas::of_node as area_of_node;
 pub use backup_metadata::{head, revocations};
 pub use export::export;
 pub use import::{BODY_BYTES_MAX, import};

@@ -83,9 +83,12 @@ pub struct ImportSessions {
     /// The namespace's name.
     #[serde(default = "default_namespace")]
     pub namespace: String,
-    /// Whether live sessions are overwritten. Ids that were destroyed stay so in any case.
+    /// Whether live sessions are overwritten. Ids that were destroyed stay so.
     #[serde(default)]
     pub replace: bool,
+    /// Whether ids that were destroyed are written again. Revoked users stay logged out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub undelete: bool,
     /// Whether values may be as they were stored under this namespace's name: see [`ExportSessions::sealed`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sealed: bool,
@@ -107,6 +110,9 @@ pub struct Imported {
     pub ended: u64,
     /// The others.
     pub rejected: Vec<Rejected>,
+    /// How many of those a tombstone has kept out, which `undelete` would write.
+    #[serde(default)]
+    pub deleted: u64,
     /// The area of the node, if the world has areas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub area: Option<AreaOfNode>,

@@ -1,6 +1,6 @@
 //! A session as exports and backups carry it, and as people write it for an import.
 
-use super::{Lifetime, Pairs, Text, Time};
+use super::{Lifetime, Pairs, Text, Time, text::whole_number};
 use crate::api::session::{field, kind_name};
 use serde::{Deserialize, Serialize};
 use sojourn_core::{
@@ -40,7 +40,7 @@ pub struct PortableSession {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ends_at_latest: Option<Time>,
     /// How long it may stay unused; by default the time that was left when it was imported.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
     pub idle_timeout_ms: Option<u64>,
     /// The user that it belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -49,7 +49,7 @@ pub struct PortableSession {
     #[serde(default, skip_serializing_if = "Pairs::is_empty")]
     pub labels: Pairs,
     /// The revocation epoch of the user that its login read.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "whole_number", skip_serializing_if = "Option::is_none")]
     pub revocation_epoch: Option<u64>,
     /// The world that counted this epoch, in hexadecimal; by default the one that imports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -11,7 +11,10 @@ use std::fmt;
 /// The only key of an object that stands for bytes.
 const BASE64: &str = "base64";
 
-/// Any bytes: `"text"` in JSON if they are UTF-8, else `{"base64": "..."}`.
+/// Whole numbers below this are exact as `f64`.
+const EXACT_BELOW: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
+
+/// Any bytes: `"text"` in JSON if they are UTF-8, else `{"base64": "..."}`. A number is read as its digits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Text(pub Box<[u8]>);
 
@@ -55,6 +58,21 @@ impl<'de> Visitor<'de> for TextVisitor {
         Ok(Text(text.into_bytes().into()))
     }
 
+    fn visit_u64<E: Error>(self, number: u64) -> Result<Text, E> {
+        self.visit_string(number.to_string())
+    }
+
+    fn visit_i64<E: Error>(self, number: i64) -> Result<Text, E> {
+        self.visit_string(number.to_string())
+    }
+
+    fn visit_f64<E: Error>(self, number: f64) -> Result<Text, E> {
+        if number.abs() >= EXACT_BELOW {
+            return Err(E::custom("this number would lose digits: quote it as a string"));
+        }
+        self.visit_string(number.to_string())
+    }
+
     fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Text, A::Error> {
         // Neither the key nor the value is named in errors: both may be part of a session.
         let unexpected =
@@ -69,6 +87,13 @@ impl<'de> Visitor<'de> for TextVisitor {
         let bytes = STANDARD.decode(encoded).map_err(|_| A::Error::custom("invalid base64"))?;
         Ok(Text(bytes.into()))
     }
+}
+
+/// Reads a whole number, also as data frames and CSV converters write one: `18000.0` or `"18000"`.
+pub(super) fn whole_number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    let invalid = || D::Error::custom("expected a whole number that is not negative");
+    let Some(Text(digits)) = Option::deserialize(deserializer).map_err(|_| invalid())? else { return Ok(None) };
+    std::str::from_utf8(&digits).ok().and_then(|digits| digits.trim().parse().ok()).map(Some).ok_or_else(invalid)
 }
 
 /// Names with their values: an object in JSON, or a list of pairs if a name is not UTF-8.
