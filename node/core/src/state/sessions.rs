@@ -1,14 +1,14 @@
 //! Operations of applications that use sessions directly: create, put, patch, touch, rename, copy.
 
 use super::{
-    Event,
+    Edition, Event,
     apply_context::{ApplyContext, Contents},
 };
 use crate::{
     Bug,
     command::{Expiry, Op, Outcome, Refusal},
     expiry::Times,
-    ids::Key,
+    ids::{Key, Stamp},
     query::{Projection, View},
     session::{Fields, Kind, Owner, Record, Version},
 };
@@ -29,6 +29,7 @@ impl ApplyContext<'_> {
                 if self.live(key).is_some() {
                     return Err(Refusal::Exists);
                 }
+                self.check_minted_home(key, absolute_deadline)?;
                 self.check_login(key, owner.as_deref())?;
                 let mut times = self.times(expiry, None);
                 // What the id itself states counts more.
@@ -65,6 +66,18 @@ impl ApplyContext<'_> {
             Op::Copy { to, replace } => self.copy(key, &to, replace),
             Op::CopyIn { view, replace } => self.copy_in(key, *view, replace),
             _other => Err(Refusal::WrongKind),
+        }
+    }
+
+    /// Refuses a new minted id unless this shard is the primary of the region that it states. Nobody looks for it elsewhere until it
+    /// is replicated, and a forwarded request may arrive after a handover.
+    fn check_minted_home(&self, key: &Key, absolute_deadline: Option<Stamp>) -> Result<(), Refusal> {
+        let minted = self.command_rules.minted(key.id()).filter(|it| Some(it.absolute_deadline) == absolute_deadline);
+        match minted.map(|minted| minted.region) {
+            Some(home) if self.state.edition >= Edition::Format12 && self.state.acts_for(home).is_none() => {
+                Err(Refusal::Fenced { home, epoch: self.state.promised(home) })
+            }
+            Some(_) | None => Ok(()),
         }
     }
 

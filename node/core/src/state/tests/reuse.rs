@@ -144,3 +144,23 @@ fn the_planted_bug_revives() {
     run(&mut state, T, &id, Op::Exec { watched: Vec::new(), steps: vec![(key(&id), set("again", Expiry::Default))] });
     assert!(get(&state, T, &id).is_some());
 }
+
+#[test]
+fn a_minted_id_is_created_only_by_the_primary_of_the_region_that_it_states() {
+    let (home, id) = (RegionId(0), mint(T));
+    let (kind, fields, absolute_deadline) = (Kind::String, Fields::value(bytes("v")), Some(T + MINTED_MS));
+    let op = Op::Create { kind, fields, expiry: Expiry::Default, absolute_deadline, owner: None };
+    let successor = |edition, has_handed_over| {
+        let mut state = State::new(RegionId(1), 1);
+        state.edition = edition;
+        run(&mut state, T, "any", super::rights::promise(home, 1));
+        assert_eq!(run(&mut state, T, "any", Op::Assume { home, epoch: 1 }), Outcome::Done);
+        if has_handed_over {
+            run(&mut state, T, "any", Op::Promise { home, epoch: 2, holders: [RegionId(1)].into() });
+        }
+        run(&mut state, T, &id, op.clone())
+    };
+    assert!(matches!(successor(Edition::Format12, false), Outcome::Written { .. }));
+    assert_eq!(successor(Edition::Format12, true), Outcome::Refused(Refusal::Fenced { home, epoch: 2 }));
+    assert!(matches!(successor(Edition::Format11, true), Outcome::Written { .. }));
+}
