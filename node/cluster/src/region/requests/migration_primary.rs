@@ -10,7 +10,10 @@ use crate::region::{
     shards::Shard,
 };
 use sojourn_consensus::shard::WriteError;
-use sojourn_core::{Command, Key, Life, NamespaceId, Outcome, Refusal, RegionId, ShardId, migration::note_key};
+use sojourn_core::{
+    Command, Key, Life, NamespaceId, Outcome, Refusal, RegionId, ShardId,
+    migration::{Moving, note_key},
+};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
@@ -106,10 +109,15 @@ impl RegionNode {
 }
 
 impl Inner {
-    fn agreed_migration_epoch(&self, namespace: NamespaceId) -> Option<u64> {
+    /// What `read` takes from a namespace's migration according to the cluster metadata, if that has the namespace.
+    pub(super) fn agreed_migration<T>(&self, namespace: NamespaceId, read: impl FnOnce(&Moving) -> T) -> Option<T> {
         let (world, region) = (self.world()?, self.region());
         let agreed = world.namespaces.get(&namespace).filter(|agreed| !region.is_own_namespace(&agreed.name))?;
-        Some(agreed.policy.moving.epoch)
+        Some(read(&agreed.policy.moving))
+    }
+
+    fn agreed_migration_epoch(&self, namespace: NamespaceId) -> Option<u64> {
+        self.agreed_migration(namespace, |agreed| agreed.epoch)
     }
 }
 

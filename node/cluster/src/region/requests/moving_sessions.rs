@@ -15,11 +15,16 @@ use futures::future::{BoxFuture, join};
 use sojourn_consensus::peers::Lane;
 use sojourn_core::{
     Answer, Command, Key, NamespaceId, NodeId, Op, Outcome, RegionId,
-    migration::{Migration, NotedCommand, Phase, has_notes},
+    migration::{Migration, Moving, NotedCommand, Phase, has_notes},
     policy::Namespace,
     region::RegionState,
 };
 use std::{sync::Weak, time::Duration};
+use tokio::time::{Instant, sleep};
+
+/// How long a request waits for the region to adopt a phase from the cluster metadata, and how often it checks.
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(2);
+const ADOPTION_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) type Results<T> = Vec<Result<T, Unavailable>>;
 
@@ -81,21 +86,51 @@ impl RegionNode {
 
     /// Whether a region carries out the migration of a session. What it reads here is for its mover, so the old store has no say.
     pub(crate) fn is_migrated_by(&self, region: RegionId, key: &Key) -> bool {
-        // With several stores, movers pass on the reads of clients by themselves.
-        migration_of(&self.inner.region(), key)
-            .is_some_and(|it| it.has_several_stores() || self.primary_region(it.region, key) == Some(region))
+        migration_of(&self.inner.region(), key).is_some_and(|migration| {
+            // Such a region falls back to the old stores by itself. Before phase 4, it would ask only if it has missed a rollback.
+            let falls_back_itself = migration.has_several_stores() && migration.phase >= Phase::Switched;
+            falls_back_itself || migration.stores().any(|(home, _)| self.primary_region(home, key) == Some(region))
+        })
     }
 
     /// As [`Self::read_directly`], also for sessions that move.
     pub(crate) fn read_wherever(&self, reads: Vec<Read>) -> BoxFuture<'static, Results<Answer>> {
         let region = self.inner.region();
-        if reads.iter().any(|read| migration(&region, read.query.key()).is_some()) {
+        let is_moving = |key| migration(&region, Some(key)).is_some() || self.has_missed_rollback(&region, key);
+        if reads.iter().filter_map(|read| read.query.key()).any(is_moving) {
             return Box::pin(self.clone().read_moving(reads));
         }
         self.read_directly(reads)
     }
 
+    /// Whether the cluster metadata has an earlier phase than the region has adopted. A rollback does not wait for a region that
+    /// was failed over, and the same metadata may have made it a primary again.
+    fn has_missed_rollback(&self, region: &RegionState, key: &Key) -> bool {
+        migration_of(region, key).is_some_and(|adopted| {
+            let epoch = region.namespaces[&key.namespace()].policy.moving.epoch;
+            let is_rollback = |agreed: &Moving| {
+                agreed.epoch > epoch && agreed.migration.as_ref().is_some_and(|agreed| agreed.phase < adopted.phase)
+            };
+            self.inner.agreed_migration(key.namespace(), is_rollback) == Some(true)
+        })
+    }
+
+    /// Waits until the region has adopted the rollbacks that concern these sessions.
+    async fn catch_up_with_rollbacks(&self, keys: Vec<&Key>) -> Result<(), Unavailable> {
+        let began = Instant::now();
+        while keys.iter().any(|key| self.has_missed_rollback(&self.inner.region(), key)) {
+            if began.elapsed() >= ADOPTION_TIMEOUT {
+                return Err(Unavailable::Loading);
+            }
+            sleep(ADOPTION_POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
     async fn write_moving(self, scope: ForwardScope, commands: Vec<Command>) -> Results<Outcome> {
+        if let Err(error) = self.catch_up_with_rollbacks(commands.iter().map(|command| &command.key).collect()).await {
+            return vec![Err(error); commands.len()];
+        }
         // Before the phase is read, so that whoever drains them after a change has seen all that go by an earlier one.
         let in_flight = self.inner.direct_writes.read().await;
         let (node, region) = (&self, &self.inner.region());
@@ -150,6 +185,10 @@ impl RegionNode {
 
     /// From phase 4 on, Sojourn answers if it has the session.
     async fn read_moving(self, reads: Vec<Read>) -> Results<Answer> {
+        let keys = reads.iter().filter_map(|read| read.query.key()).collect();
+        if let Err(error) = self.catch_up_with_rollbacks(keys).await {
+            return vec![Err(error); reads.len()];
+        }
         let (node, region) = (&self, &self.inner.region());
         let is_elsewhere = |read: &Read| {
             migration(region, read.query.key()).is_some_and(|migration| migration.phase < Phase::Switched)

@@ -1,0 +1,58 @@
+//! Regions that were failed over while a store migration was rolled back, and still go by a later phase.
+
+use super::*;
+use crate::region::backend::Unavailable;
+use sojourn_core::{
+    control::{ControlState, sample_world},
+    migration::{Migration, Moving, Phase},
+    region::RegionCommand,
+};
+
+/// Other regions that have no sessions.
+struct Empty;
+
+impl RemoteRegions for Empty {
+    fn regions(&self) -> Vec<RegionId> {
+        Vec::new()
+    }
+}
+
+/// A migration from stores in the regions 0 and 1.
+fn migration(epoch: u64, phase: Phase) -> Moving {
+    let mut migration = Migration::new(BTreeMap::new(), RegionId(0), 50, 0);
+    migration.other_stores.insert(RegionId(1), BTreeMap::new());
+    Moving { epoch, migration: Some(Migration { phase, target: phase, falls_back: false, ..migration }) }
+}
+
+/// Region 0 of three, which has adopted one phase while the cluster metadata has this migration.
+async fn region_in(adopted: Phase, agreed: Moving) -> World {
+    let world = World::founded(76, 1).await;
+    let mut metadata = sample_world(ControlState::default(), &["r0", "r1", "r2"], None);
+    let namespace = metadata.namespaces.get_mut(&NamespaceId(0)).expect("the default namespace");
+    let policy = Policy { moving: migration(1, adopted), ..namespace.policy.clone() };
+    namespace.policy.moving = agreed;
+    let adopt = RegionCommand::SetNamespace { name: "default".to_owned(), policy };
+    world.node(1).change_region(adopt).await.expect("changed");
+    world.node(1).connect_regions(Arc::new(Empty), WatchSender::new(Some(Arc::new(metadata))).subscribe());
+    world
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_region_serves_nothing_by_a_phase_that_its_metadata_has_rolled_back() {
+    let get = Query::Get { key: key(7), projection: Projection::Whole };
+    let world = region_in(Phase::Alone, migration(1, Phase::Alone)).await;
+    assert_eq!(world.node(1).read_one(None, get.clone()).await, Ok(Answer::Record(None)));
+    assert_eq!(world.node(1).write_one(set(7, 1)).await, Ok(Outcome::Done));
+
+    let world = region_in(Phase::Alone, migration(5, Phase::Relayed)).await;
+    assert_eq!(world.node(1).read_one(None, get).await, Err(Unavailable::Loading));
+    assert_eq!(world.node(1).write_one(set(7, 1)).await, Err(Unavailable::Loading));
+}
+
+#[tokio::test(start_paused = true)]
+async fn before_the_cutover_only_the_primaries_of_old_stores_read_sojourns_own_records() {
+    for (phase, readers) in [(Phase::Relayed, [true, false]), (Phase::Switched, [true, true])] {
+        let world = region_in(phase, migration(1, phase)).await;
+        assert_eq!([1, 2].map(|region| world.node(1).is_migrated_by(RegionId(region), &key(7))), readers);
+    }
+}
