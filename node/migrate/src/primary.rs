@@ -22,6 +22,11 @@ const PREDECESSOR_WAIT: Duration = Duration::from_millis(CONFIRMED_MS_MAX + STOR
 /// The longest wait for a write that is known to be in flight. Requests must not time out meanwhile.
 const NOTED_WAIT_MAX: Duration = Duration::from_secs(3);
 
+/// How long a predecessor's write may take if it is known to be in flight.
+fn in_flight_max(served: &Served) -> Duration {
+    (Duration::from_millis(CONFIRMED_MS_MAX) + served.store.timeout).clamp(PREDECESSOR_WAIT, NOTED_WAIT_MAX)
+}
+
 /// Since when this node has been the primary in each shard.
 #[derive(Default)]
 pub struct Tenures(Mutex<BTreeMap<(ShardId, RegionId), Observed>>);
@@ -62,20 +67,29 @@ impl SessionMover {
 
     /// Waits until the old store has what other nodes have written of these sessions.
     pub(crate) async fn wait_for_predecessor(&self, primary: &MigrationPrimary, served: &Served, keys: &[Key]) {
-        let Observed { since, slots_changed, .. } = self.tenures.observe(primary);
-        let is_recent = |since: Instant| since.elapsed() < NOTED_WAIT_MAX;
-        let has_arrived = is_recent(slots_changed.1) && keys.iter().any(|key| primary.has_moved(key));
-        let since = if has_arrived { slots_changed.1 } else { since };
-        if !is_recent(since) {
+        let since = self.primary_since(primary, keys);
+        if since.elapsed() >= NOTED_WAIT_MAX {
             return;
         }
         // A note precedes each write to the store that answers, so that write gets all the time that its sender gives it.
         let is_in_flight = served.migration.phase < Phase::Switched && keys.iter().any(|key| primary.is_noted(key));
-        let in_flight = (Duration::from_millis(CONFIRMED_MS_MAX) + served.store.timeout).min(NOTED_WAIT_MAX);
-        let until = since + if is_in_flight { in_flight.max(PREDECESSOR_WAIT) } else { PREDECESSOR_WAIT };
+        let until = since + if is_in_flight { in_flight_max(served) } else { PREDECESSOR_WAIT };
         if Instant::now() < until {
             sleep_until(until).await;
         }
+    }
+
+    /// From phase 4, whether a predecessor may still be writing these sessions to the old store. Their notes have to stay until
+    /// then. Nobody waits for that with a lock, since clients do not need the old store.
+    pub(crate) fn may_be_overtaken(&self, primary: &MigrationPrimary, served: &Served, keys: &[Key]) -> bool {
+        served.migration.phase >= Phase::Switched && self.primary_since(primary, keys).elapsed() < in_flight_max(served)
+    }
+
+    /// Since when no other node has had the right for these sessions.
+    fn primary_since(&self, primary: &MigrationPrimary, keys: &[Key]) -> Instant {
+        let Observed { since, slots_changed: (_, changed), .. } = self.tenures.observe(primary);
+        let has_arrived = changed.elapsed() < NOTED_WAIT_MAX && keys.iter().any(|key| primary.has_moved(key));
+        if has_arrived { changed } else { since }
     }
 
     /// Periodic work, so that the wait is usually over before a request comes.

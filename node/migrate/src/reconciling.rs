@@ -250,8 +250,18 @@ impl SessionMover {
         let mut followed_up = Ok(());
         for shard in holding(&self.node.region().slots).into_iter().filter(is_led) {
             followed_up = followed_up.and(self.follow_up(shard, is_held).await);
+            // Also a write without a note must arrive before the old store answers again.
+            if is_held && self.is_new_leader(shard) {
+                followed_up = Err(Unavailable::POSTPONED);
+            }
         }
         followed_up
+    }
+
+    fn is_new_leader(&self, shard: ShardId) -> bool {
+        self.served_here().iter().any(|served| {
+            self.node.migration_primary(shard, served.home).is_some_and(|it| self.may_be_overtaken(&it, served, &[]))
+        })
     }
 
     async fn follow_up(&self, shard: ShardId, is_held: bool) -> Result<(), Unavailable> {
@@ -289,7 +299,8 @@ impl SessionMover {
             let served = source_of(&sources, &note.about, view.home).or(sources.first());
             let is_due = served.is_none_or(|served| {
                 let is_in_hand = matches!(served.migration.course(&note.about), Course::Old { .. });
-                let is_own = self.primary(served, std::slice::from_ref(&note.about)).is_ok();
+                let keys = std::slice::from_ref(&note.about);
+                let is_own = self.primary(served, keys).is_ok_and(|it| !self.may_be_overtaken(&it, served, keys));
                 is_own && (is_held || !is_in_hand || written.saturating_add(OWN_MS) < now)
             });
             if is_due {

@@ -62,6 +62,22 @@ async fn a_slow_save_does_not_undo_a_logout_at_the_next_leader() {
     assert_eq!(stored(&store, "sess:ann"), None);
 }
 
+#[tokio::test]
+async fn nor_does_a_slow_copy_to_the_old_store_in_phase_4() {
+    let Some(store) = start_redis() else { return };
+    let (proxy, stalls) = stalling(store.address, b"slow-value");
+    let region = migrating_from(proxy, 1).await;
+    (0..3).for_each(|_phase| run(&region, "migrate advance default --force"));
+    let node = region.resp(0);
+    until("the user logs in", || query::<()>(node, "SET sess:ann slow-value").is_ok());
+    stalls.recv().expect("the copy is on its way");
+    run(&region, &format!("cluster transfer-leader 0 {}", other_than_leader(&region)));
+    until("the user logs out", || query::<()>(node, "DEL sess:ann").is_ok());
+    stalls.recv().expect("the copy has been passed on");
+    thread::sleep(STALL / 10);
+    until("the old store has the logout", || stored(&store, "sess:ann").is_none());
+}
+
 /// A proxy that holds back requests with this text, and reports when it begins and ends to.
 fn stalling(store: SocketAddr, text: &'static [u8]) -> (SocketAddr, mpsc::Receiver<()>) {
     let (listener, (report, stalls)) = (TcpListener::bind("127.0.0.1:0").expect("a port"), mpsc::channel());
