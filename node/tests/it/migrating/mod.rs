@@ -2,6 +2,7 @@
 
 mod interrupted_writes;
 mod several_stores;
+mod store_failovers;
 
 use crate::dev::World;
 use redis::FromRedisValue;
