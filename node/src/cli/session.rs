@@ -278,7 +278,7 @@ async fn look_up(client: &Client, namespace: &str, id: &mut String) -> anyhow::R
 }
 
 /// Says so if lists and counts of a namespace lack the sessions of other areas.
-async fn warn_of_other_areas(client: &Client, namespace: &str) {
+pub(super) async fn warn_of_other_areas(client: &Client, namespace: &str) {
     let list = List {
         which: Which { namespace: namespace.to_owned(), ..Which::default() },
         limit: Some(1),

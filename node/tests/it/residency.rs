@@ -263,6 +263,7 @@ impl Story {
         self.set(APAC, "closed", &kept);
         self.set(APAC, "logged-out", &self.mark(ASIA));
         self.set(APAC, "again", &self.mark(ASIA));
+        self.set(APAC, "twice", &self.mark(ASIA));
         let anywhere =
             |port, command: &str| world.send(port, &format!("SELECT 4\r\n{command}\r\nQUIT\r\n")).collect::<String>();
         world.done(&["namespace", "create", "anywhere", "--db", "4"]);
@@ -281,6 +282,7 @@ impl Story {
         assert_eq!(world.answer_at(EU, "DEL again"), ":0");
         let again = self.mark(EUROPE);
         self.set(EU, "again", &again);
+        self.set(NA, "twice", &self.mark(AMERICAS));
         world.dev(&["start", "apac"]).done();
         until("it takes over again by itself", || {
             ALL.len() == [NA, EU, APAC, NORTH].iter().filter(|port| self.phase(**port, "apac") == "serving").count()
@@ -288,6 +290,13 @@ impl Story {
         self.is_read_everywhere("closed", &kept);
         self.is_read_everywhere("logged-out", "$-1");
         self.is_read_everywhere("again", &again);
+        let conflicts = |port: u16| world.shown_at(port + 1, &["region", "conflicts", "--show-ids"]);
+        until_found("the duplicate id is reported", || conflicts(NA), |found| found[0]["session"] == "twice");
+        let found = conflicts(NA);
+        assert_eq!([&found[0]["kept"], &found[0]["home"], &found[0]["theirs"]["home"]], ["both", "na", "apac"]);
+        assert!(found[1].is_null() && conflicts(EU)[0].is_null(), "an id that was deleted first is no duplicate");
+        world.change_at(NA, "DEL twice", ":1", ":0");
+        self.is_read_everywhere("twice", "$-1");
     }
 
     fn sessions_leave_their_area_only_if_that_is_meant(&self) {

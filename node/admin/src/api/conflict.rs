@@ -52,7 +52,7 @@ pub struct Conflict {
     /// The first epoch that was drawn for that region after it last served; 0 if two regions created the same id at
     /// once.
     pub epoch: u32,
-    /// Which side the session continued with: `mine` or `theirs`.
+    /// Which side the session continued with: `mine` or `theirs`; `both` if two residency areas each keep their own session.
     pub kept: String,
     /// What differs between the sides: `session` (different sessions under one id), `kind`, `life`, `user`, `labels`,
     /// and the names of fields. The value of a string is called `value`.
@@ -97,14 +97,17 @@ impl Conflict {
     ) -> Self {
         let state::Conflict { key: _, home, epoch, at, mine, theirs } = conflict;
         let side = |side: &state::Side| Side::of(side, region(side.home), with_fields);
+        let winner = if conflict.is_mine_kept() { "mine" } else { "theirs" };
+        let kept = if conflict.is_duplicate() { "both" } else { winner };
+        let compared = theirs.as_ref().filter(|_| !conflict.is_duplicate());
         Self {
             at: *at,
             namespace,
             session,
             home: region(*home),
             epoch: *epoch,
-            kept: if conflict.is_mine_kept() { "mine" } else { "theirs" }.to_owned(),
-            differs: theirs.as_ref().map_or_else(|| vec!["session".to_owned()], |theirs| differs(mine, theirs)),
+            kept: kept.to_owned(),
+            differs: compared.map_or_else(|| vec!["session".to_owned()], |theirs| differs(mine, theirs)),
             mine: side(mine),
             theirs: theirs.as_ref().map(side),
         }

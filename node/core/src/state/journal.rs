@@ -10,6 +10,7 @@ use super::{
     apply_context::{ApplyContext, Contents},
 };
 use crate::{
+    Command, Expiry, Op, View,
     expiry::Times,
     ids::{Key, NEVER, NamespaceId, RegionId, Stamp},
     minted_ids::id_after,
@@ -70,6 +71,18 @@ impl Side {
         let fields = ApplyContext::fields(record).ok().cloned();
         Self { incarnation, version, home, kind, life: record.life.get(), written, owner: record.owner.clone(), fields }
     }
+
+    /// A live session that keeps its fields.
+    pub fn summary(view: &View) -> Self {
+        let View { incarnation, version, home, kind, written, .. } = *view;
+        Self { incarnation, version, home, kind, life: Life::Live, written, owner: view.owner.clone(), fields: None }
+    }
+
+    /// A live session of which its area reveals only that it exists.
+    pub fn withheld(home: RegionId, kind: Kind) -> Self {
+        let (incarnation, version) = (Incarnation { stamp: 0, region: home }, Version::default());
+        Self { incarnation, version, home, kind, life: Life::Live, written: 0, owner: None, fields: None }
+    }
 }
 
 /// The field names of an entry, apart from those of its two sides.
@@ -90,6 +103,33 @@ const LABEL: u8 = b'l';
 const FIELD: u8 = b'f';
 
 impl Conflict {
+    /// Two residency areas each have a session with this id, and keep it.
+    pub fn duplicate(key: Key, at: Stamp, mine: Side, theirs: Side) -> Self {
+        Self { key, home: mine.home, epoch: 0, at, mine, theirs: Some(theirs) }
+    }
+
+    /// Whether this is a [`Self::duplicate`]. In any other entry, one side has ended or lost its fields to the entry.
+    pub fn is_duplicate(&self) -> bool {
+        let is_kept = |side: &Side| side.life == Life::Live && side.fields.is_none();
+        self.epoch == 0 && is_kept(&self.mine) && self.theirs.as_ref().is_some_and(is_kept)
+    }
+
+    /// The write that records a [`Self::duplicate`]: once for each pair of regions, however often the sessions change.
+    pub fn command(&self) -> Option<Command> {
+        let version = Version { sequence: self.theirs.as_ref()?.home.0.into(), ..Version::default() };
+        let key = Self { mine: Side { version, ..self.mine.clone() }, ..self.clone() }.entry()?;
+        let (fields, owner) = (self.fields(), Some(self.entry_owner()));
+        let absolute_deadline = Some(self.at.saturating_add(CONFLICT_MS));
+        let op = Op::Create { kind: Kind::Hash, fields, expiry: Expiry::Never, absolute_deadline, owner };
+        Some(Command::internal(key, op))
+    }
+
+    /// Labels the entry with its namespace: where it may be held has to be known without its fields.
+    fn entry_owner(&self) -> Box<Owner> {
+        let labels = [(NAMESPACE.into(), self.key.namespace().0.to_be_bytes().into())].into();
+        Box::new(Owner { labels, ..Owner::default() })
+    }
+
     /// The id of the journal entry, in the session's slot: one for each value that lost, and for each absence of its
     /// region.
     fn entry(&self) -> Option<Key> {
@@ -229,9 +269,7 @@ impl ApplyContext<'_> {
         let home = if self.state.residency.allows(here, conflict.key.namespace(), home) { home } else { here };
         let incarnation = Incarnation { stamp: self.stamp, region: here };
         let version = self.next_version(&key, home, Version::default());
-        // Where the entry may be held has to be known without its fields.
-        let labels = [(NAMESPACE.into(), conflict.key.namespace().0.to_be_bytes().into())].into();
-        let owner = (self.state.edition >= Edition::Format11).then(|| Box::new(Owner { labels, ..Owner::default() }));
+        let owner = (self.state.edition >= Edition::Format11).then(|| conflict.entry_owner());
         let contents = Contents { kind: Kind::Hash, fields: conflict.fields(), owner };
         let absolute_deadline = self.stamp.saturating_add(CONFLICT_MS);
         let times = Times { idle_timeout_ms: 0, idle_deadline: NEVER, absolute_deadline };

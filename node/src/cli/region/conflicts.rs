@@ -3,6 +3,7 @@
 use crate::cli::{
     client::Client,
     output::{self, Format, table},
+    session::warn_of_other_areas,
 };
 use clap::Args;
 use sojourn_admin::api::{Conflict, Conflicts, ListConflicts};
@@ -37,6 +38,7 @@ const NAMES_SHOWN_MAX: usize = 4;
 /// What went wrong, and what to do about it.
 pub async fn run(client: &Client, args: ConflictsArgs) -> anyhow::Result<()> {
     let ConflictsArgs { namespace, user, limit, show_ids, output } = args;
+    warn_of_other_areas(client, namespace.as_deref().unwrap_or("default")).await;
     let left = if limit == 0 { u64::MAX } else { limit };
     let values = output != Format::Table;
     let list = ListConflicts { namespace, user, limit: None, from: None, show_ids, values };
@@ -120,7 +122,11 @@ fn row(now: u64, conflict: &Conflict) -> Vec<String> {
         namespace.clone(),
         session.clone(),
         mine.user.clone().or(theirs_user).unwrap_or_else(|| "-".to_owned()),
-        if kept == "mine" { format!("{home}'s version") } else { "other version".to_owned() },
+        match (kept.as_str(), theirs) {
+            ("mine", _) => format!("{home}'s version"),
+            ("both", Some(theirs)) => format!("both, in {home} and {}", theirs.home),
+            _ => "other version".to_owned(),
+        },
         if names.is_empty() { "-".to_owned() } else { names },
     ]
 }

@@ -99,6 +99,9 @@ fn row(region: &TracedRegion, replica: &TracedReplica, ago: &impl Fn(u64) -> Str
 
 fn conflict_line(conflict: &Conflict, ago: &impl Fn(u64) -> String) -> String {
     let Conflict { at, home, kept, differs, .. } = conflict;
+    if kept == "both" {
+        return format!("Conflict {}: region {home} created this id, which another area also has.\n", ago(*at));
+    }
     let kept = if kept == "mine" { "was kept" } else { "was replaced" };
     let (when, differs) = (ago(*at), differs.join(", "));
     format!("Conflict {when}: the unreplicated write of region {home} {kept} ({differs}).\n")

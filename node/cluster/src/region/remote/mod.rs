@@ -7,6 +7,7 @@
 
 mod areas;
 mod colocation;
+pub mod duplicate_ids;
 pub(crate) mod extensions;
 mod failbacks;
 pub mod geo_acks;
