@@ -107,6 +107,30 @@ groups:
         annotations:
           summary: "{{ $labels.about }} is low on disk space"
           runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/disks.md
+      - alert: SojournDataCorrupt
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="corrupt"})
+        for: 0s
+        annotations:
+          summary: "{{ $labels.about }} has corrupt files and is not rebuilt yet"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/corruption.md
+      - alert: SojournNodeRebuilt
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="rebuilt"})
+        for: 0s
+        annotations:
+          summary: "{{ $labels.about }} has replaced corrupt files from its peers"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/corruption.md
+      - alert: SojournMemoryFull
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="memory_full"})
+        for: 0s
+        annotations:
+          summary: "{{ $labels.about }} is out of memory for new sessions"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/memory.md
+      - alert: SojournMemoryLow
+        expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="memory_low"})
+        for: 5m
+        annotations:
+          summary: "{{ $labels.about }} is low on memory"
+          runbook_url: https://example.invalid/sojourn/blob/main/docs/runbooks/memory.md
       - alert: SojournClockWrong
         expr: max by (node_region, kind, about, severity) (sojourn_finding{kind="clock_off"})
         for: 1m

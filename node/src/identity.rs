@@ -1,7 +1,7 @@
 //! Who this node is. A node that has run before reads that in its data directory; any other one joins a region or founds it, for
 //! which nodes have to reach each other already.
 
-use crate::config::NodeConfig;
+use crate::{config::NodeConfig, rebuild::RebuildNote};
 use anyhow::Context;
 use sojourn_admin::Endpoint;
 use sojourn_cluster::{
@@ -87,6 +87,11 @@ pub async fn identify_and_connect(
     let roster = Arc::new(Roster::new(settled.as_ref().map_or(0, |identity| identity.world)));
     let members = joined.as_ref().map_or(&config.founders, |(_, members)| members);
     members.iter().for_each(|member| roster.expect(member.id, member.addresses.peers.clone()));
+    for (member, address) in RebuildNote::read(&config.data_dir).members {
+        if roster.address(NodeId(member)).is_none() {
+            roster.expect(NodeId(member), address);
+        }
+    }
     let region_name = settled.as_ref().map_or(&config.region.1, |identity| &identity.region_name).clone();
     let caller = Identity { region: region_name, node, disk };
     let network = Arc::new(TcpNetwork::new(caller.clone(), roster.clone(), calling));
@@ -116,6 +121,7 @@ pub async fn identify_and_connect(
     };
     if known.is_none() {
         directory.write(&identity).await?;
+        directory.mirror_identity(false).await?;
         tracing::info!(
             node = node.0,
             region = identity.region_name,
@@ -178,6 +184,7 @@ pub async fn remember_world(
         tokio::time::sleep(LOOK_EVERY).await;
     }
     directory.upgrade(&NodeIdentity { world, ..identity }).await?;
+    directory.mirror_identity(false).await?;
     std::future::pending::<()>().await;
     drop(directory);
     Ok(())

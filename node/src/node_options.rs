@@ -6,7 +6,7 @@ use sojourn_consensus::{raft::GroupOptions, shard::ProposerOptions};
 use sojourn_proto::wire::WrittenFormat;
 use sojourn_storage::{
     engine::{EngineKind, StorageOptions},
-    env::{Env, machine_memory_bytes},
+    env::Env,
 };
 
 /// How many bytes of changes a shard collects before the engine gets them. The engine merges what it gets with what it has, so
@@ -19,7 +19,7 @@ fn unsaved_bytes_max(memory_bytes_max: u64) -> u64 {
 /// The options of a node that knows its identity.
 pub fn node_options(env: &Env, config: &NodeConfig, identity: &NodeIdentity, written: WrittenFormat) -> NodeOptions {
     let world = Some(identity.world).filter(|world| *world != 0).or(config.world);
-    let memory_bytes_max = config.memory_bytes_max.unwrap_or_else(|| machine_memory_bytes() / 2);
+    let memory_bytes_max = config.fields_memory_bytes();
     NodeOptions {
         world: world.unwrap_or_else(|| env.random.next_u128().max(1)),
         region: identity.region,

@@ -7,7 +7,8 @@ use crate::{
     identity::{ConnectedNode, identify_and_connect, remember_world},
     key_ring_file::KeyRingFile,
     node_options::node_options,
-    reload,
+    rebuild::{self, RebuildRequest},
+    reload, self_checks,
     telemetry::{Sender, TraceSender, notify},
 };
 use anyhow::Context;
@@ -17,7 +18,10 @@ use sojourn_cluster::{
     region::{
         RegionNode,
         backend::Backend,
-        membership::identity::{DataDirectory, NodeIdentity},
+        membership::{
+            identity::{DataDirectory, NodeIdentity},
+            rebuild::NotRebuilt,
+        },
     },
     world::{
         self, RegionDirectory, WorldConnector,
@@ -46,26 +50,31 @@ use sojourn_migrate::{Migrations, SessionMover};
 use sojourn_proto::wire::WrittenFormat;
 use sojourn_resp::RespOptions;
 use sojourn_storage::{
-    env::{Env, RealEnv, WatchedFiles, copies_on_write, memory_bytes, raise_open_files, read_watched_files},
+    env::{
+        Env, RealEnv, WatchedFiles, before_abort, copies_on_write, memory_bytes, raise_open_files, read_watched_files,
+    },
     log::{Log, LogFailure, LogOptions},
 };
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
     net::TcpListener,
     signal::unix::{SignalKind, signal},
     sync::watch,
-    task::JoinHandle,
+    task::{JoinHandle, JoinSet},
 };
 
 /// What a starting node is reported to wait for at first.
 const READING: &str = "loading its log and state";
 
+/// How long a corrupt node may take to stop in order before it restarts.
+const CORRUPT_STOP_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Runs a node until SIGTERM or SIGINT. `given` is what its configuration was made of: that is read anew on SIGHUP, as
-/// certificates and keys are.
+/// certificates and keys are. If it finds corruption, it restarts the process with a `request`.
 ///
 /// # Errors
 /// What keeps it from starting, and what to do about it.
-pub async fn serve(env: Env, config: NodeConfig, given: Given) -> anyhow::Result<()> {
+pub async fn serve(env: Env, config: NodeConfig, given: Given, request: RebuildRequest) -> anyhow::Result<()> {
     // Before the start, which may take long.
     let mut hang_up = signal(SignalKind::hangup())?;
     tokio::spawn(async move {
@@ -76,7 +85,10 @@ pub async fn serve(env: Env, config: NodeConfig, given: Given) -> anyhow::Result
     let watched = WatchedFiles::new(&env, given.path().map(Into::into));
     let listeners = Listeners::bind(&config.listen).await?;
     let Listen { grpc, resp, http, .. } = config.listen;
-    let mut running = Running::start_in(env, config, listeners).await?;
+    let mut running = start_or_restart(&env, config, listeners, &request).await?;
+    let corrupt = running.node.clone();
+    before_abort(move || restart_if_corrupt(&corrupt));
+    let rebuildable = running.node.clone();
     let ConnectionLimits { resp: redis_clients_max, grpc: grpc_connections_max, http: _ } = running.shares;
     let (node, number) = (&running.name, running.number);
     tracing::info!(%node, number, %grpc, %resp, %http, redis_clients_max, grpc_connections_max, "serving");
@@ -89,11 +101,42 @@ pub async fn serve(env: Env, config: NodeConfig, given: Given) -> anyhow::Result
     tokio::spawn(reload::follow(running.node.clone(), given, watched));
     tokio::select! {
         told = told_to_stop() => told?,
-        error = running.failed() => return Err(error),
+        error = running.failed() => {
+            restart_if_corrupt(&rebuildable);
+            return Err(error);
+        }
+        () = rebuildable.until_rebuildable() => {
+            let _stopped_in_order = tokio::time::timeout(CORRUPT_STOP_TIMEOUT, running.stop()).await;
+            restart_if_corrupt(&rebuildable);
+            anyhow::bail!(rebuild::ADVICE);
+        }
     }
     notify::tell(notify::STOPPING);
     tracing::info!("shutting down: transferring leadership, then draining client connections");
     running.stop().await
+}
+
+/// Starts the node, or restarts the process if its files turn out to be corrupt and its peers may help.
+async fn start_or_restart(
+    env: &Env,
+    config: NodeConfig,
+    listeners: Listeners,
+    request: &RebuildRequest,
+) -> anyhow::Result<Running> {
+    let mut rebuilt = None;
+    let started = Running::start_after(env.clone(), config.clone(), listeners, (request, &mut rebuilt)).await;
+    let Some(reason) = env.corruption.reason().filter(|_| started.is_err()) else { return started };
+    match rebuilt {
+        None | Some(Err(NotRebuilt::Later(_))) => RebuildRequest::of_stopped(&config, request, reason).restart(),
+        Some(Ok(()) | Err(NotRebuilt::Refused(_))) => {}
+    }
+    started.context(rebuild::ADVICE)
+}
+
+fn restart_if_corrupt(node: &RegionNode) {
+    if let Some(reason) = node.env().corruption.reason() {
+        RebuildRequest::of_running(node, reason).restart();
+    }
 }
 
 /// The listening sockets of a node, opened before it reads its disk.
@@ -145,6 +188,7 @@ pub struct Running {
     control: Option<Control>,
     /// The task that keeps the data directory locked and records the node's world in it.
     world_recorder: JoinHandle<anyhow::Result<()>>,
+    self_checks: JoinSet<()>,
     /// Stops the gRPC and Redis endpoints.
     close: watch::Sender<bool>,
     /// Stops the HTTP endpoint and the one for other nodes.
@@ -169,6 +213,16 @@ impl Running {
     /// # Errors
     /// See [`Self::start`].
     pub async fn start_in(env: Env, config: NodeConfig, listeners: Listeners) -> anyhow::Result<Self> {
+        Self::start_after(env, config, listeners, (&RebuildRequest::default(), &mut None)).await
+    }
+
+    /// The same after a rebuild, if one is requested. Its result is left in `rebuilt`.
+    async fn start_after(
+        env: Env,
+        config: NodeConfig,
+        listeners: Listeners,
+        (request, rebuilt): (&RebuildRequest, &mut Option<Result<(), NotRebuilt>>),
+    ) -> anyhow::Result<Self> {
         let shares = ConnectionLimits::of(raise_open_files())?;
         let (close, closing) = watch::channel(false);
         let (stop, stopped) = watch::channel(false);
@@ -197,10 +251,20 @@ impl Running {
                  rejecting writes. Use ext4 or XFS, or keep enough space free"
             );
         }
+        let certificates = config.tls.as_ref().map(|files| Certificates::open(&env, files)).transpose()?;
+        if !request.peers.is_empty() {
+            let enquiry =
+                TcpEnquiry(ConnectOptions { certificates: certificates.clone(), ..ConnectOptions::default() });
+            let result =
+                rebuilt.insert(rebuild::rebuild(&env, &config, (&directory, &enquiry, &endpoint), request).await?);
+            if result.is_err() {
+                env.corruption.raise(&request.reason);
+            }
+        }
+        rebuild::check_directory(&env, &config, &directory).await?;
         let log_options =
             LogOptions { log_bytes_max: config.log_bytes_max, ..LogOptions::new(config.data_dir.join("log")) };
         let log = Log::open(&env, log_options, Arc::new(stop_at_once)).await?;
-        let certificates = config.tls.as_ref().map(|files| Certificates::open(&env, files)).transpose()?;
         let key_ring = config.sealing_keys.as_ref().map(|file| KeyRingFile::open(&env, file)).transpose()?;
         let neighbours = &config.other_regions.neighbours;
         let written = WrittenFormat::default();
@@ -252,6 +316,7 @@ impl Running {
         });
         let options = node_options(&env, &config, &identity, written);
         let node = RegionNode::start(env.clone(), log, rpc, options).await?;
+        node.check_membership().await?;
         if let Some(file) = key_ring {
             file.follow(&env, node.key_ring());
         }
@@ -290,6 +355,7 @@ impl Running {
         metrics.registry().register(Box::new(gatekeeper.connections().metric().clone()))?;
         certificate_ages::measure(&config, metrics.registry())?;
         disk_room::measure(config.data_dir.clone(), metrics.registry())?;
+        let self_checks = self_checks::start(&node, &config, metrics.registry())?;
         let (sessions, registry) =
             (Arc::new(metrics.measured(gatekeeper.symptoms().clone())), metrics.registry().clone());
         let migrations = Migrations::start(SessionMover::new(node.clone()));
@@ -335,6 +401,7 @@ impl Running {
             region_directory,
             control,
             world_recorder: remembers,
+            self_checks,
             close,
             stop,
             grpc,
@@ -365,7 +432,8 @@ impl Running {
     ///
     /// # Errors
     /// An endpoint had failed.
-    pub async fn stop(self) -> anyhow::Result<()> {
+    pub async fn stop(mut self) -> anyhow::Result<()> {
+        self.self_checks.shutdown().await;
         self.node.hand_over().await;
         self.close.send_replace(true);
         self.resp.await?;

@@ -486,6 +486,7 @@ impl World {
             disk: Arc::new(disk),
             spawn: Arc::new(Seams),
             random: Arc::new(Seams),
+            corruption: Default::default(),
             planted_bugs: self.plan.plants(),
         };
         let Seat { nodes, .. } = self.seat;

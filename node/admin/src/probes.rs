@@ -39,6 +39,7 @@ Admin API (JSON; from this machine or with credentials), as used by `sojourn clu
   GET   /v1/slow                  slow requests on this node, and what they waited for
   GET   /v1/live                  live dashboard updates (WebSocket)
   POST  /v1/members               reserve an id for a new node
+  POST  /v1/stop-intent           tell the other nodes that this one is about to stop
   POST  /v1/members/drain         move leadership and replicas off a node, or cancel the drain
   POST  /v1/members/remove        remove a node
   POST  /v1/groups/transfer       transfer leadership of a group to another node

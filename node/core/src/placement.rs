@@ -117,7 +117,8 @@ pub fn plan_place(region: &RegionState, settled: &BTreeSet<GroupName>) -> Option
         gone.or(leaving)?;
         let taker = least_loaded(takers.iter().copied(), loads.for_group(group), voters);
         let leaver = gone.or(leaving.filter(|_| taker.is_some()))?;
-        let rest = voters.iter().copied().filter(|voter| voter != leaver);
+        // All that are gone leave at once: a plan with one of them would be refused.
+        let rest = voters.iter().copied().filter(|voter| voter != leaver && region.members.contains_key(voter));
         let voters: BTreeSet<NodeId> = rest.chain(taker).collect();
         // The last replica stays even if its node was removed: its data may come back.
         (!voters.is_empty()).then_some((*group, voters))

@@ -172,7 +172,7 @@ fn note_refused(
 /// writes to existing sessions only.
 pub fn excess(server: &Server, namespace: &SelectedNamespace, writes: &[Command]) -> BTreeSet<Key> {
     let mut created = BTreeSet::new();
-    if writes.is_empty() || !server.quota.check_full(&server.backend, namespace.id, &namespace.policy) {
+    if writes.is_empty() || server.quota.check_full(&server.backend, namespace.id, &namespace.policy).is_none() {
         return created;
     }
     for command in writes {
@@ -202,12 +202,15 @@ pub async fn missing(server: &Server, keys: BTreeSet<Key>) -> Result<BTreeSet<Ke
 /// # Errors
 /// One does not, or the region cannot be asked.
 pub async fn check_all_exist(server: &Server, namespace: &SelectedNamespace, keys: BTreeSet<Key>) -> Result<(), Error> {
-    if missing(server, keys).await?.is_empty() { Ok(()) } else { Err(full(namespace)) }
+    if missing(server, keys).await?.is_empty() { Ok(()) } else { Err(full(server, namespace)) }
 }
 
 /// The error for a write that would add a session to a full namespace.
-pub fn full(namespace: &SelectedNamespace) -> Error {
+pub fn full(server: &Server, namespace: &SelectedNamespace) -> Error {
     let (sessions_max, bytes_max) = (namespace.policy.sessions_max, namespace.policy.bytes_max);
+    if server.backend.is_memory_full() || (sessions_max, bytes_max) == (0, 0) {
+        return format!("OOM {}", sojourn_proto::sessions::Failure::MemoryFull).into();
+    }
     let limits = [
         (sessions_max > 0).then(|| format!("max_sessions is {sessions_max}")),
         (bytes_max > 0).then(|| format!("max_bytes is {}", show_size(bytes_max))),

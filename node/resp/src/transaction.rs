@@ -134,7 +134,7 @@ async fn refuse_excess(server: &Server, planned: &mut [Planned]) -> Result<(), E
     let missing = missing(server, created.iter().flatten().cloned().collect()).await?;
     for (planned, _) in planned.iter_mut().zip(created).filter(|(_, created)| !created.is_disjoint(&missing)) {
         if let Some(namespace) = &planned.namespace {
-            planned.plan = Err(full(namespace));
+            planned.plan = Err(full(server, namespace));
         }
     }
     Ok(())

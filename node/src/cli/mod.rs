@@ -22,6 +22,7 @@ mod output;
 mod password;
 mod profile;
 mod rebalance;
+mod recover;
 #[cfg(test)]
 mod reference;
 mod region;
@@ -76,6 +77,7 @@ enum Command {
     Import(transfer::import::ImportArgs),
     Backup(transfer::backup::BackupArgs),
     Restore(transfer::restore::RestoreArgs),
+    Recover(recover::RecoverArgs),
     Certs(certs::CertsArgs),
     Keys(keys::KeysArgs),
     Audit(audit::AuditArgs),
@@ -113,6 +115,7 @@ pub fn run() -> anyhow::Result<()> {
         Command::Backup(args) => ask(transfer::backup::run(args)),
         Command::Keys(args) => ask(keys::run(args)),
         Command::Restore(args) => ask(transfer::restore::run(args)),
+        Command::Recover(args) => ask(recover::run(args)),
         Command::Audit(args) => ask(audit::run(args)),
         Command::Doctor(args) => ask(doctor::run(args)),
         Command::Slow(args) => ask(slow::run(args)),

@@ -3,6 +3,7 @@
 use super::flags::{Flags, Table};
 use crate::{
     config::{self, Given, KEYS, environment_name, flag_name},
+    rebuild::RebuildRequest,
     wrong_clock,
 };
 use anyhow::Context;
@@ -28,6 +29,8 @@ pub struct ServeArgs {
     // Set by `sojourn dev`: this file says by how much the node's clock is wrong.
     #[arg(long, hide = true)]
     clock: Option<PathBuf>,
+    #[command(flatten)]
+    rebuild: RebuildRequest,
     #[command(flatten)]
     keys: Flags<Keys>,
 }
@@ -81,7 +84,7 @@ pub fn run(args: &ServeArgs) -> anyhow::Result<()> {
             Some(file) => wrong_clock::follow(env, file.clone()),
             None => env,
         };
-        crate::run::serve(env, config, given).await
+        crate::run::serve(env, config, given, args.rebuild.clone()).await
     })
 }
 

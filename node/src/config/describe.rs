@@ -3,7 +3,6 @@
 use super::{Given, KEYS, Key, NodeConfig, Texts, environment_name, source::Source};
 use serde_json::json;
 use sojourn_core::{control::FailoverMode, region::Addresses};
-use sojourn_storage::env::machine_memory_bytes;
 
 /// What is shown in the place of a secret.
 const HIDDEN: &str = "(given, not shown)";
@@ -81,7 +80,6 @@ impl NodeConfig {
             FailoverMode::Automatic => "automatic",
             FailoverMode::Operator => "operator",
         };
-        let memory_bytes_max = self.memory_bytes_max.unwrap_or_else(|| machine_memory_bytes() / 2);
         let listen = &self.listen;
         let texts = [
             ("node.name", self.name_of(node)),
@@ -93,7 +91,8 @@ impl NodeConfig {
             ("listen.resp", listen.resp.to_string()),
             ("listen.http", listen.http.to_string()),
             ("listen.peers", listen.peers.to_string()),
-            ("limits.memory_bytes_max", memory_bytes_max.to_string()),
+            ("limits.memory_bytes_max", self.fields_memory_bytes().to_string()),
+            ("limits.total_memory_bytes_max", self.total_memory_bytes().to_string()),
         ];
         texts.into_iter().map(|(key, text)| (key.to_owned(), text)).collect()
     }

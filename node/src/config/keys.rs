@@ -260,7 +260,13 @@ pub const KEYS: &[Key] = &[
         "limits.memory_bytes_max",
         Form::Size,
         None,
-        "Memory limit for session fields; the rest stay on disk. Default: half of the machine's memory or the \
+        "Memory limit for session fields; the rest stay on disk. Default: half of `limits.total_memory_bytes_max`",
+    ),
+    typed(
+        "limits.total_memory_bytes_max",
+        Form::Size,
+        None,
+        "Memory for the whole process; at 80% of it, new sessions are refused. Default: the machine's memory or the \
          service's memory limit",
     ),
     typed(

@@ -95,6 +95,8 @@ pub struct NodeConfig {
     pub log_bytes_max: u64,
     /// How much memory the fields of sessions may take, if configured.
     pub memory_bytes_max: Option<u64>,
+    /// How much memory the process may take, if configured.
+    pub total_memory_bytes_max: Option<u64>,
     /// How many connections one address may have to each port for clients, if configured; 0 for any number.
     pub address_connections_max: Option<usize>,
     /// The format and level of log lines.
@@ -116,6 +118,16 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
+    /// How much memory the process may take.
+    pub fn total_memory_bytes(&self) -> u64 {
+        self.total_memory_bytes_max.unwrap_or_else(sojourn_storage::env::machine_memory_bytes)
+    }
+
+    /// How much of it the fields of sessions may take.
+    pub fn fields_memory_bytes(&self) -> u64 {
+        self.memory_bytes_max.unwrap_or_else(|| self.total_memory_bytes() / 2)
+    }
+
     /// Parses the configuration. Earlier sources override later ones.
     ///
     /// # Errors
@@ -151,6 +163,9 @@ impl NodeConfig {
             resp_primaries: source.names("resp.primaries"),
             log_bytes_max: source.read("limits.log_bytes_max", forms::size).unwrap_or_default(),
             memory_bytes_max: source.read("limits.memory_bytes_max", forms::size),
+            total_memory_bytes_max: source
+                .read("limits.total_memory_bytes_max", forms::size)
+                .filter(|bytes| *bytes > 0),
             address_connections_max: source.read("limits.address_connections_max", forms::number),
             log: LogOptions { format: source.log_format(), level: source.text("log.level").unwrap_or_default() },
             tracing: source.tracing()?,

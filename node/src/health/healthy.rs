@@ -145,6 +145,8 @@ fn figures(region: &str) -> Figures {
     let ends_s = NOW_MS / 1_000 + 300 * 86_400;
     Figures::parse(&format!(
         "sojourn_ready 1\n\
+         sojourn_storage_corrupt 0\n\
+         sojourn_memory_limit_bytes 1e10\n\
          sojourn_disk_bytes 1e12\n\
          sojourn_disk_free_bytes 8e11\n\
          sojourn_data_directory{{mounted_on=\"/var\",path=\"/var/lib/sojourn\"}} 1\n\

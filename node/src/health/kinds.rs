@@ -31,6 +31,10 @@ kinds! {
     REBALANCE_PAUSED: "rebalance_paused", "replicas", "SojournRebalancingPaused", "1h", "the @ is paused";
     DISK_FULL: "disk_full", "disks", "SojournDiskFull", "0s", "@ has no space for its log and is rejecting writes";
     DISK_FILLS: "disk_fills", "disks", "SojournDiskFillsUp", "5m", "@ is low on disk space";
+    CORRUPT: "corrupt", "corruption", "SojournDataCorrupt", "0s", "@ has corrupt files and is not rebuilt yet";
+    REBUILT: "rebuilt", "corruption", "SojournNodeRebuilt", "0s", "@ has replaced corrupt files from its peers";
+    MEMORY_FULL: "memory_full", "memory", "SojournMemoryFull", "0s", "@ is out of memory for new sessions";
+    MEMORY_LOW: "memory_low", "memory", "SojournMemoryLow", "5m", "@ is low on memory";
     CLOCK_OFF: "clock_off", "clocks", "SojournClockWrong", "1m", "clock skew on @";
     CERTIFICATE: "certificate", "certificates", "SojournCertificateEnds", "5m", "a certificate expires soon or has expired: @";
     LAG: "lag", "lag", "SojournCopiesOld", "1m", "high replication lag for the sessions of @";

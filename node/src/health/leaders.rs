@@ -22,7 +22,8 @@ fn of_region(seen: &Seen, region: &SeenRegion) -> Vec<Finding> {
     }
     if !system.is_empty() {
         let about = format!("system group of {name}");
-        let problem = format!("The {about} has no leader: nodes and namespaces cannot be changed.");
+        let if_lost = "If a majority of its disks is lost, see `sojourn recover --help`.";
+        let problem = format!("The {about} has no leader: nodes and namespaces cannot be changed. {if_lost}");
         findings.push(kinds::NO_SYSTEM_LEADER.critical(&about, problem, mend(seen, region, &system)));
     }
     findings

@@ -17,6 +17,7 @@ mod latency;
 mod leaders;
 mod leads;
 mod logins;
+mod memory;
 mod migrations;
 mod namespaces;
 mod nodes;
@@ -26,6 +27,7 @@ mod replicas;
 mod requests;
 mod secrets;
 mod settings;
+mod storage;
 pub mod thresholds;
 mod topic;
 mod versions;
@@ -41,12 +43,14 @@ use thresholds::Thresholds;
 use topic::Judge;
 
 /// All topics.
-const TOPICS: [(&str, Judge); 19] = [
+const TOPICS: [(&str, Judge); 21] = [
     ("leaders", leaders::judge),
     ("regions", regions::judge),
     ("nodes", nodes::judge),
     ("replicas", replicas::judge),
     ("disks", disks::judge),
+    ("storage", storage::judge),
+    ("memory", memory::judge),
     ("certificates", certificates::judge),
     ("secrets", secrets::judge),
     ("clocks", clocks::judge),

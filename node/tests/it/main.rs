@@ -4,6 +4,7 @@
 
 #![allow(clippy::print_stderr)]
 
+mod accidents;
 mod ack;
 mod around;
 mod audit;

@@ -67,6 +67,9 @@ pub enum Failure {
         /// Its name.
         namespace: String,
     },
+    /// A node of the region has no memory for new sessions.
+    #[error("a node is low on memory, so new sessions are refused; add memory or nodes, or delete sessions")]
+    MemoryFull,
     /// The token was not issued by any node.
     #[error("the {0} token is invalid or from an incompatible version; start again without it")]
     BadToken(&'static str),
@@ -160,7 +163,7 @@ impl Failure {
             Self::ForeignId => plain(Reason::ForeignId),
             Self::Locked => plain(Reason::Locked),
             Self::Conflict { id, current } => conflict(id, current, plain(Reason::Conflict)),
-            Self::NamespaceFull { .. } => plain(Reason::NamespaceFull),
+            Self::NamespaceFull { .. } | Self::MemoryFull => plain(Reason::NamespaceFull),
             Self::BadToken(_) => plain(Reason::BadToken),
             Self::ClocksApart { now, .. } => v1::ErrorDetail { now_ms: *now, ..plain(Reason::ClocksApart) },
             Self::NoLeader { retry_after_ms, .. } | Self::Unavailable { retry_after_ms, .. } => {

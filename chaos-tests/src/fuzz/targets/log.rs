@@ -66,7 +66,14 @@ impl Spawn for Machine {
 async fn open(disk: &SimulatedDisk) -> io::Result<Log> {
     let machine = Arc::new(Machine);
     let (clock, spawn, random) = (machine.clone(), machine.clone(), machine);
-    let env = Env { clock, disk: Arc::new(disk.clone()), spawn, random, planted_bugs: PlantedBugs::default() };
+    let env = Env {
+        clock,
+        disk: Arc::new(disk.clone()),
+        spawn,
+        random,
+        corruption: Default::default(),
+        planted_bugs: PlantedBugs::default(),
+    };
     let options = LogOptions { segment_bytes: 128 << 10, log_bytes_max: 1 << 20, ..LogOptions::new("/log") };
     Log::open(&env, options, Arc::new(|_failure| {})).await.map_err(io::Error::other)
 }

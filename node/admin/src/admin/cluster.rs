@@ -2,7 +2,7 @@
 
 use super::{Answer, Body, DONE, HttpError, Node};
 use crate::{
-    api::{AddMember, Added, Done, Drain, Rebalance, Remove, SetRebalancing, Status, Transfer, WhatIf},
+    api::{AddMember, Added, Done, Drain, Rebalance, Remove, SetRebalancing, SetStopIntent, Status, Transfer, WhatIf},
     dashboard::Watcher,
 };
 use axum::{Extension, Json, http::StatusCode};
@@ -11,7 +11,7 @@ use sojourn_core::{
     NodeId, ShardId,
     region::{Member, RegionCommand, RegionOutcome},
 };
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 pub async fn status(node: Node, Extension(watcher): Extension<Arc<Watcher>>) -> Json<Status> {
     let status: Status = node.admin.status().await.into();
@@ -33,6 +33,11 @@ pub async fn drain(node: Node, Body(Drain { node: name, draining }): Body<Drain>
 pub async fn remove(node: Node, Body(Remove { node: name, force }): Body<Remove>) -> Answer<Done> {
     tracing::info!(target: "audit", node = name, force, "removing node");
     node.admin.remove_node(node_id(&node, &name)?, force).await?;
+    Ok(DONE)
+}
+
+pub async fn set_stop_intent(node: Node, Body(SetStopIntent { intent, ttl_ms }): Body<SetStopIntent>) -> Answer<Done> {
+    node.admin.set_stop_intent(intent.into(), Duration::from_millis(ttl_ms));
     Ok(DONE)
 }
 

@@ -89,6 +89,7 @@ fn for_operators() -> Router<Node> {
         .route("/members", post(cluster::add))
         .route("/members/drain", post(cluster::drain))
         .route("/members/remove", post(cluster::remove))
+        .route("/stop-intent", post(cluster::set_stop_intent))
         .route("/groups/transfer", post(cluster::transfer))
         .route("/regions/conflicts", post(conflicts::list))
         .route("/regions/failover", post(control::fail_over))

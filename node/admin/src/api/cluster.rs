@@ -6,6 +6,7 @@ use super::{
 };
 use serde::{Deserialize, Serialize};
 use sojourn_cluster::region::admin::status::{GroupName, GroupStatus, MemberStatus, RegionStatus, ReplicaStatus};
+use sojourn_cluster::region::admin::stop_intent;
 use sojourn_core::{
     NodeId, SlotTable,
     region::{self, OtherKey},
@@ -71,6 +72,52 @@ pub struct Member {
     pub clock_ahead_ms: Option<i64>,
     /// The state of its log, if it answered.
     pub log: Option<Log>,
+    /// Whether it is about to stop.
+    #[serde(default)]
+    pub stop_intent: StopIntent,
+}
+
+/// Whether a node is about to stop.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StopIntent {
+    /// It is not, or did not answer.
+    #[default]
+    None,
+    /// It waits until the others can do without it.
+    Waiting,
+    /// It may stop at any moment, so others must not count on it.
+    Reserved,
+}
+
+/// `POST /v1/stop-intent`: concerns the node that is asked, and stops nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SetStopIntent {
+    /// What its status should show.
+    pub intent: StopIntent,
+    /// For how long, unless the node restarts.
+    pub ttl_ms: u64,
+}
+
+impl From<stop_intent::StopIntent> for StopIntent {
+    fn from(intent: stop_intent::StopIntent) -> Self {
+        match intent {
+            stop_intent::StopIntent::None => Self::None,
+            stop_intent::StopIntent::Waiting => Self::Waiting,
+            stop_intent::StopIntent::Reserved => Self::Reserved,
+        }
+    }
+}
+
+impl From<StopIntent> for stop_intent::StopIntent {
+    fn from(intent: StopIntent) -> Self {
+        match intent {
+            StopIntent::None => Self::None,
+            StopIntent::Waiting => Self::Waiting,
+            StopIntent::Reserved => Self::Reserved,
+        }
+    }
 }
 
 /// A node's addresses, each as `host:port`.
@@ -265,6 +312,7 @@ impl From<MemberStatus> for Member {
                 written_bytes: node.log.written_bytes_total,
                 syncs: node.log.syncs_total,
             }),
+            stop_intent: node.as_ref().map(|node| node.stop_intent.into()).unwrap_or_default(),
             version: node.map(|node| node.version),
             leads: names(leads),
             votes_in: names(votes_in),

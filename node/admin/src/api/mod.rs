@@ -27,7 +27,10 @@ mod user;
 mod whereabouts;
 
 pub use areas::{Areas, RegionResidency, SetAreas, Stage};
-pub use cluster::{AddMember, Added, Addresses, Drain, Group, Log, Member, Remove, Replica, Status, Transfer};
+pub use cluster::{
+    AddMember, Added, Addresses, Drain, Group, Log, Member, Remove, Replica, SetStopIntent, Status, StopIntent,
+    Transfer,
+};
 pub use conflict::{Conflict, Conflicts, ListConflicts, Side};
 pub use control::{ControlGroup, Regions, Voter};
 pub use failover::{FailBack, FailOver, FailOverPlan, FailOverWhatIf, ForgetRegion, HandedOver, LossPolicy};

@@ -8,19 +8,23 @@ macro_rules! pages {
 }
 
 /// The URL path and the text of each page.
-pub const PAGES: [(&str, &str); 28] = pages![
+pub const PAGES: [(&str, &str); 32] = pages![
     "runbooks/README.md",
     "runbooks/areas.md",
     "runbooks/certificates.md",
     "runbooks/clocks.md",
+    "runbooks/corruption.md",
+    "runbooks/deleted.md",
     "runbooks/disks.md",
     "runbooks/flood.md",
     "runbooks/lag.md",
     "runbooks/latency.md",
     "runbooks/leaders.md",
     "runbooks/logins.md",
+    "runbooks/memory.md",
     "runbooks/migrations.md",
     "runbooks/nodes.md",
+    "runbooks/quorum.md",
     "runbooks/regions.md",
     "runbooks/replicas.md",
     "runbooks/session-size.md",

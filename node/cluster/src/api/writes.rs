@@ -2,6 +2,7 @@
 
 use super::{Api, NamespaceScope};
 use crate::region::backend::LOGIN_SINCE;
+use crate::region::requests::quota::Full;
 use sojourn_core::{
     Command, Expiry, Fields, Key, Kind, Op, Outcome, Owner, Projection, Refusal, Request, Rules, Slot, Stamp, Token,
     Version,
@@ -36,8 +37,10 @@ impl Api {
                 (key, Some(minted))
             }
         };
-        if self.quota.check_full(&self.backend, scope.id(), scope.policy()) {
-            return Err(Failure::NamespaceFull { namespace: scope.name().to_owned() });
+        match self.quota.check_full(&self.backend, scope.id(), scope.policy()) {
+            Some(Full::Namespace) => return Err(Failure::NamespaceFull { namespace: scope.name().to_owned() }),
+            Some(Full::Memory) => return Err(Failure::MemoryFull),
+            None => {}
         }
         let fields = self.sizes.kept(scope, fields);
         let owner = self.owner(scope, owner).await?;

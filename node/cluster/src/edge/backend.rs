@@ -333,6 +333,10 @@ impl Backend for Edge {
         })
     }
 
+    fn is_memory_full(&self) -> bool {
+        self.node.is_memory_full()
+    }
+
     fn expired_sessions(&self) -> u64 {
         self.node.expired_sessions()
     }

@@ -327,6 +327,11 @@ pub trait Backend: Send + Sync + 'static {
         0
     }
 
+    /// Whether a node of the region has no memory for new sessions.
+    fn is_memory_full(&self) -> bool {
+        false
+    }
+
     /// Changes the region's agreed state.
     fn change_region(&self, command: RegionCommand) -> BoxFuture<'static, Result<RegionOutcome, Unavailable>>;
 

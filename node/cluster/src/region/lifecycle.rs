@@ -98,6 +98,8 @@ impl RegionNode {
             departures: Arc::new(Semaphore::new(LEAVING_MAX)),
             repaired: Arc::default(),
             collections: Arc::default(),
+            memory_full: Default::default(),
+            stop_intent: Default::default(),
             stopping: AtomicBool::new(false),
             ended: watch::Sender::new(None),
             rpc_server,

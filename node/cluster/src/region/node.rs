@@ -2,13 +2,16 @@
 //! starts and stops it.
 
 use super::{
-    admin::activity::ActivityCounter,
+    admin::{activity::ActivityCounter, stop_intent::OwnStopIntent},
     backend::{Topology, Unavailable},
     failover::control_group::ControlPlane,
     membership::clocks::Clocks,
     moving::Mover,
     remote::{RemoteRegions, SessionRouter},
-    requests::{backpressure::Backpressure, leader_cache::LeaderCache, request_ids::RequestIds, turns::Turns},
+    requests::{
+        backpressure::Backpressure, leader_cache::LeaderCache, memory_guard::MemoryFull, request_ids::RequestIds,
+        turns::Turns,
+    },
     rpc_server::RpcServer,
     shards::Shards,
 };
@@ -31,9 +34,10 @@ use sojourn_core::{
 };
 use sojourn_proto::wire::WrittenFormat;
 use sojourn_storage::{
-    engine::{Storage, StorageOptions},
+    engine::{Storage, StorageOptions, blocking},
     env::{Env, SlewedClock},
     log::{GroupId, Log},
+    scrub::scrub,
 };
 use std::{
     collections::BTreeSet,
@@ -197,6 +201,9 @@ pub(crate) struct Inner {
     pub collections: Arc<CollectionCounts>,
     /// The last erasure of files.
     pub erased: super::erasure::Erased,
+    /// Whether a node of the region has no memory for new sessions.
+    pub memory_full: MemoryFull,
+    pub stop_intent: OwnStopIntent,
     pub stopping: AtomicBool,
     pub ended: watch::Sender<Option<Ended>>,
 }
@@ -234,6 +241,16 @@ impl RegionNode {
     /// The log that all groups of this node share, for metrics.
     pub fn log(&self) -> &Log {
         &self.inner.log
+    }
+
+    /// Reads all stored data once, slowly, to find corruption.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    pub async fn scrub(&self) -> std::io::Result<()> {
+        let Inner { env, storage, log, .. } = &*self.inner;
+        let (own_env, engine, log) = (env.clone(), storage.engine().clone(), log.clone());
+        blocking(env, "scrub", async move { scrub(&own_env, &*engine, &log).await }).await
     }
 
     /// The sessions of one shard as this replica holds them, for audits.

@@ -76,6 +76,12 @@ pub const WRITE_FOR_SINCE: u8 = 12;
 /// Asks a node how many subscribers it has on some channels.
 pub const SUBSCRIBERS: u8 = 35;
 
+/// Asks the leader of a group for a node's `RebuildMark`.
+pub const REBUILD_MARK: u8 = 36;
+
+/// Says that the caller has no memory for new sessions; not answered.
+pub const MEMORY_FULL: u8 = 37;
+
 /// How the refusal of a call ends that a node does not know, in all builds.
 pub const UNKNOWN_CALL: &str = "is unknown to this version";
 

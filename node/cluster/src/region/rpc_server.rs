@@ -112,6 +112,15 @@ impl Service for RpcServer {
                     }
                 }));
             }),
+            rpc_messages::REBUILD_MARK => take(FORMAT_VERSION, &body, reply, |(group, node), reply| {
+                drop(spawn(async move {
+                    match inner.rebuild_mark_here(group, node).await {
+                        Ok(mark) => reply.send(&[&encode(&mark)]),
+                        Err(reason) => reply.refuse(reason),
+                    }
+                }));
+            }),
+            rpc_messages::MEMORY_FULL => inner.memory_full.report(inner.env.clock.boot()),
             rpc_messages::MOVING => inner.handle_moving(version, body, reply),
             rpc_messages::MOVER => inner.handle_mover(body, reply),
             rpc_messages::CONTROL => inner.answer_control_question(body, reply),

@@ -11,7 +11,7 @@ use super::{
     rpc_server::{Group, RaftServer},
     snapshot_receiver::SnapshotReceiver,
     state_machine::{Adapter, Machine},
-    types::{Applied, LeaderId, LogEntry, LogId, Proposal, Types, malformed, payload_bytes},
+    types::{Applied, LeaderId, LogEntry, LogId, Proposal, Types, payload_bytes},
     vote_history::VoteHistory,
 };
 use crate::peers::Rpc;
@@ -40,7 +40,7 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
 };
-use tokio::sync::{Mutex, watch::Ref};
+use tokio::sync::{Mutex, RwLock, watch::Ref};
 
 type Metrics = WatchReceiverOf<Types, RaftMetrics<Types>>;
 type ServerMetrics = WatchReceiverOf<Types, RaftServerMetrics<Types>>;
@@ -58,6 +58,8 @@ pub struct RunningGroup<M: Machine> {
     pub(super) late: parking_lot::Mutex<BTreeSet<NodeId>>,
     pub(super) vote_history: VoteHistory,
     incoming: Mutex<SnapshotReceiver>,
+    /// See [`Group::append_gate`].
+    append_gate: Arc<RwLock<()>>,
     pub(super) log: Log,
     pub(super) log_times: Arc<LogTimes>,
     pub(super) group: GroupId,
@@ -79,7 +81,8 @@ impl<M: Machine> RunningGroup<M> {
         let keeper = Arc::new(Checkpointer::open(&parts, machine).await?);
         let link = Link::own(&parts, keeper.pace.clone());
         let GroupParts { node, group, log, rpc, env, snapshots, options, .. } = parts;
-        check_whole(group, keeper.applied_id().map_or(0, |id| id.index), &log)?;
+        check_whole(group, keeper.applied_id().map_or(0, |id| id.index), &log)
+            .inspect_err(|error| env.corruption.raise(error))?;
         let mut store = LogStore::new(log.group(group)).for_followers_with(options.log_room_bytes_min);
         let past = keeper.tombstone();
         if let Some(vote) = past.vote.filter(|_| log.group(group).vote().is_none()) {
@@ -98,6 +101,7 @@ impl<M: Machine> RunningGroup<M> {
             vote_history,
             confirms_by_position: env.planted_bugs.has(Bug::ReadsConfirmedByPosition),
             incoming: Mutex::new(SnapshotReceiver::new(env, snapshots)),
+            append_gate: Arc::default(),
             log,
             log_times,
             group,
@@ -306,12 +310,14 @@ impl<M: Machine> RunningGroup<M> {
 /// Checks that the engine has everything that was purged from the log.
 fn check_whole(group: GroupId, applied: u64, log: &Log) -> io::Result<()> {
     match log.group(group).state().purged {
-        Some((purged, _)) if purged > applied => Err(malformed(&format!(
-            "group {group} is missing log entries {} to {purged}: the log was truncated, and the storage engine has \
-             nothing after {applied}; this data directory is unusable: remove the node from the region, and rejoin \
-             it with an empty one",
-            applied + 1
-        ))),
+        Some((purged, _)) if purged > applied => Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!(
+                "group {group} is missing log entries {} to {purged}: the log was truncated, and the storage engine has \
+                 nothing after {applied}",
+                applied + 1
+            ),
+        )),
         Some(_) | None => Ok(()),
     }
 }
@@ -346,7 +352,7 @@ async fn run_keeper<M: Machine>(group: Weak<RunningGroup<M>>) {
 }
 
 /// The id of the last entry of this replica, whether it is still in the log or only in the applied state.
-fn last_id<M: Machine>(store: &LogStore, keeper: &Checkpointer<M>) -> io::Result<Option<LogId>> {
+pub(super) fn last_id<M: Machine>(store: &LogStore, keeper: &Checkpointer<M>) -> io::Result<Option<LogId>> {
     Ok(store.last_log_id()?.max(keeper.applied_id()))
 }
 
@@ -420,6 +426,10 @@ impl<M: Machine> Group for RunningGroup<M> {
 
     fn incoming(&self) -> &Mutex<SnapshotReceiver> {
         &self.incoming
+    }
+
+    fn append_gate(&self) -> &Arc<RwLock<()>> {
+        &self.append_gate
     }
 
     fn add_to_trace(&self, told: &[u8]) {

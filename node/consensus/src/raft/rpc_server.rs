@@ -26,7 +26,7 @@ use std::{
     io,
     sync::{Arc, Weak},
 };
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard, mpsc};
 
 /// The Raft groups of this node, as reachable from other nodes.
 #[derive(Default)]
@@ -54,6 +54,8 @@ pub trait Group: Send + Sync + 'static {
     fn transfer_refusal(&self, request: &TransferLeaderRequest<Types>) -> Option<TransferLeaderError<Types>>;
     /// The snapshot that is being received.
     fn incoming(&self) -> &tokio::sync::Mutex<SnapshotReceiver>;
+    /// Shared by the appends that openraft has not answered yet, and held alone while a snapshot is installed.
+    fn append_gate(&self) -> &Arc<RwLock<()>>;
     /// The leader says which trace an entry belongs to.
     fn add_to_trace(&self, told: &[u8]);
     /// The process of a node has ended.
@@ -161,12 +163,12 @@ async fn run_appends(group: Arc<dyn Group>, mut arrivals: mpsc::UnboundedReceive
         let (feed, fed) = mpsc::unbounded_channel();
         let fed = futures::stream::unfold(fed, |mut fed| async move { Some((fed.recv().await?, fed)) });
         let mut results = group.raft().stream_append(fed.boxed()).boxed();
-        let mut replies: VecDeque<Reply> = VecDeque::new();
+        let mut replies: VecDeque<(Reply, OwnedRwLockReadGuard<()>)> = VecDeque::new();
         loop {
             tokio::select! {
                 biased;
                 result = results.next(), if !replies.is_empty() => {
-                    let Some(reply) = replies.pop_front() else { break };
+                    let Some((reply, _answered)) = replies.pop_front() else { break };
                     match result {
                         Some(Ok(result)) => {
                             let rejected = result.is_err();
@@ -181,13 +183,17 @@ async fn run_appends(group: Arc<dyn Group>, mut arrivals: mpsc::UnboundedReceive
                 }
                 arrival = arrivals.recv() => {
                     let Some(Append { request, reply }) = arrival else { return };
-                    replies.push_back(reply);
+                    let Ok(unanswered) = group.append_gate().clone().try_read_owned() else {
+                        reply.refuse("a snapshot is being installed");
+                        continue;
+                    };
+                    replies.push_back((reply, unanswered));
                     // The receiver is part of `results`, which still exists.
                     let _closed = feed.send(request);
                 }
             }
         }
-        for reply in replies {
+        for (reply, _) in replies {
             reply.refuse("an earlier append was rejected");
         }
     }
@@ -230,8 +236,21 @@ pub(super) async fn take_piece(group: &dyn Group, mut body: Bytes) -> io::Result
         Err(next) => return Ok(PieceAnswer::Continue(next)),
     };
     let snapshot = SnapshotOf::<Types, _> { meta: head.meta, snapshot: Snapshot::Arrived(file.clone()) };
+    let stopped = stop_appends(group).await;
     let response = group.raft().install_full_snapshot(head.vote, snapshot).await;
+    drop(stopped);
     // Also if it was not installed: the replica may have got further meanwhile, or follow a later leader.
     incoming.remove(file).await?;
     Ok(PieceAnswer::Finished(response.map_err(io::Error::other)?.vote))
+}
+
+/// Refuses appends, and waits until openraft has no queued commands.
+///
+/// A snapshot purges the log in openraft's memory at once, while its installation is queued, perhaps behind a heartbeat that waits
+/// for the disk. openraft would then apply entries that it no longer knows, and panic (its issue 2116). It answers a pre-vote
+/// through the same queue, and changes nothing for it.
+async fn stop_appends(group: &dyn Group) -> RwLockWriteGuard<'_, ()> {
+    let stopped = group.append_gate().write().await;
+    let _any_answer = group.raft().pre_vote(VoteRequest::new(Vote::new(0, 0), None)).await;
+    stopped
 }

@@ -6,7 +6,7 @@
 //! copied arrive a second time, but merging them again changes nothing. Forgetting a tombstone is not sent as a
 //! change, so a follower may keep a tombstone for longer.
 
-use super::{Sessions, cold_fields::lost};
+use super::Sessions;
 use sojourn_core::{
     Body, Bug, Effect, Key, Record, RegionId, Slot, SlotSet, SlotTable, Stamp,
     change_feed::{Feed, FeedAnswer, FeedBounds, FeedCursor, FeedId},
@@ -85,8 +85,10 @@ impl Sessions {
             let _as_it_is = self.cold_fields.replaced.read().await;
             let fetched = self.fetch(std::slice::from_ref(&cold)).await?.pop().flatten();
             if self.state.read().is_still(&cold) {
-                return fetched
-                    .map_or_else(|| Err(lost()), |fields| Ok(Some(Arc::new(record.with_body(Body::Hot(fields))))));
+                return fetched.map_or_else(
+                    || Err(self.lost()),
+                    |fields| Ok(Some(Arc::new(record.with_body(Body::Hot(fields))))),
+                );
             }
         }
     }

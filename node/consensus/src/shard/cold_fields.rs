@@ -66,7 +66,7 @@ impl Sessions {
             let fetched = Box::pin(self.fetch(&cold)).await?;
             let known = self.touches.known();
             let mut state = self.state.write();
-            warm(&mut state, &cold, fetched)?;
+            self.restore(&mut state, &cold, fetched)?;
             // Answered before fields are evicted: there is always enough memory for one session at a time.
             let answer = state
                 .cold_for_queries([query])
@@ -122,7 +122,7 @@ impl Sessions {
         let fetched = self.fetch(&cold).await?;
         *self.cold_fields.warmed.lock() = Some((began, Instant::now()));
         let mut state = self.state.write();
-        warm(&mut state, &cold, fetched)?;
+        self.restore(&mut state, &cold, fetched)?;
         state.pin_fields(cold.into_iter().map(|session| session.key));
         Ok(())
     }
@@ -137,21 +137,22 @@ impl Sessions {
         let found = waiting(Reason::Disk, self.cold_fields.part.read(keys)).await?;
         found.into_iter().map(|value| value.map(|value| engine_rows::fields_of(&value)).transpose()).collect()
     }
-}
 
-fn warm(state: &mut State, cold: &[ColdSession], fetched: Vec<Option<Fields>>) -> io::Result<()> {
-    for (session, fields) in cold.iter().zip(fetched) {
-        match fields {
-            Some(fields) => state.restore_fields(session, fields),
-            None if state.is_still(session) => return Err(lost()),
-            None => {}
+    fn restore(&self, state: &mut State, cold: &[ColdSession], fetched: Vec<Option<Fields>>) -> io::Result<()> {
+        for (session, fields) in cold.iter().zip(fetched) {
+            match fields {
+                Some(fields) => state.restore_fields(session, fields),
+                None if state.is_still(session) => return Err(self.lost()),
+                None => {}
+            }
         }
+        Ok(())
     }
-    Ok(())
-}
 
-pub(super) fn lost() -> io::Error {
-    let text = "the storage engine is missing the fields of a session; stop the node, remove it from the region with \
-         `sojourn cluster remove-node`, and rejoin it with an empty data directory";
-    io::Error::new(io::ErrorKind::InvalidData, text)
+    /// Reports fields that the engine should have.
+    pub(super) fn lost(&self) -> io::Error {
+        let text = "the storage engine is missing the fields of a session";
+        self.cold_fields.part.corruption.raise(text);
+        io::Error::new(io::ErrorKind::InvalidData, text)
+    }
 }

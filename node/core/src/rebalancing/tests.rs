@@ -46,6 +46,19 @@ fn while_it_is_held_up_only_what_is_missing_is_replaced() {
 }
 
 #[test]
+fn a_group_that_has_lost_two_voters_at_once_gets_a_plan_that_is_accepted() {
+    let mut region = region(3, 4);
+    for id in [2, 3].map(NodeId) {
+        assert_eq!(region.apply(RegionCommand::RemoveMember { id }), RegionOutcome::Done);
+    }
+    while let Some((group, voters)) = plan_place(&region, &BTreeSet::new()) {
+        let over = region.placement[&group].clone();
+        assert_eq!(region.apply(RegionCommand::Place { group, over, voters }), RegionOutcome::Done);
+    }
+    assert!(region.placement.values().all(|voters| *voters == [NodeId(1)].into()));
+}
+
+#[test]
 fn what_nobody_can_take_stays_and_is_foreseen() {
     let mut few = region(3, 4);
     few.apply(RegionCommand::DrainMember { id: NodeId(2), draining: true });

@@ -35,6 +35,7 @@ const fn pages(path: &'static str, name: &'static str, only_with: &'static [&'st
 /// Paths are those under `/v1`.
 const ACTIONS: &[Action] = &[
     changes("POST", "/members", "node.add"),
+    changes("POST", "/stop-intent", "node.stop_intent"),
     changes("POST", "/members/drain", "node.drain"),
     changes("POST", "/members/remove", "node.remove"),
     changes("POST", "/groups/transfer", "group.transfer"),

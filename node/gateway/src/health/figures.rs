@@ -17,13 +17,18 @@ pub struct Figure {
 pub struct Figures(Vec<Figure>);
 
 /// The figures that the judge reads, and so those that nodes tell each other.
-const JUDGED: [&str; 7] = [
+const JUDGED: [&str; 12] = [
     "sojourn_certificate_expires_seconds",
     "sojourn_data_directory",
     "sojourn_disk_bytes",
     "sojourn_disk_free_bytes",
+    "sojourn_last_rebuild_timestamp_seconds",
     "sojourn_lease_remaining_seconds",
     "sojourn_log_segments",
+    "sojourn_memory_full",
+    "sojourn_memory_limit_bytes",
+    "sojourn_process_resident_memory_bytes",
+    "sojourn_storage_corrupt",
     "sojourn_stream_lag_seconds",
 ];
 

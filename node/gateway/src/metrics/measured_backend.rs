@@ -144,6 +144,10 @@ impl Backend for Measured {
         self.backend.silent_within_ms(regions)
     }
 
+    fn is_memory_full(&self) -> bool {
+        self.backend.is_memory_full()
+    }
+
     fn expired_sessions(&self) -> u64 {
         self.backend.expired_sessions()
     }

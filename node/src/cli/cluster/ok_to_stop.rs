@@ -7,9 +7,9 @@ use crate::{
 };
 use anyhow::bail;
 use clap::Args;
-use sojourn_admin::api::{Regions, Replica, Status, Voter};
+use sojourn_admin::api::{Done, Member, Regions, Replica, SetStopIntent, Status, StopIntent, Voter};
 use sojourn_consensus::raft::{BEHIND_ENTRIES_MAX, SILENT_MS_MAX};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 use tokio::time::sleep;
 
 /// The pause before the node is asked again.
@@ -22,40 +22,87 @@ const TURN_SECONDS: u64 = 20;
 /// The part of a turn in which one may go. In the rest it stops, and is missed.
 const GOING_SECONDS: u64 = 5;
 
+/// How long the node shows an intent, so that it outlasts neither an interrupted command nor a stop that does not follow.
+const INTENT_TTL: Duration = Duration::from_secs(30);
+
 #[derive(Debug, Args)]
 pub struct OkToStopArgs {
-    /// Wait until the node can be stopped
+    /// Wait until the node can be stopped, and reserve that for 30 s, so that no other node is told so at the same time
     #[arg(long)]
     wait: bool,
     /// Then wait this much longer, such as 5s, so that load balancers stop sending clients
     #[arg(long, value_name = "TIME", value_parser = duration, requires = "wait")]
     then: Option<u64>,
+    /// Stop waiting once all running nodes of the region have been waiting this long, such as 1m: it is being shut down
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "wait")]
+    unless_all_wait: Option<u64>,
 }
 
 /// Runs the command.
 ///
 /// # Errors
 /// The node is needed, or does not answer.
-pub async fn run(client: &Client, OkToStopArgs { wait, then }: OkToStopArgs) -> anyhow::Result<()> {
+pub async fn run(client: &Client, OkToStopArgs { wait, then, unless_all_wait }: OkToStopArgs) -> anyhow::Result<()> {
     warn_of_migrations(client).await;
-    let mut said = None;
+    let then = Duration::from_millis(then.unwrap_or(0));
+    let (mut said, mut announced, mut all_wait_since) = (None, None::<Instant>, None);
     loop {
-        let (status, world): (Status, Regions) = (client.status().await?, client.get("/v1/regions").await?);
-        let (node, now) = (&status.answered_by, SystemTime::UNIX_EPOCH.elapsed()?.as_secs());
-        let Some(need) = need_of_region(&status).or_else(|| need_of_world(&status, &world, wait.then_some(now))) else {
-            output::print(&format!("{node} can be stopped.\n"))?;
-            sleep(Duration::from_millis(then.unwrap_or(0))).await;
+        let (mut status, mut need) = check(client, wait).await?;
+        if wait && need.is_none() {
+            // Reserve first, then look again: of two nodes that do so, at least one sees the other.
+            announce(client, StopIntent::Reserved, then + INTENT_TTL).await;
+            ((status, need), announced) = (check(client, wait).await?, None);
+        }
+        all_wait_since = all_wait(&status).then(|| all_wait_since.unwrap_or_else(Instant::now));
+        let is_shut_down =
+            all_wait_since.zip(unless_all_wait).is_some_and(|(since, ms)| since.elapsed() >= Duration::from_millis(ms));
+        let node = &status.answered_by;
+        let Some(need) = need.filter(|_| !is_shut_down) else {
+            let why = if is_shut_down { "All nodes of the region are stopping. " } else { "" };
+            output::print(&format!("{why}{node} can be stopped.\n"))?;
+            sleep(then).await;
             return Ok(());
         };
         if !wait {
             bail!("{node} is needed: {need}. Use `--wait` to wait until it can be stopped");
         }
+        if announced.is_none_or(|at| at.elapsed() > INTENT_TTL / 2) {
+            announce(client, StopIntent::Waiting, INTENT_TTL).await;
+            announced = Some(Instant::now());
+        }
         if said.as_ref() != Some(&need) {
             output::print(&format!("Waiting: {need}.\n"))?;
         }
         said = Some(need);
-        sleep(PAUSE).await;
+        // At random, or two nodes could keep seeing each other's reservations.
+        sleep(PAUSE.mul_f64(0.5 + rand::random::<f64>())).await;
     }
+}
+
+/// The region's status, and why the node is needed.
+async fn check(client: &Client, takes_turns: bool) -> anyhow::Result<(Status, Option<String>)> {
+    let (status, world): (Status, Regions) = (client.status().await?, client.get("/v1/regions").await?);
+    let now = SystemTime::UNIX_EPOCH.elapsed()?.as_secs();
+    let need = need_of_region(&status).or_else(|| need_of_world(&status, &world, takes_turns.then_some(now)));
+    Ok((status, need))
+}
+
+/// A failure is no reason to stop early: the node may be of an earlier version, or the user only a viewer.
+async fn announce(client: &Client, intent: StopIntent, ttl: Duration) {
+    let request = SetStopIntent { intent, ttl_ms: sojourn_storage::env::millis(ttl) };
+    let announced = client.post::<Done>("/v1/stop-intent", &request).await;
+    if let (Err(error), StopIntent::Reserved) = (announced, intent) {
+        output::say(&format!(
+            "Warning: cannot reserve the stop, so stop no other node now: {}\n",
+            output::first_line(&error)
+        ));
+    }
+}
+
+/// Whether all other running nodes are about to stop too.
+fn all_wait(status: &Status) -> bool {
+    let stays = |member: &Member| member.state != "down" && member.stop_intent == StopIntent::None;
+    status.members.len() > 1 && !status.members.iter().any(|member| member.node != status.answered_by && stays(member))
 }
 
 /// Whether a group has a majority now, would have none without one of its voters, and could have one.
@@ -64,17 +111,23 @@ fn is_decisive(voters: usize, missing: usize) -> bool {
 }
 
 fn need_of_region(status: &Status) -> Option<String> {
-    let is_ready = |node: &str| status.members.iter().any(|member| member.node == node && member.state == "ready");
+    let member = |replica: &Replica| status.members.iter().find(|member| member.node == replica.node);
     let is_missing = |replica: &&Replica| {
         let is_late = replica.behind_entries > Some(BEHIND_ENTRIES_MAX) || replica.silent_ms > Some(SILENT_MS_MAX);
-        replica.node != status.answered_by && (is_late || !is_ready(&replica.node))
+        is_late || member(replica).is_none_or(|member| member.state != "ready")
     };
+    let is_reserved = |replica: &&Replica| member(replica).is_some_and(|it| it.stop_intent == StopIntent::Reserved);
     status.groups.iter().find_map(|group| {
         let voters = || group.replicas.iter().filter(|replica| replica.votes);
-        let missing: Vec<&str> = voters().filter(is_missing).map(|replica| &*replica.node).collect();
+        let others = || voters().filter(|replica| replica.node != status.answered_by);
+        let gone =
+            Vec::from_iter(others().filter(|it| is_missing(it) || is_reserved(it)).map(|replica| &*replica.node));
         let votes = voters().any(|replica| replica.node == status.answered_by);
-        (votes && is_decisive(voters().count(), missing.len())).then(|| {
-            format!("{} would lose quorum without it until {} is back", group_label(&group.group), missing.join(" or "))
+        // Reservations may be withdrawn, so they do not show that the quorum is lost anyway.
+        let is_needed =
+            (others().filter(is_missing).count()..=gone.len()).any(|gone| is_decisive(voters().count(), gone));
+        (votes && is_needed).then(|| {
+            format!("{} would lose quorum without it until {} is back", group_label(&group.group), gone.join(" or "))
         })
     })
 }
@@ -111,6 +164,19 @@ mod tests {
     fn only_who_makes_the_majority_is_needed() {
         let needed = |voters| (0..voters).filter(|missing| is_decisive(voters, *missing)).collect::<Vec<_>>();
         assert_eq!([1, 2, 3, 4, 5].map(needed), [vec![], vec![], vec![1], vec![1], vec![2]]);
+    }
+
+    #[test]
+    fn a_reservation_counts_as_a_stop_but_not_as_a_lost_quorum() {
+        use StopIntent::{None, Reserved, Waiting};
+        let judged = |intents: [StopIntent; 2]| {
+            let mut status = crate::health::healthy::world().regions.remove(0).status;
+            status.members[1..].iter_mut().zip(intents).for_each(|(member, intent)| member.stop_intent = intent);
+            (need_of_region(&status).is_some(), all_wait(&status))
+        };
+        assert_eq!(judged([Waiting, None]), (false, false));
+        assert_eq!(judged([Reserved, None]), (true, false));
+        assert_eq!(judged([Reserved, Reserved]), (true, true));
     }
 
     #[test]

@@ -57,7 +57,7 @@ pub struct DoctorArgs {
     /// Report only problems that last this long, to ignore elections and restarts
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = thresholds::duration)]
     lasting: u64,
-    /// Backup files; the newest one is checked, with data residency that of each area
+    /// Backup files or S3 prefixes; the newest one is checked, with data residency that of each area
     #[arg(long, value_name = "FILE", num_args = 1..)]
     backup: Vec<PathBuf>,
     /// Expect backups of only this area, because the others keep and check their own; repeatable
@@ -88,9 +88,18 @@ pub async fn run(args: DoctorArgs) -> anyhow::Result<()> {
 async fn look(client: &Client, args: &DoctorArgs) -> (Seen, Judgement) {
     let mut seen = gather::gather(client, Duration::from_millis(args.timeout)).await;
     (seen.backups, seen.backup_areas) =
-        (args.backup.iter().map(|path| backup(path)).collect(), args.backup_area.clone());
+        (args.backup.iter().flat_map(|location| backups(location)).collect(), args.backup_area.clone());
     let found = health::judge(&seen, &args.thresholds);
     (seen, found)
+}
+
+fn backups(location: &Path) -> Vec<Backup> {
+    match super::transfer::location::newest(location) {
+        Ok(paths) => paths.iter().map(|path| backup(path)).collect(),
+        Err(error) => {
+            vec![Backup { path: location.display().to_string(), head: Err(format!("{error:#}")), area: None }]
+        }
+    }
 }
 
 /// What the beginning of a backup says.

@@ -202,7 +202,7 @@ warning   na-1 is unreachable. Until it recovers, quorum depends on na-0 and na-
           ssh 10.0.0.2 sudo systemctl start sojourn
 
 Runbooks: docs/runbooks/nodes.md
-Passed: leaders, regions, replicas, disks, certificates, secrets, clocks, lag, requests, latency, namespaces, floods, logins, \
+Passed: leaders, regions, replicas, disks, storage, memory, certificates, secrets, clocks, lag, requests, latency, namespaces, floods, logins, \
 migrations, leads, versions, settings.
 No data for: backups.
 Not checked: nodes of apac: pass one of them with --node

@@ -4,13 +4,13 @@
 //! the examples in docs/sizing.md.
 
 use serde::Serialize;
+use sojourn_cluster::region::requests::memory_guard::{SESSION_OVERHEAD_BYTES, SESSIONS_PERCENT};
 use sojourn_core::node_count::BUSY_PERMILLE;
 
-/// Memory for a session besides its contents, in bytes: `compare --full --only memory`.
-const MEMORY_BYTES: f64 = 410.0;
+const MEMORY_BYTES: f64 = SESSION_OVERHEAD_BYTES as f64;
 
-/// The part of a node's memory that is left for that: contents may take the other half, see
-/// `limits.memory_bytes_max`.
+/// The part of a node's memory that this may take. Contents may take as much, see `limits.memory_bytes_max`, and both together
+/// [`SESSIONS_PERCENT`].
 const MEMORY_PART: f64 = 0.5;
 
 /// Disk for a session besides its contents, in bytes: two keys and a head, see `engine_rows` in `sojourn-consensus`.
@@ -188,7 +188,10 @@ pub fn with_nodes(demand: &Demand, cores: u64, nodes: u64) -> Sizing {
         node: NodeSizing {
             sessions: held as u64,
             memory_bytes_min: (held * MEMORY_BYTES / MEMORY_PART) as u64,
-            memory_bytes_full: (held * MEMORY_BYTES.max(contents) / MEMORY_PART) as u64,
+            memory_bytes_full: (held
+                * (MEMORY_BYTES.max(contents) / MEMORY_PART)
+                    .max((MEMORY_BYTES + contents) * 100.0 / SESSIONS_PERCENT as f64))
+                as u64,
             disk_bytes: (LOG_BYTES + held * (contents + STORED_BYTES) * STORED_TIMES) as u64,
             busy_percent: 100.0 * busy_cores / (nodes * cores) as f64,
             start_s: held * START_S,

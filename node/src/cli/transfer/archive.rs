@@ -8,8 +8,7 @@ use anyhow::{Context, bail, ensure};
 use serde::{Deserialize, Serialize};
 use sojourn_admin::api::{BackupHead, Create, PortableSession, Revoked};
 use std::{
-    fs::File,
-    io::{BufReader, Read, Write},
+    io::{Read, Write},
     path::Path,
 };
 
@@ -145,14 +144,13 @@ pub struct Reader<R> {
     is_over: bool,
 }
 
-impl Reader<BufReader<File>> {
+impl Reader<Box<dyn Read>> {
     /// Opens a backup, and reads its head.
     ///
     /// # Errors
     /// There is no such file, or it is no backup.
     pub fn open(path: &Path) -> anyhow::Result<(BackupHead, Self)> {
-        let file = File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
-        Self::new(BufReader::new(file)).with_context(|| format!("{} cannot be used", path.display()))
+        Self::new(super::location::open(path)?).with_context(|| format!("{} cannot be used", path.display()))
     }
 }
 
@@ -164,6 +162,9 @@ impl<R: Read> Reader<R> {
     pub fn new(mut input: R) -> anyhow::Result<(BackupHead, Self)> {
         let mut magic = [0; MAGIC.len()];
         let read = input.read_exact(&mut magic);
+        if let Some(failure) = read.as_ref().err().filter(|error| error.kind() == std::io::ErrorKind::Other) {
+            bail!("{failure}");
+        }
         ensure!(read.is_ok() && magic[..7] == MAGIC[..7], "it is not a Sojourn backup");
         ensure!(
             [MAGIC[7], SEALED_VERSION, STAYING_VERSION].contains(&magic[7]),
@@ -180,7 +181,10 @@ impl<R: Read> Reader<R> {
     fn block(&mut self) -> anyhow::Result<Option<Block>> {
         let number = self.totals.blocks + 1;
         let mut header = [0; HEADER_BYTES];
-        self.input.read_exact(&mut header).map_err(|_| cut(number))?;
+        self.input.read_exact(&mut header).map_err(|error| match error.kind() {
+            std::io::ErrorKind::UnexpectedEof => cut(number),
+            _ => error.into(),
+        })?;
         let word = |at: usize| u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
         // Nothing is allocated for a length that the file only claims.
         let mut stored = Vec::new();

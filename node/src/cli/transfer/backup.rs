@@ -3,8 +3,7 @@
 use super::{
     QuietArgs,
     archive::{Block, Reader, Totals, Writer, is_sealed, stays},
-    count, export_all,
-    private_file::PrivateFile,
+    count, export_all, location,
     progress::Progress,
     repeated, tell_of_areas,
 };
@@ -28,12 +27,15 @@ use std::path::{Path, PathBuf};
 pub struct BackupArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// Backup file; `-` for standard output
+    /// Backup file; `-` for standard output; or s3://BUCKET/PREFIX/, where it is named after its area and time
     #[arg(required = true)]
     file: Option<PathBuf>,
     /// For namespaces with data residency: the area to back up; the contacted node must be in it
     #[arg(long, value_name = "NAME")]
     area: Option<String>,
+    /// With an S3 prefix: afterwards delete all but this many backups of the same area
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..))]
+    keep: Option<u16>,
     #[command(flatten)]
     quiet: QuietArgs,
     #[command(subcommand)]
@@ -44,7 +46,7 @@ pub struct BackupArgs {
 enum Act {
     /// Check a backup for truncation and corruption, and show what it contains
     Verify {
-        /// Backup file
+        /// Backup file or S3 URL
         file: PathBuf,
     },
 }
@@ -54,15 +56,20 @@ enum Act {
 /// # Errors
 /// What went wrong, and what to do about it.
 pub async fn run(args: BackupArgs) -> anyhow::Result<()> {
-    let BackupArgs { node, file, area, quiet, act } = args;
+    let BackupArgs { node, file, area, keep, quiet, act } = args;
     match (act, file) {
         (Some(Act::Verify { file }), _) => verify(&file),
-        (None, Some(file)) => back_up(&Client::new(&node), &file, area, quiet).await,
+        (None, Some(file)) => back_up(&Client::new(&node), (&file, keep.map(usize::from)), area, quiet).await,
         (None, None) => Ok(()),
     }
 }
 
-async fn back_up(client: &Client, path: &Path, area: Option<String>, quiet: QuietArgs) -> anyhow::Result<()> {
+async fn back_up(
+    client: &Client,
+    (path, keep): (&Path, Option<usize>),
+    area: Option<String>,
+    quiet: QuietArgs,
+) -> anyhow::Result<()> {
     let head: BackupHead = client.get("/v1/backup").await?;
     if let Some(mismatch) = area.as_ref().and_then(|wanted| AreaOfNode::mismatch(head.area.as_ref(), wanted)) {
         anyhow::bail!("{mismatch}");
@@ -74,7 +81,9 @@ async fn back_up(client: &Client, path: &Path, area: Option<String>, quiet: Quie
         expected += count(client, name).await?;
     }
     super::tell_of_moves(client, |_| true).await;
-    let mut archive = Writer::new(PrivateFile::create(path)?, head)?;
+    let pinned = head.area.as_ref().filter(|_| head.namespaces.iter().any(stays));
+    let file = location::create(path, pinned.map_or("cluster", |area| &area.name), head.at, keep)?;
+    let mut archive = Writer::new(file, head)?;
     let (mut progress, mut done) = (Progress::new(quiet), 0);
     let (mut staying, mut own) = (Vec::new(), None);
     for (name, sealed) in &names {
@@ -103,13 +112,13 @@ async fn back_up(client: &Client, path: &Path, area: Option<String>, quiet: Quie
         request = page.next.map(|next| ListRevocations { from: Some(next) });
     }
     let (file, Totals { sessions, .. }) = archive.end()?;
-    let bytes = about_bytes(file.finish()?);
+    let (name, bytes) = file.finish()?;
     let took = progress.finish();
     quiet.say(&format!(
-        "Backed up {} from {} {took}: {bytes} in {}.\n",
+        "Backed up {} from {} {took}: {} in {name}.\n",
         counted(sessions, "session"),
         counted(names.len() as u64, "namespace"),
-        path.display()
+        about_bytes(bytes)
     ));
     if let (Some(own), None) = (&own, area) {
         tell_of_areas(&staying.join(", "), own, "backup FILE");

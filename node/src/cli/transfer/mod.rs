@@ -8,9 +8,12 @@ pub mod backup;
 pub mod export;
 pub mod import;
 mod lines;
+pub mod location;
 mod private_file;
 mod progress;
 pub mod restore;
+#[cfg(feature = "s3")]
+mod s3;
 mod tally;
 
 use super::{

@@ -33,7 +33,7 @@ use std::{
 pub struct RestoreArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// Backup file written by `sojourn backup`
+    /// Backup file or S3 URL, written by `sojourn backup`
     file: PathBuf,
     /// Restore only this namespace
     #[arg(short, long, value_name = "NAME")]

@@ -14,8 +14,11 @@
 //! fjall's background thread ends for good when a compaction fails, as it does on a full disk. Writes go on without it,
 //! and space is never freed again. So the next write that finds room on the disk opens the database anew.
 
-use super::{Engine, KEY_FIRST_BYTE_MAX, Replacement, Row, Rows, View, Visit};
-use crate::log::GroupId;
+use super::{
+    Engine, KEY_FIRST_BYTE_MAX, Replacement, Row, Rows, View, Visit,
+    corruption::{checked, io_error},
+};
+use crate::{env::CorruptionAlarm, log::GroupId};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, PersistMode, Readable, Snapshot};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -34,6 +37,7 @@ pub struct FjallEngine {
 
 struct Inner {
     directory: PathBuf,
+    alarm: CorruptionAlarm,
     state: Mutex<Files>,
     /// The directories of generations that were replaced. fjall removes each once nothing uses it.
     replaced: Mutex<Vec<PathBuf>>,
@@ -106,28 +110,20 @@ fn options() -> KeyspaceCreateOptions {
         .with_kv_separation(Some(KvSeparationOptions::default().separation_threshold(APART_BYTES_MIN)))
 }
 
-fn io_error(error: ::fjall::Error) -> io::Error {
-    match error {
-        ::fjall::Error::Io(error) | ::fjall::Error::Storage(::fjall::LsmError::Io(error)) => error,
-        other => {
-            io::Error::other(format!("storage engine (fjall) error: {other}; check the disk, then restart the node"))
-        }
-    }
-}
-
 impl FjallEngine {
-    /// Opens the database in `directory`, creating it if missing.
+    /// Opens the database in `directory`, creating it if missing. Corruption, now or later, raises `alarm`.
     ///
     /// # Errors
     /// fjall's error: another process uses the database, or it is damaged.
-    pub fn open(directory: &Path) -> io::Result<Self> {
-        let state = Mutex::new(Files::Open(Open::at(directory)?));
-        Ok(Self { inner: Arc::new(Inner { directory: directory.to_owned(), state, replaced: Mutex::default() }) })
+    pub fn open(directory: &Path, alarm: CorruptionAlarm) -> io::Result<Self> {
+        let state = Mutex::new(Files::Open(checked(&alarm, || Open::at(directory))?));
+        let (directory, replaced) = (directory.to_owned(), Mutex::default());
+        Ok(Self { inner: Arc::new(Inner { directory, alarm, state, replaced }) })
     }
 }
 
 impl Open {
-    fn at(directory: &Path) -> io::Result<Self> {
+    fn at(directory: &Path) -> fjall::Result<Self> {
         // Backups often leave lock files out.
         if directory.is_dir() {
             fs::OpenOptions::new().write(true).create(true).truncate(false).open(directory.join(LOCK_FILE))?;
@@ -136,14 +132,13 @@ impl Open {
             .cache_size(CACHE_BYTES)
             .max_cached_files(Some(CACHED_FILES_MAX))
             .worker_threads(1)
-            .open()
-            .map_err(io_error)?;
+            .open()?;
         let mut groups: BTreeMap<GroupId, Generation> = BTreeMap::new();
         let mut leftovers = Vec::new();
         for found in database.list_keyspace_names() {
             let Some((group, number)) = parse(&found) else { continue };
-            let keyspace = database.keyspace(&found, options).map_err(io_error)?;
-            let complete = keyspace.contains_key(MARK).map_err(io_error)?;
+            let keyspace = database.keyspace(&found, options)?;
+            let complete = keyspace.contains_key(MARK)?;
             let newest = groups.get(&group).is_none_or(|other| other.number < number);
             let loser = match (complete, newest) {
                 (true, true) => groups.insert(group, Generation { number, keyspace }).map(|old| old.keyspace),
@@ -166,7 +161,7 @@ impl Inner {
     fn look(&self, group: GroupId) -> io::Result<InUse> {
         let mut state = self.state.lock();
         if let Files::Shut = *state {
-            *state = Files::Open(Open::at(&self.directory)?);
+            *state = Files::Open(checked(&self.alarm, || Open::at(&self.directory))?);
         }
         let Files::Open(Open { database, groups, users }) = &*state else {
             return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the storage engine is closed"));
@@ -188,7 +183,7 @@ impl Inner {
         }
         // The old files have to be closed first.
         *state = Files::Shut;
-        *state = Files::Open(Open::at(&self.directory)?);
+        *state = Files::Open(checked(&self.alarm, || Open::at(&self.directory))?);
         tracing::info!("reopened the storage engine to resume compaction, which had stopped, probably on a full disk");
         Ok(())
     }
@@ -259,12 +254,13 @@ impl Engine for FjallEngine {
     fn read(&self, group: GroupId, keys: &[Vec<u8>]) -> io::Result<Vec<Option<Vec<u8>>>> {
         let used = self.inner.look(group)?;
         let Some(Generation { keyspace, .. }) = &used.generation else { return Ok(vec![None; keys.len()]) };
-        keys.iter().map(|key| Ok(keyspace.get(key).map_err(io_error)?.map(|value| value.to_vec()))).collect()
+        let read = |key| Ok(keyspace.get(key)?.map(|value| value.to_vec()));
+        checked(&self.inner.alarm, || keys.iter().map(read).collect())
     }
 
     fn view(&self, group: GroupId) -> io::Result<Box<dyn View>> {
         let used = self.inner.look(group)?;
-        Ok(Box::new(FjallView { snapshot: used.database.snapshot(), used }))
+        Ok(Box::new(FjallView { snapshot: used.database.snapshot(), used, alarm: self.inner.alarm.clone() }))
     }
 
     fn replace(&self, group: GroupId) -> io::Result<Box<dyn Replacement>> {
@@ -292,13 +288,14 @@ impl Engine for FjallEngine {
 struct FjallView {
     snapshot: Snapshot,
     used: InUse,
+    alarm: CorruptionAlarm,
 }
 
 impl View for FjallView {
     fn scan(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> io::Result<()> {
         let Some(Generation { keyspace, .. }) = &self.used.generation else { return Ok(()) };
-        for row in self.snapshot.range(keyspace, from..to) {
-            let (key, value) = row.into_inner().map_err(io_error)?;
+        let mut rows = checked(&self.alarm, || Ok(self.snapshot.range(keyspace, from..to)))?;
+        while let Some((key, value)) = checked(&self.alarm, || rows.next().map(fjall::Guard::into_inner).transpose())? {
             visit(&key, &value)?;
         }
         Ok(())
@@ -390,7 +387,7 @@ mod tests {
     #[test]
     fn it_compacts_again_after_a_compaction_has_failed() {
         let directory = tempfile::tempdir().expect("a directory");
-        let engine = FjallEngine::open(directory.path()).expect("an engine");
+        let engine = FjallEngine::open(directory.path(), CorruptionAlarm::default()).expect("an engine");
         // The first table is moved to the last level; the fourth one after it starts a compaction.
         (0..4).for_each(|number| write(&engine, number));
         let keyspaces = fs::read_dir(directory.path().join("keyspaces")).expect("keyspaces");
@@ -422,7 +419,7 @@ mod tests {
     fn a_replacement_outlasts_restarts_after_one_was_given_up() {
         let directory = tempfile::tempdir().expect("a directory");
         let run = |work: &dyn Fn(&FjallEngine)| {
-            let engine = FjallEngine::open(directory.path()).expect("an engine");
+            let engine = FjallEngine::open(directory.path(), CorruptionAlarm::default()).expect("an engine");
             work(&engine);
             engine.close();
         };
@@ -442,11 +439,11 @@ mod tests {
     #[test]
     fn a_directory_without_its_lock_file_opens() {
         let directory = tempfile::tempdir().expect("a directory");
-        let engine = FjallEngine::open(directory.path()).expect("an engine");
+        let engine = FjallEngine::open(directory.path(), CorruptionAlarm::default()).expect("an engine");
         write(&engine, 1);
         engine.close();
         fs::remove_file(directory.path().join(LOCK_FILE)).expect("a lock file");
-        let engine = FjallEngine::open(directory.path()).expect("the data is whole");
+        let engine = FjallEngine::open(directory.path(), CorruptionAlarm::default()).expect("the data is whole");
         assert_eq!(tables(&engine), 1);
     }
 }

@@ -8,19 +8,24 @@ use std::sync::{
 /// The budget of the node and its current use.
 #[derive(Debug)]
 pub struct Memory {
-    bytes_max: u64,
+    bytes_max: AtomicU64,
     bytes: AtomicU64,
 }
 
 impl Memory {
     /// A budget of `bytes_max` bytes.
     pub fn new(bytes_max: u64) -> Arc<Self> {
-        Arc::new(Self { bytes_max, bytes: AtomicU64::new(0) })
+        Arc::new(Self { bytes_max: bytes_max.into(), bytes: AtomicU64::new(0) })
     }
 
     /// The budget in bytes.
     pub fn bytes_max(&self) -> u64 {
-        self.bytes_max
+        self.bytes_max.load(Relaxed)
+    }
+
+    /// Changes the budget. Shards evict the excess as they apply entries.
+    pub fn set_bytes_max(&self, bytes_max: u64) {
+        self.bytes_max.store(bytes_max, Relaxed);
     }
 
     /// The bytes that the fields of all shards take now.
@@ -52,7 +57,7 @@ impl MemoryShare {
         } else {
             self.memory.bytes.fetch_sub(before - bytes, Relaxed).saturating_sub(before - bytes)
         };
-        let excess = all.saturating_sub(self.memory.bytes_max);
+        let excess = all.saturating_sub(self.memory.bytes_max());
         if excess == 0 {
             return 0;
         }

@@ -5,6 +5,7 @@
 //! were evicted from memory are read back from the engine. An engine knows nothing about sessions: it stores rows of
 //! bytes, ordered by key, separately for each group.
 
+mod corruption;
 mod files;
 mod fjall;
 mod memory_budget;

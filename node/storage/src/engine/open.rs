@@ -1,7 +1,10 @@
 //! Opens a node's storage engine, and gives each Raft group access to its part of it.
 
 use super::{Engine, FileEngine, FjallEngine, Memory, MemoryShare, Readers, blocking};
-use crate::{env::Env, log::GroupId};
+use crate::{
+    env::{CorruptionAlarm, Env},
+    log::GroupId,
+};
 use std::{io, path::PathBuf, sync::Arc};
 
 /// Which engine to use, its directory, and the memory budget for sessions.
@@ -51,7 +54,7 @@ impl Storage {
     pub fn open(env: &Env, options: &StorageOptions) -> io::Result<Self> {
         let open = || -> io::Result<Arc<dyn Engine>> {
             match options.kind {
-                EngineKind::Fjall => Ok(Arc::new(FjallEngine::open(&options.directory)?)),
+                EngineKind::Fjall => Ok(Arc::new(FjallEngine::open(&options.directory, env.corruption.clone())?)),
                 EngineKind::Files => Ok(Arc::new(FileEngine::open(env.disk.clone(), &options.directory)?)),
             }
         };
@@ -87,8 +90,8 @@ impl Storage {
 
     /// The part of the engine that belongs to `group`.
     pub fn part(&self, group: GroupId) -> GroupStorage {
-        let memory = MemoryShare::new(self.memory.clone());
-        GroupStorage { engine: self.engine.clone(), readers: self.readers.clone(), memory, group }
+        let (memory, corruption) = (MemoryShare::new(self.memory.clone()), self.env.corruption.clone());
+        GroupStorage { engine: self.engine.clone(), readers: self.readers.clone(), memory, group, corruption }
     }
 }
 
@@ -98,6 +101,8 @@ pub struct GroupStorage {
     readers: Readers,
     memory: MemoryShare,
     group: GroupId,
+    /// For rows that are missing although they were written.
+    pub corruption: CorruptionAlarm,
 }
 
 impl GroupStorage {

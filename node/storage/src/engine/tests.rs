@@ -90,7 +90,7 @@ fn suite(open: &dyn Fn() -> Arc<dyn Engine>) {
 #[test]
 fn fjall_keeps_rows() {
     let directory = tempfile::tempdir().expect("a directory");
-    suite(&|| Arc::new(FjallEngine::open(directory.path()).expect("an engine")));
+    suite(&|| Arc::new(FjallEngine::open(directory.path(), Default::default()).expect("an engine")));
 }
 
 #[test]

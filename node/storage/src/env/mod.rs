@@ -5,6 +5,7 @@
 //! is a fifth interface of this kind, `peers::Network`.
 
 mod clock;
+mod corruption;
 mod disk;
 mod giving_way;
 mod machine;
@@ -15,12 +16,13 @@ mod watch;
 mod watched_files;
 
 pub use clock::{Clock, SlewedClock, millis};
+pub use corruption::CorruptionAlarm;
 pub use disk::{Disk, DiskFile, DiskLock, FileMark, SyncFuture};
 pub use giving_way::GivingWay;
 pub use machine::{copies_on_write, machine_memory_bytes, memory_bytes, raise_open_files};
 pub use real::{RealClock, RealDisk, RealEnv};
 pub use sojourn_core::PlantedBugs;
-pub use tasks::{EntryId, Life, Observer, halt, simulate, simulated_u64, spawn};
+pub use tasks::{EntryId, Life, Observer, before_abort, halt, simulate, simulated_u64, spawn};
 pub use watch::{SenderGone, WatchReceiver, WatchSender};
 pub use watched_files::{WatchedFiles, read_watched_files};
 
@@ -84,6 +86,8 @@ pub struct Env {
     pub spawn: Arc<dyn Spawn>,
     /// Unpredictable numbers, for example for session ids.
     pub random: Arc<dyn Random>,
+    /// Whether the data directory was found to be corrupt.
+    pub corruption: CorruptionAlarm,
     /// Bugs that a simulation planted; none in real nodes.
     pub planted_bugs: PlantedBugs,
 }

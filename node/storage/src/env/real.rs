@@ -22,6 +22,7 @@ impl RealEnv {
             disk: Arc::new(RealDisk),
             spawn: Arc::new(TokioSpawn { handle: tokio::runtime::Handle::current() }),
             random: Arc::new(OsRandom),
+            corruption: super::CorruptionAlarm::default(),
             planted_bugs: PlantedBugs::default(),
         }
     }

@@ -205,8 +205,18 @@ pub fn halt(reason: &str) {
             life.inner.observer.halted(reason);
             life.end();
         }
-        None => std::process::abort(),
+        None => {
+            BEFORE_ABORT.get().inspect(|last_step| last_step());
+            std::process::abort()
+        }
     }
+}
+
+static BEFORE_ABORT: std::sync::OnceLock<Box<dyn Fn() + Send + Sync>> = std::sync::OnceLock::new();
+
+/// Has [`halt`] call `last_step` before it aborts the process. Only the first call counts.
+pub fn before_abort(last_step: impl Fn() + Send + Sync + 'static) {
+    BEFORE_ABORT.get_or_init(|| Box::new(last_step));
 }
 
 /// Under simulation, one in this many polls is postponed to vary the order of tasks.

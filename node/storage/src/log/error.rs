@@ -2,10 +2,6 @@
 
 use std::{io, path::PathBuf};
 
-/// What to do about a log that cannot be trusted; part of the messages below.
-const REJOIN: &str = "the node cannot start with an incomplete log: remove it from the cluster, delete its data \
-                      directory and rejoin it as a new node";
-
 /// Why the log did not open. Nothing on the disk was changed in a way that would make a later attempt miss data.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
@@ -39,7 +35,7 @@ pub enum OpenError {
         supported: u32,
     },
     /// The log is damaged before its end, so acknowledged operations are missing.
-    #[error("log: {} is corrupt at byte {offset}: {what}; {REJOIN}", file.display())]
+    #[error("log: {} is corrupt at byte {offset}: {what}", file.display())]
     Damaged {
         /// The segment.
         file: PathBuf,

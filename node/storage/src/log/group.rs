@@ -214,16 +214,22 @@ impl GroupLog {
             let intact = decode_record(record)
                 .is_some_and(|record| (record.group, record.index, record.kind) == (self.group, *index, Kind::Entry));
             if !intact {
-                let what = format!(
-                    "log: entry {index} of group {} is corrupt on disk; stop this node, delete its data directory and \
-                     rejoin it as a new node",
-                    self.group
-                );
-                return Err(io::Error::new(io::ErrorKind::InvalidData, what));
+                return Err(self.unreadable(entry));
             }
             entries.push(LogEntry { index: *index, bytes: buffer.slice_ref(&record[RECORD_HEADER_BYTES as usize..]) });
         }
         Ok(())
+    }
+
+    /// The error for an entry that is not where it was. Its segment may have been recycled since it was located.
+    fn unreadable(&self, OnDisk { index, at, .. }: &OnDisk) -> io::Error {
+        let now = self.shared().state.lock().groups.get(&self.group).and_then(|group| group.slot(*index)?.location());
+        if now.is_none_or(|now| (now.segment, now.offset) != (at.segment, at.offset)) {
+            return Refused::Purged.as_io();
+        }
+        let what = format!("log: entry {index} of group {} is corrupt on disk", self.group);
+        self.shared().env.corruption.raise(&what);
+        io::Error::new(io::ErrorKind::InvalidData, what)
     }
 
     fn shared(&self) -> &Shared {

@@ -120,7 +120,11 @@ impl Log {
         on_fatal: Arc<dyn Fn(LogFailure) + Send + Sync>,
     ) -> Result<Self, OpenError> {
         options.check()?;
-        let opened = recovery::open(env, &options).await?;
+        let opened = recovery::open(env, &options).await.inspect_err(|error| {
+            if matches!(error, OpenError::Damaged { .. }) {
+                env.corruption.raise(error);
+            }
+        })?;
         let shared = Arc::new(Shared {
             env: env.clone(),
             options,
@@ -140,6 +144,17 @@ impl Log {
         env.spawn.spawn_blocking("log-writer", Box::pin(group_commit::run(shared.clone())));
         env.spawn.spawn_blocking("log-steward", Box::pin(segment_pool::run(shared.clone())));
         Ok(Self { handle: Arc::new(Handle { shared }) })
+    }
+
+    /// Whether there is a log in `directory`. Unlike [`Log::open`], this creates none.
+    ///
+    /// # Errors
+    /// The directory cannot be read.
+    pub fn exists(env: &Env, directory: &std::path::Path) -> io::Result<bool> {
+        match env.disk.list(directory) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            names => Ok(names?.iter().any(|name| segment_pool::sequence_of(name).is_some())),
+        }
     }
 
     /// Whether this open found no log and created one. If the node already has an identity, it has lost its disk: it

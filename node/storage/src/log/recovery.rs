@@ -103,6 +103,11 @@ fn open_segment(env: &Env, path: &Path, sequence: u64) -> Result<Segment, OpenEr
     file.read_at(0, &mut bytes).map_err(OpenError::disk("read", path))?;
     match SegmentHeader::decode(&bytes) {
         Ok(header) if header.sequence == sequence && header.is_possible() => {
+            // A file gets a segment's name only at its full size. What is missing must not be taken for a torn tail.
+            let length = file.length().map_err(OpenError::disk("measure", path))?;
+            if length < header.capacity_bytes {
+                return Err(damaged(path, length, "the file is truncated"));
+            }
             Ok(Segment { header, path: path.to_owned(), file, highest: Default::default() })
         }
         Ok(_) => Err(damaged(path, 0, "the header belongs to another segment")),
@@ -244,9 +249,8 @@ async fn settle_tail(current: &Segment, tail: &Tail) -> Result<(), OpenError> {
         file.write_at(*offset, frame).map_err(OpenError::disk("write", &current.path))?;
     }
     let capacity_bytes = current.header.capacity_bytes;
-    let short = file.length().map_err(OpenError::disk("measure", &current.path))? < capacity_bytes;
     let mut offset = tail.offset;
-    while (tail.cut || short) && offset < capacity_bytes {
+    while tail.cut && offset < capacity_bytes {
         let step = (capacity_bytes - offset).min(ZEROES.len() as u64);
         file.write_at(offset, &ZEROES[..step as usize]).map_err(OpenError::disk("write", &current.path))?;
         offset += step;
@@ -259,8 +263,7 @@ async fn settle_tail(current: &Segment, tail: &Tail) -> Result<(), OpenError> {
 async fn renew(env: &Env, options: &LogOptions, mut after: Vec<Segment>) -> Result<VecDeque<Segment>, OpenError> {
     let mut usable = 0;
     for segment in &after {
-        let length = segment.file.length().map_err(OpenError::disk("measure", &segment.path))?;
-        if segment.header.capacity_bytes != options.segment_bytes || length < options.segment_bytes {
+        if segment.header.capacity_bytes != options.segment_bytes {
             break;
         }
         usable += 1;

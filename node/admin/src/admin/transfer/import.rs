@@ -14,6 +14,7 @@ use crate::{
     api::{ImportSessions, Imported},
 };
 use axum::{Json, http::StatusCode};
+use sojourn_cluster::region::requests::quota::Full;
 use sojourn_cluster::{
     api::Horizon,
     region::backend::{COPY_IN_SINCE, LISTS_SINCE, Read, Unavailable},
@@ -151,8 +152,8 @@ async fn with_room(
     arrivals: Vec<Arrival>,
     imported: &mut Imported,
 ) -> Result<Vec<Arrival>, HttpError> {
-    let is_full = node.quota.check_full(&node.backend, namespace.id, &namespace.policy);
-    if replace && !is_full {
+    let full = node.quota.check_full(&node.backend, namespace.id, &namespace.policy);
+    if replace && full.is_none() {
         return Ok(arrivals);
     }
     let lives = live(node, arrivals.iter().map(|arrival| arrival.key.clone())).await?;
@@ -160,7 +161,8 @@ async fn with_room(
     for (arrival, lives) in arrivals.into_iter().zip(lives) {
         match (lives, replace) {
             (true, false) => imported.present += 1,
-            (false, _) if is_full => imported.rejected.push(Reason::Full.at(arrival.at)),
+            (false, _) if full == Some(Full::Memory) => imported.rejected.push(Reason::MemoryFull.at(arrival.at)),
+            (false, _) if full.is_some() => imported.rejected.push(Reason::Full.at(arrival.at)),
             (true, true) | (false, _) => left.push(arrival),
         }
     }

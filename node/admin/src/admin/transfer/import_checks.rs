@@ -57,6 +57,8 @@ pub enum Reason {
     TooLarge { bytes: u64, bytes_max: u64 },
     #[error("the namespace has reached its quota (`max_sessions`, `max_bytes`)")]
     Full,
+    #[error("a node is low on memory")]
+    MemoryFull,
     #[error("the user's sessions were revoked, and the session has no `revocation_epoch` that shows a later login")]
     Revoked,
     #[error("the id was deleted or has expired in this cluster")]

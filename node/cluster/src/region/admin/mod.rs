@@ -6,6 +6,7 @@ pub(crate) mod namespaces;
 pub(crate) mod reports;
 pub mod session_trace;
 pub mod status;
+pub mod stop_intent;
 pub mod upgrade;
 pub(crate) mod wait_applied;
 
@@ -73,7 +74,7 @@ pub enum AdminError {
     /// Removing the node would leave a group without a majority.
     #[error(
         "without {node}, group {group} has only {alive} of the {needed} voters that it needs: start more of its \
-         nodes first"
+         nodes first or, if their disks are lost, see `sojourn recover --help`"
     )]
     QuorumAtRisk {
         /// The node's name.

@@ -1,7 +1,10 @@
 //! The status and the activity of a region, for its operators. Every node reports what it sees, and the node that was
 //! asked combines the reports.
 
-use super::activity::{ActivityCounter, NodeActivity, RegionActivity};
+use super::{
+    activity::{ActivityCounter, NodeActivity, RegionActivity},
+    stop_intent::StopIntent,
+};
 use crate::{
     edge::resealing::SealingStatus,
     region::{
@@ -93,6 +96,10 @@ pub struct NodeStatus {
     pub sealing: SealingStatus,
     /// Whether its configuration has `world.secret_before`.
     pub says_secret_before: bool,
+    /// Whether it has found corruption in its files. It then leads only groups that no other node can.
+    pub is_corrupt: bool,
+    /// Whether it is about to stop.
+    pub stop_intent: StopIntent,
 }
 
 /// The figures of a node's log that matter to operators.
@@ -155,6 +162,8 @@ wire_struct!(NodeStatus {
     replicas,
     @7 sealing,
     @7 says_secret_before,
+    @12 is_corrupt,
+    @12 stop_intent,
 });
 
 impl RegionNode {
@@ -236,6 +245,8 @@ impl Inner {
             replicas: shards.chain([system]).collect(),
             sealing: self.resealing.status(&self.key_ring.keys(), &self.region()),
             says_secret_before: self.said_keys.lock().as_ref().is_some_and(|said| said.before.is_some()),
+            is_corrupt: self.env.corruption.reason().is_some(),
+            stop_intent: self.stop_intent.get(&self.env),
         }
     }
 

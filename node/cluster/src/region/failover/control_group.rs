@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use sojourn_consensus::{
     peers::{CallError, Lane, RemoteRoster, Reply, Rpc},
-    raft::{GroupOptions, GroupParts, RaftServer},
+    raft::{GroupOptions, GroupParts, RaftServer, RebuildMark},
 };
 use sojourn_core::{
     NodeId,
@@ -36,6 +36,9 @@ pub trait ControlPlane: Send + Sync + 'static {
 
     /// Proposes other nominees for this region. A failure is only logged: the caller sees it in [`Self::nominees`].
     fn nominate(self: Arc<Self>, nominees: BTreeSet<NodeId>) -> BoxFuture<'static, ()>;
+
+    /// The group's mark for a node of this region; `None` if the group cannot do without that node's replica now.
+    fn rebuild_mark(self: Arc<Self>, node: NodeId) -> BoxFuture<'static, Option<RebuildMark>>;
 
     /// Proposes a change that an operator wants to the control group. A refusal is an outcome here, not an error.
     fn propose_change(self: Arc<Self>, wish: ControlCommand)

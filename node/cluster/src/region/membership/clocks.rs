@@ -240,10 +240,11 @@ impl Inner {
         }
     }
 
-    /// Lets the replica of a group become leader, or not, by what is known about this node's clock.
+    /// Lets the replica of a group become leader, or not, by what is known about this node's clock and files.
     pub fn let_lead<M: Machine>(&self, group: &RunningGroup<M>) {
+        let is_corrupt = self.env.corruption.reason().is_some();
         let may_lead = match self.clocks.ahead_ms() {
-            Some(ahead_ms) => !is_off(ahead_ms) || group.since_any_leader() > LEADERLESS_MAX,
+            Some(ahead_ms) => !(is_off(ahead_ms) || is_corrupt) || group.since_any_leader() > LEADERLESS_MAX,
             // A replica that needs the votes of others wins none while nobody answers.
             None => self.clocks.known.lock().has_tried && group.figures().voters == BTreeSet::from([self.options.node]),
         };

@@ -21,6 +21,7 @@ pub const DIRECTORY_FORMAT: u32 = 5;
 pub const DIRECTORY_FORMAT_MIN: u32 = 4;
 
 const FILE: &str = "identity";
+const COPY: &str = "identity-copy";
 const LOCK: &str = "lock";
 const BYTES_MAX: usize = 4096;
 
@@ -86,8 +87,7 @@ pub enum IdentityError {
     NoIdentity(PathBuf),
     /// There is an identity and no log.
     #[error(
-        "the log of node {} is missing from {directory}, and a node that has lost its log must not vote. Run \
-         `sojourn cluster remove-node {} --force` on another node, empty the directory, and start with `--join`", .node.0, .node.0
+        "the log of node {} is missing from {directory}, and a node that has lost its log must not vote", .node.0
     )]
     NoLog {
         /// The directory.
@@ -183,6 +183,26 @@ impl DataDirectory {
             return Ok(());
         }
         self.replace(print(DIRECTORY_FORMAT, identity).as_bytes()).await
+    }
+
+    /// Keeps a second copy of the identity file, and repairs a missing or corrupt one from it if the directory `has_log`.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub async fn mirror_identity(&self, has_log: bool) -> Result<(), IdentityError> {
+        let valid = |name| {
+            let text = String::from_utf8(self.disk.read(&self.path.join(name), BYTES_MAX as u64).ok()?).ok()?;
+            self.parse(&text).is_ok().then_some(text)
+        };
+        let (name, text) = match (valid(FILE), valid(COPY)) {
+            (Some(text), copy) if copy.as_ref() != Some(&text) => (COPY, text),
+            (None, Some(text)) if has_log => {
+                tracing::warn!("the identity file is missing or corrupt; restoring it from its copy");
+                (FILE, text)
+            }
+            _ => return Ok(()),
+        };
+        replace_file(&*self.disk, &self.path.join(name), text.as_bytes()).await.map_err(|error| self.failed(error))
     }
 
     async fn replace(&self, bytes: &[u8]) -> Result<(), IdentityError> {

@@ -2,10 +2,13 @@
 //! `founding`.
 
 use super::identity::NodeIdentity;
-use crate::region::node::{Inner, shard_of};
+use crate::region::node::{Ended, Inner, RegionNode, shard_of};
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use sojourn_consensus::peers::{Enquiry, NoAnswer, Service};
+use futures::future::{BoxFuture, join_all};
+use sojourn_consensus::{
+    peers::{Enquiry, NoAnswer, Service},
+    raft::RebuildMark,
+};
 use sojourn_core::{
     NamespaceId, NodeId, RegionId, ShardId, Slot,
     region::{Addresses, Member, RegionCommand, RegionOutcome, RegionState},
@@ -19,6 +22,9 @@ use std::{collections::BTreeMap, time::Duration};
 
 /// How long to wait before everybody is asked again.
 pub(super) const ASK_AGAIN_EVERY: Duration = Duration::from_millis(100);
+
+/// How long a member that does not answer delays the start of another.
+const STANDING_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What a node asks before it is a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,6 +63,13 @@ pub enum JoinQuestion {
     },
     /// A node of another region asks for this region's [`RegionLocation`].
     Whereabouts,
+    /// A member whose files are corrupt has stopped its replicas, and asks what it has to start new ones with.
+    Rebuild {
+        /// Its number.
+        node: NodeId,
+        /// Its disk.
+        disk: u128,
+    },
 }
 
 /// What other regions know about a region.
@@ -114,6 +127,13 @@ pub enum JoinAnswer {
     Removed,
     /// The answer to [`JoinQuestion::Whereabouts`].
     Whereabouts(RegionLocation),
+    /// The answer to [`JoinQuestion::Rebuild`].
+    Marks {
+        /// One for each group.
+        marks: Vec<RebuildMark>,
+        /// The region's members.
+        members: Vec<Member>,
+    },
 }
 
 wire_struct!(RegionLocation { world, region, coordinates, namespaces, nodes, slots, leaders, voter, control });
@@ -123,6 +143,7 @@ wire_enum!(JoinQuestion {
     2 => Join { region, name, addresses, disk },
     3 => Standing { world, node },
     4 => Whereabouts,
+    5 => Rebuild { node, disk },
 });
 wire_enum!(JoinAnswer {
     0 => Unfounded,
@@ -132,6 +153,7 @@ wire_enum!(JoinAnswer {
     4 => Later { reason },
     5 => Removed,
     6 => Whereabouts[whereabouts],
+    7 => Marks { marks, members },
 });
 
 /// Why a node cannot enter the region. The texts say what to do about it.
@@ -202,9 +224,11 @@ pub async fn join(
         JoinAnswer::Welcome { node, world, region, members } => Ok((as_member(node, disk, world, region), members)),
         JoinAnswer::Refused { reason } => Err(JoinError::Refused { region: address.to_owned(), reason }),
         JoinAnswer::Unfounded => Err(JoinError::Unfounded { address: address.to_owned() }),
-        JoinAnswer::Founded | JoinAnswer::Removed | JoinAnswer::Whereabouts(_) | JoinAnswer::Later { .. } => {
-            Err(JoinError::Strange { address: address.to_owned() })
-        }
+        JoinAnswer::Founded
+        | JoinAnswer::Removed
+        | JoinAnswer::Whereabouts(_)
+        | JoinAnswer::Marks { .. }
+        | JoinAnswer::Later { .. } => Err(JoinError::Strange { address: address.to_owned() }),
     }
 }
 
@@ -227,6 +251,21 @@ impl Service for NotJoinedYet {
 
     fn asked(&self, _question: Bytes) -> BoxFuture<'static, Option<Vec<u8>>> {
         Box::pin(std::future::ready(Some(encode(&JoinAnswer::Unfounded))))
+    }
+}
+
+impl RegionNode {
+    /// Asks all members that answer quickly whether this node was removed. After `sojourn recover`, former members may still have a
+    /// quorum among themselves, so this has to precede their first client.
+    ///
+    /// # Errors
+    /// It was.
+    pub async fn check_membership(&self) -> Result<(), Ended> {
+        let (inner, region) = (&self.inner, self.inner.region());
+        inner.rpc.learn(&region);
+        let others = region.members.keys().filter(|node| **node != inner.options.node);
+        let asked = others.map(|peer| tokio::time::timeout(STANDING_TIMEOUT, inner.is_removed(region.world, *peer)));
+        if join_all(asked).await.contains(&Ok(true)) { Err(Ended::Removed) } else { Ok(()) }
     }
 }
 
@@ -288,6 +327,7 @@ impl Inner {
                 return JoinAnswer::Removed;
             }
             JoinQuestion::Standing { .. } => (None, None),
+            JoinQuestion::Rebuild { node, disk } => return self.answer_rebuild(node, disk).await,
             JoinQuestion::Whereabouts => return JoinAnswer::Whereabouts(self.whereabouts(&region)),
         };
         if let Some(name) = asked_for.filter(|name| *name != region.name) {

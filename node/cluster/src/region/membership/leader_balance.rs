@@ -44,11 +44,12 @@ pub(crate) struct Balance {
 
 impl Balance {
     /// Transfers one leadership, if two checks in a row say that another node should have it. A node that is being
-    /// drained, or whose clock is wrong, transfers all of them at once.
+    /// drained, or whose clock is wrong or data corrupt, transfers all of them at once.
     pub async fn look(&mut self, inner: &Inner) {
         let region = inner.region();
         let is_draining = region.members.get(&inner.options.node).is_some_and(|member| member.draining);
-        if is_draining || inner.clocks.apart_ms(inner.options.node).is_some() {
+        if is_draining || inner.clocks.apart_ms(inner.options.node).is_some() || inner.env.corruption.reason().is_some()
+        {
             return inner.transfer_all_leaderships(&region).await;
         }
         if self.looked.is_some_and(|looked| looked.elapsed() < LOOK_EVERY) {
@@ -108,7 +109,9 @@ impl Balance {
         elsewhere(&members().map(|member| member.id).collect())?;
         let status = inner.region_status().await;
         // A node that has just started has not compared its clock yet.
-        let may_lead = |node: &NodeStatus| node.ready && node.clock_ahead_ms.is_some_and(|ahead_ms| !is_off(ahead_ms));
+        let may_lead = |node: &NodeStatus| {
+            node.ready && !node.is_corrupt && node.clock_ahead_ms.is_some_and(|ahead_ms| !is_off(ahead_ms))
+        };
         let ready = |id: &NodeId| status.members.get(id).and_then(|m| m.node.as_ref()).is_some_and(may_lead);
         elsewhere(&members().map(|member| member.id).filter(ready).collect())
     }

@@ -9,4 +9,6 @@ pub(crate) mod load;
 pub(crate) mod members;
 pub(crate) mod mint_keys;
 pub mod rebalance;
+pub mod rebuild;
+pub mod recovery;
 pub(crate) mod replicas;

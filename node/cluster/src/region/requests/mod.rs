@@ -4,6 +4,7 @@
 pub(crate) mod backpressure;
 pub(crate) mod forward;
 pub(crate) mod leader_cache;
+pub mod memory_guard;
 mod migration_forwarding;
 pub mod migration_primary;
 pub(crate) mod moving_sessions;

@@ -15,6 +15,15 @@ use std::{
 /// How old a count may be.
 const COUNT_AGE_MAX: Duration = Duration::from_secs(1);
 
+/// What has no room for new sessions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Full {
+    /// The namespace has reached one of its limits.
+    Namespace,
+    /// A node of the region is low on memory.
+    Memory,
+}
+
 /// What the namespaces with limits hold, as last counted.
 #[derive(Debug, Default)]
 pub struct Quota(Mutex<HashMap<NamespaceId, Total>>);
@@ -27,9 +36,21 @@ struct Total {
 }
 
 impl Quota {
-    /// Whether the namespace has reached one of its limits, so that no session may be created in it. Starts a new
-    /// count if the last one is old.
-    pub fn check_full(self: &Arc<Self>, backend: &Arc<dyn Backend>, namespace: NamespaceId, policy: &Policy) -> bool {
+    /// Why no session may be created in the namespace, if that is so.
+    pub fn check_full(
+        self: &Arc<Self>,
+        backend: &Arc<dyn Backend>,
+        namespace: NamespaceId,
+        policy: &Policy,
+    ) -> Option<Full> {
+        if backend.is_memory_full() {
+            return Some(Full::Memory);
+        }
+        self.is_reached(backend, namespace, policy).then_some(Full::Namespace)
+    }
+
+    /// Starts a new count if the last one is old.
+    fn is_reached(self: &Arc<Self>, backend: &Arc<dyn Backend>, namespace: NamespaceId, policy: &Policy) -> bool {
         if policy.sessions_max == 0 && policy.bytes_max == 0 {
             return false;
         }

@@ -186,6 +186,10 @@ impl Backend for RegionNode {
         is_bounded.then(|| world.failover.lease_ms.saturating_add(SPREAD_MS_MAX))
     }
 
+    fn is_memory_full(&self) -> bool {
+        self.inner.memory_full.holds(|| self.inner.env.clock.boot())
+    }
+
     fn expired_sessions(&self) -> u64 {
         let held = self.inner.shards.all().into_iter();
         held.map(|(_, shard)| shard.group.machine().turnover().expired).sum()

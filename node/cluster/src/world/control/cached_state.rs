@@ -137,7 +137,7 @@ impl CachedState {
 
 /// Reads the state of `world` that the node knew before it stopped; none if the file is missing, damaged or of
 /// another world.
-pub(crate) async fn recall(env: &Env, file: PathBuf, world: u128) -> Latest {
+pub async fn recall(env: &Env, file: PathBuf, world: u128) -> Option<Arc<ControlState>> {
     let (disk, path) = (env.disk.clone(), file.clone());
     let bytes = match blocking(env, "control-recall", async move { disk.read(&path, FILE_BYTES_MAX) }).await {
         Ok(bytes) => bytes,

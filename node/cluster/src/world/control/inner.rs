@@ -22,7 +22,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use sojourn_consensus::{
     peers::{RemoteRoster, Reply, Rpc},
-    raft::{Agreed, RaftServer, RunningGroup},
+    raft::{Agreed, RaftServer, RebuildMark, RunningGroup},
 };
 use sojourn_core::{
     NodeId, RegionId,
@@ -116,6 +116,16 @@ impl ControlPlane for Inner {
         })
     }
 
+    fn rebuild_mark(self: Arc<Self>, node: NodeId) -> BoxFuture<'static, Option<RebuildMark>> {
+        Box::pin(async move {
+            let question = Question::RebuildMark { node: RemoteRoster::number(self.here, node) };
+            match self.ask_leader(question, self.mark_timeout()).await {
+                Ok(Answer::RebuildMark { mark }) => mark,
+                Ok(_) | Err(_) => None,
+            }
+        })
+    }
+
     fn propose_change(
         self: Arc<Self>,
         wish: ControlCommand,
@@ -184,5 +194,12 @@ impl Inner {
 
     pub fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Relaxed)
+    }
+}
+
+impl Inner {
+    /// The leader waits for an election timeout before it answers, and each node that is asked gets a third of this.
+    fn mark_timeout(&self) -> Duration {
+        3 * (Duration::from_millis(self.timing.lock().election_ms_max()) + Duration::from_secs(2))
     }
 }

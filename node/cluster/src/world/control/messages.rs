@@ -1,6 +1,6 @@
 //! The messages about the control group, between nodes of one region and of different regions.
 
-use sojourn_consensus::raft::LogPosition;
+use sojourn_consensus::raft::{LogPosition, RebuildMark};
 use sojourn_core::{
     NodeId, RegionId,
     control::{ControlCommand, ControlOutcome, ControlRefusal, ControlState, Grant},
@@ -41,6 +41,11 @@ pub enum Question {
     Held,
     /// Asks the voter of the caller's own region to found the group anew.
     FoundAnew,
+    /// Asks what a node has to start an empty replica with.
+    RebuildMark {
+        /// The node.
+        node: NodeId,
+    },
 }
 
 /// An answer.
@@ -99,6 +104,11 @@ pub enum Answer {
     FoundedAnew,
     /// To [`Question::FoundAnew`]: most voters answer, so they can elect a leader.
     HasQuorum,
+    /// To [`Question::RebuildMark`].
+    RebuildMark {
+        /// `None` if the group cannot do without that replica now.
+        mark: Option<RebuildMark>,
+    },
 }
 
 /// What a replica of the group has.
@@ -136,6 +146,7 @@ wire_enum!(Question {
     5 => Distance,
     6 => Held,
     7 => FoundAnew,
+    8 => RebuildMark { node },
 });
 wire_enum!(Answer {
     0 => Census { speaks, knows },
@@ -149,6 +160,7 @@ wire_enum!(Answer {
     8 => Held { logged, known },
     9 => FoundedAnew,
     10 => HasQuorum,
+    11 => RebuildMark { mark },
 });
 wire_struct!(Logged { last, state });
 wire_struct!(Figures { leader, term, voters, learners, silent_ms, @9 silent_voters });

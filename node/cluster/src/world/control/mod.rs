@@ -23,6 +23,7 @@ pub(crate) mod server;
 mod tests;
 pub(crate) mod voter;
 
+pub use cached_state::recall as read_cached_state;
 pub use inner::ControlOptions;
 pub use messages::Figures;
 pub use not_agreed::NotAgreed;

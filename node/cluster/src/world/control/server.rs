@@ -34,6 +34,10 @@ impl Inner {
             Question::Held => self.held().await,
             Question::FoundAnew if from == self.here => self.found_anew().await,
             Question::FoundAnew => self.not_leader(),
+            Question::RebuildMark { node } => match self.group().filter(|group| group.leading_term().is_some()) {
+                Some(group) => Answer::RebuildMark { mark: group.rebuild_mark(node).await.ok() },
+                None => self.not_leader(),
+            },
         }
     }
 

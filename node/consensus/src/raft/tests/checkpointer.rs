@@ -191,7 +191,7 @@ fn row_key(number: u64) -> Vec<u8> {
 async fn check_transfer(megabytes: u64) {
     let directory = tempfile::tempdir().expect("a directory");
     let (here, there) = (directory.path().join("here"), directory.path().join("there"));
-    let engine = Arc::new(FjallEngine::open(&here.join("engine")).expect("an engine"));
+    let engine = Arc::new(FjallEngine::open(&here.join("engine"), Default::default()).expect("an engine"));
     let (keeper, _log) = open(RealEnv::current(), engine.clone(), &here).await.expect("a keeper");
     let count = megabytes * 128;
     for batch in 0..count / 128 {
@@ -206,7 +206,8 @@ async fn check_transfer(megabytes: u64) {
     let resident = sojourn_storage::env::memory_bytes();
 
     let env = RealEnv::current();
-    let other: Arc<dyn Engine> = Arc::new(FjallEngine::open(&there.join("engine")).expect("an engine"));
+    let other: Arc<dyn Engine> =
+        Arc::new(FjallEngine::open(&there.join("engine"), Default::default()).expect("an engine"));
     let (follower, _other_log) = open(env.clone(), other.clone(), &there).await.expect("a keeper");
     let mut incoming = SnapshotReceiver::new(env, there.join("snapshots"));
     let sending = outgoing.begin();

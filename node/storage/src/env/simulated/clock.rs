@@ -60,7 +60,8 @@ impl VirtualEnv {
     /// The environment of a node with this disk, whose boot clock starts now.
     pub fn on(disk: &SimulatedDisk) -> Env {
         let (seams, disk) = (Arc::new(Self::start()), Arc::new(disk.clone()));
-        Env { clock: seams.clone(), disk, spawn: seams.clone(), random: seams, planted_bugs: PlantedBugs::default() }
+        let (corruption, planted_bugs) = (crate::env::CorruptionAlarm::default(), PlantedBugs::default());
+        Env { clock: seams.clone(), disk, spawn: seams.clone(), random: seams, corruption, planted_bugs }
     }
 }
 

@@ -33,7 +33,7 @@ async fn reopened(machine: &Machine, change: impl Fn(&mut Vec<u8>)) -> Result<(M
 
 fn assert_damaged<T>(result: Result<T, OpenError>, what: u64) {
     match result {
-        Err(error @ OpenError::Damaged { .. }) => assert!(error.to_string().contains("as a new node")),
+        Err(error @ OpenError::Damaged { .. }) => assert!(error.to_string().contains("is corrupt at byte")),
         Err(other) => panic!("byte {what}: {other}"),
         Ok(_) => panic!("byte {what}: the log opened"),
     }
@@ -43,8 +43,14 @@ fn assert_damaged<T>(result: Result<T, OpenError>, what: u64) {
 async fn a_log_cut_at_any_byte_of_its_last_batch_has_exactly_the_earlier_ones() {
     let (machine, frames) = three_batches().await;
     let (start, end) = frames[2];
-    for length in start..end {
-        let (machine, log) = reopened(&machine, |bytes| bytes.truncate(length as usize)).await.unwrap();
+    // Segments are filled with zeroes in advance, so that is what an interrupted write leaves.
+    let whole = Machine::on(machine.disk.copy(1), 9);
+    let last = std::cell::Cell::new(end);
+    let last_set =
+        |bytes: &mut Vec<u8>| last.set(bytes[..end as usize].iter().rposition(|byte| *byte != 0).unwrap() as u64);
+    whole.disk.tamper(&whole.segment(1), last_set).unwrap();
+    for length in start..=last.get() {
+        let (machine, log) = reopened(&machine, |bytes| bytes[length as usize..].fill(0)).await.unwrap();
         assert_eq!(log.group(1).all(), entries(1..=2, 40), "cut at {length}");
         assert_eq!(log.group(2).all(), entries(5..=6, 20));
         // The log goes on from there, and what was cut does not come back.
@@ -53,7 +59,7 @@ async fn a_log_cut_at_any_byte_of_its_last_batch_has_exactly_the_earlier_ones() 
         let log = machine.open().await;
         assert_eq!(log.group(1).all(), [entries(1..=2, 40), entries(3..=3, 5)].concat());
     }
-    let (_machine, log) = reopened(&machine, |bytes| bytes.truncate(end as usize)).await.unwrap();
+    let (_machine, log) = reopened(&machine, |bytes| bytes[end as usize..].fill(0)).await.unwrap();
     assert_eq!(log.group(1).state().last_index, Some(3));
 }
 
@@ -151,6 +157,16 @@ async fn an_emptied_segment_or_one_cut_short_is_refused() {
             copy.disk.tamper(&copy.segment(damaged), |bytes| bytes[keep..].fill(0)).unwrap();
             assert_damaged(copy.try_open().await, damaged);
         }
+    }
+}
+
+#[tokio::test]
+async fn a_truncated_last_segment_is_no_torn_tail() {
+    let (machine, segments) = long_log().await;
+    for keep in [4096, 8192] {
+        let copy = Machine::on(machine.disk.copy(1), 9);
+        copy.disk.tamper(&copy.segment(segments), |bytes| bytes.truncate(keep)).unwrap();
+        assert_damaged(copy.try_open().await, segments);
     }
 }
 

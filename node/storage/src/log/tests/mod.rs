@@ -58,6 +58,7 @@ impl Machine {
             disk: Arc::new(self.disk.clone()),
             spawn: self.tasks.clone(),
             random: Arc::new(SeededRandom(Mutex::new(StdRng::seed_from_u64(self.seed)))),
+            corruption: Default::default(),
             planted_bugs: self.plants,
         };
         let failures = self.failures.clone();

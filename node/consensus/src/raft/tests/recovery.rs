@@ -1,0 +1,154 @@
+//! Replicas that lose their data or their peers.
+
+use super::*;
+use crate::raft::{
+    RebuildMark, StoredReplica,
+    checkpointer::AnyCheckpointer,
+    log_store::LogStore,
+    rpc_server::take_piece,
+    snapshot::{PieceHead, Snapshot},
+    types::encode,
+};
+use openraft::{RaftLogReader, raft::AppendEntriesRequest};
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicBool, Ordering},
+};
+use tokio::time::sleep;
+
+fn engine_on(disk: &SimulatedDisk) -> FileEngine {
+    FileEngine::open(Arc::new(disk.clone()), "/engine".as_ref()).expect("an engine")
+}
+
+async fn stop(network: &SimulatedNetwork, nodes: &mut Vec<Node>, id: NodeId) {
+    let position = nodes.iter().position(|node| node.id == id).expect("it runs");
+    nodes.remove(position).stop(network).await;
+}
+
+/// The leader, and its two followers.
+async fn roles(nodes: &[Node]) -> [NodeId; 3] {
+    let leader = write(nodes, 0).await;
+    all_have(nodes, 0).await;
+    [0, 1, 2].map(|further| nodes[(leader + further) % 3].id)
+}
+
+fn group(nodes: &[Node], id: NodeId) -> &RunningGroup<Lines> {
+    &nodes.iter().find(|node| node.id == id).expect("it runs").group
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rebuilt_replica_elects_nobody_who_lacks_what_it_had() {
+    let (network, disks, mut nodes) = three(21, 1000).await;
+    let disk = |id: NodeId| &disks[id.0 as usize - 1];
+    let [leader, rebuilt, behind] = roles(&nodes).await;
+    stop(&network, &mut nodes, behind).await;
+    write(&nodes, 1).await;
+    stop(&network, &mut nodes, rebuilt).await;
+    assert!(group(&nodes, leader).rebuild_mark(rebuilt).await.is_err(), "the others have no quorum");
+
+    // It answers the leader, but has no space for entries.
+    let (mut parts, door) = prepare(&network, disk(behind), behind.0, 1000).await;
+    parts.options.log_room_bytes_min = 1 << 30;
+    let log = parts.log.clone();
+    let full = RunningGroup::start(parts, Arc::new(Lines::default()), &door.0).await.expect("a group");
+    sleep(Duration::from_millis(300)).await;
+    let mark: RebuildMark = group(&nodes, leader).rebuild_mark(rebuilt).await.expect("a mark");
+    stop(&network, &mut nodes, leader).await;
+    full.raft().shutdown().await.expect("a clean end");
+    log.close().await;
+
+    let empty = SimulatedDisk::new(7);
+    mark.store(&engine_on(&empty)).await.expect("stored");
+    nodes.push(start(&network, &empty, rebuilt.0, 1000).await);
+    nodes.push(start(&network, disk(behind), behind.0, 1000).await);
+    sleep(Duration::from_secs(10)).await;
+    assert!(nodes.iter().all(|node| !node.group.raft().is_leader()));
+    nodes.push(start(&network, disk(leader), leader.0, 1000).await);
+    write(&nodes, 2).await;
+    all_have(&nodes, 2).await;
+    assert!(nodes.iter().all(|node| node.lines() == [0, 1, 2].map(|number| line(number).0)));
+}
+
+async fn force(disk: &SimulatedDisk, id: NodeId, lost: &BTreeSet<NodeId>) {
+    let (parts, _) = prepare(&SimulatedNetwork::default(), disk, id.0, 1000).await;
+    let replica = StoredReplica::read(&parts.log, parts.engine.clone(), GROUP).await.expect("readable");
+    assert!(!replica.has_quorum_without(lost));
+    replica.remove_members(id, lost, vec![line(99)]).await.expect("written");
+    parts.log.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_goes_on_alone_with_all_entries_that_it_has() {
+    let (network, disks, mut nodes) = three(22, 1000).await;
+    let [leader, survivor, other] = roles(&nodes).await;
+    stop(&network, &mut nodes, other).await;
+    write(&nodes, 1).await;
+    // Before it hears that the entry is committed.
+    stop(&network, &mut nodes, survivor).await;
+    stop(&network, &mut nodes, leader).await;
+    let disk = &disks[survivor.0 as usize - 1];
+    force(disk, survivor, &[leader, other].into()).await;
+    nodes.push(start(&network, disk, survivor.0, 1000).await);
+    write(&nodes, 2).await;
+    assert_eq!(nodes[0].lines(), [0, 1, 99, 2].map(|number| line(number).0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn of_two_survivors_the_one_with_more_entries_wins() {
+    for ahead in [1, 2] {
+        simulate(23);
+        let (network, disks) = (SimulatedNetwork::default(), Vec::from_iter((1..=5).map(SimulatedDisk::new)));
+        let mut nodes = Vec::new();
+        for (id, disk) in (1..).zip(&disks) {
+            nodes.push(start(&network, disk, id, 1000).await);
+        }
+        nodes[4].group.initialize((1..=5).map(NodeId)).await.expect("founded");
+        write(&nodes, 0).await;
+        all_have(&nodes, 0).await;
+        stop(&network, &mut nodes, NodeId(3 - ahead)).await;
+        write(&nodes, 1).await;
+        all_have(&nodes, 1).await;
+        for node in nodes.drain(..) {
+            node.stop(&network).await;
+        }
+        for (id, disk) in (1..=2).zip(&disks) {
+            force(disk, NodeId(id), &[3, 4, 5].map(NodeId).into()).await;
+            nodes.push(start(&network, disk, id, 1000).await);
+        }
+        write(&nodes, 2).await;
+        all_have(&nodes, 2).await;
+        assert!(nodes.iter().all(|node| node.lines() == [0, 1, 99, 2].map(|number| line(number).0)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_does_not_overtake_an_append_that_waits_for_the_disk() {
+    let (network, disks, nodes) = three(24, 1000).await;
+    let [leader, slow, _] = roles(&nodes).await;
+    let (leader, follower) = (group(&nodes, leader), group(&nodes, slow));
+    network.attach(slow, None);
+    let (vote, had) = (leader.metrics().vote, follower.checkpointer.applied_id());
+    for number in 1..=5 {
+        write(&nodes, number).await;
+    }
+    let next = had.expect("an entry").index + 1;
+    let entries = LogStore::new(leader.log.group(GROUP)).try_get_log_entries(next..=next).await.expect("read");
+    leader.save().await.expect("saved");
+    let Snapshot::Promised(sender) = leader.checkpointer.checkpoint().snapshot else { panic!("a promise") };
+    let (meta, file) = sender.file(None).await.expect("a file");
+
+    let is_first = AtomicBool::new(true);
+    disks[slow.0 as usize - 1].set_sync_delay(Some(Arc::new(move |_| {
+        Box::pin(sleep(Duration::from_millis(if is_first.swap(false, Ordering::Relaxed) { 100 } else { 0 })))
+    })));
+    for (prev_log_id, entries) in [(had, entries.clone()), (Some(entries[0].log_id), Vec::new())] {
+        let (raft, append) =
+            (follower.raft().clone(), AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: had });
+        tokio::spawn(async move { raft.append_entries(append).await });
+        sleep(Duration::from_millis(5)).await;
+    }
+    let head = encode(&PieceHead { vote, meta, name: file.name(), length: file.length(), offset: 0 }).expect("a head");
+    let body = [&(head.len() as u32).to_le_bytes()[..], &head, &file.read(0, 1 << 20).expect("all of it")].concat();
+    take_piece(follower, body.into()).await.expect("installed");
+    assert_eq!(follower.machine().0.lock().len(), 6);
+}

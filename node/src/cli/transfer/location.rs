@@ -1,0 +1,89 @@
+//! Where a backup is: in a file, or at an `s3://` URL.
+
+use super::private_file::PrivateFile;
+#[cfg(feature = "s3")]
+use super::s3::Place;
+use anyhow::{Context, ensure};
+use std::{
+    fs::File,
+    io::{BufReader, Read, Write},
+    path::{Path, PathBuf},
+};
+
+/// A backup that is being written.
+pub trait Destination: Write {
+    /// Completes it, and returns its name and length.
+    fn finish(self: Box<Self>) -> anyhow::Result<(String, u64)>;
+}
+
+struct InFile(PrivateFile, PathBuf);
+
+impl Write for InFile {
+    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        self.0.flush()
+    }
+}
+
+impl Destination for InFile {
+    fn finish(self: Box<Self>) -> anyhow::Result<(String, u64)> {
+        Ok((self.1.display().to_string(), self.0.finish()?))
+    }
+}
+
+/// What follows `s3://`, if this is such a URL.
+fn in_s3(location: &Path) -> Option<&str> {
+    let (scheme, rest) = location.to_str()?.split_once("://")?;
+    scheme.eq_ignore_ascii_case("s3").then_some(rest)
+}
+
+/// Opens a backup.
+pub fn open(location: &Path) -> anyhow::Result<Box<dyn Read>> {
+    let opened = match in_s3(location) {
+        Some(url) => Place::new(url).and_then(Place::open),
+        None => File::open(location).map(|file| Box::new(BufReader::new(file)) as Box<dyn Read>).map_err(Into::into),
+    };
+    opened.with_context(|| format!("cannot read {}", location.display()))
+}
+
+/// The backups that a location stands for: itself, or for an S3 prefix the newest one of each area.
+pub fn newest(location: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let Some(url) = in_s3(location) else { return Ok(vec![location.to_owned()]) };
+    let newest = Place::new(url).and_then(|place| place.newest());
+    Ok(newest.with_context(|| format!("cannot read {}", location.display()))?.into_iter().map(PathBuf::from).collect())
+}
+
+/// Begins a backup. `label`, `at_ms` and `keep` concern those under an S3 prefix.
+pub fn create(location: &Path, label: &str, at_ms: u64, keep: Option<usize>) -> anyhow::Result<Box<dyn Destination>> {
+    let Some(url) = in_s3(location) else {
+        ensure!(keep.is_none(), "--keep needs an S3 prefix, such as s3://BUCKET/sojourn/");
+        return Ok(Box::new(InFile(PrivateFile::create(location)?, location.to_owned())));
+    };
+    let created = Place::new(url).and_then(|place| place.create(label, at_ms, keep));
+    created.with_context(|| format!("cannot write {}", location.display()))
+}
+
+#[cfg(not(feature = "s3"))]
+enum Place {}
+
+#[cfg(not(feature = "s3"))]
+impl Place {
+    fn new(_: &str) -> anyhow::Result<Self> {
+        anyhow::bail!("this build has no S3 support: build it with the feature `s3`")
+    }
+
+    fn open(self) -> anyhow::Result<Box<dyn Read>> {
+        match self {}
+    }
+
+    fn newest(&self) -> anyhow::Result<Vec<String>> {
+        match *self {}
+    }
+
+    fn create(self, _: &str, _: u64, _: Option<usize>) -> anyhow::Result<Box<dyn Destination>> {
+        match self {}
+    }
+}

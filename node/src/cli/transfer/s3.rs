@@ -1,0 +1,212 @@
+//! Backups in S3-compatible storage, configured by the usual `AWS_*` variables.
+//!
+//! Backups are read and written through blocking interfaces, so the requests run on a runtime of their own.
+
+use super::location::Destination;
+use anyhow::{Context, anyhow, bail, ensure};
+use bytes::{Buf, Bytes};
+use chrono::{DateTime, NaiveDateTime};
+use object_store::{
+    MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig,
+    aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey},
+    path::Path,
+};
+use std::{
+    collections::BTreeMap,
+    io::{self, Read, Write},
+    ops::Range,
+    sync::LazyLock,
+    time::Duration,
+};
+use tokio::runtime::{Builder, Runtime};
+
+/// The size of uploaded parts and of the largest download. S3 takes 10 000 parts, which makes 156 GiB.
+const PART_BYTES: usize = 16 << 20;
+
+/// The first download, which is often all that is needed: the head of a backup.
+const FIRST_READ_BYTES: u64 = 64 << 10;
+
+/// How long a failing request is repeated, and how long one may take.
+const RETRY_FOR: Duration = Duration::from_secs(15);
+const REQUEST_TIMEOUT: &str = "5m";
+
+const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
+const EXTENSION: &str = ".sojourn";
+
+const CHECK: &str = "check the bucket, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL";
+
+fn wait<T: Send>(request: impl Future<Output = object_store::Result<T>> + Send) -> io::Result<T> {
+    static RUNTIME: LazyLock<io::Result<Runtime>> =
+        LazyLock::new(|| Builder::new_current_thread().enable_all().build());
+    let runtime = RUNTIME.as_ref().map_err(|error| io::Error::other(error.to_string()))?;
+    let answer = std::thread::scope(|scope| scope.spawn(|| runtime.block_on(request)).join());
+    // The error's text has all its causes already.
+    answer
+        .map_err(|_| io::Error::other("the S3 client panicked"))?
+        .map_err(|error| io::Error::other(format!("{error}; {CHECK}")))
+}
+
+/// An object, or a prefix under which backups get names by themselves.
+pub struct Place {
+    store: AmazonS3,
+    bucket: String,
+    path: Path,
+    is_prefix: bool,
+}
+
+impl Place {
+    /// The place of `BUCKET/KEY`. It is a prefix if it ends with a slash or has no key.
+    pub fn new(bucket_and_key: &str) -> anyhow::Result<Self> {
+        let (bucket, key) = bucket_and_key.split_once('/').unwrap_or((bucket_and_key, ""));
+        ensure!(!bucket.is_empty(), "the URL has no bucket: use s3://BUCKET/PREFIX/");
+        let _installed_already = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
+        let mut builder = AmazonS3Builder::from_env()
+            .with_bucket_name(bucket)
+            .with_retry(RetryConfig { retry_timeout: RETRY_FOR, ..RetryConfig::default() })
+            .with_config(AmazonS3ConfigKey::Client(object_store::ClientConfigKey::Timeout), REQUEST_TIMEOUT);
+        let endpoints =
+            [AmazonS3ConfigKey::Endpoint, AmazonS3ConfigKey::S3Endpoint].map(|key| builder.get_config_value(&key));
+        for endpoint in endpoints.into_iter().flatten() {
+            ensure!(endpoint.contains("://"), "AWS_ENDPOINT_URL is {endpoint}; begin it with https:// or http://");
+            if endpoint.starts_with("http://") {
+                builder = builder.with_allow_http(true);
+            }
+        }
+        let (store, path) = (builder.build().map_err(|error| anyhow!("{error}; {CHECK}"))?, Path::parse(key)?);
+        Ok(Self { store, bucket: bucket.to_owned(), path, is_prefix: key.is_empty() || key.ends_with('/') })
+    }
+
+    fn url(&self, path: &Path) -> String {
+        format!("s3://{}/{path}", self.bucket)
+    }
+
+    /// The backups directly under the prefix that were named by [`Self::create`], by label, the oldest first.
+    fn backups(&self) -> io::Result<BTreeMap<String, Vec<Path>>> {
+        let mut backups = BTreeMap::<String, Vec<Path>>::new();
+        for object in wait(self.store.list_with_delimiter(Some(&self.path)))?.objects {
+            if let Some(label) = object.location.filename().and_then(label_of) {
+                backups.entry(label.to_owned()).or_default().push(object.location.clone());
+            }
+        }
+        backups.values_mut().for_each(|paths| paths.sort());
+        Ok(backups)
+    }
+
+    /// The URL of the object; for a prefix, those of the newest backup with each label.
+    pub fn newest(&self) -> anyhow::Result<Vec<String>> {
+        if !self.is_prefix {
+            return Ok(vec![self.url(&self.path)]);
+        }
+        let newest = Vec::from_iter(self.backups()?.values().filter_map(|paths| Some(self.url(paths.last()?))));
+        ensure!(!newest.is_empty(), "there is no backup under this prefix");
+        Ok(newest)
+    }
+
+    /// Reads the object.
+    pub fn open(self) -> anyhow::Result<Box<dyn Read>> {
+        if self.is_prefix {
+            bail!("it is a prefix; name one backup. The newest: {}", self.newest()?.join(", "));
+        }
+        let left = 0..wait(self.store.head(&self.path))?.size;
+        Ok(Box::new(Download { place: self, left, buffer: Bytes::new() }))
+    }
+
+    /// Begins a backup. Under a prefix it is named after `label` and the time, and only the newest `keep` with that label stay.
+    pub fn create(self, label: &str, at_ms: u64, keep: Option<usize>) -> anyhow::Result<Box<dyn Destination>> {
+        ensure!(self.is_prefix || keep.is_none(), "--keep needs a prefix: end the URL with a slash");
+        let time = DateTime::from_timestamp_millis(at_ms.cast_signed()).context("the node's clock is wrong")?;
+        let name = format!("{label}-{}{EXTENSION}", time.format(TIME_FORMAT));
+        let path = if self.is_prefix { self.path.clone().join(name) } else { self.path.clone() };
+        let parts = Some(wait(self.store.put_multipart(&path))?);
+        Ok(Box::new(Upload { place: self, path, parts, buffer: Vec::new(), bytes: 0, keep }))
+    }
+}
+
+/// The label in a name that [`Place::create`] has made.
+fn label_of(name: &str) -> Option<&str> {
+    let (label, time) = name.strip_suffix(EXTENSION)?.rsplit_once('-')?;
+    NaiveDateTime::parse_from_str(time, TIME_FORMAT).is_ok().then_some(label)
+}
+
+struct Download {
+    place: Place,
+    left: Range<u64>,
+    buffer: Bytes,
+}
+
+impl Read for Download {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        if self.buffer.is_empty() && !self.left.is_empty() {
+            let Range { start, end } = self.left;
+            let until = end.min(start + (4 * start).clamp(FIRST_READ_BYTES, PART_BYTES as u64));
+            self.buffer = wait(self.place.store.get_range(&self.place.path, start..until))?;
+            self.left.start = until;
+        }
+        (&mut self.buffer).reader().read(into)
+    }
+}
+
+/// The object appears only when this is finished.
+struct Upload {
+    place: Place,
+    path: Path,
+    /// `None` once it is complete.
+    parts: Option<Box<dyn MultipartUpload>>,
+    buffer: Vec<u8>,
+    bytes: u64,
+    keep: Option<usize>,
+}
+
+impl Upload {
+    fn send_part(&mut self) -> io::Result<()> {
+        let part = std::mem::take(&mut self.buffer);
+        self.parts.as_mut().map_or(Ok(()), |parts| wait(async { parts.put_part(part.into()).await }))
+    }
+
+    /// Deletes the earlier backups with this one's label, except the newest.
+    fn delete_old(&self, keep: usize) -> io::Result<()> {
+        let label = self.path.filename().and_then(label_of).unwrap_or_default();
+        let earlier =
+            self.place.backups()?.remove(label).unwrap_or_default().into_iter().filter(|path| *path < self.path);
+        earlier.rev().skip(keep.saturating_sub(1)).try_for_each(|path| wait(self.place.store.delete(&path)))
+    }
+}
+
+impl Write for Upload {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        // Some servers require that all parts but the last have the same size.
+        if self.buffer.len() == PART_BYTES {
+            self.send_part()?;
+        }
+        let taken = bytes.len().min(PART_BYTES - self.buffer.len());
+        self.buffer.extend_from_slice(&bytes[..taken]);
+        self.bytes += taken as u64;
+        Ok(taken)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Destination for Upload {
+    fn finish(mut self: Box<Self>) -> anyhow::Result<(String, u64)> {
+        let url = self.place.url(&self.path);
+        let completed =
+            self.send_part().and_then(|()| self.parts.as_mut().map(|parts| wait(parts.complete())).transpose());
+        completed.with_context(|| format!("cannot write {url}"))?;
+        self.parts = None;
+        if let Some(keep) = self.keep {
+            self.delete_old(keep)
+                .with_context(|| format!("{url} is complete, but older backups could not be deleted"))?;
+        }
+        Ok((url, self.bytes))
+    }
+}
+
+impl Drop for Upload {
+    fn drop(&mut self) {
+        // The parts of an abandoned upload would be stored and charged for.
+        let _aborted = self.parts.as_mut().map(|parts| wait(parts.abort()));
+    }
+}

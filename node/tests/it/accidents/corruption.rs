@@ -1,0 +1,216 @@
+//! Flipped bits, truncated files and missing files in the data directory of one node.
+
+use super::{follow_all, metric, start, terminate, users::User};
+use crate::dev::{World, eu, na};
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use sojourn_test_kit::{said, until, until_found};
+use std::{
+    collections::BTreeMap,
+    env,
+    fs::{self, OpenOptions},
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread,
+    time::Duration,
+};
+
+/// So that most reads go to the disk.
+const SMALL_CACHE: (&str, &str) = ("SOJOURN_LIMITS_MEMORY_BYTES_MAX", "16KiB");
+
+fn files(directory: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
+/// Stops `na-0`, and flips a bit in its engine's copy of a session.
+fn corrupt_a_session(world: &World) -> String {
+    let value = format!("MARK{}", String::from_iter((0..60).map(|_| format!("{:x}", rand::random::<u128>()))));
+    assert_eq!(world.answer_at(na(0), &format!("SET sess:marked {value}")), "+OK");
+    until("all replicas have it", || (0..3).all(|node| metric(world, node, "raft_unapplied_entries") == Some(0.0)));
+    terminate(world, 0);
+    let flipped = files(&world.data_dir.join("na-0/engine")).into_iter().filter(|file| {
+        let mut bytes = fs::read(file).expect("read");
+        let found = bytes.windows(4).position(|window| window == b"MARK");
+        found.inspect(|at| bytes[at + 30] ^= 1).inspect(|_| fs::write(file, &bytes).expect("written")).is_some()
+    });
+    assert_eq!(flipped.count(), 1);
+    value
+}
+
+fn has_finding(world: &World, kind: &str) -> bool {
+    world.findings(&["--lasting=0ms"]).1.iter().any(|finding| finding["kind"] == kind && finding["about"] == "na-0")
+}
+
+/// Waits until a node has verified its files, and makes it answer for the sessions.
+fn let_serve(world: &World, node: u16) {
+    until("the node is sound", || {
+        let is_scrubbed = metric(world, node, "last_scrub_timestamp_seconds") > Some(0.0);
+        let other = 10 * ((node + 1) % 3) + 2;
+        is_scrubbed
+            && metric(world, node, "storage_corrupt") == Some(0.0)
+            && world.run_at(other, &["cluster", "ok-to-stop"]).code == 0
+    });
+    for shard in ["0", "1"] {
+        until("it leads", || world.run(&["cluster", "transfer-leader", shard, &format!("na-{node}")]).code == 0);
+    }
+}
+
+#[test]
+fn a_corrupt_node_steps_down_and_is_rebuilt_once_the_others_have_a_quorum() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let world = start(directory.path(), "na", &[]);
+    let value = corrupt_a_session(&world);
+    world.dev(&["kill", "na-2"]).done();
+    world.dev(&["start", "na-0"]).done();
+
+    until("the scrub has found it", || has_finding(&world, "corrupt"));
+    until("it leads nothing", || metric(&world, 0, "raft_is_leader") == Some(0.0));
+    assert_eq!(world.answer_at(na(0), "GET sess:marked"), value);
+    assert_eq!(world.answer_at(na(0), "SET sess:meanwhile 1"), "+OK", "it still makes the quorum");
+    assert_eq!(metric(&world, 0, "last_rebuild_timestamp_seconds"), Some(0.0));
+
+    world.dev(&["start", "na-2"]).done();
+    until("it is rebuilt", || has_finding(&world, "rebuilt"));
+    let_serve(&world, 0);
+    let said = follow_all(&world, "corruption.md");
+    assert!(
+        said.contains("replaced them from its peers") && said.contains("\"reason\": \"the storage engine's"),
+        "{said}"
+    );
+    world.dev(&["kill", "na-1"]).done();
+    assert_eq!(
+        ["marked", "meanwhile"].map(|id| world.answer_at(na(0), &format!("GET sess:{id}"))),
+        [value, "1".to_owned()]
+    );
+}
+
+#[test]
+fn a_node_without_peers_keeps_its_files_and_says_what_to_do() {
+    let world = World::start(100, &["--regions", "na", "--nodes", "1"]);
+    assert_eq!(world.answer_at(na(0), "SET sess:1 kept"), "+OK");
+    terminate(&world, 0);
+    let (log, aside) = (world.data_dir.join("na-0/log"), world.data_dir.join("aside"));
+    fs::rename(&log, &aside).expect("moved");
+    for _attempt in 0..2 {
+        world.dev(&["start", "na-0"]).reports(1, &["cannot be rebuilt from peers", "restore a backup", "is missing"]);
+    }
+    fs::rename(&aside, &log).expect("moved back");
+    fs::write(world.data_dir.join("na-0/identity"), "sojo").expect("written");
+    world.dev(&["start", "na-0"]).done();
+    assert_eq!(world.answer_at(na(0), "GET sess:1"), "kept");
+}
+
+#[test]
+#[ignore = "nine nodes: run by .ci/full"]
+fn a_node_that_loses_its_log_is_rebuilt_among_three_regions() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let world = start(directory.path(), "na,eu,apac", &[]);
+    world.done(&["cluster", "upgrade", "status"]);
+    assert_eq!(world.answer_at(eu(0), "SET sess:eu 1"), "+OK");
+    assert_eq!(world.answer_at(na(0), "SET sess:na 2"), "+OK");
+    for node in 0..3 {
+        let name = format!("na-{node}");
+        world.dev(&["kill", &name]).done();
+        fs::remove_dir_all(world.data_dir.join(&name).join("log")).expect("removed");
+        world.dev(&["start", &name]).done();
+        let_serve(&world, node);
+        assert!(metric(&world, node, "last_rebuild_timestamp_seconds") > Some(0.0));
+        assert_eq!(["eu", "na"].map(|id| world.answer_at(na(node), &format!("GET sess:{id}"))), ["1", "2"]);
+    }
+    // The control group now needs the rebuilt voters.
+    world.dev_all("kill", "apac");
+    until("the other regions agree", || world.run(&["namespace", "create", "shop"]).code == 0);
+    assert_eq!(world.answer_at(na(0), "DEL sess:eu"), ":1");
+    until_found("the logout has arrived", || world.redis_at(eu(1), "GET sess:eu"), |answer| answer == "$-1");
+}
+
+/// Damages one file, and says how. Each kind of file is equally likely; names that differ only in digits are of one kind.
+fn damage(data_dir: &Path, rng: &mut StdRng) -> Option<String> {
+    let mut kinds = BTreeMap::<String, Vec<PathBuf>>::new();
+    for file in files(data_dir) {
+        let kind = file.strip_prefix(data_dir).ok()?.to_str()?.replace(|letter: char| letter.is_ascii_digit(), "");
+        kinds.entry(kind).or_default().push(file);
+    }
+    let kinds = Vec::from_iter(kinds);
+    // Those with sessions twice.
+    let weight =
+        |(kind, _): &(String, _)| 1 + u32::from(["log/", "tables", "blobs"].iter().any(|part| kind.contains(part)));
+    let (kind, files) = kinds.choose_weighted(rng, weight).ok()?;
+    let path = files.choose(rng)?;
+    let bytes = fs::read(path).ok()?;
+    let used = Vec::from_iter(bytes.chunks(512).enumerate().filter(|(_, sector)| *sector != [0; 512]));
+    let (sector, content) = used.choose(rng).filter(|_| bytes.len() < 1 << 20 || used.len() > 1)?;
+    let at = sector * 512 + rng.random_range(0..content.len());
+    let file = OpenOptions::new().write(true).open(path).ok()?;
+    let (how, done) = match rng.random_range(0..4) {
+        0 => ("removed", fs::remove_file(path)),
+        1 => ("truncated", file.set_len(at as u64)),
+        _ => ("flipped", file.write_all_at(&[bytes[at] ^ 1 << rng.random_range(0..8)], at as u64)),
+    };
+    done.ok().map(|()| format!("{kind} {how}"))
+}
+
+fn corrupt_under_load(rounds: u64, seed: u64) {
+    let directory = tempfile::tempdir().expect("a directory");
+    let world = start(directory.path(), "na", &[SMALL_CACHE]);
+    let users = [1, 2].map(|name| Mutex::new(User::new(name, Vec::from_iter((0..3).map(|node| world.at(na(node)))))));
+    let (is_over, mut rng, mut rebuilds) = (AtomicBool::new(false), StdRng::seed_from_u64(seed), 0);
+    thread::scope(|scope| {
+        let _ends_the_load = Finally(&is_over);
+        for user in &users {
+            scope.spawn(|| {
+                while !is_over.load(Ordering::Relaxed) {
+                    user.lock().expect("no wrong answer").step();
+                    thread::sleep(Duration::from_millis(5));
+                }
+            });
+        }
+        for round in 1..=rounds {
+            let node = rng.random_range(0..3);
+            let (name, way) = (format!("na-{node}"), *["running", "killed", "stopped"].choose(&mut rng).expect("one"));
+            let rebuilt_before = fs::read(world.data_dir.join(&name).join("last-rebuild.json")).ok();
+            match way {
+                "killed" => drop(world.dev(&["kill", &name]).done()),
+                "stopped" => terminate(&world, node),
+                _ => {}
+            }
+            let what = (0..).find_map(|_| damage(&world.data_dir.join(&name), &mut rng)).expect("a file");
+            eprintln!("round {round}: {name} {way}: {what}");
+            if way == "running" {
+                users.iter().for_each(|user| user.lock().expect("no wrong answer").check_all());
+                // It may be restarting by itself.
+                let _killed = world.dev(&["kill", &name]);
+            }
+            world.dev(&["start", &name]).done();
+            let_serve(&world, node);
+            users.iter().for_each(|user| user.lock().expect("no wrong answer").check_all());
+            rebuilds +=
+                u64::from(fs::read(world.data_dir.join(&name).join("last-rebuild.json")).ok() != rebuilt_before);
+        }
+    });
+    let backup = directory.path().join("backup");
+    said(crate::sojourn().arg("backup").arg(backup).args(["--node", &world.at(2)])).done();
+    let acknowledged: u64 = users.iter().map(|user| user.lock().expect("no wrong answer").acknowledged).sum();
+    eprintln!("{rounds} corruptions, {rebuilds} rebuilds, {acknowledged} acknowledged writes");
+    assert!(rebuilds > 0 && acknowledged > rounds);
+}
+
+/// Sets its flag however the scope ends.
+struct Finally<'a>(&'a AtomicBool);
+
+impl Drop for Finally<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+#[test]
+#[ignore = "takes a quarter of an hour: run by .ci/full"]
+fn random_corruptions_under_load_give_no_wrong_answer_and_lose_no_write() {
+    let number = |name, default| env::var(name).map_or(default, |number| number.parse().expect("a number"));
+    corrupt_under_load(number("CORRUPTIONS", 200), number("SEED", 1));
+}

@@ -1,0 +1,58 @@
+//! More sessions than a node has memory for.
+
+use super::{follow_all, join, metric};
+use crate::dev::{World, na};
+use sojourn_test_kit::{free_ports, until};
+use std::fs;
+
+const LIMIT_BYTES: u64 = 192 << 20;
+
+/// The most memory that the node has used since it started.
+fn peak_bytes(world: &World) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{}/status", world.pids()[0])).expect("it runs");
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("a peak");
+    1024 * peak.trim().trim_end_matches(" kB").parse::<u64>().expect("a number")
+}
+
+#[test]
+fn new_sessions_are_refused_before_memory_runs_out_and_a_restart_still_fits() {
+    let (directory, mut dev) = (tempfile::tempdir().expect("a directory"), crate::sojourn());
+    dev.env("SOJOURN_LIMITS_TOTAL_MEMORY_BYTES_MAX", LIMIT_BYTES.to_string());
+    let world = World::start_in(dev, free_ports(100), directory.path(), &["--regions", "na", "--nodes", "1"]);
+    let value = "v".repeat(150);
+    let refusal = (0..2_000).find_map(|batch| {
+        let requests =
+            String::from_iter((0..500).map(|number| format!("SET sess:{batch}:{number} {value} EX 3600\r\n")));
+        world.send(na(0), &requests).take(500).filter(|answer| answer != "+OK").last()
+    });
+    assert!(refusal.as_ref().is_some_and(|it| it.starts_with("-OOM a node is low on memory")), "{refusal:?}");
+    let sessions = world.answer_at(na(0), "DBSIZE");
+    assert_eq!(world.answer_at(na(0), &format!("SET sess:0:0 {value}! EX 3600")), "+OK", "existing users continue");
+    assert_eq!(world.answer_at(na(0), "GET sess:0:1"), value);
+    assert!(peak_bytes(&world) < LIMIT_BYTES, "{} bytes with {sessions}", peak_bytes(&world));
+    assert_eq!(metric(&world, 0, "memory_full"), Some(1.0));
+    let said = follow_all(&world, "memory.md");
+    assert!(said.contains("so its region refuses new sessions"), "{said}");
+
+    world.dev(&["kill", "na-0"]).done();
+    world.dev(&["start", "na-0"]).done();
+    assert_eq!(world.answer_at(na(0), "DBSIZE"), sessions);
+    assert!(peak_bytes(&world) < LIMIT_BYTES, "{} bytes after a crash", peak_bytes(&world));
+    eprintln!("{sessions} sessions; {} bytes after a crash", peak_bytes(&world));
+}
+
+#[test]
+fn one_full_node_makes_all_refuse_new_sessions_until_it_is_gone() {
+    let world = World::start(100, &["--regions", "na", "--nodes", "1"]);
+    let mut small = crate::sojourn();
+    small.env("SOJOURN_LIMITS_TOTAL_MEMORY_BYTES_MAX", "1MiB");
+    assert_eq!(world.answer_at(na(0), "SET sess:old 1"), "+OK");
+    let small = join(small, &world, 1);
+    until("the other node refuses", || {
+        world.redis_at(na(0), &format!("SET sess:{} 1", rand::random::<u64>())).starts_with("-OOM")
+    });
+    assert_eq!(world.answer_at(na(0), "SET sess:old 2"), "+OK");
+    drop(small);
+    let _large = join(crate::sojourn(), &world, 1);
+    until("there is room again", || world.redis_at(na(0), "SET sess:new 1") == "+OK");
+}
