@@ -21,6 +21,9 @@ const CACHE_PERCENT_MIN: u64 = 5;
 /// From this percentage of the limit, new sessions are refused. The rest is for existing ones, snapshots and a restart.
 const FULL_PERCENT: u64 = 80;
 
+/// Below this percentage they are accepted again. The gap keeps logins and the alert from flapping.
+const RESUME_PERCENT: u64 = 75;
+
 /// From this percentage, the memory that ended sessions have freed is evidently not being used again.
 const CRITICAL_PERCENT: u64 = 90;
 
@@ -53,7 +56,7 @@ impl MemoryGuard {
 
     /// The allocator keeps much of what is freed, so a node also has room again when it has fewer records than at its peak.
     fn is_full(&mut self, resident_bytes: u64, records: u64) -> bool {
-        if resident_bytes < self.percent(FULL_PERCENT) {
+        if resident_bytes < self.percent(if self.capacity.is_some() { RESUME_PERCENT } else { FULL_PERCENT }) {
             self.capacity = None;
             return false;
         }
@@ -108,7 +111,7 @@ mod tests {
     fn a_full_node_has_room_again_when_memory_or_records_are_freed() {
         let mut guard = MemoryGuard::new(1_000);
         let steps =
-            [(799, 90), (800, 100), (850, 102), (850, 94), (850, 95), (900, 94), (900, 49), (700, 200), (800, 10)];
+            [(799, 90), (800, 100), (790, 102), (850, 94), (850, 95), (900, 94), (900, 49), (700, 200), (800, 10)];
         let full = steps.map(|(resident_bytes, records)| guard.is_full(resident_bytes, records));
         assert_eq!(full, [false, true, true, false, true, true, false, false, true]);
     }
