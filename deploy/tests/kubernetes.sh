@@ -2,11 +2,11 @@
 # The Helm chart: what it renders is valid, restarts nothing that need not restart, and runs. Three nodes are started with the files,
 # arguments, environment and user that Kubernetes would give them, each under the name and at an address of its pod.
 . "$(dirname "$0")/machines.sh"
+. "$(dirname "$0")/pods.sh"
 in_namespaces 900
-needs helm kubernetes-validate redis-cli curl
+PATH=$PATH:$tools/seaweedfs/bin
+needs helm kubernetes-validate redis-cli curl weed
 kubernetes=$source_directory/deploy/kubernetes
-python=$tools/python/bin/python
-pods() { "$python" "$source_directory/deploy/tests/pods.py" "$@"; }
 region='regions[0].name=na,regions[0].number=0'
 render() { helm template sojourn "${chart:-$kubernetes/sojourn}" --namespace sojourn "$@" 2>"$work/helm" || fail "$(cat "$work/helm")"; }
 
@@ -16,7 +16,7 @@ helm lint --strict "$kubernetes/sojourn" --values "$kubernetes/values/three-regi
 diff -r "$kubernetes/manifests" "$work/manifests" || fail "the manifests are not those of the chart: run deploy/kubernetes/render.sh"
 render >"$work/region.yaml"
 render --values "$kubernetes/values/own-cluster.yaml" --set 'here={eu}' --set monitoring.serviceMonitor=true >"$work/eu.yaml"
-render --set "$region,regions[0].nodesMax=12,certificates.from=none,sharing.machines=reluctantly" >"$work/open.yaml"
+render --set "$region,regions[0].nodesMax=12,certificates.from=none,sharing.machines=reluctantly,regions[0].backup=s3://b/,backup.secret=s" >"$work/open.yaml"
 # What is not Kubernetes' own, but cert-manager's and the Prometheus operator's, has no schema here.
 for manifest in region eu open manifests/three-regions; do pods own "$work/$manifest.yaml"; done >"$work/own.yaml"
 kubernetes-validate --strict -k 1.35.0 "$work/own.yaml" >"$work/valid" 2>&1 || fail "$(cat "$work/valid")"
@@ -34,9 +34,10 @@ pods fixed "$work/after.yaml" >"$work/after"
 echo "runs"
 # With all that can be mounted, and listeners that take both address families.
 optional=ipv6=true,sealingSecret=sojourn-keys,geo.volume.secret.secretName=sojourn-geo,geo.volume.secret.defaultMode=288
+optional+=,$region,regions[0].backup=s3://sessions/sojourn/,backup.secret=sojourn-backup,backup.keep=1
 render --set "$optional" >"$work/region.yaml"
 secrets=$work/secrets
-for secret in nodes clients keys geo; do mkdir -p "$secrets/sojourn-$secret"; done
+for secret in nodes clients keys geo backup; do mkdir -p "$secrets/sojourn-$secret"; done
 "$sojourn" keys new "$secrets/sojourn-keys/keys" >"$work/made"
 cp "$source_directory/deploy/geo/country.mmdb" "$secrets/sojourn-geo/GeoLite2-Country.mmdb"
 "$sojourn" certs init --dir "$work/certs"
@@ -48,41 +49,7 @@ for secret in nodes clients; do
     cp "$work/certs/authority.pem" "$secrets/sojourn-$secret/ca.crt"
 done >"$work/made"
 pods lay "$work/region.yaml" "$work"
-"$source_directory/deploy/container/assemble.sh" "$sojourn" "$work/image"
-mkdir -p "$work"/image/{proc,dev,etc/sojourn/{configuration,nodes,clients,sealing,geo}}
-network 10.77.0.1/16
-name() { echo "sojourn-na-$1.sojourn-na-nodes.sojourn.svc.cluster.local"; }
-for at in 0 1 2; do
-    attach "sojourn-na-$at" "10.77.1.1$at/16"
-    echo "10.77.1.1$at $(name "$at")"
-done >"$work/image/etc/hosts"
-mount --bind "$work/image/etc/hosts" /etc/hosts
-
-# Becomes the program in the place of a pod: `in_pod NAME ARGUMENT...`.
-in_pod() {
-    exec nsenter --net="/run/netns/$1" unshare --mount bash -ec '
-        image=$1 pod=$2; shift 2
-        mount --bind "$image" "$image"
-        while read -r source target; do mount --bind "$source" "$image$target"; done <"$pod/mounts"
-        mount -o remount,bind,ro "$image"
-        mount -t proc proc "$image/proc"
-        mount --rbind /dev "$image/dev"
-        mapfile -t environment <"$pod/environment"
-        exec env -i "${environment[@]}" /usr/bin/setpriv --no-new-privs /usr/sbin/chroot --userspec="$(cat "$pod/user")" --groups= \
-            "$image" /usr/bin/sojourn "$@"' in_pod "$work/image" "$work/$1" "${@:2}"
-}
-start() {
-    local arguments
-    mapfile -t arguments <"$work/sojourn-na-$1/arguments"
-    in_pod "sojourn-na-$1" "${arguments[@]}" >>"$work/sojourn-na-$1/log" 2>&1 &
-    running[$1]=$!
-}
-probes() {
-    local scheme path
-    while read -r scheme path; do
-        curl -sfk "${scheme,,}://$(name "$1"):7402$path" || return
-    done <"$work/sojourn-na-$1/probes"
-}
+prepare_pods
 redis() { redis-cli --no-auth-warning --tls --cacert "$work/certs/authority.pem" -h "$(name "$1")" -p 7401 -a secret "${@:2}"; }
 is() { [ "$2" = "$3" ] || fail "$1 is '$2', not '$3'"; }
 
@@ -96,12 +63,29 @@ eventually 60 says apples redis 2 GET cart
 (in_pod sojourn-na-0 namespace create sealed --encrypt true) >"$work/sealed" || fail "the pods have no keys"
 eventually 60 says ok nsenter --net=/run/netns/sojourn-na-0 curl -sfk 'https://[::1]:7402/livez'
 
+echo "backs up"
+mkdir "$work/s3"
+echo '{"identities": [{"name": "s3", "actions": ["Admin"], "credentials": [{"accessKey": "key", "secretKey": "secret"}]}]}' >"$work/s3.json"
+weed server -ip=10.77.0.1 -dir="$work/s3" -master.volumeSizeLimitMB=64 -s3 -s3.config="$work/s3.json" >"$work/s3.log" 2>&1 &
+s3() { curl -sSf --aws-sigv4 aws:amz:us-east-1:s3 --user key:secret -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' -X "$1" "http://10.77.0.1:8333/$2"; }
+eventually 120 s3 PUT sessions
+(in_pod sojourn-na-0 user create backup --role admin) >"$work/made"
+for entry in "SOJOURN_TOKEN=$(in_pod sojourn-na-0 user token backup nightly)" AWS_ACCESS_KEY_ID=key AWS_SECRET_ACCESS_KEY=secret \
+    AWS_ENDPOINT_URL=http://10.77.0.1:8333; do
+    printf %s "${entry#*=}" >"$secrets/sojourn-backup/${entry%%=*}"
+done
+pods jobs "$work/region.yaml" "$work"
+# The name of a network interface has at most 15 characters.
+attach sojourn-na-job 10.77.1.20/16
+cp -a "$work/sojourn-na-backup" "$work/sojourn-na-job"
+mapfile -t arguments <"$work/sojourn-na-job/arguments"
+job() { (in_pod sojourn-na-job "${arguments[@]}"); }
+eventually 60 job
+sleep 1
+job >"$work/job" 2>&1 || fail "$(cat "$work/job")"
+is "the number of backups" "$(s3 GET sessions | grep -o '<Key>sojourn/[^<]*' | wc -l)" 1
+
 echo "keeps its majority"
-before_stop() {
-    local arguments
-    mapfile -t arguments <"$work/sojourn-na-$1/pre-stop"
-    in_pod "sojourn-na-$1" "${arguments[@]}"
-}
 (before_stop 1) >"$work/may-stop" || fail "a pod cannot find out whether it may stop"
 kill -TERM "${running[1]}"
 wait "${running[1]}" || fail "a pod does not stop in order: $(tail "$work/sojourn-na-1/log")"
@@ -111,7 +95,7 @@ eventually 60 grep -q "until sojourn-na-1 is back" "$work/may-stop"
 
 echo "loses a volume"
 rm -r "$work/sojourn-na-1/data"
-render --set "$optional,$region,regions[0].founders=0" >"$work/founded.yaml"
+render --set "$optional,regions[0].founders=0" >"$work/founded.yaml"
 pods lay "$work/founded.yaml" "$work"
 start 1
 ! wait "${running[1]}" || fail "a pod without its volume comes back before anybody has said that it is lost"

@@ -3,6 +3,7 @@
     pods.py own MANIFEST                 prints the objects of Kubernetes itself, without those of operators
     pods.py fixed MANIFEST               prints what restarts pods when it changes, and what cannot be changed
     pods.py lay MANIFEST DIRECTORY       writes files, arguments, environment and mounts of each pod into a directory of its own
+    pods.py jobs MANIFEST DIRECTORY      does the same for the pod of each CronJob
 
 Secrets are not in manifests: DIRECTORY/secrets/NAME has a file for each key.
 """
@@ -21,7 +22,7 @@ def objects(manifest):
 
 
 def own(manifest):
-    groups = ("v1", "apps/v1", "autoscaling/v2", "policy/v1", "networking.k8s.io/v1")
+    groups = ("v1", "apps/v1", "batch/v1", "autoscaling/v2", "policy/v1", "networking.k8s.io/v1")
     yaml.safe_dump_all([one for one in objects(manifest) if one["apiVersion"] in groups], sys.stdout, explicit_start=True)
 
 
@@ -38,6 +39,12 @@ def lay(manifest, directory):
         if one["kind"] == "StatefulSet":
             for at in range(one["spec"]["replicas"]):
                 lay_pod(f"{one['metadata']['name']}-{at}", one["spec"]["template"]["spec"], maps, pathlib.Path(directory))
+
+
+def jobs(manifest: str, directory: str) -> None:
+    for one in objects(manifest):
+        if one["kind"] == "CronJob":
+            lay_pod(one["metadata"]["name"], one["spec"]["jobTemplate"]["spec"]["template"]["spec"], {}, pathlib.Path(directory))
 
 
 def lay_pod(name, pod, maps, directory):
@@ -69,6 +76,8 @@ def lay_pod(name, pod, maps, directory):
         return entry["value"]
 
     environment = {entry["name"]: value(entry) for entry in container["env"]}
+    for entry in container.get("envFrom", []):
+        environment.update({file.name: file.read_text() for file in (directory / "secrets" / entry["secretRef"]["name"]).iterdir()})
 
     def filled(argument):
         for variable, text in environment.items():
@@ -77,12 +86,13 @@ def lay_pod(name, pod, maps, directory):
 
     lines = {
         "arguments": [filled(argument) for argument in container["args"]],
-        "pre-stop": container["lifecycle"]["preStop"]["exec"]["command"][1:],
         "environment": [f"{variable}={text}" for variable, text in environment.items()],
         "mounts": [f"{sources[mount['name']]} {mount['mountPath']}" for mount in container["volumeMounts"]],
         "user": [f"{context['runAsUser']}:{context['runAsGroup']}"],
-        "probes": ["{scheme} {path}".format(**container[probe]["httpGet"]) for probe in ("livenessProbe", "readinessProbe")],
     }
+    if "lifecycle" in container:
+        lines["pre-stop"] = container["lifecycle"]["preStop"]["exec"]["command"][1:]
+        lines["probes"] = ["{scheme} {path}".format(**container[probe]["httpGet"]) for probe in ("livenessProbe", "readinessProbe")]
     for file, content in lines.items():
         (place / file).write_text("".join(line + "\n" for line in content))
 
@@ -96,4 +106,4 @@ def give(path, group, mode):
 
 
 if __name__ == "__main__":
-    {"own": own, "fixed": fixed, "lay": lay}[sys.argv[1]](*sys.argv[2:])
+    {"own": own, "fixed": fixed, "lay": lay, "jobs": jobs}[sys.argv[1]](*sys.argv[2:])

@@ -47,9 +47,12 @@ if [ ! -x $tools/bin/kubernetes-validate ]; then
     $tools/python/bin/pip install --quiet $schemas
     ln -sf ../python/bin/kubernetes-validate $tools/bin/kubernetes-validate
 fi
-# Debian has no Kubernetes. Without micromamba, the test that needs its servers is skipped.
+# Debian has neither Kubernetes nor SeaweedFS. Without micromamba, the tests that need them are skipped.
 if [ ! -x $tools/kubernetes/bin/kube-apiserver ] && command -v micromamba >/dev/null; then
     micromamba create --quiet --yes --prefix "$PWD/$tools/kubernetes" --channel conda-forge kubernetes-server kubernetes-client etcd
+fi
+if [ ! -x $tools/seaweedfs/bin/weed ] && command -v micromamba >/dev/null; then
+    micromamba create --quiet --yes --prefix "$PWD/$tools/seaweedfs" --channel conda-forge seaweedfs
 fi
 express=$tools/express
 mkdir -p $express

@@ -22,6 +22,12 @@ spec:
             matchLabels:
               app.kubernetes.io/name: sojourn
               app.kubernetes.io/instance: sojourn
+    - ports: [{port: http}]
+      from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: sojourn-backup
+              app.kubernetes.io/instance: sojourn
     - ports: [{port: grpc}, {port: redis}]
       from:
         - namespaceSelector: {}
@@ -573,10 +579,10 @@ spec:
             failureThreshold: 2
           lifecycle:
             # Until the others have a majority without it, and no new clients are sent here. Then SIGTERM has the node hand over what
-            # it leads.
+            # it leads. If all running pods wait, the region is being uninstalled.
             preStop:
               exec:
-                command: [/usr/bin/sojourn, cluster, ok-to-stop, --wait, --then, 5s]
+                command: [/usr/bin/sojourn, cluster, ok-to-stop, --wait, --then, 5s, --unless-all-wait, 1m]
           resources:
             limits:
               memory: 2Gi
@@ -715,10 +721,10 @@ spec:
             failureThreshold: 2
           lifecycle:
             # Until the others have a majority without it, and no new clients are sent here. Then SIGTERM has the node hand over what
-            # it leads.
+            # it leads. If all running pods wait, the region is being uninstalled.
             preStop:
               exec:
-                command: [/usr/bin/sojourn, cluster, ok-to-stop, --wait, --then, 5s]
+                command: [/usr/bin/sojourn, cluster, ok-to-stop, --wait, --then, 5s, --unless-all-wait, 1m]
           resources:
             limits:
               memory: 2Gi
@@ -857,10 +863,10 @@ spec:
             failureThreshold: 2
           lifecycle:
             # Until the others have a majority without it, and no new clients are sent here. Then SIGTERM has the node hand over what
-            # it leads.
+            # it leads. If all running pods wait, the region is being uninstalled.
             preStop:
               exec:
-                command: [/usr/bin/sojourn, cluster, ok-to-stop, --wait, --then, 5s]
+                command: [/usr/bin/sojourn, cluster, ok-to-stop, --wait, --then, 5s, --unless-all-wait, 1m]
           resources:
             limits:
               memory: 2Gi

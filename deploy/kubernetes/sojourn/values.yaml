@@ -16,6 +16,7 @@ image:
 #   domain          what follows the names of its pods. By default they are looked for in this cluster
 #   coordinates     where it is, in degrees north and east, such as "50.11,8.68"; known for na, eu and apac
 #   nodeSelector    machines for its pods, such as {topology.kubernetes.io/region: europe-west3}
+#   backup          where this region stores scheduled backups, such as s3://BUCKET/sojourn/. Set it for one region of each area
 regions:
   - name: na
     number: 0
@@ -46,6 +47,21 @@ geo:
   # The file in that volume.
   file: GeoLite2-Country.mmdb
 
+# For the regions that have `backup`.
+backup:
+  schedule: "0 3 * * *"
+  # How many backups of each area are kept.
+  keep: 7
+  deadlineSeconds: 21600
+  # A Secret with the job's environment: an admin's token, and the AWS_* variables of docs/backup.md.
+  #   kubectl create secret generic sojourn-backup --from-literal=SOJOURN_TOKEN=... --from-literal=AWS_ACCESS_KEY_ID=... \
+  #       --from-literal=AWS_SECRET_ACCESS_KEY=... --from-literal=AWS_REGION=...
+  secret: ""
+  resources:
+    requests:
+      cpu: 100m
+      memory: 256Mi
+
 certificates:
   # cert-manager   has them made and renewed
   # secrets        you make the Secrets RELEASE-nodes and RELEASE-clients, each with tls.crt, tls.key and ca.crt
@@ -74,7 +90,7 @@ storage:
   # By default the cluster's default class.
   className: ""
 
-# Half of the memory limit is for sessions; further ones are read back from disk.
+# Half of the memory limit caches sessions. At 80% of it, the region refuses new sessions.
 resources:
   requests:
     cpu: "1"

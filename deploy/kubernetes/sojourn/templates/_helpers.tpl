@@ -22,7 +22,7 @@
 {{- $all = append $all (dict
     "name" .name "number" (int .number) "here" $here "nodes" $nodes "nodesMax" $nodesMax "founders" $founders
     "service" $service "inside" $inside "domain" (default $inside .domain)
-    "coordinates" (default "" .coordinates) "nodeSelector" (default dict .nodeSelector)) -}}
+    "backup" (default "" .backup) "coordinates" (default "" .coordinates) "nodeSelector" (default dict .nodeSelector)) -}}
 {{- end -}}
 {{- range .Values.here -}}
 {{- if not (has . $names) -}}
@@ -45,6 +45,12 @@ app.kubernetes.io/instance: {{ .release }}
 {{- with .region }}
 sojourn/region: {{ . }}
 {{- end }}
+{{- end -}}
+
+{{/* The labels of backup pods. They differ from those of nodes, which Services and disruption budgets select. */}}
+{{- define "sojourn.backupLabels" -}}
+app.kubernetes.io/name: sojourn-backup
+app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end -}}
 
 {{/* Where others reach a pod: peers/redis/grpc/http. Other clusters need the first of them only. */}}

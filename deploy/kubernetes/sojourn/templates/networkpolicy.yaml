@@ -15,6 +15,10 @@ spec:
       from:
         - podSelector:
             matchLabels: {{- $labels | nindent 14 }}
+    - ports: [{port: http}]
+      from:
+        - podSelector:
+            matchLabels: {{- include "sojourn.backupLabels" . | nindent 14 }}
     {{- with .Values.networkPolicy.regions }}
     - ports: [{port: peers}]
       from: {{- toYaml . | nindent 8 }}

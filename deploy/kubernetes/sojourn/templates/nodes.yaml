@@ -129,10 +129,10 @@ spec:
             failureThreshold: 2
           lifecycle:
             # Until the others have a majority without it, and no new clients are sent here. Then SIGTERM has the node hand over what
-            # it leads.
+            # it leads. If all running pods wait, the region is being uninstalled.
             preStop:
               exec:
-                command: [/usr/bin/sojourn, cluster, ok-to-stop, --wait, --then, 5s]
+                command: [/usr/bin/sojourn, cluster, ok-to-stop, --wait, --then, 5s, --unless-all-wait, 1m]
           resources: {{- toYaml $.Values.resources | nindent 12 }}
           securityContext:
             allowPrivilegeEscalation: false
