@@ -7,9 +7,9 @@ use crate::raft::{
     log_store::LogStore,
     rpc_server::take_piece,
     snapshot::{PieceHead, Snapshot},
-    types::encode,
+    types::{Types, Vote, encode},
 };
-use openraft::{RaftLogReader, raft::AppendEntriesRequest};
+use openraft::{RaftLogReader, alias::SnapshotOf, raft::AppendEntriesRequest};
 use std::{
     collections::BTreeSet,
     sync::atomic::{AtomicBool, Ordering},
@@ -121,32 +121,51 @@ async fn of_two_survivors_the_one_with_more_entries_wins() {
     }
 }
 
+/// The panic of openraft's issue 2116.
 #[tokio::test(start_paused = true)]
-async fn a_snapshot_does_not_overtake_an_append_that_waits_for_the_disk() {
+async fn a_snapshot_does_not_overtake_heartbeats_that_wait_for_an_earlier_one() {
     let (network, disks, nodes) = three(24, 1000).await;
     let [leader, slow, _] = roles(&nodes).await;
     let (leader, follower) = (group(&nodes, leader), group(&nodes, slow));
     network.attach(slow, None);
     let (vote, had) = (leader.metrics().vote, follower.checkpointer.applied_id());
-    for number in 1..=5 {
+    let snapshot_after = async |numbers| {
+        for number in numbers {
+            write(&nodes, number).await;
+        }
+        leader.save().await.expect("saved");
+        let Snapshot::Promised(sender) = leader.checkpointer.checkpoint().snapshot else { panic!("a promise") };
+        sender.file(leader.checkpointer.applied_id()).await.expect("a file")
+    };
+    let (earlier_meta, earlier) = snapshot_after(1..=1).await;
+    for number in 2..=4 {
         write(&nodes, number).await;
     }
     let next = had.expect("an entry").index + 1;
-    let entries = LogStore::new(leader.log.group(GROUP)).try_get_log_entries(next..=next).await.expect("read");
-    leader.save().await.expect("saved");
-    let Snapshot::Promised(sender) = leader.checkpointer.checkpoint().snapshot else { panic!("a promise") };
-    let (meta, file) = sender.file(None).await.expect("a file");
+    let entries = LogStore::new(leader.log.group(GROUP)).try_get_log_entries(next..next + 4).await.expect("read");
+    let (meta, file) = snapshot_after(5..=5).await;
+    let append = |vote, prev_log_id, entries| {
+        let (raft, request) =
+            (follower.raft().clone(), AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: had });
+        tokio::spawn(async move { raft.append_entries(request).await })
+    };
+    append(vote, had, entries.clone()).await.expect("ended").expect("appended");
+    // Only heartbeats of a new term queue up.
+    let vote = Vote::new_committed(vote.leader_id.term + 1, vote.leader_id.node_id);
+    append(vote, had, Vec::new()).await.expect("ended").expect("accepted");
 
     let is_first = AtomicBool::new(true);
     disks[slow.0 as usize - 1].set_sync_delay(Some(Arc::new(move |_| {
         Box::pin(sleep(Duration::from_millis(if is_first.swap(false, Ordering::Relaxed) { 100 } else { 0 })))
     })));
-    for (prev_log_id, entries) in [(had, entries.clone()), (Some(entries[0].log_id), Vec::new())] {
-        let (raft, append) =
-            (follower.raft().clone(), AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: had });
-        tokio::spawn(async move { raft.append_entries(append).await });
+    let snapshot = SnapshotOf::<Types, _> { meta: earlier_meta, snapshot: Snapshot::Arrived(earlier) };
+    let raft = follower.raft().clone();
+    tokio::spawn(async move { raft.install_full_snapshot(vote, snapshot).await });
+    for entry in &entries[1..] {
         sleep(Duration::from_millis(5)).await;
+        append(vote, Some(entry.log_id), Vec::new());
     }
+    sleep(Duration::from_millis(5)).await;
     let head = encode(&PieceHead { vote, meta, name: file.name(), length: file.length(), offset: 0 }).expect("a head");
     let body = [&(head.len() as u32).to_le_bytes()[..], &head, &file.read(0, 1 << 20).expect("all of it")].concat();
     take_piece(follower, body.into()).await.expect("installed");
