@@ -377,6 +377,8 @@ impl ApplyContext<'_> {
         let shown = |name: &[u8]| -> Box<[u8]> {
             match kind {
                 Kind::List => list_place(name).to_string().into_bytes().into(),
+                // Members are contents, and in an index they are other users' session ids.
+                Kind::Set | Kind::SortedSet if self.state.edition >= Edition::Format12 => b"(member)".as_slice().into(),
                 Kind::String | Kind::Hash | Kind::Set | Kind::SortedSet => name.into(),
             }
         };

@@ -297,6 +297,18 @@ fn a_tombstone_that_only_others_still_have_does_not_end_what_was_renamed_since()
 }
 
 #[test]
+fn the_refusal_of_a_large_set_quotes_no_member() {
+    let member = || bytes(&"another user's session id".repeat(8));
+    let sorted = Op::SortedAdd { members: vec![(member(), 1.0)], rules: Default::default() };
+    for op in [Op::SetAdd { members: vec![member()] }, sorted] {
+        let rules = Rules { size_bytes_max: 100, ..rules() };
+        let outcome = apply(&mut State::new(RegionId(0), 1), T, Command { rules, ..command("index", op) });
+        let Outcome::Refused(Refusal::TooLarge { largest, .. }) = outcome else { panic!("{outcome:?}") };
+        assert_eq!(&*largest[0].0, b"(member)");
+    }
+}
+
+#[test]
 fn a_session_that_is_too_large_is_refused_with_its_largest_fields() {
     let mut state = State::new(RegionId(0), 1);
     run(&mut state, T, "s", create(Expiry::Default));

@@ -44,3 +44,22 @@ fn the_manual_has_all_commands() {
         changed.join("\n")
     );
 }
+
+#[test]
+fn the_manual_states_the_limits_of_the_code() {
+    use crate::{codec, command_table, drafting, session};
+    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/redis.md")).expect("the page");
+    let limits = [
+        ("arguments per command", command_table::ARGUMENTS_MANY_MAX - 1),
+        ("one argument", codec::BULK_BYTES_MAX >> 10),
+        ("request, reply", codec::REQUEST_BYTES_MAX >> 20),
+        ("commands per `MULTI`", session::QUEUED_COMMANDS_MAX),
+        ("reads per script", (drafting::READ_BYTES_MAX >> 20) as usize),
+        ("subscriptions per connection", session::SUBSCRIPTIONS_MAX),
+    ];
+    for (item, limit) in limits {
+        let row = page.lines().find(|row| row.starts_with(&format!("| {item}"))).expect("a row");
+        let stated = row.split('|').nth(2).expect("a limit").replace(' ', "");
+        assert_eq!(stated.split(|it: char| !it.is_ascii_digit()).next(), Some(&*limit.to_string()), "{item}");
+    }
+}
