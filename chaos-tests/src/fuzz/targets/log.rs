@@ -169,6 +169,9 @@ fn lay_out(input: &[u8]) -> Option<(u64, Vec<u8>)> {
         segment.resize(segment.len().next_multiple_of(PAGE_BYTES), 0);
         rest = after;
     }
+    // A segment that is shorter than its header says is rejected before any frame is read.
+    let capacity = u64::from_le_bytes(*segment.get(32..)?.first_chunk()?).min(CAPACITY_BYTES_MAX);
+    segment.resize(segment.len().max(capacity as usize), 0);
     Some((u64::from_le_bytes(*segment.get(16..)?.first_chunk()?), segment))
 }
 
