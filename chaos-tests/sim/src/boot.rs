@@ -26,6 +26,7 @@ pub type Death = (usize, u64);
 pub(super) struct Parts {
     pub env: Env,
     pub options: NodeOptions,
+    pub rpc: RpcOptions,
     pub network: SimulatedNetwork,
     pub seat: Seat,
     pub life: Life,
@@ -70,7 +71,7 @@ const ASK_AGAIN_EVERY: Duration = Duration::from_millis(200);
 
 /// Opens the log, finds the way into the region, starts the node and joins it to the other regions.
 pub(super) async fn open(parts: Parts) -> Result<(RegionNode, Option<Joined>), NotStarted> {
-    let Parts { env, mut options, network, seat, life, death, deaths } = parts;
+    let Parts { env, mut options, rpc, network, seat, life, death, deaths } = parts;
     let log_options = LogOptions {
         segment_bytes: 256 << 10,
         cache_bytes_max: 32 << 10,
@@ -88,7 +89,7 @@ pub(super) async fn open(parts: Parts) -> Result<(RegionNode, Option<Joined>), N
         let identity = enter(&env, &options, &seat, &network, &log).await?;
         (options.node, options.disk) = (identity.node, identity.disk);
     }
-    let rpc = Rpc::new(env.clone(), Arc::new(network.node(options.node)), RpcOptions::default());
+    let rpc = Rpc::new(env.clone(), Arc::new(network.node(options.node)), rpc);
     rpc.serve(Arc::new(NotJoinedYet));
     network.attach(options.node, Some(Arc::new(Living { life: life.clone(), receiver: rpc.receiver() })));
     let gate = seat.gate(&env, options.node, &life, rpc.receiver());

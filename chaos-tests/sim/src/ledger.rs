@@ -5,7 +5,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use sojourn_consensus::{
     raft::Proposal,
-    shard::{Entry, decode_entry},
+    shard::{Entry, Fragments},
 };
 use sojourn_core::{Answer, Command, Incarnation, Key, Outcome, Query, ShardId, Stamp, Version};
 use sojourn_storage::{
@@ -152,13 +152,17 @@ impl Book {
     /// # Errors
     /// A hole in the log, or an entry that cannot be read.
     pub fn log(&self, shard: ShardId) -> Result<Vec<(&Seen, Entry)>, String> {
-        let mut log = Vec::new();
+        let (mut log, mut fragments) = (Vec::new(), Fragments::default());
         for (expected, (index, seen)) in (0..).zip(self.entries.get(&group(shard)).into_iter().flatten()) {
             if expected != *index {
                 return Err(format!("nobody applied entry {expected} of {shard:?}, but {index} was applied"));
             }
-            let Some(payload) = &seen.payload else { continue };
-            log.push((seen, decode_entry(&Proposal(payload.clone())).map_err(|error| error.to_string())?));
+            let Some(payload) = &seen.payload else {
+                fragments.discard();
+                continue;
+            };
+            let step = fragments.read(&Proposal(payload.clone())).map_err(|error| error.to_string())?;
+            log.extend(fragments.advance(step).map(|entry| (seen, entry)));
         }
         Ok(log)
     }

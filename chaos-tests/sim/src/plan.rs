@@ -57,6 +57,9 @@ pub struct Plan {
     pub print: bool,
 }
 
+/// See [`Plan::has_large_sessions`].
+pub const PART_BYTES: usize = 2 << 10;
+
 impl Plan {
     /// Whether the run has a feature, which `some` out of `all` runs have. Features are drawn independently of each other, so
     /// that every combination occurs.
@@ -204,6 +207,12 @@ impl Plan {
         let may_begin =
             self.losses() == Losses::Automatic && !self.waits_for_others() && !self.areas && self.race.is_none();
         may_begin && !self.migrates && self.stress.is_none() && self.scene().is_none() && self.draws("early loss", 1, 4)
+    }
+
+    /// Whether hashes are so large that they are replicated as edits, and travel in pages and fragments of [`PART_BYTES`].
+    pub fn has_large_sessions(&self) -> bool {
+        let is_everyday = self.plant.is_none() && self.stress.is_none() && self.scene().is_none();
+        self.regions > 1 && is_everyday && self.draws("large sessions", 1, 3)
     }
 
     /// How many old stores a migration has. If several, the first regions have one each.

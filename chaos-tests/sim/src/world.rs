@@ -5,7 +5,7 @@ use super::{
     clock::{MachineClock, Suspended},
     coverage::Coverage,
     ledger::{Eyes, Ledger},
-    plan::Plan,
+    plan::{PART_BYTES, Plan},
     scene::Scene,
     seat::{Joined, Seat},
 };
@@ -19,6 +19,7 @@ use sojourn_cluster::{
     },
     world::control::{Control, NotAgreed},
 };
+use sojourn_consensus::peers::RpcOptions;
 use sojourn_consensus::{peers::simulated::SimulatedNetwork, raft::GroupOptions, shard::ProposerOptions};
 use sojourn_core::{
     Answer, Command, NodeId, Outcome, Query, ShardId, SlotTable,
@@ -534,6 +535,10 @@ impl World {
                 ..ProposerOptions::default()
             },
         };
+        let mut rpc = RpcOptions::default();
+        if self.plan.has_large_sessions() {
+            (rpc.page_bytes, options.proposer.entry_bytes_max) = (PART_BYTES, 2 * PART_BYTES);
+        }
         if self.plan.seed.is_multiple_of(9) {
             // There are too few clients for a second entry otherwise.
             options.proposer.commands_second_min = 2;
@@ -547,7 +552,7 @@ impl World {
         let state = machine.state.lock();
         let death = (number, state.lives);
         let (network, seat, deaths) = (self.network.clone(), self.seat.clone(), self.deaths.clone());
-        Parts { env, options, network, seat, life: life.clone(), death, deaths }
+        Parts { env, options, rpc, network, seat, life: life.clone(), death, deaths }
     }
 }
 

@@ -12,7 +12,7 @@
 use crate::{
     change_feed::FeedCursor,
     ids::{Key, RegionId, SLOTS, ShardId, Slot, Stamp},
-    session::Record,
+    session::{Edit, Record},
     slot_set::SlotSet,
     state::HomeEpochs,
 };
@@ -76,6 +76,9 @@ pub enum Piece {
         next: FeedCursor,
         /// The latest record of each session that changed.
         records: Vec<(Key, Record)>,
+        /// The changed fields of large sessions, whose records come without fields. If one does not fit the follower's
+        /// replica, the piece is refused with [`crate::Refusal::MissingBase`].
+        edits: BTreeMap<Key, Edit>,
         /// Slots of the follower that the source has removed or added in the meantime. The cursor no longer covers
         /// them; earlier changes in them are among the records.
         turned: SlotSet,

@@ -1,18 +1,21 @@
-//! The fields of a session: a small sorted map in one block of memory, or in several if it is large.
+//! The fields of a session: a sorted map in one block of memory, or in several if it is large.
 
-mod blocks;
+mod changes;
 mod packed;
+mod tree;
+
+pub use changes::{Block, Edit};
 
 use crate::stored_form::hidden_bytes;
-use blocks::Blocks;
 use packed::Packed;
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
+use tree::Tree;
 
-/// A small sorted map of field names to values.
+/// A sorted map of field names to values.
 ///
 /// A plain value is stored as the single field `""`. Several fields are packed into one allocation, so a session
-/// needs little memory, and the copies that writes make of it are plain copies of bytes. Sessions have at most about
-/// a megabyte of fields; what a write to a large one does not change is shared with the copy. Code that changes many
+/// needs little memory, and the copies that writes make of it are plain copies of bytes. What a write to a large
+/// session does not change is shared with the copy. Code that changes many
 /// fields should do so at once, with [`Fields::with`] and [`Fields::without`].
 #[derive(Clone, Debug)]
 pub struct Fields(Repr);
@@ -24,7 +27,7 @@ enum Repr {
     /// Other fields, up to [`PACKED_BYTES_MAX`] or one field.
     Many(Packed),
     /// More than that.
-    Large(Arc<Blocks>),
+    Large(Arc<Tree>),
 }
 
 /// The size of names and values above which fields are divided into blocks.
@@ -74,7 +77,7 @@ impl Fields {
         let bytes: usize = pairs.iter().map(|(name, value)| name.len() + value.len()).sum();
         match pairs {
             [(b"", value)] => Self::value((*value).into()),
-            [_, _, ..] if bytes > PACKED_BYTES_MAX => Self(Repr::Large(Arc::new(Blocks::of(pairs)))),
+            [_, _, ..] if bytes > PACKED_BYTES_MAX => Self(Repr::Large(Tree::of_pairs(pairs))),
             pairs => Self(Repr::Many(Packed::of(pairs))),
         }
     }
@@ -87,19 +90,22 @@ impl Fields {
                 let (name, value) = changes.next()?;
                 Self(Repr::Many(packed.edited(name, value)))
             }
-            Repr::Large(blocks) if changes.len() <= 1 + blocks.len() / FEW => {
-                let mut blocks = Blocks::clone(blocks);
-                changes.for_each(|(name, value)| blocks.edit(name, value));
-                Self(Repr::Large(Arc::new(blocks)))
+            Repr::Large(tree) if changes.len() <= 1 + tree.size.pairs / FEW => {
+                Self(Repr::Large(changes.fold(tree.clone(), |tree, (name, value)| tree.edited(name, value))))
             }
             Repr::Value(_) | Repr::Many(_) | Repr::Large(_) => return None,
         };
         let fits = match &edited.0 {
             Repr::Value(_) => true,
             Repr::Many(packed) => packed.len() > 1 && packed.bytes() <= PACKED_BYTES_MAX,
-            Repr::Large(blocks) => !blocks.is_sparse(),
+            Repr::Large(tree) => Self::is_large(edited.len() as u64, edited.bytes()) && !tree.is_sparse(),
         };
         Some(if fits { edited } else { Self::pack(&edited.iter().collect::<Vec<_>>()) })
+    }
+
+    /// Whether so many fields of this size, as counted by [`Self::bytes`], are divided into blocks.
+    pub fn is_large(count: u64, bytes: u64) -> bool {
+        count > 1 && bytes.saturating_sub(FIELD_OVERHEAD_BYTES.saturating_mul(count)) > PACKED_BYTES_MAX as u64
     }
 
     /// The number of fields.
@@ -107,7 +113,7 @@ impl Fields {
         match &self.0 {
             Repr::Value(_) => 1,
             Repr::Many(packed) => packed.len(),
-            Repr::Large(blocks) => blocks.len(),
+            Repr::Large(tree) => tree.size.pairs,
         }
     }
 
@@ -121,22 +127,17 @@ impl Fields {
         match &self.0 {
             Repr::Value(value) => name.is_empty().then_some(value),
             Repr::Many(packed) => packed.get(name),
-            Repr::Large(blocks) => blocks.get(name),
+            Repr::Large(tree) => tree.get(name),
         }
     }
 
     /// The name and value at a position in name order.
     pub fn at(&self, position: usize) -> Option<(&[u8], &[u8])> {
-        (position < self.len()).then(|| self.pair(position))
+        (position < self.len()).then(|| self.pairs().at(position))
     }
 
-    /// The same for a position below [`Self::len`].
-    fn pair(&self, position: usize) -> (&[u8], &[u8]) {
-        match &self.0 {
-            Repr::Value(value) => (&[], value),
-            Repr::Many(packed) => packed.pair(position),
-            Repr::Large(blocks) => blocks.pair(position),
-        }
+    fn pairs(&self) -> Pairs<'_> {
+        Pairs { fields: self, positions: 0..self.len(), block: None }
     }
 
     /// Sets `name` and returns its old value.
@@ -194,7 +195,7 @@ impl Fields {
 
     /// Names and values in name order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&[u8], &[u8])> + ExactSizeIterator + Clone {
-        (0..self.len()).map(move |position| self.pair(position))
+        self.pairs()
     }
 
     /// The bytes of all names and values, and two for each field.
@@ -202,7 +203,7 @@ impl Fields {
         let bytes = match &self.0 {
             Repr::Value(value) => value.len(),
             Repr::Many(packed) => packed.bytes(),
-            Repr::Large(blocks) => blocks.bytes(),
+            Repr::Large(tree) => tree.size.bytes,
         };
         (bytes as u64).saturating_add(FIELD_OVERHEAD_BYTES * self.len() as u64)
     }
@@ -212,7 +213,7 @@ impl Fields {
         match &self.0 {
             Repr::Value(value) => hidden_bytes(value),
             Repr::Many(packed) => packed.pairs().map(|(_, value)| hidden_bytes(value)).sum(),
-            Repr::Large(blocks) => blocks.hidden_bytes(),
+            Repr::Large(tree) => tree.size.hidden_bytes,
         }
     }
 
@@ -221,15 +222,65 @@ impl Fields {
         let length = match &self.0 {
             Repr::Value(value) => value.len(),
             Repr::Many(packed) => packed.memory_bytes(),
-            Repr::Large(blocks) => blocks.memory_bytes(),
+            Repr::Large(tree) => tree.memory_bytes(),
         };
         (length + length / 8) as u64
     }
 }
 
+/// An iterator over fields.
+#[derive(Clone)]
+struct Pairs<'a> {
+    fields: &'a Fields,
+    positions: Range<usize>,
+    /// The block that was read last, and the position of its first pair.
+    block: Option<(&'a Packed, usize)>,
+}
+
+impl<'a> Pairs<'a> {
+    fn at(&mut self, position: usize) -> (&'a [u8], &'a [u8]) {
+        match &self.fields.0 {
+            Repr::Value(value) => (&[], value),
+            Repr::Many(packed) => packed.pair(position),
+            Repr::Large(tree) => {
+                let last = self.block.filter(|(block, begin)| (*begin..begin + block.len()).contains(&position));
+                let (block, begin) = *self.block.insert(last.unwrap_or_else(|| tree.block_at(position)));
+                block.pair(position - begin)
+            }
+        }
+    }
+}
+
+impl<'a> Iterator for Pairs<'a> {
+    type Item = (&'a [u8], &'a [u8]);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.nth(0)
+    }
+
+    fn nth(&mut self, skipped: usize) -> Option<Self::Item> {
+        self.positions.nth(skipped).map(|position| self.at(position))
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        self.positions.size_hint()
+    }
+}
+
+impl DoubleEndedIterator for Pairs<'_> {
+    fn next_back(&mut self) -> Option<Self::Item> {
+        self.positions.next_back().map(|position| self.at(position))
+    }
+}
+
+impl ExactSizeIterator for Pairs<'_> {}
+
 impl PartialEq for Fields {
     fn eq(&self, other: &Self) -> bool {
-        self.iter().eq(other.iter())
+        match (&self.0, &other.0) {
+            (Repr::Large(one), Repr::Large(other)) if Arc::ptr_eq(one, other) => true,
+            _ => self.len() == other.len() && self.iter().eq(other.iter()),
+        }
     }
 }
 

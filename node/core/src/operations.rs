@@ -717,6 +717,11 @@ impl Op {
         self.may_create() && !is_other || matches!(self, Self::Edit { .. })
     }
 
+    /// Whether it brings sessions that were stored elsewhere, so that its size is not a client's choice.
+    pub fn moves_sessions(&self) -> bool {
+        matches!(self, Self::CopyIn { .. } | Self::Move { .. } | Self::Settle { .. } | Self::TakeSlots { .. })
+    }
+
     /// Whether it may name more than one key.
     pub fn may_span_keys(&self) -> bool {
         let has_second =

@@ -171,4 +171,10 @@ pub enum Refusal {
         /// Its primary.
         region: RegionId,
     },
+    /// Another region sent only the changed fields of large sessions, and the replicas here lack earlier changes.
+    #[error("the replicas of {} sessions lack earlier changes, and need the whole sessions", keys.len())]
+    MissingBase {
+        /// The sessions.
+        keys: Vec<Key>,
+    },
 }

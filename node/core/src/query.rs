@@ -4,7 +4,7 @@ use crate::{
     ids::{Key, NamespaceId, RegionId, ShardId, Slot, Stamp},
     key_leases::Intent,
     session::{Fields, Incarnation, Kind, Owner, Version},
-    state::{SlotPage, UserRevocation},
+    state::{Ranks, SlotPage, UserRevocation},
     version_token::Token,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +25,8 @@ pub enum Projection {
         /// The last one, inclusive.
         stop: i64,
     },
+    /// Only these members of a sorted set.
+    Ranks(Box<Ranks>),
     /// As `Summary`, but [`View::written`] is when the session was last written or read, as far as the replica knows. Within a
     /// log entry, which all replicas must answer alike, it is when the session was last written.
     LastUse,

@@ -7,7 +7,7 @@ use std::{
     sync::atomic::{AtomicU32, Ordering},
 };
 
-pub use crate::fields::Fields;
+pub use crate::fields::{Block, Edit, Fields};
 
 /// The version of a session's body within one incarnation; compared field by field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -304,6 +304,21 @@ impl Record {
             Body::Hot(fields) => fields.memory_bytes(),
             Body::Cold { .. } => 0,
         }
+    }
+
+    /// Its fields, if they are in memory.
+    pub fn fields(&self) -> Option<&Fields> {
+        if let Body::Hot(fields) = &self.body { Some(fields) } else { None }
+    }
+
+    /// The same record with only the size and number of its fields.
+    pub fn head(&self) -> Self {
+        self.with_body(Body::Cold { bytes: self.body_bytes(), field_count: self.field_count() })
+    }
+
+    /// Whether its fields are divided into blocks, so that changes to them are stored and sent without the others.
+    pub fn is_large(&self) -> bool {
+        Fields::is_large(self.field_count(), self.body_bytes())
     }
 
     /// Whether its fields are on disk only.

@@ -133,6 +133,7 @@ impl From<Refusal> for Error {
             | Refusal::InUse { .. }
             | Refusal::Unprepared
             | Refusal::UsedBefore { .. }
+            | Refusal::MissingBase { .. }
             | Refusal::Elsewhere { .. }
             | Refusal::Fenced { .. }
             | Refusal::SlotMoved { .. }
@@ -152,13 +153,16 @@ impl From<Refusal> for Error {
 /// Names the largest fields, so that a developer who sees the error in a log knows what to remove from the session.
 pub fn too_large(bytes: u64, bytes_max: u64, largest: &[(Box<[u8]>, u64)]) -> Error {
     const NAME_BYTES_SHOWN: usize = 64;
-    let mut text = format!("ERR session too large: {bytes} bytes exceeds the namespace limit of {bytes_max}; largest:");
+    let mut text = format!("ERR session too large: {bytes} bytes exceeds the namespace limit of {bytes_max}");
+    if largest.is_empty() {
+        text += "; remove members, or raise the limit with `sojourn namespace set --size-max`";
+    }
     for (at, (name, size)) in largest.iter().enumerate() {
         let name = match &**name {
             [] => "(value)".into(),
             name => String::from_utf8_lossy(&name[..name.len().min(NAME_BYTES_SHOWN)]),
         };
-        let _ = write!(text, "{} {name} {size}", if at == 0 { "" } else { "," });
+        let _ = write!(text, "{} {name} {size}", if at == 0 { "; largest:" } else { "," });
     }
     text.into()
 }

@@ -18,6 +18,7 @@ mod faults;
 mod geo;
 mod handover;
 mod interface;
+mod large_collections;
 mod migrating;
 mod openapi;
 mod operate;

@@ -204,6 +204,7 @@ impl Failure {
                 | Refusal::InUse { .. }
                 | Refusal::Unprepared
                 | Refusal::UsedBefore { .. }
+                | Refusal::MissingBase { .. }
                 | Refusal::Elsewhere { .. }
                 | Refusal::Fenced { .. }
                 | Refusal::SlotMoved { .. }

@@ -169,4 +169,5 @@ wire_enum!(Refusal {
     @11 25 => Stays,
     @11 26 => Abroad { region },
     @12 27 => InUse { region },
+    @12 28 => MissingBase { keys },
 });

@@ -5,9 +5,18 @@ use sojourn_core::{
     Answer, Projection, Query, Token, View,
     key_leases::Intent,
     query::{Cursor, Expiring, Filter, Line, RevocationPage, RevocationsOf},
+    state::Ranks,
 };
 
-wire_enum!(Projection { 0 => Whole, 1 => Summary, 2 => Fields[names], @7 3 => Range { start, stop }, @7 4 => LastUse });
+wire_enum!(Projection {
+    0 => Whole,
+    1 => Summary,
+    2 => Fields[names],
+    @7 3 => Range { start, stop },
+    @7 4 => LastUse,
+    @12 5 => Ranks[ranks],
+});
+wire_struct!(Ranks { low, high, from_top, start, stop });
 wire_struct!(View {
     kind,
     incarnation,

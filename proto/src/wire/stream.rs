@@ -7,6 +7,7 @@ use sojourn_core::{
     change_feed::FeedCursor,
     change_stream::{Absorbed, Copying, Piece, Progress, Source, Span},
     digest::SlotDigest,
+    session::Edit,
 };
 
 impl Wire for SlotSet {
@@ -23,9 +24,10 @@ wire_struct!(Source { region, shard });
 wire_struct!(Copying { begin, after, held, slots });
 wire_struct!(Progress { cursor, slots, as_of, complete_until, copying });
 wire_struct!(SlotDigest { slot, sequence, sum });
+wire_struct!(Edit { set, removed, checksum });
 wire_struct!(Span { after, until, slots });
 wire_enum!(Piece {
-    0 => Changes { after, next, records, turned },
+    0 => Changes { after, next, records, @12 edits, turned },
     1 => Page { asked, begin, span, homes, replaces, records, elsewhere, held },
     2 => Held { asked, home, epoch, records },
     3 => Bounded { slots },

@@ -2,7 +2,7 @@
 
 use super::{Evidence, Findings};
 use crate::{asking, world::World};
-use sojourn_core::{Answer, Body, Key, NamespaceId, Query, Record, ShardId, Stamp, State, query::Filter, state::Meta};
+use sojourn_core::{Answer, Key, NamespaceId, Query, Record, ShardId, Stamp, State, query::Filter, state::Meta};
 
 /// Everything of a state that can be compared.
 #[derive(PartialEq)]
@@ -16,7 +16,7 @@ struct Picture {
 impl Picture {
     /// That of a state.
     fn of(state: &State) -> Self {
-        let records = state.records(None).map(|(key, record)| (key.clone(), head(record))).collect();
+        let records = state.records(None).map(|(key, record)| (key.clone(), record.head())).collect();
         let due = state.due(Stamp::MAX, usize::MAX).into_iter();
         let users = ["user 0", "user 1", "user 2", "traveller"].into_iter().map(|user| {
             let user = Some(user.as_bytes().into());
@@ -50,11 +50,6 @@ impl Picture {
         }
         (self != right).then(|| "the index differs".to_owned())
     }
-}
-
-/// A record without its fields, which are in memory here and only on the disk there.
-pub fn head(record: &Record) -> Record {
-    record.with_body(Body::Cold { bytes: record.body_bytes(), field_count: record.field_count() })
 }
 
 /// Compares all replicas of all shards.

@@ -44,7 +44,7 @@ impl Client {
     pub fn new(regions: Arc<Regions>, number: u64, home: Option<usize>, rng: &mut StdRng) -> Self {
         let pause_ms_max = rng.random_range(40..250);
         let own = StdRng::seed_from_u64(rng.random());
-        let taste = Taste::new(number, regions.plan.areas);
+        let taste = Taste::new(number, &regions.plan);
         let (seen, tokens) = (BTreeMap::new(), BTreeMap::new());
         Self { regions, number, home, rng: own, taste, sequence: 0, seen, tokens, pause_ms_max }
     }

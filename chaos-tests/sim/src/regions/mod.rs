@@ -103,7 +103,9 @@ impl Regions {
         let (mint_key, contacts) = (MintKey::new([7; 32]), Contacts::start());
         let page = FeedBounds { entries_max: rng.random_range(2..12), bytes_max: 20_000 };
         let batch = FeedBounds { entries_max: rng.random_range(1..40), bytes_max: 40_000 };
-        let bounds = StreamBounds { batch, page, page_reach: rng.random_range(4..24) };
+        let part_bytes =
+            if plan.has_large_sessions() { crate::plan::PART_BYTES } else { StreamBounds::default().part_bytes };
+        let bounds = StreamBounds { batch, page, page_reach: rng.random_range(4..24), part_bytes };
         let founding = founding(plan, rng);
         // Most of what can go wrong between regions needs replicas in one of them only.
         let large = rng.random_range(0..plan.regions);

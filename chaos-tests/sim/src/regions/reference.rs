@@ -14,8 +14,9 @@ use crate::{
 };
 use sojourn_consensus::shard::Entry;
 use sojourn_core::{
-    Body, Bug, Command, Fields, Incarnation, Key, Life, Op, Outcome, Record, RegionId, ShardId, SlotSet, SlotTable,
-    Stamp, State, Version, View,
+    Body, Bug, Command, Fields, Incarnation, Key, Life, Op, Outcome, Record, Refusal, RegionId, ShardId, SlotSet,
+    SlotTable, Stamp, State, Version, View,
+    change_stream::Piece,
     reconciliation::Tally,
     state::{Conflict, Effect, JOURNAL},
     tombstones::Collectable,
@@ -145,6 +146,8 @@ pub struct Reference {
     pub hands: Hands,
     /// Pieces of streams that were taken in, and those that were not since they did not follow.
     pub pieces: (u64, u64),
+    /// Pieces with edits of large sessions, and those that were refused because an edit did not fit.
+    pub edits: (u64, u64),
     /// When each region first received a record of each key from another one.
     pub arrivals: BTreeMap<(usize, Key), Duration>,
     /// Which regions received each version of a session from another one, and when.
@@ -238,6 +241,15 @@ impl Reference {
                         matches!(record.life.get(), Life::Dead { at, .. } if record.absolute_deadline <= at);
                     Dropped { region, key: key.clone(), incarnation: record.incarnation, is_overdue, at: seen.at }
                 }));
+                if matches!(op, Op::Absorb { absorbed } if matches!(&absorbed.piece, Piece::Changes { edits, .. } if !edits.is_empty()))
+                {
+                    let (applied, refused) = &mut self.edits;
+                    *if matches!(outcome, Outcome::Refused(Refusal::MissingBase { .. })) {
+                        refused
+                    } else {
+                        applied
+                    } += 1;
+                }
                 let (taken, left) = &mut self.pieces;
                 *if outcome == Outcome::Nothing { left } else { taken } += 1;
                 continue;

@@ -14,7 +14,6 @@ use crate::{
     clock::{EPOCH_MS, until},
     faults as region_faults,
     ledger::group,
-    oracles::replicas::head,
     plan::Losses,
     world::World,
 };
@@ -327,7 +326,7 @@ fn picture(world: &World) -> Option<(Records, Stamp)> {
     for shard in world.shards() {
         latest(world, shard)?.audit(|state| {
             now = now.max(state.last_stamp());
-            records.extend(state.records(None).map(|(key, record)| (key.clone(), head(record))));
+            records.extend(state.records(None).map(|(key, record)| (key.clone(), record.head())));
         });
     }
     Some((records, now))

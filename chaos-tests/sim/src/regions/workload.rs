@@ -149,12 +149,14 @@ pub struct Taste {
     asked: u64,
     /// Whether its values have marks, by which they are found on disks.
     marks: bool,
+    /// Whether it creates large hashes.
+    pads: bool,
 }
 
 impl Taste {
     /// The taste of `client`.
-    pub fn new(client: u64, marks: bool) -> Self {
-        Self { client, asked: 0, marks }
+    pub fn new(client: u64, plan: &crate::plan::Plan) -> Self {
+        Self { client, asked: 0, marks: plan.areas, pads: plan.has_large_sessions() }
     }
 
     /// What the client writes next. `seen` are versions that it saw; `now_ms` is about the time.
@@ -207,7 +209,7 @@ impl Taste {
             owner = Some(Box::new(Owner { user, revocation_epoch, labels: BTreeMap::new() }));
         }
         catalog.sessions.lock().push(session.clone());
-        let (kind, fields) = (Kind::Hash, self.fields(rng));
+        let (kind, fields) = (Kind::Hash, self.first_fields(rng));
         Some((session, Op::Create { kind, fields, expiry: Expiry::Never, absolute_deadline, owner }))
     }
 
@@ -218,6 +220,13 @@ impl Taste {
 
     fn fields(&self, rng: &mut StdRng) -> Fields {
         Fields::from_pairs([(asking::field_name(rng), self.value(rng))])
+    }
+
+    /// The fields of a new hash.
+    fn first_fields(&self, rng: &mut StdRng) -> Fields {
+        let pad = |number: u8| ([b'b', number].into(), vec![number; 700].into());
+        let fields = self.fields(rng);
+        if self.pads && rng.random() { fields.with(&Fields::from_pairs((0..12).map(pad))) } else { fields }
     }
 
     fn patch(&self, rng: &mut StdRng, if_version: Option<Version>) -> Op {
@@ -232,7 +241,7 @@ impl Taste {
     fn register(&self, rng: &mut StdRng, seen: Option<Version>) -> Op {
         match rng.random_range(0..10) {
             0..=2 => self.set(rng, Expiry::Never, Condition::Always),
-            3 => create(self.fields(rng), Expiry::Never, None),
+            3 => create(self.first_fields(rng), Expiry::Never, None),
             4 => Op::Destroy,
             5 => self.set(rng, Expiry::Never, Condition::IfPresent),
             _ => {
@@ -249,7 +258,7 @@ impl Taste {
         };
         match rng.random_range(0..6) {
             0..=2 => self.set(rng, expiry, Condition::Always),
-            3 => create(self.fields(rng), expiry, None),
+            3 => create(self.first_fields(rng), expiry, None),
             4 => Op::Destroy,
             _ => self.patch(rng, None),
         }

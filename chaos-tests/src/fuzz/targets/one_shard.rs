@@ -94,7 +94,7 @@ impl Backend for OneShard {
         let (mut state, mut effects) = (self.state.lock(), Vec::new());
         let outcomes = commands.into_iter().map(|command| Ok(state.apply(NOW, command, &mut effects))).collect();
         for (ordinal, effect) in (0..).zip(effects) {
-            let Effect { key, event, record, created, told: _ } = effect;
+            let Effect { key, event, record, created, .. } = effect;
             self.tell(Notice::Changed { key, event, shard: SHARD, index: 1, ordinal, record, created });
         }
         answered(outcomes)

@@ -163,15 +163,15 @@ const STREAMED: u8 = 2;
 fn packed() -> Corpus {
     let many = grown::<Record>();
     let few: Vec<Record> = many.iter().take(2).cloned().collect();
-    let batch = Packer::new().and_then(|mut packer| packer.pack(&many)).unwrap_or_default();
+    let batch = Packer::new().and_then(|mut packer| packer.pack(&encode(&many))).unwrap_or_default();
     Corpus { inputs: vec![pack(&many), pack(&few), [&[STREAMED], &batch[..]].concat()], words: &[] }
 }
 
 fn read_packed(input: &[u8]) -> bool {
     let read = match input.split_first() {
-        Some((&STREAMED, batch)) => {
-            Unpacker::new().ok().and_then(|mut stream| stream.unpack::<Vec<Record>>(batch).ok())
-        }
+        Some((&STREAMED, batch)) => Unpacker::new()
+            .ok()
+            .and_then(|mut stream| sojourn_proto::wire::decode_all::<Vec<Record>>(&stream.unpack(batch).ok()?).ok()),
         Some(_) | None => unpack::<Vec<Record>>(input).ok(),
     };
     let Some(records) = read else { return false };

@@ -229,6 +229,8 @@ pub const LISTS_SINCE: u8 = 7;
 pub const LAST_USE_SINCE: u8 = 7;
 /// The format since which there are [`sojourn_core::Op::Login`] and [`sojourn_core::Query::GetCopy`].
 pub const LOGIN_SINCE: u8 = 7;
+/// The format since which [`sojourn_core::Projection::Ranks`] is understood.
+pub const RANKS_SINCE: u8 = 12;
 /// The format since which revocations are counted by region.
 pub(crate) const COUNTS_SINCE: u8 = 4;
 

@@ -93,7 +93,7 @@ impl WorldConnector {
         let detours = (neighbours.len() > 1 && !env.planted_bugs.has(Bug::NoDetours))
             .then(|| Detours::new(env.clone(), direct.clone(), roster.clone()));
         let network = detours.clone().map_or(direct, |detours| Arc::new(detours));
-        let rpc = Rpc::new(env.clone(), network, RpcOptions::default());
+        let rpc = Rpc::new(env.clone(), network, RpcOptions { page_bytes: bounds.part_bytes, ..RpcOptions::default() });
         let receiver = detours.map_or(rpc.receiver(), |detours| detours.receiver(rpc.receiver()));
         Self { neighbours, roster, rpc, receiver, bounds, compare_every: COMPARE_EVERY, sweep_every: SWEEP_EVERY }
     }

@@ -3,10 +3,10 @@
 use crate::region::failover::shard_report::ShardReport;
 use sojourn_core::{
     Key, NodeId, Record, RegionId, ShardId, Slot, SlotSet, SlotTable, Stamp, change_feed::FeedCursor,
-    change_stream::Span, digest::SlotDigest, state::HomeEpochs,
+    change_stream::Span, digest::SlotDigest, session::Edit, state::HomeEpochs,
 };
 use sojourn_proto::{wire_enum, wire_struct};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use crate::region::rpc_messages::WireResult;
 
@@ -22,6 +22,10 @@ pub(crate) const BATCH: u8 = 33;
 pub(crate) const BATCH_AT: u8 = 55;
 /// From which format on that is sent instead.
 pub(crate) const BATCH_AT_SINCE: u8 = 8;
+/// As [`BATCH_AT`], with a part of a large batch. Its last part is sent as that.
+pub(crate) const BATCH_PART: u8 = 60;
+/// The format since which batches have edits, and large ones are sent in parts.
+pub(crate) const EDITS_SINCE: u8 = 12;
 
 /// The format since which shards have an outbox, and accept records by [`sojourn_core::stream_admission::cleared_homes`].
 pub(crate) const OUTBOX_SINCE: u8 = 12;
@@ -106,6 +110,8 @@ pub struct Follow {
     pub window_bytes: u64,
     /// The version of the rule of residency that the follower has logged. Refused unless the source has logged the same.
     pub residency: u64,
+    /// Large sessions whose next change has to come with all fields, because an edit did not fit.
+    pub whole: BTreeSet<Key>,
 }
 
 /// The answer to [`Follow`].
@@ -147,7 +153,7 @@ pub struct Tick {
     pub ping_ms: Option<u64>,
 }
 
-/// What changed since the previous batch.
+/// What changed since the previous batch. It is written in the version of the stream's [`Follow`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Batch {
     /// The end of the previous batch.
@@ -166,6 +172,8 @@ pub struct Batch {
     pub end_index: u64,
     /// The latest record of each session that changed.
     pub records: Vec<(Key, Record)>,
+    /// The changed fields of large sessions, whose records come without fields.
+    pub edits: BTreeMap<Key, Edit>,
     /// Slots that the source shard has released or taken over: see [`sojourn_core::change_stream::Piece::Changes`].
     pub turned: SlotSet,
 }
@@ -278,10 +286,10 @@ pub struct Survey {
 wire_struct!(Survey { slots, shards });
 wire_struct!(DigestRequest { shard, slots });
 wire_struct!(Digests { index, homes, slots });
-wire_struct!(Follow { stream, shard, slots, cursor, cursor_slots, window_bytes, @11 residency });
+wire_struct!(Follow { stream, shard, slots, cursor, cursor_slots, window_bytes, @11 residency, @12 whole });
 wire_enum!(FollowReply { 0 => Streaming, 1 => CopyFirst { begin, slots }, 2 => NotLeader { leader }, 3 => Bounded { slots } });
 wire_struct!(Tick { stream, taken_bytes, logged_index, ping_ms });
-wire_struct!(Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, turned });
+wire_struct!(Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, @12 edits, turned });
 wire_struct!(CopyRequest { shard, begin, span, @11 residency });
 wire_enum!(CopyReply { 0 => Page { as_of, slots, until, homes, records, elsewhere, held }, 1 => BeginAnew, 2 => NotLeader });
 

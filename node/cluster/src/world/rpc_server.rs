@@ -171,7 +171,7 @@ impl Service for RpcServer {
                      regions",
             ),
             rpc_messages::FOLLOW => {
-                take(version, &body, reply, |of, reply| self.sources.follow((region, from), of, reply))
+                take(version, &body, reply, |of, reply| self.sources.follow((region, from), (version, of), reply))
             }
             rpc_messages::COPY => take(version, &body, reply, |copy, reply| self.sources.copy(region, copy, reply)),
             rpc_messages::CATCH_UP => {
@@ -180,8 +180,9 @@ impl Service for RpcServer {
             rpc_messages::DIGESTS => take(version, &body, reply, |of, reply| self.sources.digests(region, of, reply)),
             rpc_messages::SURVEY => take(version, &body, reply, |past, reply| self.survey(past, reply)),
             rpc_messages::TICK => take(version, &body, reply, |tick, _| self.sources.tick(from, &tick)),
-            rpc_messages::BATCH => self.followers.take(from, body, false),
-            rpc_messages::BATCH_AT => self.followers.take(from, body, true),
+            rpc_messages::BATCH | rpc_messages::BATCH_AT | rpc_messages::BATCH_PART => {
+                self.followers.take(from, number, body)
+            }
             rpc_messages::OVER => take(version, &body, reply, |stream, _| self.followers.end(from, stream)),
             other => reply.refuse(&format!("call {other} between regions is unknown to this version")),
         }

@@ -12,6 +12,7 @@
 pub mod detours;
 pub mod frame;
 mod handshake;
+mod pages;
 mod peer_clocks;
 mod pending_calls;
 mod proxy;

@@ -24,6 +24,8 @@ struct Waiting {
     to: NodeId,
     lane: Lane,
     answer: oneshot::Sender<Answered>,
+    /// Whether a page of the request or the answer got through since the last timeout.
+    has_advanced: bool,
 }
 
 impl PendingCalls {
@@ -38,7 +40,7 @@ impl PendingCalls {
         let mut calls = self.0.lock();
         calls.last = calls.last.wrapping_add(1);
         let call = calls.last;
-        calls.waiting.insert(call, Waiting { to, lane, answer });
+        calls.waiting.insert(call, Waiting { to, lane, answer, has_advanced: false });
         (call, answered)
     }
 
@@ -50,6 +52,18 @@ impl PendingCalls {
             // The caller may have given up, which is fine.
             let _gone = waiting.answer.send(answered);
         }
+    }
+
+    /// Notes that a page of a call to `peer` got through. Returns whether the call is still pending.
+    pub fn advance(&self, peer: NodeId, call: u64) -> bool {
+        let mut calls = self.0.lock();
+        let waiting = calls.waiting.get_mut(&call).filter(|waiting| waiting.to == peer);
+        waiting.map(|waiting| waiting.has_advanced = true).is_some()
+    }
+
+    /// Whether a call has advanced since this was last asked.
+    pub fn has_advanced(&self, call: u64) -> bool {
+        self.0.lock().waiting.get_mut(&call).is_some_and(|waiting| std::mem::take(&mut waiting.has_advanced))
     }
 
     /// Fails all pending calls to a peer on a lane, because their answers may be lost.

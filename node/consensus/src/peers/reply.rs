@@ -38,6 +38,9 @@ impl Reply {
     /// Sends the answer, which is the concatenation of `parts`. If there is no room for it, the caller is told that,
     /// instead of waiting for its timeout.
     pub fn send(self, parts: &[&[u8]]) {
+        if let Some(rpc) = self.rpc.as_ref().filter(|rpc| rpc.needs_pages(self.version, parts)) {
+            return rpc.post_in_pages((self.to, self.lane), (Kind::Answer, self.call, 0), parts);
+        }
         let waited = trace::told();
         let about = waited.as_ref().map(|waited| (WAITED, &waited[..]));
         if let Some(rpc) = &self.rpc

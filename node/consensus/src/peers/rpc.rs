@@ -3,6 +3,7 @@
 use super::{
     FRAMES_IN_FLIGHT_MAX, Inbound, Lane, Network, NoAnswer, Receiver, Reply, Throttle,
     frame::{self, Kind, Message},
+    pages::{Inbox, PAGE, PAGED, PAGES_AT_ONCE, PAGES_SINCE, Transfer},
     peer_clocks::{self, PeerClocks},
     pending_calls::PendingCalls,
     remote_roster::RemoteRoster,
@@ -47,11 +48,13 @@ pub enum CallError {
 pub struct RpcOptions {
     /// The most bytes that may wait to be sent, per peer and lane.
     pub outbox_bytes_max: usize,
+    /// The size of the pages in which large messages are sent.
+    pub page_bytes: usize,
 }
 
 impl Default for RpcOptions {
     fn default() -> Self {
-        Self { outbox_bytes_max: 64 << 20 }
+        Self { outbox_bytes_max: 64 << 20, page_bytes: 1 << 20 }
     }
 }
 
@@ -93,6 +96,9 @@ const TRACED: u8 = 253;
 /// Likewise: for what the request has waited that the next message of the frame answers.
 pub const WAITED: u8 = 252;
 
+/// How long the pages of a request may take. A repeated write has to arrive while its first answer is remembered.
+const UPLOAD_TIME_MAX: Duration = Duration::from_secs(30);
+
 struct Inner {
     env: Env,
     network: Arc<dyn Network>,
@@ -100,6 +106,7 @@ struct Inner {
     service: Mutex<Option<Arc<dyn Service>>>,
     send_queues: Mutex<HashMap<(NodeId, Lane), Arc<SendQueue>>>,
     calls: PendingCalls,
+    pages: Inbox,
     clocks: PeerClocks,
     bulk: Arc<Throttle>,
     tracer: OnceLock<Tracer>,
@@ -110,6 +117,7 @@ impl Rpc {
     pub fn new(env: Env, network: Arc<dyn Network>, options: RpcOptions) -> Self {
         let inner = Inner {
             calls: PendingCalls::new(env.random.next_u64()),
+            pages: Inbox::default(),
             clocks: PeerClocks::new(env.clock.clone()),
             bulk: Arc::new(Throttle::new(env.clone())),
             env,
@@ -168,6 +176,9 @@ impl Rpc {
 
     /// Sends a request to `to` and waits at most `timeout` for the answer. The request is queued before this method
     /// returns its future, so calls arrive in the order in which they were made.
+    ///
+    /// With [`Rpc::writing`], a large request or answer is sent in pages. Then other calls may overtake it, and the call times out
+    /// only when no page has got through for `timeout`.
     pub fn call(
         &self,
         to: NodeId,
@@ -178,17 +189,24 @@ impl Rpc {
     ) -> impl Future<Output = Result<Bytes, CallError>> + Send + use<> {
         let within = self.within_region(to);
         let (rpc, to) = within.as_ref().map_or((self, to), |(rpc, node)| (rpc, *node));
-        let (call, answered) = rpc.inner.calls.begin(to, lane);
+        let (call, mut answered) = rpc.inner.calls.begin(to, lane);
         let waiting = trace::Call::begin(to);
         let context = waiting.context().map(TraceContext::to_bytes);
         let about = context.as_ref().map(|context| (TRACED, &context[..]));
-        if !rpc.post(about, (to, lane), (Kind::Request, call, service), parts) {
+        if rpc.needs_pages(rpc.version, parts) {
+            rpc.post_in_pages((to, lane), (Kind::Request, call, service), parts);
+        } else if !rpc.post(about, (to, lane), (Kind::Request, call, service), parts) {
             let outbox_bytes_max = rpc.inner.options.outbox_bytes_max;
             rpc.inner.calls.finish((to, call), (Err(CallError::Overloaded { node: to.0, outbox_bytes_max }), None));
         }
         let guard = CallGuard { inner: Arc::downgrade(&rpc.inner), call };
         async move {
-            let result = tokio::time::timeout(timeout, answered).await;
+            let result = loop {
+                let result = tokio::time::timeout(timeout, &mut answered).await;
+                if result.is_ok() || !guard.inner.upgrade().is_some_and(|inner| inner.calls.has_advanced(call)) {
+                    break result;
+                }
+            };
             drop(guard);
             match result {
                 Ok(Ok((answer, waited))) => {
@@ -211,6 +229,38 @@ impl Rpc {
     /// Asks `to` a question that it answers even if this node is no longer a member, see [`Network::ask`].
     pub fn ask(&self, to: NodeId, question: Bytes) -> BoxFuture<'static, Result<Bytes, NoAnswer>> {
         self.inner.network.ask(to, question)
+    }
+
+    pub(super) fn page_bytes(&self) -> usize {
+        self.inner.options.page_bytes
+    }
+
+    /// Whether a message is large, and its receiver understands pages.
+    pub(super) fn needs_pages(&self, version: Option<u8>, parts: &[&[u8]]) -> bool {
+        let length: usize = parts.iter().map(|part| part.len()).sum();
+        length > PAGES_AT_ONCE * self.page_bytes() && version.is_some_and(|version| version >= PAGES_SINCE)
+    }
+
+    /// Sends a request or an answer in the background, page by page.
+    pub(super) fn post_in_pages(&self, (to, lane): (NodeId, Lane), message: (Kind, u64, u8), parts: &[&[u8]]) {
+        let (rpc, body, (kind, call, _)) = (self.clone(), Bytes::from(parts.concat()), message);
+        let transfer = Transfer { peer: to, call, is_answer: matches!(kind, Kind::Answer) };
+        let until = self.inner.env.clock.boot() + UPLOAD_TIME_MAX;
+        self.inner.env.spawn("peers-pages", async move {
+            let (Inner { env, calls, .. }, length) = (&*rpc.inner, (body.len() as u64).to_le_bytes());
+            // The receiver of an answer refuses its pages once the caller has given up.
+            let goes_on = || transfer.is_answer || env.clock.boot() < until && calls.advance(to, call);
+            let error = match transfer.send(&rpc, lane, body, goes_on).await {
+                Ok(()) if rpc.post(Some((PAGED, &length)), (to, lane), message, &[]) => return,
+                Ok(()) => CallError::Overloaded { node: to.0, outbox_bytes_max: rpc.inner.options.outbox_bytes_max },
+                Err(error) => error,
+            };
+            if transfer.is_answer {
+                rpc.post(None, (to, lane), (Kind::Failure, call, 0), &[error.to_string().as_bytes()]);
+            } else {
+                calls.finish((to, call), (Err(error), None));
+            }
+        });
     }
 
     /// Queues a message, perhaps with a notice about it right before it. Returns whether there was room.
@@ -344,16 +394,31 @@ impl Receiver for WeakReceiver {
 }
 
 impl Inner {
+    fn receive_page(&self, from: NodeId, page: Bytes, reply: Reply) {
+        let is_taken = Transfer::of_page(from, page).is_some_and(|(transfer, offset, bytes)| {
+            let is_awaited = !transfer.is_answer || self.calls.advance(from, transfer.call);
+            is_awaited && self.pages.add(&self.env, transfer, offset, &bytes)
+        });
+        if is_taken { reply.send(&[]) } else { reply.refuse("the page belongs to no message that is awaited") }
+    }
+
     fn dispatch(self: &Arc<Self>, from: NodeId, lane: Lane, mut bytes: Bytes) {
         let service = self.service.lock().clone();
         let rpc = Rpc { inner: self.clone(), version: None, own_region: None };
         // Earlier versions do not say.
         let (mut is_late, mut version) = (false, None);
-        let (mut asked, mut waited) = (None, None);
+        let (mut asked, mut waited, mut paged) = (None, None, None::<Bytes>);
+        let body_of = |paged: Option<Bytes>, (call, is_answer), body| match paged {
+            Some(notice) => self.pages.take(Transfer { peer: from, call, is_answer }, &notice),
+            None => Some(body),
+        };
         loop {
             match frame::take(&mut bytes) {
                 Ok(None) => return,
-                Ok(Some(Message::Answer { call, body })) => self.calls.finish((from, call), (Ok(body), waited.take())),
+                Ok(Some(Message::Answer { call, body })) => {
+                    let body = body_of(paged.take(), (call, true), body).ok_or(CallError::Unreachable(from.0));
+                    self.calls.finish((from, call), (body, waited.take()));
+                }
                 Ok(Some(Message::Failure { call, body })) => {
                     let reason = String::from_utf8_lossy(&body).into_owned();
                     self.calls.finish((from, call), (Err(CallError::Refused(reason)), None));
@@ -361,9 +426,11 @@ impl Inner {
                 Ok(Some(Message::Request { call, service: number, body })) => {
                     let asked = asked.take();
                     let reply = Reply { rpc: Some(rpc.clone()), to: from, lane, call, is_late, version, asked };
-                    match &service {
-                        Some(service) => service.handle(from, number, body, reply),
-                        None => reply.refuse("the node is starting"),
+                    match (&service, body_of(paged.take(), (call, false), body)) {
+                        (_, None) => reply.refuse("pages of the request are missing"),
+                        (_, Some(page)) if number == PAGE => self.receive_page(from, page, reply),
+                        (Some(service), Some(body)) => service.handle(from, number, body, reply),
+                        (None, _) => reply.refuse("the node is starting"),
                     }
                 }
                 Ok(Some(Message::Notice { service: peer_clocks::HEAD, body })) => {
@@ -371,6 +438,7 @@ impl Inner {
                 }
                 Ok(Some(Message::Notice { service: WRITTEN_IN, body })) => version = body.first().copied(),
                 Ok(Some(Message::Notice { service: TRACED, body })) => asked = TraceContext::of_bytes(&body),
+                Ok(Some(Message::Notice { service: PAGED, body })) => paged = Some(body),
                 Ok(Some(Message::Notice { service: WAITED, body })) => waited = Some(body),
                 Ok(Some(Message::Notice { service: number, body })) => {
                     let reply = Reply { rpc: None, to: from, lane, call: 0, is_late, version, asked: None };

@@ -416,7 +416,7 @@ mod tests {
         simulate(2);
         let network = SimulatedNetwork::default();
         let env = VirtualEnv::on(&SimulatedDisk::new(1));
-        let start = |node| start(&network, &env, node, RpcOptions { outbox_bytes_max: 100 });
+        let start = |node| start(&network, &env, node, RpcOptions { outbox_bytes_max: 100, ..RpcOptions::default() });
         let (later, mut replies) = mpsc::unbounded_channel();
         let [asking, asked] = [1, 2].map(NodeId).map(start);
         asked.serve(Arc::new(Later(later)));
@@ -429,5 +429,34 @@ mod tests {
         let call = asking.call(NodeId(3), Lane::Fast, 1, &[b"vote"], Duration::from_secs(1));
         replies.recv().await.expect("asked").send(&[b"yes"]);
         assert_eq!(call.await, Err(CallError::TimedOut(3)));
+    }
+
+    /// Answers each request with its body, twice over.
+    struct Doubles;
+
+    impl Service for Doubles {
+        fn handle(&self, _from: NodeId, _service: u8, body: Bytes, reply: Reply) {
+            reply.send(&[&body, &body]);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn messages_beyond_all_limits_get_through_in_pages() {
+        simulate(3);
+        let (network, env) = (SimulatedNetwork::default(), VirtualEnv::on(&SimulatedDisk::new(1)));
+        let start = |node| start(&network, &env, node, RpcOptions { outbox_bytes_max: 1_000, page_bytes: 100 });
+        let [asking, asked] = [1, 2].map(NodeId).map(start);
+        asked.serve(Arc::new(Doubles));
+        let (body, timeout) = (Vec::from_iter((0..100_001_u32).map(|at| (at % 251) as u8)), Duration::from_millis(20));
+        let call = |version| asking.writing(version).call(NodeId(2), Lane::Fast, 1, &[&body], timeout);
+        let began = tokio::time::Instant::now();
+        assert!(call(12).await == Ok(body.repeat(2).into()));
+        assert!(began.elapsed() > 2 * timeout, "the timeout applies to each page");
+        assert!(matches!(call(11).await, Err(CallError::Overloaded { .. })), "earlier builds know no pages");
+        let interrupted = async {
+            tokio::time::sleep(timeout / 2).await;
+            network.hush(NodeId(1), NodeId(2), true);
+        };
+        assert_eq!(tokio::join!(call(12), interrupted).0, Err(CallError::TimedOut(2)));
     }
 }

@@ -173,9 +173,9 @@ impl<S: AgreedState> Machine for Agreed<S> {
 struct UnsavedState<S>(u8, Arc<S>);
 
 impl<S: AgreedState> Unsaved for UnsavedState<S> {
-    fn rows(&self) -> Rows<'_> {
+    fn rows(&self) -> io::Result<Rows<'_>> {
         let Self(version, state) = self;
-        Box::new(iter::once((STATE_KEY.to_vec(), Some(container(*version, &**state)))))
+        Ok(Box::new(iter::once((STATE_KEY.to_vec(), Some(container(*version, &**state))))))
     }
 }
 

@@ -259,9 +259,9 @@ impl<M: Machine> Checkpointer<M> {
             let position = (POSITION_KEY.to_vec(), Some(encode_position(&meta)?));
             if apart {
                 engine.write(group, vec![position]).await?;
-                return engine.write_in_order(group, unsaved.rows()).await;
+                return engine.write_in_order(group, unsaved.rows()?).await;
             }
-            engine.write_in_order(group, Box::new(iter::once(position).chain(unsaved.rows()))).await
+            engine.write_in_order(group, Box::new(iter::once(position).chain(unsaved.rows()?))).await
         });
         let saved = saved.await;
         self.patience.store(patience(&self.env), Relaxed);

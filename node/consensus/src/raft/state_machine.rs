@@ -81,8 +81,11 @@ pub trait Machine: Send + Sync + 'static {
 /// Changes of a state machine that will be converted to rows later.
 pub trait Unsaved: Send + Sync {
     /// The rows to write, in ascending order of their keys. These begin with a byte above 0; lower ones are reserved for the
-    /// checkpointer.
-    fn rows(&self) -> Rows<'_>;
+    /// checkpointer. Called on a thread that may block.
+    ///
+    /// # Errors
+    /// The engine cannot read rows that have to be replaced.
+    fn rows(&self) -> io::Result<Rows<'_>>;
 }
 
 /// A state that is filled from rows in key order.

@@ -54,9 +54,9 @@ impl Machine for Lines {
 struct UnsavedLines(Vec<Bytes>);
 
 impl Unsaved for UnsavedLines {
-    fn rows(&self) -> Rows<'_> {
+    fn rows(&self) -> io::Result<Rows<'_>> {
         let rows = (1_u64..).zip(&self.0);
-        Box::new(rows.map(|(number, line)| ([&[1], &number.to_be_bytes()[..]].concat(), Some(line.to_vec()))))
+        Ok(Box::new(rows.map(|(number, line)| ([&[1], &number.to_be_bytes()[..]].concat(), Some(line.to_vec())))))
     }
 }
 

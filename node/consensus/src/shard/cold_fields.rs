@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use sojourn_core::{
     Answer, Command, Fields, Key, NamespaceId, Query, Record, Stamp, State, query::Filter, state::ColdSession,
 };
-use sojourn_storage::engine::GroupStorage;
+use sojourn_storage::engine::{GroupRows, GroupStorage};
 use std::{io, sync::Arc};
 use tokio::{sync::RwLock, time::Instant};
 
@@ -133,9 +133,9 @@ impl Sessions {
     }
 
     pub(super) async fn fetch(&self, cold: &[ColdSession]) -> io::Result<Vec<Option<Fields>>> {
-        let keys = cold.iter().map(|session| engine_rows::fields_key(&session.key)).collect();
-        let found = waiting(Reason::Disk, self.cold_fields.part.read(keys)).await?;
-        found.into_iter().map(|value| value.map(|value| engine_rows::fields_of(&value)).transpose()).collect()
+        let keys: Vec<Key> = cold.iter().map(|session| session.key.clone()).collect();
+        let read = move |stored: &GroupRows| keys.iter().map(|key| engine_rows::read_fields(stored, key)).collect();
+        waiting(Reason::Disk, self.cold_fields.part.read(read)).await
     }
 
     fn restore(&self, state: &mut State, cold: &[ColdSession], fetched: Vec<Option<Fields>>) -> io::Result<()> {

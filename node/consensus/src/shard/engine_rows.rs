@@ -2,21 +2,28 @@
 //!
 //! The rows that a restart needs come first and are small: one for the shard itself, one per revoked user, and one head
 //! per session. Fields have rows of their own after all heads and are read when they are needed. A touch rewrites only the head.
+//! The fields of a large session have [several rows](super::block_rows).
 
+use super::{
+    Fragments,
+    block_rows::{self, BLOCKS_SINCE, BlockRows},
+};
 use crate::raft::{Loading, Unsaved, container, malformed, open_container};
 use sojourn_core::{
     Body, Fields, Key, NamespaceId, Record, State,
     state::{Changes, Meta, Revocation, RevocationChanges, UserRevocations},
 };
 use sojourn_proto::wire::{Wire, WireError, Writer, decode_all, decode_container, encode};
-use sojourn_storage::engine::Rows;
-use std::{io, iter, sync::Arc};
+use sojourn_storage::engine::{GroupRows, Rows};
+use std::{io, sync::Arc};
 
 /// Key tag of the row for the shard itself, and of those for revoked users, whose keys continue.
 const META: u8 = 1;
+/// The key of the row with the fragments of an incomplete entry.
+const FRAGMENTS: [u8; 2] = [META, 0];
 /// Key tag of a session's head, which is its record without the fields.
 const HEAD: u8 = 2;
-/// Key tag of a session's fields; missing if it has none.
+/// Key tag of a session's fields; missing if it has none, or has them in blocks.
 const FIELDS: u8 = 3;
 
 fn row_key(tag: u8, key: &Key) -> Vec<u8> {
@@ -29,9 +36,12 @@ fn row_key(tag: u8, key: &Key) -> Vec<u8> {
     bytes
 }
 
-/// The key of the row with a session's fields.
-pub(super) fn fields_key(key: &Key) -> Vec<u8> {
-    row_key(FIELDS, key)
+/// Reads the fields of a session, if the engine has them.
+pub(super) fn read_fields(stored: &GroupRows, key: &Key) -> io::Result<Option<Fields>> {
+    match stored.get(&row_key(FIELDS, key))? {
+        Some(value) => fields_of(&value).map(Some),
+        None => block_rows::read(stored, key),
+    }
 }
 
 /// Decodes the fields of a session.
@@ -56,21 +66,11 @@ fn key_of(bytes: &[u8]) -> io::Result<Key> {
 
 /// The head of a record. If the record has fields, the head only states their size and number.
 fn head_of(record: &Record) -> Vec<u8> {
-    let cold = Body::Cold { bytes: record.body_bytes(), field_count: record.field_count() };
-    let body = if record.field_count() == 0 { Body::Hot(Fields::new()) } else { cold };
+    let record = if record.field_count() == 0 { record.with_body(Body::Hot(Fields::new())) } else { record.head() };
     let mut head = Writer::default();
     head.reserve(64);
-    record.with_body(body).put(&mut head);
+    record.put(&mut head);
     head.into_bytes()
-}
-
-/// The fields of a record that was written; `None` if it has none.
-fn encoded_fields(record: &Record) -> Option<Vec<u8>> {
-    match &record.body {
-        Body::Hot(fields) if !fields.is_empty() => Some(encode(fields)),
-        // Cold fields are in the engine already, unchanged.
-        Body::Hot(_) | Body::Cold { .. } => None,
-    }
 }
 
 /// The changes of a shard as of one log entry.
@@ -80,19 +80,39 @@ pub(super) struct UnsavedSessions {
     pub meta: Meta,
     pub changes: Arc<Changes>,
     pub revocations: Arc<RevocationChanges>,
+    pub fragments: Fragments,
+    /// What the engine has so far.
+    pub stored: GroupRows,
 }
 
 impl Unsaved for UnsavedSessions {
-    fn rows(&self) -> Rows<'_> {
-        let meta = (vec![META], Some(container(self.version, &self.meta)));
+    fn rows(&self) -> io::Result<Rows<'_>> {
+        let meta =
+            [(vec![META], Some(container(self.version, &self.meta))), (FRAGMENTS.into(), self.fragments.bytes())];
         let users = self.revocations.iter().map(move |((namespace, user), revocation)| {
             (user_key(*namespace, user), revocation.as_ref().map(|revocation| container(self.version, revocation)))
         });
         let heads =
             self.changes.iter().map(|(key, change)| (row_key(HEAD, key), change.record.as_deref().map(head_of)));
-        let written = self.changes.iter().filter(|(_, change)| change.body);
-        let fields = written.map(|(key, change)| (fields_key(key), change.record.as_deref().and_then(encoded_fields)));
-        Box::new(iter::once(meta).chain(users).chain(heads).chain(fields))
+        // Fields on disk only have not changed.
+        let written = self
+            .changes
+            .iter()
+            .filter(|(_, change)| change.body && !change.record.as_deref().is_some_and(Record::is_cold));
+        let written = written
+            .map(|(key, change)| (key, change.base.as_deref(), change.record.as_deref().and_then(Record::fields)));
+        let has_blocks = |fields: &&Fields| self.version >= BLOCKS_SINCE && fields.layout_hash().is_some();
+        let mut blocks = BlockRows::default();
+        for (key, base, fields) in written.clone() {
+            let fields = fields.filter(has_blocks);
+            if base.is_some() || fields.is_some() {
+                blocks.replace(&self.stored, key, base.and_then(Record::fields), fields)?;
+            }
+        }
+        let fields = written.map(move |(key, _, fields)| {
+            (row_key(FIELDS, key), fields.filter(|fields| !fields.is_empty() && !has_blocks(fields)).map(encode))
+        });
+        Ok(Box::new(meta.into_iter().chain(users).chain(heads).chain(fields).chain(blocks.into_rows())))
     }
 }
 
@@ -103,16 +123,18 @@ pub struct LoadingSessions {
     meta: Option<(u8, Meta)>,
     revocations: UserRevocations,
     records: Vec<(Key, Record)>,
+    fragments: Fragments,
 }
 
 impl Loading for LoadingSessions {
     const KEY_END: &'static [u8] = &[FIELDS];
     /// With the version in which it is written; `None` if the engine has no state of this shard.
-    type Loaded = Option<(u8, State)>;
+    type Loaded = Option<(u8, State, Fragments)>;
 
     fn take(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         match key.split_first() {
             Some((&META, [])) => self.meta = Some(open_container(value).map_err(unreadable)?),
+            Some(_) if key == FRAGMENTS => self.fragments = Fragments::of(value),
             Some((&META, user)) => {
                 let (namespace, user) = user.split_first_chunk().ok_or_else(|| malformed("truncated key"))?;
                 let revocation: Revocation = decode_container(value).map_err(unreadable)?;
@@ -125,7 +147,7 @@ impl Loading for LoadingSessions {
         Ok(())
     }
 
-    fn complete(self) -> Option<(u8, State)> {
+    fn complete(self) -> Option<(u8, State, Fragments)> {
         let (version, mut meta) = self.meta?;
         // The first release stored them here, and with each checkpoint all of them again.
         let inherited = std::mem::replace(&mut meta.revocations, self.revocations);
@@ -133,6 +155,6 @@ impl Loading for LoadingSessions {
         if !inherited.is_empty() {
             state.inherit_revocations(inherited);
         }
-        Some((version, state))
+        Some((version, state, self.fragments))
     }
 }

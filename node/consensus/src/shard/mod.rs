@@ -3,12 +3,14 @@
 //! Writes that arrive at about the same time share a log entry. Reads that arrive at about the same time share one
 //! confirmation by a quorum.
 
+mod block_rows;
 mod change_feed;
 mod change_notice;
 mod cold_fields;
 mod endings;
 mod engine_rows;
 mod entry;
+mod fragments;
 mod leader_tasks;
 mod leases;
 mod pending_entry;
@@ -26,6 +28,7 @@ pub use change_notice::Notice;
 pub use endings::{End, Ending};
 pub use engine_rows::LoadingSessions;
 pub use entry::{Entry, WriteBatch, decode as decode_entry};
+pub use fragments::{FRAGMENTS_SINCE, Fragments, Step};
 pub use leader_tasks::expire;
 pub use leases::{Claim, Leases};
 pub use proposer::{Proposer, ProposerOptions};

@@ -14,10 +14,12 @@
 use super::{
     Claim, Leases, ProposerOptions, Sessions, WriteError,
     entry::{self, WriteBatch},
+    fragments::{self, FRAGMENTS_SINCE},
     pending_entry::{Logged, PendingEntry, Waiting},
     proposer_clock::ProposerClock,
 };
 use crate::raft::{Applied, Proposal, RunningGroup};
+use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
 use sojourn_core::{Bug, Outcome, Stamp};
 use sojourn_storage::log::Log;
@@ -75,6 +77,10 @@ impl Proposals {
             }
             while self.may_propose(&held, in_flight.len(), gathering.as_ref()) {
                 gathering = None;
+                // Fragments keep this task busy, so those who wait for earlier entries are answered first.
+                while held.batches.front().is_some_and(|next| self.is_fragmented(next.batch.bytes().len()))
+                    && in_flight.next().await.is_some()
+                {}
                 // Which deadlines are logged before a write follows from the state, so that has to be complete.
                 let leads = self.group.has_applied_earlier_terms().await;
                 let (batches, waiters) = self.take_entry(&mut held);
@@ -148,6 +154,26 @@ impl Proposals {
         (batches, waiters)
     }
 
+    /// Whether an entry with so many bytes of commands is logged in fragments.
+    fn is_fragmented(&self, bytes: usize) -> bool {
+        bytes > 2 * self.options.entry_bytes_max && self.options.written.now() >= FRAGMENTS_SINCE
+    }
+
+    /// Proposes all fragments of an entry but the last, and returns that.
+    async fn log_fragments(&self, entry: &[u8]) -> Result<Bytes, WriteError> {
+        let mut fragments = fragments::split(entry, self.options.entry_bytes_max);
+        let (mut next, mut in_flight) = (fragments.next().unwrap_or_default(), FuturesUnordered::new());
+        for later in fragments {
+            let room = self.log.reserve(&[next.len() as u64], self.options.log_room_bytes_min);
+            let fragment = room.ok_or(WriteError::NoRoom)?.held_by(std::mem::replace(&mut next, later));
+            in_flight.push(self.group.submit(Proposal(fragment)).await.map_err(|_| WriteError::Stopped)?);
+            if in_flight.len() >= self.options.entries_in_flight_max {
+                in_flight.next().await.flatten().ok_or(WriteError::NotLeader)?;
+            }
+        }
+        Ok(next)
+    }
+
     /// Proposes an entry. The returned future completes when its callers are answered, with the number of their
     /// commands.
     async fn propose(
@@ -156,8 +182,10 @@ impl Proposals {
         waiters: Vec<Waiter>,
     ) -> Option<impl Future<Output = usize> + Send + use<>> {
         let count: u64 = batches.iter().map(|batch| u64::from(batch.count())).sum();
-        let bytes: u64 = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
-        let Some(room) = self.log.reserve(&[bytes], self.options.log_room_bytes_min) else {
+        let bytes: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
+        let is_fragmented = self.is_fragmented(bytes);
+        let last_bytes = if is_fragmented { self.options.entry_bytes_max } else { bytes };
+        let Some(room) = self.log.reserve(&[last_bytes as u64], self.options.log_room_bytes_min) else {
             self.waiting.fetch_sub(count, Ordering::Relaxed);
             refuse_all(waiters, WriteError::NoRoom);
             return None;
@@ -182,11 +210,18 @@ impl Proposals {
             refuse_all(waiters, WriteError::NotYet);
             return None;
         };
-        let Ok(applied) = self.group.submit(Proposal(room.held_by(proposal))).await else {
-            self.waiting.fetch_sub(count, Ordering::Relaxed);
-            machine.touches.finish_write(ticket, false);
-            refuse_all(waiters, WriteError::Stopped);
-            return None;
+        let submitted = async {
+            let last = if is_fragmented { Box::pin(self.log_fragments(&proposal)).await? } else { proposal };
+            self.group.submit(Proposal(room.held_by(last))).await.map_err(|_| WriteError::Stopped)
+        };
+        let applied = match submitted.await {
+            Ok(applied) => applied,
+            Err(error) => {
+                self.waiting.fetch_sub(count, Ordering::Relaxed);
+                machine.touches.finish_write(ticket, false);
+                refuse_all(waiters, error);
+                return None;
+            }
         };
         let (waiting, leases) = (self.waiting.clone(), self.leases.clone());
         Some(async move {

@@ -47,7 +47,7 @@ pub struct ProposerOptions {
     pub patience: Duration,
     /// The most commands in one entry, unless a single batch has more.
     pub commands_per_entry_max: usize,
-    /// The most bytes in one entry, unless a single batch has more.
+    /// The most bytes in one entry, unless a single batch has more. More than twice as many are logged in fragments of this size.
     pub entry_bytes_max: usize,
     /// The most commands that may be waiting or in flight.
     pub commands_waiting_max: u64,

@@ -5,7 +5,8 @@ use super::{
     cold_fields::ColdFields,
     endings::{Ending, Endings},
     engine_rows::{LoadingSessions, UnsavedSessions},
-    entry::{self, Entry},
+    entry::Entry,
+    fragments::{Fragments, Step},
     leases::is_leased,
     touches::{Inherited, Intervals, Touches},
     turnover::{Turnover, TurnoverCounts},
@@ -53,6 +54,7 @@ pub struct Sessions {
     /// The version in which the shard is written: that of its last entry. So the node that stored it can go back to the build
     /// that it had, as long as the region writes for that build.
     written: AtomicU8,
+    fragments: Mutex<Fragments>,
     /// The index of the last applied entry, set before its changes are reported; 0 before the first one.
     applied: AtomicU64,
     pub(super) feed: Mutex<Feed>,
@@ -99,6 +101,7 @@ impl Sessions {
             endings: Endings::default(),
             leased: AtomicBool::new(false),
             written: AtomicU8::new(FORMAT_VERSION),
+            fragments: Mutex::default(),
             applied: AtomicU64::new(0),
             feed: Mutex::new(Feed::new(FeedId::UNNAMED, FEED_BYTES_MAX)),
             fed: Notify::new(),
@@ -206,7 +209,7 @@ impl Sessions {
         self.applied.store(index, Ordering::SeqCst);
         self.turnover.add(stamp, &effects);
         if self.notices.receiver_count() > 0 {
-            for (ordinal, Effect { key, event, record, told: _, created }) in (0..).zip(effects.iter().cloned()) {
+            for (ordinal, Effect { key, event, record, created, .. }) in (0..).zip(effects.iter().cloned()) {
                 let notice = Notice::Changed { key, event, shard: self.shard, index, ordinal, record, created };
                 // There may be no receivers any more.
                 let _listeners = self.notices.send(Arc::new(notice));
@@ -238,18 +241,25 @@ fn inherited(command: &Command) -> Option<Inherited> {
 }
 
 impl Machine for Sessions {
-    type Entry = Entry;
+    type Entry = Step;
     type Loading = LoadingSessions;
 
-    fn read(&self, proposal: &Proposal) -> io::Result<Entry> {
-        entry::decode(proposal)
+    fn read(&self, proposal: &Proposal) -> io::Result<Step> {
+        self.fragments.lock().read(proposal)
     }
 
-    async fn warm(&self, entry: &Entry) -> io::Result<()> {
+    async fn warm(&self, step: &Step) -> io::Result<()> {
+        let Step::Entry(entry) = step else { return Ok(()) };
         self.fetch_for(&entry.commands).await
     }
 
-    fn apply(&self, index: u64, entry: Entry) -> Result<Applied, Entry> {
+    fn apply(&self, index: u64, step: Step) -> Result<Applied, Step> {
+        // A checkpoint between two attempts must still have the fragments.
+        let Step::Entry(entry) = step else {
+            self.fragments.lock().advance(step);
+            self.feed.lock().push(index, 0, Vec::new());
+            return Ok(Applied::Nothing);
+        };
         let (edition, Entry { version, stamp, commands }) = (entry.edition(), entry);
         let stamp = self.planted_clock.as_ref().map_or(stamp, |now| now());
         let mut effects = Vec::with_capacity(commands.len());
@@ -260,8 +270,9 @@ impl Machine for Sessions {
             let mut state = self.state.write();
             let residency = state.residency().version;
             if !state.cold_for_commands(&commands).is_empty() {
-                return Err(Entry { version, stamp, commands });
+                return Err(Step::Entry(Entry { version, stamp, commands }));
             }
+            self.fragments.lock().discard();
             state.follow(edition);
             self.written.store(version, Ordering::Relaxed);
             state.planted_sequence = self.plants.has(Bug::RaftIndexAsVersion).then_some(index);
@@ -302,6 +313,7 @@ impl Machine for Sessions {
     }
 
     fn pass(&self, index: u64) {
+        self.fragments.lock().discard();
         self.feed.lock().push(index, 0, Vec::new());
     }
 
@@ -319,7 +331,8 @@ impl Machine for Sessions {
             meta.answers = Answers::default();
         }
         let revocations = if keeps_all { Arc::default() } else { state.take_unsaved_revocations() };
-        Box::new(UnsavedSessions { version, meta, changes: state.take_unsaved(), revocations })
+        let (fragments, stored) = (self.fragments.lock().clone(), self.cold_fields.part.rows.clone());
+        Box::new(UnsavedSessions { version, meta, changes: state.take_unsaved(), revocations, fragments, stored })
     }
 
     fn settle(&self, saved: bool) {
@@ -340,15 +353,16 @@ impl Machine for Sessions {
     async fn adopt(
         &self,
         index: u64,
-        loaded: Option<(u8, State)>,
+        loaded: Option<(u8, State, Fragments)>,
         commit: BoxFuture<'_, io::Result<()>>,
     ) -> io::Result<()> {
-        let Some((version, mut loaded)) = loaded else { return commit.await };
+        let Some((version, mut loaded, fragments)) = loaded else { return commit.await };
         let _alone = self.cold_fields.replaced.write().await;
         commit.await?;
         let mut state = self.state.write();
         (loaded.plants, loaded.planted_revocations) = (state.plants, mem::take(&mut state.planted_revocations));
         self.written.store(version, Ordering::Relaxed);
+        *self.fragments.lock() = fragments;
         let before = mem::replace(&mut *state, loaded);
         self.leased.store(is_leased(&state), Ordering::SeqCst);
         self.feed.lock().skip(index);
@@ -361,5 +375,7 @@ impl Machine for Sessions {
     }
 }
 
+#[cfg(test)]
+mod large_sessions;
 #[cfg(test)]
 mod tests;

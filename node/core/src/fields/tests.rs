@@ -1,9 +1,9 @@
 //! Fields against a plain sorted map, small and large.
 
-use super::Fields;
+use super::{Edit, Fields};
 use crate::stored_form::{self, head};
 use proptest::prelude::*;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 type Model = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -64,7 +64,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
     #[test]
     fn large_fields_are_a_sorted_map_too(changes in any_changes(), at_once in 1_usize..20) {
-        let (mut changed, mut expected) = (Fields::new(), Model::new());
+        let (mut changed, mut expected, mut stored) = (Fields::new(), Model::new(), BTreeMap::new());
         for changes in changes.chunks(at_once) {
             let set: Vec<_> = changes.iter().filter_map(|(name, value)| Some((&name[..], value.as_deref()?))).collect();
             let removed: Vec<_> = changes.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| &name[..]).collect();
@@ -72,6 +72,18 @@ proptest! {
             expected.retain(|name, _| !removed.contains(&&name[..]));
             let before = (changed.clone(), model(&changed));
             changed = changed.with(&Fields::from_slices(set)).without(removed);
+            let differing = before.1.keys().chain(expected.keys()).filter(|name| before.1.get(*name) != expected.get(*name));
+            let differing: BTreeSet<&[u8]> = differing.map(Vec::as_slice).collect();
+            if let Some(names) = changed.changed_names(&before.0) {
+                prop_assert!(names.iter().map(|name| &**name).eq(differing.iter().copied()));
+            }
+            prop_assert_eq!(Edit::of(&changed, differing).applied_to(&before.0), Some(changed.clone()));
+            let [removed, added] = Fields::changed_blocks(Some(&before.0), Some(&changed));
+            removed.iter().for_each(|block| drop(stored.remove(block.first_name())));
+            stored.extend(added.iter().map(|block| (block.first_name().to_vec(), block.fields())));
+            let loaded = Fields::from_blocks(stored.values().rev().cloned());
+            prop_assert_eq!(loaded.as_ref().and_then(Fields::layout_hash), changed.layout_hash());
+            prop_assert!(loaded.map_or(stored.is_empty(), |loaded| loaded == changed));
             prop_assert_eq!(model(&before.0), before.1, "readers keep what they have");
             prop_assert_eq!(&model(&changed), &expected);
             prop_assert_eq!(&changed, &fields(&expected));
@@ -102,4 +114,27 @@ fn many_and_large_fields_fit() {
         assert!(names.iter().all(|name| fields.get(name.as_bytes()) == Some(&value)));
         assert_eq!(fields.get(b"none"), None);
     }
+}
+
+#[test]
+fn versions_of_a_deep_tree_share_all_but_the_changed_blocks() {
+    let name = |number: u32| format!("{:08}", number.wrapping_mul(2_654_435_761) % 100_000_000).into_bytes();
+    let value = [b'x'; 200];
+    let (mut changed, mut expected) = (Fields::new(), Model::new());
+    for (number, is_added) in (0..12_000).map(|number| (number, true)).chain((0..6_000).map(|number| (number, false))) {
+        let (before, name) = (changed.clone(), name(number));
+        if is_added {
+            changed.insert(name.clone().into(), value.into());
+            expected.insert(name.clone(), value.into());
+        } else {
+            changed.remove(&name);
+            expected.remove(&name);
+        }
+        if number >= 100 {
+            assert!(changed.unshared_bytes(&before) < 3_000);
+            assert_eq!(changed.changed_names(&before), Some(vec![name.into()]));
+        }
+    }
+    assert!(model(&changed) == expected);
+    assert!(expected.keys().enumerate().all(|(at, name)| changed.at(at) == Some((name, &value))));
 }

@@ -3,7 +3,7 @@
 //! Records are shared with readers of earlier results, so a write creates a new record and never changes one in
 //! place.
 
-use super::{Edition, Effect, Ended, Event, SESSION_BYTES_MAX, State, dirty_records::Part, list_place};
+use super::{Edited, Edition, Effect, Ended, Event, SESSION_BYTES_MAX, State, dirty_records::Part, list_place};
 use crate::{
     Bug,
     command::{Expiry, Op, Outcome, Refusal, Rules},
@@ -285,23 +285,23 @@ impl ApplyContext<'_> {
         let State { records, given, index, unsaved, warmth, .. } = &mut *self.state;
         given.remove(key);
         warmth.enter(&record);
-        unsaved.note(key, Some(&record), Part::of(event));
-        let is_other = match records.get_mut(key) {
+        let before = match records.get_mut(key) {
             Some(slot) => {
-                let is_other = slot.incarnation != record.incarnation;
                 warmth.leave(slot);
                 index.change(key, slot, &record);
-                *slot = record.clone();
-                is_other
+                Some(std::mem::replace(slot, record.clone()))
             }
             None => {
                 index.insert(key, &record);
                 records.insert(key.clone(), record.clone());
-                true
+                None
             }
         };
+        unsaved.note(key, before.as_ref(), Some(&record), Part::of(event));
+        let is_other = before.as_ref().is_none_or(|before| before.incarnation != record.incarnation);
+        let edited = before.and_then(|before| Edited::between(&before, &record));
         let created = is_other && record.life == Life::Live;
-        self.effects.push(Effect { key: key.clone(), event, record: record.clone(), told, created });
+        self.effects.push(Effect { key: key.clone(), event, record: record.clone(), told, created, edited });
         record
     }
 
@@ -370,17 +370,17 @@ impl ApplyContext<'_> {
         if bytes <= bytes_max {
             return Ok(());
         }
+        // Members are contents, and in an index they are other users' session ids.
+        if matches!(kind, Kind::Set | Kind::SortedSet) && self.state.edition >= Edition::Format12 {
+            return Err(Refusal::TooLarge { bytes, bytes_max, largest: Vec::new() });
+        }
         let mut largest: Vec<(&[u8], u64)> =
             fields.iter().map(|(name, value)| (name, name.len() as u64 + stored_form::plain_length(value))).collect();
-        largest.sort_by(|left, right| right.1.cmp(&left.1).then_with(|| left.0.cmp(right.0)));
+        // The sort is stable, so fields of one size stay in name order.
+        largest.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
         largest.truncate(LARGEST_NAMED_MAX);
         let shown = |name: &[u8]| -> Box<[u8]> {
-            match kind {
-                Kind::List => list_place(name).to_string().into_bytes().into(),
-                // Members are contents, and in an index they are other users' session ids.
-                Kind::Set | Kind::SortedSet if self.state.edition >= Edition::Format12 => b"(member)".as_slice().into(),
-                Kind::String | Kind::Hash | Kind::Set | Kind::SortedSet => name.into(),
-            }
+            if kind == Kind::List { list_place(name).to_string().into_bytes().into() } else { name.into() }
         };
         let largest = largest.into_iter().map(|(name, bytes)| (shown(name), bytes)).collect();
         Err(Refusal::TooLarge { bytes, bytes_max, largest })

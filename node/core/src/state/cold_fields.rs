@@ -6,6 +6,7 @@
 
 use super::State;
 use crate::{
+    change_stream::Piece,
     command::{Command, Op},
     ids::Key,
     query::Query,
@@ -156,6 +157,9 @@ impl State {
             }
             Op::Settle { orphans, .. } => orphans.iter().for_each(|orphan| need(&orphan.key)),
             Op::Absorb { absorbed } => {
+                if let Piece::Changes { edits, .. } = &absorbed.piece {
+                    edits.keys().for_each(&mut *need);
+                }
                 for (key, record) in absorbed.piece.records() {
                     // What the record replaces may go to the journal or to the outbox.
                     let is_kept =

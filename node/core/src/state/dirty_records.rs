@@ -14,6 +14,10 @@ pub struct Change {
     pub record: Option<Arc<Record>>,
     /// Whether its fields changed, too. If so, they are in memory.
     pub body: bool,
+    /// If its fields changed and were large before: the record that the engine has them from.
+    pub base: Option<Arc<Record>>,
+    /// Roughly how many bytes the engine will write.
+    bytes: u64,
 }
 
 /// Changes in key order.
@@ -56,24 +60,37 @@ pub(super) struct DirtyRecords {
 }
 
 impl Change {
-    fn bytes(&self) -> u64 {
-        let body = if self.body { self.record.as_ref().map_or(0, |record| record.body_bytes()) } else { 0 };
-        CHANGE_BYTES + body
+    /// Makes this the change of both writes.
+    fn follow(&mut self, earlier: &Self) {
+        let all_bytes = CHANGE_BYTES + self.record.as_ref().map_or(0, |record| record.body_bytes());
+        if earlier.body {
+            (self.body, self.base) = (true, earlier.base.clone());
+            self.bytes = all_bytes.min(earlier.bytes + self.bytes - CHANGE_BYTES);
+        }
     }
 }
 
 impl DirtyRecords {
-    pub(super) fn note(&mut self, key: &Key, record: Option<&Arc<Record>>, part: Part) {
-        let mut change = Change { record: record.cloned(), body: part == Part::Body };
+    /// Notes that `record` has replaced `before`.
+    pub(super) fn note(&mut self, key: &Key, before: Option<&Arc<Record>>, record: Option<&Arc<Record>>, part: Part) {
+        let body = part == Part::Body;
+        let base = before.filter(|before| body && before.is_large());
+        let body_bytes = match record.and_then(|record| record.fields()).filter(|_| body) {
+            Some(fields) => {
+                base.and_then(|base| base.fields()).map_or(fields.bytes(), |old| fields.unshared_bytes(old))
+            }
+            None => 0,
+        };
+        let mut change =
+            Change { record: record.cloned(), body, base: base.cloned(), bytes: CHANGE_BYTES + body_bytes };
         match self.changes.entry(key.clone()) {
             Entry::Occupied(mut earlier) => {
-                change.body |= earlier.get().body;
-                self.bytes -= earlier.get().bytes();
-                self.bytes += change.bytes();
+                change.follow(earlier.get());
+                self.bytes = self.bytes - earlier.get().bytes + change.bytes;
                 earlier.insert(change);
             }
             Entry::Vacant(place) => {
-                self.bytes += change.bytes();
+                self.bytes += change.bytes;
                 place.insert(change);
             }
         }
@@ -113,12 +130,12 @@ impl State {
         for (key, earlier) in saving.iter() {
             match self.unsaved.changes.get_mut(key) {
                 Some(later) => {
-                    self.unsaved.bytes -= later.bytes();
-                    later.body |= earlier.body;
-                    self.unsaved.bytes += later.bytes();
+                    self.unsaved.bytes -= later.bytes;
+                    later.follow(earlier);
+                    self.unsaved.bytes += later.bytes;
                 }
                 None => {
-                    self.unsaved.bytes += earlier.bytes();
+                    self.unsaved.bytes += earlier.bytes;
                     self.unsaved.changes.insert(key.clone(), earlier.clone());
                 }
             }

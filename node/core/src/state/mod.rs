@@ -16,6 +16,7 @@ mod deduplication;
 mod departed;
 mod digests;
 mod dirty_records;
+mod edits;
 mod hashes;
 mod home_listing;
 mod index;
@@ -57,6 +58,7 @@ pub use deduplication::{
     ANSWER_LEAP_MS_MAX, ANSWER_MS_MAX, Answers, ON_THE_WAY_MS_MAX, REPEATED_MS_MAX, Remembered, SenderAnswers,
 };
 pub use dirty_records::{Change, Changes};
+pub use edits::Edited;
 pub use home_listing::HomePlace;
 pub use index::Usage;
 pub use journal::{CONFLICT_MS, Conflict, JOURNAL, Side, journaled_namespace};
@@ -67,7 +69,7 @@ pub use revocations::{Revocation, RevocationChanges, UserRevocation, UserRevocat
 pub use session_move::PendingMove;
 pub use slots::{SlotAnswer, SlotMetadata, SlotPage};
 pub use snapshot_meta::Meta;
-pub use sorted::{decode_score, encode_score, ordered, rank_range};
+pub use sorted::{Ranks, decode_score, encode_score, ordered, rank_range};
 pub use stream_progress::Lacking;
 pub use tombstone_collection::{COLLECTED_PER_APPLY_MAX, DUE_COUNTED_MAX, Tombs};
 pub use write_rights::{HomeEpochs, Right};
@@ -136,6 +138,8 @@ pub struct Effect {
     pub told: bool,
     /// Whether the session is new under this key.
     pub created: bool,
+    /// Which fields changed, if the session was large and still is, and most did not.
+    pub edited: Option<Arc<Edited>>,
 }
 
 /// A session that has ended. A tombstone says neither whose the session was nor when it was created, so whoever may be asked for
@@ -379,7 +383,7 @@ impl State {
             self.given.remove(key);
             self.index.remove(key, &record);
             self.warmth.leave(&record);
-            self.unsaved.note(key, None, Part::Body);
+            self.unsaved.note(key, Some(&record), None, Part::Body);
         }
     }
 

@@ -31,8 +31,9 @@ impl View {
             }
             (Body::Hot(fields), Projection::Range { start, stop }) => {
                 let places = rank_range(*start, *stop, fields.len());
-                Fields::from_slices(places.filter_map(|place| fields.at(place)).collect())
+                Fields::from_slices(fields.iter().skip(places.start).take(places.len()).collect())
             }
+            (Body::Hot(fields), Projection::Ranks(ranks)) => Fields::from_slices(ranks.select(fields)),
             (Body::Cold { .. }, _) => return Err(Refusal::NotHere),
         };
 

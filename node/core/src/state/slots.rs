@@ -294,7 +294,7 @@ impl State {
     fn forget_aside_if(&mut self, slot: Slot, is_gone: impl Fn(&Key) -> bool) {
         for (key, record) in self.slots.aside.extract_if(span(slot), |key, _| is_gone(key)) {
             self.warmth.leave(&record);
-            self.unsaved.note(&key, None, Part::Body);
+            self.unsaved.note(&key, Some(&record), None, Part::Body);
         }
     }
 }
@@ -380,7 +380,7 @@ impl ApplyContext<'_> {
                 warmth.leave(known);
             }
             warmth.enter(&record);
-            unsaved.note(&key, Some(&record), Part::Body);
+            unsaved.note(&key, slots.aside.get(&key), Some(&record), Part::Body);
             slots.aside.insert(key, record);
         }
         self.state.slots.belongings.extend(belongings.into_iter().filter(|(slot, _)| slots.contains_key(slot)));

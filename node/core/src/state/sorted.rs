@@ -33,6 +33,52 @@ fn by_score(left: &(&[u8], f64), right: &(&[u8], f64)) -> Ordering {
     left.1.total_cmp(&right.1).then_with(|| left.0.cmp(right.0))
 }
 
+/// Some members of a sorted set: those at certain ranks among the members within a range of scores.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Ranks {
+    /// The lowest score, and whether it is excluded.
+    pub low: (f64, bool),
+    /// The highest score, and whether it is excluded.
+    pub high: (f64, bool),
+    /// Whether rank 0 is the highest score.
+    pub from_top: bool,
+    /// The first rank; a negative one counts from the end.
+    pub start: i64,
+    /// The last one, inclusive.
+    pub stop: i64,
+}
+
+// No score is NaN.
+impl Eq for Ranks {}
+
+impl Ranks {
+    /// All members.
+    pub const ALL: Self =
+        Self { low: (f64::NEG_INFINITY, false), high: (f64::INFINITY, false), from_top: false, start: 0, stop: -1 };
+
+    /// The members and their encoded scores, in no particular order. Takes one pass over the set and sorts nothing.
+    pub fn select<'a>(&self, fields: &'a Fields) -> Vec<(&'a [u8], &'a [u8])> {
+        let Self { low, high, from_top, start, stop } = *self;
+        let above = |score: f64| if low.1 { score > low.0 } else { score >= low.0 };
+        let below = |score: f64| if high.1 { score < high.0 } else { score <= high.0 };
+        let is_within = |score: f64| above(score) && below(score);
+        let mut members: Vec<_> = fields.iter().filter(|(_, value)| is_within(decode_score(value))).collect();
+        let order = |left: &(&[u8], &[u8]), right: &(&[u8], &[u8])| {
+            let order = by_score(&(left.0, decode_score(left.1)), &(right.0, decode_score(right.1)));
+            if from_top { order.reverse() } else { order }
+        };
+        let ranks = rank_range(start, stop, members.len());
+        if ranks.end < members.len() {
+            members.select_nth_unstable_by(ranks.end, order);
+            members.truncate(ranks.end);
+        }
+        if ranks.start > 0 {
+            members.select_nth_unstable_by(ranks.start, order);
+        }
+        members.split_off(ranks.start)
+    }
+}
+
 /// The result of changing one member.
 enum Scored {
     Refused,
@@ -76,30 +122,19 @@ impl ApplyContext<'_> {
             }
             Op::SortedRemove { members } => self.remove_members(key, Kind::SortedSet, &members, "zrem"),
             Op::SortedRemoveByScore { low, high } => {
-                let above = |score: f64| if low.1 { score > low.0 } else { score >= low.0 };
-                let below = |score: f64| if high.1 { score < high.0 } else { score <= high.0 };
-                self.remove_ranked(key, "zremrangebyscore", |members| {
-                    let within = members.iter().filter(|(_, score)| above(*score) && below(*score));
-                    within.map(|(name, _)| (*name).into()).collect()
-                })
+                self.remove_ranked(key, "zremrangebyscore", Ranks { low, high, ..Ranks::ALL })
             }
-            Op::SortedRemoveByRank { start, stop } => self.remove_ranked(key, "zremrangebyrank", |members| {
-                let range = rank_range(start, stop, members.len());
-                members[range].iter().map(|(name, _)| (*name).into()).collect()
-            }),
+            Op::SortedRemoveByRank { start, stop } => {
+                self.remove_ranked(key, "zremrangebyrank", Ranks { start, stop, ..Ranks::ALL })
+            }
             Op::SortedPop { count, highest } => self.pop(key, count, highest),
             _other => Err(Refusal::WrongKind),
         }
     }
 
-    fn remove_ranked(
-        &mut self,
-        key: &Key,
-        event: &'static str,
-        choose: impl FnOnce(&[(&[u8], f64)]) -> Vec<Box<[u8]>>,
-    ) -> Result<Outcome, Refusal> {
+    fn remove_ranked(&mut self, key: &Key, event: &'static str, ranks: Ranks) -> Result<Outcome, Refusal> {
         let held = self.held(key, Kind::SortedSet)?;
-        let names = choose(&ordered(held.fields()?));
+        let names: Vec<Box<[u8]>> = ranks.select(held.fields()?).into_iter().map(|(name, _)| name.into()).collect();
         self.remove_members(key, Kind::SortedSet, &names, event)
     }
 

@@ -86,6 +86,13 @@ impl State {
             }
             Piece::Held { .. } | Piece::Bounded { .. } => {}
         }
+        if let Piece::Changes { records, edits, .. } = piece
+            && !edits.is_empty()
+        {
+            // The edit of a record that was left out has contents that this region may not hold.
+            let keys: BTreeSet<&Key> = records.iter().map(|(key, _)| key).collect();
+            edits.retain(|key, _| keys.contains(key));
+        }
         Ok(absorbed)
     }
 
@@ -217,7 +224,7 @@ impl ApplyContext<'_> {
         let known = self.state.progress(source);
         let sender = (source.region, &believed);
         let (progress, changed) = match piece {
-            Piece::Changes { after, next, records, turned } => {
+            Piece::Changes { after, next, records, edits, turned } => {
                 let is_next = known.cursor == Some(after) && known.copying.is_none();
                 let in_order = is_next || self.state.plants.has(Bug::PiecesInAnyOrder);
                 // Changes in slots that are not served here any more are sent to the shard that serves them.
@@ -226,6 +233,7 @@ impl ApplyContext<'_> {
                 }
                 let (as_of, held) = (known.as_of.max(as_of), known.complete_until.max(as_of));
                 self.state.check(self.stamp, &records, sender)?;
+                let records = self.state.with_edits_applied(records, &edits)?;
                 let changed: i64 = records
                     .into_iter()
                     .map(|(key, record)| i64::from(self.take_in(source.region, &key, record, &unreconciled)))

@@ -2,6 +2,7 @@
 
 mod answers;
 mod digests;
+mod edits;
 mod engine;
 mod followed;
 mod leaving;
@@ -90,7 +91,13 @@ fn cursor(index: usize) -> FeedCursor {
 
 fn changes(after: usize, next: usize, effects: &[Effect]) -> Piece {
     let records = effects.iter().map(|effect| (effect.key.clone(), (*effect.record).clone())).collect();
-    Piece::Changes { after: cursor(after), next: cursor(next), records, turned: SlotSet::default() }
+    Piece::Changes {
+        after: cursor(after),
+        next: cursor(next),
+        records,
+        edits: BTreeMap::new(),
+        turned: SlotSet::default(),
+    }
 }
 
 /// The only page of a copy, which has nothing but these records.
@@ -304,7 +311,7 @@ fn the_refusal_of_a_large_set_quotes_no_member() {
         let rules = Rules { size_bytes_max: 100, ..rules() };
         let outcome = apply(&mut State::new(RegionId(0), 1), T, Command { rules, ..command("index", op) });
         let Outcome::Refused(Refusal::TooLarge { largest, .. }) = outcome else { panic!("{outcome:?}") };
-        assert_eq!(&*largest[0].0, b"(member)");
+        assert_eq!(largest, []);
     }
 }
 

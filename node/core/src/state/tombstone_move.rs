@@ -66,7 +66,8 @@ impl ApplyContext<'_> {
         let ended = self.state.records.get(key).filter(is_of_other_home);
         let Some(ended) = ended.filter(|_| self.state.edition >= Edition::Format12) else { return };
         let record = Arc::new(Record { home, version: ended.version.moved(), ..(**ended).clone() });
-        self.effects.push(Effect { key: key.clone(), event: Event::Touched, record, told: true, created: false });
+        let (key, event) = (key.clone(), Event::Touched);
+        self.effects.push(Effect { key, event, record, told: true, created: false, edited: None });
     }
 
     pub(super) fn move_tombstone(&mut self, key: &Key, to: RegionId) -> Result<Outcome, Refusal> {

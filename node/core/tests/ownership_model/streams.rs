@@ -46,7 +46,8 @@ pub fn after_batch(world: &World, from: RegionId, to: RegionId, held_back: usize
         let records = stream.batch(entries);
         // A batch without records is not logged.
         let Some(last) = entries.last().filter(|_| !records.is_empty()) else { return Ok(stream.follower) };
-        let piece = Piece::Changes { after, next: last.cursor, records, turned: SlotSet::default() };
+        let piece =
+            Piece::Changes { after, next: last.cursor, records, edits: Default::default(), turned: SlotSet::default() };
         stream.absorb(last.stamp, believed, piece)
     })
 }

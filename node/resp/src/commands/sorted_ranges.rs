@@ -11,8 +11,10 @@ use crate::{
     command_table::{SORTED_SETS, Spec, flag::*},
     drafting::{self, fields_of},
     error::{Error, SYNTAX},
+    reply::Reply,
 };
-use sojourn_core::{Kind, Op, Projection, state::rank_range};
+use sojourn_cluster::region::backend::RANKS_SINCE;
+use sojourn_core::{Fields, Kind, Op, Projection, state::Ranks};
 
 pub const COMMANDS: &[Spec] = &[
     SORTED_SETS.command("zrange", -4, |call| read(call, None, None)).flags(READONLY).docs(
@@ -161,60 +163,71 @@ fn name_border(text: &[u8]) -> Result<Border, Error> {
 
 fn read(call: &mut Call<'_>, by: Option<By>, reversed: Option<bool>) -> Planned {
     let wanted = wanted(call, by, reversed)?;
-    read_fields(call, Kind::SortedSet, Projection::Whole, move |reply, fields| {
-        let members = choose(in_order(fields), &wanted).into_iter();
-        if wanted.with_scores {
-            tell_scored(reply, members, true)
+    let with_scores = wanted.with_scores;
+    read_members(call, wanted, move |reply, members| {
+        if with_scores {
+            tell_scored(reply, members.into_iter(), true)
         } else {
-            reply.bulks(members.map(|(member, _)| member))
+            reply.bulks(members.into_iter().map(|(member, _)| member))
         }
     })
 }
 
-fn choose<'a>(mut members: Vec<(&'a [u8], f64)>, wanted: &Wanted) -> Vec<(&'a [u8], f64)> {
-    members.retain(|(member, score)| holds(&wanted.range, member, *score));
-    if wanted.reversed {
-        members.reverse();
-    }
-    if let Range::Ranks(start, stop) = wanted.range {
-        return members[rank_range(start, stop, members.len())].to_vec();
-    }
-    let Some((offset, count)) = wanted.limit else { return members };
-    let Ok(offset) = usize::try_from(offset) else { return Vec::new() };
-    // A negative count means no limit.
-    let count = usize::try_from(count).unwrap_or(usize::MAX);
-    members.into_iter().skip(offset).take(count).collect()
+/// Reads the wanted members, in order. The shard selects them if it can, so that a large set is not sent here.
+fn read_members(
+    call: &Call<'_>,
+    wanted: Wanted,
+    tell: impl FnOnce(&mut Reply, Vec<(&[u8], f64)>) + Send + 'static,
+) -> Planned {
+    let Wanted { range, reversed: from_top, limit, .. } = wanted;
+    let (start, stop) = match limit {
+        None => (0, -1),
+        Some((..0, _) | (_, 0)) => (1, 0),
+        // A negative count means no limit.
+        Some((offset, ..0)) => (offset, -1),
+        Some((offset, count)) => (offset, offset.saturating_add(count - 1)),
+    };
+    let ranks = match range {
+        Range::Ranks(start, stop) => Ranks { from_top, start, stop, ..Ranks::ALL },
+        Range::Scores(low, high) => Ranks { low, high, from_top, start, stop },
+        Range::Names(..) => Ranks { from_top, start, stop, ..Ranks::ALL },
+    };
+    let is_selected = !matches!(range, Range::Names(..)) && call.server.backend.written_format() >= RANKS_SINCE;
+    let projection = if is_selected { Projection::Ranks(Box::new(ranks)) } else { Projection::Whole };
+    read_fields(call, Kind::SortedSet, projection, move |reply, fields| {
+        let selected = (!is_selected).then(|| {
+            let named = Fields::from_slices(fields.iter().filter(|(name, _)| has_name(&range, name)).collect());
+            Fields::from_slices(ranks.select(&named))
+        });
+        let mut members = in_order(selected.as_ref().unwrap_or(fields));
+        if from_top {
+            members.reverse();
+        }
+        tell(reply, members);
+    })
 }
 
-fn holds(range: &Range, member: &[u8], score: f64) -> bool {
-    match range {
-        Range::Ranks(..) => true,
-        Range::Scores((low, low_out), (high, high_out)) => {
-            (score > *low || !low_out && score == *low) && (score < *high || !high_out && score == *high)
-        }
-        Range::Names(low, high) => {
-            let above = match low {
-                Border::Lowest => true,
-                Border::Highest => false,
-                Border::At(name) => member >= &**name,
-                Border::Beyond(name) => member > &**name,
-            };
-            let below = match high {
-                Border::Lowest => false,
-                Border::Highest => true,
-                Border::At(name) => member <= &**name,
-                Border::Beyond(name) => member < &**name,
-            };
-            above && below
-        }
-    }
+/// Whether a member's name is within the range. All are if it is not a range of names.
+fn has_name(range: &Range, member: &[u8]) -> bool {
+    let Range::Names(low, high) = range else { return true };
+    let above = match low {
+        Border::Lowest => true,
+        Border::Highest => false,
+        Border::At(name) => member >= &**name,
+        Border::Beyond(name) => member > &**name,
+    };
+    let below = match high {
+        Border::Lowest => false,
+        Border::Highest => true,
+        Border::At(name) => member <= &**name,
+        Border::Beyond(name) => member < &**name,
+    };
+    above && below
 }
 
 fn count_within(call: &Call<'_>, by: By) -> Planned {
-    let range = range(call, by, 2, 3)?;
-    read_fields(call, Kind::SortedSet, Projection::Whole, move |reply, fields| {
-        reply.count(in_order(fields).iter().filter(|(member, score)| holds(&range, member, *score)).count() as u64);
-    })
+    let wanted = Wanted { range: range(call, by, 2, 3)?, reversed: false, limit: None, with_scores: false };
+    read_members(call, wanted, |reply, members| reply.count(members.len() as u64))
 }
 
 fn zremrangebyscore(call: &mut Call<'_>) -> Planned {
@@ -232,7 +245,7 @@ fn zremrangebylex(call: &mut Call<'_>) -> Planned {
         let [sorted] = found else { return unexpected() };
         let names =
             fields_of(sorted, Kind::SortedSet)?.into_iter().flat_map(|fields| fields.iter().map(|(name, _)| name));
-        let members: Vec<Box<[u8]>> = names.filter(|name| holds(&range, name, 0.0)).map(Into::into).collect();
+        let members: Vec<Box<[u8]>> = names.filter(|name| has_name(&range, name)).map(Into::into).collect();
         reply.count(members.len() as u64);
         Ok(vec![(sorted.0.clone(), Op::SortedRemove { members })])
     })
@@ -241,6 +254,7 @@ fn zremrangebylex(call: &mut Call<'_>) -> Planned {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sojourn_core::state::rank_range;
 
     #[test]
     fn ranks_are_cut_to_what_there_is() {
@@ -255,9 +269,7 @@ mod tests {
 
     #[test]
     fn borders_may_be_left_out() {
-        let range = Range::Scores((1.0, true), (3.0, false));
-        assert!(!holds(&range, b"", 1.0) && holds(&range, b"", 2.0) && holds(&range, b"", 3.0));
         let range = Range::Names(Border::Beyond(b"a".as_slice().into()), Border::Highest);
-        assert!(!holds(&range, b"a", 0.0) && holds(&range, b"ab", 0.0));
+        assert!(!has_name(&range, b"a") && has_name(&range, b"ab"));
     }
 }

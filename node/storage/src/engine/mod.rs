@@ -17,7 +17,7 @@ mod tests;
 pub use files::FileEngine;
 pub use fjall::FjallEngine;
 pub use memory_budget::{Memory, MemoryShare};
-pub use open::{EngineKind, GroupStorage, Storage, StorageOptions};
+pub use open::{EngineKind, GroupRows, GroupStorage, Storage, StorageOptions};
 pub use readers::{Readers, blocking};
 
 use crate::log::GroupId;

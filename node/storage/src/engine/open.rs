@@ -1,6 +1,6 @@
 //! Opens a node's storage engine, and gives each Raft group access to its part of it.
 
-use super::{Engine, FileEngine, FjallEngine, Memory, MemoryShare, Readers, blocking};
+use super::{Engine, FileEngine, FjallEngine, Memory, MemoryShare, Readers, Visit, blocking};
 use crate::{
     env::{CorruptionAlarm, Env},
     log::GroupId,
@@ -91,32 +91,66 @@ impl Storage {
     /// The part of the engine that belongs to `group`.
     pub fn part(&self, group: GroupId) -> GroupStorage {
         let (memory, corruption) = (MemoryShare::new(self.memory.clone()), self.env.corruption.clone());
-        GroupStorage { engine: self.engine.clone(), readers: self.readers.clone(), memory, group, corruption }
+        let rows = GroupRows { engine: self.engine.clone(), group };
+        GroupStorage { rows, readers: self.readers.clone(), memory, corruption }
     }
 }
 
 /// One group's part of the storage engine.
 pub struct GroupStorage {
-    engine: Arc<dyn Engine>,
+    /// For threads that may block; others use [`Self::read`].
+    pub rows: GroupRows,
     readers: Readers,
     memory: MemoryShare,
-    group: GroupId,
     /// For rows that are missing although they were written.
     pub corruption: CorruptionAlarm,
 }
 
 impl GroupStorage {
-    /// Reads values without blocking the caller's thread.
+    /// Runs `job` without blocking the caller's thread.
     ///
     /// # Errors
-    /// The error of the disk.
-    pub async fn read(&self, keys: Vec<Vec<u8>>) -> io::Result<Vec<Option<Vec<u8>>>> {
-        let (engine, group) = (self.engine.clone(), self.group);
-        self.readers.read(move || engine.read(group, &keys)).await
+    /// The error of `job`.
+    pub async fn read<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&GroupRows) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let rows = self.rows.clone();
+        self.readers.read(move || job(&rows)).await
     }
 
     /// This group's share of the memory budget for session fields.
     pub fn memory(&self) -> &MemoryShare {
         &self.memory
+    }
+}
+
+/// Reads one group's rows as of the last write. Its methods block on the disk.
+#[derive(Clone)]
+pub struct GroupRows {
+    engine: Arc<dyn Engine>,
+    group: GroupId,
+}
+
+impl GroupRows {
+    /// The value of `key`.
+    ///
+    /// # Errors
+    /// The error of the disk.
+    pub fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        Ok(self.engine.read(self.group, &[key.to_vec()])?.pop().flatten())
+    }
+
+    /// Visits the rows whose keys begin with `prefix`, in key order and as of one write.
+    ///
+    /// # Errors
+    /// The error of the disk or of `visit`.
+    pub fn scan(&self, prefix: &[u8], visit: Visit<'_>) -> io::Result<()> {
+        let mut end = prefix.to_vec();
+        while end.pop_if(|last| *last == u8::MAX).is_some() {}
+        if let Some(last) = end.last_mut() {
+            *last += 1;
+        }
+        self.engine.view(self.group)?.scan(prefix, &end, visit)
     }
 }

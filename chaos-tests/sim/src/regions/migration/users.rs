@@ -144,6 +144,10 @@ pub async fn read_all(regions: &Regions, mut rng: StdRng) {
             if failures == TRIES_MAX {
                 return regions.history.ledger.violation("progress", format!("{key:?} cannot be read in the end"));
             }
+            // Leases in the simulation are shorter than an election of the control group.
+            if failures > 0 {
+                sleep(Duration::from_millis(250)).await;
+            }
             (connection, failures) = (connect(regions, region, &mut rng).await, failures + 1);
         }
     }

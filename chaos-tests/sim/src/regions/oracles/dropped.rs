@@ -22,7 +22,17 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             && received.any(|((_, (later, _)), at)| {
                 *later > dropped.incarnation && at.iter().any(|(_, at)| *at <= dropped.at)
             });
-        if !dropped.is_overdue && !is_replaced && !ends.any(|change| change.by.at <= dropped.at) {
+        // A new primary lacks sessions from after the recovery point until they are reconciled, and replicas follow it.
+        let hands = &evidence.reference.hands;
+        let creation = evidence
+            .reference
+            .history(&dropped.key)
+            .iter()
+            .find(|change| change.record.incarnation == dropped.incarnation);
+        let is_left_behind = creation.is_some_and(|change| {
+            hands.is_cut(&change.by) && hands.reconciled_at(&change.by).is_none_or(|at| at > dropped.at)
+        });
+        if !dropped.is_overdue && !is_replaced && !is_left_behind && !ends.any(|change| change.by.at <= dropped.at) {
             findings.report(format!(
                 "region {} has dropped {:?} ({:?}) at {:?}, which had not ended",
                 dropped.region, dropped.key, dropped.incarnation, dropped.at

@@ -261,5 +261,7 @@ pub fn audit(regions: &Regions) -> Findings {
     findings.coverage.add("sweeps that shards have logged", evidence.reference.sweeps);
     findings.coverage.add("pieces of streams taken in", taken);
     findings.coverage.add("pieces that did not follow", left);
+    findings.coverage.add("pieces with edits", evidence.reference.edits.0);
+    findings.coverage.add("edits without their base", evidence.reference.edits.1);
     findings
 }

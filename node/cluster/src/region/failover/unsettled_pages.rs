@@ -44,7 +44,8 @@ impl RegionNode {
             return inner.catch_up_page_here(shard, &wanted).await;
         }
         let body = encode(&(shard, wanted));
-        let answer = inner.rpc.call(lead.node, Lane::Bulk, rpc_messages::CATCH_UP, &[&body], PAGE_TIMEOUT).await;
+        let rpc = inner.rpc.writing(inner.written().now());
+        let answer = rpc.call(lead.node, Lane::Bulk, rpc_messages::CATCH_UP, &[&body], PAGE_TIMEOUT).await;
         inner.forwarded(shard, lead, FORMAT_VERSION, answer)
     }
 }

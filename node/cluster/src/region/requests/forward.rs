@@ -27,7 +27,7 @@ use futures::{
 use sojourn_consensus::{
     peers::{CallError, Lane},
     raft::{Applied, encode_change},
-    shard::{WriteBatch, WriteError},
+    shard::{FRAGMENTS_SINCE, WriteBatch, WriteError},
     trace::{Reason, waiting},
 };
 use sojourn_core::{
@@ -48,8 +48,12 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// The most that is written in one step. It becomes one entry, for which a log with the usual segments always has room.
+/// The most that is written in one step, unless it moves whole sessions. A log with the usual segments has room for such an
+/// entry even without fragments.
 const WRITTEN_AT_ONCE_MIB_MAX: usize = 24;
+
+/// A leader gets a second more to answer for every so many bytes of a write.
+const WRITTEN_BYTES_PER_SECOND_MIN: usize = 4 << 20;
 
 /// How long another node may answer nothing at all before this node looks for the leader again.
 const TRY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -288,12 +292,13 @@ impl Inner {
         &self,
         shard: ShardId,
         pace: &ShardBackpressure,
-        age: Option<&RequestAge>,
+        (age, bytes): (Option<&RequestAge>, usize),
         once: impl Fn(KnownLeader) -> F,
     ) -> Result<T, Unavailable>
     where
         F: Future<Output = Result<T, WriteError>>,
     {
+        let grace = Duration::from_secs((bytes / WRITTEN_BYTES_PER_SECOND_MIN) as u64);
         let began = Instant::now();
         let mut doubt = false;
         let is_failing_back = || self.router.get().is_some_and(|router| router.is_failing_back());
@@ -311,7 +316,7 @@ impl Inner {
                 Some(lead) => {
                     let patience = if lead.node == self.options.node { left() } else { left().min(TRY_TIMEOUT) };
                     let silent = async {
-                        pace.until_silent(number, Instant::now(), patience).await;
+                        pace.until_silent(number, Instant::now(), patience + grace).await;
                         // The leader may be holding the request back.
                         if is_failing_back() {
                             tokio::time::sleep(left()).await;
@@ -368,7 +373,7 @@ impl Inner {
         let is_own = !queries.iter().any(|query| matches!(query, Query::GetAtHome { .. } | Query::GetLeased { .. }));
         let (router, began) = (self.router.get().filter(|_| is_own), Instant::now());
         loop {
-            let read = self.retry_at_leader(shard, &pace, None, |lead| self.read_once(shard, lead, queries)).await;
+            let read = self.retry_at_leader(shard, &pace, (None, 0), |lead| self.read_once(shard, lead, queries)).await;
             match (&read, router) {
                 (Err(Unavailable::NotActing { region, .. }), Some(router))
                     if router.pause_for_failback(RegionId(*region), began).await => {}
@@ -427,7 +432,9 @@ impl Inner {
         check: impl Fn(KnownLeader) -> Result<(), WriteError>,
     ) -> Result<Vec<Outcome>, Unavailable> {
         let batch = WriteBatch::new(commands);
-        if batch.bytes().len() > WRITTEN_AT_ONCE_MIB_MAX << 20 {
+        let is_limited =
+            || self.written().now() < FRAGMENTS_SINCE || !commands.iter().all(|command| command.op.moves_sessions());
+        if batch.bytes().len() > WRITTEN_AT_ONCE_MIB_MAX << 20 && is_limited() {
             let text =
                 format!("a single write to a shard cannot exceed {WRITTEN_AT_ONCE_MIB_MAX} MiB; split the write");
             return Err(Unavailable::Refused(text));
@@ -446,7 +453,7 @@ impl Inner {
                 None => Either::Right(self.write_once(shard, lead, (scope, &batch))),
             }
         };
-        self.retry_at_leader(shard, &pace, Some(age), once).await
+        self.retry_at_leader(shard, &pace, (Some(age), batch.bytes().len()), once).await
     }
 
     pub async fn change(&self, command: RegionCommand) -> Result<RegionOutcome, Unavailable> {

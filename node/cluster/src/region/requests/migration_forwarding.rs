@@ -189,7 +189,7 @@ impl Inner {
             Place::Here(shard) | Place::Away(shard, _) => {
                 let pace = self.backpressure.of(shard);
                 let once = |lead| self.serve_once(shard, lead, &requests);
-                match self.retry_at_leader(shard, &pace, Some(age), once).await {
+                match self.retry_at_leader(shard, &pace, (Some(age), 0), once).await {
                     Ok(served) if served.len() == requests.len() => return served.into_iter().map(|it| it.0).collect(),
                     Ok(_) => Unavailable::Loading,
                     Err(error) => error,

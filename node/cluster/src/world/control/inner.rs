@@ -86,6 +86,8 @@ pub(crate) struct Inner {
     pub distances: Mutex<Distances>,
     /// The timeouts of the group, as this node's replica was started with them.
     pub timing: Mutex<GroupTiming>,
+    /// Since when those have not suited the distance between regions.
+    pub wrong_timing_since: Mutex<Option<Instant>>,
     /// Since when this node has been leading without a quorum.
     pub alone_since: Mutex<Option<Instant>>,
     /// Held while the group is founded anew.
@@ -152,6 +154,7 @@ impl Inner {
             changing: AtomicBool::new(false),
             distances: Mutex::default(),
             timing: Mutex::default(),
+            wrong_timing_since: Mutex::default(),
             alone_since: Mutex::default(),
             founding_anew: tokio::sync::Mutex::default(),
             stopping: AtomicBool::new(false),

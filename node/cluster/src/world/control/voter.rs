@@ -148,13 +148,22 @@ impl Inner {
     fn check_replica(&self, group: &Group, founding: Founding, timing: GroupTiming) -> Option<&'static str> {
         if group.id() != control_group(founding) {
             Some("the control group was recreated by a forced quorum recovery")
-        } else if *self.timing.lock() != timing {
+        } else if self.track_wrong_timing(group, timing) {
             Some("its timeouts do not match the round-trip time between regions")
         } else if self.track_leading_alone(group) {
             Some("it is the leader but has not heard from a quorum for too long")
         } else {
             None
         }
+    }
+
+    /// Notes whether the replica has other timeouts than it should, and returns whether it has to restart now. Nodes notice
+    /// a new distance at about the same time, so the leader waits: a successor that restarts during the handover loses it.
+    fn track_wrong_timing(&self, group: &Group, timing: GroupTiming) -> bool {
+        let is_wrong = *self.timing.lock() != timing;
+        let mut since = self.wrong_timing_since.lock();
+        *since = is_wrong.then(|| since.unwrap_or_else(Instant::now));
+        since.is_some_and(|since| group.leading_term().is_none() || since.elapsed() >= 2 * LOOK_EVERY)
     }
 
     /// Notes whether this node leads without a quorum, and returns whether it has for so long that the others expect another

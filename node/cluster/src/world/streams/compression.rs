@@ -5,7 +5,7 @@
 //! earlier one contained. A batch that is unpacked after another one was lost may therefore be wrong without a sign,
 //! so the follower has to know that none is missing.
 
-use sojourn_proto::wire::{FORMAT_VERSION, Reader, Wire, WireError, Writer, decode_all, decode_in, encode, put_varint};
+use sojourn_proto::wire::{FORMAT_VERSION, Reader, Wire, WireError, Writer, decode_in, put_varint};
 use std::io;
 use zstd::{
     stream::raw::{CParameter, Decoder, Encoder, Operation},
@@ -43,7 +43,7 @@ pub fn pack_in<T: Wire>(version: u8, value: &T) -> Vec<u8> {
     plain.push(PLAIN);
     value.put(&mut plain);
     let plain = plain.into_bytes();
-    if plain.len() < PACKED_BYTES_MIN {
+    if !(PACKED_BYTES_MIN..=UNPACKED_BYTES_MAX).contains(&plain.len()) {
         return plain;
     }
     let mut packed = vec![ZSTD];
@@ -101,15 +101,14 @@ impl Packer {
         Ok(Self(encoder))
     }
 
-    /// The binary form of the next batch: `length varint | zstd`.
+    /// Compresses the next batch or part: `length varint | zstd`.
     ///
     /// # Errors
     /// There is no memory for it. The stream cannot continue then.
-    pub fn pack<T: Wire>(&mut self, value: &T) -> io::Result<Vec<u8>> {
-        let plain = encode(value);
+    pub fn pack(&mut self, plain: &[u8]) -> io::Result<Vec<u8>> {
         let mut packed = Vec::with_capacity(plain.len() + 64);
         put_varint(plain.len() as u64, &mut packed);
-        let mut input = InBuffer::around(&plain);
+        let mut input = InBuffer::around(plain);
         loop {
             packed.reserve(plain.len() / 2 + 64);
             let written = packed.len();
@@ -144,11 +143,11 @@ impl Unpacker {
         offset == self.read_bytes
     }
 
-    /// Reads the next batch.
+    /// Decompresses the next batch or part.
     ///
     /// # Errors
     /// The bytes are not the packer's next batch. The stream cannot continue then.
-    pub fn unpack<T: Wire>(&mut self, bytes: &[u8]) -> Result<T, WireError> {
+    pub fn unpack(&mut self, bytes: &[u8]) -> Result<Vec<u8>, WireError> {
         self.read_bytes += bytes.len() as u64;
         let (length, packed) = split_length(bytes)?;
         // Reserve memory in proportion to the bytes that came, whatever length they claim.
@@ -170,7 +169,7 @@ impl Unpacker {
                 break;
             }
         }
-        if plain.len() == length { decode_all(&plain) } else { Err(MALFORMED) }
+        if plain.len() == length { Ok(plain) } else { Err(MALFORMED) }
     }
 }
 
@@ -202,8 +201,8 @@ mod tests {
         let first = packer.pack(&noise).expect("packed");
         let second = packer.pack(&noise).expect("packed");
         assert!(first.len() > 400 && second.len() < 50, "{} and {} bytes", first.len(), second.len());
-        assert_eq!(unpacker.unpack::<Box<[u8]>>(&first).as_ref(), Ok(&noise));
-        assert_eq!(unpacker.unpack::<Box<[u8]>>(&second), Ok(noise));
+        assert_eq!(unpacker.unpack(&first), Ok(noise.to_vec()));
+        assert_eq!(unpacker.unpack(&second), Ok(noise.to_vec()));
     }
 
     #[test]
@@ -212,7 +211,7 @@ mod tests {
         let _missed = packer.pack(&value(5_000, 1)).expect("packed");
         let second = packer.pack(&value(5_000, 2)).expect("packed");
         let mut unpacker = Unpacker::new().expect("memory");
-        assert!(unpacker.unpack::<Box<[u8]>>(&second).is_err());
+        assert!(unpacker.unpack(&second).is_err());
     }
 
     proptest! {
@@ -224,20 +223,21 @@ mod tests {
             for (seed, length) in (0..).zip(lengths) {
                 let value = value(length, seed);
                 let packed = packer.pack(&value).expect("packed");
-                prop_assert_eq!(unpacker.unpack::<Box<[u8]>>(&packed), Ok(value));
+                prop_assert_eq!(unpacker.unpack(&packed), Ok(value.to_vec()));
             }
         }
 
         #[test]
         fn noise_is_never_a_panic(noise in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _outcome = unpack::<Box<[u8]>>(&noise);
-            let _outcome = Unpacker::new().expect("memory").unpack::<Box<[u8]>>(&noise);
+            let _outcome = Unpacker::new().expect("memory").unpack(&noise);
         }
     }
 
     #[test]
     fn a_batch_after_a_lost_one_would_be_read_wrongly_and_is_not_the_next() {
-        let value = |of: u8| (0..200).map(|at| format!("{}", u32::from(of) * 1_000 + at)).collect::<String>();
+        let value =
+            |of: u8| (0..200).map(|at| format!("{}", u32::from(of) * 1_000 + at)).collect::<String>().into_bytes();
         let (mut packer, mut unpacker) = (Packer::new().expect("memory"), Unpacker::new().expect("memory"));
         let [first, lost, third] = [1, 2, 2].map(|of| packer.pack(&value(of)).expect("memory"));
         assert!(unpacker.is_next(0));

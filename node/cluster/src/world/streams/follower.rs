@@ -31,9 +31,9 @@ use sojourn_core::{
         StreamBlocked, accepted_homes, check_not_fenced, cleared_homes, unreconciled_homes, vouched_homes,
     },
 };
-use sojourn_proto::wire::{Wire, decode_all, encode, encode_in};
+use sojourn_proto::wire::{Wire, decode_all, decode_in, encode, encode_in};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -84,6 +84,8 @@ pub(crate) struct Follower {
     /// The source's leader as another node has just named it. It is asked first, because the region directory may not
     /// know it yet.
     pub(crate) leader: Option<NodeId>,
+    /// The sessions whose edits after this cursor did not fit their replicas.
+    pub(crate) missing_bases: (Option<FeedCursor>, BTreeSet<Key>),
 }
 
 /// Why a stream has ended.
@@ -111,6 +113,10 @@ pub(crate) enum Ended {
     Superseded,
     #[error("this shard's slots have changed")]
     Turned,
+    #[error("the region now writes another format")]
+    Upgraded,
+    #[error("the edits of {} large sessions do not fit their replicas", .0.len())]
+    MissingBase(Vec<Key>),
     #[error("the source's changes were rejected: {0}")]
     Barred(Refusal),
     #[error("the source is the primary for a home region for which this shard is still the primary")]
@@ -141,11 +147,24 @@ impl Follower {
             sleep(match ended {
                 Ended::Barred(_) => BARRED_PAUSE,
                 // Usually some slots have moved. Resume quickly: the age of the replicas is unknown in between.
-                Ended::Turned | Ended::Over => RESUME_PAUSE,
+                Ended::Turned | Ended::Over | Ended::Upgraded => RESUME_PAUSE,
+                Ended::MissingBase(keys) => {
+                    // The next stream may divide the changes otherwise, and reveal more such sessions.
+                    self.whole_after(self.led.sessions().progress(self.source).cursor).extend(keys);
+                    RESUME_PAUSE
+                }
                 _failed => RETRY_PAUSE,
             })
             .await;
         }
+    }
+
+    /// The sessions that a stream from this cursor has to send whole.
+    fn whole_after(&mut self, cursor: Option<FeedCursor>) -> &mut BTreeSet<Key> {
+        if self.missing_bases.0 != cursor {
+            self.missing_bases = (cursor, BTreeSet::new());
+        }
+        &mut self.missing_bases.1
     }
 
     /// Follows the source on one node until something goes wrong.
@@ -165,9 +184,11 @@ impl Follower {
             self.followers.streams.lock().insert((node, self.stream), events);
             let _listening = Listening { followers: self.followers.clone(), key: (node, self.stream) };
             let (stream, shard) = (self.stream, self.source.shard);
-            let cursor_slots = stands.clone();
-            let follow = Follow { stream, shard, slots, cursor, cursor_slots, window_bytes: WINDOW_BYTES, residency };
-            let reply = self.call(node, rpc_messages::FOLLOW, &follow).await?;
+            let (cursor_slots, whole) = (stands.clone(), self.whole_after(cursor).clone());
+            let follow =
+                Follow { stream, shard, slots, cursor, cursor_slots, window_bytes: WINDOW_BYTES, residency, whole };
+            let version = self.node.written().now();
+            let reply = self.call(node, (rpc_messages::FOLLOW, version), &follow).await?;
             match decode_all(&reply)? {
                 FollowReply::CopyFirst { begin, slots } => drop(self.copy(node, begin, (None, &slots)).await?),
                 FollowReply::Bounded { slots } => {
@@ -179,14 +200,13 @@ impl Follower {
                 }
                 FollowReply::Streaming => {
                     let slots = (&stands, turned);
-                    return self.listen(node, cursor.unwrap_or_default(), slots, &mut arrivals).await;
+                    return self.listen((node, version), cursor.unwrap_or_default(), slots, &mut arrivals).await;
                 }
             }
         }
     }
 
-    async fn call(&self, node: NodeId, service: u8, request: &impl Wire) -> Result<Bytes, Ended> {
-        let version = self.node.written().now();
+    async fn call(&self, node: NodeId, (service, version): (u8, u8), request: &impl Wire) -> Result<Bytes, Ended> {
         let body = encode_in(version, request)?;
         Ok(self.rpc.writing(version).call(node, Lane::Bulk, service, &[&body], CALL_TIMEOUT).await?)
     }
@@ -238,7 +258,7 @@ impl Follower {
             span.until = self.led.sessions().copy_reach(&span, self.page_reach);
             let (asked, residency) = self.led.sessions().audit(|state| (state.last_stamp(), state.residency().version));
             let copy = CopyRequest { shard: self.source.shard, begin, span, residency };
-            let bytes = self.call(node, rpc_messages::COPY, &copy).await?;
+            let bytes = self.call(node, (rpc_messages::COPY, self.node.written().now()), &copy).await?;
             let reply = compression::unpack(&bytes)?;
             let CopyReply::Page { as_of, slots, until, homes, records, elsewhere, held } = reply else {
                 // The next stream starts another copy.
@@ -287,6 +307,7 @@ impl Follower {
             }
             match outcome {
                 Outcome::Count(count) => Ok(count.unsigned_abs()),
+                Outcome::Refused(Refusal::MissingBase { keys }) => Err(Ended::MissingBase(keys)),
                 // Another leader has logged other pieces meanwhile, or a tombstone collection finished while a page
                 // was on its way.
                 _superseded => Err(Ended::Superseded),
@@ -318,7 +339,7 @@ impl Follower {
     /// Applies batches as they come, and reports progress to the source.
     async fn listen(
         &self,
-        node: NodeId,
+        (node, version): (NodeId, u8),
         begin: FeedCursor,
         (slots, turned): (&SlotSet, u64),
         arrivals: &mut mpsc::UnboundedReceiver<Event>,
@@ -334,7 +355,7 @@ impl Follower {
             let tick = Tick { stream: self.stream, taken_bytes, logged_index, ping_ms };
             self.rpc.notify(node, Lane::Fast, rpc_messages::TICK, &[&encode(&tick)]);
         };
-        let mut unpacker = Unpacker::new().map_err(Ended::NoMemory)?;
+        let (mut unpacker, mut parts) = (Unpacker::new().map_err(Ended::NoMemory)?, Vec::new());
         let mut silent_at = Instant::now() + SILENCE_MAX;
         let pause = digest_schedule::pause(self.compare_every);
         // Streams start comparing at different times, to spread the load.
@@ -382,20 +403,21 @@ impl Follower {
                     if self.led.sessions().turned() != turned {
                         return Err(Ended::Turned);
                     }
+                    if self.node.written().now() != version {
+                        return Err(Ended::Upgraded);
+                    }
                     let ping_ms = self.node.env().clock.boot_ms();
                     tick(taken_bytes, logged_index, Some(ping_ms));
                 }
                 event = timeout_at(silent_at, arrivals.recv()) => {
-                    let Event::Batch { offset, body } = event.map_err(|_| Ended::Silent)?.ok_or(Ended::Over)? else {
+                    let Event::Batch { offset, body, is_part } = event.map_err(|_| Ended::Silent)?.ok_or(Ended::Over)? else {
                         while let Some(taken) = taking.next().await {
                             taken?;
                         }
                         if told != logged {
                             // The source continues from this cursor with other slots, so the cursor must be in the
                             // log.
-                            let (records, turned) = (Vec::new(), SlotSet::default());
-                            let piece = Piece::Changes { after: logged, next: told, records, turned };
-                            self.absorb(0, HomeEpochs::new(), piece, true).await?;
+                            self.absorb(0, HomeEpochs::new(), no_changes(logged, told), true).await?;
                         }
                         return Err(Ended::Over);
                     };
@@ -404,8 +426,14 @@ impl Follower {
                     if offset.is_some_and(|offset| !unpacker.is_next(offset)) {
                         return Err(Ended::Gap);
                     }
-                    let batch = unpacker.unpack(&body)?;
-                    let Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, turned } = batch;
+                    parts.push(unpacker.unpack(&body)?);
+                    if is_part {
+                        taken_bytes += body.len() as u64;
+                        tick(taken_bytes, logged_index, None);
+                        continue;
+                    }
+                    let Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, edits, turned } =
+                        decode_in(version, &std::mem::take(&mut parts).concat())?;
                     let acts = self.accepted_homes(acts)?;
                     if after != told {
                         return Err(Ended::Gap);
@@ -416,7 +444,7 @@ impl Follower {
                     if records.is_empty() && turned.is_empty() && next.index < logged.index + IDLE_ENTRIES_MAX {
                         taking.push_back(Box::pin(std::future::ready(Ok(taken))));
                     } else {
-                        let piece = Piece::Changes { after: logged, next, records, turned };
+                        let piece = Piece::Changes { after: logged, next, records, edits, turned };
                         let absorbing = self.absorb(as_of, acts, piece, is_awaited);
                         logged = next;
                         taking.push_back(Box::pin(async move { absorbing.await.map(|_changed| taken) }));
@@ -427,12 +455,17 @@ impl Follower {
     }
 }
 
+/// A piece that only advances the cursor.
+fn no_changes(after: FeedCursor, next: FeedCursor) -> Piece {
+    Piece::Changes { after, next, records: Vec::new(), edits: BTreeMap::new(), turned: SlotSet::default() }
+}
+
 /// The planted bug: splits a piece into its cursor and its changes, to be logged one after the other.
 fn apart(absorbed: Absorbed) -> (Absorbed, Option<Absorbed>) {
     match absorbed.piece.clone() {
-        Piece::Changes { after, next, records, turned } if !records.is_empty() => {
-            let cursor = Piece::Changes { after, next, records: Vec::new(), turned: SlotSet::default() };
-            let changes = Piece::Changes { after: next, next, records, turned };
+        Piece::Changes { after, next, records, edits, turned } if !records.is_empty() => {
+            let cursor = no_changes(after, next);
+            let changes = Piece::Changes { after: next, next, records, edits, turned };
             (Absorbed { piece: cursor, ..absorbed.clone() }, Some(Absorbed { piece: changes, ..absorbed }))
         }
         _other => (absorbed, None),

@@ -8,6 +8,7 @@
 //! this node's own clock.
 
 use super::{follower::Follower, sender::StreamBounds};
+use crate::world::rpc_messages::{BATCH, BATCH_PART};
 use crate::{
     region::{RegionNode, backend::Backend, membership::join::RegionLocation, remote::staleness::Staleness},
     world::directory::RegionDirectory,
@@ -41,16 +42,19 @@ pub(crate) enum Event {
         /// How many bytes the batches before it have. Regions that write an earlier format than 8 do not say.
         offset: Option<u64>,
         body: Bytes,
+        /// Whether more of the batch follows.
+        is_part: bool,
     },
     Over,
 }
 
 impl Followers {
-    /// Queues a batch for its stream: [`BATCH_AT`](crate::world::rpc_messages::BATCH_AT) if it `has_offset`.
-    pub fn take(&self, from: NodeId, mut body: Bytes, has_offset: bool) {
+    /// Queues the batch or part that came with the call `number` for its stream.
+    pub fn take(&self, from: NodeId, number: u8, mut body: Bytes) {
+        let (has_offset, is_part) = (number != BATCH, number == BATCH_PART);
         if let (Ok(stream), Ok(offset)) = (body.try_get_u64_le(), has_offset.then(|| body.try_get_u64_le()).transpose())
         {
-            self.tell(from, stream, Event::Batch { offset, body });
+            self.tell(from, stream, Event::Batch { offset, body, is_part });
         }
     }
 
@@ -129,6 +133,7 @@ pub(crate) async fn run_followers(
                         stream: node.env().random.next_u64(),
                         compare_every,
                         leader: None,
+                        missing_bases: Default::default(),
                     };
                     wanted.insert((led.shard, led.term, source), follower);
                     expected.insert(source);

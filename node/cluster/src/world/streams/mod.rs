@@ -8,5 +8,6 @@ pub mod compression;
 pub(crate) mod digest_schedule;
 pub(crate) mod follower;
 pub(crate) mod followers;
+mod latest;
 pub(crate) mod repair;
 pub(crate) mod sender;

@@ -1,12 +1,13 @@
 //! The sending side of change streams: sends what a shard's leader changes to the regions that follow it.
 //!
 //! A stream sends as the feed grows, within the window that its follower grants. If a session changed several times,
-//! a batch contains only its latest record. A stream ends when its node no longer leads the shard, when the feed no
+//! a batch contains only its latest record, or for a large session the changed fields. A stream ends when its node no longer leads the shard, when the feed no
 //! longer reaches back to the cursor, or when the follower is silent. The follower then starts another one.
 
 use super::{
     compression::{self, Packer},
     digest_schedule::{runs, slots_at_once},
+    latest::Latest,
 };
 use crate::{
     region::{RegionNode, backend::Backend, failover::led_shards::LeaderShard, remote::geo_acks::GeoAcks},
@@ -15,20 +16,22 @@ use crate::{
         Tick,
     },
 };
+use bytes::Bytes;
 use parking_lot::Mutex;
 use sojourn_consensus::{
     peers::{Lane, Reply, Rpc},
     shard::Leases,
 };
 use sojourn_core::{
-    Key, NodeId, Record, RegionId, ShardId, Slot, SlotSet, State,
-    change_feed::{EntryChanges, FeedAnswer as Fed, FeedBounds, FeedCursor},
+    Effect, Key, NodeId, Record, RegionId, ShardId, Slot, SlotSet, State,
+    change_feed::{FeedAnswer as Fed, FeedBounds, FeedCursor},
     change_stream::Span,
 };
-use sojourn_proto::wire::{WrittenFormat, encode};
+use sojourn_proto::wire::{Wire, Writer, WrittenFormat, encode};
 use sojourn_storage::env::spawn;
 use std::{
     collections::BTreeMap,
+    io,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -53,6 +56,8 @@ pub struct StreamBounds {
     pub page: FeedBounds,
     /// The most records of the following shard that a page may cover, so that applying the page does not take long.
     pub page_reach: usize,
+    /// The size of the parts in which a large batch or page is sent.
+    pub part_bytes: usize,
 }
 
 impl Default for StreamBounds {
@@ -61,6 +66,7 @@ impl Default for StreamBounds {
             batch: FeedBounds { entries_max: 4_096, bytes_max: 512 << 10 },
             page: FeedBounds { entries_max: 512, bytes_max: 512 << 10 },
             page_reach: 1_024,
+            part_bytes: 1 << 20,
         }
     }
 }
@@ -117,7 +123,7 @@ impl StreamSender {
     }
 
     /// Starts a stream, if this node leads the shard and the shard's feed reaches back to the follower's cursor.
-    pub fn follow(self: &Arc<Self>, (to, from): (RegionId, NodeId), follow: Follow, reply: Reply) {
+    pub fn follow(self: &Arc<Self>, (to, from): (RegionId, NodeId), (version, follow): (u8, Follow), reply: Reply) {
         let Some(led) = self.led(follow.shard) else {
             return reply.send(&[&encode(&FollowReply::NotLeader { leader: self.node.inner.leader(follow.shard) })]);
         };
@@ -164,16 +170,18 @@ impl StreamSender {
             let sending = Sending {
                 to: from,
                 follow,
+                version,
                 led,
                 leases: sources.node.leases().clone(),
                 stream,
-                bounds: sources.bounds.batch,
+                bounds: sources.bounds,
                 backlog_bytes_max,
                 cursor,
                 turned: if cursor.index < turned { 0 } else { turned },
                 told: cursor,
                 sent_bytes: 0,
                 packer,
+                unsent: Bytes::new(),
                 due: None,
             };
             sending.run(Arc::downgrade(&sources), sources.rpc.clone(), sources.node.written()).await;
@@ -333,10 +341,12 @@ async fn digests(led: &LeaderShard, to: RegionId, slots: &[(Slot, Slot)], held: 
 struct Sending {
     to: NodeId,
     follow: Follow,
+    /// The version of the follower's request, in which batches are written.
+    version: u8,
     led: LeaderShard,
     leases: Arc<Leases>,
     stream: Arc<Stream>,
-    bounds: FeedBounds,
+    bounds: StreamBounds,
     backlog_bytes_max: u64,
     /// Everything up to here was sent, or does not concern the follower.
     cursor: FeedCursor,
@@ -346,6 +356,8 @@ struct Sending {
     told: FeedCursor,
     sent_bytes: u64,
     packer: Packer,
+    /// The rest of a batch that is sent in parts.
+    unsent: Bytes,
     /// The first ping that is not echoed yet, and the index up to which everything must be sent before it is.
     due: Option<(u64, u64)>,
 }
@@ -362,27 +374,48 @@ impl Sending {
             if was_told {
                 silent_at = Instant::now() + SILENCE_MAX;
             }
-            let Some(batch) = self.next_batch(window).await else { return };
-            match batch {
-                Some(batch) => {
-                    let Ok(bytes) = self.packer.pack(&batch) else { return };
-                    let (stream, offset) = (self.follow.stream.to_le_bytes(), self.sent_bytes.to_le_bytes());
-                    if written.now() >= rpc_messages::BATCH_AT_SINCE {
-                        rpc.notify(self.to, Lane::Bulk, rpc_messages::BATCH_AT, &[&stream, &offset, &bytes]);
-                    } else {
-                        rpc.notify(self.to, Lane::Bulk, rpc_messages::BATCH, &[&stream, &bytes]);
-                    }
-                    self.sent_bytes += bytes.len() as u64;
-                    sleep(BATCH_PAUSE).await;
+            let is_due = if self.unsent.is_empty() {
+                let Some(batch) = self.next_batch(window).await else { return };
+                if let Some(batch) = batch {
+                    let mut plain = Writer::new(self.version);
+                    batch.put(&mut plain);
+                    self.unsent = plain.into_bytes().into();
                 }
-                None => tokio::select! {
+                !self.unsent.is_empty()
+            } else {
+                window > 0
+            };
+            if !is_due {
+                tokio::select! {
                     biased;
                     () = fed => {}
                     () = self.stream.told.notified() => {}
                     () = sleep_until(silent_at) => {}
-                },
+                }
+            } else if self.send_part(&rpc, written).is_ok() {
+                sleep(BATCH_PAUSE).await;
+            } else {
+                return;
             }
         }
+    }
+
+    /// Sends the next part of the batch, which is mostly all of it.
+    fn send_part(&mut self, rpc: &Rpc, written: &WrittenFormat) -> io::Result<()> {
+        let is_part = self.version >= rpc_messages::EDITS_SINCE && self.unsent.len() > self.bounds.part_bytes;
+        let part =
+            if is_part { self.unsent.split_to(self.bounds.part_bytes) } else { std::mem::take(&mut self.unsent) };
+        let bytes = self.packer.pack(&part)?;
+        let (stream, offset) = (self.follow.stream.to_le_bytes(), self.sent_bytes.to_le_bytes());
+        if is_part {
+            rpc.notify(self.to, Lane::Bulk, rpc_messages::BATCH_PART, &[&stream, &offset, &bytes]);
+        } else if written.now() >= rpc_messages::BATCH_AT_SINCE {
+            rpc.notify(self.to, Lane::Bulk, rpc_messages::BATCH_AT, &[&stream, &offset, &bytes]);
+        } else {
+            rpc.notify(self.to, Lane::Bulk, rpc_messages::BATCH, &[&stream, &bytes]);
+        }
+        self.sent_bytes += bytes.len() as u64;
+        Ok(())
     }
 
     /// Processes what the follower has reported. Returns how many bytes may be sent now, and whether the follower has
@@ -436,21 +469,25 @@ impl Sending {
             return None;
         }
         let (mut as_of, (here, acts)) = (0, sessions.audit(|state| (state.region(), state.acts())));
-        let mut records = Vec::new();
+        let (mut latest, mut residency) = (Latest::default(), sessions.residency());
         if window_bytes > 0 {
-            let FeedBounds { bytes_max, entries_max } = self.bounds;
+            let FeedBounds { bytes_max, entries_max } = self.bounds.batch;
             let bounds = FeedBounds { bytes_max: window_bytes.min(bytes_max), entries_max };
             match sessions.follow(self.cursor, bounds).await {
                 Ok(Fed::Changes { entries, next }) => {
                     self.cursor = next;
                     as_of = entries.last().map_or(0, |entry| entry.stamp);
-                    let (residency, between) = (sessions.residency(), (here, self.stream.to));
+                    residency = sessions.residency();
+                    let between = (here, self.stream.to);
                     if residency.version != self.follow.residency {
                         return None;
                     }
-                    let told = latest(entries, &self.stream.slots, |key, record| residency.tells(between, key, record));
-                    let under = |(key, record)| (residency.told_under(self.stream.to, &key, &record), record);
-                    records.extend(told.into_iter().map(under));
+                    for effect in entries.into_iter().flat_map(|entry| entry.effects) {
+                        let Effect { key, record, .. } = &effect;
+                        if self.stream.slots.contains(key.slot()) && residency.tells(between, key, record) {
+                            latest.add(effect);
+                        }
+                    }
                 }
                 Ok(Fed::CursorTooOld) => return None,
                 Err(error) => {
@@ -459,6 +496,9 @@ impl Sending {
                 }
             }
         }
+        let has_edits = self.version >= rpc_messages::EDITS_SINCE;
+        let under = |key: &Key, record: &Record| residency.told_under(self.stream.to, key, record);
+        let (records, edits) = latest.finish(under, |key| !has_edits || self.follow.whole.remove(key));
         let echo_ms = self.due.take_if(|(_, index)| *index <= self.cursor.index).map(|(ping, _)| ping);
         let (after, next) = (self.told, self.cursor);
         let is_awaited = after != next && self.led.acks().are_awaited();
@@ -469,21 +509,8 @@ impl Sending {
         self.told = next;
         let turned = sessions.turns(after.index, next.index).common(&self.follow.slots);
         let end_index = sessions.feed_end().index;
-        Some(Some(Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, turned }))
+        Some(Some(Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, edits, turned }))
     }
-}
-
-/// The latest record of each session in these slots, of those that are told.
-fn latest(
-    entries: Vec<EntryChanges>,
-    slots: &[(Slot, Slot)],
-    is_told: impl Fn(&Key, &Record) -> bool,
-) -> BTreeMap<Key, Record> {
-    let effects =
-        entries.into_iter().flat_map(|entry| entry.effects).filter(|effect| is_told(&effect.key, &effect.record));
-    let ours = effects.filter(|effect| slots.iter().any(|(first, last)| (*first..=*last).contains(&effect.key.slot())));
-    let latest: BTreeMap<Key, Arc<Record>> = ours.map(|effect| (effect.key, effect.record)).collect();
-    latest.into_iter().map(|(key, record)| (key, Arc::unwrap_or_clone(record))).collect()
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use sojourn_storage::{
 
 /// Keeps everything that is discarded.
 #[derive(Default)]
-struct Kept(Mutex<Vec<Box<dyn Send>>>);
+pub(super) struct Kept(Mutex<Vec<Box<dyn Send>>>);
 
 impl Spawn for Kept {
     fn spawn(&self, _name: &'static str, work: Work) {
@@ -54,11 +54,11 @@ fn set() -> Command {
 /// Applies an entry with these operations, all on one session.
 fn write(machine: &Sessions, index: u64, stamp: Stamp, ops: impl IntoIterator<Item = Op>) {
     let commands = ops.into_iter().map(|op| Command { op, ..set() }).collect();
-    assert!(machine.apply(index, Entry { version: FORMAT_VERSION, stamp, commands }).is_ok());
+    assert!(machine.apply(index, Step::Entry(Entry { version: FORMAT_VERSION, stamp, commands })).is_ok());
 }
 
 /// An empty shard in which touches are logged once a minute, and its engine.
-fn shard(kept: &Arc<Kept>) -> (Storage, Sessions) {
+pub(super) fn shard(kept: &Arc<Kept>) -> (Storage, Sessions) {
     let clock = Arc::new(ManualClock::default());
     let env = Env { clock, spawn: kept.clone(), ..VirtualEnv::on(&SimulatedDisk::new(1)) };
     let storage = Storage::open(&env, &StorageOptions::simulated("/engine")).expect("an empty disk");
@@ -101,7 +101,7 @@ async fn an_entry_keeps_the_meaning_that_it_had_when_it_was_logged() {
     let (_storage, machine) = shard(&Arc::default());
     let write = |index, version, op| {
         let entry = Entry { version, stamp: index, commands: vec![Command { op, ..set() }] };
-        match machine.apply(index, entry) {
+        match machine.apply(index, Step::Entry(entry)) {
             Ok(Applied::Sessions(mut outcomes)) => outcomes.pop(),
             Ok(_) | Err(_) => None,
         }
@@ -149,7 +149,7 @@ async fn sessions_that_are_not_needed_any_more_are_given_away() {
     };
     // A record that the engine has and that a later write has replaced.
     let first = write(1);
-    let rows: Vec<_> = machine.take_unsaved().rows().collect();
+    let rows: Vec<_> = machine.take_unsaved().rows().expect("rows").filter(|(_, value)| value.is_some()).collect();
     let second = write(2);
     // The feed would keep both records alive for followers.
     machine.feed.lock().skip(2);
@@ -180,7 +180,7 @@ async fn a_revocation_has_a_row_and_is_written_once() {
     };
     let revoke = |machine: &Sessions, index, user: &str| {
         write(machine, index, 1, [Op::Revoke { user: user.as_bytes().into(), epoch: 7, count_max: 1 }]);
-        let rows: Vec<_> = machine.take_unsaved().rows().collect();
+        let rows: Vec<_> = machine.take_unsaved().rows().expect("rows").filter(|(_, value)| value.is_some()).collect();
         machine.settle(true);
         rows
     };

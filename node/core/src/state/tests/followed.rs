@@ -39,7 +39,7 @@ fn followed() -> (State, State, Vec<Effect>) {
 /// The source's first two changes, after which it has given the slot of `goes` away, or taken it in again.
 fn turning(effects: &[Effect]) -> Piece {
     let Piece::Changes { after, next, records, .. } = changes(0, 2, effects) else { panic!("changes") };
-    Piece::Changes { after, next, records, turned: only("goes") }
+    Piece::Changes { after, next, records, edits: BTreeMap::new(), turned: only("goes") }
 }
 
 fn incomplete(follower: &State) -> Vec<RegionId> {

@@ -222,6 +222,7 @@ fn leaves_late(heir_writes: bool) {
     let released =
         crate::follow_user::release(&record(&na, "s").expect("it lives"), AP, 1, 99, T + 5).expect("it goes");
     let piece = |after| Piece::Changes {
+        edits: BTreeMap::new(),
         after: cursor(after),
         next: cursor(after + 1),
         records: vec![(key("s"), released.clone())],

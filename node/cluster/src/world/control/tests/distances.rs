@@ -70,3 +70,19 @@ async fn timeouts_follow_a_distance_that_changes() {
     world.until("all voters have longer timeouts", |world| timings(world) == [longer; 9]).await;
     assert_eq!(agree(&world, 2, DRAIN_NA).await, ControlOutcome::Done);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_leader_hands_over_after_the_others_have_restarted_for_new_timeouts() {
+    for seed in 13..16 {
+        let world = World::founded(seed, FailoverMode::Operator).await;
+        let leader = world.leader().expect("a leader");
+        world.wan.set_weather(Weather { delay_us_min: 70_000, delay_us_max: 70_000, ..Weather::default() });
+        let has_restarted = |number: &u64| *world.control(*number).inner.timing.lock() != GroupTiming::default();
+        let others_have_restarted =
+            |world: &World| world.running.keys().filter(|number| **number != leader).all(has_restarted);
+        world.until("the other replicas restart", others_have_restarted).await;
+        // Otherwise its successor may restart during the handover, and no lease is renewed until an election.
+        assert_eq!(world.leader(), Some(leader), "seed {seed}");
+        world.until("the leader restarts", |world| has_restarted(&leader) && world.leader().is_some()).await;
+    }
+}

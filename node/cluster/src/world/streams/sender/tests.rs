@@ -57,6 +57,7 @@ fn sending(world: &World, shard: ShardId, slots: SlotSet, bounds: FeedBounds) ->
         cursor: Some(cursor),
         cursor_slots: slots,
         window_bytes: 1 << 20,
+        whole: Default::default(),
     };
     Sending {
         to: NodeId(9),
@@ -65,7 +66,9 @@ fn sending(world: &World, shard: ShardId, slots: SlotSet, bounds: FeedBounds) ->
         led,
         leases: node.leases().clone(),
         stream,
-        bounds,
+        version: sojourn_proto::wire::FORMAT_VERSION,
+        unsent: Bytes::new(),
+        bounds: StreamBounds { batch: bounds, ..StreamBounds::default() },
         backlog_bytes_max: 0,
         cursor,
         told: cursor,

@@ -1,0 +1,43 @@
+//! Condenses the changes of several log entries into a batch: one record per session, and edits for large sessions.
+
+use sojourn_core::{Effect, Key, Record, session::Edit, state::Edited};
+use std::{collections::BTreeMap, sync::Arc};
+
+/// The latest record of each session that changed, with the edits since the previous batch if all writes were edits.
+#[derive(Default)]
+pub(super) struct Latest(BTreeMap<Key, (Arc<Record>, Option<Vec<Arc<Edited>>>)>);
+
+impl Latest {
+    pub fn add(&mut self, Effect { key, record, edited, .. }: Effect) {
+        let (latest, edits) = self.0.entry(key).or_insert_with(|| (record.clone(), Some(Vec::new())));
+        *latest = record;
+        match (&mut *edits, edited) {
+            (Some(edits), Some(edited)) => edits.push(edited),
+            _ => *edits = None,
+        }
+    }
+
+    /// The records and edits of the batch. `under` is the key that the follower knows a record by. `needs_whole` is asked
+    /// once about each such key.
+    pub fn finish(
+        self,
+        under: impl Fn(&Key, &Record) -> Key,
+        mut needs_whole: impl FnMut(&Key) -> bool,
+    ) -> (Vec<(Key, Record)>, BTreeMap<Key, Edit>) {
+        let (mut records, mut edits) = (Vec::with_capacity(self.0.len()), BTreeMap::new());
+        for (key, (record, edited)) in self.0 {
+            let key = under(&key, &record);
+            let takes_edit = !needs_whole(&key) && record.is_large();
+            let Some((edited, fields)) = edited.zip(record.fields()).filter(|_| takes_edit) else {
+                records.push((key, Arc::unwrap_or_clone(record)));
+                continue;
+            };
+            let mut names: Vec<&[u8]> = edited.iter().flat_map(|edited| &edited.names).map(|name| &**name).collect();
+            names.sort_unstable();
+            names.dedup();
+            edits.insert(key.clone(), Edit::of(fields, names));
+            records.push((key, record.head()));
+        }
+        (records, edits)
+    }
+}
