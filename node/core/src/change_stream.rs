@@ -125,6 +125,8 @@ pub enum Piece {
         epoch: u32,
         /// Sessions of this home region, and sessions that have changed their home region.
         records: Vec<(Key, Record)>,
+        /// As in [`Piece::Changes`]. These change nothing: they stand for very large fields that the receiver probably has.
+        edits: BTreeMap<Key, Edit>,
     },
 }
 
@@ -135,6 +137,12 @@ impl Piece {
             Self::Changes { records, .. } | Self::Page { records, .. } | Self::Held { records, .. } => records,
             Self::Bounded { .. } => &[],
         }
+    }
+
+    /// The edits of records that come without fields.
+    pub fn edits(&self) -> impl Iterator<Item = (&Key, &Edit)> {
+        let edits = if let Self::Changes { edits, .. } | Self::Held { edits, .. } = self { Some(edits) } else { None };
+        edits.into_iter().flatten()
     }
 }
 

@@ -33,8 +33,8 @@ enum Repr {
 /// The size of names and values above which fields are divided into blocks.
 const PACKED_BYTES_MAX: usize = 8 << 10;
 
-/// Changes to fewer fields than one in so many are made one by one, and all others at once.
-const FEW: usize = 16;
+/// A name with its new value, or with none to remove the field.
+type Change<'a> = (&'a [u8], Option<&'a [u8]>);
 
 /// The overhead of a field in the size that limits and metrics use.
 const FIELD_OVERHEAD_BYTES: u64 = 2;
@@ -82,25 +82,19 @@ impl Fields {
         }
     }
 
-    /// These fields after a few changes, each with a value, or with none to remove the field. What is around them is copied
-    /// or shared as it is. `None` if going through all fields is no more work.
-    fn edited<'a>(&self, mut changes: impl ExactSizeIterator<Item = (&'a [u8], Option<&'a [u8]>)>) -> Option<Self> {
-        let edited = match &self.0 {
-            Repr::Many(packed) if packed.len() > 1 && changes.len() == 1 => {
-                let (name, value) = changes.next()?;
-                Self(Repr::Many(packed.edited(name, value)))
-            }
-            Repr::Large(tree) if changes.len() <= 1 + tree.size.pairs / FEW => {
-                Self(Repr::Large(changes.fold(tree.clone(), |tree, (name, value)| tree.edited(name, value))))
-            }
-            Repr::Value(_) | Repr::Many(_) | Repr::Large(_) => return None,
+    /// These fields after changes in strictly ascending order of names. What is around them is copied or shared as it is.
+    fn edited(&self, changes: &[Change<'_>]) -> Self {
+        let edited = match (&self.0, changes) {
+            (Repr::Many(packed), [(name, value)]) if packed.len() > 1 => Self(Repr::Many(packed.edited(name, *value))),
+            (Repr::Large(tree), _) => Self(Repr::Large(tree.edited(changes))),
+            (Repr::Value(_) | Repr::Many(_), _) => return Self::pack(&changed(self.iter(), changes)),
         };
         let fits = match &edited.0 {
             Repr::Value(_) => true,
             Repr::Many(packed) => packed.len() > 1 && packed.bytes() <= PACKED_BYTES_MAX,
             Repr::Large(tree) => Self::is_large(edited.len() as u64, edited.bytes()) && !tree.is_sparse(),
         };
-        Some(if fits { edited } else { Self::pack(&edited.iter().collect::<Vec<_>>()) })
+        if fits { edited } else { Self::pack(&edited.iter().collect::<Vec<_>>()) }
     }
 
     /// Whether so many fields of this size, as counted by [`Self::bytes`], are divided into blocks.
@@ -160,37 +154,15 @@ impl Fields {
 
     /// These fields, overwritten by those of `others`.
     pub fn with(&self, others: &Self) -> Self {
-        if let Some(edited) = self.edited(others.iter().map(|(name, value)| (name, Some(value)))) {
-            return edited;
-        }
-        let mut pairs = Vec::with_capacity(self.len() + others.len());
-        let (mut old, mut new) = (self.iter().peekable(), others.iter().peekable());
-        while let (Some(kept), Some(set)) = (old.peek().copied(), new.peek().copied()) {
-            if kept.0 < set.0 {
-                pairs.push(kept);
-                old.next();
-                continue;
-            }
-            if kept.0 == set.0 {
-                old.next();
-            }
-            pairs.push(set);
-            new.next();
-        }
-        pairs.extend(old);
-        pairs.extend(new);
-        Self::pack(&pairs)
+        self.edited(&Vec::from_iter(others.iter().map(|(name, value)| (name, Some(value)))))
     }
 
     /// These fields without the named ones.
     pub fn without<'a>(&self, names: impl IntoIterator<Item = &'a [u8]>) -> Self {
-        let mut names: Vec<&[u8]> = names.into_iter().collect();
-        if let Some(edited) = self.edited(names.iter().map(|name| (*name, None))) {
-            return edited;
-        }
-        names.sort_unstable();
-        let kept: Vec<_> = self.iter().filter(|(name, _)| names.binary_search(name).is_err()).collect();
-        Self::pack(&kept)
+        let mut changes = Vec::from_iter(names.into_iter().map(|name| (name, None)));
+        changes.sort_unstable();
+        changes.dedup();
+        self.edited(&changes)
     }
 
     /// Names and values in name order.
@@ -226,6 +198,18 @@ impl Fields {
         };
         (length + length / 8) as u64
     }
+}
+
+/// Sorted pairs after changes in strictly ascending order of names.
+fn changed<'a>(pairs: impl Iterator<Item = (&'a [u8], &'a [u8])>, changes: &[Change<'a>]) -> Vec<(&'a [u8], &'a [u8])> {
+    let (mut result, mut pairs) = (Vec::with_capacity(pairs.size_hint().0 + changes.len()), pairs.peekable());
+    for &(name, value) in changes {
+        result.extend(std::iter::from_fn(|| pairs.next_if(|(other, _)| *other < name)));
+        pairs.next_if(|(other, _)| *other == name);
+        result.extend(value.map(|value| (name, value)));
+    }
+    result.extend(pairs);
+    result
 }
 
 /// An iterator over fields.

@@ -717,9 +717,9 @@ impl Op {
         self.may_create() && !is_other || matches!(self, Self::Edit { .. })
     }
 
-    /// Whether it brings sessions that were stored elsewhere, so that its size is not a client's choice.
+    /// Whether it may bring sessions that were stored elsewhere, so that its size is not a client's choice.
     pub fn moves_sessions(&self) -> bool {
-        matches!(self, Self::CopyIn { .. } | Self::Move { .. } | Self::Settle { .. } | Self::TakeSlots { .. })
+        self.is_of_shard() || matches!(self, Self::CopyIn { .. } | Self::Move { .. } | Self::Settle { .. })
     }
 
     /// Whether it may name more than one key.

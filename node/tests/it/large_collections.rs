@@ -68,6 +68,8 @@ impl Index<'_> {
         let before = self.sent_bytes(nodes);
         write(self);
         for (_, port) in &REGIONS[1..] {
+            // A region lists only its own replicas, but would ask the primary about a key that it lacks.
+            until("the key is replicated", || self.ask::<Vec<String>>(*port, cmd("KEYS").arg("*")) == [self.key]);
             let size = format!(":{}", self.expected.len());
             until_found(
                 "the index is replicated",
@@ -96,8 +98,8 @@ fn an_index_is_replicated_moved_and_restored(members: u64, nodes: u16) {
     // With `local`, each region answers from its replica.
     world.set_default(&[("size_max", command.expect("the setting for Spring")), ("consistency", "local")]);
     let mut index = Index { world: &world, key: "old-name", expected: BTreeMap::new() };
-    for first in (0..members).step_by(10_000) {
-        index.add(na(0), first..first + 10_000);
+    for first in (0..members).step_by(40_000) {
+        index.add(na(0), first..first + 40_000);
     }
 
     // Under a new key, other regions have nothing that an edit could apply to.
@@ -107,6 +109,7 @@ fn an_index_is_replicated_moved_and_restored(members: u64, nodes: u16) {
     });
     let bytes = index
         .replicated_bytes(nodes, |index| (members..members + 200).for_each(|score| index.add(na(0), score..score + 1)));
+    eprintln!("{} bytes to eu per ZADD", bytes / 200);
     assert!(bytes / 200 < 1_000, "{bytes} bytes for 200 writes");
     index.add(eu(0), members + 200..members + 201);
     index.clean_up(na(0));
@@ -145,5 +148,11 @@ fn an_index_larger_than_one_message() {
 #[test]
 #[ignore = "takes minutes: run by .ci/full"]
 fn an_index_of_a_million_members() {
-    an_index_is_replicated_moved_and_restored(1_000_000, 3);
+    an_index_is_replicated_moved_and_restored(1_000_000, 1);
+}
+
+#[test]
+#[ignore = "takes a minute: run by .ci/full"]
+fn an_index_in_regions_of_three_nodes() {
+    an_index_is_replicated_moved_and_restored(200_000, 3);
 }

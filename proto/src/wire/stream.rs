@@ -29,7 +29,7 @@ wire_struct!(Span { after, until, slots });
 wire_enum!(Piece {
     0 => Changes { after, next, records, @12 edits, turned },
     1 => Page { asked, begin, span, homes, replaces, records, elsewhere, held },
-    2 => Held { asked, home, epoch, records },
+    2 => Held { asked, home, epoch, records, @12 edits },
     3 => Bounded { slots },
 });
 wire_struct!(Absorbed { source, as_of, believed, @12 unreconciled, piece });

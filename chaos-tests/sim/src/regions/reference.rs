@@ -16,7 +16,6 @@ use sojourn_consensus::shard::Entry;
 use sojourn_core::{
     Body, Bug, Command, Fields, Incarnation, Key, Life, Op, Outcome, Record, Refusal, RegionId, ShardId, SlotSet,
     SlotTable, Stamp, State, Version, View,
-    change_stream::Piece,
     reconciliation::Tally,
     state::{Conflict, Effect, JOURNAL},
     tombstones::Collectable,
@@ -241,8 +240,7 @@ impl Reference {
                         matches!(record.life.get(), Life::Dead { at, .. } if record.absolute_deadline <= at);
                     Dropped { region, key: key.clone(), incarnation: record.incarnation, is_overdue, at: seen.at }
                 }));
-                if matches!(op, Op::Absorb { absorbed } if matches!(&absorbed.piece, Piece::Changes { edits, .. } if !edits.is_empty()))
-                {
+                if matches!(op, Op::Absorb { absorbed } if absorbed.piece.edits().next().is_some()) {
                     let (applied, refused) = &mut self.edits;
                     *if matches!(outcome, Outcome::Refused(Refusal::MissingBase { .. })) {
                         refused

@@ -16,7 +16,7 @@ use crate::{
         },
         backend::{REQUEST_TIMEOUT, Unavailable, region_name},
         remote::{Asked, RemoteRegions},
-        requests::request_age::RequestAge,
+        requests::{forward::time_to_write, request_age::RequestAge},
     },
 };
 use bytes::Bytes;
@@ -100,7 +100,8 @@ impl RemoteClient {
                 if left.is_zero() || !age.may_be_sent() {
                     break 'rounds;
                 }
-                let answer: Result<Bytes, CallError> = rpc.call(node, Lane::Fast, service, &[body], left).await;
+                let answer: Result<Bytes, CallError> =
+                    rpc.call(node, Lane::Fast, service, &[body], left + time_to_write(body.len())).await;
                 // A node of an earlier build refuses what it does not know, which is an answer, too.
                 if matches!(answer, Ok(_) | Err(CallError::Refused(_))) {
                     has_answered = true;

@@ -233,6 +233,8 @@ pub struct CatchUpRequest {
     pub span: Span,
     /// See [`Follow::residency`].
     pub residency: u64,
+    /// Whether very large sessions may come as a checksum in place of their fields.
+    pub may_abridge: bool,
 }
 
 /// The answer to [`CatchUpRequest`].
@@ -245,14 +247,23 @@ pub enum CatchUpReply {
         /// See [`Span::until`].
         until: Option<Key>,
     },
+    /// The page, with some sessions abridged.
+    Abridged {
+        /// The sessions.
+        records: Vec<(Key, Record)>,
+        /// See [`sojourn_core::change_stream::Piece::Held`].
+        edits: BTreeMap<Key, Edit>,
+        /// See [`Span::until`].
+        until: Option<Key>,
+    },
     /// The shard has not promised the epoch yet, has another rule of residency, or does not serve all of the slots.
     NotYet,
     /// Another node leads the shard.
     NotLeader,
 }
 
-wire_struct!(CatchUpRequest { shard, home, epoch, since, span, @11 residency });
-wire_enum!(CatchUpReply { 0 => Page { records, until }, 1 => NotYet, 2 => NotLeader });
+wire_struct!(CatchUpRequest { shard, home, epoch, since, span, @11 residency, @12 may_abridge });
+wire_enum!(CatchUpReply { 0 => Page { records, until }, 1 => NotYet, 2 => NotLeader, @12 3 => Abridged { records, edits, until } });
 
 /// Asks for digests of the sessions that a shard orders, to compare them with replicas.
 #[derive(Clone, Debug, PartialEq)]

@@ -22,6 +22,9 @@ pub const PAGE: u8 = 251;
 /// The number of the notice that the body of the next message has come in pages.
 pub const PAGED: u8 = 250;
 
+/// The number of the notice that the answer to a call, whose number it has, is still being made.
+pub const WORKING: u8 = 249;
+
 /// How many pages may be unconfirmed. A message that is no larger than those is sent whole.
 pub const PAGES_AT_ONCE: usize = 4;
 

@@ -1,9 +1,19 @@
 //! How a node answers the requests of others.
 
-use super::{Lane, Rpc, frame::Kind, rpc::WAITED};
+use super::{
+    Lane, Rpc,
+    frame::Kind,
+    pages::{PAGES_SINCE, WORKING},
+    rpc::WAITED,
+};
 use crate::trace::{self, Served, TraceContext};
 use sojourn_core::NodeId;
 use sojourn_proto::wire::{Wire, WrittenFormat, encode_in};
+use std::{pin::pin, time::Duration};
+use tokio::time::timeout;
+
+/// For how many seconds a caller can be kept waiting beyond its timeout.
+const WORKING_SECONDS_MAX: u32 = 60;
 
 /// Sends the answer to one request.
 pub struct Reply {
@@ -33,6 +43,20 @@ impl Reply {
     /// Then it must not change anything that it may have changed before.
     pub fn is_late(&self) -> bool {
         self.is_late
+    }
+
+    /// Awaits work whose time grows with the size of the answer, and keeps the call from timing out meanwhile.
+    pub async fn keep_waiting<T>(&self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        if let Some(rpc) = self.rpc.as_ref().filter(|_| self.version >= Some(PAGES_SINCE)) {
+            for _second in 0..WORKING_SECONDS_MAX {
+                if let Ok(done) = timeout(Duration::from_secs(1), &mut work).await {
+                    return done;
+                }
+                rpc.notify(self.to, self.lane, WORKING, &[&self.call.to_le_bytes()]);
+            }
+        }
+        work.await
     }
 
     /// Sends the answer, which is the concatenation of `parts`. If there is no room for it, the caller is told that,

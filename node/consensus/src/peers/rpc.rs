@@ -3,7 +3,7 @@
 use super::{
     FRAMES_IN_FLIGHT_MAX, Inbound, Lane, Network, NoAnswer, Receiver, Reply, Throttle,
     frame::{self, Kind, Message},
-    pages::{Inbox, PAGE, PAGED, PAGES_AT_ONCE, PAGES_SINCE, Transfer},
+    pages::{Inbox, PAGE, PAGED, PAGES_AT_ONCE, PAGES_SINCE, Transfer, WORKING},
     peer_clocks::{self, PeerClocks},
     pending_calls::PendingCalls,
     remote_roster::RemoteRoster,
@@ -438,6 +438,10 @@ impl Inner {
                 }
                 Ok(Some(Message::Notice { service: WRITTEN_IN, body })) => version = body.first().copied(),
                 Ok(Some(Message::Notice { service: TRACED, body })) => asked = TraceContext::of_bytes(&body),
+                Ok(Some(Message::Notice { service: WORKING, body })) => {
+                    let _is_pending =
+                        body.first_chunk().map(|call| self.calls.advance(from, u64::from_le_bytes(*call)));
+                }
                 Ok(Some(Message::Notice { service: PAGED, body })) => paged = Some(body),
                 Ok(Some(Message::Notice { service: WAITED, body })) => waited = Some(body),
                 Ok(Some(Message::Notice { service: number, body })) => {

@@ -431,6 +431,24 @@ mod tests {
         assert_eq!(call.await, Err(CallError::TimedOut(3)));
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_caller_waits_while_a_large_answer_is_made_but_not_for_ever() {
+        simulate(4);
+        let (network, env) = (SimulatedNetwork::default(), VirtualEnv::on(&SimulatedDisk::new(1)));
+        let [asking, asked] = [1, 2].map(|node| start(&network, &env, NodeId(node), RpcOptions::default()));
+        let (later, mut replies) = mpsc::unbounded_channel();
+        asked.serve(Arc::new(Later(later)));
+        for (seconds, expected) in [(20, Ok(Bytes::new())), (100, Err(CallError::TimedOut(2)))] {
+            let call = asking.writing(12).call(NodeId(2), Lane::Bulk, 1, &[], Duration::from_secs(3));
+            let answer = async {
+                let reply = replies.recv().await.expect("asked");
+                reply.keep_waiting(tokio::time::sleep(Duration::from_secs(seconds))).await;
+                reply.send(&[]);
+            };
+            assert_eq!(tokio::join!(call, answer).0, expected);
+        }
+    }
+
     /// Answers each request with its body, twice over.
     struct Doubles;
 

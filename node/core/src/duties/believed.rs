@@ -81,7 +81,8 @@ mod tests {
         let page = from.held_page((home, to.region()), 0, &Span::all_after(None), all);
         let records = page.records.into_iter().map(|(key, record)| (key, (*record).clone())).collect();
         for (believed, records) in believed.parts(home, records) {
-            let piece = Piece::Held { asked: u64::MAX, home, epoch: to.promised(home), records };
+            let piece =
+                Piece::Held { asked: u64::MAX, home, epoch: to.promised(home), records, edits: Default::default() };
             let source = Source { region: from.region(), shard: ShardId(0) };
             run(
                 to,

@@ -3,7 +3,7 @@
 //! A write makes a new version and leaves the previous one to its readers. It copies one block and the branches above it.
 //! Comparing two versions skips whatever they share, so that costs as much as the writes between them.
 
-use super::packed::Packed;
+use super::{Change, changed, packed::Packed};
 use crate::{digest, stored_form::hidden_bytes};
 use std::sync::{Arc, OnceLock};
 
@@ -56,7 +56,7 @@ pub(super) struct Hashes {
 impl Tree {
     /// Divides pairs that are in strictly ascending order of names.
     pub fn of_pairs(pairs: &[(&[u8], &[u8])]) -> Arc<Self> {
-        Self::of_blocks(divided(pairs))
+        Self::of_blocks(divided(pairs, BLOCK_BYTES))
     }
 
     /// Joins blocks that are in order and not empty.
@@ -119,30 +119,37 @@ impl Tree {
         }
     }
 
-    /// This tree with `name` set, or without it if there is no value.
-    pub fn edited(self: &Arc<Self>, name: &[u8], value: Option<&[u8]>) -> Arc<Self> {
-        if self.get(name) == value { self.clone() } else { Self::root(self.replacements(name, value)) }
+    /// This tree after changes in strictly ascending order of names.
+    pub fn edited(self: &Arc<Self>, changes: &[Change<'_>]) -> Arc<Self> {
+        Self::root(self.replacements(changes))
     }
 
-    /// The nodes that take this one's place after an edit: none if it becomes empty, several if it overflows.
-    fn replacements(&self, name: &[u8], value: Option<&[u8]>) -> Vec<Arc<Self>> {
-        match &self.content {
+    /// The nodes that take this one's place after the changes: none if it becomes empty, several if it overflows.
+    fn replacements(self: &Arc<Self>, mut changes: &[Change<'_>]) -> Vec<Arc<Self>> {
+        let mut rest = match &self.content {
+            Content::Branch(children) => &children[..],
+            Content::Block(pairs) if changes.iter().all(|(name, value)| pairs.get(name) == *value) => {
+                return vec![self.clone()];
+            }
             Content::Block(pairs) => {
-                let edited = pairs.edited(name, value);
-                let blocks = match edited.len() {
-                    0 => Vec::new(),
-                    2.. if edited.memory_bytes() > BLOCK_BYTES_MAX => divided(&edited.pairs().collect::<Vec<_>>()),
-                    _ => vec![edited],
-                };
-                blocks.into_iter().map(Self::leaf).collect()
+                return divided(&changed(pairs.pairs(), changes), BLOCK_BYTES_MAX)
+                    .into_iter()
+                    .map(Self::leaf)
+                    .collect();
             }
-            Content::Branch(children) => {
-                let at = child_of(children, name);
-                Self::branches(
-                    &[&children[..at], &children[at].replacements(name, value), &children[at + 1..]].concat(),
-                )
-            }
+        };
+        let mut children = Vec::with_capacity(rest.len() + 1);
+        while let Some((first, _)) = changes.first() {
+            let at = child_of(rest, first);
+            let next = rest.get(at + 1).map(|next| next.first_name());
+            let (own, later) =
+                changes.split_at(changes.partition_point(|(name, _)| next.is_none_or(|next| *name < next)));
+            children.extend_from_slice(&rest[..at]);
+            children.extend(rest[at].replacements(own));
+            (rest, changes) = (&rest[at + 1..], later);
         }
+        children.extend_from_slice(rest);
+        Self::branches(&children)
     }
 
     /// Whether so little is left in the blocks that the fields should be packed anew.
@@ -222,17 +229,18 @@ fn child_of(children: &[Arc<Tree>], name: &[u8]) -> usize {
     children.partition_point(|child| child.first_name() <= name).saturating_sub(1)
 }
 
-/// Packs pairs into blocks of about [`BLOCK_BYTES`].
-fn divided(pairs: &[(&[u8], &[u8])]) -> Vec<Packed> {
+/// Packs pairs into one block if they have at most `bytes_max`, and else into blocks of about [`BLOCK_BYTES`].
+fn divided(pairs: &[(&[u8], &[u8])], bytes_max: usize) -> Vec<Packed> {
+    let size = |(name, value): &(&[u8], &[u8])| Packed::PAIR_BYTES + name.len() + value.len();
+    let bytes_max = if pairs.iter().map(size).sum::<usize>() <= bytes_max { bytes_max } else { BLOCK_BYTES };
     let (mut blocks, mut begin, mut bytes) = (Vec::new(), 0, 0);
-    for (at, (name, value)) in pairs.iter().enumerate() {
-        let more = Packed::PAIR_BYTES + name.len() + value.len();
-        if at > begin && bytes + more > BLOCK_BYTES {
+    for (at, more) in pairs.iter().map(size).enumerate() {
+        if at > begin && bytes + more > bytes_max {
             blocks.push(Packed::of(&pairs[begin..at]));
             (begin, bytes) = (at, 0);
         }
         bytes += more;
     }
-    blocks.push(Packed::of(&pairs[begin..]));
+    blocks.extend((begin < pairs.len()).then(|| Packed::of(&pairs[begin..])));
     blocks
 }

@@ -6,7 +6,6 @@
 
 use super::State;
 use crate::{
-    change_stream::Piece,
     command::{Command, Op},
     ids::Key,
     query::Query,
@@ -157,9 +156,7 @@ impl State {
             }
             Op::Settle { orphans, .. } => orphans.iter().for_each(|orphan| need(&orphan.key)),
             Op::Absorb { absorbed } => {
-                if let Piece::Changes { edits, .. } = &absorbed.piece {
-                    edits.keys().for_each(&mut *need);
-                }
+                absorbed.piece.edits().for_each(|(key, _)| need(key));
                 for (key, record) in absorbed.piece.records() {
                     // What the record replaces may go to the journal or to the outbox.
                     let is_kept =

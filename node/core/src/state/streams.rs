@@ -274,7 +274,8 @@ impl ApplyContext<'_> {
             Piece::Held { records, .. } if records.iter().any(|(key, _)| !self.state.serves(key.slot())) => {
                 return Ok(Outcome::Nothing);
             }
-            Piece::Held { asked: _, home, epoch, records } => {
+            Piece::Held { asked: _, home, epoch, records, edits } => {
+                let records = self.state.with_edits_applied(records, &edits)?;
                 return self.take_in_held(source.region, (home, epoch), believed, &unreconciled, records);
             }
         };

@@ -219,7 +219,7 @@ fn pull(
         (vec![(believed, records)], unreconciled_homes(shard.state.rights(), Some(&view), here))
     };
     parts.into_iter().try_fold(shard, |shard, (believed, records)| {
-        let piece = Piece::Held { asked: now, home, epoch, records };
+        let piece = Piece::Held { asked: now, home, epoch, records, edits: Default::default() };
         let absorbed = Absorbed { source, as_of: 0, believed, unreconciled: unreconciled.clone(), piece };
         logged(&shard, Op::Absorb { absorbed: absorbed.into() }, now)
     })

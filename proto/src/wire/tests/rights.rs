@@ -78,7 +78,13 @@ fn what_shards_log_of_rights_survives() {
     rights().into_iter().for_each(|op| holds(&command(op)));
     holds(&command(absorb(page)));
     holds(&command(absorb(Piece::Bounded { slots: SlotSet::of_slots([key("t").slot()]) })));
-    holds(&command(absorb(Piece::Held { asked: 300, home: HOME, epoch: 7, records: records() })));
+    holds(&command(absorb(Piece::Held {
+        asked: 300,
+        home: HOME,
+        epoch: 7,
+        records: records(),
+        edits: Default::default(),
+    })));
     holds(&Outcome::Refused(Refusal::Fenced { home: HOME, epoch: 7 }));
     let orphans = vec![Orphaned { key: key("s"), mine: record(), base: Some(record()) }];
     holds(&command(Op::Settle {

@@ -52,8 +52,10 @@ use tokio::time::Instant;
 /// entry even without fragments.
 const WRITTEN_AT_ONCE_MIB_MAX: usize = 24;
 
-/// A leader gets a second more to answer for every so many bytes of a write.
-const WRITTEN_BYTES_PER_SECOND_MIN: usize = 4 << 20;
+/// How much longer than usual the answer to a write of this size may take: a second for every 4 MiB.
+pub(crate) fn time_to_write(bytes: usize) -> Duration {
+    Duration::from_secs(bytes as u64 >> 22)
+}
 
 /// How long another node may answer nothing at all before this node looks for the leader again.
 const TRY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -298,7 +300,7 @@ impl Inner {
     where
         F: Future<Output = Result<T, WriteError>>,
     {
-        let grace = Duration::from_secs((bytes / WRITTEN_BYTES_PER_SECOND_MIN) as u64);
+        let grace = time_to_write(bytes);
         let began = Instant::now();
         let mut doubt = false;
         let is_failing_back = || self.router.get().is_some_and(|router| router.is_failing_back());

@@ -99,7 +99,13 @@ async fn who_has_a_copy_of_another_region_s_session_says_whether_it_has_ended() 
     };
     let dead = Life::Dead { at: 1, collect_at: NEVER, expired: false };
     for (life, answer) in [(Life::Live, Answer::Elsewhere(HOME)), (dead, Answer::EndedElsewhere(HOME))] {
-        let piece = Piece::Held { asked: NEVER, home: HOME, epoch: 0, records: vec![(key(7), copy(life))] };
+        let piece = Piece::Held {
+            asked: NEVER,
+            home: HOME,
+            epoch: 0,
+            records: vec![(key(7), copy(life))],
+            edits: Default::default(),
+        };
         let source = Source { region: HOME, shard: ShardId(0) };
         let absorbed =
             Box::new(Absorbed { source, as_of: 0, believed: HomeEpochs::new(), unreconciled: [].into(), piece });

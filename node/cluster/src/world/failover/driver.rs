@@ -21,10 +21,11 @@ use futures::{
 };
 use sojourn_consensus::peers::{Lane, Rpc};
 use sojourn_core::{
-    Bug, Command, NamespaceId, Op, Outcome, RegionId, ShardId, SlotSet, Stamp,
+    Bug, Command, Key, NamespaceId, Op, Outcome, Refusal, RegionId, ShardId, SlotSet, Stamp,
     change_stream::{Absorbed, Piece, Source, Span},
     control::{ControlCommand, ControlRefusal, ControlState, FailoverMode, Region, Step, WayBack},
     duties::{Believed, Duty, missing, plan, report},
+    session::Edit,
     state::HomeEpochs,
     stream_admission::{cleared_homes, may_be_fenced, unreconciled_homes},
 };
@@ -297,11 +298,11 @@ impl Driver {
         let location = directory.location(from).ok_or(Undone::Unknown(from))?;
         let slot_map = self.node.region().slots.clone();
         for (source, slots) in sources(&slot_map, shard, &location) {
-            let (mut after, mut repeats) = (None, 0);
+            let (mut after, mut repeats, mut may_abridge) = (None, 0, true);
             loop {
                 let span = Span { after: after.clone(), until: None, slots: SlotSet::of(slots.iter().copied()) };
-                let wanted = CatchUpRequest { shard: source.shard, home, epoch, since, span, residency };
-                let (records, until) = self.page(&directory, source, wanted).await?;
+                let wanted = CatchUpRequest { shard: source.shard, home, epoch, since, span, residency, may_abridge };
+                let ((records, until), edits) = self.page(&directory, source, wanted).await?;
                 let world = directory.control_state();
                 if world.as_ref().is_some_and(|world| may_be_fenced(&standing.rights, world, &records)) {
                     return Err(Undone::Overtaken);
@@ -314,7 +315,7 @@ impl Driver {
                 };
                 let ops = Vec::from_iter(parts.into_iter().map(|(believed, records)| {
                     let unreconciled = unreconciled_homes(&standing.rights, world, here);
-                    let piece = Piece::Held { asked, home, epoch, records };
+                    let piece = Piece::Held { asked, home, epoch, records, edits: edits.clone() };
                     Op::Absorb { absorbed: Box::new(Absorbed { source, as_of: 0, believed, unreconciled, piece }) }
                 }));
                 match self.write_each(shard, ops).await {
@@ -326,9 +327,12 @@ impl Driver {
                         asked = self.node.shard_reports().await?.get(&shard).ok_or(Undone::Overtaken)?.stamp;
                         repeats += 1;
                     }
+                    Err(Undone::Refused(Outcome::Refused(Refusal::MissingBase { .. }))) if may_abridge => {
+                        may_abridge = false
+                    }
                     Err(error) => return Err(error),
                     Ok(()) if until.is_none() => break,
-                    Ok(()) => (after, repeats) = (until, 0),
+                    Ok(()) => (after, repeats, may_abridge) = (until, 0, true),
                 }
             }
         }
@@ -347,7 +351,7 @@ impl Driver {
         directory: &RegionDirectory,
         source: Source,
         wanted: CatchUpRequest,
-    ) -> Result<CatchUpPage, Undone> {
+    ) -> Result<(CatchUpPage, BTreeMap<Key, Edit>), Undone> {
         let first = wanted.span.slots.first().map(|(first, _)| *first).unwrap_or_default();
         let version = self.node.written().now();
         let (rpc, body) = (self.rpc.writing(version), encode_in(version, &wanted)?);
@@ -355,7 +359,8 @@ impl Driver {
         for node in directory.nodes_for(source.region, first) {
             match rpc.call(node, Lane::Bulk, rpc_messages::CATCH_UP, &[&body], PAGE_TIMEOUT).await {
                 Ok(bytes) => match compression::unpack(&bytes)? {
-                    CatchUpReply::Page { records, until } => return Ok((records, until)),
+                    CatchUpReply::Page { records, until } => return Ok(((records, until), BTreeMap::new())),
+                    CatchUpReply::Abridged { records, edits, until } => return Ok(((records, until), edits)),
                     CatchUpReply::NotYet => return Err(Undone::NotYet(source.region)),
                     CatchUpReply::NotLeader => last = Undone::NotYet(source.region),
                 },

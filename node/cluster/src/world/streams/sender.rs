@@ -25,10 +25,14 @@ use sojourn_consensus::{
 use sojourn_core::{
     Effect, Key, NodeId, Record, RegionId, ShardId, Slot, SlotSet, State,
     change_feed::{FeedAnswer as Fed, FeedBounds, FeedCursor},
-    change_stream::Span,
+    change_stream::{HeldPage, Span},
+    session::Edit,
 };
 use sojourn_proto::wire::{Wire, Writer, WrittenFormat, encode};
-use sojourn_storage::env::spawn;
+use sojourn_storage::{
+    engine::blocking,
+    env::{Env, spawn},
+};
 use std::{
     collections::BTreeMap,
     io,
@@ -68,6 +72,16 @@ impl Default for StreamBounds {
             page_reach: 1_024,
             part_bytes: 1 << 20,
         }
+    }
+}
+
+impl StreamBounds {
+    fn is_very_large(&self, record: &Record) -> bool {
+        record.body_bytes() > 2 * self.part_bytes as u64
+    }
+
+    fn has_very_large(&self, records: &[(Key, Record)]) -> bool {
+        records.iter().any(|(_, record)| self.is_very_large(record))
     }
 }
 
@@ -193,28 +207,32 @@ impl StreamSender {
 
     /// Answers a request for a page of a full copy.
     pub fn copy(self: &Arc<Self>, to: RegionId, copy: CopyRequest, reply: Reply) {
-        let (led, bounds, node) = (self.led(copy.shard), self.bounds.page, self.node.clone());
+        let (led, bounds, node) = (self.led(copy.shard), self.bounds, self.node.clone());
         if let Some(led) = &led {
             led.sessions().keep_changes_for(copy.begin.index, copy.begin.index, self.backlog_bytes_max());
         }
         drop(spawn(async move {
             let copied = match led {
-                Some(led) if led.confirm().await => page(&node, &led, (to, copy), bounds).await,
+                Some(led) if led.confirm().await => {
+                    reply.keep_waiting(page(&node, &led, (to, copy), bounds.page)).await
+                }
                 Some(_) | None => CopyReply::NotLeader,
             };
-            reply.send(&[&compression::pack(&copied)]);
+            let is_large = matches!(&copied, CopyReply::Page { records, .. } if bounds.has_very_large(records));
+            send_page(node.env(), reply, copied, is_large).await;
         }));
     }
 
     /// Answers a request for what a shard holds of a home region's sessions.
     pub fn catch_up_page(self: &Arc<Self>, to: RegionId, wanted: CatchUpRequest, reply: Reply) {
-        let (led, bounds) = (self.led(wanted.shard), self.bounds.page);
+        let (led, bounds, env) = (self.led(wanted.shard), self.bounds, self.node.env().clone());
         drop(spawn(async move {
             let held = match led {
-                Some(led) if led.confirm().await => held_page(&led, to, &wanted, bounds).await,
+                Some(led) if led.confirm().await => reply.keep_waiting(held_page(&led, to, &wanted, bounds)).await,
                 Some(_) | None => CatchUpReply::NotLeader,
             };
-            reply.send(&[&compression::pack(&held)]);
+            let is_large = matches!(&held, CatchUpReply::Page { records, .. } if bounds.has_very_large(records));
+            send_page(&env, reply, held, is_large).await;
         }));
     }
 
@@ -256,11 +274,20 @@ impl StreamSender {
     }
 }
 
+/// Answers with a page. Compressing a very large one would hold up other tasks, so it gets a thread.
+async fn send_page(env: &Env, reply: Reply, page: impl Wire + Send + 'static, is_large: bool) {
+    let pack = async move { Ok(compression::pack(&page)) };
+    match if is_large { reply.keep_waiting(blocking(env, "pack-page", pack)).await } else { pack.await } {
+        Ok(bytes) => reply.send(&[&bytes]),
+        Err(error) => reply.refuse(&error.to_string()),
+    }
+}
+
 async fn held_page(
     led: &LeaderShard,
     to: RegionId,
-    CatchUpRequest { shard: _, home, epoch, since, span, residency }: &CatchUpRequest,
-    bounds: FeedBounds,
+    CatchUpRequest { shard: _, home, epoch, since, span, residency, may_abridge }: &CatchUpRequest,
+    bounds: StreamBounds,
 ) -> CatchUpReply {
     let sessions = led.sessions();
     let serves = |state: &State| span.slots.iter().all(|(first, last)| state.serves_all(*first, *last));
@@ -271,12 +298,26 @@ async fn held_page(
     if !is_alike() {
         return CatchUpReply::NotYet;
     }
-    match sessions.held_page((*home, to), *since, span, bounds).await {
+    match sessions.held_page((*home, to), *since, span, bounds.page).await {
         Ok(_) if !is_alike() => CatchUpReply::NotYet,
-        Ok(page) => CatchUpReply::Page {
-            records: page.records.into_iter().map(|(key, record)| (key, (*record).clone())).collect(),
-            until: page.until,
-        },
+        Ok(HeldPage { records, until }) => {
+            let mut edits = BTreeMap::new();
+            // Requests wait for a failover, and streams have usually brought these fields already.
+            let abridged = |(key, record): (Key, Arc<Record>)| {
+                let is_abridged = *may_abridge && record.is_large() && bounds.is_very_large(&record);
+                let Some(fields) = record.fields().filter(|_| is_abridged) else {
+                    return (key, Arc::unwrap_or_clone(record));
+                };
+                edits.insert(key.clone(), Edit::of(fields, []));
+                (key, record.head())
+            };
+            let records = records.into_iter().map(abridged).collect();
+            if edits.is_empty() {
+                CatchUpReply::Page { records, until }
+            } else {
+                CatchUpReply::Abridged { records, edits, until }
+            }
+        }
         Err(error) => {
             tracing::error!(%error, "cannot read a session from the storage engine");
             CatchUpReply::NotLeader

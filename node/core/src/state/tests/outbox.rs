@@ -22,7 +22,12 @@ fn moved_on(ids: &[&str]) -> (State, State, Vec<Effect>) {
     for id in ids {
         let created = does(&mut na, T + 4, id, set("late", Expiry::Default));
         let base = Record { version: Default::default(), ..(*created[0].record).clone() };
-        tell(&mut eu, NA, [].into(), Piece::Held { asked: T + 4, home: NA, epoch: 5, records: vec![(key(id), base)] });
+        tell(
+            &mut eu,
+            NA,
+            [].into(),
+            Piece::Held { asked: T + 4, home: NA, epoch: 5, records: vec![(key(id), base)], edits: Default::default() },
+        );
         does(&mut eu, T + 5, id, set("eu", Expiry::Default));
         does(&mut eu, T + 5, id, Op::Release { to: EU, leaves_area: false });
         effects.extend(commit_moves(&mut eu, T + 5));

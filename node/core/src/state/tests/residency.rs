@@ -97,7 +97,13 @@ fn a_delete_in_another_area_ends_a_session_that_reaches_a_region_only_afterwards
     assert!(north.record(&key("s")).is_none());
 
     let tombstone = na.record(&key("s")).map(|record| (key("s"), Record::clone(record)));
-    let piece = Piece::Held { asked: T + 5, home: WEST, epoch: 5, records: Vec::from_iter(tombstone) };
+    let piece = Piece::Held {
+        asked: T + 5,
+        home: WEST,
+        epoch: 5,
+        records: Vec::from_iter(tombstone),
+        edits: Default::default(),
+    };
     let (source, believed) = (Source { region: NA, ..Source::default() }, na.acts());
     let absorbed = Box::new(Absorbed { source, as_of: 0, believed, unreconciled: [].into(), piece });
     let mut effects = Vec::new();
@@ -157,7 +163,7 @@ fn a_session_leaves_only_if_that_is_meant_and_its_old_area_learns_where_it_went(
     let records = sent(na.held_page((WEST, NORTH), 0, &Span::all_after(None), ALL).records);
     assert_eq!(records.iter().map(|(_, record)| record.body_bytes()).collect::<Vec<_>>(), [0]);
     let take = |state: &mut State, records: Vec<(Key, Record)>, epoch| {
-        let piece = Piece::Held { asked: T + 7, home: WEST, epoch, records };
+        let piece = Piece::Held { asked: T + 7, home: WEST, epoch, records, edits: Default::default() };
         let absorbed = Box::new(Absorbed {
             source: Source::default(),
             as_of: 0,

@@ -67,7 +67,7 @@ pub(super) fn fenced(home: RegionId, epoch: u32) -> Outcome {
 pub(super) fn held(from: &State, home: RegionId, epoch: u32, since: u64) -> Piece {
     let page = from.held_page((home, RegionId(9)), since, &Span::all_after(None), ALL);
     assert_eq!(page.until, None);
-    Piece::Held { asked: u64::MAX, home, epoch, records: sent(page.records) }
+    Piece::Held { asked: u64::MAX, home, epoch, records: sent(page.records), edits: Default::default() }
 }
 
 /// Three regions, all of which have a session of the first one.
@@ -391,7 +391,7 @@ proptest! {
                         prop_assert_eq!(first, RegionId(region));
                     }
                     // Another region receives a message from it, or refuses it.
-                    let all = Piece::Held { asked: u64::MAX, home: NA, epoch: 0, records: Vec::new() };
+                    let all = Piece::Held { asked: u64::MAX, home: NA, epoch: 0, records: Vec::new(), edits: Default::default() };
                     tell(&mut states[usize::from(region + 1) % 3], RegionId(region), HomeEpochs::new(), all);
                 }
                 Act::Restart(region) => {

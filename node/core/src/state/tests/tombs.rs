@@ -126,7 +126,7 @@ fn page(asked: u64, begin: usize) -> Piece {
 #[test]
 fn what_was_asked_for_before_a_sweep_ended_is_not_taken_in_after_it() {
     let mut state = ended();
-    let held = |asked| Piece::Held { asked, home: THERE, epoch: 5, records: Vec::new() };
+    let held = |asked| Piece::Held { asked, home: THERE, epoch: 5, records: Vec::new(), edits: Default::default() };
     assert_eq!(take_in(&mut state, T + 20, page(T + 15, 7)), Outcome::Count(0));
     run(&mut state, T + 30, "any", swept(4, T + 10));
     for late in [page(T + 29, 7), held(T + 29), page(T + 30, 7), held(T + 30)] {
