@@ -97,8 +97,8 @@ impl SessionRouter {
             return Box::pin(self.ask_everywhere(held, (key, projection), has_seen, intent)).await;
         }
         // Before format 12 and during a store migration, only primaries are asked.
-        // A region that comes back meanwhile is not among those that are asked, and no copy stands in for it.
-        let orphaned = if is_partial(held, key) { self.orphaned(key) } else { Vec::new() };
+        // A region that comes back meanwhile is not among those that are asked, and may have sessions that no other has.
+        let orphaned = self.orphaned(key);
         let answers = self.ask_all(held, key, projection).await;
         self.evaluate(held, (key, projection), has_seen, (Some(orphaned), answers)).await
     }

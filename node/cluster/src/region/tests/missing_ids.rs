@@ -208,13 +208,17 @@ async fn an_id_is_not_missing_while_all_other_regions_are_being_failed_over() {
     }
 }
 
-/// Two regions that know no session. When they are asked for a reservation, the control group's state becomes `later`.
+/// Two regions that know no session. When they are asked, the control group's state becomes `later`.
 struct Reserving {
     metadata: WatchSender<Option<Arc<ControlState>>>,
     later: Arc<ControlState>,
 }
 
 impl RemoteRegions for Reserving {
+    fn read(&self, _: RegionId, _: Key, _: Projection) -> BoxFuture<'static, Result<Answer, Unavailable>> {
+        self.metadata.send_if_modified(|known| known.replace(self.later.clone()).is_some());
+        Box::pin(std::future::ready(Ok(Answer::Seen { view: None, token: None, age_ms: 0 })))
+    }
     fn lease(&self, _: RegionId, _: Key, _: Projection, _: Intent) -> BoxFuture<'static, Result<Answer, Unavailable>> {
         self.metadata.send_if_modified(|known| known.replace(self.later.clone()).is_some());
         Box::pin(std::future::ready(Ok(Answer::Leased { view: None, token: None, rivals: [].into() })))
@@ -246,4 +250,21 @@ async fn a_minted_id_is_not_created_by_a_region_that_stopped_serving_its_home_du
         let written = node.write_one(Command { key, ..set(7, 1) }).await;
         assert_eq!(written == Ok(Outcome::Done), is_created, "{written:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_id_is_not_missing_if_a_region_got_its_primary_back_during_the_lookup() {
+    let serving = sample_world(ControlState::default(), &["r0", "r1", "r2"], None);
+    let mut fenced = serving.clone();
+    let fence = ControlCommand::Fence { region: HOME, cause: Cause::Operator { force: true }, at: 1 };
+    assert_eq!(fenced.apply(fence), ControlOutcome::Done);
+    let world = World::founded(76, 1).await;
+    let metadata = WatchSender::new(Some(Arc::new(fenced)));
+    let changes = metadata.subscribe();
+    world.node(1).connect_regions(Arc::new(Reserving { metadata, later: Arc::new(serving) }), changes);
+    // Like a migrating namespace, an unknown one has no absence leases, so only primaries are asked.
+    let key = Key::new(NamespaceId(9), b"unreplicated").expect("an id");
+    let get = || ask(&world, Query::Get { key: key.clone(), projection: Projection::Whole });
+    assert!(matches!(get().await, Err(Unavailable::NotActing { region: 1, .. })), "that primary was not asked");
+    assert_eq!(get().await, Ok(Answer::Record(None)));
 }
