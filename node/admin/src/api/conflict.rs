@@ -5,7 +5,7 @@ use super::{
     session::{field_name, kind_name, life_name, shown, version_name},
 };
 use serde::{Deserialize, Serialize};
-use sojourn_core::state;
+use sojourn_core::{Kind, state};
 use sojourn_gateway::notation::escape;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,7 +55,7 @@ pub struct Conflict {
     /// Which side the session continued with: `mine` or `theirs`; `both` if two residency areas each keep their own session.
     pub kept: String,
     /// What differs between the sides: `session` (different sessions under one id), `kind`, `life`, `user`, `labels`,
-    /// and the names of fields. The value of a string is called `value`.
+    /// and the names of fields. The value of a string is called `value`, the members of a set `members`.
     pub differs: Vec<String>,
     /// The session as that region had it.
     pub mine: Side,
@@ -149,8 +149,13 @@ fn differs(mine: &state::Side, theirs: &state::Side) -> Vec<String> {
 }
 
 fn fields_that_differ(mine: &state::Side, theirs: &state::Side) -> Vec<String> {
-    let kind = mine.kind;
+    let (kind, is_set) =
+        (mine.kind, [mine, theirs].iter().any(|side| matches!(side.kind, Kind::Set | Kind::SortedSet)));
     let (Some(mine), Some(theirs)) = (&mine.fields, &theirs.fields) else { return Vec::new() };
+    // Members are contents, and in an index they are other users' session ids.
+    if is_set {
+        return Vec::from_iter((mine != theirs).then(|| "members".to_owned()));
+    }
     let names: BTreeSet<&[u8]> = mine.iter().chain(theirs.iter()).map(|(name, _)| name).collect();
     let differing = names.into_iter().filter(|name| mine.get(name) != theirs.get(name));
     differing.map(|name| if name.is_empty() { "value".to_owned() } else { field_name(kind, name, 1) }).collect()
@@ -188,6 +193,8 @@ mod tests {
         let told = of(mine.clone(), Some(theirs.clone()));
         assert_eq!((told.kept.as_str(), told.home.as_str(), told.epoch), ("theirs", "r0", 4));
         assert_eq!(told.differs, ["cart", "mine"]);
+        let set = |side: &state::Side| state::Side { kind: Kind::Set, ..side.clone() };
+        assert_eq!(of(set(&mine), Some(set(&theirs))).differs, ["members"]);
         assert_eq!(told.mine.fields.as_ref().expect("asked for")["cart"], "1");
         assert_eq!(told.theirs.expect("there is one").home, "r2");
         assert_eq!(of(theirs, Some(mine)).kept, "mine");

@@ -389,7 +389,10 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let engine = FjallEngine::open(directory.path(), CorruptionAlarm::default()).expect("an engine");
         // The first table is moved to the last level; the fourth one after it starts a compaction.
-        (0..4).for_each(|number| write(&engine, number));
+        write(&engine, 0);
+        let unmoved = || engine.inner.look(GROUP).expect("open").generation.expect("written").keyspace.l0_table_count();
+        until("the first table is moved", || unmoved() == 0);
+        (1..4).for_each(|number| write(&engine, number));
         let keyspaces = fs::read_dir(directory.path().join("keyspaces")).expect("keyspaces");
         let tables_in = keyspaces.map(|entry| entry.expect("an entry").path().join("tables"));
         let tables_in = tables_in.filter(|path| path.read_dir().is_ok_and(|mut files| files.next().is_some()));

@@ -8,6 +8,7 @@ use sojourn_core::{
     change_feed::{FeedCursor, FeedId},
     change_stream::{Absorbed, Copying, Piece, Progress, Source, Span},
     reconciliation::{Orphaned, Tally},
+    session::Edit,
     state::PendingMove,
     state::{HomeEpochs, Lacking, Meta},
     tombstones::{Collectable, Return},
@@ -85,6 +86,10 @@ fn what_shards_log_of_rights_survives() {
         records: records(),
         edits: Default::default(),
     })));
+    let edits =
+        [(key("s"), Edit { set: Fields::value(Box::from(*b"v")), removed: vec![Box::from(*b"r")], checksum: 9 })];
+    holds(&command(absorb(Piece::Held { asked: 300, home: HOME, epoch: 7, records: records(), edits: edits.into() })));
+    holds(&Outcome::Refused(Refusal::MissingBase { keys: vec![key("s")] }));
     holds(&Outcome::Refused(Refusal::Fenced { home: HOME, epoch: 7 }));
     let orphans = vec![Orphaned { key: key("s"), mine: record(), base: Some(record()) }];
     holds(&command(Op::Settle {
