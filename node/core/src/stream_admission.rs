@@ -123,6 +123,20 @@ pub fn may_be_fenced(rights: &BTreeMap<RegionId, Right>, world: &ControlState, r
     rights.iter().any(is_deposed) || records.iter().any(|(_, record)| record.version.epoch > world.last_epoch)
 }
 
+/// Whether region `here` has to wait before it applies a copy from the primary of these `homes`. A copy drops the sessions that
+/// its source lacks. But a primary that took over without hearing from this region has yet to fetch what only this region
+/// received, which includes acknowledged writes.
+pub fn must_await_fetch(world: Option<&ControlState>, here: RegionId, homes: &HomeEpochs) -> bool {
+    let Some(world) = world else { return false };
+    homes.iter().any(|(home, epoch)| {
+        world.regions.get(home).is_some_and(|home| {
+            let is_takeover_unknown =
+                *epoch > home.epoch.max(EPOCH_ALONE) || *epoch == home.epoch && home.handover().is_some();
+            is_takeover_unknown || home.unheard.contains(&here)
+        })
+    })
+}
+
 /// The accepted home regions for which a stream shows how fresh the replicas are. After a failover, that is so only once
 /// the shard has promised the source's epoch: from then on it knows whether it lacks writes of earlier primaries.
 pub fn vouched_homes(state: &State, world: Option<&ControlState>, acts: &HomeEpochs) -> BTreeSet<RegionId> {

@@ -28,7 +28,8 @@ use sojourn_core::{
     change_stream::{Absorbed, Copying, Piece, Progress, Source, Span},
     state::HomeEpochs,
     stream_admission::{
-        StreamBlocked, accepted_homes, check_not_fenced, cleared_homes, unreconciled_homes, vouched_homes,
+        StreamBlocked, accepted_homes, check_not_fenced, cleared_homes, must_await_fetch, unreconciled_homes,
+        vouched_homes,
     },
 };
 use sojourn_proto::wire::{Wire, decode_all, decode_in, encode, encode_in};
@@ -113,6 +114,8 @@ pub(crate) enum Ended {
     Superseded,
     #[error("this shard's slots have changed")]
     Turned,
+    #[error("the source has taken over a home region, and may not have fetched this region's replicas yet")]
+    NotFetched,
     #[error("the region now writes another format")]
     Upgraded,
     #[error("the edits of {} large sessions do not fit their replicas", .0.len())]
@@ -266,6 +269,10 @@ impl Follower {
             };
             let span = Span { until: until.clone(), slots, ..copy.span };
             let homes = self.accepted_homes(homes)?;
+            let world = self.directory.upgrade().and_then(|directory| directory.control_state());
+            if must_await_fetch(world.as_deref(), self.node.here(), &homes) {
+                return Err(Ended::NotFetched);
+            }
             let believed = homes.clone();
             let as_of = if is_whole { as_of } else { 0 };
             let piece = Piece::Page { asked, begin, span, homes, replaces: false, records, elsewhere, held };

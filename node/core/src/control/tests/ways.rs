@@ -183,6 +183,22 @@ fn an_heir_that_is_lost_before_it_acts_is_replaced_under_the_same_epoch() {
 }
 
 #[test]
+fn a_region_that_missed_a_takeover_drops_nothing_until_the_new_primary_has_fetched_from_it() {
+    let mut state = automatic(5);
+    let before = state.clone();
+    done(&mut state, fence(NA, Cause::Lost));
+    let homes = [(NA, state.regions[&NA].epoch)].into();
+    let waits = |state: &ControlState, here| crate::stream_admission::must_await_fetch(Some(state), here, &homes);
+    assert!(waits(&before, EU) && waits(&state, EU), "it does not know yet whether it was heard");
+    all_answer(&mut state, NA, NA, [APAC, RegionId(3), RegionId(4)]);
+    done(&mut state, fence(EU, Cause::Lost));
+    hand_to(&mut state, NA, APAC);
+    assert!(waits(&state, EU) && !waits(&state, RegionId(3)));
+    take(&mut state, NA, Step::Absorbed { from: EU });
+    assert!(!waits(&state, EU));
+}
+
+#[test]
 fn two_regions_are_never_failed_over_without_a_person() {
     let mut state = automatic(2);
     assert_eq!(refused(&mut state, fence(NA, Cause::Lost)), ControlRefusal::NotAutomatic(NA));
