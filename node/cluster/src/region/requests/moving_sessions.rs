@@ -195,9 +195,14 @@ impl RegionNode {
         };
         let here = |reads: Vec<Read>| async move {
             let mut answers = node.read_directly(reads.clone()).await;
+            let latest = node.inner.region();
+            // With several old stores, a lookup asks no other region once its shard's leader knows of a rollback.
+            let may_be_rolled_back =
+                |it: &Migration| it.has_several_stores() && it.phase.min(it.target) < Phase::Switched;
             let is_missing = |at: &usize| {
-                let falls_back =
-                    migration(region, reads[*at].query.key()).is_some_and(|migration| migration.falls_back);
+                let key = reads[*at].query.key();
+                let falls_back = migration(region, key).is_some_and(|migration| migration.falls_back)
+                    || migration(&latest, key).is_some_and(may_be_rolled_back);
                 falls_back
                     && matches!(answers[*at], Ok(Answer::Record(None) | Answer::Seen { view: None, token: None, .. }))
             };

@@ -3,15 +3,17 @@
 use super::*;
 use crate::region::{
     backend::Unavailable,
+    moving::{Mover, MovingAnswer, MovingRequest},
     remote::{ForwardScope, staleness::Staleness},
 };
-use futures::future::BoxFuture;
+use futures::{FutureExt, future::BoxFuture};
 use sojourn_core::{
     Body, Fields, Incarnation, Kind, Life, Record, Slot, Token, Version,
     change_stream::{Absorbed, Piece, Source},
     control::{Cause, ControlCommand, ControlOutcome, ControlState, sample_world},
     ids::NEVER,
     key_leases::Intent,
+    migration::{Migration, Moving, Phase},
     minted_ids::Minted,
     policy::Consistency,
     region::RegionCommand,
@@ -267,4 +269,53 @@ async fn an_id_is_not_missing_if_a_region_got_its_primary_back_during_the_lookup
     let get = || ask(&world, Query::Get { key: key.clone(), projection: Projection::Whole });
     assert!(matches!(get().await, Err(Unavailable::NotActing { region: 1, .. })), "that primary was not asked");
     assert_eq!(get().await, Ok(Answer::Record(None)));
+}
+
+/// Regions that postpone every read after a second, and a mover whose old store has every session.
+struct RolledBack;
+
+impl RemoteRegions for RolledBack {
+    fn read(&self, _: RegionId, _: Key, _: Projection) -> BoxFuture<'static, Result<Answer, Unavailable>> {
+        Box::pin(tokio::time::sleep(Duration::from_secs(1)).map(|()| Err(Unavailable::POSTPONED)))
+    }
+    fn regions(&self) -> Vec<RegionId> {
+        vec![HOME]
+    }
+}
+
+impl Mover for RolledBack {
+    fn serve(
+        self: Arc<Self>,
+        requests: Vec<MovingRequest>,
+    ) -> BoxFuture<'static, Vec<Result<MovingAnswer, Unavailable>>> {
+        let found = Ok(MovingAnswer::Read(Answer::Record(Some(Box::default()))));
+        Box::pin(std::future::ready(vec![found; requests.len()]))
+    }
+    fn log_out(self: Arc<Self>, _: NamespaceId, _: Box<[u8]>) -> BoxFuture<'static, Result<u64, Unavailable>> {
+        Box::pin(std::future::pending())
+    }
+    fn answer(self: Arc<Self>, _: bytes::Bytes) -> BoxFuture<'static, Vec<u8>> {
+        Box::pin(std::future::pending())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lookup_that_a_rollback_overtakes_goes_to_the_old_stores() {
+    let (world, others) = (World::founded(77, 1).await, Arc::new(RolledBack));
+    world.connect(others.clone());
+    world.node(1).set_mover(Arc::downgrade(&others) as std::sync::Weak<dyn Mover>);
+    let enter = async |epoch, phase| {
+        let (first, other_stores) = (Migration::new([].into(), RegionId(0), 0, 0), [(HOME, [].into())].into());
+        let migration = Some(Migration { phase, target: phase, falls_back: false, other_stores, ..first });
+        let policy = Policy { moving: Moving { epoch, migration }, ..Policy::default() };
+        let change = RegionCommand::SetNamespace { name: "default".to_owned(), policy };
+        world.node(1).inner.change(change).await.expect("changed");
+    };
+    enter(1, Phase::Switched).await;
+    let rollback = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        enter(2, Phase::Copied).await;
+    };
+    let (answer, ()) = tokio::join!(ask(&world, Query::Get { key: key(7), projection: Projection::Whole }), rollback);
+    assert_eq!(answer, Ok(Answer::Record(Some(Box::default()))));
 }
