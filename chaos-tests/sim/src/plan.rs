@@ -209,7 +209,7 @@ impl Plan {
         may_begin && !self.migrates && self.stress.is_none() && self.scene().is_none() && self.draws("early loss", 1, 4)
     }
 
-    /// Whether hashes are so large that they are replicated as edits, and travel in pages and fragments of [`PART_BYTES`].
+    /// Whether hashes are so large that they are replicated as edits, and travel in pages and fragments of a few KiB.
     pub fn has_large_sessions(&self) -> bool {
         let is_everyday = self.plant.is_none() && self.stress.is_none() && self.scene().is_none();
         self.regions > 1 && is_everyday && self.draws("large sessions", 1, 3)
