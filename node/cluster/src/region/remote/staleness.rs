@@ -104,7 +104,7 @@ impl Staleness {
         if heard.slots != slots {
             heard.slots = slots.to_vec();
         }
-        known.forget_heard(self.clock.boot().saturating_sub(LOST_AFTER), self.began);
+        known.forget_heard(self.clock.boot(), self.began);
     }
 
     /// Records that everything which a source sent up to this cursor is in this shard's log.
@@ -269,14 +269,15 @@ impl StalenessState {
 
     /// Forgets sessions that were written elsewhere before the time up to which the copies from all sources are
     /// complete. The region in which a session was written must have been heard from since, too, unless it counts as
-    /// lost because it was last heard from before `lost`. One that was never heard from counts as heard from when this
-    /// leader `began`.
-    fn forget_heard(&mut self, lost: Duration, began: Duration) {
+    /// lost by `now`. One that was never heard from counts as heard from when this leader `began`.
+    fn forget_heard(&mut self, now: Duration, began: Duration) {
         let Some(all) = self.heard.values().map(|heard| heard.at).min() else { return };
         while let Some((at, key)) = self.order.front().filter(|(at, _)| *at < all) {
             if let Some((by, touched, _)) = self.touched.get(key).filter(|(_, touched, _)| touched == at) {
                 let told = self.heard_of(*by, key.slot());
-                if told <= Some(*touched) && told.unwrap_or(began) >= lost {
+                // A stream may resume with news that is still fresh, but older than the write.
+                let is_awaited = told.unwrap_or(began) + LOST_AFTER >= now || *touched + STALE_MAX >= now;
+                if told <= Some(*touched) && is_awaited {
                     return;
                 }
                 self.touched.remove(key);
@@ -315,6 +316,17 @@ mod tests {
         assert_eq!((copies.found(&key(1)), copies.found_lately(&key(1))), (Some(EU), None));
         copies.note_remote_session(&key(1), EU);
         assert_eq!(copies.found_lately(&key(1)), Some(EU));
+    }
+
+    #[test]
+    fn a_write_to_a_region_whose_stream_is_just_resuming_is_not_forgotten() {
+        let (hands, copies) = new_leader();
+        hands.set_boot_ms(20_000);
+        copies.note_remote_write(&key(1), EU, true);
+        hands.set_boot_ms(20_300);
+        heard(&copies, RegionId(2), 20_200);
+        heard(&copies, EU, 19_900);
+        assert!(!copies.answers_for(EU, &key(1)) && copies.answers_for(EU, &key(2)));
     }
 
     #[test]
