@@ -50,14 +50,15 @@ pub fn missing(
     missing
 }
 
-/// The regions to which a copy or a catch-up may have brought writes that this shard lacks. That matters only if a former primary
-/// has not reported: it has all of those.
+/// The regions to which a copy or a catch-up may have brought writes that this shard lacks. That matters only if a region that
+/// may have written them has not reported: the last primary, or an earlier one from which that one has caught up.
 fn copied_beyond(
     here: RegionId,
     standing: &ShardReport,
     (home, handover): (RegionId, &Handover),
 ) -> BTreeMap<RegionId, Stamp> {
-    let is_lost = handover.holders.iter().any(|holder| !handover.reports.contains_key(holder));
+    let sources = handover.reports.values().flat_map(|report| report.keys().map(|(region, _)| region));
+    let is_lost = handover.holders.iter().chain(sources).any(|writer| !handover.reports.contains_key(writer));
     let since = standing.rights.get(&home).and_then(|right| right.missing_since).filter(|_| is_lost);
     let others = handover.reports.iter().filter(|(other, _)| **other != here);
     let copied = others.map(|(other, report)| (*other, report.values().filter_map(|position| position.copied).max()));
@@ -101,6 +102,23 @@ mod tests {
             reports,
         };
         missing(NA, &standing, (APAC, &handover, &Residency::default()))
+    }
+
+    #[test]
+    fn the_last_primary_is_asked_for_what_it_fetched_from_an_absent_earlier_one() {
+        let stream = ((APAC, ShardId(0)), FeedPosition { stamp: 100, index: 10, head: 10, ..FeedPosition::default() });
+        let fetched = ((EU, ShardId(0)), FeedPosition { copied: Some(150), ..FeedPosition::default() });
+        let handover = Handover {
+            cause: Cause::Lost,
+            since: 0,
+            holders: BTreeSet::from([EU]),
+            released: BTreeSet::new(),
+            given_up: BTreeSet::new(),
+            reports: [(NA, Report::from([stream])), (EU, Report::from([stream, fetched]))].into(),
+        };
+        let right = crate::state::Right { missing_since: Some(100), ..Default::default() };
+        let standing = ShardReport { rights: [(APAC, right)].into(), ..ShardReport::default() };
+        assert_eq!(copied_beyond(NA, &standing, (APAC, &handover)), [(EU, 100)].into());
     }
 
     #[test]
