@@ -30,7 +30,7 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             *last = stamp.max(*last);
             gone.entry((&command.key, incarnation)).or_insert((call.region, ended));
             if evidence.may_be_lost(command) {
-                let reconciled = by.and_then(|by| evidence.reference.hands.reconciled_at(by));
+                let reconciled = by.and_then(|by| evidence.reconciled_at(&command.key, by));
                 cut.insert((&command.key, incarnation), reconciled.unwrap_or(Duration::MAX));
                 findings.coverage.count("sessions destroyed beyond a cut");
             }

@@ -84,13 +84,27 @@ impl Evidence<'_> {
             && self.regions.is_gone(usize::from(change.by.region.0))
     }
 
+    /// When a write that a failover left behind was reconciled, if it ever was. A region reconciles only its last version of a key,
+    /// with that version's home region: another one, if it has reused the id.
+    pub fn reconciled_at(&self, key: &Key, by: &By) -> Option<Duration> {
+        let hands = &self.reference.hands;
+        let own = hands.reconciled_at(by)?;
+        let is_reuse = |later: &&Change| {
+            let is_before_reconciliation = later.by.region == by.region && (by.at..own).contains(&later.by.at);
+            let is_new_session = later.record.incarnation.stamp >= by.stamp && later.by.home != by.home;
+            is_before_reconciliation && is_new_session && !later.settled && hands.is_cut(&later.by)
+        };
+        let mut reuses = self.reference.history(key).iter().filter(is_reuse);
+        reuses.try_fold(own, |at, later| Some(at.max(hands.reconciled_at(&later.by)?)))
+    }
+
     /// Whether a version of a session may have been missing during a read: a failover had left it behind, and it was not reconciled
     /// yet. See "What a failover can undo" in `docs/guarantees.md`. A second failover can undo the reconciliation too.
     pub fn is_undone(&self, call: &Call, key: &Key, rank: Rank) -> bool {
         let hands = &self.reference.hands;
         let is_missing = |by: &By| {
             let is_fenced = hands.fenced_at(by).zip(call.ended).is_some_and(|(fenced, ended)| fenced <= ended.at);
-            let is_reconciled = hands.reconciled_at(by).is_some_and(|at| at + COPY_AGE_MAX < call.invoked.at);
+            let is_reconciled = self.reconciled_at(key, by).is_some_and(|at| at + COPY_AGE_MAX < call.invoked.at);
             hands.is_cut(by) && is_fenced && !is_reconciled
         };
         let mut history = self.reference.history(key).iter();
