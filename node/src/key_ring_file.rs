@@ -2,7 +2,7 @@
 
 use crate::small_file;
 use anyhow::{Context, ensure};
-use sojourn_cluster::edge::{KeyRing, Keys};
+use sojourn_cluster::pipeline::encode::{KeyRing, Keys};
 use sojourn_storage::env::{Env, WatchedFiles};
 use std::{
     fs,

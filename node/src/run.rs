@@ -320,7 +320,7 @@ impl Running {
         if let Some(file) = key_ring {
             file.follow(&env, node.key_ring());
         }
-        node.run_edge();
+        node.start_codec_tasks();
         let founding = ControlOptions {
             failover: config.other_regions.failover,
             lease_ms: config.other_regions.lease_ms,

@@ -2,7 +2,10 @@
 
 use crate::{config::NodeConfig, rebuild::RebuildNote};
 use prometheus::{IntGauge, Registry};
-use sojourn_cluster::region::{RegionNode, remote::duplicate_ids, requests::memory_guard::MemoryGuard};
+use sojourn_cluster::{
+    pipeline::admit::memory_guard::MemoryGuard,
+    region::{RegionNode, remote::duplicate_ids},
+};
 use sojourn_storage::env::memory_bytes;
 use std::time::Duration;
 use tokio::{task::JoinSet, time::sleep};

@@ -90,13 +90,12 @@ impl Endpoint {
         options: HttpOptions,
     ) {
         let node = Node {
-            backend: Arc::new(node.edge()),
+            backend: Arc::new(node.pipeline()),
             admin: node,
             metrics,
             home_chooser: guide,
             migrations,
             control,
-            quota: Arc::default(),
             gate: options.gate,
             logins: Arc::default(),
             open: options.open,

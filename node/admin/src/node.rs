@@ -4,7 +4,7 @@ use super::admin::BrowserLogins;
 use axum::{extract::FromRequestParts, http::request::Parts};
 use parking_lot::Mutex;
 use sojourn_cluster::{
-    region::{RegionNode, backend::Backend, requests::quota::Quota},
+    region::{RegionNode, backend::Backend},
     world::{control::Control, routing::home_choice::HomeChooser},
 };
 use sojourn_core::{NodeId, RegionId, control::ControlState, policy::Namespace, region::RegionRefusal};
@@ -23,8 +23,6 @@ pub(super) struct Node {
     pub migrations: Migrations,
     /// The control group; `None` in a world of one region.
     pub control: Option<Control>,
-    /// The sizes of namespaces, to enforce their limits.
-    pub quota: Arc<Quota>,
     /// Checks logins.
     pub gate: Arc<Gatekeeper>,
     /// Who has logged in with a browser.

@@ -56,6 +56,14 @@ impl Fields {
         Self(Repr::Value(value))
     }
 
+    /// The opposite of [`Self::value`]: the value of the field without a name, or nothing.
+    pub fn into_value(self) -> Box<[u8]> {
+        match self.0 {
+            Repr::Value(value) => value,
+            _ => self.get(b"").unwrap_or_default().into(),
+        }
+    }
+
     /// The fields of `pairs`; of equal names the last one wins.
     pub fn from_pairs(pairs: impl IntoIterator<Item = (Box<[u8]>, Box<[u8]>)>) -> Self {
         let pairs: Vec<_> = pairs.into_iter().collect();

@@ -145,16 +145,16 @@ operations! {
         /// Whether a live session is overwritten.
         replace: bool,
     } = Session, "create", [CREATES STORES];
-    /// What the edge has made of operations that need fields which only it can read: steps as in [`Op::Exec`], of which the
+    /// What the encode stage has made of operations that need fields which only it can read: steps as in [`Op::Exec`], of which the
     /// first refusal is the last one. Answers `Many`, without outcomes of [`Op::Recast`]; [`Refusal::Unprepared`] if a session has
-    /// changed since the edge read it, or [`Refusal::UsedBefore`]. These two are not remembered for retries.
+    /// changed since the encode stage read it, or [`Refusal::UsedBefore`]. These two are not remembered for retries.
     Prepared {
-        /// The sessions that the edge has read, with their versions; `None` where there was none and the id may be used.
+        /// The sessions that the encode stage has read, with their versions; `None` where there was none and the id may be used.
         seen: Vec<(Key, Option<Version>)>,
         /// The steps, all in this shard.
         steps: Vec<(Key, Op)>,
     } = Own, "exec", [];
-    /// Sets and removes fields as the edge has computed them. Keeps deadline and owner, creates the session if none is live,
+    /// Sets and removes fields as the encode stage has computed them. Keeps deadline and owner, creates the session if none is live,
     /// and destroys one that has no field left. Answers `Done`.
     Edit {
         /// The data type of the session.

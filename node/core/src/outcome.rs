@@ -143,11 +143,11 @@ pub enum Refusal {
     /// The steps before this one in a transaction have answered so much that this one may not answer contents, too.
     #[error("the commands of this transaction read more than 64 MiB in total: split the transaction")]
     AnswersTooLarge,
-    /// The operation needs fields that only the edge can read, or the edge has prepared it from an earlier version. It has
+    /// The operation needs fields that only the encode stage can read, or the encode stage has prepared it from an earlier version. It has
     /// to be prepared from the session as it is now.
     #[error("the session's values use a different encoding or were modified concurrently; retry the request")]
     Unprepared,
-    /// The same, because the edge did not know that these ids must not be used again: reads do not tell that.
+    /// The same, because the encode stage did not know that these ids must not be used again: reads do not tell that.
     #[error("the request uses ids of deleted or expired sessions, which cannot be reused; retry the request unchanged")]
     UsedBefore {
         /// The ids.

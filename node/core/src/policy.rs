@@ -79,7 +79,7 @@ pub enum Abroad {
     Refuse,
 }
 
-/// In which form the values of sessions leave the gateway that takes them: see the module `edge` of the cluster.
+/// In which form the values of sessions leave the gateway that takes them: see `pipeline::encode` in the cluster crate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Envelope {
     /// Whether large values are compressed.

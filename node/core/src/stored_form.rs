@@ -1,7 +1,7 @@
 //! How a value looks that is stored in another form than its client sent it: compressed, encrypted, or both.
 //!
-//! The edge of the cluster makes such values and opens them. The state machine only recognises them: limits count what
-//! clients have sent, and nothing may be computed from what only the edge can read.
+//! The encode stage makes such values and opens them. The state machine only recognises them: limits count what
+//! clients have sent, and nothing may be computed from what only the encode stage can read.
 
 use crate::session::Fields;
 

@@ -8,10 +8,12 @@ use crate::{
     relaying::Relayed,
     store_failover::read_repaired,
 };
-use sojourn_cluster::region::{
-    backend::{Backend, Read, Unavailable, only},
-    remote::ForwardScope,
-    requests::migration_primary::MigrationPrimary,
+use sojourn_cluster::{
+    pipeline::migration::primary::MigrationPrimary,
+    region::{
+        backend::{Backend, Read, Unavailable, only},
+        remote::ForwardScope,
+    },
 };
 use sojourn_core::{
     Answer, Command, Key, Op, Outcome, Projection, Query, RegionId, Rules, State,

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use sojourn_cluster::{
-    api::redaction,
+    pipeline::admit::redaction,
     region::{
         RegionNode,
         backend::{Backend, LISTS_SINCE, Unavailable},
@@ -138,7 +138,7 @@ impl SessionMover {
                 )
             }
             Found::Session(session) => {
-                let fields = redaction::fields(&served.policy, session.kind, session.fields);
+                let fields = redaction::session(&served.policy, session.kind, session.fields);
                 Found::Session(StoredSession { fields, ..session })
             }
             found => found,

@@ -3,9 +3,9 @@
 use crate::{mover::away, recent_writes::RecentWrites};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use sojourn_cluster::region::{
-    backend::Unavailable,
-    requests::migration_primary::{MigrationPrimary, Tenure},
+use sojourn_cluster::{
+    pipeline::migration::primary::{MigrationPrimary, Tenure},
+    region::backend::Unavailable,
 };
 use sojourn_core::Key;
 use sojourn_stores::{Found, ScanPage, SessionStore, StoreError, StoreSettings, StoredSession, open};

@@ -5,9 +5,9 @@
 
 use crate::mover::{Served, SessionMover};
 use parking_lot::Mutex;
-use sojourn_cluster::region::{
-    backend::{Backend, Unavailable, holding},
-    requests::migration_primary::{CONFIRMED_MS_MAX, MigrationPrimary, Tenure},
+use sojourn_cluster::{
+    pipeline::migration::primary::{CONFIRMED_MS_MAX, MigrationPrimary, Tenure},
+    region::backend::{Backend, Unavailable, holding},
 };
 use sojourn_core::{Key, RegionId, ShardId, migration::Phase};
 use std::{collections::BTreeMap, time::Duration};

@@ -10,11 +10,13 @@ use crate::{
     questions::Tally,
 };
 use futures::stream::{StreamExt, iter};
-use sojourn_cluster::region::{
-    asking,
-    backend::{Backend, Read, Unavailable, holding, only},
-    remote::ForwardScope,
-    requests::migration_primary::MigrationPrimary,
+use sojourn_cluster::{
+    pipeline::migration::primary::MigrationPrimary,
+    region::{
+        asking,
+        backend::{Backend, Read, Unavailable, holding, only},
+        remote::ForwardScope,
+    },
 };
 use sojourn_core::{
     Answer, Command, Key, Op, Projection, Query, RegionId, ShardId, Stamp, View,

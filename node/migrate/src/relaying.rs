@@ -5,10 +5,12 @@ use crate::{
     conversion,
     mover::{Served, SessionMover, away},
 };
-use sojourn_cluster::region::{
-    backend::{Backend, Unavailable},
-    relocation::migrating_rename::Intent,
-    requests::migration_primary::MigrationPrimary,
+use sojourn_cluster::{
+    pipeline::migration::primary::MigrationPrimary,
+    region::{
+        backend::{Backend, Unavailable},
+        relocation::migrating_rename::Intent,
+    },
 };
 use sojourn_core::{
     Command, Key, Life, Op, Outcome, Projection, Record, Request, State,

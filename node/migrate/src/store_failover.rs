@@ -9,7 +9,7 @@ use futures::{
     future::join_all,
     stream::{StreamExt, iter},
 };
-use sojourn_cluster::region::{backend::Unavailable, requests::migration_primary::MigrationPrimary};
+use sojourn_cluster::{pipeline::migration::primary::MigrationPrimary, region::backend::Unavailable};
 use sojourn_core::{Key, migration::Phase};
 use sojourn_stores::{Found, StoreError, StoredSession};
 use std::{slice, sync::Weak, time::Duration};

@@ -1,5 +1,4 @@
-//! Applies a namespace's policy before a write is sent to the region: checks ids and sizes, extracts users, and
-//! removes fields that must not be stored.
+//! Takes commands through the pipeline's [admit stage](sojourn_cluster::pipeline::admit), and puts its verdicts into Redis errors.
 
 use super::{
     args::Args,
@@ -9,8 +8,15 @@ use super::{
     session::SelectedNamespace,
 };
 use serde_json::Value;
-use sojourn_cluster::api::{json, redaction};
-use sojourn_core::{Command, Fields, Key, Op, Owner, Projection, Rules, minted_ids::Provenance};
+use sojourn_cluster::{
+    api::json,
+    pipeline::admit::{
+        Exceeds,
+        ids::{BadId, check_ids, for_each_created},
+        quota::check_full,
+    },
+};
+use sojourn_core::{Command, Fields, Key, Op, Owner, Projection, Rules};
 use sojourn_gateway::notation::show_size;
 use std::collections::BTreeSet;
 
@@ -20,13 +26,11 @@ use std::collections::BTreeSet;
 /// An id is forged, or the write would create a session with an id that Sojourn did not mint and the namespace does not
 /// allow that.
 pub fn rules(namespace: &SelectedNamespace, key: &Key, op: &Op) -> Result<Rules, Error> {
-    let mut checked = Ok(namespace.rules);
-    for_each_session(key, op, &mut |key, role| match namespace.region.provenance(namespace.id, key.id()) {
-        Provenance::Forged => checked = Err(FORGED),
-        Provenance::Foreign if !namespace.policy.foreign_ids && role != Role::Known => checked = Err(FOREIGN),
-        Provenance::Minted(_) | Provenance::Foreign => {}
-    });
-    checked
+    match check_ids(&namespace.region, key, op) {
+        Ok(()) => Ok(namespace.rules),
+        Err(BadId::Forged) => Err(FORGED),
+        Err(BadId::Foreign) => Err(FOREIGN),
+    }
 }
 
 const FORGED: Error =
@@ -34,39 +38,10 @@ const FORGED: Error =
 const FOREIGN: Error =
     Error::new("ERR this namespace does not accept client-supplied session ids (`foreign_ids` is false)");
 
-/// What a write does to a session that it names.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Role {
-    /// It changes the session, or does nothing if there is none.
-    Known,
-    /// It gives the id to a session that has another one.
-    Renamed,
-    /// It may create the session.
-    Created,
-}
-
-fn for_each_session<'a>(key: &'a Key, op: &'a Op, visit: &mut impl FnMut(&'a Key, Role)) {
-    match op {
-        Op::Exec { steps, .. } => steps.iter().for_each(|(key, op)| visit_one(key, op, visit)),
-        _one => visit_one(key, op, visit),
-    }
-}
-
-fn visit_one<'a>(key: &'a Key, op: &'a Op, visit: &mut impl FnMut(&'a Key, Role)) {
-    visit(key, if op.may_create() { Role::Created } else { Role::Known });
-    match op {
-        Op::Rename { to, .. } | Op::Login { to, .. } => visit(to, Role::Renamed),
-        Op::Copy { to, .. } | Op::ListMove { to, .. } => visit(to, Role::Created),
-        _alone => {}
-    }
-}
-
 /// How many sessions these writes may create.
 pub fn saves(writes: &[Command]) -> u64 {
     let mut count = 0;
-    for Command { key, op, .. } in writes {
-        for_each_session(key, op, &mut |_, role| count += u64::from(role == Role::Created));
-    }
+    for_each_created(writes, |_| count += 1);
     count
 }
 
@@ -86,13 +61,8 @@ pub fn string_value(
     let without_note = if has_note { saves::without_note(value) } else { None };
     let value = without_note.as_deref().unwrap_or(value);
     let owner = document.as_ref().map(|document| json::owner(&namespace.policy, document));
-    // What is not stored does not count.
-    let kept = redaction::value(&namespace.policy, value).unwrap_or_else(|| value.into());
     let user = owner.as_ref().map_or(&[][..], |owner| &owner.user);
-    check_size(server, (namespace, user), kept.len(), || match document.as_ref().and_then(|_| json::read(&kept)) {
-        Some(document) => json::largest(&document),
-        None => vec![(Box::default(), kept.len() as u64)],
-    })?;
+    let kept = admit(server, (namespace, user), Fields::value(value.into()))?.into_value();
     let Some(mut owner) = owner else { return Ok((kept, namespace.json.then(Box::default))) };
     owner.revocation_epoch = server.epochs.get(namespace.id.0, &owner.user);
     Ok((kept, Some(Box::new(owner))))
@@ -102,49 +72,25 @@ pub fn string_value(
 pub fn hash_fields<'a>(
     server: &Server,
     namespace: &SelectedNamespace,
-    pairs: impl Iterator<Item = (&'a [u8], &'a [u8])> + Clone,
+    pairs: impl Iterator<Item = (&'a [u8], &'a [u8])>,
 ) -> Result<Fields, Error> {
-    let is_kept = |name: &[u8]| !namespace.policy.redact.iter().any(|redacted| redacted.as_bytes() == name);
-    let pairs = pairs.filter(|(name, _)| is_kept(name));
-    let bytes = pairs.clone().map(|(name, value)| name.len() + value.len()).sum();
-    check_size(server, (namespace, &[]), bytes, || {
-        json::top(pairs.clone().map(|(name, value)| (name.into(), (name.len() + value.len()) as u64)).collect())
-    })?;
-    Ok(Fields::from_slices(pairs.collect()))
+    admit(server, (namespace, &[]), Fields::from_slices(pairs.collect()))
 }
 
-/// Refuses values above the namespace's maximum size, and logs those above its warning and error sizes with their
-/// largest fields. The log leaves some out, the counters do not.
-fn check_size(
-    server: &Server,
-    (namespace, user): (&SelectedNamespace, &[u8]),
-    bytes: usize,
-    largest: impl Fn() -> Vec<(Box<[u8]>, u64)>,
-) -> Result<(), Error> {
-    let (bytes, policy) = (bytes as u64, &namespace.policy);
-    if bytes <= policy.size_warn_bytes.min(policy.size_error_bytes).min(policy.size_bytes_max) {
-        return Ok(());
-    }
-    if bytes > policy.size_bytes_max {
-        server.stats.size_refusals.add(1);
-        let largest = largest();
-        note_refused(server, (namespace, user), bytes, &largest);
-        return Err(error::too_large(bytes, policy.size_bytes_max, &largest));
-    }
-    let is_error = bytes > policy.size_error_bytes;
-    let counter = if is_error { &server.stats.size_errors } else { &server.stats.size_warnings };
-    counter.add(1);
-    if server.stats.may_log_size() {
-        let (namespace, largest) = (&namespace.name, if namespace.stays() { Vec::new() } else { largest() });
-        let names: Vec<_> = largest.iter().map(|(name, bytes)| (String::from_utf8_lossy(name), bytes)).collect();
-        match is_error {
-            true => {
-                tracing::error!(namespace, bytes, largest = ?names, "session exceeds size_error; storing it anyway")
-            }
-            false => tracing::warn!(namespace, bytes, largest = ?names, "session exceeds size_warn"),
+/// Counts large values, and refuses those above the namespace's maximum size.
+fn admit(server: &Server, (namespace, user): (&SelectedNamespace, &[u8]), fields: Fields) -> Result<Fields, Error> {
+    let (fields, exceeds) = server.backend.admission().contents(&namespace.name, &namespace.policy, fields);
+    match exceeds {
+        None => {}
+        Some(Exceeds::Warning) => server.stats.size_warnings.add(1),
+        Some(Exceeds::Error) => server.stats.size_errors.add(1),
+        Some(Exceeds::Max { bytes, largest }) => {
+            server.stats.size_refusals.add(1);
+            note_refused(server, (namespace, user), bytes, &largest);
+            return Err(error::too_large(bytes, namespace.policy.size_bytes_max, &largest));
         }
     }
-    Ok(())
+    Ok(fields)
 }
 
 /// Notes a request with an argument of `bytes`, which is more than any namespace takes. `args` are there if they were kept.
@@ -172,15 +118,8 @@ fn note_refused(
 /// writes to existing sessions only.
 pub fn excess(server: &Server, namespace: &SelectedNamespace, writes: &[Command]) -> BTreeSet<Key> {
     let mut created = BTreeSet::new();
-    if writes.is_empty() || server.quota.check_full(&server.backend, namespace.id, &namespace.policy).is_none() {
-        return created;
-    }
-    for command in writes {
-        for_each_session(&command.key, &command.op, &mut |key, role| {
-            if role == Role::Created {
-                created.insert(key.clone());
-            }
-        });
+    if !writes.is_empty() && check_full(&server.backend, namespace.id, &namespace.policy).is_some() {
+        for_each_created(writes, |key| created.extend([key.clone()]));
     }
     created
 }

@@ -8,10 +8,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use sojourn_cluster::{
     drafting::Queues,
-    region::{
-        backend::{Backend, Read, Topology},
-        requests::quota::Quota,
-    },
+    region::backend::{Backend, Read, Topology},
 };
 use sojourn_core::{Key, Projection, Query, ShardId, View, policy::Namespace, region::Member};
 use sojourn_gateway::{
@@ -107,8 +104,6 @@ pub struct Server {
     pub hub: Arc<Hub>,
     /// Checks logins.
     pub gate: Arc<Gatekeeper>,
-    /// The sizes of namespaces, to enforce their limits.
-    pub quota: Arc<Quota>,
     /// Users' revocation epochs, learned from refused writes.
     pub epochs: Epochs,
     /// Scripts that clients loaded.
@@ -140,7 +135,6 @@ impl Server {
             clients: Clients::default(),
             hub: Arc::default(),
             gate,
-            quota: Arc::default(),
             epochs: Epochs::default(),
             scripts: Loaded::default(),
             queues: Queues::default(),

@@ -45,8 +45,6 @@ pub struct Stats {
     pub per_command: CommandStats,
     /// What took long.
     pub slow: SlowLog,
-    /// In which ten seconds a line about a large value was logged last.
-    size_logged: AtomicU64,
     errors: Mutex<BTreeMap<String, u64>>,
     /// How many sessions a deadline had ended at the last `CONFIG RESETSTAT`.
     pub expired_at_reset: AtomicU64,
@@ -73,13 +71,6 @@ impl Stats {
     pub fn count_call(&self, spec: &Spec) {
         self.commands.add(1);
         self.per_command.count(spec);
-    }
-
-    /// Whether a line about a large value may be logged now: at most one in ten seconds, since an application whose sessions are large
-    /// writes them all the time.
-    pub fn may_log_size(&self) -> bool {
-        let span = self.uptime().as_secs() / 10 + 1;
-        self.size_logged.swap(span, Relaxed) != span
     }
 
     /// Counts an error reply.

@@ -11,7 +11,7 @@ use anyhow::{Context, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::{Args, Subcommand};
 use sojourn_admin::api::{SealingKey, SealingKeys};
-use sojourn_cluster::edge::{
+use sojourn_cluster::pipeline::encode::{
     Keys,
     key_ring::{KEY_BYTES, is_name},
 };

@@ -7,7 +7,7 @@ use crate::{process::Process, wire};
 use parking_lot::Mutex;
 use sojourn_client::{Client, NewSession, Patch, SessionId};
 use sojourn_cluster::{
-    edge::Keys,
+    pipeline::encode::Keys,
     region::{
         RegionNode,
         backend::{Backend, REQUEST_TIMEOUT},
@@ -65,7 +65,7 @@ async fn sealed_sessions_are_nowhere_to_be_read() {
     let envelope = Envelope::default().sealing(true).compressing(true);
     let sealed = Policy { envelope, database: Some(0), ..Policy::default() };
     let change = RegionCommand::SetNamespace { name: DEFAULT_NAMESPACE_NAME.to_owned(), policy: sealed };
-    let changed = region.node(0).edge().change_region(change).await.expect("agreed");
+    let changed = region.node(0).pipeline().change_region(change).await.expect("agreed");
     assert!(!matches!(changed, RegionOutcome::Refused(_)), "{changed:?}");
     eventually("all nodes encrypt", async || (0..3).all(|at| sealing_key(region.node(at)) == "first")).await;
 

@@ -2,10 +2,13 @@
 
 use futures::future::{BoxFuture, ready};
 use parking_lot::Mutex;
-use sojourn_cluster::region::{
-    admin::bulk::{BulkOperation, BulkOutcome},
-    backend::{Backend, Read, ShardPlace, Topology, Unavailable},
-    subscribers::Subscribers,
+use sojourn_cluster::{
+    pipeline::admit::Admission,
+    region::{
+        admin::bulk::{BulkOperation, BulkOutcome},
+        backend::{Backend, Read, ShardPlace, Topology, Unavailable},
+        subscribers::Subscribers,
+    },
 };
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{
@@ -74,12 +77,17 @@ fn region() -> RegionState {
 /// See the module's documentation.
 pub struct OneShard {
     state: Mutex<State>,
+    admission: Admission,
     notices: broadcast::Sender<Arc<Notice>>,
 }
 
 impl Default for OneShard {
     fn default() -> Self {
-        Self { state: Mutex::new(State::new(RegionId(0), 1)), notices: broadcast::Sender::new(NOTICES_MAX) }
+        Self {
+            state: Mutex::new(State::new(RegionId(0), 1)),
+            admission: Admission::default(),
+            notices: broadcast::Sender::new(NOTICES_MAX),
+        }
     }
 }
 
@@ -103,6 +111,10 @@ impl Backend for OneShard {
     fn read(&self, reads: Vec<Read>) -> BoxFuture<'static, Vec<Result<Answer, Unavailable>>> {
         let state = self.state.lock();
         answered(reads.iter().map(|read| Ok(state.query(NOW, &|_, _| None, &read.query).0)).collect())
+    }
+
+    fn admission(&self) -> &Admission {
+        &self.admission
     }
 
     fn written_format(&self) -> u8 {

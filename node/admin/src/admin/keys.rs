@@ -3,7 +3,7 @@
 use super::Node;
 use crate::api::{SealingKey, SealingKeys};
 use axum::Json;
-use sojourn_cluster::{edge::resealing::SealingStatus, region::admin::status::RegionStatus};
+use sojourn_cluster::{pipeline::encode::resealing::SealingStatus, region::admin::status::RegionStatus};
 use std::collections::BTreeMap;
 
 pub async fn show(node: Node) -> Json<SealingKeys> {

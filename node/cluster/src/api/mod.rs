@@ -13,10 +13,8 @@ mod moves;
 pub(crate) mod namespace_scope;
 pub mod passwords;
 pub(crate) mod recent_changes;
-pub mod redaction;
 pub(crate) mod revocation_epochs;
 pub mod revocations;
-pub(crate) mod size_limits;
 pub mod user_secrets;
 pub(crate) mod watch;
 pub(crate) mod writes;
@@ -27,14 +25,10 @@ pub use namespace_scope::{Caller, NamespaceScope};
 pub use watch::Watcher;
 
 use crate::{
-    region::{
-        backend::{Backend, LOGIN_SINCE, Topology, Unavailable},
-        requests::quota::Quota,
-    },
+    region::backend::{Backend, LOGIN_SINCE, Topology, Unavailable},
     world::routing::home_choice::HomeChooser,
 };
 use passwords::Passwords;
-use size_limits::Sizes;
 use sojourn_core::{Answer, Query, Token, View, region::RegionState};
 use sojourn_proto::sessions::{
     Failure, Malformed,
@@ -48,8 +42,6 @@ use watch::Watches;
 pub struct Api {
     backend: Arc<dyn Backend>,
     passwords: Passwords,
-    quota: Arc<Quota>,
-    sizes: Sizes,
     watches: Arc<Watches>,
     home_chooser: Arc<HomeChooser>,
 }
@@ -62,8 +54,7 @@ impl Api {
             chunk.copy_from_slice(&backend.random_u64().to_le_bytes());
         }
         let watches = Arc::new(Watches::new(Arc::clone(&backend)));
-        let (passwords, quota, sizes) = (Passwords::new(key), Arc::default(), Sizes::default());
-        Self { backend, passwords, quota, sizes, watches, home_chooser }
+        Self { backend, passwords: Passwords::new(key), watches, home_chooser }
     }
 
     /// The present agreed state of the region.

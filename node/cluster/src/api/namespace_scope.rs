@@ -1,10 +1,11 @@
 //! Decides who may use a namespace, and checks session ids against it.
 
 use super::Api;
+use crate::pipeline::admit::ids::{BadId, check_id};
 use sojourn_consensus::trace;
 use sojourn_core::{
     Key, NamespaceId, RegionId, Request, Rules, Slot, Stamp,
-    minted_ids::{MintKey, Minted, Provenance},
+    minted_ids::{MintKey, Minted},
     policy::{Namespace, Policy},
     region::{DEFAULT_NAMESPACE_NAME, RegionState},
 };
@@ -81,12 +82,16 @@ impl<'a> NamespaceScope<'a> {
     /// # Errors
     /// The id has an invalid length, or is forged. Neither costs a read.
     pub fn key(&self, id: &[u8]) -> Result<(Key, Option<Minted>), Failure> {
+        self.checked_key(id, false)
+    }
+
+    fn checked_key(&self, id: &[u8], is_new: bool) -> Result<(Key, Option<Minted>), Failure> {
         let key = Key::new(self.id(), id)?;
         trace::name_session(&key);
-        match self.region.provenance(self.id(), id) {
-            Provenance::Minted(minted) => Ok((key, Some(minted))),
-            Provenance::Foreign => Ok((key, None)),
-            Provenance::Forged => Err(Failure::ForgedId),
+        match check_id(self.region, &key, is_new) {
+            Ok(minted) => Ok((key, minted)),
+            Err(BadId::Forged) => Err(Failure::ForgedId),
+            Err(BadId::Foreign) => Err(Failure::ForeignId),
         }
     }
 
@@ -96,9 +101,9 @@ impl<'a> NamespaceScope<'a> {
     /// As [`NamespaceScope::key`]. Also if the namespace accepts only minted ids, or if the id was minted: a minted
     /// id cannot be chosen again.
     pub fn foreign_key(&self, id: &[u8]) -> Result<Key, Failure> {
-        match self.key(id)? {
-            (key, None) if self.policy().foreign_ids => Ok(key),
-            (_, None | Some(_)) => Err(Failure::ForeignId),
+        match self.checked_key(id, true)? {
+            (key, None) => Ok(key),
+            (_, Some(_)) => Err(Failure::ForeignId),
         }
     }
 

@@ -1,8 +1,10 @@
 //! Calls that write one session.
 
 use super::{Api, NamespaceScope};
-use crate::region::backend::LOGIN_SINCE;
-use crate::region::requests::quota::Full;
+use crate::{
+    pipeline::admit::quota::{Full, check_full},
+    region::backend::LOGIN_SINCE,
+};
 use sojourn_core::{
     Command, Expiry, Fields, Key, Kind, Op, Outcome, Owner, Projection, Refusal, Request, Rules, Slot, Stamp, Token,
     Version,
@@ -37,12 +39,12 @@ impl Api {
                 (key, Some(minted))
             }
         };
-        match self.quota.check_full(&self.backend, scope.id(), scope.policy()) {
+        match check_full(&self.backend, scope.id(), scope.policy()) {
             Some(Full::Namespace) => return Err(Failure::NamespaceFull { namespace: scope.name().to_owned() }),
             Some(Full::Memory) => return Err(Failure::MemoryFull),
             None => {}
         }
-        let fields = self.sizes.kept(scope, fields);
+        let fields = self.admit(scope, fields);
         let owner = self.owner(scope, owner).await?;
         let kind = if is_plain(&fields) { Kind::String } else { Kind::Hash };
         let absolute_deadline = minted.map(|minted| minted.absolute_deadline);
@@ -58,7 +60,7 @@ impl Api {
     /// As [`Api::create`].
     pub async fn put(&self, scope: &NamespaceScope<'_>, call: Put) -> Result<Written, Failure> {
         let Put { update, fields } = call;
-        let fields = self.sizes.kept(scope, fields);
+        let fields = self.admit(scope, fields);
         self.update(scope, update, |if_version, expiry, owner| Op::Put { fields, if_version, expiry, owner }).await
     }
 
@@ -68,7 +70,7 @@ impl Api {
     /// As [`Api::create`].
     pub async fn patch(&self, scope: &NamespaceScope<'_>, call: Patch) -> Result<Patched, Failure> {
         let Patch { update, set, remove } = call;
-        let set = self.sizes.kept(scope, set);
+        let set = self.admit(scope, set);
         let op = |if_version, expiry, owner| Op::Patch { set, remove, if_version, expiry, owner };
         let written = self.update(scope, update, op).await?;
         Ok(Patched { written, stored_as_sent: scope.policy().redact.is_empty() })
@@ -130,7 +132,7 @@ impl Api {
         }
         let op = match changes.filter(|_| self.may_use(scope, LOGIN_SINCE)) {
             Some(Changes { set, remove, if_version, expiry, owner }) => {
-                let set = self.sizes.kept(scope, set);
+                let set = self.admit(scope, set);
                 let owner = self.owner_of_update(scope, &key, owner).await?;
                 Op::Login { to: to.clone(), set, remove, if_version, expiry, owner }
             }
@@ -148,6 +150,11 @@ impl Api {
         let changed = matches!(outcome, Outcome::Written { .. });
         let written = if changed { written(outcome)? } else { renamed(outcome)? };
         Ok(Renamed { named: Named { id: to.id().into(), written }, changed })
+    }
+
+    /// The shard refuses a session that is too large, unless the write shrinks it.
+    fn admit(&self, scope: &NamespaceScope<'_>, fields: Fields) -> Fields {
+        self.backend.admission().contents(scope.name(), scope.policy(), fields).0
     }
 
     async fn write(

@@ -1,9 +1,9 @@
 //! Starts again until a change is written.
 //!
 //! If several did so at once, they would only make each other start again. So at each node one at a time works on a session, and where
-//! nodes meet, the shard's leader has them [take turns](crate::region::requests::turns). Nobody else waits for that: other writes go on.
+//! nodes meet, the shard's leader has them [take turns](crate::pipeline::propose::turns). Nobody else waits for that: other writes go on.
 
-use crate::region::{backend::Backend, requests::turns::Turn};
+use crate::{pipeline::propose::turns::Turn, region::backend::Backend};
 use sojourn_consensus::trace::{Reason, waiting};
 use sojourn_core::Slot;
 use std::time::Duration;

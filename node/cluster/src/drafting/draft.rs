@@ -1,4 +1,4 @@
-//! The sessions that a script or the edge works on, with its changes, none of which are written yet.
+//! The sessions that a script or the encode stage works on, with its changes, none of which are written yet.
 //!
 //! They lie in a state like that of a shard, so that whoever works on them is told exactly what the region will do.
 

@@ -1,5 +1,5 @@
 //! Changes that have to read sessions before they know what to write: scripts, transactions with them, commands on several keys,
-//! saves that are merged, and what the [edge](crate::edge) computes from encrypted values.
+//! saves that are merged, and what the [encode stage](crate::pipeline::encode) computes from encrypted values.
 //!
 //! All of them read sessions, work out at their own node what to write, and have the region write that if none of the sessions has
 //! changed since. So they are atomic without an operation of their own in the log.

@@ -3,9 +3,9 @@
 use super::{
     admin::bulk::{BulkOperation, BulkOutcome},
     asking::{as_session, as_usage},
-    requests::{forward::RETRY_AFTER_MS, turns::Turn},
     subscribers::Subscribers,
 };
+use crate::pipeline::{admit::Admission, propose::turns::Turn, route::RETRY_AFTER_MS};
 use futures::future::{BoxFuture, FutureExt};
 use sojourn_consensus::shard::Notice;
 use sojourn_core::{
@@ -328,6 +328,9 @@ pub trait Backend: Send + Sync + 'static {
     fn expired_sessions(&self) -> u64 {
         0
     }
+
+    /// The admit stage, which applies namespace policy while a protocol builds its commands.
+    fn admission(&self) -> &Admission;
 
     /// Whether a node of the region has no memory for new sessions.
     fn is_memory_full(&self) -> bool {

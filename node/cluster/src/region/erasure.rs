@@ -3,10 +3,7 @@
 //! Engines and logs leave removed data in their files until they need the room. So each node writes its shards to new files, and its
 //! log lets go of all files that it has. Nodes do that one after the other, so that a quorum always has its disks for clients.
 
-use super::{
-    node::{Inner, RegionNode},
-    rpc_messages,
-};
+use super::{RegionNode, rpc_messages};
 use sojourn_consensus::peers::{CallError, Lane};
 use sojourn_core::{NodeId, ShardId};
 use sojourn_proto::{wire::encode, wire_struct};
@@ -42,24 +39,21 @@ pub(crate) type Erased = tokio::sync::Mutex<Option<(u64, BTreeSet<ShardId>)>>;
 impl RegionNode {
     /// Has one node of this region erase its files, unless it has done so already.
     pub(crate) async fn erase_at(&self, node: NodeId, erasure: &Erasure) -> Result<(), CallError> {
-        let inner = &self.inner;
-        if node == inner.options.node {
-            return inner.erase(erasure).await.map_err(|error| CallError::Refused(error.to_string()));
+        if node == self.host.options.node {
+            return self.erase(erasure).await.map_err(|error| CallError::Refused(error.to_string()));
         }
-        inner.rpc.call(node, Lane::Fast, rpc_messages::ERASE, &[&encode(erasure)], ERASE_TIMEOUT).await.map(drop)
+        self.host.rpc.call(node, Lane::Fast, rpc_messages::ERASE, &[&encode(erasure)], ERASE_TIMEOUT).await.map(drop)
     }
-}
 
-impl Inner {
     pub(crate) async fn erase(&self, Erasure { version, indexes }: &Erasure) -> io::Result<()> {
         let mut erased = self.erased.lock().await;
-        let placed = self.placed_here(&self.region());
+        let placed = self.placed_here(&self.host.region());
         if erased.as_ref().is_some_and(|(done, held)| (done, held) == (version, &placed)) {
             return Ok(());
         }
         // A replica that is behind would be sent the entries that others have not erased yet.
         let is_ready = || {
-            let held = self.shards.all();
+            let held = self.host.shards.all();
             held.iter().map(|(id, _)| id).eq(&placed)
                 && held
                     .iter()
@@ -68,7 +62,7 @@ impl Inner {
         timeout(READY_TIMEOUT, until(is_ready))
             .await
             .map_err(|_| io::Error::other("this node's replicas are lagging or being moved"))?;
-        for (_, shard) in self.shards.all() {
+        for (_, shard) in self.host.shards.all() {
             shard.group.rewrite().await?;
         }
         self.log.renew();

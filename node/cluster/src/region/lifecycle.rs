@@ -2,7 +2,9 @@
 //! node's background tasks.
 
 use super::{
+    RegionNode,
     expiry::run_expiry,
+    host::Host,
     membership::{
         clocks::{Clocks, run_clocks},
         founding::run_founding,
@@ -10,11 +12,17 @@ use super::{
         members::run_members,
         replicas::run_replicas,
     },
-    node::{Ended, Inner, NodeOptions, RegionNode, SYSTEM_GROUP, group_parts, is_shard},
-    relocation::{follow_user::LEAVING_MAX, rename::run_moves, slots::run_slots},
-    requests::{backpressure::Backpressure, leader_cache::LeaderCache, request_ids::RequestIds, turns::Turns},
+    node::{Ended, Membership, NodeOptions, Parts, SYSTEM_GROUP, Stats, WeakNode, group_parts, is_shard},
+    relocation::{rename::run_moves, slots::run_slots},
     rpc_server::RpcServer,
     shards::Shards,
+};
+use crate::pipeline::{
+    admit::Admission,
+    encode::Codec,
+    migration::MigrationRouter,
+    propose::ShardLeader,
+    route::{ShardRouter, request_ids::RequestIds},
 };
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -32,12 +40,12 @@ use sojourn_storage::{
 use std::{
     io,
     sync::{
-        Arc, OnceLock, Weak,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
-use tokio::sync::{Semaphore, broadcast, watch};
+use tokio::sync::{broadcast, watch};
 
 /// How many notices a slow subscriber may lag behind before it misses some.
 const NOTICES_BEHIND_MAX: usize = 16_384;
@@ -71,78 +79,67 @@ impl RegionNode {
         } else {
             RunningGroup::start(parts, agreed, &rpc_server.inbox).await?
         };
-        // Only once this node has compared its clock: see `Inner::let_lead`, which the shards ask, too.
+        // Only once this node has compared its clock: see `RegionNode::let_lead`, which the shards ask, too.
         system.let_lead(false);
-        let inner = Arc::new(Inner {
-            clock,
-            clocks,
-            shards: Shards::default(),
-            request_ids: RequestIds::new(env.random.next_u64()),
-            backpressure: Backpressure::default(),
-            started: env.clock.boot(),
-            leaders: LeaderCache::default(),
-            turns: Arc::new(Turns::default()),
-            load: Mutex::default(),
-            changing: Mutex::default(),
-            topology: Mutex::default(),
-            router: OnceLock::new(),
-            control_plane: OnceLock::new(),
-            mover: OnceLock::new(),
-            direct_writes: tokio::sync::RwLock::default(),
-            activity_counter: OnceLock::new(),
-            key_ring: Arc::default(),
-            resealing: Default::default(),
-            said_keys: Mutex::default(),
-            leases: Arc::new(Leases::new(env.clock.clone())),
-            erased: Default::default(),
-            departures: Arc::new(Semaphore::new(LEAVING_MAX)),
-            repaired: Arc::default(),
-            collections: Arc::default(),
-            memory_full: Default::default(),
-            stop_intent: Default::default(),
-            stopping: AtomicBool::new(false),
-            ended: watch::Sender::new(None),
-            rpc_server,
-            rpc,
-            log,
-            storage,
-            system,
-            notices,
-            subscribers: Arc::default(),
-            options,
-            env,
+        let request_ids = Arc::new(RequestIds::new(env.random.next_u64()));
+        let stats = Stats { started: env.clock.boot(), ..Stats::default() };
+        let (shards, leases) = (Shards::default(), Arc::new(Leases::new(env.clock.clone())));
+        let host = Arc::new(Host { env, clock, rpc, options, system, shards, leases, router: OnceLock::new() });
+        let (load, changing, said_keys, stop_intent) = Default::default();
+        let node = Self::new(|node| {
+            let propose = Arc::new(ShardLeader::new(host.clone(), request_ids.clone()));
+            let route = Arc::new(ShardRouter::new(host.clone(), propose.clone(), request_ids, node));
+            Parts {
+                admit: Admission::default(),
+                encode: Codec::default(),
+                migration: Arc::new(MigrationRouter::new(host.clone(), route.clone())),
+                route,
+                propose,
+                host,
+                log,
+                storage,
+                rpc_server,
+                membership: Membership { clocks, load, changing, said_keys, stop_intent },
+                control_plane: OnceLock::new(),
+                notices,
+                subscribers: Arc::default(),
+                stats,
+                erased: Default::default(),
+                stopping: AtomicBool::new(false),
+                ended: watch::Sender::new(None),
+            }
         });
         // Begins before the shards start, which may take long: the first ones need leaders already.
-        drop(spawn(run_clocks(Arc::downgrade(&inner))));
+        drop(spawn(run_clocks(node.downgrade())));
         // Every shard on the disk was placed on this node once; `run_replicas` finds out later whether it still is.
         // They start in parallel: each loads its state from the engine and applies the rest of its log.
-        let starting = inner.log.groups().into_iter().filter(|group| is_shard(*group)).map(|group| {
-            let inner = inner.clone();
-            spawn(async move { inner.start_shard(ShardId(group - 1), None).await })
+        let starting = node.log.groups().into_iter().filter(|group| is_shard(*group)).map(|group| {
+            let node = node.clone();
+            spawn(async move { node.start_shard(ShardId(group - 1), None).await })
         });
         for started in starting.collect::<Vec<_>>() {
             started.await.map_err(io::Error::other)??;
         }
-        *inner.rpc_server.node.lock() = Arc::downgrade(&inner);
-        if inner.options.founder {
-            drop(spawn(run_founding(Arc::downgrade(&inner))));
+        *node.rpc_server.node.lock() = node.downgrade();
+        if node.host.options.founder {
+            drop(spawn(run_founding(node.downgrade())));
         }
-        drop(spawn(run_replicas(Arc::downgrade(&inner))));
-        drop(spawn(run_members(Arc::downgrade(&inner))));
-        drop(spawn(run_expiry(Arc::downgrade(&inner))));
-        drop(spawn(run_moves(Arc::downgrade(&inner))));
-        drop(spawn(run_slots(Arc::downgrade(&inner))));
-        drop(spawn(run_space(Arc::downgrade(&inner))));
-        drop(spawn(run_load(Arc::downgrade(&inner))));
-        Ok(Self { inner })
+        drop(spawn(run_replicas(node.downgrade())));
+        drop(spawn(run_members(node.downgrade())));
+        drop(spawn(run_expiry(node.downgrade())));
+        drop(spawn(run_moves(node.downgrade())));
+        drop(spawn(run_slots(node.downgrade())));
+        drop(spawn(run_space(node.downgrade())));
+        drop(spawn(run_load(node.downgrade())));
+        Ok(node)
     }
 
     /// Completes once this node can answer.
     pub async fn until_ready(&self) {
         self.founded().await;
-        let region = self.inner.region();
-        self.inner.shards.until_held(&self.inner.placed_here(&region)).await;
-        for (_, shard) in self.inner.shards.all() {
+        let region = self.host.region();
+        self.host.shards.until_held(&self.placed_here(&region)).await;
+        for (_, shard) in self.host.shards.all() {
             // A wait without a timeout fails only when the group stops.
             let wait = shard.group.raft().wait(None);
             let _stopped = wait.metrics(|metrics| metrics.current_leader.is_some(), "a leader").await;
@@ -151,45 +148,43 @@ impl RegionNode {
 
     /// Completes with the world's number once this node knows that the region is founded.
     pub async fn founded(&self) -> u128 {
-        self.inner.system.machine().watch().wait_for(|region| region.world != 0).await.world
+        self.host.system.machine().watch().wait_for(|region| region.world != 0).await.world
     }
 
     /// Completes when this node cannot go on, with the reason.
     pub async fn ended(&self) -> Ended {
-        let mut ended = self.inner.ended.subscribe();
+        let mut ended = self.ended.subscribe();
         // Never fails, because the sender lives as long as this node.
         ended.wait_for(Option::is_some).await.ok().and_then(|ended| ended.clone()).unwrap_or(Ended::Removed)
     }
 
     /// Hands every leadership to another node that can take it. This node goes on answering, by forwarding.
     pub async fn hand_over(&self) {
-        let inner = &self.inner;
-        inner.stopping.store(true, Ordering::Relaxed);
-        for (shard, held) in inner.shards.all() {
+        self.stopping.store(true, Ordering::Relaxed);
+        for (shard, held) in self.host.shards.all() {
             // If this fails, the next leader adds a grace period to deadlines, because it lacks touches that were not
             // logged.
             let _unlogged = held.proposer.log_touches().await;
-            hand_over(GroupName::Shard(shard), &held.group, &inner.clocks).await;
+            hand_over(GroupName::Shard(shard), &held.group, &self.membership.clocks).await;
         }
-        hand_over(GroupName::System, &inner.system, &inner.clocks).await;
+        hand_over(GroupName::System, &self.host.system, &self.membership.clocks).await;
     }
 
     /// Hands leaderships to other nodes, then stops the groups and the log.
     pub async fn shut_down(&self) {
         self.hand_over().await;
-        let inner = &self.inner;
-        for (shard, held) in inner.shards.all() {
+        for (shard, held) in self.host.shards.all() {
             if let Err(error) = held.group.shut_down().await {
                 tracing::warn!(%error, shard = shard.0, "a shard did not stop cleanly");
             }
-            inner.rpc_server.inbox.remove(shard.0 + 1);
+            self.rpc_server.inbox.remove(shard.0 + 1);
         }
-        if let Err(error) = inner.system.shut_down().await {
+        if let Err(error) = self.host.system.shut_down().await {
             tracing::warn!(%error, "the system group did not stop cleanly");
         }
-        inner.rpc_server.inbox.remove(SYSTEM_GROUP);
-        inner.storage.close().await;
-        inner.log.close().await;
+        self.rpc_server.inbox.remove(SYSTEM_GROUP);
+        self.storage.close().await;
+        self.log.close().await;
     }
 }
 
@@ -206,15 +201,15 @@ async fn hand_over<M: Machine>(name: GroupName, group: &RunningGroup<M>, clocks:
 }
 
 /// Makes the log try again to reserve space while its last attempt found none, so that a full disk needs no restart.
-async fn run_space(node: Weak<Inner>) {
+async fn run_space(node: WeakNode) {
     loop {
         tokio::time::sleep(RETRY_SPACE_EVERY).await;
-        let Some(inner) = node.upgrade() else { return };
-        if inner.log.is_out_of_space() {
+        let Some(node) = node.upgrade() else { return };
+        if node.log.is_out_of_space() {
             // Once the groups have saved their state to the engine, the log can delete the entries before it.
-            inner.system.save_soon();
-            inner.shards.all().iter().for_each(|(_, shard)| shard.group.save_soon());
-            inner.log.retry_space();
+            node.host.system.save_soon();
+            node.host.shards.all().iter().for_each(|(_, shard)| shard.group.save_soon());
+            node.log.retry_space();
         }
     }
 }

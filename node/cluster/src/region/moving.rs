@@ -1,4 +1,4 @@
-//! What a node needs of the one who moves sessions between this world and another store. `requests::moving_sessions` brings the
+//! What a node needs of the one who moves sessions between this world and another store. `pipeline::migration` brings the
 //! requests there.
 
 use super::backend::Unavailable;

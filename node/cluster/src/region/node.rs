@@ -3,28 +3,25 @@
 
 use super::{
     admin::{activity::ActivityCounter, stop_intent::OwnStopIntent},
-    backend::{Topology, Unavailable},
+    erasure::Erased,
     failover::control_group::ControlPlane,
+    host::Host,
     membership::clocks::Clocks,
-    moving::Mover,
-    remote::{RemoteRegions, SessionRouter},
-    requests::{
-        backpressure::Backpressure, leader_cache::LeaderCache, memory_guard::MemoryFull, request_ids::RequestIds,
-        turns::Turns,
-    },
     rpc_server::RpcServer,
-    shards::Shards,
+    subscribers::Subscribers,
 };
-use crate::edge::{KeyRing, resealing::Resealing};
+use crate::pipeline::{
+    admit::Admission, encode::Codec, migration::MigrationRouter, propose::ShardLeader, route::ShardRouter,
+};
 use parking_lot::Mutex;
 use sojourn_consensus::{
     peers::Rpc,
-    raft::{Agreed, GroupOptions, GroupParts, RunningGroup},
-    shard::{Intervals, Leases, Notice, ProposerOptions, Sessions, WriteError},
+    raft::{GroupOptions, GroupParts},
+    shard::{Intervals, Notice, ProposerOptions, Sessions},
 };
 use sojourn_core::{
-    NodeId, RegionId, ShardId, Stamp,
-    control::{ControlState, Founding},
+    NodeId, RegionId, ShardId,
+    control::Founding,
     minted_ids::MintKey,
     node_count::Advice,
     placement::GroupName,
@@ -35,12 +32,13 @@ use sojourn_core::{
 use sojourn_proto::wire::WrittenFormat;
 use sojourn_storage::{
     engine::{Storage, StorageOptions, blocking},
-    env::{Env, SlewedClock},
+    env::Env,
     log::{GroupId, Log},
     scrub::scrub,
 };
 use std::{
     collections::BTreeSet,
+    ops::Deref,
     path::PathBuf,
     sync::{
         Arc, OnceLock, Weak,
@@ -48,7 +46,7 @@ use std::{
     },
     time::Duration,
 };
-use tokio::sync::{Semaphore, broadcast, watch};
+use tokio::sync::{broadcast, watch};
 
 /// The number of the system group, the Raft group for the region's own state; shard `n` is group `n + 1`.
 pub(crate) const SYSTEM_GROUP: GroupId = 0;
@@ -142,70 +140,74 @@ pub enum Ended {
 
 /// A running node of a region. Cheap to clone.
 #[derive(Clone)]
-pub struct RegionNode {
-    pub(crate) inner: Arc<Inner>,
+pub struct RegionNode(Arc<Parts>);
+
+/// A reference that does not keep a node running, for its background tasks.
+#[derive(Clone, Default)]
+pub(crate) struct WeakNode(Weak<Parts>);
+
+/// The components of a node.
+pub struct Parts {
+    pub(crate) host: Arc<Host>,
+    /// The stages of the [request pipeline](crate::pipeline).
+    pub(crate) admit: Admission,
+    pub(crate) encode: Codec,
+    pub(crate) migration: Arc<MigrationRouter>,
+    pub(crate) route: Arc<ShardRouter>,
+    pub(crate) propose: Arc<ShardLeader>,
+    pub(crate) log: Log,
+    pub(crate) storage: Storage,
+    pub(crate) rpc_server: Arc<RpcServer>,
+    pub(crate) membership: Membership,
+    /// This node's access to the control group, if there are other regions.
+    pub(crate) control_plane: OnceLock<Weak<dyn ControlPlane>>,
+    pub(crate) notices: broadcast::Sender<Arc<Notice>>,
+    pub(crate) subscribers: Arc<Subscribers>,
+    pub(crate) stats: Stats,
+    /// The last erasure of files.
+    pub(crate) erased: Erased,
+    pub(crate) stopping: AtomicBool,
+    pub(crate) ended: watch::Sender<Option<Ended>>,
 }
 
-pub(crate) struct Inner {
-    pub env: Env,
-    pub clock: Arc<SlewedClock>,
+impl Deref for RegionNode {
+    type Target = Parts;
+
+    fn deref(&self) -> &Parts {
+        &self.0
+    }
+}
+
+impl WeakNode {
+    pub fn upgrade(&self) -> Option<RegionNode> {
+        self.0.upgrade().map(RegionNode)
+    }
+}
+
+/// What a node keeps for its part in the region's membership.
+pub(crate) struct Membership {
     /// How the clocks of this node and of the others differ.
     pub clocks: Arc<Clocks>,
-    pub rpc: Rpc,
-    pub log: Log,
-    pub storage: Storage,
-    pub options: NodeOptions,
-    pub system: Arc<RunningGroup<Agreed<RegionState>>>,
-    pub shards: Shards,
-    pub rpc_server: Arc<RpcServer>,
-    /// When this node started, on the boot clock.
-    pub started: Duration,
-    pub notices: broadcast::Sender<Arc<Notice>>,
-    pub subscribers: Arc<super::subscribers::Subscribers>,
-    pub request_ids: RequestIds,
-    /// Limits the requests that this node has in flight in each shard.
-    pub backpressure: Backpressure,
-    /// The shards' leaders, as other nodes reported them.
-    pub leaders: LeaderCache,
-    /// Who may change a session next of those who have to read it first, in the shards that this node leads.
-    pub turns: Arc<Turns>,
     /// How busy this node is, and what it last advised about the number of nodes.
     pub load: Mutex<Load>,
     /// Groups in which this node is carrying out a membership change.
     pub changing: Mutex<BTreeSet<GroupName>>,
-    /// The last [`Topology`] that was handed out, and when it was made, on the boot clock.
-    pub topology: Mutex<Option<(Duration, Arc<Topology>)>>,
-    /// Routes requests for sessions of other regions; unset if there are none, or while they cannot be reached yet.
-    pub router: OnceLock<Arc<SessionRouter>>,
-    /// This node's access to the control group, if there are other regions.
-    pub control_plane: OnceLock<Weak<dyn ControlPlane>>,
-    /// Serves sessions that move between this world and another store.
-    pub mover: OnceLock<Weak<dyn Mover>>,
-    /// Shared by the writes of migrating namespaces that bypass the mover, while they are in flight.
-    pub direct_writes: tokio::sync::RwLock<()>,
-    /// Counts what this node does.
-    pub activity_counter: OnceLock<Weak<dyn ActivityCounter>>,
-    /// The keys that hide the values of sessions.
-    pub key_ring: Arc<KeyRing>,
-    /// How far this node is with storing sessions anew that lie in another form than they should.
-    pub resealing: Resealing,
     /// The keys for minted ids that this node's configuration says now, if any.
     pub said_keys: Mutex<Option<SaidKeys>>,
-    /// The leases under which this node answers clients.
-    pub leases: Arc<Leases>,
-    /// Limits how many sessions this node moves to other home regions at a time.
-    pub departures: Arc<Semaphore>,
+    pub stop_intent: OwnStopIntent,
+}
+
+/// What a node counts for its status and metrics.
+#[derive(Default)]
+pub(crate) struct Stats {
+    /// When this node started, on the boot clock.
+    pub started: Duration,
+    /// Counts what this node does.
+    pub activity_counter: OnceLock<Weak<dyn ActivityCounter>>,
     /// How many local copies of other regions' sessions were found to differ from the original and were repaired.
     pub repaired: Arc<AtomicU64>,
     /// How often this node checked which tombstones every region has, by result.
     pub collections: Arc<CollectionCounts>,
-    /// The last erasure of files.
-    pub erased: super::erasure::Erased,
-    /// Whether a node of the region has no memory for new sessions.
-    pub memory_full: MemoryFull,
-    pub stop_intent: OwnStopIntent,
-    pub stopping: AtomicBool,
-    pub ended: watch::Sender<Option<Ended>>,
 }
 
 /// What a node last measured and advised.
@@ -227,20 +229,32 @@ pub struct CollectionCounts {
 }
 
 impl RegionNode {
+    pub(crate) fn new(parts: impl FnOnce(WeakNode) -> Parts) -> Self {
+        Self(Arc::new_cyclic(|node| parts(WeakNode(node.clone()))))
+    }
+
+    pub(crate) fn downgrade(&self) -> WeakNode {
+        WeakNode(Arc::downgrade(&self.0))
+    }
+
     /// Whether this node can answer clients: the region is founded, other regions (if any) can be reached, and the
-    /// node has waited for its first lease, holds all of its shards and knows their leaders.
+    /// node has waited for its first lease, holds all of its shards, knows their leaders and is not stopping.
     pub fn is_ready(&self) -> bool {
-        self.inner.is_ready()
+        let region = self.host.region();
+        let led = |shard: &ShardId| self.host.shards.get(*shard).is_some_and(|shard| shard.group.leader().is_some());
+        // Who is ready is given shards to lead, and would refuse their requests without a lease.
+        let may_answer = self.host.router().is_ok() && !self.host.leases.is_first_awaited();
+        region.world != 0 && may_answer && !self.is_stopping() && self.placed_here(&region).iter().all(led)
     }
 
     /// The version in which the region writes, and this node speaks.
     pub fn written(&self) -> &WrittenFormat {
-        self.inner.written()
+        self.host.written()
     }
 
     /// The log that all groups of this node share, for metrics.
     pub fn log(&self) -> &Log {
-        &self.inner.log
+        &self.log
     }
 
     /// Reads all stored data once, slowly, to find corruption.
@@ -248,14 +262,47 @@ impl RegionNode {
     /// # Errors
     /// It cannot be read.
     pub async fn scrub(&self) -> std::io::Result<()> {
-        let Inner { env, storage, log, .. } = &*self.inner;
+        let (env, storage, log) = (&self.host.env, &self.storage, &self.log);
         let (own_env, engine, log) = (env.clone(), storage.engine().clone(), log.clone());
         blocking(env, "scrub", async move { scrub(&own_env, &*engine, &log).await }).await
     }
 
     /// The sessions of one shard as this replica holds them, for audits.
     pub fn sessions(&self, shard: ShardId) -> Option<Arc<Sessions>> {
-        self.inner.shards.get(shard).map(|shard| shard.group.machine().clone())
+        self.host.shards.get(shard).map(|shard| shard.group.machine().clone())
+    }
+
+    /// What it takes to start the replica of a group on this node.
+    pub(crate) fn parts(&self, group: GroupId) -> GroupParts {
+        group_parts(&self.host.env, &self.log, &self.host.rpc, &self.storage, &self.host.options, group)
+    }
+
+    /// Looks up how often touches are logged: by the namespace's current policy, or else by the session's idle
+    /// timeout.
+    pub(crate) fn touch_intervals(&self) -> Intervals {
+        let system = self.host.system.clone();
+        Arc::new(move |namespace, idle_timeout_ms| {
+            let region = system.machine().now();
+            let policy = region.namespaces.get(&namespace).map(|namespace| namespace.policy.touch_interval_ms);
+            touch_interval_ms(policy.flatten(), idle_timeout_ms)
+        })
+    }
+
+    /// The shards of which this node should hold a replica, by the region's placement.
+    pub(crate) fn placed_here(&self, region: &RegionState) -> BTreeSet<ShardId> {
+        let placed = region.placement.iter().filter(|(_, voters)| voters.contains(&self.host.options.node));
+        placed.filter_map(|(group, _)| shard_of(*group)).collect()
+    }
+
+    /// Whether this node is stopping: it hands over its leaderships and takes no new ones.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::Relaxed)
+    }
+
+    /// Reports that this node cannot go on. Only the first reason is kept.
+    pub(crate) fn end(&self, reason: Ended) {
+        tracing::error!(%reason, "fatal error; stopping this node");
+        self.ended.send_if_modified(|ended| ended.is_none() && ended.replace(reason).is_none());
     }
 }
 
@@ -278,95 +325,5 @@ pub(crate) fn group_parts(
         engine: storage.engine().clone(),
         snapshots: options.snapshots.clone(),
         options: GroupOptions { commit_news_delay: news_delay, ..options.group.clone() },
-    }
-}
-
-impl Inner {
-    /// The version in which the region writes.
-    pub fn written(&self) -> &WrittenFormat {
-        &self.options.proposer.written
-    }
-
-    /// The current time, as this node would stamp a log entry.
-    pub fn now_ms(&self) -> Stamp {
-        self.clock.read_ms(&*self.env.clock)
-    }
-
-    /// The region's agreed state as this node has applied it, which may be from before the founding.
-    pub fn region(&self) -> Arc<RegionState> {
-        self.system.machine().now()
-    }
-
-    /// The control group's state, if this node knows one.
-    pub fn world(&self) -> Option<Arc<ControlState>> {
-        self.router.get()?.world.borrow().clone()
-    }
-
-    /// The region's agreed state, which says which shard serves which slot. `None` until this node has applied the
-    /// founding of the region: by an older slot table it would send writes to shards where nobody looks for them
-    /// later. Also `None` while the node cannot reach the other regions, if there are any.
-    pub fn agreed(&self) -> Option<Arc<RegionState>> {
-        Some(self.region()).filter(|region| region.world != 0 && self.router().is_ok())
-    }
-
-    /// The router for sessions of other regions; `None` if there are no other regions.
-    ///
-    /// # Errors
-    /// There are other regions, and this node cannot reach them yet.
-    pub fn router(&self) -> Result<Option<&Arc<SessionRouter>>, WriteError> {
-        match self.router.get() {
-            None if self.options.has_neighbours => Err(WriteError::NotLeader),
-            router => Ok(router),
-        }
-    }
-
-    /// The other regions, for requests that are meant for one of them.
-    ///
-    /// # Errors
-    /// This node cannot reach any.
-    pub fn remote(&self) -> Result<&dyn RemoteRegions, Unavailable> {
-        Ok(&*self.router.get().ok_or(Unavailable::Loading)?.regions)
-    }
-
-    /// What it takes to start the replica of a group on this node.
-    pub fn parts(&self, group: GroupId) -> GroupParts {
-        group_parts(&self.env, &self.log, &self.rpc, &self.storage, &self.options, group)
-    }
-
-    /// Looks up how often touches are logged: by the namespace's current policy, or else by the session's idle
-    /// timeout.
-    pub fn touch_intervals(&self) -> Intervals {
-        let system = self.system.clone();
-        Arc::new(move |namespace, idle_timeout_ms| {
-            let region = system.machine().now();
-            let policy = region.namespaces.get(&namespace).map(|namespace| namespace.policy.touch_interval_ms);
-            touch_interval_ms(policy.flatten(), idle_timeout_ms)
-        })
-    }
-
-    /// The shards of which this node should hold a replica, by the region's placement.
-    pub fn placed_here(&self, region: &RegionState) -> BTreeSet<ShardId> {
-        let placed = region.placement.iter().filter(|(_, voters)| voters.contains(&self.options.node));
-        placed.filter_map(|(group, _)| shard_of(*group)).collect()
-    }
-
-    /// See [`RegionNode::is_ready`]; `false` while the node stops.
-    pub fn is_ready(&self) -> bool {
-        let region = self.region();
-        let led = |shard: &ShardId| self.shards.get(*shard).is_some_and(|shard| shard.group.leader().is_some());
-        // Who is ready is given shards to lead, and would refuse their requests without a lease.
-        let may_answer = self.router().is_ok() && !self.leases.is_first_awaited();
-        region.world != 0 && may_answer && !self.is_stopping() && self.placed_here(&region).iter().all(led)
-    }
-
-    /// Whether this node is stopping: it hands over its leaderships and takes no new ones.
-    pub fn is_stopping(&self) -> bool {
-        self.stopping.load(Ordering::Relaxed)
-    }
-
-    /// Reports that this node cannot go on. Only the first reason is kept.
-    pub fn end(&self, reason: Ended) {
-        tracing::error!(%reason, "fatal error; stopping this node");
-        self.ended.send_if_modified(|ended| ended.is_none() && ended.replace(reason).is_none());
     }
 }

@@ -2,9 +2,9 @@
 
 use super::{
     membership::clocks::Clocks,
-    node::Inner,
+    node::WeakNode,
     remote::ForwardScope,
-    rpc_messages::{self, encode_answer, encode_answer_in, take, take_u32, take_vote},
+    rpc_messages::{self, encode_answer, encode_answer_in, take},
     subscribers::Channels,
 };
 use bytes::Bytes;
@@ -12,12 +12,11 @@ use futures::future::BoxFuture;
 use sojourn_consensus::{
     peers::{Reply, Service},
     raft::RaftServer,
-    shard::{WriteBatch, WriteError},
 };
-use sojourn_core::{NodeId, Outcome, Query, RegionId, ShardId};
+use sojourn_core::{NodeId, RegionId};
 use sojourn_proto::wire::{FORMAT_VERSION, Wire, decode_all, encode};
 use sojourn_storage::env::spawn;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 /// Dispatches the calls of other nodes.
 pub(crate) struct RpcServer {
@@ -26,7 +25,7 @@ pub(crate) struct RpcServer {
     /// Can be asked before the node runs, because without that no leader is elected.
     pub clocks: Arc<Clocks>,
     /// Answers all other calls, once the node runs.
-    pub node: parking_lot::Mutex<Weak<Inner>>,
+    pub node: parking_lot::Mutex<WeakNode>,
 }
 
 impl Service for RpcServer {
@@ -35,118 +34,118 @@ impl Service for RpcServer {
         if number == rpc_messages::CLOCKS {
             return reply.send(&[&encode(&self.clocks.read())]);
         }
-        let Some(inner) = self.node.lock().upgrade() else { return reply.refuse("the node is starting") };
-        let version = reply.version().unwrap_or(inner.written().now());
+        let Some(node) = self.node.lock().upgrade() else { return reply.refuse("the node is starting") };
+        let version = reply.version().unwrap_or(node.written().now());
         match number {
-            rpc_messages::WRITE => inner.handle_write(ForwardScope::World, version, body, reply),
-            rpc_messages::WRITE_AT_HOME => inner.handle_write(ForwardScope::Region, version, body, reply),
+            rpc_messages::WRITE => node.propose.handle_write(ForwardScope::World, version, body, reply),
+            rpc_messages::WRITE_AT_HOME => node.propose.handle_write(ForwardScope::Region, version, body, reply),
             rpc_messages::WRITE_FOR => match body.first_chunk() {
                 Some(region) => {
                     let scope = ForwardScope::For(RegionId(u16::from_le_bytes(*region)));
-                    inner.handle_write(scope, version, body.slice(region.len()..), reply);
+                    node.propose.handle_write(scope, version, body.slice(region.len()..), reply);
                 }
                 None => reply.refuse("truncated message"),
             },
-            rpc_messages::READ => inner.handle_read(from, version, body, reply),
+            rpc_messages::READ => node.propose.handle_read(from, version, body, reply),
             rpc_messages::PUBLISH => {
                 if let Ok(published) = decode_all(&body) {
-                    inner.tell_published(published);
+                    node.tell_published(published);
                 }
             }
             rpc_messages::SUBSCRIBERS => {
                 take(FORMAT_VERSION, &body, reply, |(namespace, channels): Channels, reply| {
-                    reply.send(&[&encode(&inner.subscribers.count(namespace, &channels))]);
+                    reply.send(&[&encode(&node.subscribers.count(namespace, &channels))]);
                 })
             }
             rpc_messages::CHANGE => answer_later(version, &body, reply, |command| async move {
-                encode_answer_in(version, &inner.change_once(&command).await)
+                encode_answer_in(version, &node.change_once(&command).await)
             }),
-            rpc_messages::STATUS => reply.answer(inner.written(), &inner.node_status()),
-            rpc_messages::ACTIVITY => match inner.own_activity() {
-                Some(activity) => reply.answer(inner.written(), &activity),
+            rpc_messages::STATUS => reply.answer(node.written(), &node.node_status()),
+            rpc_messages::ACTIVITY => match node.own_activity() {
+                Some(activity) => reply.answer(node.written(), &activity),
                 None => reply.refuse("the node is starting"),
             },
             rpc_messages::TRANSFER => answer_later(FORMAT_VERSION, &body, reply, |(group, to)| async move {
-                encode(&inner.transfer_here(group, to).await.err())
+                encode(&node.transfer_here(group, to).await.err())
             }),
             rpc_messages::IS_OUT => answer_later(FORMAT_VERSION, &body, reply, |group| async move {
-                encode_answer(&inner.is_out_here(group, from).await)
+                encode_answer(&node.is_out_here(group, from).await)
             }),
             rpc_messages::SHARD_REPORT => answer_later(FORMAT_VERSION, &body, reply, |shard| async move {
-                encode_answer_in(version, &inner.report_here(shard).await)
+                encode_answer_in(version, &node.report_here(shard).await)
             }),
             rpc_messages::CATCH_UP => answer_later(FORMAT_VERSION, &body, reply, |(shard, wanted)| async move {
-                encode_answer(&inner.catch_up_page_here(shard, &wanted).await)
+                encode_answer(&node.catch_up_page_here(shard, &wanted).await)
             }),
             rpc_messages::SETTLED => take(FORMAT_VERSION, &body, reply, |origins: Vec<u64>, reply| {
-                reply.send(&[&encode(&inner.request_ids.settled(&origins))]);
+                reply.send(&[&encode(&node.route.request_ids.settled(&origins))]);
             }),
             rpc_messages::LEADER => take(FORMAT_VERSION, &body, reply, |shard, reply| {
-                reply.send(&[&encode(&inner.own_lead(shard).map(|lead| (lead.term, lead.node)))]);
+                reply.send(&[&encode(&node.route.own_lead(shard).map(|lead| (lead.term, lead.node)))]);
             }),
             rpc_messages::FORMAT => reply.send(&[&encode(&u64::from(FORMAT_VERSION))]),
             rpc_messages::ADOPT_FORMAT => take(FORMAT_VERSION, &body, reply, |format, reply| {
                 drop(spawn(async move {
-                    match inner.adopt_format_here(format).await {
+                    match node.adopt_format_here(format).await {
                         Ok(()) => reply.send(&[]),
                         Err(error) => reply.refuse(&error.to_string()),
                     }
                 }));
             }),
             rpc_messages::SESSION_TRACE => take(FORMAT_VERSION, &body, reply, |(shard, key), reply| {
-                drop(spawn(async move { reply.answer(inner.written(), &inner.trace_here(shard, &key).await) }));
+                drop(spawn(async move { reply.answer(node.written(), &node.trace_here(shard, &key).await) }));
             }),
             rpc_messages::TURN => take(FORMAT_VERSION, &body, reply, |(number, slot), reply| {
-                inner.turns.lend((from, number), slot, move || reply.send(&[]));
+                node.propose.turns.lend((from, number), slot, move || reply.send(&[]));
             }),
             rpc_messages::TURN_ENDS => {
                 if let Ok(number) = decode_all(&body) {
-                    inner.turns.end(from, number);
+                    node.propose.turns.end(from, number);
                 }
             }
             rpc_messages::ERASE => take(FORMAT_VERSION, &body, reply, |erasure, reply| {
                 drop(spawn(async move {
-                    match inner.erase(&erasure).await {
+                    match node.erase(&erasure).await {
                         Ok(()) => reply.send(&[]),
                         Err(error) => reply.refuse(&error.to_string()),
                     }
                 }));
             }),
-            rpc_messages::REBUILD_MARK => take(FORMAT_VERSION, &body, reply, |(group, node), reply| {
+            rpc_messages::REBUILD_MARK => take(FORMAT_VERSION, &body, reply, |(group, rebuilt), reply| {
                 drop(spawn(async move {
-                    match inner.rebuild_mark_here(group, node).await {
+                    match node.rebuild_mark_here(group, rebuilt).await {
                         Ok(mark) => reply.send(&[&encode(&mark)]),
                         Err(reason) => reply.refuse(reason),
                     }
                 }));
             }),
-            rpc_messages::MEMORY_FULL => inner.memory_full.report(inner.env.clock.boot()),
-            rpc_messages::MOVING => inner.handle_moving(version, body, reply),
-            rpc_messages::MOVER => inner.handle_mover(body, reply),
-            rpc_messages::CONTROL => inner.answer_control_question(body, reply),
+            rpc_messages::MEMORY_FULL => node.admit.memory_full.report(node.host.env.clock.boot()),
+            rpc_messages::MOVING => node.migration.handle_moving(version, body, reply),
+            rpc_messages::MOVER => node.migration.handle_mover(body, reply),
+            rpc_messages::CONTROL => node.answer_control_question(body, reply),
             other => reply.refuse(&format!("call {other} {}", rpc_messages::UNKNOWN_CALL)),
         }
     }
 
     fn lost(&self, peer: NodeId) {
         self.inbox.lost(peer);
-        let inner = self.node.lock().upgrade();
-        if let Some(inner) = inner {
-            inner.turns.lost(peer);
+        let node = self.node.lock().upgrade();
+        if let Some(node) = node {
+            node.propose.turns.lost(peer);
         }
     }
 
     fn gone(&self, peer: NodeId) {
         // Whoever leads next goes by its own clock, so that has to be right. This is repeated, so it is only put off.
-        let inner = self.node.lock().upgrade();
-        if inner.is_some_and(|inner| inner.clocks.were_compared()) {
+        let node = self.node.lock().upgrade();
+        if node.is_some_and(|node| node.membership.clocks.were_compared()) {
             self.inbox.gone(peer);
         }
     }
 
     fn asked(&self, question: Bytes) -> BoxFuture<'static, Option<Vec<u8>>> {
-        let inner = self.node.lock().upgrade();
-        Box::pin(async move { Some(inner?.answer_stranger(&question).await) })
+        let node = self.node.lock().upgrade();
+        Box::pin(async move { Some(node?.answer_stranger(&question).await) })
     }
 }
 
@@ -159,39 +158,4 @@ where
         let answer = answer(request);
         drop(spawn(async move { reply.send(&[&answer.await]) }));
     });
-}
-
-impl Inner {
-    fn handle_write(self: Arc<Self>, scope: ForwardScope, version: u8, mut body: Bytes, reply: Reply) {
-        if reply.is_late() {
-            // Nothing was written, and the sender tries again at once if the write is not too old for it.
-            return reply.send(&[&encode_answer::<Vec<Outcome>>(&Err(WriteError::Overloaded))]);
-        }
-        let (Some(shard), Some(count)) = (take_u32(&mut body), take_u32(&mut body)) else {
-            return reply.refuse("truncated message");
-        };
-        let batch = match WriteBatch::received(version, count, body) {
-            Ok(batch) => batch,
-            Err(error) => return reply.refuse(&error.to_string()),
-        };
-        let Some(held) = self.shards.get(ShardId(shard)) else {
-            return reply.send(&[&encode_answer::<Vec<Outcome>>(&Err(WriteError::NotLeader))]);
-        };
-        // Queued before the task is spawned, so that the writes that one node forwards keep their order.
-        let outcomes = self.write_here(&held, scope, batch);
-        let served = reply.served("write");
-        drop(spawn(served.run(async move { reply.send(&[&encode_answer_in(version, &outcomes.await)]) })));
-    }
-
-    fn handle_read(self: Arc<Self>, from: NodeId, version: u8, mut body: Bytes, reply: Reply) {
-        let Some((shard, vote)) = take_u32(&mut body).zip(take_vote(&mut body)) else {
-            return reply.refuse("truncated message");
-        };
-        take(version, &body, reply, |queries: Vec<Query>, reply| {
-            drop(spawn(reply.served("read").run(async move {
-                let answers = self.read_here(ShardId(shard), &queries, Some((from, vote))).await;
-                reply.send(&[&encode_answer_in(version, &answers)]);
-            })));
-        });
-    }
 }

@@ -1,12 +1,12 @@
 //! Counts the subscribers of channels, on this node and in its region.
 
-use super::{node::Inner, rpc_messages};
+use super::{RegionNode, rpc_messages};
 use futures::future::join_all;
 use parking_lot::Mutex;
-use sojourn_consensus::peers::Lane;
+use sojourn_consensus::{peers::Lane, shard::Notice};
 use sojourn_core::NamespaceId;
 use sojourn_proto::wire::{decode_all, encode};
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// How long a node may take to answer. One that takes longer would not get a message in time either.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
@@ -39,13 +39,22 @@ impl Subscribers {
     }
 }
 
-impl Inner {
-    pub(super) async fn count_subscribers(&self, asked: Channels) -> Vec<u64> {
-        let (region, body) = (self.region(), encode(&asked));
-        let others = region.members.keys().filter(|node| **node != self.options.node);
-        let calls = Vec::from_iter(
-            others.map(|node| self.rpc.call(*node, Lane::Fast, rpc_messages::SUBSCRIBERS, &[&body], ANSWER_TIMEOUT)),
-        );
+impl RegionNode {
+    /// Gives a message to this node's subscribers.
+    pub(crate) fn tell_published(&self, (namespace, (channel, message)): rpc_messages::Published) {
+        let notice =
+            Notice::Published { namespace, channel: channel.into_vec().into(), message: message.into_vec().into() };
+        // Nobody may be listening.
+        let _listeners = self.notices.send(Arc::new(notice));
+    }
+
+    pub(super) async fn count_in_region(&self, asked: Channels) -> Vec<u64> {
+        let (region, body) = (self.host.region(), encode(&asked));
+        let others = region.members.keys().filter(|node| **node != self.host.options.node);
+        let calls =
+            Vec::from_iter(others.map(|node| {
+                self.host.rpc.call(*node, Lane::Fast, rpc_messages::SUBSCRIBERS, &[&body], ANSWER_TIMEOUT)
+            }));
         let mut sums = self.subscribers.count(asked.0, &asked.1);
         for counts in
             join_all(calls).await.into_iter().flatten().filter_map(|bytes| decode_all::<Vec<u64>>(&bytes).ok())

@@ -7,7 +7,10 @@ use super::{
     silent_regions::SilentRegions,
 };
 use crate::{
-    edge::KeyMark,
+    pipeline::{
+        encode::KeyMark,
+        route::{request_age::RequestAge, time_to_write},
+    },
     region::{
         admin::{
             activity::RegionActivity,
@@ -16,7 +19,6 @@ use crate::{
         },
         backend::{REQUEST_TIMEOUT, Unavailable, region_name},
         remote::{Asked, RemoteRegions},
-        requests::{forward::time_to_write, request_age::RequestAge},
     },
 };
 use bytes::Bytes;

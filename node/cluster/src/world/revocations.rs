@@ -134,12 +134,12 @@ async fn compare_with(
     if node.env().planted_bugs.has(Bug::RevocationsReachPresentRegions) {
         return Err(Unavailable::Loading);
     }
-    let theirs = node.inner.remote()?.revocations(region, RevocationsOf::Digests).await?;
+    let theirs = node.host.remote()?.revocations(region, RevocationsOf::Digests).await?;
     let Some(page) = theirs.first() else { return Err(Unavailable::Loading) };
     let mut is_same = theirs.len() == 1;
     for parts in differing(own, page).chunks(PARTS_AT_ONCE) {
         let parts = RevocationsOf::Parts(parts.to_vec());
-        let there = node.inner.remote()?.revocations(region, parts.clone()).await?.pop().unwrap_or_default().known;
+        let there = node.host.remote()?.revocations(region, parts.clone()).await?.pop().unwrap_or_default().known;
         let here = asking::revocations(node, &[first], &parts).await?.pop().unwrap_or_default().known;
         let news = lacking(&here, &there);
         is_same &= news.is_empty() && lacking(&there, &here).is_empty();
@@ -189,7 +189,7 @@ impl RegionNode {
 
     /// Whether the world has no other regions than this one and `others`.
     fn reaches_all(&self, others: &[RegionId]) -> bool {
-        let Some(router) = self.inner.router.get() else { return !self.inner.options.has_neighbours };
+        let Some(router) = self.host.router.get() else { return !self.host.options.has_neighbours };
         let world = router.world.borrow();
         let is_known = |region: &RegionId| *region == router.here || others.contains(region);
         world.as_ref().is_some_and(|world| world.regions.keys().all(is_known))

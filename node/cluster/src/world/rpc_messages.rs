@@ -66,7 +66,7 @@ pub(crate) const FORMATS: u8 = 49;
 /// Has the called region write a format.
 pub(crate) const ADOPT_FORMAT: u8 = 50;
 
-/// Asks for the [`KeyMark`](crate::edge::KeyMark)s of the keys that every node of the called region has.
+/// Asks for the [`KeyMark`](crate::pipeline::encode::KeyMark)s of the keys that every node of the called region has.
 pub(crate) const SEALING_KEYS: u8 = 51;
 
 /// Asks for the [`RegionTrace`](crate::region::admin::session_trace::RegionTrace) of a session. Earlier builds do not know this, so it

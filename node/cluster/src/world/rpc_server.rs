@@ -7,12 +7,14 @@ use super::{
     streams::{compression, followers::Followers, sender::StreamSender},
     tombstone_collection::survey,
 };
-use crate::region::{
-    RegionNode,
-    backend::{Backend, Read, Unavailable, only},
-    remote::ForwardScope,
-    requests::backpressure::COMMANDS_UNDER_WAY_MAX,
-    rpc_messages::take,
+use crate::{
+    pipeline::route::backpressure::COMMANDS_UNDER_WAY_MAX,
+    region::{
+        RegionNode,
+        backend::{Backend, Read, Unavailable, only},
+        remote::ForwardScope,
+        rpc_messages::take,
+    },
 };
 use bytes::Bytes;
 use sojourn_consensus::peers::{RemoteRoster, Reply, Service};
@@ -41,28 +43,27 @@ impl RpcServer {
             return reply.answer(self.node.written(), &told);
         }
         self.node.note_writes(region, &commands);
-        let written = self.node.write_wherever(ForwardScope::For(region), commands);
-        let (format, served) = (self.node.written().clone(), reply.served("write"));
-        drop(spawn(served.run(async move {
-            let written = written.await;
+        let node = self.node.clone();
+        self.node.propose.forwarded.push(reply.served("write").run(async move {
+            let written = node.route_writes(ForwardScope::For(region), commands).await;
             if !written.is_empty() && written.iter().all(is_for_another_node) {
                 return reply.refuse(STARTS_OR_STOPS);
             }
             let told: Vec<_> = written.into_iter().map(WireResult).collect();
-            reply.answer(&format, &told);
-        })));
+            reply.answer(node.written(), &told);
+        }));
     }
 
     fn read(&self, region: RegionId, (key, projection): (Key, Projection), intent: Option<Intent>, reply: Reply) {
         self.node.note_use(region, &key);
-        let read = match intent.filter(|_| self.node.inner.router.get().is_some_and(|router| router.reserves(&key))) {
+        let read = match intent.filter(|_| self.node.host.router.get().is_some_and(|router| router.reserves(&key))) {
             Some(intent) => {
                 let query = Query::GetLeased { key: key.clone(), projection, by: region, intent };
                 self.node.read_directly(vec![Read { shard: None, query }])
             }
             None => {
                 let reads = vec![Read { shard: None, query: Query::GetAtHome { key: key.clone(), projection } }];
-                if self.node.is_migrated_by(region, &key) {
+                if self.node.migration.is_migrated_by(region, &key) {
                     self.node.read_directly(reads)
                 } else {
                     self.node.read(reads)
@@ -70,13 +71,13 @@ impl RpcServer {
             }
         };
         let (node, served) = (self.node.clone(), reply.served("read"));
-        drop(spawn(served.run(async move {
-            let answer = only(read.await).map(|answer| node.inner.shown_to(region, &key, answer));
+        self.node.propose.forwarded.push(served.run(async move {
+            let answer = only(read.await).map(|answer| node.shown_to(region, &key, answer));
             if is_for_another_node(&answer) {
                 return reply.refuse(STARTS_OR_STOPS);
             }
             reply.answer(node.written(), &WireResult(answer));
-        })));
+        }));
     }
 
     fn recall(&self, key: Option<Key>, reply: Reply) {
@@ -137,7 +138,7 @@ impl Service for RpcServer {
                 take(version, &body, reply, |(asked, intent), reply| self.read(region, asked, Some(intent), reply))
             }
             rpc_messages::RECALL => take(version, &body, reply, |key, reply| self.recall(key, reply)),
-            rpc_messages::MOVER => self.node.inner.handle_mover(body, reply),
+            rpc_messages::MOVER => self.node.migration.handle_mover(body, reply),
             rpc_messages::BULK => take(version, &body, reply, |operation, reply| {
                 self.later(reply, |node| async move { WireResult(node.run_bulk(operation).await) });
             }),
@@ -145,9 +146,7 @@ impl Service for RpcServer {
                 self.later(reply, |node| async move { WireResult(node.revocations(of).await) });
             }),
             rpc_messages::LOCATION => take(version, &body, reply, |region, reply| self.location(region, reply)),
-            rpc_messages::FORMATS => {
-                self.later(reply, |node| async move { WireResult(Ok(node.inner.formats().await)) })
-            }
+            rpc_messages::FORMATS => self.later(reply, |node| async move { WireResult(Ok(node.own_formats().await)) }),
             rpc_messages::SEALING_KEYS => self.later(reply, |node| async move { WireResult(node.region_keys().await) }),
             rpc_messages::SESSION_TRACE => take(version, &body, reply, |key: Key, reply| {
                 self.later(reply, |node| async move { WireResult(Ok(node.trace_own(&key).await)) });
@@ -158,13 +157,10 @@ impl Service for RpcServer {
                 reply.answer(self.node.written(), &marks);
             }
             rpc_messages::ADOPT_FORMAT => take(version, &body, reply, |format, reply| {
-                self.later(
-                    reply,
-                    |node| async move { WireResult(node.inner.adopt_format(format).await.map(|()| true)) },
-                );
+                self.later(reply, |node| async move { WireResult(node.adopt_format(format).await.map(|()| true)) });
             }),
             rpc_messages::SETTLED => take(version, &body, reply, |origins: Vec<u64>, reply| {
-                self.later(reply, |node| async move { node.inner.settled(&origins).await });
+                self.later(reply, |node| async move { node.propose.settled(&origins).await });
             }),
             rpc_messages::FOLLOW if self.control.is_barred(from) => reply.refuse(
                 "the caller's region must discard its data for a full resync before it can replicate from other \

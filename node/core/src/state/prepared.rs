@@ -1,6 +1,6 @@
-//! Operations on fields that only the edge can read: see [`crate::stored_form`].
+//! Operations on fields that only the encode stage can read: see [`crate::stored_form`].
 //!
-//! The edge reads a session, works out what an operation makes of it, and has the result written if the session is still the
+//! The encode stage reads a session, works out what an operation makes of it, and has the result written if the session is still the
 //! same. An operation that comes here without that, because a node does not know yet how the namespace's values are stored, is
 //! refused: it would compute with an encrypted value.
 
@@ -24,7 +24,7 @@ impl ApplyContext<'_> {
         self.state.edition >= Edition::Format7 && !self.state.is_transient
     }
 
-    /// Refuses a value that was made here and looks like a stored one. The edge stores it so that it is not taken for one.
+    /// Refuses a value that was made here and looks like a stored one. The encode stage stores it so that it is not taken for one.
     pub(super) fn check_made(&self, value: &[u8]) -> Result<(), Refusal> {
         if self.may_be_stored() && is_stored(value) { Err(Refusal::Unprepared) } else { Ok(()) }
     }
@@ -41,7 +41,7 @@ impl ApplyContext<'_> {
         if is_hidden { Err(Refusal::Unprepared) } else { Ok(()) }
     }
 
-    /// Whether an operation computes with a value that only the edge can read. Its session's fields are in memory.
+    /// Whether an operation computes with a value that only the encode stage can read. Its session's fields are in memory.
     fn is_hidden_from(&self, key: &Key, op: &Op) -> bool {
         let fields = || Self::fields(self.state.records.get(key).filter(|record| record.life == Life::Live)?).ok();
         let is_field_hidden = |name: &[u8]| fields().and_then(|fields| fields.get(name)).is_some_and(is_stored);
@@ -81,7 +81,7 @@ impl ApplyContext<'_> {
                 op => self.run(&key, op).unwrap_or_else(Outcome::Refused),
             };
             match outcome {
-                // The edge did not expect that, so what it has prepared after this step would be wrong.
+                // The encode stage did not expect that, so what it has prepared after this step would be wrong.
                 refused @ Outcome::Refused(_) => {
                     outcomes.push(refused);
                     break;

@@ -2,22 +2,23 @@
 
 mod control;
 mod maker;
-mod measured_backend;
 mod node;
+mod observer;
 mod operations;
 pub mod process;
 mod remote_regions;
 
-pub use measured_backend::Measured;
 pub use remote_regions::RemoteSources;
 
 use crate::health::{Alert, Symptoms};
 use maker::Maker;
 use node::Totals;
+use observer::Recorder;
 use operations::Operations;
 use parking_lot::Mutex;
 use prometheus::{Registry, TextEncoder};
 use sojourn_cluster::{
+    pipeline::Pipeline,
     region::{RegionNode, admin::activity::OperationActivity},
     world::control::Control,
 };
@@ -52,8 +53,8 @@ impl Metrics {
     }
 
     /// The node as protocol handlers use it, with every operation counted and timed. What goes wrong is noted in `symptoms`.
-    pub fn measured(&self, symptoms: Arc<Symptoms>) -> Measured {
-        Measured { backend: Arc::new(self.node.edge()), operations: self.operations.clone(), symptoms }
+    pub fn measured(&self, symptoms: Arc<Symptoms>) -> Pipeline {
+        self.node.pipeline().observed_by(Recorder { operations: self.operations.clone(), symptoms })
     }
 
     /// Replaces the findings that the metrics tell.

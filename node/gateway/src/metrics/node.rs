@@ -7,7 +7,7 @@ use super::{
 use parking_lot::Mutex;
 use prometheus::{Counter, IntCounterVec};
 use sojourn_cluster::{
-    edge::resealing::SealingStatus,
+    pipeline::encode::resealing::SealingStatus,
     region::{
         RegionNode,
         admin::status::{LogFigures, NodeStatus},

@@ -2,8 +2,7 @@
 
 use super::maker::Maker;
 use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, core::Metric};
-use sojourn_cluster::region::admin::activity::OperationActivity;
-use sojourn_core::{Key, Op, Outcome, Query};
+use sojourn_cluster::{pipeline::reply::OperationResult, region::admin::activity::OperationActivity};
 use std::{collections::BTreeMap, mem};
 
 /// The kinds of operations. Similar commands share one, as Prometheus needs labels with few values.
@@ -12,19 +11,8 @@ const KINDS: [&str; 19] = [
     "deadline", "exec", "revoke", "clear", "absorb", "rights",
 ];
 
-/// The results of an operation.
+/// The results of an operation, in the order of [`OperationResult`].
 const RESULTS: [&str; 3] = ["ok", "refused", "unavailable"];
-
-/// An index into [`RESULTS`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OperationResult {
-    Ok,
-    Refused,
-    Unavailable,
-}
-
-/// An index into [`KINDS`].
-pub type Kind = usize;
 
 /// The histogram's upper bounds in seconds, from an answer out of memory to a timeout.
 const BOUNDS_S: [f64; 14] =
@@ -59,12 +47,12 @@ impl Operations {
         totals.collect()
     }
 
-    pub fn count(&self, kind: Kind, became: OperationResult) {
-        self.counts[kind][became as usize].inc();
+    pub fn count(&self, kind: &str, became: OperationResult) {
+        self.counts[index_of(kind)][became as usize].inc();
     }
 
-    pub fn time(&self, kind: Kind, seconds: f64) {
-        self.times[kind].observe(seconds);
+    pub fn time(&self, kind: &str, seconds: f64) {
+        self.times[index_of(kind)].observe(seconds);
     }
 }
 
@@ -77,45 +65,7 @@ fn times_us(times: &Histogram) -> BTreeMap<u64, u64> {
     within.map(|(bound_us, calls)| (bound_us, calls.saturating_sub(mem::replace(&mut below, calls)))).collect()
 }
 
-pub fn became<E>(outcome: &Result<Outcome, E>) -> OperationResult {
-    match outcome {
-        Ok(Outcome::Refused(_)) => OperationResult::Refused,
-        Ok(_) => OperationResult::Ok,
-        Err(_) => OperationResult::Unavailable,
-    }
-}
-
-pub fn answered<T, E>(answer: &Result<T, E>) -> OperationResult {
-    if answer.is_ok() { OperationResult::Ok } else { OperationResult::Unavailable }
-}
-
-pub fn kind_of_query(query: &Query) -> Kind {
-    kind(match query {
-        Query::Get { .. } | Query::GetAtHome { .. } | Query::GetCopy { .. } | Query::GetSince { .. } => "get",
-        Query::GetLeased { .. } | Query::RevocationEpoch { .. } => "get",
-        Query::Scan { .. } | Query::Random { .. } => "list",
-        Query::Count { .. } | Query::CountSlot { .. } => "count",
-        Query::Slots { .. } | Query::Revocations { .. } | Query::Recall { .. } => "rights",
-    })
-}
-
-pub fn kind_of_op(op: &Op) -> Kind {
-    match op {
-        Op::Exec { steps, .. } | Op::Prepared { steps, .. } => kind_of_steps(steps),
-        op => kind(op.kind()),
-    }
-}
-
-/// The kind of a transaction: that of its only write, or `exec` if it has several.
-fn kind_of_steps(steps: &[(Key, Op)]) -> Kind {
-    let mut writes = steps.iter().filter(|(_, op)| !matches!(op, Op::Read { .. }));
-    match (writes.next(), writes.next()) {
-        (Some((_, op)), None) if !matches!(op, Op::Exec { .. } | Op::Prepared { .. }) => kind_of_op(op),
-        _several => kind("exec"),
-    }
-}
-
-fn kind(name: &'static str) -> Kind {
+fn index_of(name: &str) -> usize {
     // A linear search over a few short words is cheaper than hashing.
     KINDS.iter().position(|kind| *kind == name).unwrap_or_default()
 }

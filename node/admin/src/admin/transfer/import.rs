@@ -14,9 +14,9 @@ use crate::{
     api::{ImportSessions, Imported},
 };
 use axum::{Json, http::StatusCode};
-use sojourn_cluster::region::requests::quota::Full;
 use sojourn_cluster::{
     api::Horizon,
+    pipeline::admit::quota::{Full, check_full},
     region::backend::{COPY_IN_SINCE, LISTS_SINCE, Read, Unavailable},
 };
 use sojourn_consensus::shard::WriteError;
@@ -152,7 +152,7 @@ async fn with_room(
     arrivals: Vec<Arrival>,
     imported: &mut Imported,
 ) -> Result<Vec<Arrival>, HttpError> {
-    let full = node.quota.check_full(&node.backend, namespace.id, &namespace.policy);
+    let full = check_full(&node.backend, namespace.id, &namespace.policy);
     if replace && full.is_none() {
         return Ok(arrivals);
     }

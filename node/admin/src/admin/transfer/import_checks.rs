@@ -2,13 +2,16 @@
 
 use crate::api::{PortableSession, Rejected, Unreadable};
 use sojourn_cluster::{
-    api::{json, redaction},
+    api::json,
+    pipeline::admit::{
+        ids::{BadId, check_id},
+        redaction,
+    },
     region::backend::Backend,
 };
 use sojourn_core::{
     Fields, Incarnation, Key, KeyError, Kind, Owner, RegionId, Stamp, Version, View,
     control::ControlState,
-    minted_ids::Provenance,
     policy::{FieldsFormat, Namespace, Policy},
     region::RegionState,
 };
@@ -123,13 +126,11 @@ impl Destination<'_> {
 
     fn key(&self, id: &[u8]) -> Result<Key, Reason> {
         let key = Key::new(self.namespace.id, id)?;
-        match self.region.provenance(self.namespace.id, id) {
-            Provenance::Forged => Err(Reason::Forged),
-            Provenance::Foreign if !self.namespace.policy.foreign_ids => Err(Reason::Foreign),
-            Provenance::Minted(minted) if !self.has_region(minted.region) => {
-                Err(Reason::UnknownRegion(minted.region.0))
-            }
-            Provenance::Minted(_) | Provenance::Foreign => Ok(key),
+        match check_id(self.region, &key, true) {
+            Err(BadId::Forged) => Err(Reason::Forged),
+            Err(BadId::Foreign) => Err(Reason::Foreign),
+            Ok(Some(minted)) if !self.has_region(minted.region) => Err(Reason::UnknownRegion(minted.region.0)),
+            Ok(_) => Ok(key),
         }
     }
 
@@ -143,7 +144,7 @@ impl Destination<'_> {
 fn prepared(policy: &Policy, kind: Kind, fields: Fields) -> (Fields, Option<Box<Owner>>) {
     let is_json = kind == Kind::String && policy.fields == FieldsFormat::Json;
     let document = fields.get(b"").filter(|_| is_json).and_then(json::read);
-    (redaction::fields(policy, kind, fields), document.map(|document| Box::new(json::owner(policy, &document))))
+    (redaction::session(policy, kind, fields), document.map(|document| Box::new(json::owner(policy, &document))))
 }
 
 #[cfg(test)]
@@ -162,8 +163,9 @@ mod tests {
     }
 
     fn check(policy: Policy, world: Option<&ControlState>, json: &str) -> Result<Arrival, Reason> {
-        let region = region();
+        let mut region = region();
         let namespace = Namespace { policy, ..region.namespaces[&DEFAULT_NAMESPACE].clone() };
+        region.namespaces.insert(namespace.id, namespace.clone());
         let session: PortableSession = serde_json::from_str(json).expect("a session");
         Destination { region: &region, namespace: &namespace, world, now: NOW, keys: None }.check(3, &session)
     }

@@ -11,10 +11,10 @@ pub mod upgrade;
 pub(crate) mod wait_applied;
 
 use super::{
+    RegionNode,
     backend::Unavailable,
     failover::shard_report::SessionsByHome,
     membership::rebalance::{Rebalance, WhatIf, foresee_with},
-    node::{Inner, RegionNode},
     rpc_messages,
 };
 use sojourn_consensus::{
@@ -102,18 +102,18 @@ impl RegionNode {
     /// Transfers the leadership of a group to one of its voters, which has to run and to have caught up. Completes
     /// when that node leads.
     pub async fn transfer_leader(&self, group: GroupName, to: NodeId) -> Result<(), AdminError> {
-        let inner = &self.inner;
-        let status = inner.known_status().await?;
+        let status = self.known_status().await?;
         if !status.region.members.contains_key(&to) {
             return Err(RegionRefusal::UnknownNode(to).into());
         }
         let leader = status.groups.get(&group).ok_or(AdminError::UnknownGroup(group))?.leader;
         let leader = leader.ok_or(AdminError::NoLeader(group))?;
-        let done = if leader == inner.options.node {
-            inner.transfer_here(group, to).await
+        let done = if leader == self.host.options.node {
+            self.transfer_here(group, to).await
         } else {
             let parts = encode(&(group, to));
-            let answer = inner.rpc.call(leader, Lane::Fast, rpc_messages::TRANSFER, &[&parts], TRANSFER_TIMEOUT).await;
+            let answer =
+                self.host.rpc.call(leader, Lane::Fast, rpc_messages::TRANSFER, &[&parts], TRANSFER_TIMEOUT).await;
             match answer {
                 // A leader that answers strangely runs another version. The status shows whether it transferred the leadership.
                 Ok(bytes) => decode_all(&bytes).unwrap_or(Some(NotTransferred::NotLeader)).map_or(Ok(()), Err),
@@ -141,7 +141,7 @@ impl RegionNode {
     /// The replicas and leaderships that are being moved, and those that will be. With `what_if`, as if that change
     /// were made; it is not.
     pub async fn rebalance(&self, what_if: WhatIf) -> Result<Rebalance, AdminError> {
-        let (status, activity) = tokio::join!(self.inner.known_status(), self.activity());
+        let (status, activity) = tokio::join!(self.known_status(), self.activity());
         let shards = activity.into_values().flatten().flat_map(|node| node.shards);
         let bytes = shards.map(|(shard, activity)| (shard, activity.bytes())).collect();
         Ok(Rebalance { bytes, ..foresee_with(status?, what_if)? })
@@ -185,7 +185,7 @@ impl RegionNode {
 
     /// Removes a node that has no vote any more. With `force`, also removes a dead one; its votes go to other nodes.
     pub async fn remove_node(&self, node: NodeId, force: bool) -> Result<(), AdminError> {
-        let status = self.inner.known_status().await?;
+        let status = self.known_status().await?;
         let member = status.members.get(&node).ok_or(RegionRefusal::UnknownNode(node))?;
         let name = member.member.name.clone();
         if !force && !member.votes_in.is_empty() {
@@ -209,7 +209,7 @@ impl RegionNode {
     /// Changes the region's agreed state; a refusal is an error. Then waits a moment until this node has applied the
     /// change.
     async fn agree(&self, command: RegionCommand) -> Result<RegionOutcome, AdminError> {
-        let changed = self.inner.change(command.clone()).await.map_err(|error| match error {
+        let changed = self.change(command.clone()).await.map_err(|error| match error {
             // It names a shard, since that is what clients know.
             Unavailable::NoLeader { .. } => AdminError::NoLeader(GroupName::System),
             error => error.into(),
@@ -217,18 +217,16 @@ impl RegionNode {
         match changed? {
             RegionOutcome::Refused(refusal) => Err(refusal.into()),
             outcome => {
-                self.inner.wait_applied(&command, HEAR_TIMEOUT).await;
+                self.wait_applied(&command, HEAR_TIMEOUT).await;
                 Ok(outcome)
             }
         }
     }
-}
 
-impl Inner {
     /// Asks another member, in the format that the region writes; `None` if it does not answer in time.
     async fn ask_node<T: Wire>(&self, node: NodeId, call: u8, parts: &[&[u8]]) -> Option<T> {
         let version = self.written().now();
-        let rpc = self.rpc.writing(version);
+        let rpc = self.host.rpc.writing(version);
         let answer = rpc.call(node, Lane::Fast, call, parts, ANSWER_TIMEOUT).await.ok()?;
         decode_in(version, &answer).ok()
     }
@@ -236,18 +234,18 @@ impl Inner {
     /// The region's status, once this node has applied the founding of the region. Before that it would report that
     /// there are no members.
     async fn known_status(&self) -> Result<RegionStatus, AdminError> {
-        self.agreed().ok_or(Unavailable::Loading)?;
-        Ok(self.region_status().await)
+        self.host.agreed().ok_or(Unavailable::Loading)?;
+        Ok(self.status().await)
     }
 
     /// Transfers the leadership of a group that this node leads.
-    pub async fn transfer_here(&self, group: GroupName, to: NodeId) -> Result<(), NotTransferred> {
-        if let Some(apart_ms) = self.clocks.apart_ms(to) {
+    pub(crate) async fn transfer_here(&self, group: GroupName, to: NodeId) -> Result<(), NotTransferred> {
+        if let Some(apart_ms) = self.membership.clocks.apart_ms(to) {
             return Err(NotTransferred::ClockOff { node: to, apart_ms });
         }
         match group {
-            GroupName::System => self.system.transfer_to(to).await,
-            GroupName::Shard(shard) => match self.shards.get(shard) {
+            GroupName::System => self.host.system.transfer_to(to).await,
+            GroupName::Shard(shard) => match self.host.shards.get(shard) {
                 Some(shard) => shard.group.transfer_to(to).await,
                 None => Err(NotTransferred::NotLeader),
             },

@@ -3,7 +3,7 @@
 //! sessions of one would show up in the other.
 
 use super::wait_applied::{HEAR_TIMEOUT, HEAR_WORLD_TIMEOUT};
-use crate::region::{backend::Unavailable, node::Inner};
+use crate::region::{RegionNode, backend::Unavailable};
 use sojourn_core::{
     control::{ControlCommand, ControlOutcome, ControlRefusal},
     policy::Stay,
@@ -44,11 +44,11 @@ fn check_stay(command: &RegionCommand, is_worlds: bool, written: u8) -> Result<(
     Ok(())
 }
 
-impl Inner {
+impl RegionNode {
     /// Makes a change that an operator requested, through the control group if it concerns all regions. Then waits a
     /// moment until this node has applied it.
     pub(crate) async fn change_for_operator(&self, command: RegionCommand) -> Result<RegionOutcome, Unavailable> {
-        self.agreed().ok_or(Unavailable::Loading)?;
+        self.host.agreed().ok_or(Unavailable::Loading)?;
         check_moving(&command)?;
         let wish = self.control_command(&command);
         check_stay(&command, wish.is_some(), self.written().now())?;
@@ -66,8 +66,8 @@ impl Inner {
 
     /// The command for the control group; `None` if the region decides by itself.
     fn control_command(&self, command: &RegionCommand) -> Option<ControlCommand> {
-        self.router.get()?;
-        let region = self.region();
+        self.host.router.get()?;
+        let region = self.host.region();
         // A namespace that only this region has, and that conflicts with the world's, stays the region's own
         // business: the conflict ends when it is changed or dropped here.
         let is_worlds = |name: &str| !region.is_own_namespace(name);

@@ -3,7 +3,7 @@
 //! Each replica of its shard is asked, not only the leader: a replica that is behind shows a session that has ended, and one that has
 //! just joined does not know how it ended.
 
-use crate::region::{RegionNode, backend::Unavailable, node::Inner, rpc_messages};
+use crate::region::{RegionNode, backend::Unavailable, rpc_messages};
 use futures::future::{FutureExt, join, join_all};
 use sojourn_core::{
     Answer, Key, Life, NodeId, Projection, Query, Record, RegionId, ShardId, State, View, migration::note_key,
@@ -18,7 +18,7 @@ impl RegionNode {
     /// What each region knows of a session, this one first.
     pub async fn trace_session(&self, key: Key) -> Vec<(RegionId, Result<RegionTrace, Unavailable>)> {
         let mut answers = Vec::new();
-        if let Ok(others) = self.inner.remote() {
+        if let Ok(others) = self.host.remote() {
             let ask = |region| others.trace(region, key.clone()).map(move |answer| (region, answer));
             answers.extend(others.regions().into_iter().map(ask));
         }
@@ -28,12 +28,12 @@ impl RegionNode {
 
     /// What this region knows of a session.
     pub(crate) async fn trace_own(&self, key: &Key) -> RegionTrace {
-        let (inner, region) = (&self.inner, self.inner.region());
+        let region = self.host.region();
         let shard = region.slots.shard(key.slot());
         let mut moves = region.slot_moves.wanted.values();
         let moving = moves.find(|wanted| !wanted.given_up && wanted.left.contains(&key.slot()));
         let holders = region.placement.get(&GroupName::Shard(shard)).into_iter().flatten();
-        let asked = holders.map(|&node| async move { (node, inner.ask_trace(node, shard, key).await) });
+        let asked = holders.map(|&node| async move { (node, self.ask_trace(node, shard, key).await) });
         let (mut replicas, mut silent) = (Vec::new(), Vec::new());
         for (node, answer) in join_all(asked).await {
             let name = region.node_name(node);
@@ -44,11 +44,9 @@ impl RegionNode {
         }
         RegionTrace { shard, moves_to: moving.map(|wanted| wanted.to), replicas, silent }
     }
-}
 
-impl Inner {
     async fn ask_trace(&self, node: NodeId, shard: ShardId, key: &Key) -> Option<ReplicaTrace> {
-        if node == self.options.node {
+        if node == self.host.options.node {
             return self.trace_here(shard, key).await;
         }
         self.ask_node(node, rpc_messages::SESSION_TRACE, &[&encode(&(shard, key.clone()))]).await?
@@ -56,7 +54,7 @@ impl Inner {
 
     /// What this node's replica of a shard knows of a session; `None` if it has no replica.
     pub(crate) async fn trace_here(&self, shard: ShardId, key: &Key) -> Option<ReplicaTrace> {
-        let held = self.shards.get(shard)?;
+        let held = self.host.shards.get(shard)?;
         let (sessions, lead) = (held.group.machine(), held.proposer.lead().ok());
         let now = lead.unwrap_or_else(|| sessions.last_stamp());
         let read = Query::Get { key: key.clone(), projection: Projection::LastUse };
@@ -66,7 +64,7 @@ impl Inner {
         };
         let record = sessions.record(key);
         let age = record.as_ref().and_then(|record| held.updated_staleness()?.age_of_home(record.home, key.slot()));
-        let homes = [None, Some(record.as_ref().map_or(self.options.region, |record| record.home))];
+        let homes = [None, Some(record.as_ref().map_or(self.host.options.region, |record| record.home))];
         let mut notes = homes.into_iter().filter_map(|home| sessions.record(&note_key(key, home)?));
         Some(ReplicaTrace {
             leads: lead.is_some(),

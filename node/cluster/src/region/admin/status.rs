@@ -6,11 +6,8 @@ use super::{
     stop_intent::StopIntent,
 };
 use crate::{
-    edge::resealing::SealingStatus,
-    region::{
-        node::{Inner, Load, RegionNode},
-        rpc_messages,
-    },
+    pipeline::encode::resealing::SealingStatus,
+    region::{RegionNode, node::Load, rpc_messages},
 };
 use futures::future::join_all;
 use sojourn_consensus::raft::{GroupFigures, Role};
@@ -169,90 +166,7 @@ wire_struct!(NodeStatus {
 impl RegionNode {
     /// The region, its members and its groups. Members that do not answer within a second are shown without a status.
     pub async fn status(&self) -> RegionStatus {
-        self.inner.region_status().await
-    }
-
-    /// This node's status, as operators see it.
-    pub fn node_status(&self) -> NodeStatus {
-        self.inner.node_status()
-    }
-
-    /// Names who counts what this node does. Called once.
-    pub fn set_activity_counter(&self, counter: Weak<dyn ActivityCounter>) {
-        let _first = self.inner.activity_counter.set(counter);
-    }
-
-    /// What each member does; `None` for one that does not tell.
-    pub async fn activity(&self) -> BTreeMap<NodeId, Option<NodeActivity>> {
-        self.inner.ask_members(&self.inner.region(), rpc_messages::ACTIVITY, Inner::own_activity).await
-    }
-
-    /// What the other regions of the world do; `None` for one that does not tell.
-    pub async fn activity_elsewhere(&self) -> BTreeMap<RegionId, Option<RegionActivity>> {
-        let Ok(others) = self.inner.remote() else { return BTreeMap::new() };
-        // Each has its own time, so that one that is cut off does not hide what the others tell.
-        let asked = others.regions().into_iter().map(|region| async move {
-            let told = timeout(REGION_TIMEOUT, others.activity(region)).await;
-            (region, told.ok().and_then(Result::ok))
-        });
-        join_all(asked).await.into_iter().collect()
-    }
-
-    /// What this region does.
-    pub(crate) async fn region_activity(&self) -> RegionActivity {
-        let region = self.inner.region();
-        let names = region.members.values().map(|member| (member.id, member.name.clone())).collect();
-        let mut all = RegionActivity { names, ..RegionActivity::default() };
-        for (node, told) in self.activity().await {
-            match told {
-                Some(told) => told.operations.values().for_each(|one| all.operations.add(one)),
-                None => all.silent.extend(region.members.get(&node).map(|member| member.name.clone())),
-            }
-        }
-        all
-    }
-}
-
-impl Inner {
-    /// What this node does; `None` while nobody counts it.
-    pub fn own_activity(&self) -> Option<NodeActivity> {
-        Some(self.activity_counter.get()?.upgrade()?.activity())
-    }
-
-    /// This node's own status.
-    pub fn node_status(&self) -> NodeStatus {
-        let (log, room_bytes) = (self.log.statistics(), self.log.room_bytes());
-        let shards = self.shards.all();
-        let shards = shards.iter().map(|(shard, held)| (GroupName::Shard(*shard), held.group.figures()));
-        let system = (GroupName::System, self.system.figures());
-        let Load { busy_permille, advice } = *self.load.lock();
-        NodeStatus {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            up_ms: millis(self.env.clock.boot() - self.started),
-            ready: self.is_ready(),
-            busy_permille,
-            advice,
-            clock_ahead_ms: self.clocks.ahead_ms(),
-            log: LogFigures {
-                room_bytes,
-                // A log that may not grow goes on with what it has, and recycles it.
-                space_refused: log.space_refused && room_bytes < 2 * self.options.proposer.log_room_bytes_min,
-                segments: log.segments as u64,
-                queue_bytes: log.queue_bytes,
-                syncs_total: log.syncs_total,
-                written_bytes_total: log.bytes_total,
-            },
-            replicas: shards.chain([system]).collect(),
-            sealing: self.resealing.status(&self.key_ring.keys(), &self.region()),
-            says_secret_before: self.said_keys.lock().as_ref().is_some_and(|said| said.before.is_some()),
-            is_corrupt: self.env.corruption.reason().is_some(),
-            stop_intent: self.stop_intent.get(&self.env),
-        }
-    }
-
-    /// The status of the region; asks every member.
-    pub async fn region_status(&self) -> RegionStatus {
-        let region = self.region();
+        let region = self.host.region();
         let nodes = self.ask_members(&region, rpc_messages::STATUS, |this| Some(this.node_status())).await;
         let groups = groups(&nodes);
         let members = region.members.iter().map(|(id, member)| {
@@ -270,9 +184,80 @@ impl Inner {
         });
         let leader = groups.get(&GroupName::System).and_then(|group| group.leader);
         let advice = leader.and_then(|leader| nodes.get(&leader)?.as_ref()?.advice);
-        let (this_node, members) = (self.options.node, members.collect());
+        let (this_node, members) = (self.host.options.node, members.collect());
         let slots_wait = !self.is_world_settled();
         RegionStatus { this_node, members, groups, advice, slots_wait, region: region.clone() }
+    }
+
+    /// Names who counts what this node does. Called once.
+    pub fn set_activity_counter(&self, counter: Weak<dyn ActivityCounter>) {
+        let _first = self.stats.activity_counter.set(counter);
+    }
+
+    /// What each member does; `None` for one that does not tell.
+    pub async fn activity(&self) -> BTreeMap<NodeId, Option<NodeActivity>> {
+        self.ask_members(&self.host.region(), rpc_messages::ACTIVITY, RegionNode::own_activity).await
+    }
+
+    /// What the other regions of the world do; `None` for one that does not tell.
+    pub async fn activity_elsewhere(&self) -> BTreeMap<RegionId, Option<RegionActivity>> {
+        let Ok(others) = self.host.remote() else { return BTreeMap::new() };
+        // Each has its own time, so that one that is cut off does not hide what the others tell.
+        let asked = others.regions().into_iter().map(|region| async move {
+            let told = timeout(REGION_TIMEOUT, others.activity(region)).await;
+            (region, told.ok().and_then(Result::ok))
+        });
+        join_all(asked).await.into_iter().collect()
+    }
+
+    /// What this region does.
+    pub(crate) async fn region_activity(&self) -> RegionActivity {
+        let region = self.host.region();
+        let names = region.members.values().map(|member| (member.id, member.name.clone())).collect();
+        let mut all = RegionActivity { names, ..RegionActivity::default() };
+        for (node, told) in self.activity().await {
+            match told {
+                Some(told) => told.operations.values().for_each(|one| all.operations.add(one)),
+                None => all.silent.extend(region.members.get(&node).map(|member| member.name.clone())),
+            }
+        }
+        all
+    }
+
+    /// What this node does; `None` while nobody counts it.
+    pub(crate) fn own_activity(&self) -> Option<NodeActivity> {
+        Some(self.stats.activity_counter.get()?.upgrade()?.activity())
+    }
+
+    /// This node's own status.
+    pub fn node_status(&self) -> NodeStatus {
+        let (log, room_bytes) = (self.log.statistics(), self.log.room_bytes());
+        let shards = self.host.shards.all();
+        let shards = shards.iter().map(|(shard, held)| (GroupName::Shard(*shard), held.group.figures()));
+        let system = (GroupName::System, self.host.system.figures());
+        let Load { busy_permille, advice } = *self.membership.load.lock();
+        NodeStatus {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            up_ms: millis(self.host.env.clock.boot() - self.stats.started),
+            ready: self.is_ready(),
+            busy_permille,
+            advice,
+            clock_ahead_ms: self.membership.clocks.ahead_ms(),
+            log: LogFigures {
+                room_bytes,
+                // A log that may not grow goes on with what it has, and recycles it.
+                space_refused: log.space_refused && room_bytes < 2 * self.host.options.proposer.log_room_bytes_min,
+                segments: log.segments as u64,
+                queue_bytes: log.queue_bytes,
+                syncs_total: log.syncs_total,
+                written_bytes_total: log.bytes_total,
+            },
+            replicas: shards.chain([system]).collect(),
+            sealing: self.encode.resealing.status(&self.key_ring().keys(), &self.host.region()),
+            says_secret_before: self.membership.said_keys.lock().as_ref().is_some_and(|said| said.before.is_some()),
+            is_corrupt: self.host.env.corruption.reason().is_some(),
+            stop_intent: self.membership.stop_intent.get(&self.host.env),
+        }
     }
 
     /// What each member answers to a call; `own` is the answer of this one.
@@ -283,7 +268,7 @@ impl Inner {
         own: fn(&Self) -> Option<T>,
     ) -> BTreeMap<NodeId, Option<T>> {
         let asked = region.members.keys().map(|&id| async move {
-            (id, if id == self.options.node { own(self) } else { self.ask_node(id, call, &[]).await })
+            (id, if id == self.host.options.node { own(self) } else { self.ask_node(id, call, &[]).await })
         });
         join_all(asked).await.into_iter().collect()
     }

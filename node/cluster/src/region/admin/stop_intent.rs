@@ -41,6 +41,6 @@ impl OwnStopIntent {
 impl RegionNode {
     /// Shows `intent` in this node's status for `ttl`.
     pub fn set_stop_intent(&self, intent: StopIntent, ttl: Duration) {
-        self.inner.stop_intent.set(&self.inner.env, intent, ttl);
+        self.membership.stop_intent.set(&self.host.env, intent, ttl);
     }
 }

@@ -8,7 +8,6 @@ use super::ANSWER_TIMEOUT;
 use crate::region::{
     RegionNode,
     backend::{Backend, REQUEST_TIMEOUT, Unavailable},
-    node::Inner,
     rpc_messages,
 };
 use futures::future::join_all;
@@ -30,8 +29,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 impl RegionNode {
     /// The formats of all regions, this one first. Of one that does not answer, the reason.
     pub async fn formats(&self) -> Vec<Result<RegionFormats, Unavailable>> {
-        let mut all = vec![Ok(self.inner.formats().await)];
-        match self.inner.router() {
+        let mut all = vec![Ok(self.own_formats().await)];
+        match self.host.router() {
             Ok(Some(router)) => {
                 let others = router.regions.regions();
                 all.extend(join_all(others.into_iter().map(|region| router.regions.formats(region))).await);
@@ -55,18 +54,16 @@ impl RegionNode {
                 return Err(Unavailable::Refused(why));
             }
         }
-        self.inner.adopt_format(version).await?;
+        self.adopt_format(version).await?;
         for region in self.other_regions() {
-            self.inner.remote()?.adopt_format(region, version).await?;
+            self.host.remote()?.adopt_format(region, version).await?;
         }
         Ok(())
     }
-}
 
-impl Inner {
     /// The formats of this region.
-    pub async fn formats(&self) -> RegionFormats {
-        let region = self.region();
+    pub(crate) async fn own_formats(&self) -> RegionFormats {
+        let region = self.host.region();
         let members = region.members.values();
         let asked = members.map(async |member| (member.name.clone(), self.ask_format(member.id).await));
         let (mut known, mut unknown) = (u64::from(FORMAT_VERSION), Vec::new());
@@ -81,10 +78,10 @@ impl Inner {
 
     /// The newest format that a node knows, or why it does not say.
     async fn ask_format(&self, node: NodeId) -> Result<u64, &'static str> {
-        if node == self.options.node {
+        if node == self.host.options.node {
             return Ok(FORMAT_VERSION.into());
         }
-        match self.rpc.call(node, Lane::Fast, rpc_messages::FORMAT, &[], ANSWER_TIMEOUT).await {
+        match self.host.rpc.call(node, Lane::Fast, rpc_messages::FORMAT, &[], ANSWER_TIMEOUT).await {
             Ok(answer) => decode_all(&answer).map_err(|_| "sent an invalid response"),
             Err(CallError::Refused(_)) => Err("runs an older version or is still starting: upgrade it to this version"),
             Err(_) => Err("is unreachable: start it, or remove it with `sojourn cluster remove-node`"),
@@ -92,18 +89,19 @@ impl Inner {
     }
 
     /// Has this region write a format.
-    pub async fn adopt_format(&self, version: u64) -> Result<(), Unavailable> {
+    pub(crate) async fn adopt_format(&self, version: u64) -> Result<(), Unavailable> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         while u64::from(self.written().now()) < version {
             if Instant::now() > deadline {
                 return Err(Unavailable::NoLeader { shard: 0, retry_after_ms: 1_000 });
             }
             // If this fails, the leader may have changed: the next round tries again.
-            match self.system.leader() {
-                Some(leader) if leader == self.options.node => drop(self.adopt_format_here(version).await),
+            match self.host.system.leader() {
+                Some(leader) if leader == self.host.options.node => drop(self.adopt_format_here(version).await),
                 Some(leader) => {
                     let body = encode(&version);
-                    let asked = self.rpc.call(leader, Lane::Fast, rpc_messages::ADOPT_FORMAT, &[&body], ANSWER_TIMEOUT);
+                    let asked =
+                        self.host.rpc.call(leader, Lane::Fast, rpc_messages::ADOPT_FORMAT, &[&body], ANSWER_TIMEOUT);
                     drop(asked.await);
                 }
                 None => {}
@@ -119,7 +117,7 @@ impl Inner {
         let same = RegionCommand::SetRebalancing { paused: None, bytes_per_s_max: None };
         let version = u8::try_from(version).ok().filter(|version| *version <= FORMAT_VERSION);
         let entry = encode_change(version.ok_or(WriteError::NotYet)?, &same);
-        let applied = self.system.propose(entry.map_err(|_| WriteError::NotYet)?).await;
+        let applied = self.host.system.propose(entry.map_err(|_| WriteError::NotYet)?).await;
         applied.ok().flatten().map(drop).ok_or(WriteError::NotLeader)
     }
 }

@@ -1,7 +1,7 @@
 //! Waits until this node has applied a change that the leader of the system group has committed. So whoever makes a
 //! change through this node and looks at once sees it.
 
-use crate::region::node::Inner;
+use crate::region::RegionNode;
 use sojourn_core::{
     rebalancing::Rebalancing,
     region::{Member, RegionCommand, RegionState, WantedMove},
@@ -16,11 +16,11 @@ pub(crate) const HEAR_TIMEOUT: Duration = Duration::from_secs(1);
 /// group.
 pub(crate) const HEAR_WORLD_TIMEOUT: Duration = Duration::from_secs(3);
 
-impl Inner {
+impl RegionNode {
     /// Completes when this node's replica of the region's state shows the effect of the command, or when that takes
     /// too long.
-    pub async fn wait_applied(&self, command: &RegionCommand, patience: Duration) {
-        let mut agreed = self.system.machine().watch();
+    pub(crate) async fn wait_applied(&self, command: &RegionCommand, patience: Duration) {
+        let mut agreed = self.host.system.machine().watch();
         drop(tokio::time::timeout(patience, agreed.wait_for(|state| shows(state, command))).await);
     }
 }

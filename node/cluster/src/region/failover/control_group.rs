@@ -2,8 +2,9 @@
 //! the group's state. The content of the questions and answers is up to `crate::world::control`.
 
 use crate::region::{
+    RegionNode,
     backend::Unavailable,
-    node::{Inner, RegionNode, control_group, founding_of},
+    node::{control_group, founding_of},
     rpc_messages,
 };
 use bytes::Bytes;
@@ -53,49 +54,46 @@ impl RegionNode {
         question: &[u8],
         timeout: Duration,
     ) -> impl Future<Output = Result<Bytes, CallError>> + Send + use<> {
-        let rpc = self.inner.rpc.writing(self.inner.written().now());
+        let rpc = self.host.rpc.writing(self.written().now());
         rpc.call(member, Lane::Fast, rpc_messages::CONTROL, &[question], timeout)
     }
 
     /// The foundings of the control group of which this node's log has entries.
     pub fn control_foundings(&self) -> BTreeSet<Founding> {
-        self.inner.log.groups().into_iter().filter_map(founding_of).collect()
+        self.log.groups().into_iter().filter_map(founding_of).collect()
     }
 
     /// What it takes to start this node's replica of the control group, which reaches other regions over `rpc`.
     pub fn control_parts(&self, rpc: &Rpc, founding: Founding, timing: GroupTiming) -> GroupParts {
-        let inner = &self.inner;
         let options = GroupOptions {
             heartbeat: Duration::from_millis(timing.heartbeat_ms()),
             election_min: Duration::from_millis(timing.election_ms_min()),
             election_max: Duration::from_millis(timing.election_ms_max()),
             confirm_timeout: Duration::from_millis(timing.confirm_ms()),
-            ..inner.options.group.clone()
+            ..self.host.options.group.clone()
         };
-        let node = RemoteRoster::number(inner.options.region, inner.options.node);
-        let rpc = rpc.with_own_region(inner.options.region, &inner.rpc);
-        GroupParts { node, rpc, options, ..inner.parts(control_group(founding)) }
+        let node = RemoteRoster::number(self.host.options.region, self.host.options.node);
+        let rpc = rpc.with_own_region(self.host.options.region, &self.host.rpc);
+        GroupParts { node, rpc, options, ..self.parts(control_group(founding)) }
     }
 
     /// The Raft groups that the other nodes of this region can reach.
     pub(crate) fn raft_inbox(&self) -> &RaftServer {
-        &self.inner.rpc_server.inbox
+        &self.rpc_server.inbox
     }
 
     /// The file in which the node keeps the control group's state as it last knew it.
     pub fn control_file(&self) -> PathBuf {
-        self.inner.options.snapshots.with_file_name("control")
+        self.host.options.snapshots.with_file_name("control")
     }
-}
 
-impl Inner {
     /// The version of the control group's state that this node knows; 0 if it knows none.
-    pub fn control_version(&self) -> u64 {
+    pub(crate) fn control_version(&self) -> u64 {
         self.control_plane.get().and_then(Weak::upgrade).map_or(0, |control| control.version())
     }
 
     /// Answers a question about the control group from another node of the region.
-    pub fn answer_control_question(&self, question: Bytes, reply: Reply) {
+    pub(crate) fn answer_control_question(&self, question: Bytes, reply: Reply) {
         match self.control_plane.get().and_then(Weak::upgrade) {
             Some(control) => control.answer(question, reply),
             None => reply.refuse("this node does not know any other region yet"),

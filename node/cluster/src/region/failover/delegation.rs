@@ -4,7 +4,7 @@
 //! The *delegate* bootstraps the control group and registers the region. The region chooses it in its own log, so two
 //! nodes never both bootstrap the group for one region. The *nominees* keep replicas of the group, and vote.
 
-use crate::region::node::Inner;
+use crate::region::RegionNode;
 use sojourn_core::{
     NodeId,
     control::choose_nominees,
@@ -35,25 +35,25 @@ pub(crate) struct Delegation {
 
 impl Delegation {
     /// Does one round. Whatever fails is tried again in the next one.
-    pub async fn look(&mut self, inner: &Inner, region: &RegionState) {
-        let control = inner.control_plane.get().and_then(Weak::upgrade);
-        let Some(control) = control.filter(|_| inner.system.raft().is_leader()) else {
+    pub async fn look(&mut self, node: &RegionNode, region: &RegionState) {
+        let control = node.control_plane.get().and_then(Weak::upgrade);
+        let Some(control) = control.filter(|_| node.host.system.raft().is_leader()) else {
             self.silent_since.clear();
             return;
         };
         let nominees = control.nominees();
         // Until the region has joined, a silent delegate may be in the middle of bootstrapping the control group.
-        let unhealthy = if nominees.is_some() { self.unhealthy(inner) } else { BTreeSet::new() };
+        let unhealthy = if nominees.is_some() { self.unhealthy(node) } else { BTreeSet::new() };
         let delegate = region.delegate.map(|delegate| delegate.voter);
         if let Some(voter) = region.next_delegate(&nominees.clone().unwrap_or_default(), &unhealthy) {
-            let mark = inner.env.random.next_u128().max(1);
-            let _done = inner.change_once(&RegionCommand::Delegate { over: delegate, voter, mark }).await;
+            let mark = node.host.env.random.next_u128().max(1);
+            let _done = node.change_once(&RegionCommand::Delegate { over: delegate, voter, mark }).await;
             return;
         }
         let is_idle = self.nominating.as_ref().is_none_or(JoinHandle::is_finished);
         if let Some((delegate, current)) = delegate.zip(nominees)
             && is_idle
-            && inner.written().now() >= NOMINEES_SINCE
+            && node.written().now() >= NOMINEES_SINCE
         {
             let wanted = choose_nominees(delegate, &current, &region.able_nodes(), &unhealthy);
             if wanted != current && !wanted.is_empty() {
@@ -63,8 +63,8 @@ impl Delegation {
     }
 
     /// The nodes that have been silent for too long.
-    fn unhealthy(&mut self, inner: &Inner) -> BTreeSet<NodeId> {
-        let (followers, now) = (inner.system.figures().followers, inner.env.clock.boot());
+    fn unhealthy(&mut self, node: &RegionNode) -> BTreeSet<NodeId> {
+        let (followers, now) = (node.host.system.figures().followers, node.host.env.clock.boot());
         let silent = followers.iter().filter(|(_, follower)| !follower.lives());
         self.silent_since = silent.map(|(node, _)| (*node, *self.silent_since.get(node).unwrap_or(&now))).collect();
         let unhealthy = self.silent_since.iter().filter(|(_, since)| now.saturating_sub(**since) >= UNHEALTHY_AFTER);

@@ -2,7 +2,10 @@
 //! to apply other regions' changes to them.
 
 use crate::region::{
-    node::{Inner, NodeOptions, RegionNode},
+    RegionNode,
+    host::Host,
+    node::NodeOptions,
+    relocation::follow_user::LEAVING_MAX,
     remote::{
         RemoteRegions, SessionRouter,
         geo_acks::GeoAcks,
@@ -20,6 +23,7 @@ use sojourn_core::{
 };
 use sojourn_storage::env::{Env, WatchReceiver};
 use std::sync::{Arc, atomic::AtomicU64};
+use tokio::sync::Semaphore;
 
 pub use crate::region::node::CollectionCounts;
 
@@ -80,11 +84,11 @@ impl RegionNode {
     /// Connects this node to the other regions, and to the control group's state, which says which region acts for
     /// which home region.
     pub fn connect_regions(&self, regions: Arc<dyn RemoteRegions>, world: WatchReceiver<Option<Arc<ControlState>>>) {
-        let Inner { env, options, system, router, leases, .. } = &*self.inner;
+        let Host { env, options, system, router, leases, .. } = &*self.host;
         // Set only once.
         let _open = router.set(Arc::new(SessionRouter {
             here: options.region,
-            node: Arc::downgrade(&self.inner),
+            node: self.downgrade(),
             written: self.written().clone(),
             agreed: system.clone(),
             regions,
@@ -92,6 +96,7 @@ impl RegionNode {
             leases: leases.clone(),
             in_transit: InTransit::default(),
             failback_heard: None.into(),
+            departures: Arc::new(Semaphore::new(LEAVING_MAX)),
             waits: Default::default(),
             plants: env.planted_bugs,
         }));
@@ -101,28 +106,28 @@ impl RegionNode {
     /// that the control group has drawn, or does not act for this region at all.
     pub fn may_be_fenced(&self) -> bool {
         let acts_alone = |state: &State| state.acts_for(state.region()) == Some(EPOCH_ALONE);
-        self.inner.shards.all().iter().any(|(_, held)| !held.group.machine().audit(acts_alone))
+        self.host.shards.all().iter().any(|(_, held)| !held.group.machine().audit(acts_alone))
     }
 
     /// The leases under which this node answers clients.
     pub fn leases(&self) -> &Arc<Leases> {
-        &self.inner.leases
+        &self.host.leases
     }
 
     /// The region's number and name, and this node's number in it.
     pub fn identity(&self) -> (RegionId, String, NodeId) {
-        let NodeOptions { region, region_name, node, .. } = &self.inner.options;
+        let NodeOptions { region, region_name, node, .. } = &self.host.options;
         (*region, region_name.clone(), *node)
     }
 
     /// The region's number.
     pub fn here(&self) -> RegionId {
-        self.inner.options.region
+        self.host.options.region
     }
 
     /// The shards that this node leads, as far as it knows.
     pub fn led(&self) -> Vec<LeaderShard> {
-        let held = self.inner.shards.all().into_iter();
+        let held = self.host.shards.all().into_iter();
         let led = held.filter_map(|(shard, held)| Some(LeaderShard { shard, term: held.group.leading_term()?, held }));
         led.collect()
     }
@@ -130,19 +135,19 @@ impl RegionNode {
     /// How far the local copies in the shards that this node leads lag behind the other regions.
     pub fn stream_lags(&self) -> Vec<(ShardId, Lag)> {
         let led =
-            self.inner.shards.all().into_iter().filter_map(|(shard, held)| Some((shard, held.updated_staleness()?)));
+            self.host.shards.all().into_iter().filter_map(|(shard, held)| Some((shard, held.updated_staleness()?)));
         led.flat_map(|(shard, copies)| copies.lags().into_iter().map(move |lag| (shard, lag))).collect()
     }
 
     /// Counts the local copies of other regions' sessions that this node, as leader, found to differ from the
     /// original and repaired.
     pub fn repaired_copies(&self) -> Arc<AtomicU64> {
-        self.inner.repaired.clone()
+        self.stats.repaired.clone()
     }
 
     /// Counts how often this node checked which tombstones every region has.
     pub fn tombstone_check_counts(&self) -> &Arc<CollectionCounts> {
-        &self.inner.collections
+        &self.stats.collections
     }
 
     /// The tombstones of the shards that this node leads.
@@ -153,6 +158,6 @@ impl RegionNode {
 
     /// The clock, disk, randomness and task spawner that this node uses.
     pub fn env(&self) -> &Env {
-        &self.inner.env
+        &self.host.env
     }
 }

@@ -1,11 +1,7 @@
 //! Reports on the shards of this region: for which home regions each may write, and how far it has followed other
 //! regions. They come from the shards' leaders, so that one node can answer for the whole region.
 
-use crate::region::{
-    node::{Inner, RegionNode},
-    rpc_messages,
-    shards::Shard,
-};
+use crate::region::{RegionNode, rpc_messages, shards::Shard};
 use futures::future::try_join_all;
 use sojourn_consensus::shard::{Leases, WriteError};
 use sojourn_core::{ShardId, Stamp};
@@ -44,26 +40,25 @@ impl RegionNode {
     /// # Errors
     /// The leader of a shard does not answer.
     pub async fn shard_reports(&self) -> Result<BTreeMap<ShardId, ShardReport>, WriteError> {
-        let region = self.inner.region();
+        let region = self.host.region();
         let shards: Vec<ShardId> = region.slots.ranges().into_iter().map(|(_, _, shard)| shard).collect();
-        let asked = shards.into_iter().map(|shard| async move { Ok((shard, self.inner.ask_report(shard).await?)) });
+        let asked = shards.into_iter().map(|shard| async move { Ok((shard, self.ask_report(shard).await?)) });
         Ok(try_join_all(asked).await?.into_iter().collect())
     }
 
     /// Whether this node leads the system group, and so coordinates what its region does about other regions.
     pub fn is_coordinator(&self) -> bool {
-        self.inner.system.leading_term().is_some()
+        self.host.system.leading_term().is_some()
     }
-}
 
-impl Inner {
     async fn ask_report(&self, shard: ShardId) -> Result<ShardReport, WriteError> {
-        let lead = self.find_leader(shard).await.ok_or(WriteError::NotLeader)?;
-        if lead.node == self.options.node {
+        let lead = self.route.find_leader(shard).await.ok_or(WriteError::NotLeader)?;
+        if lead.node == self.host.options.node {
             return self.report_here(shard).await;
         }
         let question = encode(&shard);
-        self.forward((shard, lead), (rpc_messages::SHARD_REPORT, self.written().now(), &[&question]), ANSWER_TIMEOUT)
+        self.route
+            .forward((shard, lead), (rpc_messages::SHARD_REPORT, self.written().now(), &[&question]), ANSWER_TIMEOUT)
             .await
     }
 
@@ -72,7 +67,7 @@ impl Inner {
     /// # Errors
     /// This node does not lead the shard.
     pub(crate) async fn report_here(&self, shard: ShardId) -> Result<ShardReport, WriteError> {
-        let held = self.shards.confirmed(shard).await?;
-        Ok(held.report(self.now_ms(), &self.leases))
+        let held = self.host.shards.confirmed(shard).await?;
+        Ok(held.report(self.host.now_ms(), &self.host.leases))
     }
 }

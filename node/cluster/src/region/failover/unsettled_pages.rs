@@ -1,10 +1,7 @@
 //! Lists the sessions that this region's shards wrote for one home region and that other regions may lack. A region
 //! that returns after a failover needs this to settle its own writes.
 
-use crate::region::{
-    node::{Inner, RegionNode},
-    rpc_messages,
-};
+use crate::region::{RegionNode, rpc_messages};
 use sojourn_consensus::{peers::Lane, shard::WriteError};
 use sojourn_core::{Key, Record, RegionId, ShardId, change_feed::FeedBounds, change_stream::Span};
 use sojourn_proto::wire::{FORMAT_VERSION, encode};
@@ -38,19 +35,17 @@ impl RegionNode {
         told: CopiedUpTo,
         span: Span,
     ) -> Result<CatchUpPage, WriteError> {
-        let (inner, wanted) = (&self.inner, (home, (told, span)));
-        let lead = inner.find_leader(shard).await.ok_or(WriteError::NotLeader)?;
-        if lead.node == inner.options.node {
-            return inner.catch_up_page_here(shard, &wanted).await;
+        let wanted = (home, (told, span));
+        let lead = self.route.find_leader(shard).await.ok_or(WriteError::NotLeader)?;
+        if lead.node == self.host.options.node {
+            return self.catch_up_page_here(shard, &wanted).await;
         }
         let body = encode(&(shard, wanted));
-        let rpc = inner.rpc.writing(inner.written().now());
+        let rpc = self.host.rpc.writing(self.written().now());
         let answer = rpc.call(lead.node, Lane::Bulk, rpc_messages::CATCH_UP, &[&body], PAGE_TIMEOUT).await;
-        inner.forwarded(shard, lead, FORMAT_VERSION, answer)
+        self.route.forwarded(shard, lead, FORMAT_VERSION, answer)
     }
-}
 
-impl Inner {
     /// As [`RegionNode::catch_up_page`], for a shard that this node leads.
     ///
     /// # Errors
@@ -60,7 +55,7 @@ impl Inner {
         shard: ShardId,
         (home, (told, span)): &PageRequest,
     ) -> Result<CatchUpPage, WriteError> {
-        let held = self.shards.confirmed(shard).await?;
+        let held = self.host.shards.confirmed(shard).await?;
         let sessions = held.group.machine();
         let page = sessions.unsettled_page(*home, told.stamp, span, PAGE).await.map_err(|error| {
             tracing::error!(%error, "cannot read a session from the storage engine");

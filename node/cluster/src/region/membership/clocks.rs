@@ -15,7 +15,7 @@
 //! say much either: a region may have been off for days. Only a log that is ahead of the clocks is a sign, and
 //! [`sojourn_core::clock::LogClock`] says what happens then.
 
-use crate::region::{node::Inner, rpc_messages};
+use crate::region::{RegionNode, node::WeakNode, rpc_messages};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use sojourn_consensus::{
@@ -30,7 +30,7 @@ use sojourn_proto::wire::{WrittenFormat, decode_all};
 use sojourn_storage::env::{Clock, SlewedClock, millis};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Weak},
+    sync::Arc,
     time::Duration,
 };
 
@@ -163,11 +163,11 @@ fn begin_saying(said: &mut Option<Duration>, now: Duration) -> bool {
 }
 
 /// Compares the clocks again and again, and lets this node lead or not, as long as the node exists.
-pub(crate) async fn run_clocks(node: Weak<Inner>) {
-    while let Some(inner) = node.upgrade().filter(|inner| !inner.is_stopping()) {
-        inner.compare_clocks().await;
-        let pause = if inner.clocks.ahead_ms().is_some() { COMPARE_EVERY } else { TRY_AGAIN_AFTER };
-        drop(inner);
+pub(crate) async fn run_clocks(node: WeakNode) {
+    while let Some(node) = node.upgrade().filter(|node| !node.is_stopping()) {
+        node.compare_clocks().await;
+        let pause = if node.membership.clocks.ahead_ms().is_some() { COMPARE_EVERY } else { TRY_AGAIN_AFTER };
+        drop(node);
         tokio::time::sleep(pause).await;
     }
 }
@@ -182,21 +182,21 @@ enum ClockAnswer {
     None,
 }
 
-impl Inner {
+impl RegionNode {
     async fn compare_clocks(&self) {
-        let (figures, this) = (self.system.figures(), self.options.node);
+        let (figures, this) = (self.host.system.figures(), self.host.options.node);
         // Every member has a replica of the system group. The group's log says who they are, also before anything of it
         // is applied: that takes a leader.
         let mut known = &figures.voters | &figures.learners;
         if known.is_empty() {
-            known = self.options.founders.iter().map(|member| member.id).collect();
+            known = self.host.options.founders.iter().map(|member| member.id).collect();
         }
-        if self.env.planted_bugs.has(Bug::WrongClockLeads) {
+        if self.host.env.planted_bugs.has(Bug::WrongClockLeads) {
             known = BTreeSet::from([this]);
         }
         let is_alone = known.remove(&this) && known.is_empty();
         let answers: Vec<_> = join_all(known.into_iter().map(|node| self.ask_clocks(node))).await;
-        let now = self.env.clock.boot();
+        let now = self.host.env.clock.boot();
         let passed_ms = |at: Duration| millis(now.saturating_sub(at));
         let others: BTreeMap<NodeId, Reading> = answers
             .iter()
@@ -209,28 +209,28 @@ impl Inner {
         let is_first = answers.iter().any(|answer| matches!(answer, ClockAnswer::Unknown));
         // If nobody answers, what was found out before still holds: this node's time goes on by the boot clock.
         if is_alone || is_first || !others.is_empty() {
-            let logged = self.shards.all().iter().map(|(_, shard)| shard.group.machine().last_stamp()).max();
-            self.clocks.compare(this, &others, logged.unwrap_or(0));
-            if self.env.planted_bugs.has(Bug::TimeJumpsAhead) {
-                self.clocks.jump_to_most(&others);
+            let logged = self.host.shards.all().iter().map(|(_, shard)| shard.group.machine().last_stamp()).max();
+            self.membership.clocks.compare(this, &others, logged.unwrap_or(0));
+            if self.host.env.planted_bugs.has(Bug::TimeJumpsAhead) {
+                self.membership.clocks.jump_to_most(&others);
             }
         }
-        self.clocks.known.lock().has_tried = true;
-        self.let_lead(&self.system);
-        self.shards.all().iter().for_each(|(_, shard)| self.let_lead(&shard.group));
+        self.membership.clocks.known.lock().has_tried = true;
+        self.let_lead(&self.host.system);
+        self.host.shards.all().iter().for_each(|(_, shard)| self.let_lead(&shard.group));
         self.look_at_logs();
     }
 
     async fn ask_clocks(&self, node: NodeId) -> ClockAnswer {
-        let asked = self.env.clock.boot();
-        let answer = match self.rpc.call(node, Lane::Fast, rpc_messages::CLOCKS, &[], ANSWER_TIMEOUT).await {
+        let asked = self.host.env.clock.boot();
+        let answer = match self.host.rpc.call(node, Lane::Fast, rpc_messages::CLOCKS, &[], ANSWER_TIMEOUT).await {
             Ok(answer) => answer,
             Err(CallError::Refused(reason)) if reason.ends_with(rpc_messages::UNKNOWN_CALL) => {
                 return ClockAnswer::Unknown;
             }
             Err(_) => return ClockAnswer::None,
         };
-        let answered = self.env.clock.boot();
+        let answered = self.host.env.clock.boot();
         // Timeouts stand still in suspend.
         match decode_all(&answer) {
             Ok(reading) if answered.saturating_sub(asked) <= ANSWER_TIMEOUT => {
@@ -241,23 +241,26 @@ impl Inner {
     }
 
     /// Lets the replica of a group become leader, or not, by what is known about this node's clock and files.
-    pub fn let_lead<M: Machine>(&self, group: &RunningGroup<M>) {
-        let is_corrupt = self.env.corruption.reason().is_some();
-        let may_lead = match self.clocks.ahead_ms() {
+    pub(crate) fn let_lead<M: Machine>(&self, group: &RunningGroup<M>) {
+        let is_corrupt = self.host.env.corruption.reason().is_some();
+        let may_lead = match self.membership.clocks.ahead_ms() {
             Some(ahead_ms) => !(is_off(ahead_ms) || is_corrupt) || group.since_any_leader() > LEADERLESS_MAX,
             // A replica that needs the votes of others wins none while nobody answers.
-            None => self.clocks.known.lock().has_tried && group.figures().voters == BTreeSet::from([self.options.node]),
+            None => {
+                self.membership.clocks.known.lock().has_tried
+                    && group.figures().voters == BTreeSet::from([self.host.options.node])
+            }
         };
         group.let_lead(may_lead);
     }
 
     /// Says if the time of a shard that this node leads is ahead of the clocks.
     fn look_at_logs(&self) {
-        let now = self.now_ms();
-        let led = self.shards.led().into_iter();
+        let now = self.host.now_ms();
+        let led = self.host.shards.led().into_iter();
         let ahead = led.map(|(id, shard)| (shard.group.machine().last_stamp().saturating_sub(now), id)).max();
         let Some((ahead_ms, shard)) = ahead.filter(|(ahead_ms, _)| *ahead_ms > CLOCKS_APART_MS_MAX) else { return };
-        if begin_saying(&mut self.clocks.known.lock().said_of_log, self.env.clock.boot()) {
+        if begin_saying(&mut self.membership.clocks.known.lock().said_of_log, self.host.env.clock.boot()) {
             tracing::warn!(
                 shard = shard.0,
                 ahead_s = ahead_ms / 1_000,

@@ -12,7 +12,7 @@ use super::{
     identity::NodeIdentity,
     join::{ASK_AGAIN_EVERY, JoinAnswer, JoinError, JoinQuestion, as_member, ask},
 };
-use crate::region::node::Inner;
+use crate::region::node::WeakNode;
 use bytes::Bytes;
 use futures::future::join_all;
 use sojourn_consensus::{peers::Enquiry, raft::encode_change};
@@ -23,7 +23,7 @@ use sojourn_core::{
 };
 use sojourn_proto::wire::{decode_all, encode};
 use sojourn_storage::env::Env;
-use std::{sync::Weak, time::Duration};
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long founders wait for the rest once a majority is known to be empty.
@@ -114,27 +114,27 @@ pub async fn enter_as_founder(
 }
 
 /// Logs the founding of the region, once, at the founder that leads the system group first.
-pub(crate) async fn run_founding(node: Weak<Inner>) {
-    while let Some(inner) = node.upgrade().filter(|inner| inner.region().world == 0) {
-        if inner.system.raft().is_leader() {
-            let options = &inner.options;
+pub(crate) async fn run_founding(node: WeakNode) {
+    while let Some(node) = node.upgrade().filter(|node| node.host.region().world == 0) {
+        if node.host.system.raft().is_leader() {
+            let options = &node.host.options;
             let found = RegionCommand::Found {
                 world: options.world,
                 region: options.region,
                 name: options.region_name.clone(),
-                mint_key: options.mint_key.clone().unwrap_or_else(|| draw_mint_key(&inner.env)),
+                mint_key: options.mint_key.clone().unwrap_or_else(|| draw_mint_key(&node.host.env)),
                 shard_count: options.shard_count,
                 spread: options.spread,
                 replicas: options.replicas,
                 members: options.founders.clone(),
             };
             // The agreed state shows whether this succeeded. A region that is founded now begins with the version of this build.
-            if let Ok(found) = encode_change(inner.written().now(), &found) {
-                let _again = inner.system.propose(found).await;
+            if let Ok(found) = encode_change(node.written().now(), &found) {
+                let _again = node.host.system.propose(found).await;
             }
         }
-        let mut agreed = inner.system.machine().watch();
-        drop(inner);
+        let mut agreed = node.host.system.machine().watch();
+        drop(node);
         let _changed = tokio::time::timeout(LOOK_EVERY, agreed.changed()).await;
     }
 }

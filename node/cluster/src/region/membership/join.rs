@@ -2,7 +2,10 @@
 //! `founding`.
 
 use super::identity::NodeIdentity;
-use crate::region::node::{Ended, Inner, RegionNode, shard_of};
+use crate::region::{
+    RegionNode,
+    node::{Ended, shard_of},
+};
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use sojourn_consensus::{
@@ -261,17 +264,15 @@ impl RegionNode {
     /// # Errors
     /// It was.
     pub async fn check_membership(&self) -> Result<(), Ended> {
-        let (inner, region) = (&self.inner, self.inner.region());
-        inner.rpc.learn(&region);
-        let others = region.members.keys().filter(|node| **node != inner.options.node);
-        let asked = others.map(|peer| tokio::time::timeout(STANDING_TIMEOUT, inner.is_removed(region.world, *peer)));
+        let region = self.host.region();
+        self.host.rpc.learn(&region);
+        let others = region.members.keys().filter(|node| **node != self.host.options.node);
+        let asked = others.map(|peer| tokio::time::timeout(STANDING_TIMEOUT, self.is_removed(region.world, *peer)));
         if join_all(asked).await.contains(&Ok(true)) { Err(Ended::Removed) } else { Ok(()) }
     }
-}
 
-impl Inner {
     /// Answers a [`JoinQuestion`] to a node that runs as part of a region.
-    pub async fn answer_stranger(&self, question: &[u8]) -> Vec<u8> {
+    pub(crate) async fn answer_stranger(&self, question: &[u8]) -> Vec<u8> {
         encode(&match decode_all(question) {
             Ok(question) => self.answer_question(question).await,
             Err(error) => JoinAnswer::Refused { reason: error.to_string() },
@@ -283,13 +284,13 @@ impl Inner {
         let slots = region.slots.ranges().into_iter();
         let slots = slots.filter_map(|(first, last, shard)| Some(((Slot::new(first)?, Slot::new(last)?), shard)));
         let shards = region.placement.keys().copied().filter_map(shard_of);
-        let leaders = shards.filter_map(|shard| Some((shard, self.leader(shard)?))).collect();
+        let leaders = shards.filter_map(|shard| Some((shard, self.route.leader(shard)?))).collect();
         let name = (region.region, region.name.clone());
         let namespaces = region.namespaces.iter().map(|(id, namespace)| (*id, namespace.name.clone())).collect();
         RegionLocation {
             world: region.world,
             region: name,
-            coordinates: self.options.coordinates,
+            coordinates: self.host.options.coordinates,
             namespaces,
             nodes,
             slots: slots.collect(),
@@ -300,9 +301,9 @@ impl Inner {
     }
 
     /// Whether `peer` says that this node was removed from the region.
-    pub fn is_removed(&self, world: u128, peer: NodeId) -> impl Future<Output = bool> + Send + use<> {
-        let question = JoinQuestion::Standing { world, node: self.options.node };
-        let asked = self.rpc.ask(peer, Bytes::from(encode(&question)));
+    pub(crate) fn is_removed(&self, world: u128, peer: NodeId) -> impl Future<Output = bool> + Send + use<> {
+        let question = JoinQuestion::Standing { world, node: self.host.options.node };
+        let asked = self.host.rpc.ask(peer, Bytes::from(encode(&question)));
         async move {
             let answer = asked.await.ok().and_then(|bytes| decode_all(&bytes).ok());
             answer == Some(JoinAnswer::Removed)
@@ -310,7 +311,7 @@ impl Inner {
     }
 
     async fn answer_question(&self, question: JoinQuestion) -> JoinAnswer {
-        let region = self.region();
+        let region = self.host.region();
         if region.world == 0 {
             return JoinAnswer::Unfounded;
         }

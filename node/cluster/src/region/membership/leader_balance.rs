@@ -5,7 +5,7 @@
 //! and then leaves that shard alone for a while. A shard that another node is copying keeps its leader, and so does one whose
 //! copies stand in for a silent region: only that leader knows how old they are.
 
-use crate::region::{admin::status::NodeStatus, node::Inner};
+use crate::region::{RegionNode, admin::status::NodeStatus};
 use sojourn_consensus::raft::FollowerFigures;
 use sojourn_core::{
     NodeId, ShardId,
@@ -45,33 +45,35 @@ pub(crate) struct Balance {
 impl Balance {
     /// Transfers one leadership, if two checks in a row say that another node should have it. A node that is being
     /// drained, or whose clock is wrong or data corrupt, transfers all of them at once.
-    pub async fn look(&mut self, inner: &Inner) {
-        let region = inner.region();
-        let is_draining = region.members.get(&inner.options.node).is_some_and(|member| member.draining);
-        if is_draining || inner.clocks.apart_ms(inner.options.node).is_some() || inner.env.corruption.reason().is_some()
+    pub async fn look(&mut self, node: &RegionNode) {
+        let region = node.host.region();
+        let is_draining = region.members.get(&node.host.options.node).is_some_and(|member| member.draining);
+        if is_draining
+            || node.membership.clocks.apart_ms(node.host.options.node).is_some()
+            || node.host.env.corruption.reason().is_some()
         {
-            return inner.transfer_all_leaderships(&region).await;
+            return node.transfer_all_leaderships(&region).await;
         }
         if self.looked.is_some_and(|looked| looked.elapsed() < LOOK_EVERY) {
             return;
         }
         self.looked = Some(Instant::now());
         self.resting.retain(|_, since| since.elapsed() < REST);
-        let wish = self.wish(inner, &region).await;
+        let wish = self.wish(node, &region).await;
         match wish {
             Some((shard, to)) if wish == self.wished => {
                 self.wished = None;
-                self.give(inner, shard, to).await;
+                self.give(node, shard, to).await;
             }
             Some(_) | None => self.wished = wish,
         }
     }
 
     /// Notes which shards are copied, and returns those that this node leads and may give away. While one is copied, it stays: a new leader would begin anew.
-    pub fn note_copies(&mut self, inner: &Inner) -> Vec<ShardId> {
+    pub fn note_copies(&mut self, node: &RegionNode) -> Vec<ShardId> {
         let before = std::mem::take(&mut self.copied);
         let mut movable = Vec::new();
-        for (id, shard) in inner.shards.led() {
+        for (id, shard) in node.host.shards.led() {
             let figures = shard.group.figures();
             if !figures.learners.is_empty() {
                 let answers = |node: &NodeId| figures.followers.get(node).is_some_and(FollowerFigures::lives);
@@ -86,14 +88,14 @@ impl Balance {
         movable
     }
 
-    async fn wish(&mut self, inner: &Inner, region: &RegionState) -> Option<(ShardId, NodeId)> {
-        let mut led = self.note_copies(inner);
+    async fn wish(&mut self, node: &RegionNode, region: &RegionState) -> Option<(ShardId, NodeId)> {
+        let mut led = self.note_copies(node);
         led.retain(|shard| {
-            let copies = inner.shards.get(*shard).and_then(|shard| shard.updated_staleness());
+            let copies = node.host.shards.get(*shard).and_then(|shard| shard.updated_staleness());
             let stands_in = |age_ms: &u64| STANDING_IN.contains(&Duration::from_millis(*age_ms));
             copies.is_none_or(|copies| !copies.ages_ms().values().any(stands_in))
         });
-        let is_right = |member: &Member| inner.clocks.apart_ms(member.id).is_none();
+        let is_right = |member: &Member| node.membership.clocks.apart_ms(member.id).is_none();
         let members = || {
             let stays = |member: &&Member| member.disk.is_some() && !member.draining && is_right(member);
             region.members.values().filter(stays)
@@ -102,12 +104,12 @@ impl Balance {
             let leaders = plan_leaders(&region.placement, able);
             let misplaced = led.iter().filter(|shard| !self.resting.contains_key(*shard));
             let mut misplaced = misplaced.filter_map(|shard| Some((*shard, *leaders.get(shard)?)));
-            misplaced.find(|(_, leader)| *leader != inner.options.node)
+            misplaced.find(|(_, leader)| *leader != node.host.options.node)
         };
         // If this node leads the right shards even when all members are taken to be ready, their status need not be
         // asked for.
         elsewhere(&members().map(|member| member.id).collect())?;
-        let status = inner.region_status().await;
+        let status = node.status().await;
         // A node that has just started has not compared its clock yet.
         let may_lead = |node: &NodeStatus| {
             node.ready && !node.is_corrupt && node.clock_ahead_ms.is_some_and(|ahead_ms| !is_off(ahead_ms))
@@ -116,8 +118,8 @@ impl Balance {
         elsewhere(&members().map(|member| member.id).filter(ready).collect())
     }
 
-    async fn give(&mut self, inner: &Inner, shard: ShardId, to: NodeId) {
-        match inner.transfer_here(GroupName::Shard(shard), to).await {
+    async fn give(&mut self, node: &RegionNode, shard: ShardId, to: NodeId) {
+        match node.transfer_here(GroupName::Shard(shard), to).await {
             Ok(()) => tracing::info!(shard = shard.0, to = to.0, "transferred leadership to balance leaders"),
             Err(error) => {
                 tracing::debug!(shard = shard.0, to = to.0, %error, "leadership transfer for balancing failed; will retry")
@@ -127,17 +129,17 @@ impl Balance {
     }
 }
 
-impl Inner {
+impl RegionNode {
     /// Transfers every leadership of this node to nodes that are not being drained and whose clocks are right.
     async fn transfer_all_leaderships(&self, region: &RegionState) {
         let able = |node: &NodeId| {
             let stays = region.members.get(node).is_some_and(|member| !member.draining);
-            stays && self.clocks.apart_ms(*node).is_none()
+            stays && self.membership.clocks.apart_ms(*node).is_none()
         };
-        let groups = self.shards.led().into_iter();
+        let groups = self.host.shards.led().into_iter();
         let mut led: Vec<_> = groups.map(|(id, shard)| (GroupName::Shard(id), shard.group.figures())).collect();
-        if self.system.raft().is_leader() {
-            led.push((GroupName::System, self.system.figures()));
+        if self.host.system.raft().is_leader() {
+            led.push((GroupName::System, self.host.system.figures()));
         }
         let mut given = BTreeMap::<NodeId, usize>::new();
         for (group, figures) in led {

@@ -2,14 +2,15 @@
 //! see `sojourn_core::node_count`.
 
 use crate::region::{
+    RegionNode,
     admin::status::{GroupStatus, MemberStatus, RegionStatus},
-    node::Inner,
+    node::WeakNode,
 };
 use sojourn_core::{
     node_count::{Advisor, JUDGE_EVERY_MS, Situation},
     placement::{GroupName, plan_place},
 };
-use std::{sync::Weak, time::Duration};
+use std::time::Duration;
 
 /// Over how long a node's load is averaged.
 const AVERAGE_OVER: Duration = Duration::from_secs(60);
@@ -29,44 +30,44 @@ pub(crate) struct Judging {
 }
 
 /// Measures the load and advises on the number of nodes, as long as the node exists.
-pub(crate) async fn run_load(node: Weak<Inner>) {
+pub(crate) async fn run_load(node: WeakNode) {
     let (mut last, mut judging) = (None, None);
-    while let Some(inner) = node.upgrade() {
-        inner.measure(&mut last);
-        inner.judge(&mut judging).await;
-        drop(inner);
+    while let Some(node) = node.upgrade() {
+        node.measure(&mut last);
+        node.judge(&mut judging).await;
+        drop(node);
         tokio::time::sleep(AVERAGE_OVER).await;
     }
 }
 
-impl Inner {
+impl RegionNode {
     fn measure(&self, last: &mut Option<Reading>) {
-        let Some(spent) = self.env.clock.processor_time() else { return };
-        let now = Reading { boot: self.env.clock.boot(), spent };
+        let Some(spent) = self.host.env.clock.processor_time() else { return };
+        let now = Reading { boot: self.host.env.clock.boot(), spent };
         if let Some(last) = last {
-            let passed = now.boot.saturating_sub(last.boot).as_secs_f64() * self.env.clock.processors() as f64;
+            let passed = now.boot.saturating_sub(last.boot).as_secs_f64() * self.host.env.clock.processors() as f64;
             let share = now.spent.saturating_sub(last.spent).as_secs_f64() / passed.max(f64::MIN_POSITIVE);
-            self.load.lock().busy_permille = Some((share * 1_000.0).clamp(0.0, 1_000.0) as u16);
+            self.membership.load.lock().busy_permille = Some((share * 1_000.0).clamp(0.0, 1_000.0) as u16);
         }
         *last = Some(now);
     }
 
     /// If this node leads the system group, and it is time: judges how many nodes the region should have.
     pub(crate) async fn judge(&self, judging: &mut Option<Judging>) {
-        if !self.system.raft().is_leader() {
+        if !self.host.system.raft().is_leader() {
             *judging = None;
-            self.load.lock().advice = None;
+            self.membership.load.lock().advice = None;
             return;
         }
-        let now = self.env.clock.boot();
+        let now = self.host.env.clock.boot();
         let judging = judging.get_or_insert(Judging { judged: Some(now), ..Judging::default() });
         let is_due = |judged| now.saturating_sub(judged) >= Duration::from_millis(JUDGE_EVERY_MS);
         if !judging.judged.is_none_or(is_due) {
             return;
         }
         judging.judged = Some(now);
-        let advice = judging.advisor.judge(situation(&self.region_status().await));
-        let before = self.load.lock().advice.replace(advice);
+        let advice = judging.advisor.judge(situation(&self.status().await));
+        let before = self.membership.load.lock().advice.replace(advice);
         if before.map(|told| told.wanted) != Some(advice.wanted) {
             let (nodes, wanted) = (advice.situation.nodes, advice.wanted);
             tracing::info!(nodes, wanted, reason = ?advice.reason, "recommended node count changed");

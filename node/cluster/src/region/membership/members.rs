@@ -6,8 +6,9 @@
 
 use super::leader_balance::Balance;
 use crate::region::{
+    RegionNode,
     failover::delegation::Delegation,
-    node::{Ended, Inner},
+    node::{Ended, WeakNode},
 };
 use sojourn_consensus::raft::{Machine, RunningGroup};
 use sojourn_core::{
@@ -16,11 +17,7 @@ use sojourn_core::{
     region::{RegionCommand, RegionOutcome, RegionRefusal, RegionState},
 };
 use sojourn_storage::env::spawn;
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 /// How often a node looks at its groups.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -36,29 +33,29 @@ const LEADER_ASKS_EVERY: Duration = Duration::from_secs(30);
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Does this node's part of the membership work as long as the node exists.
-pub(crate) async fn run_members(node: Weak<Inner>) {
+pub(crate) async fn run_members(node: WeakNode) {
     let mut balance = Balance::default();
     let mut delegation = Delegation::default();
     let mut seen = false;
     let mut asked = Asked::default();
     let mut learnt: Option<Arc<RegionState>> = None;
-    while let Some(inner) = node.upgrade().filter(|inner| !inner.is_stopping()) {
-        let region = inner.region();
+    while let Some(node) = node.upgrade().filter(|node| !node.is_stopping()) {
+        let region = node.host.region();
         if !learnt.as_ref().is_some_and(|learnt| Arc::ptr_eq(learnt, &region)) {
-            inner.rpc.learn(&region);
-            inner.rpc.bulk().limit(region.rebalancing.bytes_per_s_max);
+            node.host.rpc.learn(&region);
+            node.host.rpc.bulk().limit(region.rebalancing.bytes_per_s_max);
             learnt = Some(region.clone());
         }
-        inner.ask_whether_removed(&region, &mut asked);
+        node.ask_whether_removed(&region, &mut asked);
         if region.world != 0 {
-            inner.register_itself(&region, &mut seen).await;
-            delegation.look(&inner, &region).await;
-            inner.place(&region).await;
-            inner.step_all(&region);
-            balance.look(&inner).await;
+            node.register_itself(&region, &mut seen).await;
+            delegation.look(&node, &region).await;
+            node.place(&region).await;
+            node.step_all(&region);
+            balance.look(&node).await;
         }
-        let mut agreed = inner.system.machine().watch();
-        drop((region, inner));
+        let mut agreed = node.host.system.machine().watch();
+        drop((region, node));
         let _changed = tokio::time::timeout(LOOK_EVERY, agreed.changed()).await;
     }
 }
@@ -70,28 +67,28 @@ struct Asked {
     at: Option<Duration>,
 }
 
-impl Inner {
+impl RegionNode {
     /// Asks one member after the other whether this node was removed. A node that was removed before it had any of
     /// the region's log knows of no members, and asks the founders in its options.
-    fn ask_whether_removed(self: &Arc<Self>, region: &RegionState, asked: &mut Asked) {
-        let (this, now) = (self.options.node, self.env.clock.boot());
-        let every = if self.system.raft().is_leader() { LEADER_ASKS_EVERY } else { ASK_EVERY };
+    fn ask_whether_removed(&self, region: &RegionState, asked: &mut Asked) {
+        let (this, now) = (self.host.options.node, self.host.env.clock.boot());
+        let every = if self.host.system.raft().is_leader() { LEADER_ASKS_EVERY } else { ASK_EVERY };
         if asked.at.is_some_and(|at| now.saturating_sub(at) < every) {
             return;
         }
         let (world, known): (u128, BTreeSet<NodeId>) = match region.world {
-            0 => (self.options.world, self.options.founders.iter().map(|member| member.id).collect()),
+            0 => (self.host.options.world, self.host.options.founders.iter().map(|member| member.id).collect()),
             world => (world, region.members.keys().copied().collect()),
         };
         let others = || known.iter().copied().filter(|member| *member != this);
         let Some(peer) = others().find(|member| *member > asked.whom).or_else(|| others().next()) else { return };
         *asked = Asked { whom: peer, at: Some(now) };
-        let (answer, node) = (self.is_removed(world, peer), Arc::downgrade(self));
+        let (answer, node) = (self.is_removed(world, peer), self.downgrade());
         drop(spawn(async move {
             if answer.await
-                && let Some(inner) = node.upgrade()
+                && let Some(node) = node.upgrade()
             {
-                inner.end(Ended::Removed);
+                node.end(Ended::Removed);
             }
         }));
     }
@@ -99,7 +96,7 @@ impl Inner {
     /// Registers this node's disk and addresses, where the region does not have them. Ends the node if it was
     /// removed, or if the region has another disk of it.
     async fn register_itself(&self, region: &RegionState, seen: &mut bool) {
-        let this = self.options.node;
+        let this = self.host.options.node;
         let Some(member) = region.members.get(&this) else {
             // A joining node first applies log entries from before it was a member. So only a node that has seen itself
             // among the members concludes that it was removed.
@@ -110,11 +107,11 @@ impl Inner {
         };
         *seen = true;
         let command = if member.disk.is_none() {
-            RegionCommand::AdmitMember { id: this, disk: self.options.disk }
-        } else if member.disk != Some(self.options.disk) {
+            RegionCommand::AdmitMember { id: this, disk: self.host.options.disk }
+        } else if member.disk != Some(self.host.options.disk) {
             return self.end(Ended::Refused(RegionRefusal::DiskChanged(this)));
-        } else if member.addresses != self.options.addresses {
-            RegionCommand::MoveMember { id: this, addresses: self.options.addresses.clone() }
+        } else if member.addresses != self.host.options.addresses {
+            RegionCommand::MoveMember { id: this, addresses: self.host.options.addresses.clone() }
         } else {
             return;
         };
@@ -128,7 +125,7 @@ impl Inner {
 
     /// If this node leads the system group: decides which nodes should hold a replica of which group.
     async fn place(&self, region: &RegionState) {
-        if !self.system.raft().is_leader() {
+        if !self.host.system.raft().is_leader() {
             return;
         }
         let all = region.placement.keys().copied().collect();
@@ -151,7 +148,7 @@ impl Inner {
 
     /// The groups that have the voters planned for them, and that no replica joins or leaves.
     async fn settled_groups(&self, region: &RegionState) -> BTreeSet<GroupName> {
-        let status = self.region_status().await;
+        let status = self.status().await;
         let settled = |group: &GroupName| {
             status.groups.get(group).is_some_and(|group_is| {
                 let strangers = *group != GroupName::System && !group_is.learners.is_empty();
@@ -165,16 +162,16 @@ impl Inner {
     }
 
     /// Begins the next membership change in each group that this node leads.
-    fn step_all(self: &Arc<Self>, region: &RegionState) {
+    fn step_all(&self, region: &RegionState) {
         let nobody = BTreeSet::new();
         let members: BTreeSet<NodeId> = region.members.keys().copied().collect();
         if let Some(voters) = region.placement.get(&GroupName::System) {
             // Every node routes requests by the agreed state, so members without a vote have a replica too, as
             // learners.
             let learners: BTreeSet<NodeId> = members.difference(voters).copied().collect();
-            self.step(GroupName::System, &self.system, voters, &learners);
+            self.step(GroupName::System, &self.host.system, voters, &learners);
         }
-        for (shard, held) in self.shards.all() {
+        for (shard, held) in self.host.shards.all() {
             let name = GroupName::Shard(shard);
             if let Some(voters) = region.placement.get(&name) {
                 self.step(name, &held.group, voters, &nobody);
@@ -183,7 +180,7 @@ impl Inner {
     }
 
     fn step<M: Machine>(
-        self: &Arc<Self>,
+        &self,
         name: GroupName,
         group: &Arc<RunningGroup<M>>,
         voters: &BTreeSet<NodeId>,
@@ -194,10 +191,10 @@ impl Inner {
         }
         let view = group.figures().view();
         let Some(step) = view.and_then(|view| plan_step(&view, voters, learners)) else { return };
-        if !self.changing.lock().insert(name) {
+        if !self.membership.changing.lock().insert(name) {
             return;
         }
-        let (inner, group) = (self.clone(), group.clone());
+        let (node, group) = (self.clone(), group.clone());
         drop(spawn(async move {
             let text = format!("{step:?}");
             match tokio::time::timeout(STEP_TIMEOUT, group.change(step)).await {
@@ -207,7 +204,7 @@ impl Inner {
                 }
                 Err(_) => tracing::warn!(group = %name, step = text, "group membership change timed out; will retry"),
             }
-            inner.changing.lock().remove(&name);
+            node.membership.changing.lock().remove(&name);
         }));
     }
 }

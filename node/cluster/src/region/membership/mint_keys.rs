@@ -13,7 +13,6 @@ use sojourn_core::{
     region::{KeyStep, OtherKey, RegionCommand, SaidKeys},
 };
 use sojourn_storage::env::spawn;
-use std::sync::Arc;
 
 /// How long after the decision a region signs with another key. Until then all nodes have heard of it that can answer clients.
 const SIGNS_AFTER_MS: u64 = 5_000;
@@ -21,21 +20,21 @@ const SIGNS_AFTER_MS: u64 = 5_000;
 impl RegionNode {
     /// Has the region come to have the keys that this node's configuration says, in place of those that it said before.
     pub fn follow_secret(&self, said: SaidKeys) {
-        let former = self.inner.said_keys.lock().replace(said);
+        let former = self.membership.said_keys.lock().replace(said);
         if former.is_none() {
             let complain = |reason: &str| tracing::warn!(reason, "cannot activate the configured `world.secret` yet");
-            drop(spawn(keep_trying(Arc::downgrade(&self.inner), |node| Box::pin(node.change_mint_keys()), complain)));
+            drop(spawn(keep_trying(self.downgrade(), |node| Box::pin(node.change_mint_keys()), complain)));
         }
     }
 
     /// Completes once this node knows that the region's keys fit its configuration. If it was away, it has to hear first of what has
     /// changed.
     pub async fn until_keys_fit(&self, said: &SaidKeys) {
-        self.inner.system.machine().watch().wait_for(|region| said.fit(region)).await;
+        self.host.system.machine().watch().wait_for(|region| said.fit(region)).await;
     }
 
     async fn change_mint_keys(&self) -> Result<(), Unavailable> {
-        let Some(said) = self.inner.said_keys.lock().clone() else { return Ok(()) };
+        let Some(said) = self.membership.said_keys.lock().clone() else { return Ok(()) };
         let region = self.region();
         let over = region.mint_key.clone();
         let (key, other) = match region.next_key_step(&said) {
@@ -65,7 +64,7 @@ impl RegionNode {
 
     /// Checks that no node of this region has `world.secret_before` in its configuration.
     async fn nobody_says_another(&self) -> Result<(), Unavailable> {
-        for member in self.inner.region_status().await.members.into_values() {
+        for member in self.status().await.members.into_values() {
             if member.node.is_none_or(|node| node.says_secret_before) {
                 let name = member.member.name;
                 return Err(Unavailable::Refused(format!(
@@ -79,7 +78,7 @@ impl RegionNode {
 
     /// Checks that all other regions take ids of this key.
     async fn all_take(&self, key: &MintKey) -> Result<(), Unavailable> {
-        let Some(router) = self.inner.router().map_err(|_| Unavailable::Loading)? else { return Ok(()) };
+        let Some(router) = self.host.router().map_err(|_| Unavailable::Loading)? else { return Ok(()) };
         for region in router.regions.regions() {
             if !router.regions.mint_keys(region).await?.contains(&key.mark()) {
                 return Err(Unavailable::Refused(format!(

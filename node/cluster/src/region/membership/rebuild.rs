@@ -6,8 +6,8 @@ use super::{
     join::{JoinAnswer, JoinQuestion},
 };
 use crate::region::{
+    RegionNode,
     admin::{status::RegionStatus, stop_intent::StopIntent},
-    node::{Inner, RegionNode},
     rpc_messages,
 };
 use bytes::Bytes;
@@ -65,39 +65,37 @@ pub async fn ask_for_marks(
 impl RegionNode {
     /// Completes when this node's data is corrupt and the others can do without it. From then on they count it as stopping.
     pub async fn until_rebuildable(&self) {
-        let (inner, mut logged) = (&self.inner, None);
+        let (node, mut logged) = (self, None);
         loop {
-            let is_corrupt = inner.env.corruption.reason().is_some();
-            let jitter_ms = if is_corrupt { inner.env.random.next_u64() % RETRY_MS } else { 0 };
+            let is_corrupt = node.host.env.corruption.reason().is_some();
+            let jitter_ms = if is_corrupt { node.host.env.random.next_u64() % RETRY_MS } else { 0 };
             tokio::time::sleep(Duration::from_millis(RETRY_MS + jitter_ms)).await;
             if !is_corrupt {
                 continue;
             }
-            let Err(obstacle) = inner.reserve_rebuild().await else { return };
+            let Err(obstacle) = node.reserve_rebuild().await else { return };
             if logged.as_ref() != Some(&obstacle) {
                 tracing::warn!(reason = %obstacle, "cannot rebuild this node from its peers; it keeps running");
             }
             logged = Some(obstacle);
         }
     }
-}
 
-impl Inner {
     async fn reserve_rebuild(&self) -> Result<(), NotRebuilt> {
-        let this = self.options.node;
+        let this = self.host.options.node;
         self.rebuild_marks(this).await?;
-        self.stop_intent.set(&self.env, StopIntent::Reserved, STOP_TIME_MAX);
-        let status = self.region_status().await;
+        self.membership.stop_intent.set(&self.host.env, StopIntent::Reserved, STOP_TIME_MAX);
+        let status = self.status().await;
         let is_stopping =
             |node: &NodeId| status.members[node].node.as_ref().is_some_and(|it| it.stop_intent == StopIntent::Reserved);
         let Some(other) = status.members.keys().find(|node| **node != this && is_stopping(node)) else { return Ok(()) };
-        self.stop_intent.set(&self.env, StopIntent::None, Duration::ZERO);
+        self.membership.stop_intent.set(&self.host.env, StopIntent::None, Duration::ZERO);
         Err(NotRebuilt::Later(format!("{} is about to stop", status.region.node_name(*other))))
     }
 
     /// Answers [`JoinQuestion::Rebuild`].
     pub(super) async fn answer_rebuild(&self, node: NodeId, disk: u128) -> JoinAnswer {
-        let region = self.region();
+        let region = self.host.region();
         if region.members.get(&node).is_none_or(|member| member.disk != Some(disk)) {
             let reason = format!("node {} is not a member of the region with this data directory", node.0);
             return JoinAnswer::Refused { reason };
@@ -114,7 +112,7 @@ impl Inner {
         if self.written().now() < REBUILDS_SINCE {
             return Err(NotRebuilt::Refused("the upgrade is not finalized".to_owned()));
         }
-        let status = self.region_status().await;
+        let status = self.status().await;
         let placement = &status.region.placement;
         if let Some((group, voters)) = placement.iter().find(|(_, voters)| voters.contains(&node) && voters.len() < 3) {
             return Err(NotRebuilt::Refused(format!(
@@ -130,12 +128,17 @@ impl Inner {
     async fn mark_of(&self, status: &RegionStatus, group: GroupName, node: NodeId) -> Result<RebuildMark, String> {
         let mark = match status.groups.get(&group).and_then(|status| status.leader) {
             None => Err("has no leader".to_owned()),
-            Some(leader) if leader == self.options.node => {
+            Some(leader) if leader == self.host.options.node => {
                 self.rebuild_mark_here(group, node).await.map_err(str::to_owned)
             }
             Some(leader) => {
                 let question = encode(&(group, node));
-                match self.rpc.call(leader, Lane::Fast, rpc_messages::REBUILD_MARK, &[&question], MARK_TIMEOUT).await {
+                match self
+                    .host
+                    .rpc
+                    .call(leader, Lane::Fast, rpc_messages::REBUILD_MARK, &[&question], MARK_TIMEOUT)
+                    .await
+                {
                     Ok(mark) => decode_all(&mark).map_err(|error| format!("sent an invalid answer: {error}")),
                     Err(CallError::Refused(reason)) => Err(reason),
                     Err(_) => Err("has no reachable leader".to_owned()),
@@ -148,7 +151,7 @@ impl Inner {
     /// `None` in a cluster of one region.
     async fn control_mark(&self, node: NodeId) -> Option<Result<RebuildMark, String>> {
         let mark = match self.control_plane.get().and_then(Weak::upgrade) {
-            None if !self.options.has_neighbours => return None,
+            None if !self.host.options.has_neighbours => return None,
             None => None,
             Some(control) => control.rebuild_mark(node).await,
         };
@@ -158,8 +161,10 @@ impl Inner {
     /// The mark of a group that this node leads.
     pub(crate) async fn rebuild_mark_here(&self, group: GroupName, node: NodeId) -> Result<RebuildMark, &'static str> {
         match group {
-            GroupName::System => self.system.rebuild_mark(node).await,
-            GroupName::Shard(shard) => self.shards.get(shard).ok_or("has no leader")?.group.rebuild_mark(node).await,
+            GroupName::System => self.host.system.rebuild_mark(node).await,
+            GroupName::Shard(shard) => {
+                self.host.shards.get(shard).ok_or("has no leader")?.group.rebuild_mark(node).await
+            }
         }
     }
 }

@@ -2,7 +2,8 @@
 //! leader still counts on it.
 
 use crate::region::{
-    node::{Ended, Inner},
+    RegionNode,
+    node::{Ended, WeakNode},
     rpc_messages,
     shards::Shard,
 };
@@ -13,12 +14,7 @@ use sojourn_consensus::{
 };
 use sojourn_core::{Bug, NodeId, ShardId, change_feed::FeedId, placement::GroupName, region::RegionState};
 use sojourn_proto::wire::{FORMAT_VERSION, encode};
-use std::{
-    collections::BTreeSet,
-    io,
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
 
 /// How often a node checks whether it holds the replicas that it should.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -27,35 +23,35 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Starts and ends shards as the region places them, until the node is gone.
-pub(crate) async fn run_replicas(node: Weak<Inner>) {
-    while let Some(inner) = node.upgrade().filter(|inner| !inner.is_stopping()) {
-        let mut agreed = inner.system.machine().watch();
+pub(crate) async fn run_replicas(node: WeakNode) {
+    while let Some(node) = node.upgrade().filter(|node| !node.is_stopping()) {
+        let mut agreed = node.host.system.machine().watch();
         let region = agreed.latest();
-        if let Err(error) = inner.reconcile(&region).await {
-            inner.end(Ended::Disk(error.to_string()));
+        if let Err(error) = node.reconcile(&region).await {
+            node.end(Ended::Disk(error.to_string()));
         }
-        drop((region, inner));
+        drop((region, node));
         let _changed = tokio::time::timeout(LOOK_EVERY, agreed.changed()).await;
     }
 }
 
-impl Inner {
+impl RegionNode {
     async fn reconcile(&self, region: &RegionState) -> io::Result<()> {
-        let this = self.options.node;
+        let this = self.host.options.node;
         if region.world != 0 {
             // The feed is named after the world, since log indexes start anew only if the region is founded anew, as
             // another world.
             let feed = FeedId(region.world as u64);
-            self.shards.all().iter().for_each(|(_, held)| held.group.machine().name_feed(feed));
+            self.host.shards.all().iter().for_each(|(_, held)| held.group.machine().name_feed(feed));
         }
         // The region counts a node's vote only if it has registered the node's disk.
-        let admitted = region.members.get(&this).is_some_and(|member| member.disk == Some(self.options.disk));
+        let admitted = region.members.get(&this).is_some_and(|member| member.disk == Some(self.host.options.disk));
         for (name, voters) in &region.placement {
             let GroupName::Shard(shard) = *name else { continue };
-            let held = self.shards.get(shard);
+            let held = self.host.shards.get(shard);
             match (voters.contains(&this), held) {
                 (true, None) if admitted => {
-                    let is_founder = self.options.founder && region.as_founded.contains(name);
+                    let is_founder = self.host.options.founder && region.as_founded.contains(name);
                     let held = self.start_shard(shard, is_founder.then(|| voters.clone())).await?;
                     held.group.machine().name_feed(FeedId(region.world as u64));
                 }
@@ -67,14 +63,18 @@ impl Inner {
     }
 
     /// Starts this node's replica of `shard` from what the disk has of it. With `founders`, a new group is bootstrapped.
-    pub async fn start_shard(&self, shard: ShardId, founders: Option<BTreeSet<NodeId>>) -> io::Result<Arc<Shard>> {
-        let Self { env, log, options, .. } = self;
+    pub(crate) async fn start_shard(
+        &self,
+        shard: ShardId,
+        founders: Option<BTreeSet<NodeId>>,
+    ) -> io::Result<Arc<Shard>> {
+        let (env, log, options) = (&self.host.env, &self.log, &self.host.options);
         let group = shard.0 + 1;
         let part = self.storage.part(group);
         let (notices, spawn) = (self.notices.clone(), env.spawn.clone());
         let sessions = Sessions::new(shard, options.region, 1, self.touch_intervals(), part, notices, spawn);
         let sessions = if options.is_followed { sessions } else { sessions.without_followers() };
-        let sessions = Arc::new(sessions.plant(env, self.clock.clone()));
+        let sessions = Arc::new(sessions.plant(env, self.host.clock.clone()));
         let (parts, inbox) = (self.parts(group), &self.rpc_server.inbox);
         let group = match founders {
             Some(voters) => RunningGroup::bootstrap(parts, sessions, inbox, voters).await?,
@@ -82,8 +82,8 @@ impl Inner {
         };
         self.let_lead(&group);
         let reads = Reads::start(group.clone(), env.planted_bugs.has(Bug::ReadWithoutReadIndex));
-        let (clock, bounds) = (self.clock.clone(), options.proposer.clone());
-        let leases = self.leases.clone();
+        let (clock, bounds) = (self.host.clock.clone(), options.proposer.clone());
+        let leases = self.host.leases.clone();
         let proposer = Proposer::start(env.clone(), clock, log.clone(), group.clone(), reads.clone(), leases, bounds);
         let (staleness, key_leases, extensions, geo_acks, use_counts, drain, is_committing_moves) = Default::default();
         let held = Shard {
@@ -98,7 +98,7 @@ impl Inner {
             drain,
             is_committing_moves,
         };
-        Ok(self.shards.insert(shard, held))
+        Ok(self.host.shards.insert(shard, held))
     }
 
     /// Removes a replica that was moved to another node, once the shard's leader says that this node is no longer in
@@ -115,28 +115,29 @@ impl Inner {
             return Ok(());
         }
         tracing::info!(shard = shard.0, "shard moved to other nodes; removing the local replica");
-        self.shards.remove(shard);
+        self.host.shards.remove(shard);
         held.group.erase().await
     }
 
     /// Whether the shard's leader says that this node is not part of its group.
     async fn is_removed_from(&self, shard: ShardId) -> bool {
-        let Some(lead) = self.find_leader(shard).await.filter(|lead| lead.node != self.options.node) else {
+        let Some(lead) = self.route.find_leader(shard).await.filter(|lead| lead.node != self.host.options.node) else {
             return false;
         };
         let question = encode(&GroupName::Shard(shard));
-        let answer = self.rpc.call(lead.node, Lane::Fast, rpc_messages::IS_OUT, &[&question], ANSWER_TIMEOUT).await;
-        self.forwarded(shard, lead, FORMAT_VERSION, answer).unwrap_or(false)
+        let answer =
+            self.host.rpc.call(lead.node, Lane::Fast, rpc_messages::IS_OUT, &[&question], ANSWER_TIMEOUT).await;
+        self.route.forwarded(shard, lead, FORMAT_VERSION, answer).unwrap_or(false)
     }
 
     /// At the shard's leader: whether `node` is certainly not in the shard's group.
     ///
     /// # Errors
     /// This node does not lead the shard.
-    pub async fn is_out_here(&self, group: GroupName, node: NodeId) -> Result<bool, WriteError> {
+    pub(crate) async fn is_out_here(&self, group: GroupName, node: NodeId) -> Result<bool, WriteError> {
         // Every member has a replica of the system group.
         let GroupName::Shard(shard) = group else { return Ok(false) };
-        let figures = self.shards.confirmed(shard).await?.group.figures();
+        let figures = self.host.shards.confirmed(shard).await?.group.figures();
         if figures.leader != Some(figures.node) {
             return Err(WriteError::NotLeader);
         }

@@ -6,13 +6,16 @@
 //! session goes. Only the position in the list of sessions is remembered, and only by the leader: a new one begins
 //! anew, and finds the sessions that are left.
 
-use crate::region::{node::Inner, remote::SessionRouter, requests::moving_sessions::pins_homes, shards::Shard};
+use crate::{
+    pipeline::migration::pins_homes,
+    region::{RegionNode, node::WeakNode, remote::SessionRouter, shards::Shard},
+};
 use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{Command, Key, Op, Outcome, Refusal, RegionId, control::ControlState, region_drain::destination};
 use sojourn_storage::env::spawn;
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Weak, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 use tokio::time::Instant;
@@ -28,16 +31,16 @@ const ENTRY_BYTES_MAX: u64 = 1 << 20;
 /// begins a moment later.
 const ARRIVE_MAX: Duration = Duration::from_secs(8);
 
-impl Inner {
+impl RegionNode {
     /// Starts to move the sessions of a shard away, if this node leads it, this region is being drained, and it has
     /// not been started yet.
-    pub(crate) fn start_drain(self: &Arc<Self>, held: &Arc<Shard>) {
-        let drained = self.router.get().and_then(|router| router.drained());
-        let waits = || self.region().namespaces.values().any(pins_homes);
+    pub(crate) fn start_drain(&self, held: &Arc<Shard>) {
+        let drained = self.host.router.get().and_then(|router| router.drained());
+        let waits = || self.host.region().namespaces.values().any(pins_homes);
         if drained.is_none() || waits() || held.drain.under_way.swap(true, Ordering::Relaxed) {
             return;
         }
-        let (node, held) = (Arc::downgrade(self), held.clone());
+        let (node, held) = (self.downgrade(), held.clone());
         drop(spawn(async move {
             if let Err(error) = drain_shard(&node, &held).await {
                 tracing::debug!(reason = %error, "cannot rehome the sessions of a draining region; will retry");
@@ -49,21 +52,21 @@ impl Inner {
     /// Releases a batch of sessions and waits until they have arrived. Returns how many have left.
     async fn give_batch_away(
         &self,
-        router: &SessionRouter,
+        router: &Arc<SessionRouter>,
         held: &Arc<Shard>,
         batch: Vec<LeavingSession>,
     ) -> Result<usize, WriteError> {
-        batch.iter().try_for_each(|leaving| self.check_witnesses(held, &leaving.key))?;
+        batch.iter().try_for_each(|leaving| router.check_witnesses(held, &leaving.key))?;
         let (mut left, mut last) = (0, BTreeMap::new());
         for entry in batch.chunk_by(|one, next| one.entry == next.entry) {
-            for LeavingSession { key, to, .. } in self.release(held, entry).await? {
+            for LeavingSession { key, to, .. } in self.release_entry(held, entry).await? {
                 left += 1;
                 // Moves are committed in key order, and a region receives the changes of a shard in order.
                 let last = last.entry(to).or_insert_with(|| key.clone());
                 *last = key.max(last.clone());
             }
         }
-        self.start_move_commits(held);
+        router.start_move_commits(held);
         let deadline = Instant::now() + ARRIVE_MAX;
         for (to, key) in last {
             router.wait_for_arrival(held, to, &key, deadline).await?;
@@ -74,7 +77,7 @@ impl Inner {
     /// Releases sessions with one log entry, and returns those that have left. A session cannot leave while an answer
     /// in its slot may be asked for again. For such sessions the answers that are no longer needed are forgotten
     /// first, and the release is tried once more.
-    async fn release(&self, held: &Shard, leaving: &[LeavingSession]) -> Result<Vec<LeavingSession>, WriteError> {
+    async fn release_entry(&self, held: &Shard, leaving: &[LeavingSession]) -> Result<Vec<LeavingSession>, WriteError> {
         let (mut left, mut busy) = (Vec::new(), Vec::new());
         for (leaving, outcome) in leaving.iter().zip(self.write_release(held, leaving).await?) {
             match outcome {
@@ -86,7 +89,7 @@ impl Inner {
         }
         if !busy.is_empty() {
             let keys: Vec<Key> = busy.iter().map(|leaving| leaving.key.clone()).collect();
-            self.settle(held, &keys).await?;
+            self.propose.settle(held, &keys).await?;
             let outcomes = self.write_release(held, &busy).await?;
             let written =
                 busy.into_iter().zip(outcomes).filter(|(_, outcome)| matches!(outcome, Outcome::Written { .. }));
@@ -100,18 +103,18 @@ impl Inner {
             Command::internal(key.clone(), Op::Release { to: *to, leaves_area: false })
         };
         let commands: Vec<Command> = leaving.iter().map(release).collect();
-        held.write(&self.region(), WriteBatch::new(&commands)).await
+        held.write(&self.host.region(), WriteBatch::new(&commands)).await
     }
 }
 
 /// Moves sessions of a shard away until none is left that can leave, the draining ends, or another node leads.
-async fn drain_shard(node: &Weak<Inner>, held: &Arc<Shard>) -> Result<(), WriteError> {
+async fn drain_shard(node: &WeakNode, held: &Arc<Shard>) -> Result<(), WriteError> {
     while held.leads() {
-        let Some(inner) = node.upgrade() else { return Ok(()) };
-        let Some(router) = inner.router.get() else { return Ok(()) };
+        let Some(node) = node.upgrade() else { return Ok(()) };
+        let Some(router) = node.host.router.get() else { return Ok(()) };
         let Some(world) = router.drained() else { return Ok(()) };
         let (batch, more) = next_batch(router, &world, held);
-        let left = inner.give_batch_away(router, held, batch).await?;
+        let left = node.give_batch_away(router, held, batch).await?;
         // Those that cannot leave yet are tried again after a pause.
         if left == 0 && !more {
             return Ok(());

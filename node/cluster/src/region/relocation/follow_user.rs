@@ -4,18 +4,19 @@
 //! The counts are only in the leader's memory, so a new leader begins anew. If a session cannot be released, it
 //! stays, and its count starts again.
 
-use crate::region::{
-    node::{Inner, RegionNode},
-    remote::ForwardScope,
-    requests::moving_sessions::pins_homes,
-    shards::Shard,
+use crate::{
+    pipeline::migration::pins_homes,
+    region::{
+        RegionNode,
+        host::Host,
+        node::WeakNode,
+        remote::{ForwardScope, SessionRouter},
+        shards::Shard,
+    },
 };
 use sojourn_core::{Command, Key, Op, Outcome, Refusal, RegionId};
 use sojourn_storage::env::spawn;
-use std::{
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::time::Duration;
 
 /// How many sessions a node moves at a time. Others stay until they have been used as often again.
 pub(crate) const LEAVING_MAX: usize = 16;
@@ -36,9 +37,9 @@ impl RegionNode {
 
     /// Counts a request for a session that came from another region, if this node leads the session's shard.
     pub fn note_use(&self, from: RegionId, key: &Key) {
-        let Some(region) = self.inner.agreed() else { return };
-        if let Some(held) = self.inner.shards.get(region.slots.shard(key.slot())).filter(|held| held.leads()) {
-            self.inner.note_use(&held, from, key);
+        let Some((region, router)) = self.host.agreed().zip(self.host.router.get()) else { return };
+        if let Some(held) = self.host.shards.get(region.slots.shard(key.slot())).filter(|held| held.leads()) {
+            router.note_use(&self.host, &held, from, key);
         }
     }
 }
@@ -50,12 +51,11 @@ fn is_use(op: &Op) -> bool {
         || matches!(op, Op::LogoutVersion | Op::Settle { .. } | Op::Swept { .. }))
 }
 
-impl Inner {
+impl SessionRouter {
     /// Counts a use of a session, if this is its home region and its namespace lets sessions follow their users.
     /// Moves the session if that is due.
-    pub(crate) fn note_use(self: &Arc<Self>, held: &Arc<Shard>, from: RegionId, key: &Key) {
-        let Some(router) = self.router.get() else { return };
-        let region = self.region();
+    pub(crate) fn note_use(&self, host: &Host, held: &Shard, from: RegionId, key: &Key) {
+        let region = host.region();
         let travels = region.namespaces.get(&key.namespace()).is_some_and(|it| it.policy.travel && !pins_homes(it));
         if !travels {
             return;
@@ -63,12 +63,12 @@ impl Inner {
         let sessions = held.group.machine();
         // Sessions of another home region for which this one only acts stay here. They return when their home region
         // does.
-        let Some(record) = sessions.record(key).filter(|record| record.home == self.options.region) else { return };
-        let Some(to) = held.use_counts.note(key, from, record.home, self.now_ms()) else { return };
-        if router.takes_in(to, key)
+        let Some(record) = sessions.record(key).filter(|record| record.home == self.here) else { return };
+        let Some(to) = held.use_counts.note(key, from, record.home, host.now_ms()) else { return };
+        if self.takes_in(to, key)
             && let Ok(room) = self.departures.clone().try_acquire_owned()
         {
-            let (node, key) = (Arc::downgrade(self), key.clone());
+            let (node, key) = (self.node.clone(), key.clone());
             drop(spawn(async move {
                 send_off(node, key, to).await;
                 drop(room);
@@ -78,11 +78,11 @@ impl Inner {
 }
 
 /// Releases a session to another region, if that succeeds within a few attempts.
-async fn send_off(node: Weak<Inner>, key: Key, to: RegionId) {
+async fn send_off(node: WeakNode, key: Key, to: RegionId) {
     for _try in 0..TRIES_MAX {
         tokio::time::sleep(TRY_PAUSE).await;
-        let Some(inner) = node.upgrade() else { return };
-        match (RegionNode { inner }).release(ForwardScope::Region, &key, to, false).await {
+        let Some(node) = node.upgrade() else { return };
+        match node.release(ForwardScope::Region, &key, to, false).await {
             Ok(Outcome::Refused(Refusal::Busy)) | Err(_) => {}
             Ok(_done_or_elsewhere) => return,
         }

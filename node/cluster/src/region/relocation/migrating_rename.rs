@@ -169,7 +169,7 @@ impl Resumer {
     /// # Errors
     /// They cannot be listed.
     pub async fn pass(&mut self, node: &RegionNode) -> Result<bool, Unavailable> {
-        let backend: Arc<dyn Backend> = Arc::new(node.edge());
+        let backend: Arc<dyn Backend> = Arc::new(node.pipeline());
         let failed = |error: sojourn_proto::sessions::Failure| Unavailable::Refused(error.to_string());
         let filter = Filter { pattern: Some(format!("{PREFIX}*").into_bytes().into()), ..Filter::default() };
         let mut pages = Pages::of(Arc::new(node.clone()), (PROGRESS, filter), PAGE, &[]).map_err(failed)?;

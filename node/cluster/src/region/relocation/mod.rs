@@ -6,6 +6,5 @@ pub mod migrating_rename;
 mod move_commits;
 pub mod rename;
 pub mod session_move;
-pub(crate) mod settled_requests;
 pub(crate) mod slots;
 pub(crate) mod use_counts;

@@ -5,7 +5,6 @@
 //! of their home region all do the same, whoever froze them.
 
 use crate::region::{
-    node::Inner,
     remote::{SessionRouter, geo_acks::RequiredAcks},
     shards::Shard,
 };
@@ -28,15 +27,14 @@ const TWO_PHASES_SINCE: u8 = 12;
 
 type Moves = Vec<(Key, PendingMove)>;
 
-impl Inner {
+impl SessionRouter {
     /// Starts to commit the pending moves of a shard that this node leads, unless that is in progress.
-    pub(crate) fn start_move_commits(&self, held: &Arc<Shard>) {
-        let Some(router) = self.router.get().cloned() else { return };
+    pub(crate) fn start_move_commits(self: &Arc<Self>, held: &Arc<Shard>) {
         let is_idle = held.group.machine().audit(|state| state.pending_moves().next().is_none());
         if is_idle || held.is_committing_moves.swap(true, Ordering::Relaxed) {
             return;
         }
-        let held = held.clone();
+        let (router, held) = (self.clone(), held.clone());
         drop(spawn(async move {
             if let Err(error) = router.commit_moves(&held).await {
                 tracing::debug!(reason = %error, "cannot commit session moves; will retry");
@@ -53,18 +51,15 @@ impl Inner {
     pub(crate) fn check_witnesses(&self, held: &Shard, key: &Key) -> Result<(), WriteError> {
         let is_served = |record: &Arc<Record>| record.life == Life::Live && held.group.machine().acts_for(record.home);
         let record = held.group.machine().record(key).filter(is_served);
-        let router = self.router.get().filter(|_| self.written().now() >= TWO_PHASES_SINCE);
-        let Some((router, record)) = router.zip(record) else { return Ok(()) };
+        let Some(record) = record.filter(|_| self.written.now() >= TWO_PHASES_SINCE) else { return Ok(()) };
         let witnesses = held
             .group
             .machine()
-            .audit(|state| router.witnesses(state, key, record.home))
+            .audit(|state| self.witnesses(state, key, record.home))
             .ok_or(WriteError::NotActing(record.home))?;
         absent_witness(held, key, &witnesses).map_or(Ok(()), |region| Err(WriteError::HomeAway(region)))
     }
-}
 
-impl SessionRouter {
     /// Commits moves until none is left that can be committed now.
     async fn commit_moves(&self, held: &Shard) -> Result<(), WriteError> {
         while held.leads() {

@@ -7,7 +7,7 @@
 use super::migrating_rename;
 use crate::region::{
     backend::{Backend, Unavailable},
-    node::{Inner, RegionNode},
+    node::WeakNode,
 };
 use sojourn_core::{
     Bug, Command, Key, Op, Outcome, Projection, Refusal, Rules, Stamp, Version, View,
@@ -15,11 +15,7 @@ use sojourn_core::{
     state::{Departure, Meanwhile, REPEATED_MS_MAX},
 };
 use sojourn_storage::env::spawn;
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 /// How often a leader looks for renames that were left unfinished.
@@ -141,17 +137,17 @@ async fn resume(backend: &Arc<dyn Backend>, found: Stamp, from: Key, departure: 
 }
 
 /// Completes unfinished renames in the shards that this node leads.
-pub(crate) async fn run_moves(node: Weak<Inner>) {
+pub(crate) async fn run_moves(node: WeakNode) {
     // When each unfinished rename was first seen. Has no more entries than one round finds.
     let mut seen: BTreeMap<(Key, Version), Instant> = BTreeMap::new();
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
-        let Some(inner) = node.upgrade() else { return };
-        if inner.env.planted_bugs.has(Bug::RenameIsNotResumed) {
+        let Some(node) = node.upgrade() else { return };
+        if node.host.env.planted_bugs.has(Bug::RenameIsNotResumed) {
             return;
         }
-        let shards = inner.shards.led().into_iter().map(|(_, shard)| shard);
-        let found_at = inner.now_ms();
+        let shards = node.host.shards.led().into_iter().map(|(_, shard)| shard);
+        let found_at = node.host.now_ms();
         let found: Vec<_> =
             shards.flat_map(|shard| shard.group.machine().departures(Stamp::MAX, RESUMED_MAX)).collect();
         let now = Instant::now();
@@ -160,7 +156,7 @@ pub(crate) async fn run_moves(node: Weak<Inner>) {
         seen = found.iter().map(name).map(since).map(|(at, name)| (name, at)).collect();
         let is_left = |one: &(Key, Departure)| seen.get(&name(one)).is_some_and(|at| now >= *at + LEFT_AFTER);
         let left: Vec<_> = found.into_iter().filter(is_left).collect();
-        let backend: Arc<dyn Backend> = Arc::new(RegionNode { inner }.edge());
+        let backend: Arc<dyn Backend> = Arc::new(node.pipeline());
         for (from, departure) in left {
             // If this fails, a later round finds it again.
             let _later = resume(&backend, found_at, from, departure).await;

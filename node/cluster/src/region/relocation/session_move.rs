@@ -4,11 +4,13 @@
 //! stream. All of that is logged, so whoever asks again finds the session where it is. Nothing is remembered here, and
 //! nothing has to be undone.
 
-use crate::region::{
-    RegionNode,
-    backend::{Backend, Unavailable, only},
-    remote::ForwardScope,
-    requests::moving_sessions::pins_homes,
+use crate::{
+    pipeline::migration::pins_homes,
+    region::{
+        RegionNode,
+        backend::{Backend, Unavailable, only},
+        remote::ForwardScope,
+    },
 };
 use sojourn_core::{Answer, Command, Key, Op, Outcome, Projection, Query, Refusal, RegionId};
 use std::time::Duration;
@@ -113,13 +115,13 @@ impl RegionNode {
     }
 
     fn is_being_pinned(&self, key: &Key) -> bool {
-        let Some(world) = self.inner.world() else { return false };
+        let Some(world) = self.host.world() else { return false };
         world.members().any(|home| world.move_blocker(home.id, key.namespace()).is_some())
     }
 
     async fn is_ordered_by(&self, region: RegionId, key: &Key) -> bool {
         let here = self.here();
-        let answer = match self.inner.router.get() {
+        let answer = match self.host.router.get() {
             Some(router) if region != here => router.regions.read(region, key.clone(), Projection::Summary).await,
             Some(_) | None => {
                 let query = Query::GetAtHome { key: key.clone(), projection: Projection::Summary };

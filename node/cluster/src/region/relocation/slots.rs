@@ -6,7 +6,10 @@
 //! by the new shard as soon as it has what changed meanwhile. Then the slot table is changed, and only after that
 //! does the old shard forget the slots, so that in between it can tell callers where they are.
 
-use crate::region::{backend::Unavailable, node::Inner, remote::ForwardScope, requests::request_age::RequestAge};
+use crate::{
+    pipeline::route::request_age::RequestAge,
+    region::{RegionNode, backend::Unavailable, node::WeakNode, remote::ForwardScope},
+};
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
     Answer, Bug, Command, Key, NamespaceId, Op, Outcome, Query, Refusal, ShardId, Slot, Stamp,
@@ -19,7 +22,6 @@ use sojourn_proto::wire::encode;
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
-    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -56,33 +58,33 @@ enum Postponed {
 }
 
 /// Moves slots whenever this node leads the system group, until the node is gone.
-pub(crate) async fn run_slots(node: Weak<Inner>) {
+pub(crate) async fn run_slots(node: WeakNode) {
     let mut at_once = SLOTS_TOGETHER_MIN;
-    while let Some(inner) = node.upgrade().filter(|inner| !inner.is_stopping()) {
-        let carried = inner.carry_slots(&mut at_once).await.unwrap_or_else(|left| {
+    while let Some(node) = node.upgrade().filter(|node| !node.is_stopping()) {
+        let carried = node.carry_slots(&mut at_once).await.unwrap_or_else(|left| {
             tracing::debug!(reason = %left, "slot migration deferred; will retry");
             false
         });
-        let mut agreed = inner.system.machine().watch();
-        drop(inner);
+        let mut agreed = node.host.system.machine().watch();
+        drop(node);
         if !carried {
             let _changed = tokio::time::timeout(LOOK_EVERY, agreed.changed()).await;
         }
     }
 }
 
-impl Inner {
+impl RegionNode {
     /// Moves the next few slots, and sets how many may move together the next time. Returns whether there were any.
-    async fn carry_slots(self: &Arc<Self>, at_once: &mut usize) -> Result<bool, Postponed> {
-        if !self.system.raft().is_leader() {
+    async fn carry_slots(&self, at_once: &mut usize) -> Result<bool, Postponed> {
+        if !self.host.system.raft().is_leader() {
             return Ok(false);
         }
-        let region = self.region();
+        let region = self.host.region();
         let Some((number, wanted)) = region.slot_moves.current() else { return Ok(false) };
         let slots: BTreeSet<Slot> =
             wanted.left.iter().copied().take(mem::replace(at_once, SLOTS_TOGETHER_MIN)).collect();
         let carrier = SlotMover {
-            inner: self,
+            node: self,
             moved: wanted.of(number),
             slots,
             copied: BTreeSet::new(),
@@ -103,13 +105,13 @@ impl Inner {
     /// acted for it. Until then slots have to stay where they are, because sessions are being looked for in all
     /// shards.
     pub(crate) fn is_world_settled(&self) -> bool {
-        self.world().is_none_or(|world| world.may_move_slots())
+        self.host.world().is_none_or(|world| world.may_move_slots())
     }
 }
 
 /// A few slots that move together, and what this node knows about the move beyond what is logged.
 struct SlotMover<'a> {
-    inner: &'a Arc<Inner>,
+    node: &'a RegionNode,
     moved: SlotMove,
     slots: BTreeSet<Slot>,
     /// Slots that this node has copied.
@@ -141,10 +143,10 @@ impl SlotMover<'_> {
     /// leader had copied some of these.
     async fn run(mut self) -> Result<Option<usize>, Postponed> {
         for _look in 0..LOOKS_MAX {
-            if !self.inner.system.raft().is_leader() {
+            if !self.node.host.system.raft().is_leader() {
                 return Err(Postponed::Deposed);
             }
-            let region = self.inner.region();
+            let region = self.node.host.region();
             let Some(wanted) = region.slot_moves.wanted.get(&self.moved.number) else { return Ok(None) };
             let (source, target) = futures::join!(self.holds(self.moved.from), self.holds(self.moved.to));
             let ((source, rights), (target, rights_there)) = (source?, target?);
@@ -154,7 +156,7 @@ impl SlotMover<'_> {
             if region.rebalancing.paused && !is_frozen {
                 return Err(Postponed::Paused);
             }
-            if (rights != rights_there || !self.inner.is_world_settled()) && !is_frozen {
+            if (rights != rights_there || !self.node.is_world_settled()) && !is_frozen {
                 return Err(Postponed::Unsettled);
             }
             if todo.over.len() == self.slots.len() {
@@ -185,7 +187,8 @@ impl SlotMover<'_> {
             let wish = if wanted.given_up { MoveGoal::GiveUp } else { MoveGoal::Move { lag_max: LAG_MAX } };
             match plan(self.moved, source, target, lag, wish) {
                 Next::AtSource(SlotStep::Drop { number })
-                    if self.inner.env.planted_bugs.has(Bug::BothOwnersAfterAdopt) && began_frozen.contains(&slot) =>
+                    if self.node.host.env.planted_bugs.has(Bug::BothOwnersAfterAdopt)
+                        && began_frozen.contains(&slot) =>
                 {
                     todo.at_source.push((slot, SlotStep::Thaw { number }));
                 }
@@ -287,8 +290,8 @@ impl SlotMover<'_> {
     }
 
     async fn write(&self, shard: ShardId, commands: Vec<Command>) -> Result<Vec<Outcome>, Postponed> {
-        let age = RequestAge::new(&self.inner.env);
-        Ok(self.inner.write_named(shard, ForwardScope::Region, &commands, &age).await?)
+        let age = RequestAge::new(&self.node.host.env);
+        Ok(self.node.route.write_named(shard, ForwardScope::Region, &commands, &age).await?)
     }
 
     /// The state of the slots in a shard, and a digest of the home regions for which the shard may write.
@@ -304,14 +307,14 @@ impl SlotMover<'_> {
         copy: Option<SlotsFrom>,
     ) -> Result<SlotPage, Postponed> {
         let queries = vec![Query::Slots { slots: slots.clone(), copy }];
-        match self.inner.read_shard(shard, &queries).await?.pop() {
+        match self.node.route.read_shard(shard, &queries).await?.pop() {
             Some(Answer::Slots(page)) => Ok(*page),
             Some(_) | None => Err(Postponed::Strange),
         }
     }
 
     async fn agree(&self, command: RegionCommand) -> Result<(), Postponed> {
-        Ok(self.inner.change_once(&command).await.map(drop)?)
+        Ok(self.node.change_once(&command).await.map(drop)?)
     }
 }
 

@@ -4,11 +4,7 @@
 //! the id is sent for that. A command goes to one region as a whole, so its sessions have to be in one area.
 
 use super::{OrderedBy, SessionRouter, colocation::Primaries, lookups::Lookups};
-use crate::region::{
-    backend::{Unavailable, region_name},
-    node::Inner,
-    shards::Shard,
-};
+use crate::region::{RegionNode, shards::Shard};
 use futures::future::try_join_all;
 use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{
@@ -211,20 +207,11 @@ pub(super) fn is_out_of_reach(world: &ControlState, home: &Region, key: &Key) ->
     world.is_heirless(home) || world.residency.stays(key.namespace()) && world.is_closed(home)
 }
 
-impl Inner {
+impl RegionNode {
     /// An answer as region `to` may see it.
     pub(crate) fn shown_to(&self, to: RegionId, key: &Key, answer: Answer) -> Answer {
         let is_live = matches!(answer, Answer::Seen { view: Some(_), .. } | Answer::Leased { view: Some(_), .. });
-        let is_withheld = is_live && self.router.get().is_some_and(|router| router.refuses(key, to));
-        if is_withheld { Answer::Withheld(self.options.region) } else { answer }
-    }
-
-    /// Tells a client where to ask for a session of another area.
-    pub(crate) fn refused_abroad(&self, region: RegionId) -> Unavailable {
-        let name = region_name(region, self.world().as_deref());
-        Unavailable::Refused(format!(
-            "the session is pinned to another area, and its namespace rejects out-of-area requests: send the request \
-             to region {name}"
-        ))
+        let is_withheld = is_live && self.host.router.get().is_some_and(|router| router.refuses(key, to));
+        if is_withheld { Answer::Withheld(self.host.options.region) } else { answer }
     }
 }

@@ -5,7 +5,6 @@
 
 use super::{OrderedBy, SessionRouter, not_proposed, waits::WaitReason};
 use crate::region::{
-    RegionNode,
     backend::only,
     remote::{ARRIVE_TIMEOUT, ForwardScope},
     shards::Shard,
@@ -147,7 +146,7 @@ impl SessionRouter {
 
     /// Has the primary of a key, which is probably `from`, apply an operation that moves it.
     pub(super) async fn begin_move(&self, key: &Key, from: RegionId, op: Op) -> Result<Outcome, WriteError> {
-        let node = RegionNode { inner: self.node.upgrade().ok_or(WriteError::Stopped)? };
+        let node = self.node.upgrade().ok_or(WriteError::Stopped)?;
         let moved = only(node.write_within(ForwardScope::World, vec![Command::internal(key.clone(), op)]).await);
         moved.map_err(|error| not_proposed(error.region().unwrap_or(from), &error))
     }

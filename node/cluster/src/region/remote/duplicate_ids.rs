@@ -70,7 +70,7 @@ struct Check<'a> {
 
 impl<'a> Check<'a> {
     fn of(node: &'a RegionNode) -> Option<Self> {
-        let (router, world) = (node.inner.router.get()?, node.inner.world()?);
+        let (router, world) = (node.host.router.get()?, node.host.world()?);
         let marker = Key::new(PROGRESS, format!("area-outage:{}", router.here.0).as_bytes()).ok()?;
         let applies = node.is_coordinator() && router.written.now() >= SINCE_FORMAT;
         (applies && !world.residency.staying.is_empty()).then_some(Self { node, router, world, marker })

@@ -1,7 +1,7 @@
 //! Extends the deadline of another region's session in the background. The local replica answers the client, if it could answer a read.
 
-use super::{OrderedBy, SessionRouter};
-use crate::region::{RegionNode, backend::only, node::Inner, remote::ForwardScope, shards::Shard};
+use super::{ForwardScope, OrderedBy, SessionRouter};
+use crate::region::{backend::only, node::WeakNode, shards::Shard};
 use parking_lot::Mutex;
 use sojourn_core::{
     Answer, Command, Key, Op, Outcome, Refusal,
@@ -81,7 +81,7 @@ impl SessionRouter {
         let commands = vec![command.clone()];
         let touched = match (self.place(held, &command.key), self.node.upgrade()) {
             (OrderedBy::Away(region), _) => self.regions.write(region, commands),
-            (_moved, Some(inner)) => RegionNode { inner }.write_within(ForwardScope::World, commands),
+            (_moved, Some(node)) => node.write_within(ForwardScope::World, commands),
             (_moved, None) => return false,
         };
         matches!(only(touched.await), Ok(Outcome::Written { .. } | Outcome::Refused(Refusal::Gone)))
@@ -89,8 +89,9 @@ impl SessionRouter {
 }
 
 /// Sends a session's extensions until none is left.
-async fn send(node: Weak<Inner>, held: Weak<Shard>, command: Command) {
-    while let Some((router, held)) = node.upgrade().and_then(|inner| inner.router.get().cloned()).zip(held.upgrade()) {
+async fn send(node: WeakNode, held: Weak<Shard>, command: Command) {
+    while let Some((router, held)) = node.upgrade().and_then(|node| node.host.router.get().cloned()).zip(held.upgrade())
+    {
         let Some(confirmed) = held.extensions.unsent(&command.key) else { return };
         if confirmed.elapsed() >= RETRY_FOR || router.touch_at_primary(&held, &command).await {
             held.extensions.mark_sent(&command.key, confirmed);

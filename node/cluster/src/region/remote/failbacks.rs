@@ -58,7 +58,7 @@ impl SessionRouter {
 
     /// Whether a batch could be applied here during a failback and refused nevertheless: the shard is about to act, or has no
     /// lease yet.
-    pub(super) fn is_too_early(&self, held: &Shard, batch: &WriteBatch) -> bool {
+    pub(crate) fn is_too_early(&self, held: &Shard, batch: &WriteBatch) -> bool {
         if !batch.needs_lease() || batch.settles().is_some() || !self.is_failing_back() {
             return false;
         }
@@ -75,7 +75,7 @@ impl SessionRouter {
     }
 
     /// Waits until that is over.
-    pub(super) async fn until_in_time(&self, held: &Shard, batch: &WriteBatch) {
+    pub(crate) async fn until_in_time(&self, held: &Shard, batch: &WriteBatch) {
         let began = Instant::now();
         while self.is_too_early(held, batch) && self.pause_for_failback(self.here, began).await {}
     }
@@ -84,6 +84,6 @@ impl SessionRouter {
 impl RegionNode {
     /// Notes that a failback is under way, or was until now.
     pub(crate) fn note_failback(&self) {
-        self.inner.router.get().inspect(|router| *router.failback_heard.lock() = Some(Instant::now()));
+        self.host.router.get().inspect(|router| *router.failback_heard.lock() = Some(Instant::now()));
     }
 }

@@ -29,11 +29,10 @@ use super::{
         reports::{RegionFormats, RegionTrace},
     },
     backend::Unavailable,
-    node::Inner,
-    requests::moving_sessions::migration,
+    node::WeakNode,
     shards::Shard,
 };
-use crate::edge::KeyMark;
+use crate::pipeline::{encode::KeyMark, migration::migration};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use in_transit::InTransit;
@@ -55,13 +54,8 @@ use sojourn_core::{
 use sojourn_proto::wire::WrittenFormat;
 use sojourn_storage::env::{PlantedBugs, WatchReceiver};
 use staleness::{LOST_AFTER, Staleness};
-use std::{
-    collections::BTreeSet,
-    future::ready,
-    sync::{Arc, Weak},
-    time::Duration,
-};
-use tokio::time::Instant;
+use std::{collections::BTreeSet, future::ready, sync::Arc, time::Duration};
+use tokio::{sync::Semaphore, time::Instant};
 use waits::WaitCounts;
 
 /// How long a request waits for a session that is moving to another home region.
@@ -180,7 +174,7 @@ pub trait RemoteRegions: Send + Sync + 'static {
 /// Decides which region answers a request, for the shards that a node leads.
 pub struct SessionRouter {
     pub(crate) here: RegionId,
-    pub(crate) node: Weak<Inner>,
+    pub(crate) node: WeakNode,
     pub(crate) written: WrittenFormat,
     pub(crate) agreed: Arc<RunningGroup<Agreed<RegionState>>>,
     pub(crate) regions: Arc<dyn RemoteRegions>,
@@ -192,6 +186,8 @@ pub struct SessionRouter {
     pub(crate) in_transit: InTransit,
     /// When this node last heard of a failback.
     pub(crate) failback_heard: Mutex<Option<Instant>>,
+    /// Limits how many sessions this node moves to other home regions at a time.
+    pub(crate) departures: Arc<Semaphore>,
     /// How often requests have waited for other regions.
     pub(crate) waits: WaitCounts,
     /// Bugs that a simulation plants.
@@ -199,7 +195,7 @@ pub struct SessionRouter {
 }
 
 impl SessionRouter {
-    fn place(&self, held: &Shard, key: &Key) -> OrderedBy {
+    pub(crate) fn place(&self, held: &Shard, key: &Key) -> OrderedBy {
         let route =
             |hints| held.group.machine().audit(|state| route(state, self.world.borrow().as_deref(), key, hints));
         match route(Hints::default()) {
@@ -225,7 +221,7 @@ impl SessionRouter {
     /// The home region of the first of these sessions that this region must not order now, though the shard acts for
     /// it. That is so in namespaces whose writes wait for other regions, as long as this node does not know that
     /// every acknowledged write is here.
-    fn uncovered(&self, held: &Shard, keys: &[Key]) -> Option<RegionId> {
+    pub(crate) fn uncovered(&self, held: &Shard, keys: &[Key]) -> Option<RegionId> {
         let region = self.agreed.machine().now();
         let waits = |key: &&Key| {
             region.namespaces.get(&key.namespace()).is_some_and(|namespace| namespace.policy.ack_regions > 0)
@@ -315,7 +311,7 @@ impl SessionRouter {
     /// A new leader relies on local copies only if they are from after its own start. What another region did for the
     /// old leader may be later than such a copy. So the caller has to ask the new leader, which gets the same answer
     /// again and remembers it. The same goes for a shard to which the slots have moved.
-    async fn still_answers(&self, held: &Shard, keys: &[Key]) -> Result<(), WriteError> {
+    pub(crate) async fn still_answers(&self, held: &Shard, keys: &[Key]) -> Result<(), WriteError> {
         let leads = self.plants.has(Bug::AnswersWhenDeposed) || held.reads.confirm().await;
         let serves = |key: &Key| held.group.machine().serves(key.slot());
         if leads && keys.iter().all(serves) { Ok(()) } else { Err(WriteError::NotLeader) }

@@ -2,7 +2,7 @@
 //! region that orders the session does.
 
 use super::{ARRIVE_TIMEOUT, OrderedBy, SessionRouter, areas::is_partial, not_proposed, waits::WaitReason};
-use crate::region::{backend::Unavailable, node::Inner, shards::Shard};
+use crate::region::{backend::Unavailable, shards::Shard};
 use futures::{
     future::{FutureExt, join_all},
     stream::{FuturesUnordered, StreamExt},
@@ -32,7 +32,7 @@ pub enum AnswerSource {
 }
 
 /// In this region, which orders the session.
-const HERE: AnswerSource = AnswerSource::Here { age: Duration::ZERO };
+pub(crate) const HERE: AnswerSource = AnswerSource::Here { age: Duration::ZERO };
 
 /// What each region that was asked has answered.
 type Answers = Vec<(RegionId, Result<Answer, Unavailable>)>;
@@ -174,7 +174,7 @@ impl SessionRouter {
     }
 
     /// Finds out where a read is answered: elsewhere only if the local copy may not answer.
-    async fn read(&self, held: &Shard, now: Stamp, query: &Query) -> Result<AnswerSource, WriteError> {
+    pub(crate) async fn read(&self, held: &Shard, now: Stamp, query: &Query) -> Result<AnswerSource, WriteError> {
         let (key, projection, token) = match query {
             Query::Get { key, projection } => (key, projection, None),
             Query::GetSince { key, projection, token } => (key, projection, *token),
@@ -288,7 +288,7 @@ impl SessionRouter {
         is_usable.then_some(replica)
     }
 
-    fn place_of_read(&self, held: &Shard, now: Stamp, key: &Key) -> OrderedBy {
+    pub(crate) fn place_of_read(&self, held: &Shard, now: Stamp, key: &Key) -> OrderedBy {
         match self.place(held, key) {
             OrderedBy::Here | OrderedBy::Away(_) if self.may_be_collected(held, now, key) => OrderedBy::Unknown,
             place => place,
@@ -397,36 +397,6 @@ impl SessionRouter {
             ReplicaStatus::Usable(_) if copies.answers_for(home, key) => CopyFreshness::Answers(age),
             ReplicaStatus::Usable(_) => CopyFreshness::Stale,
         }
-    }
-}
-
-impl Inner {
-    /// Whether a read is of a session of which this region is not known to be the primary.
-    pub(crate) fn may_ask_other_regions(&self, held: &Shard, now: Stamp, query: &Query) -> bool {
-        let asked = self.router.get().zip(query.key());
-        asked.is_some_and(|(router, key)| router.place_of_read(held, now, key) != OrderedBy::Here)
-    }
-
-    /// Finds out where a read is answered; here if there are no other regions.
-    pub(crate) async fn route_read(
-        &self,
-        held: &Arc<Shard>,
-        now: Stamp,
-        query: &Query,
-    ) -> Result<AnswerSource, WriteError> {
-        let Some(router) = self.router()? else { return Ok(HERE) };
-        let found = Box::pin(router.read(held, now, query)).await?;
-        match (&found, query.key()) {
-            (AnswerSource::Here { .. } | AnswerSource::Elsewhere(Answer::SlotMoved { .. }), _) | (_, None) => {}
-            (AnswerSource::Leased(_), Some(key)) => router.renew_lease(held, key),
-            (AnswerSource::Elsewhere(answer), Some(key)) => {
-                if matches!(answer, Answer::Record(None) | Answer::Seen { view: None, .. }) {
-                    router.renew_lease(held, key);
-                }
-                Box::pin(router.still_answers(held, std::slice::from_ref(key))).await?
-            }
-        }
-        Ok(found)
     }
 }
 

@@ -52,9 +52,8 @@ impl WaitCounts {
 impl RegionNode {
     /// How often this node has waited for another region since it started.
     pub fn region_waits(&self) -> impl Iterator<Item = (WaitReason, u64)> {
-        let count = |reason| {
-            self.inner.router.get().map_or(0, |router| router.waits.0[reason as usize].load(Ordering::Relaxed))
-        };
+        let count =
+            |reason| self.host.router.get().map_or(0, |router| router.waits.0[reason as usize].load(Ordering::Relaxed));
         WaitReason::ALL.map(|reason| (reason, count(reason))).into_iter()
     }
 }

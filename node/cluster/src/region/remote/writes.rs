@@ -1,15 +1,15 @@
 //! Writes of sessions that another region may order.
 
 use super::{
-    ARRIVE_TIMEOUT, ForwardScope, OrderedBy, SessionRouter,
+    ARRIVE_TIMEOUT, OrderedBy, SessionRouter,
     areas::{Target, is_partial},
     colocation::Primaries,
     lookups::Lookups,
     not_proposed,
     waits::WaitReason,
 };
-use crate::region::{node::Inner, requests::request_age::RequestAge, shards::Shard};
-use futures::future::{BoxFuture, Either, ready};
+use crate::{pipeline::route::request_age::RequestAge, region::shards::Shard};
+use futures::future::{BoxFuture, ready};
 use sojourn_consensus::shard::{WriteBatch, WriteError};
 use sojourn_core::{Bug, Command, Key, Op, Outcome, Refusal, RegionId};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -23,7 +23,7 @@ const HOP_PAUSE: Duration = Duration::from_millis(100);
 
 impl SessionRouter {
     /// Writes commands, in order, at the regions that order their sessions.
-    async fn write(
+    pub(crate) async fn write(
         &self,
         held: &Arc<Shard>,
         mut commands: Vec<Command>,
@@ -286,7 +286,7 @@ impl SessionRouter {
     }
 
     /// Writes a batch that is [coordinated](Self::is_coordinated). It is queued before this returns, unless it has to reserve keys.
-    fn write_coordinated(
+    pub(crate) fn write_coordinated(
         self: &Arc<Self>,
         held: &Arc<Shard>,
         batch: WriteBatch,
@@ -295,133 +295,4 @@ impl SessionRouter {
         let (attempt, router, held) = (self.attempt_write(held, &batch), self.clone(), held.clone());
         Box::pin(async move { router.complete_write(&held, (batch, attempt?), caller).await })
     }
-}
-
-impl Inner {
-    /// Writes here what this region orders, and forwards the rest to other regions, if `scope` allows that. A batch
-    /// that belongs here as a whole is queued before this function returns its future, except during a failback or if
-    /// it uses an id again for another region.
-    pub fn write_here(
-        self: &Arc<Self>,
-        held: &Arc<Shard>,
-        scope: ForwardScope,
-        batch: WriteBatch,
-    ) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
-        let reused = |router: &SessionRouter, held: &Shard, batch: &WriteBatch, scope: ForwardScope| {
-            let caller = scope.caller()?;
-            Some((caller, router.reused_ids(held, caller, batch))).filter(|(_, ids)| !ids.is_empty())
-        };
-        let waits = |router: &&Arc<SessionRouter>| {
-            router.is_too_early(held, &batch) || reused(router, held, &batch, scope).is_some()
-        };
-        let Some(router) = self.router.get().filter(waits) else {
-            return Either::Left(self.write_now(held, scope, batch));
-        };
-        let (inner, router, held) = (self.clone(), router.clone(), held.clone());
-        Either::Right(Box::pin(async move {
-            router.until_in_time(&held, &batch).await;
-            match reused(&router, &held, &batch, scope) {
-                Some((caller, ids)) => inner.write_reusing(&held, caller, (batch.commands(), ids)).await,
-                None => inner.write_now(&held, scope, batch).await,
-            }
-        }))
-    }
-
-    pub(super) fn write_now(
-        self: &Arc<Self>,
-        held: &Arc<Shard>,
-        scope: ForwardScope,
-        batch: WriteBatch,
-    ) -> impl Future<Output = Result<Vec<Outcome>, WriteError>> + Send + use<> {
-        let age = RequestAge::new(&self.env);
-        let is_here = |router: &SessionRouter, key: &Key| router.place(held, key) == OrderedBy::Here;
-        let router = match self.router() {
-            Ok(router) => router,
-            Err(error) => return Either::Left(Either::Left(ready(Err(error)))),
-        };
-        let uncovered = router.filter(|_| batch.needs_lease()).and_then(|router| router.uncovered(held, batch.keys()));
-        if let Some(home) = uncovered {
-            return Either::Left(Either::Left(ready(Err(WriteError::NotActing(home)))));
-        }
-        let router = router.filter(|_| scope == ForwardScope::World);
-        if let Some(outcomes) = router.and_then(|_| slot_moved_outcomes(held, &batch)) {
-            return Either::Left(Either::Left(ready(Ok(outcomes))));
-        }
-        let Some(router) = router.filter(|router| !batch.keys().iter().all(|key| is_here(router, key))) else {
-            if let Err(error) = self.check_moves(held, &batch) {
-                return Either::Left(Either::Left(ready(Err(error))));
-            }
-            let written = match self.router.get().filter(|router| router.is_coordinated(&batch)) {
-                Some(router) => Either::Left(router.write_coordinated(held, batch.clone(), scope.caller())),
-                None => Either::Right(held.write(&self.region(), batch.clone())),
-            };
-            if scope == ForwardScope::World {
-                batch.keys().iter().for_each(|key| self.note_use(held, self.options.region, key));
-            }
-            let (inner, held) = (self.clone(), held.clone());
-            return Either::Left(Either::Right(async move {
-                inner.as_ordered(&held, scope, batch, written.await?, &age).await
-            }));
-        };
-        let (router, held) = (router.clone(), held.clone());
-        Either::Right(Box::pin(async move {
-            let written = router.write(&held, batch.commands(), &age).await?;
-            router.still_answers(&held, batch.keys()).await.map(|()| written)
-        }))
-    }
-
-    /// Checks that the moves which a batch begins could be committed.
-    fn check_moves(&self, held: &Shard, batch: &WriteBatch) -> Result<(), WriteError> {
-        let keys = if batch.begins_move() { batch.keys() } else { &[] };
-        keys.iter().try_for_each(|key| self.check_witnesses(held, key))
-    }
-
-    /// Completes writes that were proposed here. If a session had moved to another region by then, its command is
-    /// repeated there. If a session could not be released because answers may still be asked for again, those that
-    /// are no longer needed are forgotten first, and the release is tried once more.
-    async fn as_ordered(
-        &self,
-        held: &Arc<Shard>,
-        scope: ForwardScope,
-        batch: WriteBatch,
-        mut outcomes: Vec<Outcome>,
-        age: &RequestAge,
-    ) -> Result<Vec<Outcome>, WriteError> {
-        if let [Outcome::Refused(Refusal::Busy)] = outcomes[..]
-            && batch.begins_move()
-        {
-            Box::pin(self.settle(held, batch.keys())).await?;
-            outcomes = match self.router.get().filter(|router| router.is_coordinated(&batch)) {
-                Some(router) => router.write_coordinated(held, batch.clone(), scope.caller()).await?,
-                None => Box::pin(held.write(&self.region(), batch.clone())).await?,
-            };
-        }
-        if batch.begins_move() {
-            self.start_move_commits(held);
-        }
-        let Some(router) = self.router.get().filter(|_| scope == ForwardScope::World) else { return Ok(outcomes) };
-        let is_elsewhere =
-            |outcome: &Outcome| matches!(outcome, Outcome::Refused(Refusal::Elsewhere { .. } | Refusal::Fenced { .. }));
-        if !outcomes.iter().any(is_elsewhere) {
-            return Ok(outcomes);
-        }
-        for (outcome, command) in outcomes.iter_mut().zip(batch.commands()) {
-            if let Outcome::Refused(refusal @ (Refusal::Elsewhere { .. } | Refusal::Fenced { .. })) = outcome {
-                *outcome = Box::pin(router.follow_up(held, refusal.clone(), command, age)).await?;
-            }
-        }
-        Box::pin(router.still_answers(held, batch.keys())).await.map(|()| outcomes)
-    }
-}
-
-/// The outcomes of commands if the shard does not serve all of their slots: each is refused with the shard that does.
-///
-/// Nothing is logged to find that out. By the time that an entry is applied, the slot may have arrived without the
-/// copy of a session that is still on its way from another region, and the shard would take that session for missing.
-fn slot_moved_outcomes(held: &Shard, batch: &WriteBatch) -> Option<Vec<Outcome>> {
-    held.group.machine().audit(|state| {
-        let is_astray = batch.keys().iter().any(|key| !state.serves(key.slot()));
-        let moved = |command: Command| Refusal::SlotMoved { to: state.served_by(command.key.slot()) };
-        is_astray.then(|| batch.commands().into_iter().map(moved).map(Outcome::Refused).collect())
-    })
 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::region::Ended;
 
 fn has_three_shards_each(world: &World) -> bool {
-    world.running.values().all(|running| running.node.inner.shards.all().len() == 3)
+    world.running.values().all(|running| running.node.host.shards.all().len() == 3)
 }
 
 #[tokio::test(start_paused = true)]
@@ -16,11 +16,11 @@ async fn a_fourth_node_joins_under_load_takes_its_share_by_snapshot_and_is_drain
     assert!(purged, "nothing was purged, so nothing shows that snapshots work");
     world.join(4, 2).await;
     world.until("spread over four", |world| world.settled() && world.leads() == [1, 1, 1, 1]).await;
-    let held: usize = world.running.values().map(|running| running.node.inner.shards.all().len()).sum();
+    let held: usize = world.running.values().map(|running| running.node.host.shards.all().len()).sum();
     world.until("rid of copies that nobody wants", has_three_shards_each).await;
     assert!(held >= 12);
     world.node(4).drain(NodeId(2), true).await.expect("draining");
-    world.until("drained", |world| world.settled() && world.node(2).inner.shards.all().is_empty()).await;
+    world.until("drained", |world| world.settled() && world.node(2).host.shards.all().is_empty()).await;
     let status = world.node(1).status().await;
     assert!(status.members[&NodeId(2)].votes_in.is_empty(), "{:?}", status.members[&NodeId(2)]);
     world.node(1).remove_node(NodeId(2), false).await.expect("removed");

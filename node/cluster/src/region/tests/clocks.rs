@@ -35,8 +35,8 @@ impl World {
 
     /// How many groups a node leads, the system group included.
     fn led_by(&self, number: u64) -> usize {
-        let inner = &self.node(number).inner;
-        inner.shards.led().len() + usize::from(inner.system.raft().is_leader())
+        let node = &self.node(number);
+        node.host.shards.led().len() + usize::from(node.host.system.raft().is_leader())
     }
 }
 
@@ -124,7 +124,9 @@ async fn two_come_back(down: Duration, ahead_ms: i64) -> u64 {
     log_in(world.node(2)).await;
     let behind_ms = world.seams.wall_ms().abs_diff(world.node(2).now_ms());
     world.restart(3).await;
-    world.until("the wrong clock is found", |world| world.node(3).inner.clocks.apart_ms(NodeId(1)).is_some()).await;
+    world
+        .until("the wrong clock is found", |world| world.node(3).membership.clocks.apart_ms(NodeId(1)).is_some())
+        .await;
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert_eq!(logged_in(world.node(3)).await, 100);
     behind_ms

@@ -47,8 +47,8 @@ async fn a_leader_that_is_silent_for_a_second_stays() {
 async fn the_only_replica_of_a_shard_is_named_as_its_leader_again_after_it_has_refused_a_request() {
     let world = World::founded(78, 1).await;
     let (node, shard) = (world.node(1), world.any().region().slots.shard(key(7).slot()));
-    node.inner.leaders.refute(shard, node.inner.own_lead(shard).expect("it leads"));
-    assert_eq!(node.inner.leader(shard), None);
+    node.route.leaders.refute(shard, node.route.own_lead(shard).expect("it leads"));
+    assert_eq!(node.route.leader(shard), None);
     assert_eq!(node.write_one(set(7, 1)).await, Ok(Outcome::Done));
-    assert_eq!(node.inner.leader(shard), Some(NodeId(1)));
+    assert_eq!(node.route.leader(shard), Some(NodeId(1)));
 }

@@ -20,10 +20,10 @@ async fn the_last_of_nine_nodes_leaves_within_seconds() {
         world.join(number, 1).await;
     }
     world.until("spread over nine", |world| world.rests_with(9)).await;
-    assert!(!world.node(9).inner.shards.all().is_empty(), "it has nothing to give away");
+    assert!(!world.node(9).host.shards.all().is_empty(), "it has nothing to give away");
     let began = Instant::now();
     world.node(1).drain(NodeId(9), true).await.expect("draining");
-    world.until("given away", |world| world.rests_with(9) && world.node(9).inner.shards.all().is_empty()).await;
+    world.until("given away", |world| world.rests_with(9) && world.node(9).host.shards.all().is_empty()).await;
     assert!(began.elapsed() < Duration::from_secs(15), "it took {:?}", began.elapsed());
     world.node(1).remove_node(NodeId(9), false).await.expect("removed");
     world.crash(9).await;
@@ -58,8 +58,8 @@ async fn a_shard_keeps_its_leader_while_another_node_copies_it() {
     tokio::time::sleep(Duration::from_secs(15)).await;
     let copied = &world.node(leader.0).status().await.groups[&GroupName::Shard(shard)];
     assert!(!copied.learners.is_empty(), "nothing held the copy up: {copied:?}");
-    let movable = Balance::default().note_copies(&world.node(leader.0).inner);
+    let movable = Balance::default().note_copies(world.node(leader.0));
     assert!(!movable.contains(&shard), "another leader would copy it from the beginning");
     world.network.heal();
-    world.until("given away", |world| world.rests_with(4) && world.node(4).inner.shards.all().is_empty()).await;
+    world.until("given away", |world| world.rests_with(4) && world.node(4).host.shards.all().is_empty()).await;
 }

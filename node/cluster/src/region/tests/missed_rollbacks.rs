@@ -53,6 +53,6 @@ async fn a_region_serves_nothing_by_a_phase_that_its_metadata_has_rolled_back() 
 async fn before_the_cutover_only_the_primaries_of_old_stores_read_sojourns_own_records() {
     for (phase, readers) in [(Phase::Relayed, [true, false]), (Phase::Switched, [true, true])] {
         let world = region_in(phase, migration(1, phase)).await;
-        assert_eq!([1, 2].map(|region| world.node(1).is_migrated_by(RegionId(region), &key(7))), readers);
+        assert_eq!([1, 2].map(|region| world.node(1).migration.is_migrated_by(RegionId(region), &key(7))), readers);
     }
 }

@@ -309,7 +309,7 @@ async fn a_lookup_that_a_rollback_overtakes_goes_to_the_old_stores() {
         let migration = Some(Migration { phase, target: phase, falls_back: false, other_stores, ..first });
         let policy = Policy { moving: Moving { epoch, migration }, ..Policy::default() };
         let change = RegionCommand::SetNamespace { name: "default".to_owned(), policy };
-        world.node(1).inner.change(change).await.expect("changed");
+        world.node(1).change(change).await.expect("changed");
     };
     enter(1, Phase::Switched).await;
     let rollback = async {

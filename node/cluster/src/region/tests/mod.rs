@@ -2,7 +2,7 @@
 
 pub(crate) mod changes;
 pub(crate) mod clocks;
-pub(crate) mod edge;
+pub(crate) mod encoding;
 pub(crate) mod feeds;
 pub(crate) mod joining;
 pub(crate) mod killed_leaders;
@@ -175,10 +175,10 @@ impl World {
         let disk = self.disks[&number].crash();
         self.disks.insert(number, disk);
         // Its tasks end; nothing reaches the disk any more.
-        for (_, shard) in running.node.inner.shards.all() {
+        for (_, shard) in running.node.host.shards.all() {
             let _failed = shard.group.raft().shutdown().await;
         }
-        let _failed = running.node.inner.system.raft().shutdown().await;
+        let _failed = running.node.host.system.raft().shutdown().await;
         self.tell_clients();
     }
 
@@ -214,23 +214,21 @@ impl World {
 
     /// How many shards each running node leads, lowest first.
     pub(crate) fn leads(&self) -> Vec<usize> {
-        let mut leads: Vec<usize> =
-            self.running.values().map(|running| running.node.inner.shards.led().len()).collect();
+        let mut leads: Vec<usize> = self.running.values().map(|running| running.node.host.shards.led().len()).collect();
         leads.sort_unstable();
         leads
     }
 
     /// The running machine that leads a shard.
     pub(crate) fn leader(&self, shard: u32) -> Option<u64> {
-        let leads =
-            |running: &Running| running.node.inner.shards.get(ShardId(shard)).is_some_and(|shard| shard.leads());
+        let leads = |running: &Running| running.node.host.shards.get(ShardId(shard)).is_some_and(|shard| shard.leads());
         self.running.iter().find(|(_, running)| leads(running)).map(|(number, _)| *number)
     }
 
     /// Whether every group has exactly the voters that it should have, and nothing is under way.
     fn settled(&self) -> bool {
-        let region = self.any().inner.system.machine().now();
-        let statuses: Vec<_> = self.running.values().map(|running| running.node.inner.node_status()).collect();
+        let region = self.any().host.system.machine().now();
+        let statuses: Vec<_> = self.running.values().map(|running| running.node.node_status()).collect();
         region.placement.iter().all(|(group, voters)| {
             statuses.iter().any(|status| {
                 status.replicas.get(group).is_some_and(|of| {
@@ -432,7 +430,7 @@ async fn read_again(node: &RegionNode, key: Key) -> Answer {
             Err(refused) => last = Some(refused),
         }
     }
-    let held = node.inner.shards.all().into_iter().map(|(id, shard)| (id, shard.group.figures()));
+    let held = node.host.shards.all().into_iter().map(|(id, shard)| (id, shard.group.figures()));
     let held: Vec<_> = held.collect();
     panic!("no answer to a read in 100 s of virtual time but {last:?}; this node holds {held:?}");
 }

@@ -17,7 +17,7 @@ async fn what_is_shown_before_a_node_joins_is_what_happens_once_nobody_holds_it_
 
     world.join(4, 2).await;
     tokio::time::sleep(Duration::from_secs(30)).await;
-    assert!(world.node(4).inner.shards.all().is_empty(), "it was given something");
+    assert!(world.node(4).host.shards.all().is_empty(), "it was given something");
     // The log is small here, and the system group has hardly any entries. They must not keep old segments from being
     // reused, even for a follower that comes late.
     let is_reused = |number| world.node(number).log().statistics().segments_recycled_total > 0;
@@ -32,7 +32,7 @@ async fn what_is_shown_before_a_node_joins_is_what_happens_once_nobody_holds_it_
     for (shard, leader) in foreseen.leaders {
         assert_eq!(status.groups[&GroupName::Shard(shard)].leader, Some(leader));
     }
-    assert_eq!(world.node(1).inner.rpc.bulk().bytes_per_s_max(), 64 << 10, "the bound stays");
+    assert_eq!(world.node(1).host.rpc.bulk().bytes_per_s_max(), 64 << 10, "the bound stays");
     let rest = world.node(1).rebalance(WhatIf::default()).await.expect("shown");
     assert!(rest.forecast.moves.is_empty() && rest.coming.is_empty() && rest.leads.is_empty(), "{rest:?}");
     load.check(&world).await;
@@ -48,7 +48,7 @@ async fn the_leader_of_the_system_group_says_how_many_nodes_there_should_be() {
     let unknown = Advice { wanted: 3, situation, reason: Reason::Settling };
     assert_eq!(world.node(2).status().await.advice, Some(unknown));
     for number in 1..=3 {
-        world.node(number).inner.load.lock().busy_permille = Some(900);
+        world.node(number).membership.load.lock().busy_permille = Some(900);
     }
     judge_everywhere(&world).await;
     let advice = world.node(3).status().await.advice.expect("judged");
@@ -58,6 +58,6 @@ async fn the_leader_of_the_system_group_says_how_many_nodes_there_should_be() {
 /// Judges at once, as if five minutes had passed.
 async fn judge_everywhere(world: &World) {
     for number in 1..=3 {
-        world.node(number).inner.judge(&mut Some(Judging::default())).await;
+        world.node(number).judge(&mut Some(Judging::default())).await;
     }
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 impl World {
     /// The running machine that leads the system group.
     fn coordinator(&self) -> Option<u64> {
-        let leads = |running: &Running| running.node.inner.system.raft().is_leader();
+        let leads = |running: &Running| running.node.host.system.raft().is_leader();
         self.running.iter().find(|(_, running)| leads(running)).map(|(number, _)| *number)
     }
 
@@ -218,12 +218,12 @@ async fn a_shard_tells_where_a_slot_is_without_logging_what_was_asked() {
     world.connect(Arc::new(Elsewhere::default()));
     let (from, _to) = world.move_slot(key(7).slot()).await;
     let leader = world.leader(from.0).expect("a leader");
-    let inner = world.node(leader).inner.clone();
-    let held = inner.shards.get(from).expect("the shard");
+    let node = world.node(leader).clone();
+    let held = node.host.shards.get(from).expect("the shard");
     let applied = held.group.machine().applied();
     // The shard must not log the write to find that out. By the time that the entry is applied the slot may have come
     // back, and a session whose copy is still on its way would seem to be missing.
-    let written = inner.write_here(&held, ForwardScope::World, WriteBatch::new(&[set(7, 1)])).await;
+    let written = node.propose.write(&held, ForwardScope::World, WriteBatch::new(&[set(7, 1)])).await;
     assert!(matches!(written.as_deref(), Ok([Outcome::Refused(Refusal::SlotMoved { .. })])), "{written:?}");
     assert_eq!(held.group.machine().applied(), applied);
 }

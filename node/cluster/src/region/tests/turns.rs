@@ -11,7 +11,7 @@ async fn nodes_take_turns_at_the_leader_once_they_have_met() {
     let slot = key(1).slot();
     let shard = world.any().region().slots.shard(slot);
     let leader = world.leader(shard.0).expect("a leader");
-    let is_known = |number| world.node(number).inner.leader(shard) == Some(NodeId(leader));
+    let is_known = |number| world.node(number).route.leader(shard) == Some(NodeId(leader));
     world.until("known to all", |_| (1..=3).all(is_known)).await;
     let other = (1..=3).find(|number| *number != leader).expect("another");
     let turn = |number, is_contended| world.node(number).turn(slot, is_contended);

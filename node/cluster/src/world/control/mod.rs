@@ -97,7 +97,7 @@ impl Control {
         let keeping = cached_state::run_saving(control, env.clone(), written, file, inner.known.version());
         env.spawn("control-keep", keeping);
         let plane: Weak<Inner> = Arc::downgrade(inner);
-        let _first = inner.node.inner.control_plane.set(plane);
+        let _first = inner.node.control_plane.set(plane);
         env.spawn("control-part", voter::run_voter(Arc::downgrade(inner)));
         env.spawn("control-news", client::run_news(Arc::downgrade(inner)));
         env.spawn("control-lead", leader::run_leader(Arc::downgrade(inner)));

@@ -161,10 +161,10 @@ impl World {
             let _failed = group.raft().shutdown().await;
         }
         // Before it could hand a group over, for which it would read from a disk that is gone.
-        for (_, shard) in running.node.inner.shards.all() {
+        for (_, shard) in running.node.host.shards.all() {
             let _failed = shard.group.raft().shutdown().await;
         }
-        let _failed = running.node.inner.system.raft().shutdown().await;
+        let _failed = running.node.host.system.raft().shutdown().await;
         running.node.shut_down().await;
     }
 

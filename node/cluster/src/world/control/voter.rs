@@ -72,7 +72,7 @@ pub(crate) async fn run_voter(control: Weak<Inner>) {
         if let Err(error) = inner.update_role().await
             && !inner.is_stopping()
         {
-            inner.node.inner.end(Ended::Disk(error.to_string()));
+            inner.node.end(Ended::Disk(error.to_string()));
         }
         drop(inner);
         // A state that came since `seen` was read wakes at once.
@@ -251,7 +251,7 @@ impl Inner {
     async fn introduce(self: &Arc<Self>, region: &RegionState, delegate: Delegate, world: &ControlState) {
         let entrances: BTreeSet<String> =
             region.members.values().map(|member| member.addresses.peers.clone()).collect();
-        let (place, voter) = (self.node.inner.options.coordinates, Some(delegate.voter));
+        let (place, voter) = (self.node.host.options.coordinates, Some(delegate.voter));
         let known = world.regions.values().find(|known| known.mark == delegate.mark);
         let command = match known {
             Some(known) if (&known.entrances, known.place, known.voter) == (&entrances, place, voter) => {

@@ -113,7 +113,7 @@ impl Driver {
         let here = self.node.here();
         let commands = page.iter().map(|(key, mine)| settle_one(here, home, how, key, mine)).collect();
         let mut left = Vec::new();
-        for (orphan, outcome) in page.into_iter().zip(self.node.inner.remote()?.write(acting, commands).await) {
+        for (orphan, outcome) in page.into_iter().zip(self.node.host.remote()?.write(acting, commands).await) {
             match outcome? {
                 Outcome::Settled(tally) => add(orphans, tally),
                 Outcome::Refused(_) => left.push(orphan),

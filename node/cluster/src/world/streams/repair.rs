@@ -48,7 +48,7 @@ impl Follower {
         for slot in slots.into_iter().take(REPAIRED_MAX) {
             let changed = self.copy(node, begin, (None, &SlotSet::of_slots([slot]))).await?;
             if changed > 0 {
-                self.node.inner.repaired.fetch_add(changed, Ordering::Relaxed);
+                self.node.stats.repaired.fetch_add(changed, Ordering::Relaxed);
                 let (region, shard, slot) = (region.0, shard.0, slot.number());
                 tracing::warn!(
                     region,

@@ -133,13 +133,13 @@ impl StreamSender {
 
     /// How many bytes of changes each shard keeps for followers that are behind: together a quarter of what sessions may take.
     fn backlog_bytes_max(&self) -> u64 {
-        self.node.inner.options.storage.memory_bytes_max / 4 / self.node.led().len().max(1) as u64
+        self.node.host.options.storage.memory_bytes_max / 4 / self.node.led().len().max(1) as u64
     }
 
     /// Starts a stream, if this node leads the shard and the shard's feed reaches back to the follower's cursor.
     pub fn follow(self: &Arc<Self>, (to, from): (RegionId, NodeId), (version, follow): (u8, Follow), reply: Reply) {
         let Some(led) = self.led(follow.shard) else {
-            return reply.send(&[&encode(&FollowReply::NotLeader { leader: self.node.inner.leader(follow.shard) })]);
+            return reply.send(&[&encode(&FollowReply::NotLeader { leader: self.node.route.leader(follow.shard) })]);
         };
         let sources = self.clone();
         drop(spawn(async move {

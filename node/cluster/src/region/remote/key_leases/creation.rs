@@ -68,7 +68,7 @@ impl Drop for Marks {
 
 impl SessionRouter {
     /// Whether a batch has to be written by [`Self::attempt_write`] and [`Self::complete_write`].
-    pub(in crate::region::remote) fn is_coordinated(&self, batch: &WriteBatch) -> bool {
+    pub(crate) fn is_coordinated(&self, batch: &WriteBatch) -> bool {
         let region = self.agreed.machine().now();
         let is_coordinated = |key| consistency(&region, key) != Consistency::Bounded || self.reserves_by(&region, key);
         batch.needs_lease() && batch.keys().iter().any(is_coordinated)

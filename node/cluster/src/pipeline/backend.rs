@@ -1,0 +1,126 @@
+//! The pipeline as the [`Backend`] of the protocols.
+
+use super::{Pipeline, Results, admit::Admission, encode::Known, propose::turns::Turn, reply::Reply};
+use crate::region::{
+    admin::bulk::{BulkOperation, BulkOutcome},
+    backend::{Backend, Read, Topology, Unavailable},
+    subscribers::Subscribers,
+};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use sojourn_consensus::shard::Notice;
+use sojourn_core::{
+    Answer, Command, Fields, Key, Kind, NamespaceId, Outcome, RegionId, Slot, Stamp,
+    control::ControlState,
+    region::{RegionCommand, RegionOutcome, RegionState},
+};
+use std::sync::Arc;
+use tokio::sync::broadcast;
+
+impl Backend for Pipeline {
+    fn write(&self, commands: Vec<Command>) -> BoxFuture<'static, Results<Outcome>> {
+        Box::pin(self.clone().run_writes(commands))
+    }
+
+    fn read(&self, reads: Vec<Read>) -> BoxFuture<'static, Results<Answer>> {
+        Box::pin(self.clone().run_reads(reads))
+    }
+
+    fn turn(&self, slot: Slot, is_contended: bool) -> BoxFuture<'static, Option<Turn>> {
+        self.node.turn(slot, is_contended)
+    }
+
+    fn opened(&self, key: &Key, kind: Kind, fields: Fields) -> Result<Fields, Unavailable> {
+        match Known::of(&self.node).forms(key.namespace()) {
+            Some(forms) => Ok(forms.opened(key, kind, fields)?),
+            None => Ok(fields),
+        }
+    }
+
+    fn change_region(&self, command: RegionCommand) -> BoxFuture<'static, Result<RegionOutcome, Unavailable>> {
+        let node = self.node.clone();
+        Box::pin(async move {
+            let command = node.with_sealing_key(command).await?;
+            node.change_region(command).await
+        })
+    }
+
+    fn admission(&self) -> &Admission {
+        &self.node.admit
+    }
+
+    fn is_memory_full(&self) -> bool {
+        self.node.is_memory_full()
+    }
+
+    fn expired_sessions(&self) -> u64 {
+        self.node.expired_sessions()
+    }
+
+    fn written_format(&self) -> u8 {
+        self.node.written_format()
+    }
+
+    fn other_regions(&self) -> Vec<RegionId> {
+        self.node.other_regions()
+    }
+
+    fn run_bulk_at(
+        &self,
+        region: RegionId,
+        operation: BulkOperation,
+    ) -> BoxFuture<'static, Result<BulkOutcome, Unavailable>> {
+        let Self { node, observer } = self.clone();
+        Box::pin(async move {
+            let mut reply = Reply::to_bulk(observer.as_deref(), &operation.op);
+            let done = node.run_bulk_at(region, operation).await;
+            reply.finish(std::slice::from_ref(&done), |_| false);
+            done
+        })
+    }
+
+    fn log_out_elsewhere(&self, namespace: NamespaceId, user: &[u8]) -> BoxFuture<'static, Result<u64, Unavailable>> {
+        self.node.log_out_elsewhere(namespace, user)
+    }
+
+    fn world(&self) -> Option<Arc<ControlState>> {
+        self.node.world()
+    }
+
+    fn silent_within_ms(&self, regions: &[RegionId]) -> Option<u64> {
+        self.node.silent_within_ms(regions)
+    }
+
+    fn topology(&self) -> Arc<Topology> {
+        self.node.topology()
+    }
+
+    fn region(&self) -> Arc<RegionState> {
+        self.node.region()
+    }
+
+    /// Notices say that sessions have changed. Nobody looks at contents in them.
+    fn subscribe(&self) -> broadcast::Receiver<Arc<Notice>> {
+        self.node.subscribe()
+    }
+
+    fn publish(&self, namespace: NamespaceId, channel: Bytes, message: Bytes) {
+        self.node.publish(namespace, channel, message);
+    }
+
+    fn subscribers(&self) -> Arc<Subscribers> {
+        self.node.subscribers()
+    }
+
+    fn count_subscribers(&self, namespace: NamespaceId, channels: Vec<Box<[u8]>>) -> BoxFuture<'static, Vec<u64>> {
+        self.node.count_subscribers(namespace, channels)
+    }
+
+    fn now_ms(&self) -> Stamp {
+        self.node.now_ms()
+    }
+
+    fn random_u64(&self) -> u64 {
+        self.node.random_u64()
+    }
+}

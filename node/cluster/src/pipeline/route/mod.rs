@@ -1,0 +1,284 @@
+//! The route stage: takes requests to the leader of their shard, on this node or another one, and retries until one answers.
+//! A write that is retried is applied once.
+//!
+//! What few requests need is boxed. A future has room for all that it may wait for, and each request would allocate and copy that.
+
+pub(crate) mod backpressure;
+pub(crate) mod leader_cache;
+mod leaders;
+pub(crate) mod request_age;
+pub(crate) mod request_ids;
+mod retry;
+mod slot_redirect;
+mod topology;
+
+pub(crate) use retry::{RETRY_PAUSE, TRY_TIMEOUT, time_to_write};
+
+use super::{Results, propose::ShardLeader};
+use crate::region::{
+    backend::{Read, Topology, Unavailable, region_name},
+    host::Host,
+    node::WeakNode,
+    remote::ForwardScope,
+    rpc_messages,
+};
+use backpressure::{Backpressure, COMMANDS_UNDER_WAY_MAX};
+use futures::future::{Either, FutureExt, join_all, ready};
+use leader_cache::{KnownLeader, LeaderCache};
+use parking_lot::Mutex;
+use request_age::RequestAge;
+use request_ids::RequestIds;
+use slot_redirect::slot_of;
+use sojourn_consensus::{
+    shard::{FRAGMENTS_SINCE, WriteBatch, WriteError},
+    trace::{Reason, waiting},
+};
+use sojourn_core::{Answer, Command, Outcome, Query, Refusal, RegionId, ShardId};
+use sojourn_proto::wire::encode_in;
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+use tokio::time::Instant;
+
+/// The most that is written in one step, unless it moves whole sessions. A log with the usual segments has room for such an
+/// entry even without fragments.
+const WRITTEN_AT_ONCE_MIB_MAX: usize = 24;
+
+/// How long one attempt may take at a leader that goes on answering other requests. Some request has to be the last
+/// that it answers.
+const TRY_TIMEOUT_MAX: Duration = Duration::from_secs(60);
+
+/// When callers should retry if no leader answered.
+pub(crate) const RETRY_AFTER_MS: u64 = 500;
+
+/// The state of the route stage.
+pub(crate) struct ShardRouter {
+    host: Arc<Host>,
+    propose: Arc<ShardLeader>,
+    /// A rename between shards enters the pipeline again, as several requests.
+    node: WeakNode,
+    pub request_ids: Arc<RequestIds>,
+    /// Limits the requests that this node has in flight in each shard.
+    backpressure: Backpressure,
+    /// The shards' leaders, as other nodes reported them.
+    pub leaders: LeaderCache,
+    /// The last [`Topology`] that was handed out, and when it was made, on the boot clock.
+    topology: Mutex<Option<(Duration, Arc<Topology>)>>,
+}
+
+impl ShardRouter {
+    pub fn new(host: Arc<Host>, propose: Arc<ShardLeader>, request_ids: Arc<RequestIds>, node: WeakNode) -> Self {
+        let (backpressure, leaders, topology) = Default::default();
+        Self { host, propose, node, request_ids, backpressure, leaders, topology }
+    }
+
+    /// As [`Backend::write`](crate::region::backend::Backend::write). Writes of sessions that another region orders are forwarded
+    /// there only with [`ForwardScope::World`], and refused otherwise.
+    pub async fn write(&self, scope: ForwardScope, commands: Vec<Command>) -> Results<Outcome> {
+        let Some(region) = self.host.agreed() else { return vec![Err(Unavailable::Loading); commands.len()] };
+        let shards = commands.iter().map(|command| region.slots.shard(command.key.slot())).collect();
+        let mut written = scatter(shards, commands, |shard, commands| self.write_shard(shard, scope, commands)).await;
+        for outcome in &mut written {
+            *outcome = match outcome {
+                Ok(Outcome::Refused(Refusal::Abroad { region })) => Err(self.refused_abroad(*region)),
+                Ok(Outcome::Refused(Refusal::InUse { region })) if scope == ForwardScope::World => {
+                    Err(Unavailable::in_use(*region, self.host.world().as_deref()))
+                }
+                _other => continue,
+            };
+        }
+        written
+    }
+
+    /// As [`Backend::read`](crate::region::backend::Backend::read).
+    pub async fn read(&self, reads: Vec<Read>) -> Results<Answer> {
+        let Some(region) = self.host.agreed() else { return vec![Err(Unavailable::Loading); reads.len()] };
+        let shard_of = |read: &Read| read.shard.or_else(|| slot_of(&read.query).map(|slot| region.slots.shard(slot)));
+        let shards = reads.iter().map(|read| shard_of(read).unwrap_or(ShardId(0))).collect();
+        let queries = reads.into_iter().map(|read| read.query).collect();
+        let mut read = scatter(shards, queries, |shard, queries| self.read_served(shard, queries)).await;
+        for answer in &mut read {
+            if let Ok(Answer::Withheld(region)) = answer {
+                *answer = Err(self.refused_abroad(*region));
+            }
+        }
+        read
+    }
+
+    async fn write_shard(
+        &self,
+        shard: ShardId,
+        scope: ForwardScope,
+        mut commands: Vec<Command>,
+    ) -> Result<Vec<Outcome>, Unavailable> {
+        // Open until this returns, so that the shard remembers its answers as long as a request may be repeated.
+        let _ticket = self.request_ids.name(shard, &mut commands);
+        let age = RequestAge::new(&self.host.env);
+        let mut outcomes = self.write_whole(shard, scope, &commands, &age).await?;
+        if outcomes.iter().any(|outcome| matches!(outcome, Outcome::Refused(Refusal::SlotMoved { .. }))) {
+            Box::pin(self.redirect_write((shard, scope), &commands, &age, &mut outcomes)).await?;
+        }
+        Ok(outcomes)
+    }
+
+    /// Writes commands under the request ids that they have. Does not redirect those whose slot the shard does not
+    /// serve.
+    pub async fn write_named(
+        &self,
+        shard: ShardId,
+        scope: ForwardScope,
+        commands: &[Command],
+        age: &RequestAge,
+    ) -> Result<Vec<Outcome>, Unavailable> {
+        self.write_if((shard, scope), commands, age, |_| Ok(())).await
+    }
+
+    /// As [`Self::write_named`], as long as `check` accepts the leader before each attempt.
+    pub async fn write_if(
+        &self,
+        (shard, scope): (ShardId, ForwardScope),
+        commands: &[Command],
+        age: &RequestAge,
+        check: impl Fn(KnownLeader) -> Result<(), WriteError>,
+    ) -> Result<Vec<Outcome>, Unavailable> {
+        let batch = WriteBatch::new(commands);
+        let is_limited = || {
+            self.host.written().now() < FRAGMENTS_SINCE || !commands.iter().all(|command| command.op.moves_sessions())
+        };
+        if batch.bytes().len() > WRITTEN_AT_ONCE_MIB_MAX << 20 && is_limited() {
+            let text =
+                format!("a single write to a shard cannot exceed {WRITTEN_AT_ONCE_MIB_MAX} MiB; split the write");
+            return Err(Unavailable::Refused(text));
+        }
+        let pace = self.backpressure.of(shard);
+        let Some(_room) = waiting(Reason::Room, pace.room(batch.count(), batch.bytes().len())).await else {
+            return Err(Unavailable::Overloaded { requests_max: COMMANDS_UNDER_WAY_MAX.into() });
+        };
+        // An attempt that may have been applied must not be followed by one that waits for the next region to act.
+        let attempts = AtomicUsize::new(0);
+        let once = |lead| {
+            let is_again = attempts.fetch_add(1, Ordering::Relaxed) > 0 && scope == ForwardScope::World;
+            let failback = self.host.router.get().filter(|router| is_again && router.is_failing_back());
+            match failback.map(|router| WriteError::NotActing(router.here)).or_else(|| check(lead).err()) {
+                Some(error) => Either::Left(ready(Err(error))),
+                None => Either::Right(self.write_once(shard, lead, (scope, &batch))),
+            }
+        };
+        self.retry_at_leader(shard, (Some(age), batch.bytes().len()), once).await
+    }
+
+    pub async fn read_shard(&self, shard: ShardId, queries: &Vec<Query>) -> Result<Vec<Answer>, Unavailable> {
+        // What another region has sent here waits there.
+        let is_own = !queries.iter().any(|query| matches!(query, Query::GetAtHome { .. } | Query::GetLeased { .. }));
+        let (router, began) = (self.host.router.get().filter(|_| is_own), Instant::now());
+        loop {
+            let read = self.retry_at_leader(shard, (None, 0), |lead| self.read_once(shard, lead, queries)).await;
+            match (&read, router) {
+                (Err(Unavailable::NotActing { region, .. }), Some(router))
+                    if router.pause_for_failback(RegionId(*region), began).await => {}
+                _ => return read,
+            }
+        }
+    }
+
+    /// As [`Self::read_shard`]. Queries for slots that this shard does not serve are answered by the shards that do.
+    async fn read_served(&self, shard: ShardId, queries: Vec<Query>) -> Result<Vec<Answer>, Unavailable> {
+        let mut answers = self.read_shard(shard, &queries).await?;
+        if answers.iter().any(|answer| matches!(answer, Answer::SlotMoved { .. })) {
+            Box::pin(self.redirect_read(shard, &queries, &mut answers)).await?;
+        }
+        Ok(answers)
+    }
+
+    async fn write_once(
+        &self,
+        shard: ShardId,
+        lead: KnownLeader,
+        (scope, batch): (ForwardScope, &WriteBatch),
+    ) -> Result<Vec<Outcome>, WriteError> {
+        if lead.node == self.host.options.node {
+            let written = match self.host.shards.get(shard) {
+                Some(held) => self.propose.write(&held, scope, batch.clone()).await,
+                None => Err(WriteError::NotLeader),
+            };
+            return self.tried(shard, lead, written);
+        }
+        let version = self.host.written().now();
+        let (service, caller) = match scope {
+            ForwardScope::World => (rpc_messages::WRITE, Vec::new()),
+            ForwardScope::For(region) if version >= rpc_messages::WRITE_FOR_SINCE => {
+                (rpc_messages::WRITE_FOR, region.0.to_le_bytes().to_vec())
+            }
+            ForwardScope::Region | ForwardScope::For(_) => (rpc_messages::WRITE_AT_HOME, Vec::new()),
+        };
+        let commands = batch.bytes_in(version).map_err(|_| WriteError::NotYet)?;
+        let parts: [&[u8]; 4] = [&caller, &rpc_messages::shard_head(shard), &batch.count().to_le_bytes(), &commands];
+        self.forward((shard, lead), (service, version, &parts), TRY_TIMEOUT_MAX).await
+    }
+
+    async fn read_once(
+        &self,
+        shard: ShardId,
+        lead: KnownLeader,
+        queries: &Vec<Query>,
+    ) -> Result<Vec<Answer>, WriteError> {
+        if lead.node == self.host.options.node {
+            let read = self.propose.read(shard, queries, None).await;
+            return self.tried(shard, lead, read);
+        }
+        // The vote is looked up now, after the reads came in: an older one could not confirm them.
+        let vote = self.host.shards.get(shard).and_then(|held| held.group.vote()).unwrap_or_default();
+        let version = self.host.written().now();
+        let queries = encode_in(version, queries).map_err(|_| WriteError::NotYet)?;
+        let parts: [&[u8]; 3] = [&rpc_messages::shard_head(shard), &rpc_messages::vote_head(&vote), &queries];
+        self.forward((shard, lead), (rpc_messages::READ, version, &parts), TRY_TIMEOUT_MAX).await
+    }
+
+    /// Tells a client where to ask for a session of another area.
+    fn refused_abroad(&self, region: RegionId) -> Unavailable {
+        let name = region_name(region, self.host.world().as_deref());
+        Unavailable::Refused(format!(
+            "the session is pinned to another area, and its namespace rejects out-of-area requests: send the request \
+             to region {name}"
+        ))
+    }
+}
+
+/// Runs the parts of a request that go to different shards in parallel, and puts the results back in order.
+async fn scatter<I, O, F: Future<Output = Result<Vec<O>, Unavailable>>>(
+    shards: Vec<ShardId>,
+    items: Vec<I>,
+    run: impl Fn(ShardId, Vec<I>) -> F,
+) -> Vec<Result<O, Unavailable>> {
+    let count = items.len();
+    let unanswered = || std::iter::repeat_with(|| Err(Unavailable::Loading));
+    if let Some(&shard) = shards.first()
+        && shards.iter().all(|other| *other == shard)
+    {
+        return match run(shard, items).await {
+            Ok(values) => values.into_iter().map(Ok).chain(unanswered()).take(count).collect(),
+            Err(error) => std::iter::repeat_n(error, count).map(Err).collect(),
+        };
+    }
+    let mut parts: BTreeMap<ShardId, (Vec<usize>, Vec<I>)> = BTreeMap::new();
+    for (position, (shard, item)) in shards.into_iter().zip(items).enumerate() {
+        let (positions, part) = parts.entry(shard).or_default();
+        positions.push(position);
+        part.push(item);
+    }
+    let running =
+        parts.into_iter().map(|(shard, (positions, part))| run(shard, part).map(move |done| (positions, done)));
+    let mut results: Vec<_> = unanswered().take(count).collect();
+    for (positions, done) in join_all(running).await {
+        match done {
+            Ok(values) => positions.into_iter().zip(values).for_each(|(position, value)| results[position] = Ok(value)),
+            Err(error) => positions.into_iter().for_each(|position| results[position] = Err(error.clone())),
+        }
+    }
+    results
+}

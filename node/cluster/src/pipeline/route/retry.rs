@@ -1,0 +1,100 @@
+//! Decides how long a request waits for the leader of its shard, and when it is sent again.
+
+use super::{RETRY_AFTER_MS, ShardRouter, leader_cache::KnownLeader, request_age::RequestAge};
+use crate::region::backend::{REQUEST_TIMEOUT, Unavailable};
+use sojourn_consensus::{
+    shard::WriteError,
+    trace::{Reason, waiting},
+};
+use sojourn_core::ShardId;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long another node may answer nothing at all before this node looks for the leader again.
+pub(crate) const TRY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The pause between two attempts.
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// How much longer than usual the answer to a write of this size may take: a second for every 4 MiB.
+pub(crate) fn time_to_write(bytes: usize) -> Duration {
+    Duration::from_secs(bytes as u64 >> 22)
+}
+
+impl ShardRouter {
+    /// Tries the shard's leader, whichever node that is, until it answers. Gives up when no leader has answered
+    /// anything for [`REQUEST_TIMEOUT`], neither this request nor an earlier one, or when a write is too old.
+    pub async fn retry_at_leader<T, F>(
+        &self,
+        shard: ShardId,
+        (age, bytes): (Option<&RequestAge>, usize),
+        once: impl Fn(KnownLeader) -> F,
+    ) -> Result<T, Unavailable>
+    where
+        F: Future<Output = Result<T, WriteError>>,
+    {
+        let (pace, grace) = (self.backpressure.of(shard), time_to_write(bytes));
+        let began = Instant::now();
+        let mut doubt = false;
+        let is_failing_back = || self.host.router.get().is_some_and(|router| router.is_failing_back());
+        loop {
+            let number = pace.ask();
+            let left =
+                || (pace.last_answer_at(number, began) + REQUEST_TIMEOUT).saturating_duration_since(Instant::now());
+            let leader = waiting(Reason::Leader, self.find_leader(shard)).await;
+            let no_leader = Unavailable::NoLeader { shard: shard.0, retry_after_ms: RETRY_AFTER_MS };
+            if age.is_some_and(|age| !age.may_be_sent()) {
+                return Err(no_leader);
+            }
+            let tried = match leader {
+                None => Err(WriteError::NotLeader),
+                Some(lead) => {
+                    let patience = if lead.node == self.host.options.node { left() } else { left().min(TRY_TIMEOUT) };
+                    let silent = async {
+                        pace.until_silent(number, Instant::now(), patience + grace).await;
+                        // The leader may be holding the request back.
+                        if is_failing_back() {
+                            tokio::time::sleep(left()).await;
+                        }
+                    };
+                    tokio::select! {
+                        biased;
+                        tried = once(lead) => tried,
+                        () = silent => {
+                            self.leaders.refute(shard, lead);
+                            doubt = true;
+                            Err(WriteError::NotLeader)
+                        }
+                    }
+                }
+            };
+            let reason = if matches!(tried, Err(WriteError::Overloaded)) { Reason::Room } else { Reason::Leader };
+            match tried {
+                Ok(value) => {
+                    pace.answered(number);
+                    return Ok(value);
+                }
+                // An earlier attempt may still be applied, so the error must not say that nothing was written.
+                Err(WriteError::NoRoom) => return Err(if doubt { no_leader } else { Unavailable::DiskFull }),
+                Err(WriteError::Overloaded) if left().is_zero() => {
+                    let requests_max = self.host.options.proposer.commands_waiting_max;
+                    return Err(if doubt { no_leader } else { Unavailable::Overloaded { requests_max } });
+                }
+                Err(WriteError::NotLeader | WriteError::Stopped) if left().is_zero() => return Err(no_leader),
+                Err(WriteError::HomeAway(region)) => {
+                    return Err(Unavailable::home_away(region, self.host.world().as_deref()));
+                }
+                Err(WriteError::NotCopied { reached }) => {
+                    return Err(Unavailable::NotCopied { reached, retry_after_ms: RETRY_AFTER_MS });
+                }
+                Err(WriteError::NotActing(region)) => {
+                    return Err(Unavailable::not_acting(region, self.host.world().as_deref()));
+                }
+                Err(error @ WriteError::NotYet) => return Err(Unavailable::Refused(error.to_string())),
+                Err(WriteError::Overloaded) => {}
+                Err(WriteError::NotLeader | WriteError::Stopped) => doubt = true,
+            }
+            waiting(reason, tokio::time::sleep(RETRY_PAUSE)).await;
+        }
+    }
+}
