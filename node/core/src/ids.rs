@@ -214,11 +214,18 @@ impl std::fmt::Debug for Key {
 }
 
 /// Which shard holds each slot.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Eq)]
 pub struct SlotTable {
     shards: Vec<ShardId>,
     /// The same as ranges, which are asked for often.
     ranges: Vec<(u16, u16, ShardId)>,
+}
+
+impl PartialEq for SlotTable {
+    /// Background tasks compare tables several times a second, and there are far fewer ranges than slots.
+    fn eq(&self, other: &Self) -> bool {
+        self.ranges == other.ranges
+    }
 }
 
 impl SlotTable {

@@ -62,6 +62,10 @@ impl Wire for bool {
 
 /// Appends the length and the bytes.
 pub fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
+    // With room for the few numbers that usually follow, which would otherwise double the buffer and copy the bytes again.
+    if out.capacity() - out.len() < bytes.len() {
+        out.reserve(bytes.len() + 64);
+    }
     put_varint(bytes.len() as u64, out);
     out.extend_from_slice(bytes);
 }

@@ -142,6 +142,8 @@ pub fn encode_answer_in<T: Wire>(version: u8, answer: &Result<T, WriteError>) ->
     let status = match answer {
         Ok(value) => {
             let mut out = Writer::new(version);
+            // Room for a record without its fields, so that the buffer grows at most once.
+            out.reserve(128);
             out.push(DONE);
             value.put(&mut out);
             return out.finish().unwrap_or_else(|_| vec![NOT_LEADER]);

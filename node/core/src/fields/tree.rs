@@ -152,7 +152,7 @@ impl Tree {
         Self::branches(&children)
     }
 
-    /// Whether so little is left in the blocks that the fields should be packed anew.
+    /// Whether so little is left in the blocks that the fields should be packed again.
     pub fn is_sparse(&self) -> bool {
         self.packed_bytes() < self.size.blocks * BLOCK_BYTES / 4
     }
