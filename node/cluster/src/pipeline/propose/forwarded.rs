@@ -6,7 +6,7 @@ use crate::region::{
     rpc_messages::{encode_answer, encode_answer_in, take, take_u32, take_vote},
 };
 use bytes::Bytes;
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, FutureExt, join_all};
 use parking_lot::Mutex;
 use sojourn_consensus::{
     peers::Reply,
@@ -14,26 +14,35 @@ use sojourn_consensus::{
 };
 use sojourn_core::{NodeId, Outcome, Query, ShardId};
 use sojourn_storage::env::spawn;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// Runs requests that arrive together in one task. They mostly wait for the same log entry or quorum, so the task is woken once, and
 /// their replies share a frame.
 #[derive(Default)]
-pub(crate) struct Batcher(Arc<Mutex<Vec<BoxFuture<'static, ()>>>>);
+pub(crate) struct Batcher {
+    /// Only its task owns a batch: requests refer to the node, which would otherwise never be freed if that task is cancelled.
+    next: Mutex<Weak<Batch>>,
+}
+
+/// `None` once it has started.
+type Batch = Mutex<Option<Vec<BoxFuture<'static, ()>>>>;
 
 impl Batcher {
     /// Adds a request to the next batch. Requests start in this order, and none waits for another.
     pub fn push(&self, request: impl Future<Output = ()> + Send + 'static) {
-        let mut next = self.0.lock();
-        next.push(Box::pin(request));
-        if next.len() == 1 {
-            drop(next);
-            let next = self.0.clone();
-            drop(spawn(async move {
-                let batch = std::mem::take(&mut *next.lock());
-                join_all(batch).await;
-            }));
+        let (request, mut next) = (request.boxed(), self.next.lock());
+        if let Some(batch) = next.upgrade()
+            && let Some(requests) = &mut *batch.lock()
+        {
+            return requests.push(request);
         }
+        let batch = Arc::new(Mutex::new(Some(vec![request])));
+        *next = Arc::downgrade(&batch);
+        drop(next);
+        drop(spawn(async move {
+            let requests = batch.lock().take();
+            join_all(requests.unwrap_or_default()).await;
+        }));
     }
 }
 
@@ -92,5 +101,16 @@ mod tests {
         assert_eq!(first, [0, 1, 2].map(|number| (number, first[0].1)));
         push(3);
         assert!(finished.recv().await.is_some_and(|(number, task)| number == 3 && task != first[0].1));
+    }
+
+    #[test]
+    fn a_batch_that_never_starts_is_freed() {
+        let (runtime, batcher) =
+            (tokio::runtime::Builder::new_current_thread().build().expect("a runtime"), Arc::new(Batcher::default()));
+        let (entered, owner) = (runtime.enter(), batcher.clone());
+        batcher.push(async move { drop(owner) });
+        drop(entered);
+        drop(runtime);
+        assert_eq!(Arc::strong_count(&batcher), 1);
     }
 }
