@@ -60,13 +60,16 @@ async fn ask(client: &mut MultiplexedConnection, command: &str) -> String {
 #[tokio::test]
 async fn a_cluster_is_one_store() {
     let arguments = ["--cluster-enabled", "yes", "--cluster-node-timeout", "2000", "--save", ""];
-    let servers: Vec<_> = (0..3).filter_map(|_| Server::start(&arguments)).collect();
+    // The default, 10 000 above the server's own port, may be in use.
+    let bus = sojourn_test_kit::free_ports(3);
+    let start = |port: u16| Server::start(&[&arguments[..], &["--cluster-port", &port.to_string()]].concat());
+    let servers: Vec<_> = (bus..bus + 3).filter_map(start).collect();
     let [first, ..] = &*servers else { return };
     for (server, slots) in servers.iter().zip(["0 5460", "5461 10922", "10923 16383"]) {
         let mut client = server.client().await;
         ask(&mut client, &format!("CLUSTER ADDSLOTSRANGE {slots}")).await;
         if server.port != first.port {
-            ask(&mut client, &format!("CLUSTER MEET 127.0.0.1 {}", first.port)).await;
+            ask(&mut client, &format!("CLUSTER MEET 127.0.0.1 {} {bus}", first.port)).await;
         }
     }
     for server in &servers {
