@@ -40,6 +40,12 @@ struct Arguments {
     /// Sessions that the loads go to, instead of the plan's number.
     #[arg(long)]
     sessions: Option<u64>,
+    /// Sessions that are held for `memory`, `restart`, `join` and `churn`, instead of the plan's number.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1_000..))]
+    held: Option<u64>,
+    /// Minutes for which `churn` watches, instead of the plan's.
+    #[arg(long)]
+    minutes: Option<u32>,
     /// How often each store has its turn, instead of the plan's number.
     #[arg(long)]
     rounds: Option<usize>,
@@ -97,6 +103,8 @@ fn plan(arguments: &Arguments) -> anyhow::Result<Plan> {
     }
     plan.rounds = arguments.rounds.unwrap_or(plan.rounds);
     plan.measured = arguments.seconds.map_or(plan.measured, Duration::from_secs_f64);
+    plan.sessions_held = arguments.held.unwrap_or(plan.sessions_held);
+    plan.churn = arguments.minutes.map_or(plan.churn, |minutes| Duration::from_secs(60) * minutes);
     for workload in &mut plan.workloads {
         workload.sessions = arguments.sessions.unwrap_or(workload.sessions);
     }

@@ -13,6 +13,7 @@ use anyhow::{Context, bail};
 use serde::Serialize;
 use sojourn_admin::api::Status;
 use std::{
+    ops::Range,
     thread::sleep,
     time::{Duration, Instant},
 };
@@ -36,7 +37,7 @@ const SETTLING: Duration = Duration::from_secs(1);
 const BEFORE_TIMES: f64 = 3.0;
 
 /// The longest that joining may take.
-const JOIN_MAX: Duration = Duration::from_secs(600);
+pub(super) const JOIN_MAX: Duration = Duration::from_secs(1_800);
 
 /// One joining.
 #[derive(Clone, Debug, Serialize)]
@@ -115,16 +116,22 @@ fn watch(region: &mut Region, load: &Going, plan: &Plan) -> anyhow::Result<Watch
         forget_peak(node.child()?.id())?;
     }
     let before = usages(region)?;
-    let added = Instant::now();
-    let position = region.add_node()?;
-    let has_joined = |status: &Status| status.members.len() > position && is_spread(status);
-    region.until("replicas and leads on the new node", JOIN_MAX, |status| load.has_failed() || has_joined(status))?;
-    let spread = Instant::now();
+    let position = region.nodes().len();
+    let Range { start: added, end: spread } = add_node(region, load)?;
     let after = usages(region)?;
     let grown = before.iter().zip(&after);
     let grown = grown.map(|(before, after)| after.resident_bytes_peak.saturating_sub(before.resident_bytes));
     let grown_bytes_max = grown.max().unwrap_or_default();
     Ok(Watched { begun, added, spread, grown_bytes_max, stored_bytes: region.nodes()[position].stored_bytes()? })
+}
+
+/// Adds a node. Returns the time from its start until replicas and leaders are spread over all nodes.
+pub(super) fn add_node(region: &mut Region, load: &Going) -> anyhow::Result<Range<Instant>> {
+    let added = Instant::now();
+    let position = region.add_node()?;
+    let has_joined = |status: &Status| status.members.len() > position && is_spread(status);
+    region.until("replicas and leads on the new node", JOIN_MAX, |status| load.has_failed() || has_joined(status))?;
+    Ok(added..Instant::now())
 }
 
 fn usages(region: &Region) -> anyhow::Result<Vec<Usage>> {

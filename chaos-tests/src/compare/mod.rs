@@ -2,6 +2,7 @@
 
 mod app;
 mod budget;
+mod churn;
 mod failover;
 mod join;
 mod memory;
@@ -55,6 +56,7 @@ pub fn compare(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Report
             Part::Restart => report.restart = Some(restart::run(plan, tell)?),
             Part::Secured => report.secured = Some(secured::run(plan, tell)?),
             Part::Join => report.join = Some(join::run(plan, tell)?),
+            Part::Churn => report.churn = Some(churn::run(plan, tell)?),
             Part::Web => report.web = web::run(plan, tell)?,
             Part::Budget => report.budget = budget::run(plan, tell)?,
         }

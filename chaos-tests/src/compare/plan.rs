@@ -27,11 +27,13 @@ pub enum Part {
     Web,
     /// Where the CPU time of a write and of a read goes.
     Budget,
+    /// Latency, memory and disk while sessions are created and expire; then a restart and a join.
+    Churn,
 }
 
 impl Part {
-    /// All parts, in the order in which they run, but two: [`Part::Web`] needs crates that nothing else does, and [`Part::Budget`]
-    /// is for those who work on Sojourn's speed.
+    /// All parts, in the order in which they run, but three: [`Part::Web`] needs crates that nothing else does, [`Part::Budget`]
+    /// is for those who work on Sojourn's speed, and [`Part::Churn`] takes long.
     pub const ALL: [Self; 7] =
         [Self::Syncs, Self::Rates, Self::Failover, Self::Memory, Self::Restart, Self::Join, Self::Secured];
 }
@@ -96,6 +98,10 @@ pub struct Plan {
     pub kills: usize,
     /// How many sessions are held where memory, a restart and a joining node are measured.
     pub sessions_held: u64,
+    /// How long [`Part::Churn`] watches.
+    pub churn: Duration,
+    /// How many sessions it creates, reads and lets expire in a second.
+    pub churn_per_s: u64,
     /// Writes that are counted one by one where syncs are verified.
     pub verified_writes: u64,
     /// Where data goes: the disk that all share.
@@ -121,6 +127,8 @@ impl Plan {
             measured: Duration::from_millis(1500),
             kills: 3,
             sessions_held: 100_000,
+            churn: Duration::from_secs(60),
+            churn_per_s: 2_000,
             verified_writes: 200,
             place,
         }
@@ -145,6 +153,7 @@ impl Plan {
             measured: Duration::from_secs(5),
             kills: 10,
             sessions_held: 1_000_000,
+            churn: Duration::from_secs(1_800),
             verified_writes: 1_000,
             ..Self::quick(place)
         }
@@ -159,6 +168,8 @@ impl Plan {
             measured: Duration::from_secs(1),
             kills: 1,
             sessions_held: 2_000,
+            churn: Duration::from_secs(3),
+            churn_per_s: 50,
             verified_writes: 20,
             workloads: [Operation::Create, Operation::Update, Operation::Get]
                 .map(|operation| Workload { operation, connections: 8, sessions: 200, ..HEADLINE })

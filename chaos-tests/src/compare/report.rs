@@ -1,10 +1,10 @@
 //! What was measured, as tables for people and as JSON for programs.
 
 use super::{
-    Participant, budget::Budget, failover::Failover, join::Join, memory::Memory, rates::Rate, ratios::Ratios,
-    restart::Restart, secured::Secured, verify::Syncs, web::Web,
+    Participant, budget::Budget, churn::Churn, failover::Failover, join::Join, memory::Memory, rates::Rate,
+    ratios::Ratios, restart::Restart, secured::Secured, verify::Syncs, web::Web,
 };
-use crate::figures::table;
+use crate::{figures::table, load::Delays};
 use comfy_table::Table;
 use serde::Serialize;
 use std::fmt;
@@ -28,6 +28,8 @@ pub struct Report {
     pub restart: Option<Restart>,
     /// The joining of a node.
     pub join: Option<Join>,
+    /// Steady creation and expiry.
+    pub churn: Option<Churn>,
     /// The web application.
     pub web: Vec<Web>,
     /// Reads with TLS and a login, and without.
@@ -114,6 +116,27 @@ impl Report {
         table
     }
 
+    fn churn_table(&self) -> Table {
+        let mut table = table(&["steady creation and expiry", "value"], 1);
+        let Some(churn) = &self.churn else { return table };
+        let took = |delays: Delays| format!("{:.1} / {:.1} / {:.0}", delays.p50_ms, delays.p99_ms, delays.max_ms);
+        let peaks = |peaks: Vec<u64>| Vec::from_iter(peaks.iter().map(|bytes| (bytes >> 20).to_string())).join(", ");
+        for (figure, value) in [
+            ("sessions; created, read and expired per second", format!("{}; {}", churn.sessions, churn.per_s)),
+            ("write p50 / p99 / max, ms", took(churn.writes)),
+            ("read p50 / p99 / max, ms", took(churn.reads)),
+            ("memory, peak MiB in each third", peaks(churn.peaks(|sample| sample.resident_bytes))),
+            ("engine on disk, the same", peaks(churn.peaks(|sample| sample.engine_bytes))),
+            ("all on disk, the same", peaks(churn.peaks(|sample| sample.disk_bytes))),
+            ("restart, s", format!("{:.1}", churn.restart_s)),
+            ("join, s", format!("{:.0}", churn.join_s)),
+            ("write p50 / p99 / max meanwhile, ms", took(churn.writes_joining)),
+        ] {
+            table.add_row([figure, &value]);
+        }
+        table
+    }
+
     fn budget_table(&self) -> Table {
         let head = &[
             "load",
@@ -151,7 +174,9 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(out, "Sojourn was built in the profile {}.\n", self.profile.unwrap_or("of an unknown builder"))?;
-        for table in [self.rates_table(), self.others_table(), self.budget_table(), self.ratios_table()] {
+        for table in
+            [self.rates_table(), self.others_table(), self.churn_table(), self.budget_table(), self.ratios_table()]
+        {
             if !table.is_empty() {
                 writeln!(out, "{table}\n")?;
             }

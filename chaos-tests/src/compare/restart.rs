@@ -4,6 +4,7 @@ use super::{Plan, rates::fill};
 use crate::{
     load::key_of,
     peers::{Servers, Store},
+    process::Region,
     resp::Reply,
 };
 use anyhow::{bail, ensure};
@@ -13,7 +14,7 @@ use std::time::Instant;
 const VALUE_BYTES: usize = 512;
 
 /// The node that is restarted.
-const NODE: usize = 0;
+pub(super) const NODE: usize = 0;
 
 /// One restart.
 #[derive(Clone, Debug, Serialize)]
@@ -28,13 +29,18 @@ pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Res
     let mut running = Store::Sojourn.start(&plan.place, false)?;
     fill(&running, VALUE_BYTES, plan.sessions_held)?;
     let Servers::Region(region) = &mut running.servers else { bail!("Sojourn runs as a region") };
+    let (sessions, seconds) = (plan.sessions_held, time(region, plan.sessions_held / 2)?);
+    tell(&format!("sojourn: a node with {sessions} sessions answers {seconds:.2} s after its start"));
+    Ok(Restart { sessions, seconds })
+}
+
+/// Kills and starts a node. Returns the seconds from its start until it has answered a read of a `live` session.
+pub(super) fn time(region: &mut Region, live: u64) -> anyhow::Result<f64> {
     region.kill(NODE)?;
     let started = Instant::now();
     region.start_node(NODE)?;
     region.wait_ready()?;
-    let read = region.nodes()[NODE].connect()?.until_answered(&[b"GET", &key_of(plan.sessions_held / 2)])?;
+    let read = region.nodes()[NODE].connect()?.until_answered(&[b"GET", &key_of(live)])?;
     ensure!(matches!(read, Reply::BulkString(_)), "a session is gone after the restart: {read:?}");
-    let (sessions, seconds) = (plan.sessions_held, started.elapsed().as_secs_f64());
-    tell(&format!("sojourn: a node with {sessions} sessions answers {seconds:.2} s after its start"));
-    Ok(Restart { sessions, seconds })
+    Ok(started.elapsed().as_secs_f64())
 }

@@ -15,7 +15,7 @@ use tokio::{
 use tokio_rustls::{TlsConnector, client::TlsStream, rustls::pki_types::ServerName};
 
 /// A day, as sessions have it.
-const LIFETIME_S: &[u8] = b"86400";
+const LIFETIME_S: u64 = 86_400;
 
 /// How long a replica may take before a write counts as failed.
 const CONFIRM_MS: &[u8] = b"60000";
@@ -43,6 +43,7 @@ pub struct RespConnection<S = TcpStream> {
     out: Vec<u8>,
     input: Vec<u8>,
     confirm: Confirm,
+    lifetime_s: String,
 }
 
 impl RespConnection {
@@ -66,7 +67,30 @@ impl RespConnection<TlsStream<TcpStream>> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> RespConnection<S> {
     fn over(stream: S, confirm: Confirm) -> Self {
-        Self { stream, out: Vec::with_capacity(64 << 10), input: Vec::with_capacity(64 << 10), confirm }
+        let (out, input) = (Vec::with_capacity(64 << 10), Vec::with_capacity(64 << 10));
+        Self { stream, out, input, confirm, lifetime_s: LIFETIME_S.to_string() }
+    }
+
+    /// The same connection, which gives sessions another lifetime.
+    pub fn expiring(self, lifetime_s: u64) -> Self {
+        Self { lifetime_s: lifetime_s.to_string(), ..self }
+    }
+
+    /// Writes sessions in one pipeline, each with its deadline in ms since the Unix epoch. Returns whether none was refused for now.
+    pub async fn set_all(&mut self, sessions: &[([u8; KEY_BYTES], &[u8], u64)]) -> anyhow::Result<bool> {
+        self.out.clear();
+        for (key, value, deadline_ms) in sessions {
+            encode(&[b"SET", key, value, b"PXAT", deadline_ms.to_string().as_bytes()], &mut self.out);
+        }
+        self.send().await?;
+        let mut are_written = true;
+        for _ in sessions {
+            match self.answer(|reply| ensure_is(reply, reply == Glance::Ok)).await {
+                Err(error) if error.is::<Refused>() => are_written = false,
+                answered => answered?,
+            }
+        }
+        Ok(are_written)
     }
 
     async fn send(&mut self) -> anyhow::Result<()> {
@@ -78,7 +102,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RespConnection<S> {
     /// Writes a session.
     pub async fn set(&mut self, key: &[u8; KEY_BYTES], value: &[u8]) -> anyhow::Result<()> {
         self.out.clear();
-        encode(&[b"SET", key, value, b"EX", LIFETIME_S], &mut self.out);
+        encode(&[b"SET", key, value, b"EX", self.lifetime_s.as_bytes()], &mut self.out);
         match self.confirm {
             Confirm::None => {}
             Confirm::Received => encode(&[b"WAIT", b"1", CONFIRM_MS], &mut self.out),

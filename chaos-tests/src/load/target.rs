@@ -52,6 +52,8 @@ pub enum Confirm {
 pub enum Protocol {
     /// Redis's, and what makes a write done.
     Resp(Confirm),
+    /// Redis's, with sessions that expire after this many seconds instead of a day.
+    Expiring(u64),
     /// Redis's over TLS, by a user.
     Secured(Login),
     /// etcd's API over gRPC.
@@ -108,6 +110,9 @@ impl Connection {
         let address = target.addresses[number % target.addresses.len()];
         Ok(match &target.protocol {
             Protocol::Resp(confirm) => Self::Resp(RespConnection::open(address, *confirm).await?),
+            Protocol::Expiring(lifetime_s) => {
+                Self::Resp(RespConnection::open(address, Confirm::None).await?.expiring(*lifetime_s))
+            }
             Protocol::Secured(login) => Self::Secured(Box::new(RespConnection::log_in(address, login).await?)),
             Protocol::Etcd => Self::Etcd(EtcdConnection::open(address).await?),
             Protocol::Nats => Self::Nats(NatsConnection::open(address).await?),

@@ -85,6 +85,11 @@ pub struct Node {
     child: Option<Child>,
 }
 
+fn bytes_below(directory: &Path) -> anyhow::Result<u64> {
+    // A running engine removes files as it goes. Files may be longer than what is in them: see stat(2).
+    Ok(files_below(directory)?.iter().flat_map(fs::metadata).map(|file| file.blocks() * 512).sum())
+}
+
 impl Node {
     /// Its process.
     ///
@@ -134,9 +139,15 @@ impl Node {
     /// # Errors
     /// It has none.
     pub fn stored_bytes(&self) -> anyhow::Result<u64> {
-        // A running engine removes files as it goes. Files may be longer than what is in them: see stat(2).
-        let files = files_below(&self.data_dir().join("engine"))?;
-        Ok(files.iter().flat_map(fs::metadata).map(|file| file.blocks() * 512).sum())
+        bytes_below(&self.data_dir().join("engine"))
+    }
+
+    /// The same for its whole data directory.
+    ///
+    /// # Errors
+    /// It has none.
+    pub fn disk_bytes(&self) -> anyhow::Result<u64> {
+        bytes_below(&self.data_dir())
     }
 
     /// The value of one of its metrics.

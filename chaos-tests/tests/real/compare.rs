@@ -1,7 +1,7 @@
 //! The comparison itself, with tiny counts: that every store starts, syncs, answers and is ended.
 
 use sojourn_chaos_tests::{
-    compare::{Plan, compare},
+    compare::{Part, Plan, compare},
     process::skip,
 };
 
@@ -21,5 +21,18 @@ fn every_store_is_compared_and_syncs_what_it_acknowledges() -> anyhow::Result<()
     assert!(report.ratios["read_with_tls_and_user_vs_without"] > 0.0);
     let json = serde_json::to_value(&report)?;
     assert!(json["ratios"].is_object() && report.to_string().contains("update 1 KiB"));
+    Ok(())
+}
+
+#[test]
+#[ignore = "a benchmark: run by .ci/full"]
+fn sessions_expire_as_fast_as_they_are_created_under_churn() -> anyhow::Result<()> {
+    let _alone = crate::alone();
+    let plan = Plan { stores: Vec::new(), parts: vec![Part::Churn], ..Plan::smoke(std::env::temp_dir()) };
+    let churn = compare(&plan, &mut |_| {})?.churn.expect("it ran");
+    let (first, last) = (churn.samples[0], churn.samples[churn.samples.len() - 1]);
+    let created = (last.seconds - first.seconds) * plan.churn_per_s as f64;
+    assert!(((last.sessions - first.sessions).abs() as f64) < created / 2.0, "{first:?} {last:?}");
+    assert!(churn.reads.writes > 0 && last.disk_bytes > last.engine_bytes, "{churn:?}");
     Ok(())
 }
