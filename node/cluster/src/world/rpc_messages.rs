@@ -2,7 +2,7 @@
 
 use crate::region::failover::shard_report::ShardReport;
 use sojourn_core::{
-    Key, NodeId, Record, RegionId, ShardId, Slot, SlotSet, SlotTable, Stamp, change_feed::FeedCursor,
+    Key, NamespaceId, NodeId, Record, RegionId, ShardId, Slot, SlotSet, SlotTable, Stamp, change_feed::FeedCursor,
     change_stream::Span, digest::SlotDigest, session::Edit, state::HomeEpochs,
 };
 use sojourn_proto::{wire_enum, wire_struct};
@@ -174,6 +174,8 @@ pub struct Batch {
     pub records: Vec<(Key, Record)>,
     /// The changed fields of large sessions, whose records come without fields.
     pub edits: BTreeMap<Key, Edit>,
+    /// The namespaces whose old store answers reads, or soon will. The follower's own metadata may be too old to say so.
+    pub old_stores: BTreeSet<NamespaceId>,
     /// Slots that the source shard has released or taken over: see [`sojourn_core::change_stream::Piece::Changes`].
     pub turned: SlotSet,
 }
@@ -300,7 +302,7 @@ wire_struct!(Digests { index, homes, slots });
 wire_struct!(Follow { stream, shard, slots, cursor, cursor_slots, window_bytes, @11 residency, @12 whole });
 wire_enum!(FollowReply { 0 => Streaming, 1 => CopyFirst { begin, slots }, 2 => NotLeader { leader }, 3 => Bounded { slots } });
 wire_struct!(Tick { stream, taken_bytes, logged_index, ping_ms });
-wire_struct!(Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, @12 edits, turned });
+wire_struct!(Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, @12 edits, @12 old_stores, turned });
 wire_struct!(CopyRequest { shard, begin, span, @11 residency });
 wire_enum!(CopyReply { 0 => Page { as_of, slots, until, homes, records, elsewhere, held }, 1 => BeginAnew, 2 => NotLeader });
 

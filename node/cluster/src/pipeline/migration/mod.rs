@@ -255,7 +255,7 @@ impl MigrationRouter {
 }
 
 /// The migration of a session's namespace.
-pub(super) fn migration_of<'a>(region: &'a RegionState, key: &Key) -> Option<&'a Migration> {
+pub(crate) fn migration_of<'a>(region: &'a RegionState, key: &Key) -> Option<&'a Migration> {
     region.namespaces.get(&key.namespace())?.policy.moving.migration.as_ref()
 }
 

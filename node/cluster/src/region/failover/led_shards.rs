@@ -14,15 +14,23 @@ use crate::region::{
     },
     shards::Shard,
 };
-use sojourn_consensus::shard::{Leases, Sessions, WriteBatch, WriteError};
+use sojourn_consensus::{
+    raft::{Agreed, RunningGroup},
+    shard::{Leases, Sessions, WriteBatch, WriteError},
+};
 use sojourn_core::{
     Command, Key, NamespaceId, NodeId, Op, Outcome, RegionId, ShardId, State,
     change_stream::Absorbed,
     control::{ControlState, EPOCH_ALONE},
+    migration::{Migration, Phase},
+    region::RegionState,
     state::Tombs,
 };
 use sojourn_storage::env::{Env, WatchReceiver};
-use std::sync::{Arc, atomic::AtomicU64};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, atomic::AtomicU64},
+};
 use tokio::sync::Semaphore;
 
 pub use crate::region::node::CollectionCounts;
@@ -35,9 +43,19 @@ pub struct LeaderShard {
     /// The Raft term in which this node leads it.
     pub term: u64,
     held: Arc<Shard>,
+    system: Arc<RunningGroup<Agreed<RegionState>>>,
 }
 
 impl LeaderShard {
+    /// The migrating namespaces whose old store answers reads, or will once a rollback has completed.
+    pub fn old_stores(&self) -> BTreeSet<NamespaceId> {
+        let is_before_cutover = |migration: &Migration| migration.phase.min(migration.target) < Phase::Switched;
+        let region = self.system.machine().now();
+        let namespaces =
+            region.namespaces.values().filter(|it| it.policy.moving.migration.as_ref().is_some_and(is_before_cutover));
+        namespaces.map(|namespace| namespace.id).collect()
+    }
+
     /// Its sessions.
     pub fn sessions(&self) -> &Arc<Sessions> {
         self.held.group.machine()
@@ -128,7 +146,9 @@ impl RegionNode {
     /// The shards that this node leads, as far as it knows.
     pub fn led(&self) -> Vec<LeaderShard> {
         let held = self.host.shards.all().into_iter();
-        let led = held.filter_map(|(shard, held)| Some(LeaderShard { shard, term: held.group.leading_term()?, held }));
+        let led = held.filter_map(|(shard, held)| {
+            Some(LeaderShard { shard, term: held.group.leading_term()?, held, system: self.host.system.clone() })
+        });
         led.collect()
     }
 

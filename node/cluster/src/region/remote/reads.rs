@@ -2,7 +2,10 @@
 //! region that orders the session does.
 
 use super::{ARRIVE_TIMEOUT, OrderedBy, SessionRouter, areas::is_partial, not_proposed, waits::WaitReason};
-use crate::region::{backend::Unavailable, shards::Shard};
+use crate::{
+    pipeline::migration::migration_of,
+    region::{backend::Unavailable, shards::Shard},
+};
 use futures::{
     future::{FutureExt, join_all},
     stream::{FuturesUnordered, StreamExt},
@@ -377,6 +380,13 @@ impl SessionRouter {
         held.updated_staleness()?.age_of_home(record.home, key.slot())
     }
 
+    /// Whether this region is the primary for one of the old stores of a key's namespace.
+    fn carries_out_migration(&self, key: &Key) -> bool {
+        let region = self.agreed.machine().now();
+        let is_here = |(home, _)| self.acting(home, key) == Some(self.here);
+        migration_of(&region, key).is_some_and(|migration| migration.stores().any(is_here))
+    }
+
     fn freshness(
         &self,
         held: &Shard,
@@ -386,6 +396,10 @@ impl SessionRouter {
     ) -> CopyFreshness {
         let Some(copies) = held.updated_staleness() else { return CopyFreshness::Stale };
         let Some(age) = copies.age(home, key.slot()) else { return CopyFreshness::Stale };
+        // This region may have missed a rollback. Only the migration itself still reads Sojourn's own records then.
+        if copies.is_in_old_store(home, key) && !self.carries_out_migration(key) {
+            return CopyFreshness::Stale;
+        }
         match held.group.machine().audit(|state| replica_status(state, key, token, now)) {
             ReplicaStatus::Stale => CopyFreshness::Stale,
             ReplicaStatus::Behind => CopyFreshness::Behind,

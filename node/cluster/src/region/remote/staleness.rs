@@ -5,7 +5,7 @@
 //! Without the latter, a client might not see what it has written itself.
 
 use parking_lot::Mutex;
-use sojourn_core::{Bug, Key, RegionId, Slot, change_feed::FeedCursor, change_stream::Source};
+use sojourn_core::{Bug, Key, NamespaceId, RegionId, Slot, change_feed::FeedCursor, change_stream::Source};
 use sojourn_storage::env::{Clock, PlantedBugs, millis};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -49,6 +49,8 @@ struct SourceState {
     slots: Vec<(Slot, Slot)>,
     /// The home regions that it acts for.
     homes: BTreeSet<RegionId>,
+    /// The namespaces whose old store answers reads there, or soon will.
+    old_stores: BTreeSet<NamespaceId>,
     /// Everything that it had committed at this time, on this node's boot clock, is here.
     at: Duration,
 }
@@ -95,12 +97,18 @@ impl Staleness {
     }
 
     /// Records that everything which a source had committed at the time `at`, on this node's boot clock, is here.
-    /// Also records the slots that the source serves and the home regions that it acts for.
-    pub fn hear(&self, source: Source, slots: &[(Slot, Slot)], homes: BTreeSet<RegionId>, at: Duration) {
+    /// Also records the slots that the source serves, the home regions that it acts for, and the namespaces that old stores answer for.
+    pub fn hear(
+        &self,
+        source: Source,
+        slots: &[(Slot, Slot)],
+        (homes, old_stores): (BTreeSet<RegionId>, BTreeSet<NamespaceId>),
+        at: Duration,
+    ) {
         let mut known = self.known.lock();
         let heard = known.heard.entry(source).or_default();
         heard.at = at.max(heard.at);
-        heard.homes = homes;
+        (heard.homes, heard.old_stores) = (homes, old_stores);
         if heard.slots != slots {
             heard.slots = slots.to_vec();
         }
@@ -224,6 +232,11 @@ impl Staleness {
         self.known.lock().speaking(region, slot).is_some_and(|heard| heard.homes.contains(&home))
     }
 
+    /// Whether a migration's old store answers for a key, according to a region. Its writes then leave no trace in the stream.
+    pub(crate) fn is_in_old_store(&self, region: RegionId, key: &Key) -> bool {
+        self.known.lock().speaking(region, key.slot()).is_some_and(|heard| heard.old_stores.contains(&key.namespace()))
+    }
+
     /// How old the copies from a region may be; `None` if they are too old to answer.
     pub(crate) fn age(&self, home: RegionId, slot: Slot) -> Option<Duration> {
         let heard = self.known.lock().heard_of(home, slot)?;
@@ -306,7 +319,12 @@ mod tests {
 
     fn heard(copies: &Staleness, region: RegionId, at_ms: u64) {
         let slots = [(Slot::new(0).expect("a slot"), Slot::new(SLOTS - 1).expect("a slot"))];
-        copies.hear(Source { region, shard: ShardId(0) }, &slots, [region].into(), Duration::from_millis(at_ms));
+        copies.hear(
+            Source { region, shard: ShardId(0) },
+            &slots,
+            ([region].into(), [].into()),
+            Duration::from_millis(at_ms),
+        );
     }
 
     #[test]
@@ -423,7 +441,7 @@ mod tests {
         hands.set_boot_ms(5_000);
         heard(&copies, EU, 4_900);
         let other = Source { region: EU, shard: ShardId(1) };
-        copies.hear(other, &[], BTreeSet::new(), Duration::from_millis(4_700));
+        copies.hear(other, &[], Default::default(), Duration::from_millis(4_700));
         copies.fall_behind(other, 3);
         copies.fall_behind(Source { region: EU, shard: ShardId(0) }, 4);
         let lag = |age_ms, entries| Lag { region: EU, age: Duration::from_millis(age_ms), entries };

@@ -20,6 +20,7 @@ use sojourn_core::{
     session::Used,
     state::HomeEpochs,
 };
+use std::collections::BTreeSet;
 
 const HOME: RegionId = RegionId(1);
 
@@ -82,10 +83,9 @@ async fn a_key_that_the_region_of_a_recent_write_lacks_is_looked_up_everywhere()
     assert_eq!(ask(&world, get).await, Ok(created));
 }
 
-#[tokio::test(start_paused = true)]
-async fn who_has_a_copy_of_another_region_s_session_says_whether_it_has_ended() {
-    let world = beside(71, Answer::EndedElsewhere(HOME)).await;
-    let copy = |life: Life| Record {
+/// Gives the region a replica of session 7 of the home region.
+async fn replicate(world: &World, life: Life) {
+    let replica = Record {
         incarnation: Incarnation { stamp: 1, region: HOME },
         version: Version { epoch: 1, home_epoch: 0, sequence: 1 },
         home: HOME,
@@ -99,21 +99,43 @@ async fn who_has_a_copy_of_another_region_s_session_says_whether_it_has_ended() 
         body: Body::Hot(Fields::new()),
         used: Used::default(),
     };
+    let piece =
+        Piece::Held { asked: NEVER, home: HOME, epoch: 0, records: vec![(key(7), replica)], edits: Default::default() };
+    let source = Source { region: HOME, shard: ShardId(0) };
+    let absorbed = Box::new(Absorbed { source, as_of: 0, believed: HomeEpochs::new(), unreconciled: [].into(), piece });
+    let command = Command { op: Op::Absorb { absorbed }, ..set(7, 0) };
+    let outcome = world.node(1).write_within(ForwardScope::Region, vec![command]).await.pop();
+    assert_eq!(outcome, Some(Ok(Outcome::Count(1))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fresh_replica_does_not_answer_once_its_primary_has_rolled_back_to_an_old_store() {
+    let world = beside(77, Answer::EndedElsewhere(HOME)).await;
+    let (node, get) = (world.node(1), Query::Get { key: key(7), projection: Projection::Whole });
+    let policy = Policy { consistency: Consistency::Bounded, ..Policy::default() };
+    node.change_region(RegionCommand::SetNamespace { name: "default".to_owned(), policy }).await.expect("changed");
+    replicate(&world, Life::Live).await;
+    for is_rolled_back in [false, true] {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        for led in node.led() {
+            let copies = Staleness::new(led.term, node.env().clock.clone(), PlantedBugs::default());
+            let old_stores = BTreeSet::from_iter(is_rolled_back.then_some(NamespaceId(0)));
+            let (source, slot) = (Source { region: HOME, shard: ShardId(0) }, key(7).slot());
+            copies.hear(source, &[(slot, slot)], ([HOME].into(), old_stores), node.env().clock.boot());
+            led.set_staleness(Arc::new(copies));
+        }
+        // The home region answers that the session is gone.
+        let answer = ask(&world, get.clone()).await;
+        assert!(matches!(&answer, Ok(Answer::Record(view)) if view.is_none() == is_rolled_back), "{answer:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_has_a_copy_of_another_region_s_session_says_whether_it_has_ended() {
+    let world = beside(71, Answer::EndedElsewhere(HOME)).await;
     let dead = Life::Dead { at: 1, collect_at: NEVER, expired: false };
     for (life, answer) in [(Life::Live, Answer::Elsewhere(HOME)), (dead, Answer::EndedElsewhere(HOME))] {
-        let piece = Piece::Held {
-            asked: NEVER,
-            home: HOME,
-            epoch: 0,
-            records: vec![(key(7), copy(life))],
-            edits: Default::default(),
-        };
-        let source = Source { region: HOME, shard: ShardId(0) };
-        let absorbed =
-            Box::new(Absorbed { source, as_of: 0, believed: HomeEpochs::new(), unreconciled: [].into(), piece });
-        let command = Command { op: Op::Absorb { absorbed }, ..set(7, 0) };
-        let outcome = world.node(1).write_within(ForwardScope::Region, vec![command]).await.pop();
-        assert_eq!(outcome, Some(Ok(Outcome::Count(1))));
+        replicate(&world, life).await;
         let query = Query::GetAtHome { key: key(7), projection: Projection::Whole };
         assert_eq!(ask(&world, query).await, Ok(answer));
     }

@@ -23,7 +23,7 @@ use sojourn_consensus::{
     shard::WriteError,
 };
 use sojourn_core::{
-    Bug, Key, NodeId, Outcome, Refusal, RegionId, Slot, SlotSet, State,
+    Bug, Key, NamespaceId, NodeId, Outcome, Refusal, RegionId, Slot, SlotSet, State,
     change_feed::FeedCursor,
     change_stream::{Absorbed, Copying, Piece, Progress, Source, Span},
     state::HomeEpochs,
@@ -139,6 +139,8 @@ struct TakenIn {
     end_index: u64,
     /// See [`Follower::vouched_homes`].
     homes: BTreeSet<RegionId>,
+    /// See [`Batch::old_stores`].
+    old_stores: BTreeSet<NamespaceId>,
 }
 
 impl Follower {
@@ -388,7 +390,7 @@ impl Follower {
             tokio::select! {
                 biased;
                 Some(taken) = taking.next(), if !taking.is_empty() => {
-                    let TakenIn { bytes, index, echo_ms, is_awaited, end_index, homes } = taken?;
+                    let TakenIn { bytes, index, echo_ms, is_awaited, end_index, homes, old_stores } = taken?;
                     taken_bytes += bytes;
                     logged_index = index;
                     self.copies.hold(self.source, FeedCursor { index, ..begin });
@@ -398,7 +400,7 @@ impl Follower {
                     }
                     self.copies.fall_behind(self.source, end_index.max(told.index).saturating_sub(index));
                     if let Some(echo_ms) = echo_ms {
-                        self.copies.hear(self.source, slots, homes, Duration::from_millis(echo_ms));
+                        self.copies.hear(self.source, slots, (homes, old_stores), Duration::from_millis(echo_ms));
                     }
                 }
                 Some(answer) = asking.next(), if !asking.is_empty() => digests = answer,
@@ -439,7 +441,7 @@ impl Follower {
                         tick(taken_bytes, logged_index, None);
                         continue;
                     }
-                    let Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, edits, turned } =
+                    let Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, edits, old_stores, turned } =
                         decode_in(version, &std::mem::take(&mut parts).concat())?;
                     let acts = self.accepted_homes(acts)?;
                     if after != told {
@@ -447,7 +449,7 @@ impl Follower {
                     }
                     told = next;
                     let (bytes, index, homes) = (body.len() as u64, next.index, self.vouched_homes(&acts));
-                    let taken = TakenIn { bytes, index, echo_ms, is_awaited, end_index, homes };
+                    let taken = TakenIn { bytes, index, echo_ms, is_awaited, end_index, homes, old_stores };
                     if records.is_empty() && turned.is_empty() && next.index < logged.index + IDLE_ENTRIES_MAX {
                         taking.push_back(Box::pin(std::future::ready(Ok(taken))));
                     } else {

@@ -10,7 +10,10 @@ use super::{
     latest::Latest,
 };
 use crate::{
-    region::{RegionNode, backend::Backend, failover::led_shards::LeaderShard, remote::geo_acks::GeoAcks},
+    region::{
+        RegionNode, backend::Backend, failover::led_shards::LeaderShard, moving::FENCED_MIGRATION_SINCE,
+        remote::geo_acks::GeoAcks,
+    },
     world::rpc_messages::{
         self, Batch, CatchUpReply, CatchUpRequest, CopyReply, CopyRequest, DigestRequest, Digests, Follow, FollowReply,
         Tick,
@@ -34,7 +37,7 @@ use sojourn_storage::{
     env::{Env, spawn},
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     sync::{Arc, Weak},
     time::Duration,
@@ -550,7 +553,20 @@ impl Sending {
         self.told = next;
         let turned = sessions.turns(after.index, next.index).common(&self.follow.slots);
         let end_index = sessions.feed_end().index;
-        Some(Some(Batch { after, next, as_of, echo_ms, end_index, is_awaited, acts, records, edits, turned }))
+        let old_stores = if self.version >= FENCED_MIGRATION_SINCE { self.led.old_stores() } else { BTreeSet::new() };
+        Some(Some(Batch {
+            after,
+            next,
+            as_of,
+            echo_ms,
+            end_index,
+            is_awaited,
+            acts,
+            records,
+            edits,
+            old_stores,
+            turned,
+        }))
     }
 }
 

@@ -2,6 +2,11 @@
 
 use super::*;
 use crate::region::tests::{World, key, set};
+use sojourn_core::{
+    migration::{Migration, Moving, Phase},
+    policy::Policy,
+    region::RegionCommand,
+};
 
 const BOUNDS: FeedBounds = FeedBounds { entries_max: 100, bytes_max: 1 << 20 };
 
@@ -93,6 +98,26 @@ async fn what_is_no_business_of_a_follower_is_skipped_at_once() {
     let batch = sending.next_batch(1 << 20).await.expect("it goes on").expect("what concerns the follower");
     assert_eq!(batch.records.into_iter().map(|(key, _)| key).collect::<Vec<_>>(), [key(0)]);
     assert!(others.len() > 10, "there was something to skip");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_names_the_namespaces_that_old_stores_answer_for() {
+    let world = World::founded(78, 1).await;
+    let shard = world.any().region().slots.shard(key(0).slot());
+    let mut sending = sending(&world, shard, SlotSet::of_slots([key(0).slot()]), BOUNDS);
+    let (relayed, alone) = (Phase::Relayed, Phase::Alone);
+    for (epoch, phase, target, is_named) in
+        [(1, alone, alone, false), (2, alone, relayed, true), (3, relayed, relayed, true)]
+    {
+        let migration = Some(Migration { phase, target, ..Migration::new(BTreeMap::new(), RegionId(0), 50, 0) });
+        let policy = Policy { moving: Moving { epoch, migration }, ..Policy::default() };
+        let change = RegionCommand::SetNamespace { name: "default".to_owned(), policy };
+        world.node(1).change_region(change).await.expect("changed");
+        sending.stream.hear(|heard| heard.ping_ms = Some(epoch));
+        sending.process_progress().await.expect("it goes on");
+        let batch = sending.next_batch(1 << 20).await.expect("it goes on").expect("an echo");
+        assert_eq!(!batch.old_stores.is_empty(), is_named, "{phase:?} to {target:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
