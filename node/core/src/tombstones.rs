@@ -26,8 +26,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The maximum difference between the stamps of two regions, in ms.
 pub const CLOCK_SLACK_MS: u64 = 60_000;
 
-/// Whether a copy that arrives at `now` may replace `known`: a tombstone always, a live session before its absolute
-/// deadline. An overdue live session is not readable, and accepted only where a session is still live:
+/// Before format 12, whether a copy that arrives at `now` may replace `known`: a tombstone always, a live session before its
+/// absolute deadline. An overdue live session is not readable, and accepted only where a session is still live:
 /// - the same session, which may have changed its home region on the way: only that region ends it;
 /// - an earlier session that it replaced, whose tombstone may have been left out because the later session implies
 ///   it.

@@ -301,7 +301,7 @@ pub fn difference(regions: &Regions) -> Option<String> {
 }
 
 /// Whether a replica is past its absolute deadline, and its home region was lost for good before it could end it. The
-/// successor ignored it if it arrived too late, so it may stay. Nobody can read it.
+/// successor may lack it, so it may stay. Nobody can read it.
 pub fn is_abandoned(regions: &Regions, record: &Record, now: Stamp) -> bool {
     record.life == Life::Live && record.absolute_deadline <= now && regions.is_gone(usize::from(record.home.0))
 }

@@ -115,8 +115,10 @@ impl State {
         record: &Record,
     ) -> Option<(Record, Event)> {
         let known = self.records.get(key);
-        // An overdue session is ended by the region that acts for its home region; all others ignore the record.
-        let is_overdue = !self.is_primary_of(key, record) && !is_admissible(record, known.map(|known| &**known), now);
+        // Earlier formats ignore a replica that is overdue. But this region's clock may be ahead, and its cursor claims the record.
+        let is_overdue = self.edition < Edition::Format12
+            && !self.is_primary_of(key, record)
+            && !is_admissible(record, known.map(|known| &**known), now);
         if is_overdue || !self.takes(from, key, record) {
             return None;
         }

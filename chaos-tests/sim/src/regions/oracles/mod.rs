@@ -75,8 +75,7 @@ impl Evidence<'_> {
         self.regions.is_gone(usize::from(by.region.0)) && hands.is_cut(by) && hands.reconciled_at(by).is_none()
     }
 
-    /// Whether a session has reached its absolute deadline, and its primary was lost for good before it could log that. A region
-    /// that receives such a session does not store it.
+    /// Whether a session has reached its absolute deadline, and its primary was lost for good before it could log that.
     pub fn has_expired_unlogged(&self, change: &Change) -> bool {
         let now = self.reference.shards.values().map(State::last_stamp).max().unwrap_or(0);
         change.lives()

@@ -131,11 +131,13 @@ fn the_loser_of_a_race_is_logged_even_if_the_winner_never_receives_it() {
 }
 
 #[test]
-fn nothing_comes_back_after_its_tombstone_could_be_gone() {
+fn a_follower_whose_clock_is_ahead_stores_a_session_that_it_takes_for_overdue() {
     let mut source = State::new(RegionId(0), 1);
     run(&mut source, T, "s", create(Expiry::Default));
     let absolute_deadline = source.record(&key("s")).expect("created").absolute_deadline;
-    let mut follower = State::new(RegionId(1), 1);
-    copy(&source, &mut follower, absolute_deadline, 1, 10);
-    assert_eq!(follower.record_count(), 0);
+    for (edition, records) in [(Edition::Format11, 0), (Edition::Format12, 1)] {
+        let mut follower = State { edition, ..State::new(RegionId(1), 1) };
+        copy(&source, &mut follower, absolute_deadline, 1, 10);
+        assert_eq!(follower.record_count(), records);
+    }
 }
