@@ -110,10 +110,11 @@ async fn replicate(world: &World, life: Life) {
 
 #[tokio::test(start_paused = true)]
 async fn a_fresh_replica_does_not_answer_once_its_primary_has_rolled_back_to_an_old_store() {
-    let world = beside(77, Answer::EndedElsewhere(HOME)).await;
+    let world = World::founded(77, 1).await;
     let (node, get) = (world.node(1), Query::Get { key: key(7), projection: Projection::Whole });
     let policy = Policy { consistency: Consistency::Bounded, ..Policy::default() };
     node.change_region(RegionCommand::SetNamespace { name: "default".to_owned(), policy }).await.expect("changed");
+    world.connect(Arc::new(Others(Answer::EndedElsewhere(HOME))));
     replicate(&world, Life::Live).await;
     for is_rolled_back in [false, true] {
         tokio::time::sleep(Duration::from_millis(10)).await;

@@ -1,7 +1,7 @@
 //! A region that follows another has all sessions whose writes that one orders, and does not change them itself.
 
 use super::*;
-use crate::{Record, ShardId, change_feed::FeedBounds, samples::conflicts};
+use crate::{Record, ShardId, change_feed::FeedBounds, samples::conflicts, state::Edition};
 
 pub(super) const SOURCE: Source = Source { region: RegionId(0), shard: ShardId(3) };
 
