@@ -90,7 +90,7 @@ pub struct NodeOptions {
     pub region_name: String,
     /// Where the region is on the globe, if configured.
     pub coordinates: Option<Coordinates>,
-    /// Whether there are other regions. If so, the node answers no client until it has a [`SessionRouter`] that reaches
+    /// Whether there are other regions. If so, the node answers no client until it has a `SessionRouter` that reaches
     /// them, because a session that is missing here may exist there.
     pub has_neighbours: bool,
     /// Whether other regions may follow the shards, which keep their latest changes for them.
