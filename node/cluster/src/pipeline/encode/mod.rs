@@ -9,7 +9,7 @@
 //! - `prepared`: operations that compute with values. This stage works out what comes of them, in a
 //!   [draft](crate::drafting), and the region writes that if nothing has changed since.
 //! - `rotation`: chooses the key that encrypts: one that every node has.
-//! - `resealing`: stores anew, little by little, what lies in another form than its namespace wants by now.
+//! - `resealing`: gradually re-encodes stored values that no longer match their namespace's settings.
 //!
 //! Namespaces that move between two stores are left alone: the other store knows values as clients have sent them.
 
