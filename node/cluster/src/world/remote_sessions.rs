@@ -18,6 +18,7 @@ use crate::{
             reports::{RegionFormats, RegionTrace},
         },
         backend::{REQUEST_TIMEOUT, Unavailable, region_name},
+        moving::FENCED_MIGRATION_SINCE,
         remote::{Asked, RemoteRegions},
     },
 };
@@ -79,6 +80,15 @@ impl RemoteClient {
     /// The same, where the answer may be an error.
     fn try_any<T: Wire + Send + 'static>(&self, region: RegionId, call: u8, body: Vec<u8>) -> Asked<T> {
         Box::pin(self.ask_any::<WireResult<T>>(region, call, body).map(|told| told?.0))
+    }
+
+    /// Sends one of the calls that read a session.
+    fn ask_for_session(&self, at: (RegionId, Slot), call: u8, body: Vec<u8>) -> Asked<Answer> {
+        let client = self.clone();
+        Box::pin(async move {
+            let WireResult(answer) = client.ask_soon(at, (call, client.written.now(), &body)).await?;
+            answer
+        })
     }
 
     /// Like [`RemoteClient::ask`], but fails at once while the region is known to be silent.
@@ -155,21 +165,17 @@ impl RemoteRegions for RemoteClient {
     }
 
     fn read(&self, home: RegionId, key: Key, projection: Projection) -> Asked<Answer> {
-        let client = self.clone();
-        Box::pin(async move {
-            let (slot, version, body) = (key.slot(), client.written.now(), encode(&(key, projection)));
-            let WireResult(answer) = client.ask_soon((home, slot), (rpc_messages::READ, version, &body)).await?;
-            answer
-        })
+        self.ask_for_session((home, key.slot()), rpc_messages::READ, encode(&(key, projection)))
+    }
+
+    fn read_migrating(&self, primary: RegionId, key: Key, projection: Projection) -> Asked<Answer> {
+        let is_known = self.written.now() >= FENCED_MIGRATION_SINCE;
+        let call = if is_known { rpc_messages::MIGRATING_READ } else { rpc_messages::READ };
+        self.ask_for_session((primary, key.slot()), call, encode(&(key, projection)))
     }
 
     fn lease(&self, region: RegionId, key: Key, projection: Projection, intent: Intent) -> Asked<Answer> {
-        let client = self.clone();
-        Box::pin(async move {
-            let (slot, version, body) = (key.slot(), client.written.now(), encode(&((key, projection), intent)));
-            let WireResult(answer) = client.ask_soon((region, slot), (rpc_messages::LEASE, version, &body)).await?;
-            answer
-        })
+        self.ask_for_session((region, key.slot()), rpc_messages::LEASE, encode(&((key, projection), intent)))
     }
 
     fn recall(&self, region: RegionId, key: Option<Key>) -> Asked<()> {

@@ -93,6 +93,9 @@ pub(crate) const RECALL: u8 = 58;
 /// A question for the [`Mover`](crate::region::moving::Mover) of the called node, from format 12 on.
 pub(crate) const MOVER: u8 = 59;
 
+/// As [`READ`], for a client whose session an old store may have. From format 12 on.
+pub(crate) const MIGRATING_READ: u8 = 61;
+
 /// Asks to follow the change stream of a shard.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Follow {

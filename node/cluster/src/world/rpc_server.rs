@@ -8,7 +8,7 @@ use super::{
     tombstone_collection::survey,
 };
 use crate::{
-    pipeline::route::backpressure::COMMANDS_UNDER_WAY_MAX,
+    pipeline::{Results, route::backpressure::COMMANDS_UNDER_WAY_MAX},
     region::{
         RegionNode,
         backend::{Backend, Read, Unavailable, only},
@@ -17,9 +17,10 @@ use crate::{
     },
 };
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use sojourn_consensus::peers::{RemoteRoster, Reply, Service};
 use sojourn_core::{
-    Command, Key, NodeId, Outcome, Projection, Query, RegionId, Stamp, key_leases::Intent, minted_ids::MintKey,
+    Answer, Command, Key, NodeId, Outcome, Projection, Query, RegionId, Stamp, key_leases::Intent, minted_ids::MintKey,
 };
 use sojourn_proto::wire::{Wire, encode};
 use sojourn_storage::env::spawn;
@@ -32,6 +33,40 @@ pub(crate) struct RpcServer {
     pub followers: Arc<Followers>,
     pub control: RemoteControl,
     pub contacts: Contacts,
+}
+
+/// Why another region reads a session here.
+#[derive(Clone, Copy)]
+pub(crate) enum ReadPurpose {
+    /// It takes this region for the session's primary.
+    Record,
+    /// The same, and it wants a lease.
+    Lease(Intent),
+    /// It takes this region for the primary of an old store. Sojourn's own record is no answer to that, even if the caller has
+    /// taken over that store since it asked.
+    Migrating,
+}
+
+impl RegionNode {
+    /// Reads a session for another region.
+    pub(crate) fn read_for(
+        &self,
+        region: RegionId,
+        (key, projection): (Key, Projection),
+        purpose: ReadPurpose,
+    ) -> BoxFuture<'static, Results<Answer>> {
+        self.note_use(region, &key);
+        let read = |query| vec![Read { shard: None, query }];
+        match purpose {
+            ReadPurpose::Lease(intent) if self.host.router.get().is_some_and(|router| router.reserves(&key)) => {
+                self.read_directly(read(Query::GetLeased { key, projection, by: region, intent }))
+            }
+            ReadPurpose::Record | ReadPurpose::Lease(_) if self.migration.is_migrated_by(region, &key) => {
+                self.read_directly(read(Query::GetAtHome { key, projection }))
+            }
+            _for_a_client => self.read(read(Query::GetAtHome { key, projection })),
+        }
+    }
 }
 
 impl RpcServer {
@@ -54,22 +89,8 @@ impl RpcServer {
         }));
     }
 
-    fn read(&self, region: RegionId, (key, projection): (Key, Projection), intent: Option<Intent>, reply: Reply) {
-        self.node.note_use(region, &key);
-        let read = match intent.filter(|_| self.node.host.router.get().is_some_and(|router| router.reserves(&key))) {
-            Some(intent) => {
-                let query = Query::GetLeased { key: key.clone(), projection, by: region, intent };
-                self.node.read_directly(vec![Read { shard: None, query }])
-            }
-            None => {
-                let reads = vec![Read { shard: None, query: Query::GetAtHome { key: key.clone(), projection } }];
-                if self.node.migration.is_migrated_by(region, &key) {
-                    self.node.read_directly(reads)
-                } else {
-                    self.node.read(reads)
-                }
-            }
-        };
+    fn read(&self, region: RegionId, (key, projection): (Key, Projection), purpose: ReadPurpose, reply: Reply) {
+        let read = self.node.read_for(region, (key.clone(), projection), purpose);
         let (node, served) = (self.node.clone(), reply.served("read"));
         self.node.propose.forwarded.push(served.run(async move {
             let answer = only(read.await).map(|answer| node.shown_to(region, &key, answer));
@@ -133,10 +154,15 @@ impl Service for RpcServer {
         };
         match number {
             rpc_messages::WRITE => take(version, &body, reply, |commands, reply| self.write(region, commands, reply)),
-            rpc_messages::READ => take(version, &body, reply, |asked, reply| self.read(region, asked, None, reply)),
-            rpc_messages::LEASE => {
-                take(version, &body, reply, |(asked, intent), reply| self.read(region, asked, Some(intent), reply))
+            rpc_messages::READ => {
+                take(version, &body, reply, |asked, reply| self.read(region, asked, ReadPurpose::Record, reply))
             }
+            rpc_messages::MIGRATING_READ => {
+                take(version, &body, reply, |asked, reply| self.read(region, asked, ReadPurpose::Migrating, reply))
+            }
+            rpc_messages::LEASE => take(version, &body, reply, |(asked, intent), reply| {
+                self.read(region, asked, ReadPurpose::Lease(intent), reply)
+            }),
             rpc_messages::RECALL => take(version, &body, reply, |key, reply| self.recall(key, reply)),
             rpc_messages::MOVER => self.node.migration.handle_mover(body, reply),
             rpc_messages::BULK => take(version, &body, reply, |operation, reply| {

@@ -218,7 +218,7 @@ impl MigrationRouter {
             let (Query::Get { key, projection } | Query::GetSince { key, projection, .. }) = &query else {
                 return Ok(MovingAnswer::Read(Answer::Elsewhere(at)));
             };
-            let answer = regions.read(at, key.clone(), projection.clone()).await?;
+            let answer = regions.read_migrating(at, key.clone(), projection.clone()).await?;
             as_asked(&query, answer).map(MovingAnswer::Read).map_err(|_| Unavailable::POSTPONED)
         };
         // A call has only one of the two kinds.

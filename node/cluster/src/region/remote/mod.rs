@@ -98,6 +98,11 @@ pub trait RemoteRegions: Send + Sync + 'static {
         Box::pin(ready(Err(Unavailable::Loading)))
     }
 
+    /// Has the primary of an old store's region answer a client's read, from the store that the migration's phase names.
+    fn read_migrating(&self, _primary: RegionId, _key: Key, _projection: Projection) -> Asked<Answer> {
+        Box::pin(ready(Err(Unavailable::Loading)))
+    }
+
     /// As [`Self::read`], with a request for a lease.
     fn lease(&self, _region: RegionId, _key: Key, _projection: Projection, _intent: Intent) -> Asked<Answer> {
         Box::pin(ready(Err(Unavailable::Loading)))
