@@ -203,7 +203,13 @@ impl Migration {
     }
 
     /// The migration one phase further; `None` in the last one. What has to be true before is in [`Reached::blockers`].
+    ///
+    /// Phase 5 takes two steps. In it, every region creates sessions, so all primaries must first stop assuming that they
+    /// [have every session](Self::has_only_migrated_sessions).
     pub fn advanced(&self, now: Stamp) -> Option<Self> {
+        if self.phase == Phase::Switched && self.falls_back {
+            return Some(Self { falls_back: false, ..self.clone() });
+        }
         let phase = Phase::of(self.phase.number() + 1)?;
         let is_copied = phase >= Phase::Switched;
         Some(Self { phase, target: phase, falls_back: true, is_copied, paused: false, since: now, ..self.clone() })

@@ -44,6 +44,11 @@ const IDLE_TIMEOUT_MS: u64 = 24 * 60 * 60_000;
 /// How nodes see a migration, by their names.
 pub(crate) type Reports = BTreeMap<String, Result<Report, String>>;
 
+/// Whether all of these nodes have answered, and know the change `epoch`.
+pub(crate) fn is_known_to_all(reports: &Reports, epoch: u64) -> bool {
+    reports.values().all(|report| report.as_ref().is_ok_and(|report| report.epoch >= epoch))
+}
+
 impl SessionMover {
     /// Takes what is due until the mover is gone.
     pub(crate) async fn run_migrations(mover: Weak<Self>) {
@@ -170,8 +175,6 @@ impl SessionMover {
 
     /// The same with `reports` that the caller has.
     pub(crate) async fn reached_by(&self, namespace: &Namespace, reports: &Reports) -> Result<Reached, Unavailable> {
-        let epoch = namespace.policy.moving.epoch;
-        let knows = |report: &Result<Report, String>| report.as_ref().is_ok_and(|report| report.epoch >= epoch);
         let progress = self.progress(namespace.id).await?;
         let since = namespace.policy.moving.migration.as_ref().map_or(0, |migration| migration.since);
         let idle_timeout_ms = match namespace.policy.idle_timeout_ms {
@@ -179,7 +182,7 @@ impl SessionMover {
             stated => stated,
         };
         Ok(Reached {
-            is_known_everywhere: reports.values().all(knows),
+            is_known_everywhere: is_known_to_all(reports, namespace.policy.moving.epoch),
             behind: self.count(NOTES).await?,
             was_copied: progress.was_copied,
             compared: progress.compared,

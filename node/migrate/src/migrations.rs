@@ -5,6 +5,7 @@ mod start;
 pub use start::Start;
 
 use crate::{
+    driver::is_known_to_all,
     mover::SessionMover,
     old_store::rate,
     progress::{DONE, Progress},
@@ -239,7 +240,7 @@ impl Migrations {
             self.compare_for_switch(&namespace, &migration, waits).await?;
         }
         let (phase, now) = (migration.phase, self.0.node.now_ms());
-        let (namespace, migration) = self.migration(name)?;
+        let (mut namespace, migration) = self.migration(name)?;
         if migration.phase != phase {
             return Err(MigrationError::Blocked(OVERTAKEN.to_owned()));
         }
@@ -252,7 +253,14 @@ impl Migrations {
         if !reasons.is_empty() {
             return Err(MigrationError::Blocked(reasons.join("; ")));
         }
-        let next = migration.advanced(now).ok_or_else(|| MigrationError::Blocked(Blocker::Last.to_string()))?;
+        let step =
+            |from: &Migration| from.advanced(now).ok_or_else(|| MigrationError::Blocked(Blocker::Last.to_string()));
+        let mut next = step(&migration)?;
+        if next.phase == phase {
+            namespace.policy.moving = self.0.agree(&namespace, Some(next.clone())).await?;
+            self.require_known(&namespace).await?;
+            next = step(&next)?;
+        }
         if next.phase == Phase::Copied {
             // Sojourn has not been given all sessions since it was last here.
             self.0.save(namespace.id, &mut Progress::default()).await?;
@@ -433,6 +441,18 @@ impl Migrations {
     async fn change(&self, namespace: &Namespace, migration: Option<Migration>) -> Result<(), Unavailable> {
         self.0.change(namespace, migration).await?;
         self.until_known(namespace).await;
+        Ok(())
+    }
+
+    /// Waits until every node of the primaries knows this state of a migration.
+    async fn require_known(&self, namespace: &Namespace) -> Result<(), MigrationError> {
+        let (began, epoch) = (Instant::now(), namespace.policy.moving.epoch);
+        while !is_known_to_all(&self.0.reports(namespace).await?, epoch) {
+            if began.elapsed() >= KNOWN_WAIT {
+                return Err(MigrationError::Blocked(Blocker::NotKnown.to_string()));
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
         Ok(())
     }
 

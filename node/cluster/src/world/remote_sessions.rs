@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     pipeline::{
+        Results,
         encode::KeyMark,
         route::{request_age::RequestAge, time_to_write},
     },
@@ -82,6 +83,24 @@ impl RemoteClient {
         Box::pin(self.ask_any::<WireResult<T>>(region, call, body).map(|told| told?.0))
     }
 
+    /// Sends one of the calls that write sessions.
+    fn send_writes(&self, home: RegionId, call: u8, commands: Vec<Command>) -> BoxFuture<'static, Results<Outcome>> {
+        let client = self.clone();
+        Box::pin(async move {
+            let Some(slot) = commands.first().map(|command| command.key.slot()) else { return Vec::new() };
+            let (version, count) = (client.written.now(), commands.len());
+            let told: Result<Vec<WireResult<Outcome>>, _> = match encode_in(version, &commands) {
+                Ok(body) => client.ask_soon((home, slot), (call, version, &body)).await,
+                Err(error) => Err(Unavailable::Refused(error.to_string())),
+            };
+            match told {
+                Ok(told) if told.len() == count => told.into_iter().map(|WireResult(outcome)| outcome).collect(),
+                Ok(_) => vec![Err(Unavailable::Loading); count],
+                Err(error) => vec![Err(error); count],
+            }
+        })
+    }
+
     /// Sends one of the calls that read a session.
     fn ask_for_session(&self, at: (RegionId, Slot), call: u8, body: Vec<u8>) -> Asked<Answer> {
         let client = self.clone();
@@ -147,21 +166,13 @@ impl RemoteClient {
 }
 
 impl RemoteRegions for RemoteClient {
-    fn write(&self, home: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>> {
-        let client = self.clone();
-        Box::pin(async move {
-            let Some(slot) = commands.first().map(|command| command.key.slot()) else { return Vec::new() };
-            let (version, count) = (client.written.now(), commands.len());
-            let told: Result<Vec<WireResult<Outcome>>, _> = match encode_in(version, &commands) {
-                Ok(body) => client.ask_soon((home, slot), (rpc_messages::WRITE, version, &body)).await,
-                Err(error) => Err(Unavailable::Refused(error.to_string())),
-            };
-            match told {
-                Ok(told) if told.len() == count => told.into_iter().map(|WireResult(outcome)| outcome).collect(),
-                Ok(_) => vec![Err(Unavailable::Loading); count],
-                Err(error) => vec![Err(error); count],
-            }
-        })
+    fn write(&self, home: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Results<Outcome>> {
+        self.send_writes(home, rpc_messages::WRITE, commands)
+    }
+
+    fn write_migrating(&self, primary: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Results<Outcome>> {
+        let is_known = self.written.now() >= FENCED_MIGRATION_SINCE;
+        self.send_writes(primary, if is_known { rpc_messages::MIGRATING_WRITE } else { rpc_messages::WRITE }, commands)
     }
 
     fn read(&self, home: RegionId, key: Key, projection: Projection) -> Asked<Answer> {

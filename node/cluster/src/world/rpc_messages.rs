@@ -93,8 +93,10 @@ pub(crate) const RECALL: u8 = 58;
 /// A question for the [`Mover`](crate::region::moving::Mover) of the called node, from format 12 on.
 pub(crate) const MOVER: u8 = 59;
 
-/// As [`READ`], for a client whose session an old store may have. From format 12 on.
+/// As [`READ`] and [`WRITE`], sent to the primary of an old store's region instead of the session's. The receiver cannot infer that,
+/// since it may know another phase or primary than the sender. From format 12 on.
 pub(crate) const MIGRATING_READ: u8 = 61;
+pub(crate) const MIGRATING_WRITE: u8 = 62;
 
 /// Asks to follow the change stream of a shard.
 #[derive(Clone, Debug, PartialEq)]

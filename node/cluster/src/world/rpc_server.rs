@@ -8,7 +8,7 @@ use super::{
     tombstone_collection::survey,
 };
 use crate::{
-    pipeline::{Results, route::backpressure::COMMANDS_UNDER_WAY_MAX},
+    pipeline::{Results, migration::migration_of, route::backpressure::COMMANDS_UNDER_WAY_MAX},
     region::{
         RegionNode,
         backend::{Backend, Read, Unavailable, only},
@@ -20,7 +20,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use sojourn_consensus::peers::{RemoteRoster, Reply, Service};
 use sojourn_core::{
-    Answer, Command, Key, NodeId, Outcome, Projection, Query, RegionId, Stamp, key_leases::Intent, minted_ids::MintKey,
+    Answer, Command, Key, NodeId, Outcome, Projection, Query, RegionId, Stamp, key_leases::Intent,
+    migration::Migration, minted_ids::MintKey,
 };
 use sojourn_proto::wire::{Wire, encode};
 use sojourn_storage::env::spawn;
@@ -42,8 +43,8 @@ pub(crate) enum ReadPurpose {
     Record,
     /// The same, and it wants a lease.
     Lease(Intent),
-    /// It takes this region for the primary of an old store. Sojourn's own record is no answer to that, even if the caller has
-    /// taken over that store since it asked.
+    /// It takes this region for the primary of an old store. This region's own record is no answer to that: the caller may have
+    /// taken over that store since it asked, or a region in a later phase may have the session.
     Migrating,
 }
 
@@ -57,6 +58,7 @@ impl RegionNode {
     ) -> BoxFuture<'static, Results<Answer>> {
         self.note_use(region, &key);
         let read = |query| vec![Read { shard: None, query }];
+        let may_be_anywhere = || !migration_of(&self.region(), &key).is_some_and(Migration::has_only_migrated_sessions);
         match purpose {
             ReadPurpose::Lease(intent) if self.host.router.get().is_some_and(|router| router.reserves(&key)) => {
                 self.read_directly(read(Query::GetLeased { key, projection, by: region, intent }))
@@ -64,13 +66,16 @@ impl RegionNode {
             ReadPurpose::Record | ReadPurpose::Lease(_) if self.migration.is_migrated_by(region, &key) => {
                 self.read_directly(read(Query::GetAtHome { key, projection }))
             }
+            ReadPurpose::Migrating if may_be_anywhere() => {
+                self.read(read(Query::GetSince { key, projection, token: None }))
+            }
             _for_a_client => self.read(read(Query::GetAtHome { key, projection })),
         }
     }
 }
 
 impl RpcServer {
-    fn write(&self, region: RegionId, commands: Vec<Command>, reply: Reply) {
+    fn write(&self, region: RegionId, commands: Vec<Command>, is_migrating: bool, reply: Reply) {
         if reply.is_late() {
             // Nothing was written, and the sender tries again at once if the write is not too old for it.
             let refused = Unavailable::Overloaded { requests_max: COMMANDS_UNDER_WAY_MAX.into() };
@@ -80,7 +85,11 @@ impl RpcServer {
         self.node.note_writes(region, &commands);
         let node = self.node.clone();
         self.node.propose.forwarded.push(reply.served("write").run(async move {
-            let written = node.route_writes(ForwardScope::For(region), commands).await;
+            let written = if is_migrating {
+                Box::pin(node.migration.write_for(region, commands)).await
+            } else {
+                node.route_writes(ForwardScope::For(region), commands).await
+            };
             if !written.is_empty() && written.iter().all(is_for_another_node) {
                 return reply.refuse(STARTS_OR_STOPS);
             }
@@ -153,7 +162,9 @@ impl Service for RpcServer {
             return reply.refuse("this call is only accepted from other regions");
         };
         match number {
-            rpc_messages::WRITE => take(version, &body, reply, |commands, reply| self.write(region, commands, reply)),
+            rpc_messages::WRITE | rpc_messages::MIGRATING_WRITE => take(version, &body, reply, |commands, reply| {
+                self.write(region, commands, number == rpc_messages::MIGRATING_WRITE, reply)
+            }),
             rpc_messages::READ => {
                 take(version, &body, reply, |asked, reply| self.read(region, asked, ReadPurpose::Record, reply))
             }

@@ -80,6 +80,14 @@ fn after_phase_five_the_old_store_is_not_believed() {
 }
 
 #[test]
+fn primaries_look_everywhere_before_any_region_is_in_phase_five() {
+    let step = migration(Phase::Switched).advanced(NOW).expect("a step");
+    assert!(step.phase == Phase::Switched && !step.has_only_migrated_sessions(), "{step:?}");
+    assert_eq!(Reached::default().blockers(&step, NOW), [Blocker::NotKnown]);
+    assert_eq!(step.advanced(NOW).map(|next| next.phase), Some(Phase::Alone));
+}
+
+#[test]
 fn each_phase_says_what_the_next_one_waits_for() {
     let copying = migration(Phase::Copied);
     assert_eq!(settled().blockers(&copying, NOW), [Blocker::NotCopied]);

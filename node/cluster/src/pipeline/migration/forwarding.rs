@@ -222,7 +222,8 @@ impl MigrationRouter {
             as_asked(&query, answer).map(MovingAnswer::Read).map_err(|_| Unavailable::POSTPONED)
         };
         // A call has only one of the two kinds.
-        let (written, read) = join(regions.write(at, commands), join_all(queries.into_iter().map(read))).await;
+        let (written, read) =
+            join(regions.write_migrating(at, commands), join_all(queries.into_iter().map(read))).await;
         written.into_iter().map(|outcome| outcome.map(MovingAnswer::Written)).chain(read).collect()
     }
 

@@ -160,20 +160,31 @@ impl MigrationRouter {
         // Before the phase is read, so that whoever drains them after a change has seen all that go by an earlier one.
         let in_flight = self.direct_writes.read().await;
         let region = &self.host.region();
-        let moving = |commands: Vec<Command>| async move {
-            let requests = commands.into_iter().map(|command| MovingRequest::Write(Box::new(command))).collect();
-            let written = |answer| match answer {
-                MovingAnswer::Written(outcome) => Ok(outcome),
-                MovingAnswer::Read(_) => Err(Unavailable::Loading),
-            };
-            self.serve_moving(scope, requests).await.into_iter().map(|answer| answer.and_then(written)).collect()
-        };
+        let moving = |commands| self.write_at_mover(scope, commands);
         let others = |commands| async move {
             let _in_flight = in_flight;
             self.write_directly(region, scope, commands).await
         };
         let is_fenced = self.host.written().now() >= FENCED_MIGRATION_SINCE;
         apart(commands, |command| needs_mover(region, command, is_fenced), moving, others).await
+    }
+
+    /// Carries out writes that another region has sent to the primary of an old store's region. They need the mover even if this
+    /// region is in phase 5 already: their sender has not looked for their sessions, which a third region may have.
+    pub async fn write_for(&self, sender: RegionId, commands: Vec<Command>) -> Results<Outcome> {
+        match self.catch_up_with_rollbacks(commands.iter().map(|command| &command.key).collect()).await {
+            Ok(()) => self.write_at_mover(ForwardScope::For(sender), commands).await,
+            Err(error) => vec![Err(error); commands.len()],
+        }
+    }
+
+    async fn write_at_mover(&self, scope: ForwardScope, commands: Vec<Command>) -> Results<Outcome> {
+        let requests = commands.into_iter().map(|command| MovingRequest::Write(Box::new(command))).collect();
+        let written = |answer| match answer {
+            MovingAnswer::Written(outcome) => Ok(outcome),
+            MovingAnswer::Read(_) => Err(Unavailable::Loading),
+        };
+        self.serve_moving(scope, requests).await.into_iter().map(|answer| answer.and_then(written)).collect()
     }
 
     /// Writes commands that need no mover. A logout in phase 5 leaves a note, by which it reaches the old store.

@@ -32,7 +32,7 @@ use super::{
     node::WeakNode,
     shards::Shard,
 };
-use crate::pipeline::{encode::KeyMark, migration::migration};
+use crate::pipeline::{Results, encode::KeyMark, migration::migration};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use in_transit::InTransit;
@@ -90,6 +90,11 @@ pub type Asked<T> = BoxFuture<'static, Result<T, Unavailable>>;
 pub trait RemoteRegions: Send + Sync + 'static {
     /// Writes at a region, those of one session in order; one result each. Repeating a request is safe.
     fn write(&self, _home: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Vec<Result<Outcome, Unavailable>>> {
+        Box::pin(ready(vec![Err(Unavailable::Loading); commands.len()]))
+    }
+
+    /// The same for clients' writes that the primary of an old store's region has to carry out, wherever their sessions are.
+    fn write_migrating(&self, _primary: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Results<Outcome>> {
         Box::pin(ready(vec![Err(Unavailable::Loading); commands.len()]))
     }
 

@@ -11,7 +11,7 @@ pub(crate) mod leases;
 pub(crate) mod leaving;
 mod lookups;
 pub(crate) mod memory;
-mod migrating_reads;
+mod migrating_requests;
 pub(crate) mod mint_keys;
 pub(crate) mod missed_rollbacks;
 mod missing_ids;

@@ -1,0 +1,116 @@
+//! Clients' requests that one region forwards to another during a migration, while the two know different phases or primaries.
+
+use super::*;
+use crate::{
+    pipeline::Results,
+    region::{
+        backend::{Unavailable, only},
+        moving::{Mover, MovingAnswer, MovingRequest},
+        remote::Asked,
+    },
+    world::rpc_server::ReadPurpose,
+};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use sojourn_core::{
+    Incarnation, Token, Version,
+    control::{ControlState, sample_world},
+    migration::{Migration, Moving, Phase},
+    policy::Consistency,
+    region::RegionCommand,
+};
+use std::{
+    future::{pending, ready},
+    sync::Weak,
+};
+
+const HERE: RegionId = RegionId(0);
+const OTHER: RegionId = RegionId(1);
+
+/// The sessions of an old store have this outcome and no token, unlike Sojourn's own.
+const AT_MOVER: Outcome = Outcome::Count(42);
+
+/// Other regions that have every session in both stores, and a mover.
+struct Everything;
+
+fn own_record() -> Answer {
+    let token = Token { incarnation: Incarnation::default(), version: Version::default(), ended: false };
+    Answer::Seen { view: Some(Box::default()), token: Some(token), age_ms: 0 }
+}
+
+fn in_old_store() -> Answer {
+    Answer::Seen { view: Some(Box::default()), token: None, age_ms: 0 }
+}
+
+impl RemoteRegions for Everything {
+    fn read(&self, _: RegionId, _: Key, _: Projection) -> Asked<Answer> {
+        Box::pin(ready(Ok(own_record())))
+    }
+    fn read_migrating(&self, _: RegionId, _: Key, _: Projection) -> Asked<Answer> {
+        Box::pin(ready(Ok(in_old_store())))
+    }
+    fn write_migrating(&self, _: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Results<Outcome>> {
+        Box::pin(ready(vec![Ok(AT_MOVER); commands.len()]))
+    }
+    fn regions(&self) -> Vec<RegionId> {
+        vec![OTHER]
+    }
+}
+
+impl Mover for Everything {
+    fn serve(self: Arc<Self>, requests: Vec<MovingRequest>) -> BoxFuture<'static, Results<MovingAnswer>> {
+        Box::pin(ready(vec![Ok(MovingAnswer::Written(AT_MOVER)); requests.len()]))
+    }
+    fn log_out(self: Arc<Self>, _: NamespaceId, _: Box<[u8]>) -> BoxFuture<'static, Result<u64, Unavailable>> {
+        Box::pin(pending())
+    }
+    fn answer(self: Arc<Self>, _: Bytes) -> BoxFuture<'static, Vec<u8>> {
+        Box::pin(pending())
+    }
+}
+
+/// Region 0 in a phase of a migration from the store of `home`; without one, after the migration.
+async fn region_in(phase: Option<Phase>, home: RegionId) -> World {
+    let (world, others) = (World::founded(78, 1).await, Arc::new(Everything));
+    let migration = phase.map(|phase| Migration { phase, target: phase, ..Migration::new([].into(), home, 0, 0) });
+    let policy =
+        Policy { moving: Moving { epoch: 1, migration }, consistency: Consistency::Bounded, ..Policy::default() };
+    let adopt = RegionCommand::SetNamespace { name: "default".to_owned(), policy };
+    world.node(1).change_region(adopt).await.expect("changed");
+    let metadata = sample_world(ControlState::default(), &["r0", "r1"], None);
+    world.node(1).set_mover(Arc::downgrade(&others) as Weak<dyn Mover>);
+    world.node(1).connect_regions(others, WatchSender::new(Some(Arc::new(metadata))).subscribe());
+    world
+}
+
+async fn read_for_other(world: &World, purpose: ReadPurpose) -> Result<Answer, Unavailable> {
+    only(world.node(1).read_for(OTHER, (key(7), Projection::Whole), purpose).await)
+}
+
+#[tokio::test(start_paused = true)]
+async fn forwarded_requests_say_that_they_are_for_the_migration() {
+    let world = region_in(Some(Phase::Relayed), OTHER).await;
+    let get = Query::GetSince { key: key(7), projection: Projection::Whole, token: None };
+    assert!(matches!(world.node(1).read_one(None, get).await, Ok(Answer::Seen { view: Some(_), token: None, .. })));
+    assert_eq!(world.node(1).write_one(set(7, 1)).await, Ok(AT_MOVER));
+}
+
+/// The read arrives after a failover has made its sender the primary.
+#[tokio::test(start_paused = true)]
+async fn a_read_that_a_failover_overtakes_is_sent_back() {
+    let world = region_in(Some(Phase::Copied), OTHER).await;
+    assert_eq!(read_for_other(&world, ReadPurpose::Migrating).await, Ok(Answer::Elsewhere(OTHER)));
+    let for_its_mover = read_for_other(&world, ReadPurpose::Record).await;
+    assert!(matches!(for_its_mover, Ok(Answer::Seen { view: None, .. })), "{for_its_mover:?}");
+}
+
+/// The sender is in phase 4, and the session was created in phase 5 and has no replica here yet.
+#[tokio::test(start_paused = true)]
+async fn requests_from_an_earlier_phase_find_the_sessions_of_other_regions() {
+    for phase in [Some(Phase::Alone), None] {
+        let world = region_in(phase, HERE).await;
+        let logout = Command { op: Op::Destroy, ..set(7, 1) };
+        assert_eq!(world.node(1).migration.write_for(OTHER, vec![logout]).await, [Ok(AT_MOVER)], "{phase:?}");
+        assert_eq!(read_for_other(&world, ReadPurpose::Migrating).await, Ok(own_record()), "{phase:?}");
+    }
+}
