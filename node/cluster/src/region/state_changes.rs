@@ -13,7 +13,7 @@ use sojourn_consensus::{
 };
 use sojourn_core::region::{RegionCommand, RegionOutcome};
 use sojourn_proto::wire::encode_in;
-use std::time::Duration;
+use std::{io::ErrorKind, time::Duration};
 use tokio::time::Instant;
 
 /// How long the leader of the system group waits for a change of its own.
@@ -44,6 +44,7 @@ impl RegionNode {
             return match tokio::time::timeout(PROPOSAL_TIMEOUT, self.host.system.propose(change)).await {
                 Ok(Ok(Some(Applied::Region(outcome)))) => Ok(*outcome),
                 Ok(Ok(_)) | Err(_) => Err(WriteError::NotLeader),
+                Ok(Err(error)) if error.kind() == ErrorKind::StorageFull => Err(WriteError::NoRoom),
                 Ok(Err(_)) => Err(WriteError::Stopped),
             };
         }

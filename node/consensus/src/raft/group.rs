@@ -163,8 +163,10 @@ impl<M: Machine> RunningGroup<M> {
     /// leadership in the meantime; in that case the entry may still be applied.
     ///
     /// # Errors
-    /// The group has stopped.
+    /// The group has stopped, or the log has no space ([`io::ErrorKind::StorageFull`]).
     pub async fn propose(&self, proposal: Proposal) -> io::Result<Option<Applied>> {
+        let room = self.log.reserve(&[proposal.0.len() as u64], self.options.log_room_bytes_min);
+        let proposal = Proposal(room.ok_or(io::ErrorKind::StorageFull)?.held_by(proposal.0));
         match calls::write(&self.raft, proposal).await {
             Ok(applied) => Ok(Some(applied)),
             Err(RaftError::APIError(_)) => Ok(None),
@@ -270,6 +272,11 @@ impl<M: Machine> RunningGroup<M> {
         if let Some(index) = purgeable {
             let _stopping = self.raft.trigger().purge_log(index).await;
         }
+    }
+
+    /// Whether an entry that is not known to be committed keeps the shared log from freeing space, as after a partition.
+    fn pins_log(&self) -> bool {
+        self.log.group(self.group).last_in_oldest_segment() > self.checkpointer.applied_id().map(|id| id.index)
     }
 
     /// Only for a planted bug: openraft purges no further than the last snapshot it knows of.
@@ -395,7 +402,11 @@ impl<M: Machine> Group for RunningGroup<M> {
             return true;
         }
         let lengths: Vec<u64> = entries.iter().map(|entry| payload_bytes(entry) as u64).collect();
-        let Some(room) = self.log.reserve(&lengths, self.options.log_room_bytes_min) else { return false };
+        let reserve = |spare_bytes| self.log.reserve(&lengths, spare_bytes);
+        let spare_bytes = self.options.log_room_bytes_min;
+        // Only the leader's append commits or replaces such an entry, so it may use the space that others leave.
+        let room = reserve(spare_bytes).or_else(|| self.pins_log().then(|| reserve(spare_bytes / 4))?);
+        let Some(room) = room else { return false };
         for entry in entries {
             if let EntryPayload::Normal(Proposal(bytes)) = &mut entry.payload {
                 *bytes = room.held_by(std::mem::take(bytes));

@@ -1,6 +1,7 @@
 //! Three replicas in one process, in virtual time, over the real log, adapter and calls.
 
 mod checkpointer;
+mod full_log;
 mod recovery;
 
 use super::{Applied, GroupOptions, GroupParts, Loading, Machine, Proposal, RaftServer, RunningGroup, Unsaved};

@@ -135,6 +135,11 @@ impl GroupLog {
         self.shared().space_refused.load(Relaxed)
     }
 
+    /// The highest index of this group in the oldest segment. No space is freed until the group has purged or truncated it.
+    pub fn last_in_oldest_segment(&self) -> Option<u64> {
+        self.shared().state.lock().segments.values().next()?.highest.get(&self.group).copied()
+    }
+
     /// Makes the whole log fail, and with it the node, because something else that the log depends on went wrong.
     /// `doing` is a verb.
     pub fn fail(&self, doing: &'static str, error: &io::Error) {
