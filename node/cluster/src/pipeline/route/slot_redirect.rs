@@ -18,15 +18,18 @@ use tokio::time::Instant;
 /// The pause before a request is repeated because no shard served its slot. A slot is frozen for a few such pauses.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(5);
 
+/// Later pauses are this fraction of the time waited so far, because each attempt of a write costs a log entry.
+const BACKOFF_DIVISOR: u32 = 8;
+
 /// How long one request is repeated until its slots are served.
 struct RetryBudget {
-    until: Instant,
+    began: Instant,
     tries: u32,
 }
 
 impl RetryBudget {
     fn new() -> Self {
-        Self { until: Instant::now() + REQUEST_TIMEOUT, tries: 0 }
+        Self { began: Instant::now(), tries: 0 }
     }
 
     /// Pauses before the request is repeated, but not the first time: the shard that was named may serve the slot
@@ -35,12 +38,14 @@ impl RetryBudget {
     /// # Errors
     /// It took too long.
     async fn wait(&mut self, shard: ShardId) -> Result<(), Unavailable> {
-        if Instant::now() >= self.until {
+        if self.began.elapsed() >= REQUEST_TIMEOUT {
             let retry_after_ms = millis(ASK_AGAIN_AFTER);
             return Err(Unavailable::NoLeader { shard: shard.0, retry_after_ms });
         }
         if self.tries > 0 {
-            tokio::time::sleep(ASK_AGAIN_AFTER).await;
+            let waited = self.began.elapsed();
+            let pause = ASK_AGAIN_AFTER.max(waited / BACKOFF_DIVISOR);
+            tokio::time::sleep(pause.min(REQUEST_TIMEOUT.saturating_sub(waited))).await;
         }
         self.tries += 1;
         Ok(())
@@ -184,4 +189,17 @@ fn next_shard(region: &RegionState, command: &Command, named: Option<ShardId>) -
         return Some(named.unwrap_or(shard));
     }
     keys.iter().all(|key| region.slots.shard(key.slot()) == shard).then_some(shard)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slot_that_stays_frozen_is_asked_for_less_and_less_often() {
+        let mut budget = RetryBudget::new();
+        while budget.wait(ShardId(0)).await.is_ok() {}
+        assert!((20..60).contains(&budget.tries), "{} attempts", budget.tries);
+        assert!(budget.began.elapsed() <= REQUEST_TIMEOUT + ASK_AGAIN_AFTER);
+    }
 }
