@@ -4,7 +4,7 @@
 use super::{ARRIVE_TIMEOUT, OrderedBy, SessionRouter, areas::is_partial, not_proposed, waits::WaitReason};
 use crate::{
     pipeline::migration::migration_of,
-    region::{backend::Unavailable, shards::Shard},
+    region::{backend::Unavailable, moving::FENCED_MIGRATION_SINCE, shards::Shard},
 };
 use futures::{
     future::{FutureExt, join_all},
@@ -95,11 +95,11 @@ impl SessionRouter {
             return Ok(Searched { found: None, is_partial: false });
         }
         self.waits.count(WaitReason::Lookup);
-        if reserves || is_local {
+        if reserves || is_local || self.may_be_anywhere_in_migration(key) {
             let intent = reserves.then_some(Intent::Read);
             return Box::pin(self.ask_everywhere(held, (key, projection), has_seen, intent)).await;
         }
-        // Before format 12 and during a store migration, only primaries are asked.
+        // Before format 12, and while a store migration knows where all sessions are, only primaries are asked.
         // A region that comes back meanwhile is not among those that are asked, and may have sessions that no other has.
         let orphaned = self.orphaned(key);
         let answers = self.ask_all(held, key, projection).await;
@@ -378,6 +378,12 @@ impl SessionRouter {
             return None;
         }
         held.updated_staleness()?.age_of_home(record.home, key.slot())
+    }
+
+    /// Whether a key's namespace is being migrated, and any region may have created the key.
+    pub(super) fn may_be_anywhere_in_migration(&self, key: &Key) -> bool {
+        self.written.now() >= FENCED_MIGRATION_SINCE
+            && migration_of(&self.agreed.machine().now(), key).is_some_and(|it| !it.has_only_migrated_sessions())
     }
 
     /// Whether this region is the primary for one of the old stores of a key's namespace.

@@ -74,8 +74,9 @@ impl SessionRouter {
     ) -> Result<Searched, WriteError> {
         let request = |intent| self.with_leases(held, |table, _, now_ms| (intent, table.request(key, now_ms)));
         let request = intent.map(request).transpose()?;
-        // Other areas have no replicas, and a caller's token is evidence of a session.
-        let orphaned = (has_seen || is_partial(held, key)).then(|| self.orphaned(key));
+        // Other areas have no replicas, and a caller's token is evidence of a session. A migration prefers an error to a miss.
+        let needs_primaries = has_seen || is_partial(held, key) || self.may_be_anywhere_in_migration(key);
+        let orphaned = needs_primaries.then(|| self.orphaned(key));
         let mut round = self.run_round(held, (key, projection), has_seen, intent).await;
         let answered = round.answered();
         let answers = std::mem::take(&mut round.answers).into_iter().collect();
@@ -146,7 +147,9 @@ impl SessionRouter {
         let has_majority = 2 * (round.answered().len() + 1) > world.members().count();
         if !round.acting.contains(&region) {
             // Until its successor has caught up, a session may be known to it and to few others.
-            return has_majority || world.regions.values().all(|home| home.handover().is_none());
+            let is_replaced = has_majority || world.regions.values().all(|home| home.handover().is_none());
+            // Without a lease, this node's metadata may be of any age, and that region may be a primary again.
+            return is_replaced && held.group.machine().vouches(&self.leases);
         }
         // Upgraded clusters rely on an error here, not on a miss.
         if self.consistency(key) == Consistency::Bounded {

@@ -70,11 +70,12 @@ impl SessionRouter {
         let found = self.patiently(Instant::now(), find).await?;
         let (mut targets, mut written) = (Vec::with_capacity(found.len()), BTreeSet::new());
         for (target, command) in found.into_iter().zip(commands) {
-            let target = match target {
+            let target = match self.answered_here(held, command, &target).map_or(target, Target::Answered) {
                 Target::Scattered(primaries) => Box::pin(self.target_once_moved(held, command, primaries)).await?,
                 Target::Refused(Refusal::Abroad { region }) => {
                     Box::pin(self.reuse_from_abroad(held, command, region)).await?
                 }
+                target @ Target::Answered(_) => target,
                 // The replica would not show what an earlier command does to the session.
                 target if written.contains(&command.key) => target,
                 target => self.extend_in_background(held, command).map_or(target, Target::Answered),
@@ -85,6 +86,17 @@ impl SessionRouter {
             targets.push(target);
         }
         Ok(targets)
+    }
+
+    /// The outcome of an earlier attempt of a migration's write that is about to be sent on. It may have found no session, which
+    /// another region has created since, and that region knows nothing of the request.
+    fn answered_here(&self, held: &Shard, command: &Command, target: &Target) -> Option<Outcome> {
+        if command.rules.migration_home.is_none() || *target == Target::At(self.here) {
+            return None;
+        }
+        let is_redirect =
+            |outcome: &Outcome| matches!(outcome, Outcome::Refused(Refusal::Elsewhere { .. } | Refusal::Fenced { .. }));
+        held.group.machine().audit(|state| state.remembered(command.request)).filter(|outcome| !is_redirect(outcome))
     }
 
     /// Moves the keys of a command to one region, and returns where it is written then.

@@ -8,7 +8,7 @@ use sojourn_core::{Token, control::EPOCH_ALONE, key_leases::Intent, region::Regi
 const LEASE_MS: u64 = 2_000;
 
 /// Has every shard log a version of the failover mode.
-async fn adopt(world: &World, mode_version: u64) {
+pub(super) async fn adopt(world: &World, mode_version: u64) {
     let keys = world.node(1).shard_keys(NamespaceId(0)).into_values();
     let commands = keys.map(|key| Command::internal(key, Op::Adopt { mode_version })).collect();
     for outcome in world.node(1).write_within(ForwardScope::Region, commands).await {
@@ -17,7 +17,7 @@ async fn adopt(world: &World, mode_version: u64) {
 }
 
 /// Grants every node a lease for this epoch, as if it had asked for it just now.
-fn grant(world: &World, epoch: u32) {
+pub(super) fn grant(world: &World, epoch: u32) {
     for running in world.running.values() {
         let leases = running.node.leases();
         let (home, ..) = running.node.identity();

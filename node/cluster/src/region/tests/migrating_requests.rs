@@ -13,15 +13,18 @@ use crate::{
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use sojourn_core::{
-    Incarnation, Token, Version,
+    Incarnation, Request, Token, Version,
     control::{ControlState, sample_world},
+    key_leases::Intent,
     migration::{Migration, Moving, Phase},
-    policy::Consistency,
     region::RegionCommand,
 };
 use std::{
     future::{pending, ready},
-    sync::Weak,
+    sync::{
+        Weak,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
 };
 
 const HERE: RegionId = RegionId(0);
@@ -45,6 +48,9 @@ fn in_old_store() -> Answer {
 impl RemoteRegions for Everything {
     fn read(&self, _: RegionId, _: Key, _: Projection) -> Asked<Answer> {
         Box::pin(ready(Ok(own_record())))
+    }
+    fn lease(&self, region: RegionId, key: Key, projection: Projection, _: Intent) -> Asked<Answer> {
+        self.read(region, key, projection)
     }
     fn read_migrating(&self, _: RegionId, _: Key, _: Projection) -> Asked<Answer> {
         Box::pin(ready(Ok(in_old_store())))
@@ -71,14 +77,19 @@ impl Mover for Everything {
 
 /// Region 0 in a phase of a migration from the store of `home`; without one, after the migration.
 async fn region_in(phase: Option<Phase>, home: RegionId) -> World {
-    let (world, others) = (World::founded(78, 1).await, Arc::new(Everything));
+    let others = Arc::new(Everything);
+    let world = region_beside(others.clone(), phase, home).await;
+    world.node(1).set_mover(Arc::downgrade(&others) as Weak<dyn Mover>);
+    world
+}
+
+async fn region_beside(others: Arc<dyn RemoteRegions>, phase: Option<Phase>, home: RegionId) -> World {
+    let world = World::founded(78, 1).await;
     let migration = phase.map(|phase| Migration { phase, target: phase, ..Migration::new([].into(), home, 0, 0) });
-    let policy =
-        Policy { moving: Moving { epoch: 1, migration }, consistency: Consistency::Bounded, ..Policy::default() };
+    let policy = Policy { moving: Moving { epoch: 1, migration }, ..Policy::default() };
     let adopt = RegionCommand::SetNamespace { name: "default".to_owned(), policy };
     world.node(1).change_region(adopt).await.expect("changed");
     let metadata = sample_world(ControlState::default(), &["r0", "r1"], None);
-    world.node(1).set_mover(Arc::downgrade(&others) as Weak<dyn Mover>);
     world.node(1).connect_regions(others, WatchSender::new(Some(Arc::new(metadata))).subscribe());
     world
 }
@@ -113,4 +124,41 @@ async fn requests_from_an_earlier_phase_find_the_sessions_of_other_regions() {
         assert_eq!(world.node(1).migration.write_for(OTHER, vec![logout]).await, [Ok(AT_MOVER)], "{phase:?}");
         assert_eq!(read_for_other(&world, ReadPurpose::Migrating).await, Ok(own_record()), "{phase:?}");
     }
+}
+
+/// Another region that creates every session at some time, and counts what is written there.
+#[derive(Default)]
+struct Creating {
+    has_created: AtomicBool,
+    writes: AtomicUsize,
+}
+
+impl RemoteRegions for Creating {
+    fn read(&self, _: RegionId, _: Key, _: Projection) -> Asked<Answer> {
+        let missing = Answer::Seen { view: None, token: None, age_ms: 0 };
+        Box::pin(ready(Ok(if self.has_created.load(Relaxed) { own_record() } else { missing })))
+    }
+    fn write(&self, _: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Results<Outcome>> {
+        self.writes.fetch_add(1, Relaxed);
+        Box::pin(ready(vec![Ok(Outcome::Count(1)); commands.len()]))
+    }
+    fn regions(&self) -> Vec<RegionId> {
+        vec![OTHER]
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_attempt_of_a_write_that_missed_does_not_reach_a_later_session() {
+    let other = Arc::new(Creating::default());
+    let world = region_beside(other.clone(), Some(Phase::Alone), HERE).await;
+    let primary = world.node(1).migration_primary(world.node(1).region().slots.shard(key(7).slot()), HERE);
+    let primary = primary.expect("the primary");
+    let logout = async |sequence| {
+        let request = Request { origin: 5, sequence, settled: 1 };
+        primary.write(vec![Command { op: Op::Destroy, request, ..set(7, 1) }]).await
+    };
+    assert_eq!(logout(1).await, Ok(vec![Outcome::Count(0)]));
+    other.has_created.store(true, Relaxed);
+    assert_eq!((logout(1).await, other.writes.load(Relaxed)), (Ok(vec![Outcome::Count(0)]), 0));
+    assert_eq!(logout(2).await, Ok(vec![Outcome::Count(1)]), "a new request");
 }

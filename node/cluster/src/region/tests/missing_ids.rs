@@ -10,7 +10,7 @@ use futures::{FutureExt, future::BoxFuture};
 use sojourn_core::{
     Body, Fields, Incarnation, Kind, Life, Record, Slot, Token, Version,
     change_stream::{Absorbed, Piece, Source},
-    control::{Cause, ControlCommand, ControlOutcome, ControlState, sample_world},
+    control::{self, Cause, ControlCommand, ControlOutcome, ControlState, EPOCH_ALONE, sample_world},
     ids::NEVER,
     key_leases::Intent,
     migration::{Migration, Moving, Phase},
@@ -287,10 +287,33 @@ async fn an_id_is_not_missing_if_a_region_got_its_primary_back_during_the_lookup
     let metadata = WatchSender::new(Some(Arc::new(fenced)));
     let changes = metadata.subscribe();
     world.node(1).connect_regions(Arc::new(Reserving { metadata, later: Arc::new(serving) }), changes);
-    // Like a migrating namespace, an unknown one has no absence leases, so only primaries are asked.
+    // Like a namespace before format 12, an unknown one has no absence leases, so only primaries are asked.
     let key = Key::new(NamespaceId(9), b"unreplicated").expect("an id");
     let get = || ask(&world, Query::Get { key: key.clone(), projection: Projection::Whole });
     assert!(matches!(get().await, Err(Unavailable::NotActing { region: 1, .. })), "that primary was not asked");
+    assert_eq!(get().await, Ok(Answer::Record(None)));
+}
+
+/// Region 0 in phase 5 of a migration. By its metadata it has taken over both other regions, which give this error.
+async fn successor_of_all(error: Unavailable) -> World {
+    let mut metadata = sample_world(ControlState::default(), &["r0", "r1", "r2"], None);
+    let others = metadata.regions.values_mut().skip(1);
+    others.for_each(|other| other.phase = control::Phase::Open(control::Successors::one(RegionId(0))));
+    let (world, phase) = (World::founded(79, 1).await, Phase::Alone);
+    let migration = Some(Migration { phase, target: phase, ..Migration::new([].into(), RegionId(0), 0, 0) });
+    let policy = Policy { moving: Moving { epoch: 1, migration }, ..Policy::default() };
+    world.node(1).change(RegionCommand::SetNamespace { name: "default".to_owned(), policy }).await.expect("changed");
+    world.node(1).connect_regions(Arc::new(Failing(error)), WatchSender::new(Some(Arc::new(metadata))).subscribe());
+    world
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_region_without_a_lease_does_not_trust_its_metadata_that_no_other_has_sessions() {
+    let world = successor_of_all(Unavailable::home_away(HOME, None)).await;
+    let get = || ask(&world, Query::Get { key: key(7), projection: Projection::Whole });
+    leases::adopt(&world, 1).await;
+    assert!(get().await.is_err());
+    leases::grant(&world, EPOCH_ALONE);
     assert_eq!(get().await, Ok(Answer::Record(None)));
 }
 
