@@ -268,6 +268,7 @@ impl Policy {
             tombstone_ms: if refuse { absolute_ms } else { TOMBSTONE_MS_MIN },
             minted_ids: if minted { MintedIds::New } else { MintedIds::UsedOnce { absolute_ms: self.absolute_ms } },
             migration_home: None,
+            bypasses_migration: false,
         }
     }
 

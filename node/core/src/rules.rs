@@ -28,6 +28,8 @@ pub struct Rules {
     /// Set by the node that carries out a store migration for this home region. The command creates sessions with that home,
     /// whichever region is its primary, and keeps the home of a key that has one. So one epoch fences all of the migration's writes.
     pub migration_home: Option<RegionId>,
+    /// Set for a client's write that bypasses a store migration, as in phase 5. No leader proposes it in an earlier phase.
+    pub bypasses_migration: bool,
 }
 
 /// How a command treats the sessions whose ids Sojourn minted, whichever of its keys they are.

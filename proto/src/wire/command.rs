@@ -20,6 +20,7 @@ wire_struct!(Rules {
     tombstone_ms,
     @4 minted_ids,
     @12 migration_home,
+    @12 bypasses_migration,
 });
 wire_enum!(MintedIds { 0 => AsOthers, 1 => UsedOnce { absolute_ms }, 2 => New });
 wire_struct!(Command { request, key, rules, touched, op });

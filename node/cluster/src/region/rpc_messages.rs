@@ -130,6 +130,7 @@ const HOME_AWAY: u8 = 5;
 const NOT_COPIED: u8 = 6;
 const NOT_ACTING: u8 = 7;
 const NOT_YET: u8 = 8;
+const POSTPONED: u8 = 9;
 
 /// The bytes of an answer: a status and, after `DONE`, the value.
 pub fn encode_answer<T: Wire>(answer: &Result<T, WriteError>) -> Vec<u8> {
@@ -153,6 +154,7 @@ pub fn encode_answer_in<T: Wire>(version: u8, answer: &Result<T, WriteError>) ->
         Err(WriteError::Overloaded) => OVERLOADED,
         Err(WriteError::Stopped) => STOPPED,
         Err(WriteError::NotYet) => NOT_YET,
+        Err(WriteError::Postponed) => POSTPONED,
         Err(WriteError::HomeAway(region)) => return encode(&(HOME_AWAY, *region)),
         Err(WriteError::NotActing(region)) => return encode(&(NOT_ACTING, *region)),
         Err(WriteError::NotCopied { reached }) => return encode(&(NOT_COPIED, *reached)),
@@ -181,6 +183,7 @@ pub fn decode_answer_in<T: Wire>(version: u8, bytes: &[u8]) -> Result<Result<T, 
         OVERLOADED => Ok(Err(WriteError::Overloaded)),
         STOPPED => Ok(Err(WriteError::Stopped)),
         NOT_YET => Ok(Err(WriteError::NotYet)),
+        POSTPONED => Ok(Err(WriteError::Postponed)),
         HOME_AWAY => decode_all(rest).map(|region| Err(WriteError::HomeAway(region))),
         NOT_COPIED => decode_all(rest).map(|reached| Err(WriteError::NotCopied { reached })),
         NOT_ACTING => decode_all(rest).map(|region| Err(WriteError::NotActing(region))),

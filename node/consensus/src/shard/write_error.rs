@@ -15,6 +15,9 @@ pub enum WriteError {
     /// Too many writes are waiting; nothing was written.
     #[error("too many writes are queued")]
     Overloaded,
+    /// The write was routed by a phase of a store migration that this node is not in; nothing was written. From format 12 on.
+    #[error("the namespace's store migration is changing its phase")]
+    Postponed,
     /// The node is stopping.
     #[error("the shard is stopping")]
     Stopped,

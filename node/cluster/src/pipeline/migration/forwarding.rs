@@ -39,7 +39,7 @@ use tokio::time::{Instant, sleep};
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a request waits for a phase change, a handover or a new leader: a little less than it may take.
-const WAIT_MAX: Duration = Duration::from_millis(4_500);
+pub(super) const WAIT_MAX: Duration = Duration::from_millis(4_500);
 
 /// The same for one from another region, which asks again by itself.
 const WAIT_FOR_OTHERS_MAX: Duration = Duration::from_millis(500);
@@ -93,7 +93,7 @@ fn mark_as_forwarded(region: &RegionState, request: &mut MovingRequest) {
 }
 
 /// The error for a request that waits no longer.
-fn given_up(error: Unavailable, scope: ForwardScope) -> Unavailable {
+pub(super) fn given_up(error: Unavailable, scope: ForwardScope) -> Unavailable {
     if error != Unavailable::POSTPONED || scope != ForwardScope::World {
         return error;
     }

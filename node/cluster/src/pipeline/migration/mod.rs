@@ -6,6 +6,7 @@
 mod forwarding;
 pub mod primary;
 mod relayed_outcomes;
+pub(crate) mod rollback_fence;
 
 use super::{Results, route::ShardRouter};
 use crate::region::{
@@ -17,11 +18,12 @@ use crate::region::{
     rpc_messages,
 };
 use bytes::Bytes;
+use forwarding::{WAIT_MAX, given_up};
 use futures::future::join;
 use sojourn_consensus::peers::Lane;
 use sojourn_core::{
     Answer, Command, Key, NamespaceId, NodeId, Op, Outcome, RegionId,
-    migration::{Migration, Moving, NotedCommand, Phase, has_notes},
+    migration::{Migration, NotedCommand, Phase, has_notes},
     policy::Namespace,
     region::RegionState,
 };
@@ -121,23 +123,8 @@ impl MigrationRouter {
         })
     }
 
-    /// Whether the cluster metadata has an earlier phase than the region has adopted. A rollback does not wait for a region that
-    /// was failed over, and the same metadata may have made it a primary again.
     fn has_missed_rollback(&self, region: &RegionState, key: &Key) -> bool {
-        migration_of(region, key).is_some_and(|adopted| {
-            let epoch = region.namespaces[&key.namespace()].policy.moving.epoch;
-            let is_rollback = |agreed: &Moving| {
-                agreed.epoch > epoch && agreed.migration.as_ref().is_some_and(|agreed| agreed.phase < adopted.phase)
-            };
-            self.agreed_migration(key.namespace(), is_rollback) == Some(true)
-        })
-    }
-
-    /// What `read` takes from a namespace's migration according to the cluster metadata, if that has the namespace.
-    fn agreed_migration<T>(&self, namespace: NamespaceId, read: impl FnOnce(&Moving) -> T) -> Option<T> {
-        let (world, region) = (self.host.world()?, self.host.region());
-        let agreed = world.namespaces.get(&namespace).filter(|agreed| !region.is_own_namespace(&agreed.name))?;
-        Some(read(&agreed.policy.moving))
+        rollback_fence::has_missed_rollback(region, self.host.world().as_deref(), key)
     }
 
     /// Waits until the region has adopted the rollbacks that concern these sessions.
@@ -153,7 +140,30 @@ impl MigrationRouter {
     }
 
     /// Writes commands, of which some are for a migrating namespace.
-    pub async fn write(&self, scope: ForwardScope, commands: Vec<Command>) -> Results<Outcome> {
+    pub async fn write(&self, scope: ForwardScope, mut commands: Vec<Command>) -> Results<Outcome> {
+        if scope != ForwardScope::World {
+            return self.write_by_phase(scope, commands).await;
+        }
+        let (began, slots) = (Instant::now(), &self.host.region().slots);
+        let _tickets = Vec::from_iter(commands.iter_mut().map(|command| {
+            command.rules.bypasses_migration &= !is_from_client(command);
+            self.route.request_ids.name(slots.shard(command.key.slot()), [command])
+        }));
+        let mut results = self.write_by_phase(scope, commands.clone()).await;
+        // Those that were routed by phase 5, and reached a leader that is in another one.
+        loop {
+            let postponed = Vec::from_iter((0..results.len()).filter(|at| results[*at] == Err(Unavailable::POSTPONED)));
+            if postponed.is_empty() || began.elapsed() >= WAIT_MAX {
+                return results.into_iter().map(|result| result.map_err(|error| given_up(error, scope))).collect();
+            }
+            sleep(ADOPTION_POLL_INTERVAL).await;
+            let again = self.write_by_phase(scope, postponed.iter().map(|at| commands[*at].clone()).collect()).await;
+            postponed.into_iter().zip(again).for_each(|(at, result)| results[at] = result);
+        }
+    }
+
+    /// Writes each command by the phase that this node knows now.
+    async fn write_by_phase(&self, scope: ForwardScope, commands: Vec<Command>) -> Results<Outcome> {
         if let Err(error) = self.catch_up_with_rollbacks(commands.iter().map(|command| &command.key).collect()).await {
             return vec![Err(error); commands.len()];
         }
@@ -202,10 +212,11 @@ impl MigrationRouter {
         if let Some(home) = commands.iter().find_map(is_deposed) {
             return vec![Err(Unavailable::not_acting(home, self.host.world().as_deref())); commands.len()];
         }
-        let with_notes = |command: Command| {
+        let with_notes = |mut command: Command| {
             if !is_from_client(&command) || migration_of(region, &command.key).is_none() {
                 return (None, command);
             }
+            command.rules.bypasses_migration = self.host.written().now() >= FENCED_MIGRATION_SINCE;
             if !ends(&command.op) {
                 return (Some(NotedCommand::of(&command)), command);
             }
@@ -289,10 +300,12 @@ fn is_from_client(command: &Command) -> bool {
     !is_internal && command.rules.migration_home.is_none() && !has_notes(&command.op)
 }
 
-/// Whether a write has to go through the mover. Before format 12, that includes logouts in phase 5.
+/// Whether a write has to go through the mover. Before format 12, that includes logouts in phase 5. One that another region has let
+/// bypass it is postponed instead, until that region knows the phase.
 fn needs_mover(region: &RegionState, command: &Command, is_fenced: bool) -> bool {
     let is_served = |migration: &Migration| migration.phase != Phase::Alone || !is_fenced && ends(&command.op);
-    is_from_client(command) && migration_of(region, &command.key).is_some_and(is_served)
+    let is_undecided = is_from_client(command) && !command.rules.bypasses_migration;
+    is_undecided && migration_of(region, &command.key).is_some_and(is_served)
 }
 
 /// Whether an operation ends a session on purpose.

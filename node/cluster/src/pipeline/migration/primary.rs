@@ -1,6 +1,7 @@
 //! The right to carry out a store migration for a session: it belongs to the leader of the session's shard, in the region that is
 //! the primary of the old store's region. So the migration is fenced by the same terms, epochs and leases as any write.
 
+use super::rollback_fence::agreed_migration;
 use crate::{
     pipeline::route::{RETRY_AFTER_MS, leader_cache::KnownLeader, request_age::RequestAge},
     region::{RegionNode, backend::Unavailable, moving::FENCED_MIGRATION_SINCE, remote::ForwardScope, shards::Shard},
@@ -79,7 +80,7 @@ impl RegionNode {
 
     /// The number of a migration's last change according to the cluster metadata, if that has the namespace.
     pub fn agreed_migration_epoch(&self, namespace: NamespaceId) -> Option<u64> {
-        self.migration.agreed_migration(namespace, |agreed| agreed.epoch)
+        agreed_migration(&self.host.region(), self.host.world().as_deref(), namespace).map(|agreed| agreed.epoch)
     }
 
     /// Waits until the shards that this node leads have all that the other primaries had logged before the call. Never ends while

@@ -76,6 +76,9 @@ impl ShardLeader {
             Ok(router) => router,
             Err(error) => return Either::Left(Either::Left(ready(Err(error)))),
         };
+        if let Some(Err(error)) = router.map(|router| router.check_migration_phase(&batch)) {
+            return Either::Left(Either::Left(ready(Err(error))));
+        }
         let uncovered = router.filter(|_| batch.needs_lease()).and_then(|router| router.uncovered(held, batch.keys()));
         if let Some(home) = uncovered {
             return Either::Left(Either::Left(ready(Err(WriteError::NotActing(home)))));

@@ -91,6 +91,8 @@ impl ShardRouter {
                     return Err(Unavailable::not_acting(region, self.host.world().as_deref()));
                 }
                 Err(error @ WriteError::NotYet) => return Err(Unavailable::Refused(error.to_string())),
+                // The caller routes it again, under the same request ids.
+                Err(WriteError::Postponed) => return Err(Unavailable::POSTPONED),
                 Err(WriteError::Overloaded) => {}
                 Err(WriteError::NotLeader | WriteError::Stopped) => doubt = true,
             }

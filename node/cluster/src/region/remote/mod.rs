@@ -32,14 +32,18 @@ use super::{
     node::WeakNode,
     shards::Shard,
 };
-use crate::pipeline::{Results, encode::KeyMark, migration::migration};
+use crate::pipeline::{
+    Results,
+    encode::KeyMark,
+    migration::{migration, rollback_fence},
+};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use in_transit::InTransit;
 use parking_lot::Mutex;
 use sojourn_consensus::{
     raft::{Agreed, RunningGroup},
-    shard::{Leases, WriteError},
+    shard::{Leases, WriteBatch, WriteError},
 };
 use sojourn_core::{
     Answer, Bug, Command, Key, Outcome, Projection, RegionId, Slot,
@@ -241,6 +245,11 @@ impl SessionRouter {
             let acts = held.group.machine().acts_for(home);
             (acts && self.acting(home, key) != Some(self.here)).then_some(home)
         })
+    }
+
+    /// See [`rollback_fence::check`].
+    pub(crate) fn check_migration_phase(&self, batch: &WriteBatch) -> Result<(), WriteError> {
+        rollback_fence::check(&self.agreed.machine().now(), self.world.borrow().as_deref(), batch)
     }
 
     /// The region at which a session of the given home region is written.

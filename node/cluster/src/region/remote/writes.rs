@@ -255,6 +255,7 @@ impl SessionRouter {
         if home == self.here {
             let batch = WriteBatch::new(commands);
             self.until_in_time(held, &batch).await;
+            self.check_migration_phase(&batch)?;
             if self.is_coordinated(&batch) {
                 let attempt = self.attempt_write(held, &batch)?;
                 return Box::pin(self.complete_write(held, (batch, attempt), None)).await;

@@ -6,14 +6,14 @@ use crate::{
     region::{
         backend::{Unavailable, only},
         moving::{Mover, MovingAnswer, MovingRequest},
-        remote::Asked,
+        remote::{Asked, ForwardScope},
     },
     world::rpc_server::ReadPurpose,
 };
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt};
 use sojourn_core::{
-    Incarnation, Request, Token, Version,
+    Incarnation, Request, Rules, Token, Version,
     control::{ControlState, sample_world},
     key_leases::Intent,
     migration::{Migration, Moving, Phase},
@@ -26,6 +26,7 @@ use std::{
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
 };
+use tokio::time::sleep;
 
 const HERE: RegionId = RegionId(0);
 const OTHER: RegionId = RegionId(1);
@@ -85,13 +86,17 @@ async fn region_in(phase: Option<Phase>, home: RegionId) -> World {
 
 async fn region_beside(others: Arc<dyn RemoteRegions>, phase: Option<Phase>, home: RegionId) -> World {
     let world = World::founded(78, 1).await;
-    let migration = phase.map(|phase| Migration { phase, target: phase, ..Migration::new([].into(), home, 0, 0) });
-    let policy = Policy { moving: Moving { epoch: 1, migration }, ..Policy::default() };
-    let adopt = RegionCommand::SetNamespace { name: "default".to_owned(), policy };
-    world.node(1).change_region(adopt).await.expect("changed");
+    adopt(&world, 1, phase, home).await;
     let metadata = sample_world(ControlState::default(), &["r0", "r1"], None);
     world.node(1).connect_regions(others, WatchSender::new(Some(Arc::new(metadata))).subscribe());
     world
+}
+
+async fn adopt(world: &World, epoch: u64, phase: Option<Phase>, home: RegionId) {
+    let migration = phase.map(|phase| Migration { phase, target: phase, ..Migration::new([].into(), home, 0, 0) });
+    let policy = Policy { moving: Moving { epoch, migration }, ..Policy::default() };
+    let change = RegionCommand::SetNamespace { name: "default".to_owned(), policy };
+    world.node(1).change(change).await.expect("changed");
 }
 
 async fn read_for_other(world: &World, purpose: ReadPurpose) -> Result<Answer, Unavailable> {
@@ -161,4 +166,33 @@ async fn a_late_attempt_of_a_write_that_missed_does_not_reach_a_later_session() 
     other.has_created.store(true, Relaxed);
     assert_eq!((logout(1).await, other.writes.load(Relaxed)), (Ok(vec![Outcome::Count(0)]), 0));
     assert_eq!(logout(2).await, Ok(vec![Outcome::Count(1)]), "a new request");
+}
+
+/// Another region that takes half a second to say that it lacks a session.
+struct Slow;
+
+impl RemoteRegions for Slow {
+    fn read(&self, _: RegionId, _: Key, _: Projection) -> Asked<Answer> {
+        Box::pin(sleep(Duration::from_millis(500)).map(|()| Ok(Answer::Seen { view: None, token: None, age_ms: 0 })))
+    }
+    fn regions(&self) -> Vec<RegionId> {
+        vec![OTHER]
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_of_phase_five_that_a_rollback_overtakes_goes_to_the_mover() {
+    let (world, mover) = (region_beside(Arc::new(Slow), Some(Phase::Alone), HERE).await, Arc::new(Everything));
+    world.node(1).set_mover(Arc::downgrade(&mover) as Weak<dyn Mover>);
+    assert_eq!(world.node(1).write_one(set(6, 1)).await, Ok(Outcome::Done));
+    let rollback = async {
+        sleep(Duration::from_millis(100)).await;
+        adopt(&world, 2, Some(Phase::Relayed), HERE).await;
+    };
+    let (written, ()) = tokio::join!(world.node(1).write_one(set(7, 1)), rollback);
+    assert_eq!(written, Ok(AT_MOVER));
+
+    let bypassing = Command { rules: Rules { bypasses_migration: true, ..set(6, 2).rules }, ..set(6, 2) };
+    let forwarded = world.node(1).route_writes(ForwardScope::For(OTHER), vec![bypassing]).await;
+    assert_eq!(forwarded, [Err(Unavailable::POSTPONED)]);
 }
