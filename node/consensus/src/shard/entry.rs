@@ -30,6 +30,8 @@ pub struct WriteBatch {
     deletes: bool,
     /// See [`WriteBatch::clears`].
     clears: bool,
+    /// See [`WriteBatch::bypasses_migration`].
+    bypasses_migration: bool,
 }
 
 impl WriteBatch {
@@ -56,7 +58,20 @@ impl WriteBatch {
         let mut deletes = false;
         commands.iter().for_each(|command| command.op.each_step(&command.key, &mut |_, op| deletes |= op.deletes()));
         let count = u32::try_from(commands.len()).unwrap_or(u32::MAX);
-        Self { count, bytes, keys, touches, is_told, is_patient: false, settles, begins_move, deletes, clears }
+        let bypasses_migration = commands.iter().any(|command| command.rules.bypasses_migration);
+        Self {
+            count,
+            bytes,
+            keys,
+            touches,
+            is_told,
+            is_patient: false,
+            settles,
+            begins_move,
+            deletes,
+            clears,
+            bypasses_migration,
+        }
     }
 
     /// Also logs the deadlines of these sessions that the leader has only in memory, before the commands.
@@ -128,6 +143,11 @@ impl WriteBatch {
     /// Whether it clears a namespace, and so changes sessions that it does not name.
     pub fn clears(&self) -> bool {
         self.clears
+    }
+
+    /// Whether one of its commands was routed by phase 5 of a store migration.
+    pub fn bypasses_migration(&self) -> bool {
+        self.bypasses_migration
     }
 
     /// Whether the batch may wait a moment to share an entry with others, because no client waits for it.

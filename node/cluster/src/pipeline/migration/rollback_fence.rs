@@ -40,7 +40,7 @@ pub(crate) fn check(region: &RegionState, world: Option<&ControlState>, batch: &
         migration_of(region, key).is_some_and(|it| it.phase < Phase::Alone || has_missed_rollback(region, world, key))
     };
     let is_overtaken = |command: &Command| command.rules.bypasses_migration && needs_mover(&command.key);
-    if batch.keys().iter().any(needs_mover) && batch.commands().iter().any(is_overtaken) {
+    if batch.bypasses_migration() && batch.keys().iter().any(needs_mover) && batch.commands().iter().any(is_overtaken) {
         return Err(WriteError::Postponed);
     }
     Ok(())
