@@ -343,8 +343,8 @@ pub enum Answer {
     },
     /// This region does not order the session's writes; the region that acts for this home region does.
     Elsewhere(RegionId),
-    /// The same, and the session has ended. So it is not on its way to that region, which may have dropped its tombstone
-    /// already.
+    /// The same, and the session has ended or may never have existed. So it is not on its way to that region, which may
+    /// have no record of it.
     EndedElsewhere(RegionId),
     /// This region orders the session, and shows it to no other area: see [`crate::policy::Abroad::Refuse`].
     Withheld(RegionId),

@@ -186,12 +186,11 @@ impl SessionRouter {
                     OrderedBy::Here | OrderedBy::Unknown => Ok(HERE),
                     OrderedBy::Astray(to) => Ok(AnswerSource::Elsewhere(Answer::SlotMoved { to })),
                     OrderedBy::Away(region) => {
-                        let known = held.group.machine().record(key);
-                        let has_ended =
-                            known.is_some_and(|known| known.life != Life::Live || now >= known.absolute_deadline);
-                        let is_in_transit = held.group.machine().audit(|state| state.is_tombstone_in_transit(key));
-                        let answer =
-                            if has_ended && !is_in_transit { Answer::EndedElsewhere } else { Answer::Elsewhere };
+                        // Without a record, only the id or a recent request points there, and the session may not exist.
+                        let is_live = |known: Arc<Record>| known.life == Life::Live && now < known.absolute_deadline;
+                        let may_arrive = held.group.machine().record(key).is_some_and(is_live)
+                            || held.group.machine().audit(|state| state.is_tombstone_in_transit(key));
+                        let answer = if may_arrive { Answer::Elsewhere } else { Answer::EndedElsewhere };
                         Ok(AnswerSource::Elsewhere(answer(region)))
                     }
                     OrderedBy::Nobody(home) => Err(WriteError::NotActing(home)),
@@ -317,7 +316,17 @@ impl SessionRouter {
                 return (found, answer);
             }
         }
-        (region, read(region).await)
+        match read(region).await {
+            // Without a record here, no move is known to be under way, so there is no arrival to wait for.
+            Ok(Answer::EndedElsewhere(other)) if held.group.machine().record(key).is_none() => {
+                if other == self.here {
+                    (region, Ok(Answer::Seen { view: None, token: None, age_ms: 0 }))
+                } else {
+                    (other, read(other).await)
+                }
+            }
+            answer => (region, answer),
+        }
     }
 
     /// Reads a session that is moving to `home`, once it has arrived.

@@ -73,14 +73,40 @@ async fn an_id_whose_home_has_forgotten_it_is_missing_although_another_region_st
 async fn a_key_that_the_region_of_a_recent_write_lacks_is_looked_up_everywhere() {
     let created = Answer::Seen { view: None, token: Some(Token::default()), age_ms: 0 };
     let world = beside(74, created.clone()).await;
+    note_forwarded_write(&world, HOME);
+    let get = Query::GetSince { key: key(7), projection: Projection::Whole, token: None };
+    assert_eq!(ask(&world, get).await, Ok(created));
+}
+
+/// Has the region remember that it has just sent a write of session 7 to another one.
+fn note_forwarded_write(world: &World, to: RegionId) {
     let node = world.node(1);
     for led in node.led() {
         let copies = Staleness::new(led.term, node.env().clock.clone(), PlantedBugs::default());
-        copies.note_remote_write(&key(7), HOME, false);
+        copies.note_remote_write(&key(7), to, false);
         led.set_staleness(Arc::new(copies));
     }
-    let get = Query::GetSince { key: key(7), projection: Projection::Whole, token: None };
-    assert_eq!(ask(&world, get).await, Ok(created));
+}
+
+/// Otherwise the region that looks it up waits for the session to arrive, and the write's retries keep it waiting.
+#[tokio::test(start_paused = true)]
+async fn a_forwarded_write_that_may_have_missed_is_not_reported_as_a_session_in_transit() {
+    let world = beside(80, Answer::EndedElsewhere(HOME)).await;
+    note_forwarded_write(&world, HOME);
+    let query = Query::GetAtHome { key: key(7), projection: Projection::Whole };
+    assert_eq!(ask(&world, query).await, Ok(Answer::EndedElsewhere(HOME)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_minted_id_is_missing_if_its_home_points_to_a_region_that_lacks_it() {
+    for pointed_to in [RegionId(0), HOME] {
+        let world = beside(81, Answer::EndedElsewhere(pointed_to)).await;
+        let node = world.node(1);
+        let minted = Minted { region: RegionId(2), absolute_deadline: node.now_ms() + Policy::default().absolute_ms };
+        let id = node.region().mint_key.mint(NamespaceId(0), minted, 7, Slot::default());
+        let get = Query::Get { key: Key::new(NamespaceId(0), &id).expect("an id"), projection: Projection::Whole };
+        assert_eq!(ask(&world, get).await, Ok(Answer::Record(None)), "{pointed_to:?}");
+    }
 }
 
 /// Gives the region a replica of session 7 of the home region.
