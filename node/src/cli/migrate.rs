@@ -203,20 +203,25 @@ pub async fn run(args: MigrateArgs) -> anyhow::Result<()> {
             {
                 consent.ask(&foreseen)?;
             }
-            let asked = client.post(&path(&namespace, "/rollback"), &RollBack { to }).await?;
-            let status = follow(&client, asked, |status| status.returns_to.is_some()).await?;
-            return completed(&status, status.returns_to.is_none(), "rollback");
+            let asked: MigrationStatus = client.post(&path(&namespace, "/rollback"), &RollBack { to }).await?;
+            let target = asked.returns_to.unwrap_or(to_phase);
+            let goes_on = |status: &MigrationStatus| status.returns_to.is_some();
+            let status = follow(&client, asked, goes_on).await?;
+            let is_overtaken = status.returns_to.unwrap_or(status.current_phase) > target;
+            return completed(&status, "rollback", Ending::of(goes_on(&status), is_overtaken));
         }
         Act::Pause { namespace } => client.post(&path(&namespace, "/pause"), &PauseMigration { paused: true }).await?,
         Act::Resume { namespace } => {
             client.post(&path(&namespace, "/pause"), &PauseMigration { paused: false }).await?
         }
         Act::Verify { namespace, sessions } => {
+            let before: MigrationStatus = client.get(&path(&namespace, "")).await?;
             let asked = VerifyMigration { sessions: sessions.unwrap_or(u64::MAX) };
             let asked = client.post(&path(&namespace, "/verify"), &asked).await?;
-            let goes_on = |status: &MigrationStatus| sessions.is_none() && status.is_copying();
+            let is_overtaken = |status: &MigrationStatus| sessions.is_none() && status.since != before.since;
+            let goes_on = |status: &MigrationStatus| sessions.is_none() && status.is_copying() && !is_overtaken(status);
             let status = follow(&client, asked, goes_on).await?;
-            return completed(&status, !goes_on(&status), "comparison");
+            return completed(&status, "comparison", Ending::of(goes_on(&status), is_overtaken(&status)));
         }
         Act::Unreadable { namespace } => {
             let mut from = None;
@@ -242,16 +247,41 @@ pub async fn run(args: MigrateArgs) -> anyhow::Result<()> {
     output::print(&show::status(&status))
 }
 
-/// Shows the status, and fails unless what was waited for `is_complete`.
-fn completed(status: &MigrationStatus, is_complete: bool, what: &str) -> anyhow::Result<()> {
+/// Why a command stopped waiting.
+enum Ending {
+    Complete,
+    /// The work is paused or makes no progress.
+    Stalled,
+    /// Another change of the migration has ended it.
+    Overtaken,
+}
+
+impl Ending {
+    fn of(goes_on: bool, is_overtaken: bool) -> Self {
+        match (is_overtaken, goes_on) {
+            (true, _) => Self::Overtaken,
+            (false, true) => Self::Stalled,
+            (false, false) => Self::Complete,
+        }
+    }
+}
+
+/// Shows the status, and fails unless what was waited for is complete.
+fn completed(status: &MigrationStatus, what: &str, ending: Ending) -> anyhow::Result<()> {
     output::print(&show::status(status))?;
     let (namespace, state) = (&status.namespace, if status.paused { "paused" } else { "making no progress" });
-    anyhow::ensure!(
-        is_complete,
-        "the {what} is not complete: it is {state}. It continues by itself when it can; follow it with `sojourn \
-         migrate status {namespace} --watch`"
-    );
-    Ok(())
+    match ending {
+        Ending::Complete => Ok(()),
+        Ending::Stalled => anyhow::bail!(
+            "the {what} is not complete: it is {state}. It continues by itself when it can; follow it with `sojourn \
+             migrate status {namespace} --watch`"
+        ),
+        Ending::Overtaken => anyhow::bail!(
+            "the {what} was not seen to complete: the migration was changed meanwhile, and is in phase {}. Check \
+             `sojourn migrate status {namespace}`, then try again",
+            status.current_phase
+        ),
+    }
 }
 
 /// Begins the next phase. This waits for the comparison before phase 4 by itself, so that it can show the progress.

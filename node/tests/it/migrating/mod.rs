@@ -11,7 +11,7 @@ use sojourn_test_kit::{
     servers::{self, Server},
     until,
 };
-use std::{net::SocketAddr, process::Command};
+use std::{net::SocketAddr, process::Command, thread};
 
 /// A Redis that keeps its data when it is killed.
 fn start_redis() -> Option<Server> {
@@ -73,4 +73,30 @@ fn a_dry_run_names_what_speaks_against_a_migration() {
     let back = world.run(&["migrate", "rollback", "shop", "--to", "1"]);
     back.reports(1, &["can only roll back to an earlier phase"]);
     assert!(!back.err.contains("from phase"), "nothing is foretold that does not happen: {back:?}");
+}
+
+#[test]
+fn a_rollback_or_comparison_that_another_command_ends_fails() {
+    let files = tempfile::tempdir().expect("a directory");
+    let world = World::start(100, &["--regions", "na", "--nodes", "1"]);
+    let url = format!("file:{}", files.path().display());
+    let status = || world.json(&["migrate", "status", "default"])["migrations"][0].take();
+    let advance = || world.done(&["migrate", "advance", "default", "--force"]);
+    world.done(&["migrate", "start", "default", "--url", &url, "--rate", "1"]);
+    advance();
+    advance();
+    until("the empty store is copied", || status()["is_copied"] == true);
+    // At that rate, a round through these takes longer than the test.
+    (0..200).for_each(|user| assert_eq!(world.answer_at(1, &format!("SET sess:{user} {{}} EX 3600")), "+OK"));
+    thread::scope(|scope| {
+        let verify = scope.spawn(|| world.run(&["migrate", "verify", "default"]));
+        until("the comparison begins", || status()["is_copied"] == false);
+        advance();
+        verify.join().expect("it ends").reports(1, &["the comparison was not seen to complete", "in phase 4"]);
+
+        let rollback = scope.spawn(|| world.run(&["migrate", "rollback", "default", "--to", "1"]));
+        until("the rollback begins", || status()["returns_to"] == 1);
+        world.done(&["migrate", "rollback", "default", "--to", "4"]);
+        rollback.join().expect("it ends").reports(1, &["the rollback was not seen to complete", "in phase 4"]);
+    });
 }
