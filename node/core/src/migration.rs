@@ -202,6 +202,12 @@ impl Migration {
         self.target < self.phase
     }
 
+    /// Whether a round in phase 4 has to wait for the writes of other regions. After phase 5 that holds even without a rollback,
+    /// since one that is asked for later may take over the round that is under way.
+    pub fn round_needs_all_regions(&self) -> bool {
+        self.returns() || !self.has_only_migrated_sessions()
+    }
+
     /// The migration one phase further; `None` in the last one. What has to be true before is in [`Reached::blockers`].
     ///
     /// Phase 5 takes two steps. In it, every region creates sessions, so all primaries must first stop assuming that they

@@ -111,9 +111,9 @@ impl SessionMover {
         Ok(progress.stage == DONE)
     }
 
-    /// Waits until the primaries have all writes of phase 5. Those have no notes, so the round of a rollback must find them.
+    /// Waits until the primaries have all writes of phase 5. Those have no notes, so the round must find them.
     async fn gather_unnoted(&self, moving: &Namespace, migration: &Migration) -> Result<(), Unavailable> {
-        if !self.is_fenced() || !migration.returns() {
+        if !self.is_fenced() || !migration.round_needs_all_regions() {
             return Ok(());
         }
         let drain = Question::Drain { namespace: moving.id, epoch: moving.policy.moving.epoch, follows_up: false };

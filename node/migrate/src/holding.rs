@@ -81,8 +81,8 @@ impl SessionMover {
         timeout(GATHER_TIMEOUT, until(is_known)).await.map_err(|_| Unavailable::Loading)?;
         let primaries = self.primaries(&served.migration)?;
         let ask = async |question| all_done(self.ask_all(&primaries, &question).await);
-        // Sessions and notes of other home regions are logged there.
-        let replicates = returns && self.is_fenced() && self.node.serving_regions().len() > 1;
+        // Sessions and notes of other home regions are logged there, or are on their way to a successor.
+        let replicates = returns && self.is_fenced() && self.node.world().is_some_and(|world| world.regions.len() > 1);
         if replicates {
             ask(Question::Drain { namespace, epoch, follows_up: false }).await?;
             ask(Question::CatchUp).await?;

@@ -109,3 +109,12 @@ fn a_change_that_was_decided_on_an_older_state_is_noticed() {
     let second = first.changed(None);
     assert!(first.accepts(&second) && !second.accepts(&first) && !second.accepts(&Moving::default()));
 }
+
+#[test]
+fn every_round_after_phase_five_waits_for_the_other_regions() {
+    assert!(!migration(Phase::Switched).round_needs_all_regions());
+    for target in [Phase::Switched, Phase::Relayed] {
+        let returning = migration(Phase::Alone).returning(target).expect("an earlier phase");
+        assert!(returning.next(&settled(), NOW).expect("phase 4").round_needs_all_regions(), "{target:?}");
+    }
+}

@@ -7,7 +7,9 @@ use crate::{
     region::{RegionNode, backend::Unavailable, moving::FENCED_MIGRATION_SINCE, remote::ForwardScope, shards::Shard},
 };
 use sojourn_consensus::shard::WriteError;
-use sojourn_core::{Command, Key, Life, NamespaceId, Outcome, Refusal, RegionId, ShardId, migration::note_key};
+use sojourn_core::{
+    Command, Key, Life, NamespaceId, Outcome, Refusal, RegionId, ShardId, State, control, migration::note_key,
+};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
@@ -83,22 +85,43 @@ impl RegionNode {
         agreed_migration(&self.host.region(), self.host.world().as_deref(), namespace).map(|agreed| agreed.epoch)
     }
 
-    /// Waits until the shards that this node leads have all that the other primaries had logged before the call. Never ends while
-    /// one of them is unreachable.
+    /// Waits until the shards that this node leads have all that the other primaries had logged before the call, and all that a
+    /// failover keeps of a former primary's writes. Never ends while a primary is unreachable or a failover is under way.
     pub async fn until_replicated(&self) {
-        let began = Instant::now();
-        let is_current = |held: &Arc<Shard>| {
-            let lags = held.updated_staleness().map(|copies| copies.lags()).unwrap_or_default();
-            let is_heard = |region| lags.iter().any(|lag| lag.region == region && lag.age < began.elapsed());
-            self.serving_regions().into_iter().all(|region| region == self.host.options.region || is_heard(region))
-        };
-        let slots = self.host.region().slots.ranges();
-        let is_led = |(shard, held): &(ShardId, Arc<Shard>)| {
-            held.group.leading_term().is_some() && slots.iter().any(|(.., of)| of == shard)
-        };
-        while !self.host.shards.all().into_iter().filter(is_led).all(|(_, held)| is_current(&held)) {
+        let mut since = Instant::now();
+        loop {
+            let slots = self.host.region().slots.ranges();
+            let is_led = |(shard, held): &(ShardId, Arc<Shard>)| {
+                held.group.leading_term().is_some() && slots.iter().any(|(.., of)| of == shard)
+            };
+            let led = Vec::from_iter(self.host.shards.all().into_iter().filter(is_led).map(|(_, held)| held));
+            if led.iter().any(|held| self.awaits_handover(held)) {
+                since = Instant::now();
+            } else if led.iter().all(|held| self.has_heard_all_primaries(held, since)) {
+                return;
+            }
             sleep(LOOK_EVERY).await;
         }
+    }
+
+    fn has_heard_all_primaries(&self, held: &Shard, since: Instant) -> bool {
+        let lags = held.updated_staleness().map(|copies| copies.lags()).unwrap_or_default();
+        let is_heard = |region| lags.iter().any(|lag| lag.region == region && lag.age < since.elapsed());
+        self.serving_regions().into_iter().all(|region| region == self.host.options.region || is_heard(region))
+    }
+
+    /// Whether a shard has yet to get writes of a former primary. They are copied during and after the handover, not streamed.
+    fn awaits_handover(&self, held: &Shard) -> bool {
+        let (Some(world), region) = (self.host.world(), self.host.region()) else { return false };
+        let migrating = region.namespaces.values().filter(|namespace| namespace.policy.moving.migration.is_some());
+        world.regions.values().any(|home| {
+            let has_changed_hands = home.phase != control::Phase::Serving || world.may_have_changed_hands(home);
+            let is_behind =
+                |state: &State| state.lacks(home.id) || has_changed_hands && state.promised(home.id) < home.epoch;
+            home.holders().is_empty()
+                || migrating.clone().any(|namespace| !world.is_covered(namespace.id, home))
+                || held.group.machine().audit(is_behind)
+        })
     }
 }
 

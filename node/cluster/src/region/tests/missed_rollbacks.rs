@@ -1,9 +1,9 @@
-//! Regions that were failed over while a store migration was rolled back, and still go by a later phase.
+//! Regions that are failed over while a store migration is rolled back: they go by a later phase, or have its last writes.
 
 use super::*;
-use crate::region::backend::Unavailable;
+use crate::region::{backend::Unavailable, remote::ForwardScope};
 use sojourn_core::{
-    control::{ControlState, sample_world},
+    control::{self, Cause, ControlCommand, ControlState, Successors, sample_world},
     migration::{Migration, Moving, Phase},
     region::RegionCommand,
 };
@@ -55,4 +55,37 @@ async fn before_the_cutover_only_the_primaries_of_old_stores_read_sojourns_own_r
         let world = region_in(phase, migration(1, phase)).await;
         assert_eq!([1, 2].map(|region| world.node(1).migration.is_migrated_by(RegionId(region), &key(7))), readers);
     }
+}
+
+/// Until then, the old store would not be given what the successor recovers of the failed region's writes.
+#[tokio::test(start_paused = true)]
+async fn a_rollback_waits_until_it_has_the_writes_that_a_failover_keeps() {
+    const LOST: RegionId = RegionId(1);
+    let (world, mut state) =
+        (World::founded(80, 1).await, sample_world(ControlState::default(), &["r0", "r1", "r2"], None));
+    let (node, metadata) = (world.node(1), WatchSender::new(Some(Arc::new(state.clone()))));
+    node.connect_regions(Arc::new(Empty), metadata.subscribe());
+    let publish =
+        |state: &ControlState| metadata.send_if_modified(|known| known.replace(Arc::new(state.clone())).is_some());
+    let is_replicated = async || tokio::time::timeout(Duration::from_secs(1), node.until_replicated()).await.is_ok();
+    let log = async |op: Op| {
+        let commands = node.shard_keys(NamespaceId(0)).into_values().map(|key| Command::internal(key, op.clone()));
+        let outcomes = node.write_within(ForwardScope::Region, commands.collect()).await;
+        assert!(outcomes.iter().all(|outcome| *outcome == Ok(Outcome::Done)), "{outcomes:?}");
+    };
+    assert!(is_replicated().await);
+
+    state.apply(ControlCommand::Fence { region: LOST, cause: Cause::Operator { force: true }, at: 1 });
+    publish(&state);
+    assert!(!is_replicated().await, "it has no successor yet");
+
+    let lost = state.regions.get_mut(&LOST).expect("a member");
+    lost.phase = control::Phase::Open(Successors::one(RegionId(2)));
+    let epoch = lost.epoch;
+    publish(&state);
+    assert!(!is_replicated().await, "the shards do not know of the failover yet");
+    log(Op::Promise { home: LOST, epoch, holders: [LOST].into() }).await;
+    assert!(!is_replicated().await, "they have not copied from the successor yet");
+    log(Op::CaughtUp { home: LOST, epoch }).await;
+    assert!(is_replicated().await);
 }
