@@ -98,8 +98,9 @@ fn an_index_is_replicated_moved_and_restored(members: u64, nodes: u16) {
     // With `local`, each region answers from its replica.
     world.set_default(&[("size_max", command.expect("the setting for Spring")), ("consistency", "local")]);
     let mut index = Index { world: &world, key: "old-name", expected: BTreeMap::new() };
-    for first in (0..members).step_by(40_000) {
-        index.add(na(0), first..first + 40_000);
+    // On a busy machine, larger commands stall a debug build for so long that its region is failed over.
+    for first in (0..members).step_by(5_000) {
+        index.add(na(0), first..first + 5_000);
     }
 
     // Under a new key, other regions have nothing that an edit could apply to.
