@@ -231,10 +231,10 @@ impl World {
     }
 
     /// Has a node do something that answers `right` at the first time and `again` at others. What it has refused for now may have
-    /// been done.
+    /// been done, as has what other regions were too slow to confirm.
     pub fn change_at(&self, port: u16, line: &str, right: &str, again: &str) {
         let first = self.redis_at(port, line);
-        if is_for_now(&first) {
+        if is_for_now(&first) || first.starts_with("-NOREPLICAS") {
             let later = self.answer_at(port, line);
             assert!([right, again].contains(&later.as_str()), "{line}: {first}, then {later}");
         } else {
