@@ -238,6 +238,8 @@ pub(crate) struct Own {
     pub session: Option<StoredSession>,
     /// Whether there is or was one, as far as is remembered.
     pub is_known: bool,
+    /// Whether it is live, and was last written by a former primary of its home region.
+    pub is_inherited: bool,
 }
 
 impl SessionMover {
@@ -256,16 +258,18 @@ impl SessionMover {
             query: Query::GetSince { key: key.clone(), projection: Projection::Whole, token: None },
         });
         let mut answers = self.node.read_directly(reads.collect()).await.into_iter();
+        let world = self.node.world();
+        let epoch_of = |home| world.as_ref().and_then(|world| world.regions.get(&home)).map_or(0, |home| home.epoch);
         let own = keys.iter().zip(is_read).map(|(key, is_read)| {
-            let (session, has_record) = match is_read.then(|| answers.next()).flatten().transpose()? {
-                Some(Answer::Seen { view, token, .. }) => {
-                    (view.as_deref().map(conversion::stored_view), token.is_some())
-                }
+            let (view, has_record) = match is_read.then(|| answers.next()).flatten().transpose()? {
+                Some(Answer::Seen { view, token, .. }) => (view, token.is_some()),
                 None if !is_read => (None, false),
                 _other => return Err(Unavailable::Loading),
             };
             // The logout of a session that only the old store has leaves a note, but no tombstone.
-            Ok(Own { key: key.clone(), session, is_known: has_record || primary.is_noted(key) })
+            let is_known = has_record || primary.is_noted(key);
+            let is_inherited = view.as_ref().is_some_and(|view| view.version.epoch < epoch_of(view.home));
+            Ok(Own { key: key.clone(), session: view.as_deref().map(conversion::stored_view), is_known, is_inherited })
         });
         own.collect()
     }

@@ -88,7 +88,7 @@ impl SessionMover {
         let (mut differing, mut is_believed, now) = (Vec::new(), None, self.node.now_ms());
         let is_switched = served.migration.phase >= Phase::Switched;
         for (own, found) in own.into_iter().zip(found) {
-            let Own { key, session, is_known } = own;
+            let Own { key, session, is_known, is_inherited } = own;
             let session = session.map(|session| served.store.fitted(session));
             let theirs = match self.taken(served, found) {
                 Found::Nothing => None,
@@ -106,14 +106,19 @@ impl SessionMover {
                 (Some(ours), Some(theirs)) => conversion::is_same(ours, theirs),
                 (ours, theirs) => ours.is_none() && theirs.is_none(),
             };
+            let course = served.migration.course(&key);
             if is_same {
                 tally.same += 1;
+                // Each copy is a new incarnation, and the latest one wins when a region returns. So a former primary's
+                // unreplicated copy would replace what is saved here from phase 4 on, unless a later copy is made.
+                if is_inherited && course == (Course::Old { copied: true }) {
+                    copies.push((key, theirs));
+                }
                 continue;
             }
             if !conversion::is_no_sign(session.as_ref(), theirs.as_ref(), now) {
                 differing.push(key.clone());
             }
-            let course = served.migration.course(&key);
             // It was never seen here, so the old store is the only one that has it.
             let is_new = course == Course::New { falls_back: true } && !is_known;
             if is_new && is_believed.is_none() {

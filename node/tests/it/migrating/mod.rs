@@ -1,6 +1,7 @@
 //! Migrations from other stores, and what their operators are told.
 
 mod interrupted_writes;
+mod region_losses;
 mod several_stores;
 mod store_failovers;
 
