@@ -203,7 +203,7 @@ impl Migration {
     }
 
     /// Whether a round in phase 4 has to wait for the writes of other regions. After phase 5 that holds even without a rollback,
-    /// since one that is asked for later may take over the round that is under way.
+    /// since one that is asked for later may take over the round that is in progress.
     pub fn round_needs_all_regions(&self) -> bool {
         self.returns() || !self.has_only_migrated_sessions()
     }

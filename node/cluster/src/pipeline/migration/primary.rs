@@ -86,7 +86,7 @@ impl RegionNode {
     }
 
     /// Waits until the shards that this node leads have all that the other primaries had logged before the call, and all that a
-    /// failover keeps of a former primary's writes. Never ends while a primary is unreachable or a failover is under way.
+    /// failover keeps of a former primary's writes. Never ends while a primary is unreachable or a failover is running.
     pub async fn until_replicated(&self) {
         let mut since = Instant::now();
         loop {

@@ -317,7 +317,7 @@ impl SessionRouter {
             }
         }
         match read(region).await {
-            // Without a record here, no move is known to be under way, so there is no arrival to wait for.
+            // Without a record here, no move is known to be in progress, so there is no arrival to wait for.
             Ok(Answer::EndedElsewhere(other)) if held.group.machine().record(key).is_none() => {
                 if other == self.here {
                     (region, Ok(Answer::Seen { view: None, token: None, age_ms: 0 }))
