@@ -41,6 +41,8 @@ pub struct Migration {
     pub calls: Mutex<BTreeMap<Key, Vec<Call>>>,
     /// When some node was in phase 4 or 5.
     pub switched_at: Mutex<Vec<Duration>>,
+    /// When phase 4 was asked for with `--force`.
+    pub forced_at: Mutex<Vec<Duration>>,
     /// Whether the faults are over, and it has to reach one of its ends.
     pub is_completing: AtomicBool,
 }

@@ -119,6 +119,9 @@ async fn step_to(regions: &Regions, rng: &mut StdRng, goal: Phase) -> Result<(),
                     _ => Err(MigrationError::Blocked("the phase has changed".to_owned())),
                 }
             };
+            if force && phase == 3 {
+                regions.migration.forced_at.lock().push(regions.history.ledger.now());
+            }
             ("advance", ask(regions, rng, advance).await)
         }
         Some(_) | None => {

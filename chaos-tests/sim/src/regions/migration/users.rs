@@ -44,6 +44,7 @@ enum Request {
     Get,
     Set(u64),
     SetIfPresent(u64),
+    Expire,
     Delete,
 }
 
@@ -119,6 +120,7 @@ pub async fn run(regions: Arc<Regions>, user: u64, mut rng: StdRng, end: watch::
             (Some(key), 2..6) if born_in == Some(region) => (key, Request::Set(written)),
             (Some(key), 2..10) => (key, Request::SetIfPresent(written)),
             (Some(key), 10..14) => (past.choose(&mut rng).cloned().unwrap_or(key), Request::Get),
+            (Some(key), 14..17) => (key, Request::Expire),
             (Some(key), _) => (key, Request::Get),
         };
         if ask(&regions, (region, redis), &key, request).await.is_none() {
@@ -166,12 +168,15 @@ async fn ask(regions: &Regions, (region, redis): (usize, &mut Redis), key: &Key,
         Request::Get => ("GET", String::new(), None),
         Request::Set(value) => ("SET", format!("{value} EX {TIMEOUT_S}"), Some(Some(value))),
         Request::SetIfPresent(value) => ("SET", format!("{value} XX EX {TIMEOUT_S}"), Some(Some(value))),
+        Request::Expire => ("EXPIRE", TIMEOUT_S.to_owned(), None),
         Request::Delete => ("DEL", String::new(), Some(None)),
     };
     let words = [name.as_bytes(), key.id()].into_iter().chain(arguments.split_whitespace().map(str::as_bytes));
     let reply = redis.say(&Vec::from_iter(words)).await;
     let ended = regions.history.moment(format_args!("migrated {id} {request:?} in region {region} told {reply:?}"));
     let (is_write, value) = match &reply {
+        // It shows that there is a session, but not its value.
+        Some(Reply::Int(1)) if matches!(request, Request::Expire) => return Some(true),
         Some(Reply::Nil) => (false, None),
         Some(Reply::BulkString(text)) => (false, String::from_utf8_lossy(text).parse().ok()),
         _ => (written.is_some(), written.flatten()),

@@ -1,12 +1,13 @@
 //! In every phase of a migration, a user sees the last acknowledged save or logout.
 //!
-//! While the old store answers, there is no exception, whichever regions fail. From phase 4 on there are those of a `bounded`
+//! Writes of phases 1 to 3 have no exception, whichever regions fail, unless phase 4 is forced. Later ones have those of a `bounded`
 //! namespace.
 
 use super::{COPY_AGE_MAX, Evidence, Findings};
 use crate::regions::{
     history::{self, Asked},
     migration::{Call, SAMPLE_EVERY},
+    reference::Change,
 };
 use sojourn_core::Key;
 use std::time::Duration;
@@ -25,13 +26,14 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             let is_certain = |write: &Call| {
                 !is_switched || write.region == read.region || write.ended.at + COPY_AGE_MAX < read.invoked.at
             };
-            if may_see(earlier, read.value, is_certain) {
+            let certain = earlier.iter().rfind(|call| call.is_write && call.is_answered && is_certain(call));
+            if may_see(earlier, read.value, certain) {
                 findings.coverage.count(if is_switched {
                     "migration: reads from Sojourn"
                 } else {
                     "migration: reads from the old store"
                 });
-            } else if let Some(exception) = exception(evidence, key, (earlier, read)) {
+            } else if let Some(exception) = exception(evidence, key, (certain.or(last), last), read) {
                 findings.coverage.count(exception);
             } else {
                 findings.report(format!("{}: {read:?} after {last:?}", String::from_utf8_lossy(key.id())));
@@ -41,10 +43,10 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
     }
 }
 
-/// Whether `value` is that of the last write that the reader is certain to see, or of one that may be applied after it.
-fn may_see(earlier: &[Call], value: Option<u64>, is_certain: impl Fn(&Call) -> bool) -> bool {
+/// Whether `value` is that of the last write that the reader is `certain` to see, or of one that may be applied after it.
+fn may_see(earlier: &[Call], value: Option<u64>, certain: Option<&Call>) -> bool {
     let writes = || earlier.iter().filter(|call| call.is_write);
-    let Some(last) = writes().rfind(|write| write.is_answered && is_certain(write)) else {
+    let Some(last) = certain else {
         return value.is_none() || writes().any(|write| write.value == value);
     };
     let may_be_later = |write: &Call| {
@@ -63,14 +65,30 @@ fn was_switched(evidence: &Evidence<'_>, from: Duration, to: Duration) -> bool {
         .any(|at| from <= *at + SAMPLE_EVERY && *at <= to + SAMPLE_EVERY)
 }
 
-fn exception(evidence: &Evidence<'_>, key: &Key, (earlier, read): (&[Call], &Call)) -> Option<&'static str> {
-    let last = earlier.iter().rfind(|call| call.is_write && call.is_answered)?;
-    if !was_switched(evidence, last.invoked.at, read.ended.at) {
+/// Why a read may miss the write that it was `certain` to see. `last` is the last acknowledged one.
+fn exception(
+    evidence: &Evidence<'_>,
+    key: &Key,
+    (certain, last): (Option<&Call>, Option<&Call>),
+    read: &Call,
+) -> Option<&'static str> {
+    let (certain, last) = (certain?, last?);
+    if !was_switched(evidence, certain.invoked.at, read.ended.at) {
         return None;
     }
-    let mut changes = evidence.reference.history(key).iter().filter(|change| change.by.at <= read.ended.at);
-    if changes.any(|change| !change.settled && evidence.reference.hands.is_cut(&change.by)) {
-        return Some("exempt: migrated sessions with writes that a failover left behind");
+    let changes = || evidence.reference.history(key).iter().filter(|it| !it.settled && it.by.at <= read.ended.at);
+    let is_cut = |change: &Change| evidence.reference.hands.is_cut(&change.by);
+    let is_at_risk = |change: &Change| {
+        let (at, forced_at) = (change.by.at, evidence.regions.migration.forced_at.lock());
+        let is_forced = forced_at.iter().any(|forced| at <= *forced + LATE_MAX && *forced <= read.ended.at);
+        is_cut(change) && (is_forced || was_switched(evidence, at, at))
+    };
+    let since = || changes().filter(|change| change.by.at >= certain.invoked.at);
+    if since().any(is_at_risk) {
+        return Some("exempt: migrated writes that a failover left behind");
+    }
+    if certain.value.is_none() && since().all(Change::lives) && changes().any(is_at_risk) {
+        return Some("exempt: logouts of migrated sessions that a failover left behind");
     }
     [last, read].into_iter().find_map(|Call { region, invoked, ended, .. }| {
         let asked = Asked::Read { key: key.clone(), token: None, answer: None };
