@@ -138,7 +138,7 @@ operations! {
         replace: bool,
     } = Session, "create", [FIELDS COMPUTES];
     /// Creates a copy of a session of another shard. Answers `Count(1)`, or `Count(0)` if `replace` is false and a live
-    /// session exists, or if the copied one has ended.
+    /// session exists, or if the copied one has ended. A store migration's copy with the incarnation of the live session updates it.
     CopyIn {
         /// The session.
         view: Box<View>,

@@ -187,7 +187,7 @@ impl SessionMover {
             }
             Err(error) => return Err(error),
         };
-        let steps = self.copies(served, unknown.into_iter().zip(found), false).await?;
+        let steps = self.copies(primary, served, unknown.into_iter().zip(found), false).await?;
         if !steps.is_empty() {
             self.note_fallback(&steps[0].0).await;
         }
@@ -238,8 +238,6 @@ pub(crate) struct Own {
     pub session: Option<StoredSession>,
     /// Whether there is or was one, as far as is remembered.
     pub is_known: bool,
-    /// Whether it is live, and was last written by a former primary of its home region.
-    pub is_inherited: bool,
 }
 
 impl SessionMover {
@@ -258,8 +256,6 @@ impl SessionMover {
             query: Query::GetSince { key: key.clone(), projection: Projection::Whole, token: None },
         });
         let mut answers = self.node.read_directly(reads.collect()).await.into_iter();
-        let world = self.node.world();
-        let epoch_of = |home| world.as_ref().and_then(|world| world.regions.get(&home)).map_or(0, |home| home.epoch);
         let own = keys.iter().zip(is_read).map(|(key, is_read)| {
             let (view, has_record) = match is_read.then(|| answers.next()).flatten().transpose()? {
                 Some(Answer::Seen { view, token, .. }) => (view, token.is_some()),
@@ -268,8 +264,7 @@ impl SessionMover {
             };
             // The logout of a session that only the old store has leaves a note, but no tombstone.
             let is_known = has_record || primary.is_noted(key);
-            let is_inherited = view.as_ref().is_some_and(|view| view.version.epoch < epoch_of(view.home));
-            Ok(Own { key: key.clone(), session: view.as_deref().map(conversion::stored_view), is_known, is_inherited })
+            Ok(Own { key: key.clone(), session: view.as_deref().map(conversion::stored_view), is_known })
         });
         own.collect()
     }

@@ -36,7 +36,7 @@ impl SessionMover {
             .any(|migration| migration.is_held)
     }
 
-    /// Goes from phase 3 to 4, or back. If `is_forced`, the old store is not needed for that.
+    /// Goes from phase 3 to 4, or back. If `is_forced`, neither the old store nor other regions are needed for that.
     ///
     /// # Errors
     /// A node does not answer, or the old store lacks writes. The phase stays, and writes go on.
@@ -50,6 +50,9 @@ impl SessionMover {
         if !is_forced {
             // One that is down must not keep anybody from writing.
             self.at_all_stores::<bool>(&served, StoreTask::Ping).await?;
+            if next.phase == Phase::Switched {
+                self.replicate_copies(namespace.id, &served.migration).await?;
+            }
         }
         let mut held = namespace.clone();
         if self.is_fenced() {
@@ -82,7 +85,7 @@ impl SessionMover {
         let primaries = self.primaries(&served.migration)?;
         let ask = async |question| all_done(self.ask_all(&primaries, &question).await);
         // Sessions and notes of other home regions are logged there, or are on their way to a successor.
-        let replicates = returns && self.is_fenced() && self.node.world().is_some_and(|world| world.regions.len() > 1);
+        let replicates = returns && self.has_other_regions();
         if replicates {
             ask(Question::Drain { namespace, epoch, follows_up: false }).await?;
             ask(Question::CatchUp).await?;
@@ -93,7 +96,7 @@ impl SessionMover {
         })
         .await?;
         if !returns {
-            return Ok(());
+            return if is_forced { Ok(()) } else { self.replicate_copies(namespace, &served.migration).await };
         }
         if replicates && self.count(NOTES).await? > 0 {
             ask(Question::CatchUp).await?;
@@ -104,6 +107,23 @@ impl SessionMover {
             return Err(Unavailable::OldStore { reason, retry_after_ms: 1_000 });
         }
         Ok(())
+    }
+
+    /// Waits until every region that could take over in phase 4 has the copies of phase 3.
+    async fn replicate_copies(&self, namespace: NamespaceId, migration: &Migration) -> Result<(), Unavailable> {
+        if !self.has_other_regions() {
+            return Ok(());
+        }
+        all_done(self.ask_all(&self.node.serving_regions(), &Question::CatchUp).await)?;
+        if self.progress(namespace).await?.is_of_other_primary(self.primary_epoch(migration)) {
+            let reason = "a failover or failback has happened since the sessions were compared".to_owned();
+            return Err(Unavailable::OldStore { reason, retry_after_ms: 1_000 });
+        }
+        Ok(())
+    }
+
+    fn has_other_regions(&self) -> bool {
+        self.is_fenced() && self.node.world().is_some_and(|world| world.regions.len() > 1)
     }
 
     /// The regions that serve a migration's writes.

@@ -88,7 +88,7 @@ impl SessionMover {
         let (mut differing, mut is_believed, now) = (Vec::new(), None, self.node.now_ms());
         let is_switched = served.migration.phase >= Phase::Switched;
         for (own, found) in own.into_iter().zip(found) {
-            let Own { key, session, is_known, is_inherited } = own;
+            let Own { key, session, is_known } = own;
             let session = session.map(|session| served.store.fitted(session));
             let theirs = match self.taken(served, found) {
                 Found::Nothing => None,
@@ -109,9 +109,7 @@ impl SessionMover {
             let course = served.migration.course(&key);
             if is_same {
                 tally.same += 1;
-                // Each copy is a new incarnation, and the latest one wins when a region returns. So a former primary's
-                // unreplicated copy would replace what is saved here from phase 4 on, unless a later copy is made.
-                if is_inherited && course == (Course::Old { copied: true }) {
+                if course == (Course::Old { copied: true }) && primary.is_contested(&key) {
                     copies.push((key, theirs));
                 }
                 continue;
@@ -132,7 +130,7 @@ impl SessionMover {
             }
         }
         if write {
-            let mut steps = self.copies(served, copies, true).await?;
+            let mut steps = self.copies(primary, served, copies, true).await?;
             steps.extend(ended);
             self.write_all(primary, served, steps).await?;
             let refused = self.write_back(primary, served, returned).await?;
@@ -167,6 +165,7 @@ impl SessionMover {
     /// The steps that write sessions of the old store here.
     pub(crate) async fn copies(
         &self,
+        primary: &MigrationPrimary,
         served: &Served,
         found: impl IntoIterator<Item = (Key, Option<StoredSession>)>,
         replace: bool,
@@ -175,13 +174,14 @@ impl SessionMover {
         let view =
             |stored: &StoredSession| conversion::view(&conversion::record(stored, now, &served.policy, served.home));
         let views = found.into_iter().filter_map(|(key, found)| Some((key, view(&found?)?))).collect();
-        self.placed(views, replace).await
+        self.placed(primary, views, replace).await
     }
 
     /// The steps that write copies. Their users are known by the revocations of now: a session that the old store still has was
     /// not revoked.
     pub(crate) async fn placed(
         &self,
+        primary: &MigrationPrimary,
         mut views: Vec<(Key, View)>,
         replace: bool,
     ) -> Result<Vec<(Key, Op)>, Unavailable> {
@@ -194,6 +194,9 @@ impl SessionMover {
             for owner in views.iter_mut().filter_map(|(_, view)| view.owner.as_mut()) {
                 owner.revocation_epoch = epochs.get(&owner.user).copied().unwrap_or_default();
             }
+        }
+        for (key, view) in &mut views {
+            view.incarnation = primary.continued_incarnation(key).unwrap_or(view.incarnation);
         }
         Ok(views.into_iter().map(|(key, view)| (key, Op::CopyIn { view: Box::new(view), replace })).collect())
     }

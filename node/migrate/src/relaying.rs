@@ -132,16 +132,28 @@ impl SessionMover {
                 Some(_) if self.is_fenced() => steps.push((key.clone(), Op::Read { projection: Projection::Summary })),
                 Some(_) => {}
                 // There may be a copy from a later phase.
-                None => steps.push((key.clone(), Op::Destroy)),
+                None => {
+                    if self.is_fenced() && primary.is_contested(key) {
+                        steps.extend(self.placeholder(served).map(|op| (key.clone(), op)));
+                    }
+                    steps.push((key.clone(), Op::Destroy));
+                }
             }
         }
-        steps.extend(self.placed(views, true).await?);
+        steps.extend(self.placed(primary, views, true).await?);
         let Some((key, _)) = steps.first() else { return Ok(Vec::new()) };
         let command = Command::new(key.clone(), copy_rules(served), Op::Exec { watched: Vec::new(), steps });
         let (outcome, notes) = self.write_with_notes(primary, Vec::new(), command).await?;
         check_taken(&outcome)?;
         let Outcome::Many(outcomes) = outcome else { return Err(Unavailable::Loading) };
         outcomes.iter().try_for_each(check_taken).map(|()| notes)
+    }
+
+    /// Writes an empty session of a new incarnation, so that its tombstone wins over any copy that a former primary returns with.
+    fn placeholder(&self, served: &Served) -> Option<Op> {
+        let record =
+            conversion::record(&StoredSession::value([], None), self.node.now_ms(), &served.policy, served.home);
+        Some(Op::CopyIn { view: Box::new(conversion::view(&record)?), replace: true })
     }
 }
 

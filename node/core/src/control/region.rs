@@ -197,8 +197,12 @@ impl Region {
 
     /// Whether it acts for itself, is available, and all writes that any region made for it are settled.
     pub fn is_at_rest(&self) -> bool {
-        let is_settled = !self.diverged && self.lost_successors.values().all(Option::is_some);
-        self.phase == Phase::Serving && !self.away && is_settled
+        self.phase == Phase::Serving && !self.away && self.is_reconciled()
+    }
+
+    /// Whether no former primary has writes for this home region that are yet to be reconciled.
+    pub fn is_reconciled(&self) -> bool {
+        !self.diverged && self.lost_successors.values().all(Option::is_some)
     }
 
     /// Whether region `by` wrote for this home region, others have acted since without having all of its writes, and

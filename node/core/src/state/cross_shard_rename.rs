@@ -252,14 +252,19 @@ impl ApplyContext<'_> {
 
     /// Writes the session of a view under `key`, unless it has expired or was revoked on the way. Returns whether it did.
     pub(super) fn revive(&mut self, key: &Key, view: View, event: Event) -> bool {
-        let View { kind, version, idle_timeout_ms, idle_deadline, absolute_deadline, owner, fields, .. } = view;
-        let old = self.state.records.get(key).map(|old| old.version);
+        let old = self.state.records.get(key).map(|old| old.version).unwrap_or_default();
         let home = self.home_of(key).unwrap_or(self.state.region);
-        let sequence = self.next_version(key, home, old.unwrap_or_default()).sequence;
-        let version = Version { epoch: self.epoch_after(home, version), sequence, ..version };
+        let next = self.next_version(key, home, old);
+        let (incarnation, version) = if self.is_migration_update(key, &view) {
+            (view.incarnation, next)
+        } else {
+            let epoch = self.epoch_after(home, view.version);
+            (self.next_incarnation(key), Version { epoch, sequence: next.sequence, ..view.version })
+        };
+        let View { kind, idle_timeout_ms, idle_deadline, absolute_deadline, owner, fields, .. } = view;
         let times = Times { idle_timeout_ms, idle_deadline, absolute_deadline };
         let contents = Contents { kind, fields, owner };
-        let record = self.limited(key, self.live_record(self.next_incarnation(key), version, home, contents, times));
+        let record = self.limited(key, self.live_record(incarnation, version, home, contents, times));
         let lives = record.is_live(self.stamp) && !self.state.is_revoked(key, &record);
         if lives {
             self.place(key, record, event);

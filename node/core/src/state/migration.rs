@@ -9,7 +9,8 @@ use crate::{
     command::{Expiry, Outcome, Refusal, Request, Rules},
     ids::Key,
     migration::Note,
-    session::{Fields, Kind, Version},
+    query::View,
+    session::{Fields, Kind, Life, Version},
 };
 
 impl State {
@@ -30,6 +31,13 @@ impl State {
 }
 
 impl ApplyContext<'_> {
+    /// Whether a migration's copy is the next version of the live session under `key`, not another session. Only formats from 12 on
+    /// mark a migration's commands.
+    pub(super) fn is_migration_update(&self, key: &Key, copy: &View) -> bool {
+        let record = self.state.records.get(key).filter(|_| self.command_rules.migration_home.is_some());
+        record.is_some_and(|record| record.life == Life::Live && record.incarnation == copy.incarnation)
+    }
+
     pub(super) fn note(&mut self, key: &Key, token: u64) -> Result<Outcome, Refusal> {
         let home = self.state.records.get(key).map_or_else(|| self.home_of(key), |record| Ok(record.home))?;
         let Note { at, value, .. } = Note::about(key, Some(home), token).ok_or(Refusal::WrongKind)?;

@@ -9,6 +9,7 @@ mod leaving;
 mod lists;
 mod logins;
 mod merging;
+mod migration;
 mod moves;
 mod outbox;
 mod residency;

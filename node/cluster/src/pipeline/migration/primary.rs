@@ -8,7 +8,8 @@ use crate::{
 };
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
-    Command, Key, Life, NamespaceId, Outcome, Refusal, RegionId, ShardId, State, control, migration::note_key,
+    Command, Incarnation, Key, Life, NamespaceId, Outcome, Refusal, RegionId, ShardId, State, control,
+    migration::note_key,
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -181,6 +182,24 @@ impl MigrationPrimary {
     /// Whether the shard has a record or tombstone of a session.
     pub fn has_record(&self, key: &Key) -> bool {
         self.held.group.machine().record(key).is_some()
+    }
+
+    /// Whether a former primary may return with an unreplicated copy of a session, or its tombstone, that wins over what the shard has.
+    /// Until phase 4 the old store has all that those say, so the next copy or logout has to be a later incarnation.
+    pub fn is_contested(&self, key: &Key) -> bool {
+        let record = self.held.group.machine().record(key);
+        let (home, world) = (record.as_ref().map_or(self.tenure.home, |record| record.home), self.node.host.world());
+        world.as_ref().and_then(|world| world.regions.get(&home)).is_some_and(|home| {
+            let is_current = record.is_some_and(|it| it.life == Life::Live && it.version.epoch >= home.epoch);
+            !home.is_reconciled() && !is_current
+        })
+    }
+
+    /// The incarnation that a copy from the old store continues. If each copy were a new one, an unreplicated copy would win over
+    /// what a successor writes in phase 4.
+    pub fn continued_incarnation(&self, key: &Key) -> Option<Incarnation> {
+        let record = self.held.group.machine().record(key).filter(|record| record.life == Life::Live)?;
+        (!self.is_contested(key)).then_some(record.incarnation)
     }
 
     /// Whether the shard has a note about a session.
