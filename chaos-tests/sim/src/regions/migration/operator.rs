@@ -28,6 +28,9 @@ const DOWN_MS_MAX: u64 = 2_000;
 /// How long the operator waits for a node, which may be frozen.
 const PATIENCE: Duration = Duration::from_secs(3);
 
+/// The same without faults. An `advance` to phase 4 takes many WAN round trips, and repeating it too early starts its comparison over.
+const PATIENCE_WITHOUT_FAULTS: Duration = Duration::from_secs(10);
+
 /// How long a healed cluster may take to reach phase 1 or 5.
 const COMPLETED_WITHIN: Duration = Duration::from_secs(90);
 
@@ -46,15 +49,15 @@ pub async fn begin(regions: &Arc<Regions>) {
         let (store, start) =
             (|| [("url".to_owned(), url(index))].into(), Start { phase: Phase::Relayed, adds: index > 0 });
         let status = |all: Migrations| async move { all.status(NAME).await };
-        while !ask(regions, &mut rng, status).await.is_ok_and(|status| status.stores.len().max(1) > index) {
+        while !ask(regions, &mut rng, PATIENCE, status).await.is_ok_and(|status| status.stores.len().max(1) > index) {
             let settings = store();
             let begin = |all: Migrations| async move { all.begin(NAME, settings, start, false).await };
-            let _started = ask_in(&regions.all[region], &mut rng, begin).await;
+            let _started = ask_in(&regions.all[region], &mut rng, PATIENCE, begin).await;
             sleep(LOOK_EVERY).await;
         }
     }
     let phase = *Phase::ALL.choose(&mut rng).unwrap_or(&Phase::Relayed);
-    while step_to(regions, &mut rng, phase).await.is_err() {
+    while step_to(regions, &mut rng, phase, PATIENCE_WITHOUT_FAULTS).await.is_err() {
         sleep(LOOK_EVERY).await;
     }
 }
@@ -65,7 +68,7 @@ pub async fn operate(regions: Arc<Regions>, mut rng: StdRng, over: Duration) {
     let mut goal = Phase::Alone;
     while regions.history.ledger.now() < over {
         sleep(Duration::from_millis(rng.random_range(0..PAUSE_MS_MAX))).await;
-        if step_to(&regions, &mut rng, goal).await.is_ok() || rng.random_ratio(1, 20) {
+        if step_to(&regions, &mut rng, goal, PATIENCE).await.is_ok() || rng.random_ratio(1, 20) {
             goal = *Phase::ALL.choose(&mut rng).unwrap_or(&Phase::Alone);
         }
     }
@@ -88,7 +91,7 @@ async fn take_down(regions: Arc<Regions>, mut rng: StdRng) {
 pub async fn complete(regions: &Regions, mut rng: StdRng) {
     regions.migration.is_completing.store(true, Ordering::Relaxed);
     let (goal, began) = (if rng.random() { Phase::Relayed } else { Phase::Alone }, regions.history.ledger.now());
-    while let Err(state) = step_to(regions, &mut rng, goal).await {
+    while let Err(state) = step_to(regions, &mut rng, goal, PATIENCE_WITHOUT_FAULTS).await {
         if regions.history.ledger.now() > began + COMPLETED_WITHIN {
             return regions
                 .history
@@ -103,8 +106,8 @@ pub async fn complete(regions: &Regions, mut rng: StdRng) {
 ///
 /// # Errors
 /// The migration was not there yet, with its state.
-async fn step_to(regions: &Regions, rng: &mut StdRng, goal: Phase) -> Result<(), String> {
-    let status = ask(regions, rng, |all| async move { all.status(NAME).await }).await?;
+async fn step_to(regions: &Regions, rng: &mut StdRng, goal: Phase, patience: Duration) -> Result<(), String> {
+    let status = ask(regions, rng, patience, |all| async move { all.status(NAME).await }).await?;
     let (phase, state) = (status.current_phase, format!("{status:?}"));
     // Phase 5 would wait for a day without fallback reads. Phase 4 can do without its comparison.
     let force = phase == 4 || phase == 3 && status.is_copied && rng.random_ratio(1, 4);
@@ -122,11 +125,11 @@ async fn step_to(regions: &Regions, rng: &mut StdRng, goal: Phase) -> Result<(),
             if force && phase == 3 {
                 regions.migration.forced_at.lock().push(regions.history.ledger.now());
             }
-            ("advance", ask(regions, rng, advance).await)
+            ("advance", ask(regions, rng, patience, advance).await)
         }
         Some(_) | None => {
             let to = Phase::of(phase.min(goal.number()));
-            ("rollback", ask(regions, rng, |all| async move { all.roll_back(NAME, to).await }).await)
+            ("rollback", ask(regions, rng, patience, |all| async move { all.roll_back(NAME, to).await }).await)
         }
     };
     let told = done.as_ref().map(|status| (status.current_phase, status.returns_to));
@@ -142,17 +145,19 @@ async fn step_to(regions: &Regions, rng: &mut StdRng, goal: Phase) -> Result<(),
 async fn ask<F>(
     regions: &Regions,
     rng: &mut StdRng,
+    patience: Duration,
     command: impl FnOnce(Migrations) -> F,
 ) -> Result<MigrationStatus, String>
 where
     F: Future<Output = Result<MigrationStatus, MigrationError>> + Send + 'static,
 {
-    ask_in(regions.all.choose(rng).ok_or("there is no region")?, rng, command).await
+    ask_in(regions.all.choose(rng).ok_or("there is no region")?, rng, patience, command).await
 }
 
 async fn ask_in<F>(
     region: &Arc<World>,
     rng: &mut StdRng,
+    patience: Duration,
     command: impl FnOnce(Migrations) -> F,
 ) -> Result<MigrationStatus, String>
 where
@@ -161,6 +166,6 @@ where
     let running = region.any(rng).ok_or("the node is down")?;
     let asked = running.life.spawn(command(running.migrations.clone().ok_or("the node is starting")?));
     drop(running);
-    let answer = timeout(PATIENCE, asked).await.map_err(|error| error.to_string())?;
+    let answer = timeout(patience, asked).await.map_err(|error| error.to_string())?;
     answer.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
 }
