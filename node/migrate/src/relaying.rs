@@ -60,7 +60,7 @@ impl SessionMover {
         for intent in &renames {
             intent.save(&self.node).await?;
         }
-        let notes = self.copy(primary, served, &changes).await?;
+        let mut notes = self.copy(primary, served, &changes).await?;
         // A session that is renamed must not end under its old id before it is under the new one.
         let (kept, ended): (Vec<_>, Vec<_>) = changes.iter().partition(|change| change.after.is_some());
         for (done, change) in kept.into_iter().chain(ended.iter().copied()).enumerate() {
@@ -69,6 +69,7 @@ impl SessionMover {
                 passed => passed?,
             }
         }
+        notes.extend(self.copy_if_overtaken(primary, served, &changes).await.map_err(|_| interrupted())?);
         if changes.is_empty() {
             primary.check(&keys[0])?;
         }
@@ -125,9 +126,10 @@ impl SessionMover {
     ) -> Result<Vec<Note>, Unavailable> {
         let (mut steps, mut views) = (Vec::new(), Vec::new());
         for Change { key, after, .. } in changes {
-            let copied = served.migration.course(key) == Course::Old { copied: true };
             match after {
-                Some(record) if copied => views.extend(conversion::view(record).map(|view| (key.clone(), view))),
+                Some(record) if is_copied(served, key) => {
+                    views.extend(conversion::view(record).map(|view| (key.clone(), view)));
+                }
                 // Only for its note, which tells the next leader of a write in flight.
                 Some(_) if self.is_fenced() => steps.push((key.clone(), Op::Read { projection: Projection::Summary })),
                 Some(_) => {}
@@ -149,12 +151,30 @@ impl SessionMover {
         outcomes.iter().try_for_each(check_taken).map(|()| notes)
     }
 
+    /// Copies sessions that needed no copy when their write began. The first round of phase 3 may have passed them before the old
+    /// store had them.
+    async fn copy_if_overtaken(
+        &self,
+        primary: &MigrationPrimary,
+        began: &Served,
+        changes: &[Change],
+    ) -> Result<Vec<Note>, Unavailable> {
+        let Some(now) = self.source(began.namespace, Some(began.home))? else { return Ok(Vec::new()) };
+        let is_missed =
+            |change: &Change| change.after.is_some() && is_copied(&now, &change.key) && !is_copied(began, &change.key);
+        if changes.iter().any(is_missed) { self.copy(primary, &now, changes).await } else { Ok(Vec::new()) }
+    }
+
     /// Writes an empty session of a new incarnation, so that its tombstone wins over any copy that a former primary returns with.
     fn placeholder(&self, served: &Served) -> Option<Op> {
         let record =
             conversion::record(&StoredSession::value([], None), self.node.now_ms(), &served.policy, served.home);
         Some(Op::CopyIn { view: Box::new(conversion::view(&record)?), replace: true })
     }
+}
+
+fn is_copied(served: &Served, key: &Key) -> bool {
+    served.migration.course(key) == Course::Old { copied: true }
 }
 
 /// The error for a write that must not be tried again, since a part of it is applied.

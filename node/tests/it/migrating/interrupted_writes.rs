@@ -2,15 +2,20 @@
 
 use super::{query, start_redis, stored};
 use sojourn_cluster::region::backend::Backend;
-use sojourn_core::{Command, Key, NamespaceId, Op, Outcome, Request};
-use sojourn_test_kit::{region::Region, said, until, until_ok};
+use sojourn_core::{
+    Command, Key, NamespaceId, Op, Outcome, Request,
+    migration::{Migration, Phase},
+    region::RegionCommand,
+};
+use sojourn_test_kit::{region::Region, said, until, until_found, until_ok};
 use std::{
     io::{self, Read, Write},
     net::{SocketAddr, TcpListener, TcpStream},
-    sync::mpsc,
+    sync::{Arc, mpsc},
     thread,
     time::Duration,
 };
+use tokio::sync::Mutex;
 
 /// Longer than a new leader waits for writes that it knows nothing of, shorter than the store's timeout.
 const STALL: Duration = Duration::from_millis(1_700);
@@ -78,8 +83,44 @@ async fn nor_does_a_slow_copy_to_the_old_store_in_phase_4() {
     until("the old store has the logout", || stored(&store, "sess:ann").is_none());
 }
 
-/// A proxy that holds back requests with this text, and reports when it begins and ends to.
+#[tokio::test]
+async fn a_save_that_is_in_flight_when_phase_3_begins_is_copied() {
+    let Some(store) = start_redis() else { return };
+    let (region, gate) = (Region::start_sharded(1).await, Arc::new(Mutex::new(())));
+    let (closed, waiting) = (gate.clone().lock_owned().await, gate);
+    let (proxy, stalls) = holding(store.address, b"slow-value", move || drop(waiting.blocking_lock()));
+    run(&region, &format!("migrate start default --url redis://{proxy} --timeout 60s"));
+    let node = region.resp(0);
+    let save = thread::spawn(move || until("it saves", || query::<()>(node, "SET sess:ann slow-value").is_ok()));
+    stalls.recv().expect("the save is on its way");
+
+    // As if the first round had ended. `migrate advance` would wait for the store until the save is given up.
+    let mut policy = region.node(0).region().namespaces[&NamespaceId(0)].policy.clone();
+    let copied = |migration| Migration { phase: Phase::Copied, target: Phase::Copied, is_copied: true, ..migration };
+    policy.moving = policy.moving.changed(policy.moving.migration.clone().map(copied));
+    let change = RegionCommand::SetNamespace { name: "default".to_owned(), policy: policy.clone() };
+    until_ok(async || region.node(0).change_region(change.clone()).await).await;
+    let knows = |number| region.node(number).region().namespaces[&NamespaceId(0)].policy.moving == policy.moving;
+    until("all nodes are in phase 3", || (0..3).all(knows));
+    drop(closed);
+    save.join().expect("no panic");
+
+    (0..2).for_each(|_phase| run(&region, "migrate advance default --force"));
+    let read = until_found("it answers", || query::<Option<String>>(node, "GET sess:ann").ok(), Option::is_some);
+    assert_eq!(read.flatten().as_deref(), Some("slow-value"));
+}
+
+/// A proxy that holds back requests with this text for [`STALL`], and reports when it begins and ends to.
 fn stalling(store: SocketAddr, text: &'static [u8]) -> (SocketAddr, mpsc::Receiver<()>) {
+    holding(store, text, || thread::sleep(STALL))
+}
+
+/// The same until `hold` returns.
+fn holding(
+    store: SocketAddr,
+    text: &'static [u8],
+    hold: impl Fn() + Clone + Send + 'static,
+) -> (SocketAddr, mpsc::Receiver<()>) {
     let (listener, (report, stalls)) = (TcpListener::bind("127.0.0.1:0").expect("a port"), mpsc::channel());
     let address = listener.local_addr().expect("an address");
     let pass_on = move |mut node: TcpStream| -> io::Result<()> {
@@ -88,7 +129,7 @@ fn stalling(store: SocketAddr, text: &'static [u8]) -> (SocketAddr, mpsc::Receiv
         thread::spawn(move || io::copy(&mut replies, &mut back));
         while let length @ 1.. = node.read(&mut buffer)? {
             let is_slow = buffer[..length].windows(text.len()).any(|part| part == text) && report.send(()).is_ok();
-            thread::sleep(if is_slow { STALL } else { Duration::ZERO });
+            is_slow.then(&hold);
             store.write_all(&buffer[..length])?;
             let _heard = is_slow.then(|| report.send(()));
         }
