@@ -22,7 +22,7 @@ use crate::pipeline::{
     encode::Codec,
     migration::MigrationRouter,
     propose::ShardLeader,
-    route::{ShardRouter, request_ids::RequestIds},
+    route::{ShardRouter, request_ids::RequestIds, run_leaders},
 };
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -131,6 +131,7 @@ impl RegionNode {
         drop(spawn(run_slots(node.downgrade())));
         drop(spawn(run_space(node.downgrade())));
         drop(spawn(run_load(node.downgrade())));
+        drop(spawn(run_leaders(node.downgrade())));
         Ok(node)
     }
 

@@ -1,9 +1,12 @@
 //! Finds the leader of a shard, and sends it calls if it is another node.
 
 use super::{ShardRouter, leader_cache::KnownLeader};
-use crate::region::rpc_messages;
+use crate::region::{node::WeakNode, rpc_messages};
 use bytes::Bytes;
-use futures::stream::{FuturesUnordered, StreamExt};
+use futures::{
+    future::join_all,
+    stream::{FuturesUnordered, StreamExt},
+};
 use sojourn_consensus::{
     peers::{CallError, Lane},
     shard::WriteError,
@@ -14,6 +17,24 @@ use std::time::Duration;
 
 /// How long a node may take to say who leads a shard.
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// How often a node asks for the leaders that it does not know.
+const REFRESH_EVERY: Duration = Duration::from_secs(1);
+
+/// Keeps the leaders known until the node is gone. Requests do that too, but an idle node is still asked for them: by other
+/// regions, by migrations and for the topology.
+pub(crate) async fn run_leaders(node: WeakNode) {
+    loop {
+        tokio::time::sleep(REFRESH_EVERY).await;
+        let Some(node) = node.upgrade().filter(|node| !node.is_stopping()) else { return };
+        let region = node.host.region();
+        let unknown = region.placement.keys().filter_map(|group| match *group {
+            GroupName::Shard(shard) if node.route.leader(shard).is_none() => Some(shard),
+            _known => None,
+        });
+        join_all(unknown.map(|shard| node.route.ask_for_leader(shard))).await;
+    }
+}
 
 impl ShardRouter {
     /// Who leads a shard, as far as this node knows.

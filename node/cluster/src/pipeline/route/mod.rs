@@ -12,6 +12,7 @@ mod retry;
 mod slot_redirect;
 mod topology;
 
+pub(crate) use leaders::run_leaders;
 pub(crate) use retry::{RETRY_PAUSE, TRY_TIMEOUT, time_to_write};
 
 use super::{Results, propose::ShardLeader};

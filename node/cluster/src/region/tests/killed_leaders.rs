@@ -52,3 +52,13 @@ async fn the_only_replica_of_a_shard_is_named_as_its_leader_again_after_it_has_r
     assert_eq!(node.write_one(set(7, 1)).await, Ok(Outcome::Done));
     assert_eq!(node.route.leader(shard), Some(NodeId(1)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_node_learns_again_of_a_leader_that_once_did_not_answer() {
+    let world = at_rest(79).await;
+    let (leader, shard) = (leader(&world), world.any().region().slots.shard(key(7).slot()));
+    let nodes = || (1..=3).map(|number| world.node(number));
+    nodes().for_each(|node| node.route.leaders.refute(shard, node.route.own_lead(shard).expect("a leader")));
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(Vec::from_iter(nodes().map(|node| node.topology().shards[&shard].leader)), [Some(NodeId(leader)); 3]);
+}

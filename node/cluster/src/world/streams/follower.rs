@@ -85,6 +85,8 @@ pub(crate) struct Follower {
     /// The source's leader as another node has just named it. It is asked first, because the region directory may not
     /// know it yet.
     pub(crate) leader: Option<NodeId>,
+    /// How many nodes in a row were not the source's leader. The directory may go on naming the wrong one.
+    pub(crate) misses: usize,
     /// The sessions whose edits after this cursor did not fit their replicas.
     pub(crate) missing_bases: (Option<FeedCursor>, BTreeSet<Key>),
 }
@@ -149,6 +151,7 @@ impl Follower {
             let Err(ended) = self.follow().await;
             let Source { region, shard } = self.source;
             tracing::debug!(region = region.0, shard = shard.0, reason = %ended, "replication stream ended");
+            self.misses = if matches!(ended, Ended::NotLeader) { self.misses.wrapping_add(1) } else { 0 };
             sleep(match ended {
                 Ended::Barred(_) => BARRED_PAUSE,
                 // Usually some slots have moved. Resume quickly: the age of the replicas is unknown in between.
@@ -243,7 +246,8 @@ impl Follower {
             let location = directory.location(self.source.region)?;
             let theirs = location.slots.iter().find(|(_, shard)| *shard == self.source.shard);
             let first = theirs.map_or_else(Slot::default, |((first, _), _)| *first);
-            directory.nodes_for(self.source.region, first).first().copied()
+            let nodes = directory.nodes_for(self.source.region, first);
+            nodes.get(self.misses.checked_rem(nodes.len())?).copied()
         };
         named.or_else(known).ok_or(Ended::Unknown)
     }

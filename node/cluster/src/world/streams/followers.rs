@@ -133,6 +133,7 @@ pub(crate) async fn run_followers(
                         stream: node.env().random.next_u64(),
                         compare_every,
                         leader: None,
+                        misses: 0,
                         missing_bases: Default::default(),
                     };
                     wanted.insert((led.shard, led.term, source), follower);
