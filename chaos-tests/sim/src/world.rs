@@ -22,7 +22,7 @@ use sojourn_cluster::{
 use sojourn_consensus::peers::RpcOptions;
 use sojourn_consensus::{peers::simulated::SimulatedNetwork, raft::GroupOptions, shard::ProposerOptions};
 use sojourn_core::{
-    Answer, Command, NodeId, Outcome, Query, ShardId, SlotTable,
+    Answer, Command, NodeId, Outcome, Query, RegionId, ShardId, SlotTable,
     control::{ControlCommand, ControlOutcome, ControlState},
     region::RegionState,
 };
@@ -142,6 +142,12 @@ impl Running {
     pub async fn propose(&self, command: ControlCommand) -> Option<Result<ControlOutcome, NotAgreed>> {
         let control = self.control.clone()?;
         self.life.spawn(async move { control.propose(command).await }).await.ok()
+    }
+
+    /// Asks for a failback; none if nobody answers.
+    pub async fn fail_back(&self, region: RegionId, force: bool) -> Option<Result<ControlOutcome, NotAgreed>> {
+        let control = self.control.clone()?;
+        self.life.spawn(async move { control.fail_back(region, force).await }).await.ok()
     }
 
     /// What all regions agree on, as far as it knows.

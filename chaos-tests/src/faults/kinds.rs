@@ -163,7 +163,7 @@ fn fail_over_and_back(stage: &mut Stage, name: &'static str, at: Place) -> anyho
         reaches(stage, at, &["open", "returning"])
     })?;
     stage.step("`region failback`", |stage| {
-        post(&stage.world.regions()[at.other], "/v1/regions/failback", &FailBack { region })?;
+        post(&stage.world.regions()[at.other], "/v1/regions/failback", &FailBack { region, force: false })?;
         reaches(stage, at, &["serving"])
     })
 }

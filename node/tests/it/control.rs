@@ -161,3 +161,33 @@ fn a_region_that_is_given_up_is_fenced_and_the_others_are_asked(world: &World) {
     });
     assert_eq!(region(&status_at(world, 222), "eu")["phase"], "serving");
 }
+
+#[test]
+fn a_failback_waits_until_the_region_has_caught_up() {
+    let world = World::start(300, &["--nodes", "1"]);
+    let na = || region(&status_at(&world, 102), "na").clone();
+    let fail_back = |flags: &[&str]| world.run_at(102, &[&["region", "failback", "na", "--no-wait"], flags].concat());
+    until("na is reconciled after a failover", || {
+        let na = na();
+        if na["phase"] == "serving" {
+            world.run_at(102, &["region", "failover", "na", "--no-wait"]);
+        }
+        na["phase"] == "returning" && na["diverged"] == false
+    });
+
+    ["na-eu", "na-apac"].into_iter().for_each(|pair| drop(world.dev(&["wan", "cut", pair]).done()));
+    until("the failback is refused", || {
+        let refused = fail_back(&[]);
+        assert_ne!(refused.code, 0, "{refused:?}");
+        refused.err.contains("has not caught up with its acting primary")
+    });
+    assert_eq!(na()["phase"], "returning", "its acting primary goes on");
+    let epoch = na()["epoch"].clone();
+    until("it can be forced", || fail_back(&["--force"]).code == 0 || na()["epoch"] != epoch);
+
+    world.dev(&["wan", "heal"]).done();
+    until("na serves again", || {
+        fail_back(&[]);
+        na()["phase"] == "serving"
+    });
+}

@@ -101,7 +101,9 @@ impl Regions {
     fn new(plan: &Plan, rng: &mut StdRng) -> Self {
         let (wan, suspended) = (SimulatedNetwork::far(), Suspended::default());
         let (mint_key, contacts) = (MintKey::new([7; 32]), Contacts::start());
-        let page = FeedBounds { entries_max: rng.random_range(2..12), bytes_max: 20_000 };
+        // The users of a migration create many times as many sessions as the other clients.
+        let scale = if plan.migrates { 3 } else { 1 };
+        let page = FeedBounds { entries_max: scale * rng.random_range(2..12), bytes_max: 20_000 };
         let batch = FeedBounds { entries_max: rng.random_range(1..40), bytes_max: 40_000 };
         let part_bytes =
             if plan.has_large_sessions() { crate::plan::PART_BYTES } else { StreamBounds::default().part_bytes };

@@ -10,7 +10,7 @@ use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 use sojourn_cluster::{region::backend::Backend, world::control::NotAgreed};
 use sojourn_core::{
     RegionId,
-    control::{Cause, ControlCommand, ControlState, Phase, Region},
+    control::{Cause, ControlCommand, ControlOutcome, ControlState, Phase, Region},
 };
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -30,14 +30,19 @@ pub async fn run(regions: Arc<Regions>, mut rng: StdRng, over: Duration, end: wa
         if let Some(region) = known.regions.values().find(|region| is_settled(region))
             && rng.random()
         {
-            wish(&regions, &running, "failback", |at| ControlCommand::Failback { region: region.id, at }).await;
+            // Amid faults, a failback must be safe however far the region lags.
+            let (region, force) = (region.id, regions.history.ledger.now() < over);
+            regions.history.ledger.note(format_args!("a person asks for the failback of {region:?}, force {force}"));
+            count(&regions, "failback", running.fail_back(region, force).await);
         } else if regions.plan.losses() == Losses::Person && regions.plan.scene().is_none() && rng.random_ratio(1, 4) {
             let region = RegionId(rng.random_range(0..regions.plan.regions));
             let serves = known.regions.get(&region).is_some_and(|region| region.phase == Phase::Serving);
             let cause = Cause::Operator { force: rng.random_ratio(3, 4) };
             let others_serve = known.regions.values().all(|other| other.id == region || other.phase == Phase::Serving);
             if serves && others_serve && regions.history.ledger.now() < over {
-                wish(&regions, &running, "failover", |at| ControlCommand::Fence { region, cause, at }).await;
+                let command = ControlCommand::Fence { region, cause, at: running.node.now_ms() };
+                regions.history.ledger.note(format_args!("a person wishes {command:?}"));
+                count(&regions, "failover", running.propose(command).await);
             }
         }
     }
@@ -98,13 +103,10 @@ fn is_settled(region: &Region) -> bool {
     matches!(region.phase, Phase::Returning(_)) && !region.diverged
 }
 
-async fn wish(regions: &Regions, running: &Running, what: &str, command: impl FnOnce(u64) -> ControlCommand) {
-    let command = command(running.node.now_ms());
-    regions.history.ledger.note(format_args!("a person wishes {command:?}"));
-    let answer = running.propose(command).await;
+fn count(regions: &Regions, what: &str, answer: Option<Result<ControlOutcome, NotAgreed>>) {
     regions.history.ledger.count(match answer {
         Some(Ok(_)) => format!("person: {what}s agreed on"),
-        Some(Err(NotAgreed::Refused(_))) => format!("person: {what}s refused"),
+        Some(Err(NotAgreed::Refused(_) | NotAgreed::Lagging)) => format!("person: {what}s refused"),
         Some(Err(_)) | None => format!("person: {what}s that nobody answered"),
     });
 }

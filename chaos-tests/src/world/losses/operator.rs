@@ -59,7 +59,7 @@ impl Operator {
 
     /// Gives it its own sessions back, and waits until it writes them.
     pub fn fail_back(&self) -> anyhow::Result<()> {
-        self.end_phase("returning", "/v1/regions/failback", &FailBack { region: self.name.clone() })?;
+        self.end_phase("returning", "/v1/regions/failback", &FailBack { region: self.name.clone(), force: false })?;
         self.until_serving()
     }
 

@@ -101,10 +101,13 @@ pub async fn plan_failover(node: Node, Body(FailOverWhatIf { region }): Body<Fai
     Ok(Json(FailOverPlan::of(&state, lost, view.here, view.figures.as_ref(), homes.as_ref())))
 }
 
-pub async fn fail_back(node: Node, Body(FailBack { region }): Body<FailBack>) -> Answer<Done> {
-    tracing::info!(target: "audit", region, "failing back region");
-    let agreed = agree(&node, &region, |region| ControlCommand::Failback { region, at: node.backend.now_ms() }).await;
-    agreed.map_err(|refused| cannot_take_over(&node, &region).unwrap_or(refused))
+pub async fn fail_back(node: Node, Body(FailBack { region, force }): Body<FailBack>) -> Answer<Done> {
+    tracing::info!(target: "audit", region, force, "failing back region");
+    let (control, state) = world(&node)?;
+    let agreed = control.fail_back(named(&state, &region)?.id, force).await;
+    agreed.map_err(|refused| cannot_take_over(&node, &region).unwrap_or_else(|| refused.into()))?;
+    control.wait_applied(state.version + 1).await;
+    Ok(DONE)
 }
 
 /// The reason why a region cannot take its sessions back, if its phase tells.
@@ -221,6 +224,7 @@ impl From<NotAgreed> for HttpError {
                 "check with `sojourn region status` whether the change was applied. If the other regions are lost, \
                  `sojourn region failover NAME --force` continues without them",
             ),
+            NotAgreed::Lagging => (StatusCode::CONFLICT, "try again shortly, or accept the interruption with --force"),
             NotAgreed::HasQuorum => (StatusCode::SERVICE_UNAVAILABLE, "try again in a moment"),
             NotAgreed::NotFounded => {
                 (StatusCode::SERVICE_UNAVAILABLE, "run `sojourn region status` to see which regions are missing")

@@ -38,6 +38,10 @@ pub struct FailOver {
 pub struct FailBack {
     /// The region's name.
     pub region: String,
+    /// Starts although the region lags behind its acting primary.
+    // Left out if unset, because earlier releases refuse fields that they do not know.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// `POST /v1/regions/forget`. Refused unless others write the region's sessions; it cannot be undone.

@@ -25,6 +25,7 @@ pub mod rpc_messages;
 pub(crate) mod rpc_server;
 mod silent_regions;
 pub mod streams;
+mod surveys;
 pub(crate) mod tombstone_collection;
 pub(crate) mod undone;
 

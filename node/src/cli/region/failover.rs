@@ -33,6 +33,9 @@ pub struct FailOverArgs {
 pub struct FailBackArgs {
     /// Region name
     name: String,
+    /// Do not wait for the region to catch up with its acting primary; requests fail until it has
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     consent: ConsentArgs,
     #[command(flatten)]
@@ -74,12 +77,12 @@ pub async fn fail_over(client: &Client, args: FailOverArgs) -> anyhow::Result<()
 /// # Errors
 /// What went wrong, and what to do about it.
 pub async fn fail_back(client: &Client, args: FailBackArgs) -> anyhow::Result<()> {
-    let FailBackArgs { name, consent, follow } = args;
+    let FailBackArgs { name, force, consent, follow } = args;
     consent.ask(&format!(
         "{name} will become primary for its own sessions again. Writes to them wait for a few seconds during the \
          failback.\n"
     ))?;
-    let Done { .. } = client.post("/v1/regions/failback", &FailBack { region: name.clone() }).await?;
+    let Done { .. } = client.post("/v1/regions/failback", &FailBack { region: name.clone(), force }).await?;
     output::print(&format!("Failback of {name} started; `sojourn region status --watch` shows the progress\n"))?;
     follow.run(client, async |client: &Client| Ok(handover(&client.get("/v1/regions").await?, &name))).await
 }

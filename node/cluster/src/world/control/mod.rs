@@ -12,6 +12,7 @@
 pub(crate) mod cached_state;
 pub(crate) mod client;
 pub(crate) mod distances;
+mod failback;
 mod founding_anew;
 mod inner;
 pub(crate) mod leader;
@@ -29,7 +30,7 @@ pub use messages::Figures;
 pub use not_agreed::NotAgreed;
 
 use super::directory::RegionDirectory;
-use crate::region::RegionNode;
+use crate::region::{RegionNode, backend::Backend};
 use bytes::Bytes;
 use inner::Inner;
 use messages::{Answer, Question};
@@ -136,6 +137,18 @@ impl Control {
             inner.propose(ControlCommand::Fence { region, cause: Cause::Operator { force }, at }).await
         });
         deciding.await.unwrap_or(Err(NotAgreed::NoLeader))
+    }
+
+    /// Makes a region that has returned the primary of its sessions again. Without `force`, that waits a few seconds for the region
+    /// to catch up with its acting primaries.
+    ///
+    /// # Errors
+    /// [`NotAgreed::Lagging`], or as [`Control::propose`].
+    pub async fn fail_back(&self, region: RegionId, force: bool) -> Result<ControlOutcome, NotAgreed> {
+        if !force {
+            self.inner.until_caught_up(region).await?;
+        }
+        self.inner.propose(ControlCommand::Failback { region, at: self.inner.node.now_ms() }).await
     }
 
     /// Completes when this node knows version `version` of the state, or after a second.

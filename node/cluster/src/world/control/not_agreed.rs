@@ -26,4 +26,7 @@ pub enum NotAgreed {
          in `world.regions`"
     )]
     NotFounded,
+    /// A failback was not proposed, because it would take long.
+    #[error("the region has not caught up with its acting primary yet, and requests would fail until it has")]
+    Lagging,
 }

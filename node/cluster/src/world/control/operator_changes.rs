@@ -14,9 +14,7 @@ impl Inner {
         match self.propose(wish).await {
             Ok(outcome) => Ok(outcome),
             Err(NotAgreed::Refused(refusal)) => Ok(ControlOutcome::Refused(refusal)),
-            Err(error @ (NotAgreed::NoLeader | NotAgreed::HasQuorum | NotAgreed::NotFounded)) => {
-                Err(Unavailable::Undecided(error.to_string()))
-            }
+            Err(error) => Err(Unavailable::Undecided(error.to_string())),
         }
     }
 

@@ -22,30 +22,26 @@ mod tests;
 use super::{
     control::{Control, NotAgreed},
     directory::RegionDirectory,
-    rpc_messages::{self, Survey},
-    streams::compression,
+    rpc_messages::Survey,
+    surveys::ask_for_survey,
     undone::{Undone, log_all},
 };
 use crate::region::{RegionNode, backend::Backend};
 use futures::future::try_join_all;
 use plan::{Surveys, Unfit, begin, feeds, progress};
-use sojourn_consensus::peers::{Lane, Rpc};
+use sojourn_consensus::peers::Rpc;
 use sojourn_core::{
-    Command, NamespaceId, Op, RegionId, ShardId, Slot, Stamp,
+    Command, NamespaceId, Op, RegionId, ShardId, Stamp,
     control::{ControlCommand, ControlRefusal, ControlState, Region, TOMBSTONES_MAX_DEFAULT},
     state::{COLLECTED_PER_APPLY_MAX, DUE_COUNTED_MAX},
     tombstones::{Collectable, Feed, TombstoneCollection},
 };
-use sojourn_proto::wire::encode;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Weak, atomic::Ordering},
     time::Duration,
 };
 use tokio::time::sleep;
-
-/// How long another region may take to report on its shards.
-const SURVEY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The pause before all regions are asked again.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(250);
@@ -256,17 +252,7 @@ impl TombstoneCollector {
         if region == self.node.here() {
             return survey(&self.node, past).await;
         }
-        let directory = self.directory.upgrade().ok_or(Undone::Unknown(region))?;
-        let mut last = Undone::Unknown(region);
-        let version = self.node.written().now();
-        let rpc = self.rpc.writing(version);
-        for node in directory.nodes_for(region, Slot::default()) {
-            match rpc.call(node, Lane::Bulk, rpc_messages::SURVEY, &[&encode(&past)], SURVEY_TIMEOUT).await {
-                Ok(bytes) => return Ok(compression::unpack_in(version, &bytes)?),
-                Err(error) => last = error.into(),
-            }
-        }
-        Err(last)
+        ask_for_survey(&self.node, &self.rpc, &self.directory, region, past).await
     }
 }
 
