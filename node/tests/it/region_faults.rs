@@ -336,3 +336,35 @@ fn a_move_is_refused_while_a_region_that_could_take_over_is_down() {
     until("the session moves", || move_to_eu().code == 0);
     assert_eq!(cluster.answer_at(EU, "GET s"), "second");
 }
+
+#[test]
+fn a_logout_at_a_lost_acting_primary_wins_although_the_id_was_reused() {
+    let cluster = Cluster::new(&["--nodes", "1"]);
+    let at_na = |name| entry(&cluster.shown_at(NA + 1, &["region", "status"])["regions"], "region", name).clone();
+    cluster.set_default(&[("consistency", "bounded")]);
+    // So that eu still writes when it is cut off.
+    cluster.done(&["region", "policy", "--failover", "operator"]);
+    until("eu needs no lease", || at_na("eu")["leased"] == false && at_na("na")["leased"] == false);
+    cluster.all(NA, 1, "SET s:{} ended EX 3600", "+OK");
+    cluster.done(&["region", "failover", "na"]);
+    until("na is reconciled", || at_na("na")["phase"] == "returning" && at_na("na")["diverged"] == false);
+    cluster.all(EU, 1, "EXPIRE s:{} 7200", ":1");
+
+    ["na-eu", "eu-apac"].into_iter().for_each(|link| drop(cluster.dev(&["wan", "cut", link]).done()));
+    assert_eq!(cluster.answer_at(EU, "DEL s:0"), ":1");
+    assert_eq!(cluster.answer_at(EU, "SET s:0 reused EX 3600"), "+OK");
+    cluster.dev(&["kill", "eu"]).done();
+    until("eu is failed over", || {
+        cluster.run_at(NA + 1, &["region", "failover", "eu", "--force", "--no-wait"]);
+        at_na("eu")["phase"] == "open"
+    });
+    until("na is its own primary again", || {
+        cluster.run_at(NA + 1, &["region", "failback", "na", "--no-wait"]);
+        at_na("na")["phase"] == "serving"
+    });
+    until("the failover has undone the logout", || cluster.answer_at(NA, "GET s:0") == "ended");
+
+    cluster.dev(&["wan", "heal"]).done();
+    cluster.dev(&["start", "eu"]).done();
+    until("all regions agree", || [NA, EU, APAC].iter().all(|port| cluster.answer_at(*port, "GET s:0") == "reused"));
+}

@@ -12,7 +12,7 @@ use super::{
     COPY_AGE_MAX, Evidence, Findings,
 };
 use crate::ledger::Told;
-use sojourn_core::{Key, Outcome};
+use sojourn_core::{Key, Outcome, View};
 use std::collections::BTreeMap;
 
 /// Something that somebody knew of a session.
@@ -64,8 +64,11 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
             continue;
         }
         let missed = binding.filter(|known| evidence.reference.is_behind(key, answer.as_deref(), known.rank));
-        let (undone, missed): (Vec<_>, Vec<_>) =
-            missed.partition(|known| !known.is_durable && evidence.is_undone(call, key, known.rank));
+        let revived_over = answer.as_deref().and_then(|view| undone_logout(evidence, call, key, view));
+        let (undone, missed): (Vec<_>, Vec<_>) = missed.partition(|known| {
+            let reuses_id = revived_over.is_some_and(|logout| known.rank.0 > logout.0);
+            reuses_id || !known.is_durable && evidence.is_undone(call, key, known.rank)
+        });
         if !undone.is_empty() {
             findings.coverage.count("exempt: reads that miss a write before its reconciliation");
         }
@@ -81,6 +84,14 @@ pub fn check(evidence: &Evidence<'_>, findings: &mut Findings) {
         }
         findings.coverage.count(if home == Some(call.region) { "reads at home judged" } else { "reads abroad judged" });
     }
+}
+
+/// The logout of the session that was read, if a failover had undone it then. That session hides a later one with its id, although
+/// the later one may have another home region, which lost nothing.
+fn undone_logout(evidence: &Evidence<'_>, call: &Call, key: &Key, view: &View) -> Option<Rank> {
+    let ends_it = |change: &&Change| !change.lives() && change.base.is_some_and(|base| base.0 == view.incarnation);
+    let mut logouts = evidence.reference.history(key).iter().filter(ends_it).map(Change::rank);
+    logouts.find(|rank| !evidence.regions.plan.waits_for_others() && evidence.is_undone(call, key, *rank))
 }
 
 /// The region that was the session's primary from the beginning of a read to its end, if one was.
