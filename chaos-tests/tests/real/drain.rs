@@ -54,7 +54,8 @@ fn drained(world: &mut World) -> anyhow::Result<()> {
         written(&mut na, &format!("SET doomed:{number} v EX 86400"))?;
     }
     let all = (VISITED + IDLE + DOOMED) as u64;
-    wait_until("all regions to know all", DRAINED_MAX, || homes(world).is_ok_and(|counts| counts == [all; 3]))?;
+    wait_until("all regions to know all", DRAINED_MAX, || homes(world).is_ok_and(|counts| counts == [all; 3]))
+        .with_context(|| format!("of {all} sessions, they know {:?}", homes(world)))?;
     // Shards that look for a leader say nothing.
     until_done("what a drain would do", DRAINED_MAX, || foreseen(world, all))?;
 
