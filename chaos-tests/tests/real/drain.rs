@@ -41,7 +41,9 @@ fn a_region_is_drained_while_its_sessions_are_used_everywhere() -> anyhow::Resul
 fn drained(world: &mut World) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let connect = |region: &Region| {
-        runtime.block_on(Client::builder(region.grpc_addresses()).deadline(PROGRESS_TIMEOUT).connect())
+        // On the loopback any region can seem the nearest, and would become the home of what the client creates.
+        let builder = Client::builder(region.grpc_addresses()).only_given_regions();
+        runtime.block_on(builder.deadline(PROGRESS_TIMEOUT).connect())
     };
     let clients: Vec<Client> = world.regions().iter().map(connect).collect::<Result<_, _>>()?;
     let ids: Vec<SessionId> = (0..VISITED).map(|_| runtime.block_on(create(&clients[NA]))).collect::<Result<_, _>>()?;
