@@ -81,6 +81,11 @@ impl Refused {
         )
     }
 
+    /// Whether the cluster's current state is in the way.
+    pub fn is_conflict(&self) -> bool {
+        self.status == StatusCode::CONFLICT
+    }
+
     /// Whether other requests about the same will fail as well: it does not exist, or the caller may not. Nodes of earlier builds do
     /// not know all paths, which says nothing about other ones.
     pub fn is_hopeless(&self) -> bool {

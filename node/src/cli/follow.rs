@@ -51,6 +51,11 @@ impl FollowArgs {
     /// Waits also if nobody watches.
     pub const WAITING: Self = Self { wait: true, no_wait: false };
 
+    /// Whether the command waits for completion.
+    pub fn waits(self) -> bool {
+        !self.no_wait && (self.wait || is_attended())
+    }
+
     /// Looks again and again until it is over, if somebody watches or waits. If a node does not answer, another one is asked.
     ///
     /// # Errors
@@ -60,7 +65,7 @@ impl FollowArgs {
         client: &Client,
         look: impl AsyncFn(&Client) -> anyhow::Result<Progress>,
     ) -> anyhow::Result<()> {
-        if self.no_wait || !(self.wait || is_attended()) {
+        if !self.waits() {
             return Ok(());
         }
         let (mut client, mut answered, mut said) = (client.with_members().await, Instant::now(), String::new());

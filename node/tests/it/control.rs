@@ -2,8 +2,12 @@
 
 use super::dev::{World, entry};
 use serde_json::Value;
-use sojourn_test_kit::{until, until_found};
-use std::time::{Duration, Instant};
+use sojourn_test_kit::{Attended, until, until_found, until_seen};
+use std::{
+    io::{BufRead, BufReader},
+    process::Stdio,
+    time::{Duration, Instant},
+};
 
 /// How long `sojourn dev` waits for regions before it shows a world that has not met.
 const MEET_MAX: Duration = Duration::from_secs(30);
@@ -162,32 +166,50 @@ fn a_region_that_is_given_up_is_fenced_and_the_others_are_asked(world: &World) {
     assert_eq!(region(&status_at(world, 222), "eu")["phase"], "serving");
 }
 
-#[test]
-fn a_failback_waits_until_the_region_has_caught_up() {
+/// A cluster in which na is ready for its failback, but is partitioned and so cannot catch up.
+fn with_lagging_region() -> World {
     let world = World::start(300, &["--nodes", "1"]);
-    let na = || region(&status_at(&world, 102), "na").clone();
-    let fail_back = |flags: &[&str]| world.run_at(102, &[&["region", "failback", "na", "--no-wait"], flags].concat());
     until("na is reconciled after a failover", || {
-        let na = na();
+        let status = status_at(&world, 102);
+        let na = region(&status, "na");
         if na["phase"] == "serving" {
             world.run_at(102, &["region", "failover", "na", "--no-wait"]);
         }
         na["phase"] == "returning" && na["diverged"] == false
     });
-
     ["na-eu", "na-apac"].into_iter().for_each(|pair| drop(world.dev(&["wan", "cut", pair]).done()));
-    until("the failback is refused", || {
-        let refused = fail_back(&[]);
-        assert_ne!(refused.code, 0, "{refused:?}");
-        refused.err.contains("has not caught up with its acting primary")
+    world
+}
+
+#[test]
+fn a_failback_waits_until_the_region_has_caught_up() {
+    let world = with_lagging_region();
+    let phase = || region(&status_at(&world, 102), "na")["phase"].clone();
+    let (mut waiting, _errors) = until_seen("the command says that it waits", || {
+        let mut command = crate::sojourn();
+        command.args(["region", "failback", "na", "--wait", "--node", &world.at(102)]);
+        let mut waiting = Attended::start(command.stdout(Stdio::null()).stderr(Stdio::piped()));
+        let mut errors = BufReader::new(waiting.0.stderr.take().expect("piped")).lines().map_while(Result::ok);
+        let waits = errors.any(|line| line.starts_with("Waiting") && line.contains("has not caught up"));
+        assert_eq!(phase(), "returning", "its acting primary goes on");
+        waits.then_some((waiting, errors)).ok_or_else(|| "it has ended".to_owned())
     });
-    assert_eq!(na()["phase"], "returning", "its acting primary goes on");
-    let epoch = na()["epoch"].clone();
-    until("it can be forced", || fail_back(&["--force"]).code == 0 || na()["epoch"] != epoch);
 
     world.dev(&["wan", "heal"]).done();
-    until("na serves again", || {
-        fail_back(&[]);
-        na()["phase"] == "serving"
+    let ended = until_found("the command ends", || waiting.0.try_wait().expect("a child"), Option::is_some);
+    assert!(ended.is_some_and(|status| status.success()), "{ended:?}");
+    until("na serves again", || phase() == "serving");
+}
+
+#[test]
+fn a_caller_that_does_not_wait_is_not_refused_because_of_lag() {
+    let world = with_lagging_region();
+    let epoch = || region(&status_at(&world, 102), "na")["epoch"].clone();
+    let before = epoch();
+    // The control group may be electing a leader.
+    until("the failback starts", || {
+        let said = world.run_at(102, &["region", "failback", "na"]);
+        assert!(!said.err.contains("has not caught up"), "{said:?}");
+        epoch() != before
     });
 }

@@ -2,10 +2,10 @@
 
 use super::{Answer, Body, DONE, HttpError, Node, conflicts};
 use crate::api::{
-    Done, DrainRegion, DrainWhatIf, Draining, FailBack, FailOver, FailOverPlan, FailOverWhatIf, ForgetRegion,
-    LossPolicy, Regions, Route, RouteOf,
+    Done, DrainRegion, DrainWhatIf, Draining, FailBack, FailBackCondition, FailOver, FailOverPlan, FailOverWhatIf,
+    ForgetRegion, LossPolicy, Regions, Route, RouteOf,
 };
-use axum::{Json, http::StatusCode};
+use axum::{Json, extract::Query, http::StatusCode};
 use sojourn_cluster::{
     region::failover::shard_report::SessionsByHome,
     world::{
@@ -101,10 +101,18 @@ pub async fn plan_failover(node: Node, Body(FailOverWhatIf { region }): Body<Fai
     Ok(Json(FailOverPlan::of(&state, lost, view.here, view.figures.as_ref(), homes.as_ref())))
 }
 
-pub async fn fail_back(node: Node, Body(FailBack { region, force }): Body<FailBack>) -> Answer<Done> {
+pub async fn fail_back(
+    node: Node,
+    Query(FailBackCondition { if_caught_up }): Query<FailBackCondition>,
+    Body(FailBack { region, force }): Body<FailBack>,
+) -> Answer<Done> {
     tracing::info!(target: "audit", region, force, "failing back region");
     let (control, state) = world(&node)?;
-    let agreed = control.fail_back(named(&state, &region)?.id, force).await;
+    let id = named(&state, &region)?.id;
+    let agreed = match control.fail_back(id, force).await {
+        Err(NotAgreed::Lagging) if !if_caught_up => control.fail_back(id, true).await,
+        agreed => agreed,
+    };
     agreed.map_err(|refused| cannot_take_over(&node, &region).unwrap_or_else(|| refused.into()))?;
     control.wait_applied(state.version + 1).await;
     Ok(DONE)
@@ -224,7 +232,9 @@ impl From<NotAgreed> for HttpError {
                 "check with `sojourn region status` whether the change was applied. If the other regions are lost, \
                  `sojourn region failover NAME --force` continues without them",
             ),
-            NotAgreed::Lagging => (StatusCode::CONFLICT, "try again shortly, or accept the interruption with --force"),
+            NotAgreed::Lagging => {
+                (StatusCode::CONFLICT, "wait, or accept the interruption with `sojourn region failback NAME --force`")
+            }
             NotAgreed::HasQuorum => (StatusCode::SERVICE_UNAVAILABLE, "try again in a moment"),
             NotAgreed::NotFounded => {
                 (StatusCode::SERVICE_UNAVAILABLE, "run `sojourn region status` to see which regions are missing")

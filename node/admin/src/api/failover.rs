@@ -38,10 +38,18 @@ pub struct FailOver {
 pub struct FailBack {
     /// The region's name.
     pub region: String,
-    /// Starts although the region lags behind its acting primary.
+    /// Does not wait for the region to catch up with its acting primary.
     // Left out if unset, because earlier releases refuse fields that they do not know.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
+}
+
+/// The query of `POST /v1/regions/failback`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+pub struct FailBackCondition {
+    /// Answers 409 if the region still lags after a few seconds. By default the failback then starts: callers may ask only once.
+    #[serde(default)]
+    pub if_caught_up: bool,
 }
 
 /// `POST /v1/regions/forget`. Refused unless others write the region's sessions; it cannot be undone.

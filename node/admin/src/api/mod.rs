@@ -33,7 +33,9 @@ pub use cluster::{
 };
 pub use conflict::{Conflict, Conflicts, ListConflicts, Side};
 pub use control::{ControlGroup, Regions, Voter};
-pub use failover::{FailBack, FailOver, FailOverPlan, FailOverWhatIf, ForgetRegion, HandedOver, LossPolicy};
+pub use failover::{
+    FailBack, FailBackCondition, FailOver, FailOverPlan, FailOverWhatIf, ForgetRegion, HandedOver, LossPolicy,
+};
 pub use home_choice::{Candidate, Degrees, GeoDatabase, Route, RouteOf};
 pub use keys::{SealingKey, SealingKeys};
 pub use migration::{

@@ -1,7 +1,7 @@
 //! `sojourn region failover`, `failback` and `forget`: who writes a region's sessions.
 
 use crate::cli::{
-    client::Client,
+    client::{Client, Refused},
     consent::{ConsentArgs, PlanArgs, or_why_not},
     follow::{FollowArgs, Progress},
     output,
@@ -11,6 +11,10 @@ use sojourn_admin::api::{
     Done, FailBack, FailOver, FailOverPlan, FailOverWhatIf, ForgetRegion, HandedOver, RegionStatus, Regions,
 };
 use sojourn_gateway::notation::about;
+use std::time::Duration;
+
+/// The pause before a failback that came too early is requested again.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// The arguments of `failover`.
 #[derive(Debug, Args)]
@@ -82,9 +86,35 @@ pub async fn fail_back(client: &Client, args: FailBackArgs) -> anyhow::Result<()
         "{name} will become primary for its own sessions again. Writes to them wait for a few seconds during the \
          failback.\n"
     ))?;
-    let Done { .. } = client.post("/v1/regions/failback", &FailBack { region: name.clone(), force }).await?;
+    let request = FailBack { region: name.clone(), force };
+    let Done { .. } = if follow.waits() && !force {
+        fail_back_when_caught_up(client, &request).await?
+    } else {
+        client.post("/v1/regions/failback", &request).await?
+    };
     output::print(&format!("Failback of {name} started; `sojourn region status --watch` shows the progress\n"))?;
     follow.run(client, async |client: &Client| Ok(handover(&client.get("/v1/regions").await?, &name))).await
+}
+
+/// Repeats the request while the region reconciles or lags. Its acting primary serves its sessions meanwhile.
+async fn fail_back_when_caught_up(client: &Client, request: &FailBack) -> anyhow::Result<Done> {
+    let mut last_reason = String::new();
+    loop {
+        let refused = match client.post("/v1/regions/failback?if_caught_up=true", request).await {
+            Err(error) if error.downcast_ref().is_some_and(Refused::is_conflict) => error,
+            answer => return answer,
+        };
+        let status: Regions = client.get("/v1/regions").await?;
+        if !status.regions.iter().any(|region| region.region == request.region && region.phase == "returning") {
+            return Err(refused);
+        }
+        let reason = refused.to_string();
+        if reason != last_reason {
+            output::say(&format!("Waiting to start the failback (Ctrl-C cancels it): {reason}\n"));
+            last_reason = reason;
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
 }
 
 /// Takes a region out of the world that is gone for good.

@@ -80,7 +80,7 @@ export const failBack = (region) =>
     title: `Fail back ${region}?`,
     verb: `Fail back ${region}`,
     explain: async () => [`${region} becomes primary for its own sessions again. Writes to them pause briefly during the transfer.`],
-    act: () => ask("regions/failback", { region }).then(() => `Failback of ${region} started.`),
+    act: () => ask("regions/failback?if_caught_up=true", { region }).then(() => `Failback of ${region} started.`),
   });
 
 export const drainRegion = (region) =>
