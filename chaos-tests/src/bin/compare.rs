@@ -46,6 +46,9 @@ struct Arguments {
     /// Minutes for which `churn` watches, instead of the plan's.
     #[arg(long)]
     minutes: Option<u32>,
+    /// Sessions that `churn` creates, reads and lets expire in a second, instead of the plan's number.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    rate: Option<u64>,
     /// How often each store has its turn, instead of the plan's number.
     #[arg(long)]
     rounds: Option<usize>,
@@ -105,6 +108,7 @@ fn plan(arguments: &Arguments) -> anyhow::Result<Plan> {
     plan.measured = arguments.seconds.map_or(plan.measured, Duration::from_secs_f64);
     plan.sessions_held = arguments.held.unwrap_or(plan.sessions_held);
     plan.churn = arguments.minutes.map_or(plan.churn, |minutes| Duration::from_secs(60) * minutes);
+    plan.churn_per_s = arguments.rate.unwrap_or(plan.churn_per_s);
     for workload in &mut plan.workloads {
         workload.sessions = arguments.sessions.unwrap_or(workload.sessions);
     }

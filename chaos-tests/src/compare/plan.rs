@@ -128,7 +128,7 @@ impl Plan {
             kills: 3,
             sessions_held: 100_000,
             churn: Duration::from_secs(60),
-            churn_per_s: 2_000,
+            churn_per_s: 1_000,
             verified_writes: 200,
             place,
         }
