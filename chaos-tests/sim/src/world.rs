@@ -530,6 +530,7 @@ impl World {
                 keep_log_bytes_max: 1 << 20,
                 unsaved_bytes_max: 64 << 10,
                 unsaved_age_max: self.unsaved_age_max,
+                stored_bytes_per_age: GroupOptions::default().stored_bytes_per_age,
                 log_room_bytes_min: 96 << 10,
                 confirm_timeout: Duration::from_millis(200),
                 commit_news_delay: GroupOptions::default().commit_news_delay,

@@ -32,7 +32,7 @@ use std::{
     io, iter,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -51,6 +51,9 @@ const PATIENCE: std::ops::RangeInclusive<u32> = 700..=1300;
 
 /// When the unwritten changes exceed the limit this many times, applying entries waits for the engine.
 const BEHIND_TIMES_MAX: u64 = 8;
+
+/// How many times as long as a small group the largest ones let their changes wait.
+const AGES_MAX: u64 = 10;
 
 /// See the module's documentation.
 pub(super) struct Checkpointer<M> {
@@ -74,6 +77,8 @@ pub(super) struct Checkpointer<M> {
     pub wake: Arc<Notify>,
     /// The share of the limits that the next write waits for, in thousandths.
     patience: AtomicU32,
+    /// The size of the group's rows in the engine after the last write.
+    stored_bytes: AtomicU64,
     /// Signals that a write has ended, successfully or not.
     written: Notify,
     failing: AtomicBool,
@@ -119,6 +124,7 @@ impl<M: Machine> Checkpointer<M> {
             tombstone: past.into(),
             writing: tokio::sync::Mutex::default(),
             wake: Arc::default(),
+            stored_bytes: 0.into(),
             written: Notify::new(),
             failing: false.into(),
             stopping: false.into(),
@@ -129,9 +135,18 @@ impl<M: Machine> Checkpointer<M> {
         &self.machine
     }
 
-    /// How long changes may wait at most until the next write.
+    /// How long the changes of a small group may wait until the next write.
     pub fn age_max(&self) -> Duration {
         self.options.unsaved_age_max * self.patience.load(Relaxed) / 1000
+    }
+
+    /// Whether changes that have waited so many times [`Self::age_max`] should wait once more.
+    ///
+    /// After every fourth write, however small, the engine merges what it got with up to 256 MiB of the group's rows. At a fixed
+    /// interval, a large group would spend more on that than on its requests.
+    pub fn may_postpone(&self, ages: u64) -> bool {
+        let ages_max = (self.stored_bytes.load(Relaxed) / self.options.stored_bytes_per_age).min(AGES_MAX);
+        ages < ages_max && !self.failing.load(Relaxed)
     }
 
     /// The id of the last applied entry.
@@ -259,11 +274,13 @@ impl<M: Machine> Checkpointer<M> {
             let position = (POSITION_KEY.to_vec(), Some(encode_position(&meta)?));
             if apart {
                 engine.write(group, vec![position]).await?;
-                return engine.write_in_order(group, unsaved.rows()?).await;
+                engine.write_in_order(group, unsaved.rows()?).await?;
+            } else {
+                engine.write_in_order(group, Box::new(iter::once(position).chain(unsaved.rows()?))).await?;
             }
-            engine.write_in_order(group, Box::new(iter::once(position).chain(unsaved.rows()?))).await
+            Ok(engine.stored_bytes(group))
         });
-        let saved = saved.await;
+        let saved = saved.await.map(|stored_bytes| self.stored_bytes.store(stored_bytes, Relaxed));
         self.patience.store(patience(&self.env), Relaxed);
         self.machine.settle(saved.is_ok());
         self.failing.store(saved.is_err(), Relaxed);

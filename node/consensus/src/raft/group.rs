@@ -261,6 +261,12 @@ impl<M: Machine> RunningGroup<M> {
         self.checkpointer.wake.notify_one();
     }
 
+    /// Whether the log can do without a write to the engine. Unsaved entries keep all later segments, also those of other groups.
+    fn may_keep_log(&self) -> bool {
+        let bytes_max = self.options.keep_log_bytes_max.saturating_mul(2).min(self.log.bytes_max() / 4);
+        self.log.used_bytes() <= bytes_max && !self.log.is_renewing()
+    }
+
     /// Purges the log up to what the engine has, except for entries that slow followers may need.
     async fn purge(&self) {
         // A group that keeps old entries also keeps every later segment of the shared log. So when the log is large
@@ -331,15 +337,20 @@ fn check_whole(group: GroupId, applied: u64, log: &Log) -> io::Result<()> {
 
 /// The background task that writes changes to the engine when there are enough of them or they are old enough.
 async fn run_keeper<M: Machine>(group: Weak<RunningGroup<M>>) {
-    let mut is_full = false;
+    let (mut is_full, mut ages) = (false, 0);
     loop {
         let Some(running) = group.upgrade() else { return };
         let (wake, age_max) = (running.checkpointer.wake.clone(), running.checkpointer.age_max());
         let age_max = if running.log.is_renewing() { RENEWAL_PAUSE } else { age_max };
         let renewal = running.log.next_renewal();
         drop(running);
-        let _old_enough = tokio::time::timeout(age_max, select(pin!(wake.notified()), pin!(renewal))).await;
+        let is_woken = tokio::time::timeout(age_max, select(pin!(wake.notified()), pin!(renewal))).await.is_ok();
         let Some(running) = group.upgrade() else { return };
+        ages += 1;
+        if !is_woken && running.checkpointer.may_postpone(ages) && running.may_keep_log() {
+            continue;
+        }
+        ages = 0;
         match running.save().await {
             Ok(()) => is_full = false,
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {

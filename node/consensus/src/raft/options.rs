@@ -49,8 +49,10 @@ pub struct GroupOptions {
     pub keep_log_bytes_max: u64,
     /// Changes are written to the engine once they amount to this many bytes.
     pub unsaved_bytes_max: u64,
-    /// Changes are written to the engine after this time at the latest.
+    /// Changes are written to the engine after this time at the latest, unless the group is large.
     pub unsaved_age_max: Duration,
+    /// A large group waits that time once for each so many bytes that the engine has of it, up to ten times.
+    pub stored_bytes_per_age: u64,
     /// An append is refused if less than this much log space would be left after its entries.
     pub log_room_bytes_min: u64,
     /// How long a replica may take to answer whether it still votes for the leader. Must be longer than a round trip.
@@ -71,6 +73,7 @@ impl Default for GroupOptions {
             keep_log_bytes_max: 256 << 20,
             unsaved_bytes_max: 16 << 20,
             unsaved_age_max: Duration::from_secs(30),
+            stored_bytes_per_age: 32 << 20,
             log_room_bytes_min: 4 << 20,
             confirm_timeout: Duration::from_millis(200),
             commit_news_delay: Duration::from_millis(5),

@@ -1,5 +1,6 @@
 //! Three replicas in one process, in virtual time, over the real log, adapter and calls.
 
+mod checkpoint_interval;
 mod checkpointer;
 mod full_log;
 mod recovery;

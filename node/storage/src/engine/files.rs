@@ -117,6 +117,10 @@ impl Engine for FileEngine {
     fn replace(&self, group: GroupId) -> io::Result<Box<dyn Replacement>> {
         Ok(Box::new(FileReplacement { engine: self.clone(), group, rows: Rows::new() }))
     }
+
+    fn stored_bytes(&self, group: GroupId) -> u64 {
+        self.content(group).rows.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum()
+    }
 }
 
 struct FileView(Arc<Rows>);

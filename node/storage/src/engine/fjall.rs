@@ -274,6 +274,11 @@ impl Engine for FjallEngine {
         Ok(Box::new(FjallReplacement { inner, used, group, generation, rows: Vec::new(), bytes: 0 }))
     }
 
+    fn stored_bytes(&self, group: GroupId) -> u64 {
+        let Ok(used) = self.inner.look(group) else { return 0 };
+        used.generation.as_ref().map_or(0, |generation| generation.keyspace.disk_space())
+    }
+
     fn has_remains(&self) -> bool {
         let mut replaced = self.inner.replaced.lock();
         replaced.retain(|directory| directory.exists());

@@ -68,6 +68,9 @@ pub trait Engine: Send + Sync + 'static {
     /// The error of the disk.
     fn replace(&self, group: GroupId) -> io::Result<Box<dyn Replacement>>;
 
+    /// Roughly how many bytes the group's rows take on the disk.
+    fn stored_bytes(&self, group: GroupId) -> u64;
+
     /// Whether files with replaced rows may be left, because a view or a compaction still uses them.
     fn has_remains(&self) -> bool {
         false
