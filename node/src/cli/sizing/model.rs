@@ -1,6 +1,6 @@
 //! What a world needs, reckoned from figures that were measured. Nobody is asked.
 //!
-//! The constants are of the machine that docs/performance.md calls A. Whoever measures others changes them here, and
+//! The constants are of the machine that docs/performance.md calls C. Whoever measures others changes them here, and
 //! the examples in docs/sizing.md.
 
 use serde::Serialize;
@@ -13,8 +13,9 @@ const MEMORY_BYTES: f64 = SESSION_OVERHEAD_BYTES as f64;
 /// [`SESSIONS_PERCENT`].
 const MEMORY_PART: f64 = 0.5;
 
-/// Disk for a session besides its contents, in bytes: two keys and a head, see `engine_rows` in `sojourn-consensus`.
-const STORED_BYTES: f64 = 150.0;
+/// Disk for a session besides its contents, in bytes: two keys, a head, and rows that await compaction. The peak of
+/// `compare --full --only churn --held 10000000`.
+const STORED_BYTES: f64 = 300.0;
 
 /// A replica that is copied anew is on the disk three times for a moment: as it was, as it comes, and what is made of
 /// it.
@@ -25,11 +26,11 @@ const LOG_BYTES: f64 = (4_u64 << 30) as f64;
 
 /// Processor time of all nodes of a region for a write and for a read, in µs: `compare --quick`. What other regions
 /// have written goes through the region's own log, and is taken to cost as much as its own writes.
-const WRITE_US: f64 = 53.0;
-const READ_US: f64 = 22.0;
+const WRITE_US: f64 = 150.0;
+const READ_US: f64 = 53.0;
 
-/// How long a node takes to start for each session that it holds, in s: `compare --full --only restart`.
-const START_S: f64 = 1.94e-6;
+/// How long a node takes to start for each session that it holds, in s: the same run as [`STORED_BYTES`].
+const START_S: f64 = 1.85e-6;
 
 /// What goes to another region for a write besides the contents, in bytes: `chaos-tests world --only bytes`.
 const STREAM_BYTES: f64 = 45.0;
@@ -232,7 +233,7 @@ mod tests {
         };
         assert_eq!(decided(1_000_000, 1_000), (3, Decision::Replicas));
         assert_eq!(decided(1_000_000_000, 1_000), (36, Decision::Memory));
-        assert_eq!(decided(1_000_000, 1_000_000), (23, Decision::Processors));
+        assert_eq!(decided(1_000_000, 1_000_000), (59, Decision::Processors));
         assert_eq!(smallest(&demand(1_000_000_000_000, 1_000), MACHINE), None);
     }
 
