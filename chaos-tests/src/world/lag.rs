@@ -32,7 +32,7 @@ const SEEN_MAX: Duration = Duration::from_secs(120);
 
 pub(super) fn run(plan: &Plan, world: &World) -> anyhow::Result<Vec<Row>> {
     let rows = plan.lag_writes_per_s.iter().map(|writes_per_s| under_load(plan, world, *writes_per_s));
-    Ok(rows.collect::<anyhow::Result<Vec<_>>>()?.concat())
+    loads::with_replica_reads(world, || Ok(rows.collect::<anyhow::Result<Vec<_>>>()?.concat()))
 }
 
 fn under_load(plan: &Plan, world: &World, writes_per_s: f64) -> anyhow::Result<Vec<Row>> {

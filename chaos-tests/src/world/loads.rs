@@ -6,6 +6,7 @@ use crate::{
     load::{Going, Keys, Load, Operation, Target, Values, steady, took_ms},
     process::{Region, World, wait_until},
     resp::Reply,
+    sites::set_consistency,
 };
 use std::{
     ops::Range,
@@ -55,6 +56,15 @@ pub(super) fn watch(plan: &Plan, loads: Vec<Going>, time: Duration) -> anyhow::R
 pub(super) fn end(loads: Vec<Going>, due: Range<Instant>) -> anyhow::Result<Vec<f64>> {
     let done = loads.into_iter().map(Going::end).collect::<anyhow::Result<Vec<_>>>()?;
     Ok(took_ms(&done.concat(), due))
+}
+
+/// Measures with `consistency = bounded`. In `strong`, the default, a read of another region's session usually asks that region, so it
+/// says nothing about the local replica.
+pub(super) fn with_replica_reads<T>(world: &World, measure: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    set_consistency(world, "bounded")?;
+    let measured = measure()?;
+    set_consistency(world, "strong")?;
+    Ok(measured)
 }
 
 /// Waits until every region knows so many sessions.

@@ -74,21 +74,21 @@ async fn gone_after_ms(here: &Client, there: &Client, number: usize) -> anyhow::
     until(here, &id, true).await?;
     let asked = Instant::now();
     let revoked = async { there.revoke(&user).await.map_err(anyhow::Error::from) };
-    let gone = async {
-        until(here, &id, false).await?;
-        anyhow::Ok(asked.elapsed())
-    };
-    let (_, gone) = try_join(revoked, gone).await?;
-    Ok(gone.as_secs_f64() * 1e3)
+    let (_, gone) = try_join(revoked, until(here, &id, false)).await?;
+    Ok((gone - asked).as_secs_f64() * 1e3)
 }
 
-/// Looks for a session until it is there, or until it is not.
-async fn until(client: &Client, id: &SessionId, is_there: bool) -> anyhow::Result<()> {
+/// Looks for a session until it is there, or until it is not. Returns when that read began: a cache miss may take a WAN round trip,
+/// during which nothing stale is served.
+async fn until(client: &Client, id: &SessionId, is_there: bool) -> anyhow::Result<Instant> {
     let look = async {
-        while client.get(id).await?.is_some() != is_there {
+        loop {
+            let began = Instant::now();
+            if client.get(id).await?.is_some() == is_there {
+                return anyhow::Ok(began);
+            }
             sleep(LOOK_EVERY).await;
         }
-        anyhow::Ok(())
     };
     timeout(LOOK_MAX, look).await.context("a session did not come or go in time")?
 }

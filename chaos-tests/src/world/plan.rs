@@ -124,7 +124,7 @@ impl Plan {
         Self {
             figures: Figure::ALL.to_vec(),
             delay: Duration::from_millis(80),
-            lag_writes_per_s: vec![1_000.0, 2_000.0],
+            lag_writes_per_s: vec![400.0, 1_000.0, 2_000.0],
             operations_per_s: 1_000.0,
             warm_up: Duration::from_secs(2),
             measured: Duration::from_secs(20),
