@@ -43,6 +43,9 @@ struct Arguments {
     /// Sessions that are held for `memory`, `restart`, `join` and `churn`, instead of the plan's number.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1_000..))]
     held: Option<u64>,
+    /// Bytes per session for `memory`, instead of the plan's number.
+    #[arg(long, value_name = "BYTES")]
+    memory_value_bytes: Option<usize>,
     /// Minutes for which `churn` watches, instead of the plan's.
     #[arg(long)]
     minutes: Option<u32>,
@@ -107,6 +110,7 @@ fn plan(arguments: &Arguments) -> anyhow::Result<Plan> {
     plan.rounds = arguments.rounds.unwrap_or(plan.rounds);
     plan.measured = arguments.seconds.map_or(plan.measured, Duration::from_secs_f64);
     plan.sessions_held = arguments.held.unwrap_or(plan.sessions_held);
+    plan.memory_value_bytes = arguments.memory_value_bytes.unwrap_or(plan.memory_value_bytes);
     plan.churn = arguments.minutes.map_or(plan.churn, |minutes| Duration::from_secs(60) * minutes);
     plan.churn_per_s = arguments.rate.unwrap_or(plan.churn_per_s);
     for workload in &mut plan.workloads {

@@ -1,10 +1,8 @@
-//! Memory per session: 512 bytes each, with a lifetime.
+//! Memory per session, each with a lifetime.
 
 use super::{Plan, rates::fill};
 use crate::peers::Store;
 use serde::Serialize;
-
-const VALUE_BYTES: usize = 512;
 
 /// What one store needs for a session.
 #[derive(Clone, Debug, Serialize)]
@@ -13,6 +11,8 @@ pub struct Memory {
     pub store: &'static str,
     /// How many sessions it held.
     pub sessions: u64,
+    /// The size of each session's value.
+    pub value_bytes: usize,
     /// Resident bytes of one server that the sessions added, per session.
     pub bytes_per_session: f64,
     /// Sessions written per second meanwhile.
@@ -27,18 +27,19 @@ pub(super) fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Vec
 fn measure(store: Store, plan: &Plan, tell: &mut dyn FnMut(&str)) -> anyhow::Result<Memory> {
     let running = store.start(&plan.place, false)?;
     let before = running.usage()?.resident_bytes as f64;
-    let filled = fill(&running, VALUE_BYTES, plan.sessions_held)?;
+    let filled = fill(&running, plan.memory_value_bytes, plan.sessions_held)?;
     let added = running.usage()?.resident_bytes as f64 - before;
     let servers = running.processes().len() as f64;
     let memory = Memory {
         store: store.name(),
         sessions: plan.sessions_held,
+        value_bytes: plan.memory_value_bytes,
         bytes_per_session: added / servers / plan.sessions_held as f64,
         creates_per_s: filled.rate(),
     };
     tell(&format!(
-        "{}: {:.0} bytes of memory per session of {VALUE_BYTES} bytes, at {} sessions",
-        memory.store, memory.bytes_per_session, memory.sessions
+        "{}: {:.0} bytes of memory per session of {} bytes, at {} sessions",
+        memory.store, memory.bytes_per_session, memory.value_bytes, memory.sessions
     ));
     Ok(memory)
 }

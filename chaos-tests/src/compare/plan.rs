@@ -98,6 +98,8 @@ pub struct Plan {
     pub kills: usize,
     /// How many sessions are held where memory, a restart and a joining node are measured.
     pub sessions_held: u64,
+    /// The size of their values where memory is measured.
+    pub memory_value_bytes: usize,
     /// How long [`Part::Churn`] watches.
     pub churn: Duration,
     /// How many sessions it creates, reads and lets expire in a second.
@@ -127,6 +129,7 @@ impl Plan {
             measured: Duration::from_millis(1500),
             kills: 3,
             sessions_held: 100_000,
+            memory_value_bytes: 512,
             churn: Duration::from_secs(60),
             churn_per_s: 1_000,
             verified_writes: 200,

@@ -88,7 +88,8 @@ impl Report {
         }
         for one in &self.memory {
             let value = format!("{:.0} bytes", one.bytes_per_session);
-            table.add_row([format!("memory per session at {}", one.sessions), one.store.to_owned(), value]);
+            let figure = format!("memory per session at {}, {} bytes each", one.sessions, one.value_bytes);
+            table.add_row([figure, one.store.to_owned(), value]);
         }
         if let Some(one) = &self.restart {
             let figure = format!("restart of a node with {} sessions", one.sessions);
