@@ -114,8 +114,10 @@ fn logged_before_creation(evidence: &Evidence<'_>) -> BTreeSet<(u16, String)> {
         if evidence.reference.history(&command.key).iter().any(|change| change.by.at < call.invoked.at) {
             continue;
         }
-        // A region that was fenced after the lookup refuses the write that would have created the session there.
-        let is_miss = |outcome: &Outcome| matches!(outcome, Outcome::Refused(Refusal::Gone | Refusal::Fenced { .. }));
+        // If the region is fenced or the slot moves after a lookup that found nothing, the write is logged and then refused.
+        let is_miss = |outcome: &Outcome| {
+            matches!(outcome, Outcome::Refused(Refusal::Gone | Refusal::Fenced { .. } | Refusal::SlotMoved { .. }))
+        };
         for missed in evidence.reference.applied(command).iter().filter(|applied| is_miss(&applied.outcome)) {
             let region = evidence.regions.all[missed.region].seat.region;
             early.extend(marks(&encode(&**command)).into_iter().map(|mark| (area(region), mark)));

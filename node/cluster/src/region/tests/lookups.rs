@@ -1,8 +1,21 @@
 //! Batches with ids that only other regions can know, in virtual time.
 
 use super::*;
-use crate::region::{backend::Read, remote::Asked};
-use sojourn_core::key_leases::{self, Intent};
+use crate::{
+    pipeline::Results,
+    region::{backend::Read, remote::Asked},
+};
+use futures::future::{BoxFuture, ready};
+use parking_lot::Mutex;
+use sojourn_core::{
+    Fields, Token,
+    key_leases::{self, Intent},
+    policy::Consistency,
+    region::RegionCommand,
+    residency::Residency,
+};
+use std::collections::BTreeSet;
+use tokio::sync::Notify;
 
 const ROUND_TRIP: Duration = Duration::from_millis(300);
 
@@ -57,4 +70,68 @@ async fn writes_look_up_each_unknown_id_once_and_all_in_one_round() {
     assert_eq!(outcomes, Vec::from_iter(counts.into_iter().map(|count| Ok(Outcome::Count(count)))));
     assert!(began.elapsed() < 2 * ROUND_TRIP, "{:?}", began.elapsed());
     assert_eq!(distant.0.load(Ordering::Relaxed), 20);
+}
+
+/// A region of another area, which creates the session while its answer to the first lookup is in transit.
+#[derive(Default)]
+struct CreatingLate {
+    was_asked: AtomicBool,
+    first_answer: Arc<Notify>,
+    /// The ids of the writes that it received. A shard applies each id once.
+    requests: Mutex<BTreeSet<(u64, u64)>>,
+}
+
+impl RemoteRegions for CreatingLate {
+    fn lease(&self, region: RegionId, key: Key, projection: Projection, _: Intent) -> Asked<Answer> {
+        self.read(region, key, projection)
+    }
+    fn read(&self, _: RegionId, _: Key, _: Projection) -> Asked<Answer> {
+        let (has_created, first_answer) = (self.was_asked.swap(true, Ordering::Relaxed), self.first_answer.clone());
+        Box::pin(async move {
+            if has_created {
+                return Ok(Answer::Seen { view: Some(Box::default()), token: Some(Token::default()), age_ms: 0 });
+            }
+            first_answer.notified().await;
+            Ok(Answer::Leased { view: None, token: None, rivals: [].into() })
+        })
+    }
+    fn recall(&self, _: RegionId, _: Option<Key>) -> Asked<()> {
+        Box::pin(ready(Ok(())))
+    }
+    fn write(&self, _: RegionId, commands: Vec<Command>) -> BoxFuture<'static, Results<Outcome>> {
+        self.requests.lock().extend(commands.iter().map(|command| (command.request.origin, command.request.sequence)));
+        Box::pin(ready(vec![Ok(Outcome::Done); commands.len()]))
+    }
+    fn regions(&self) -> Vec<RegionId> {
+        vec![RegionId(1)]
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pinned_write_whose_slot_moves_during_its_lookup_reaches_a_session_created_meanwhile() {
+    // In `local`, the old shard logs and refuses the write. In `strong`, reserving the key finds the session first.
+    for consistency in [Consistency::Local, Consistency::Strong] {
+        write_during_slot_move(consistency).await;
+    }
+}
+
+async fn write_during_slot_move(consistency: Consistency) {
+    let (world, other) = (World::founded(82, 1).await, Arc::new(CreatingLate::default()));
+    let node = world.node(1);
+    let policy = Policy { consistency, ..Policy::default() };
+    node.change_region(RegionCommand::SetNamespace { name: "default".to_owned(), policy }).await.expect("changed");
+    let residency = Residency { version: 1, staying: [NamespaceId(0)].into(), ..Residency::default() };
+    let pin = |key| Command::internal(key, Op::Confine { as_of: 1, residency: Box::new(residency.clone()) });
+    let pins = node.shard_keys(NamespaceId(0)).into_values().map(pin).collect();
+    assert_eq!(node.write(pins).await, vec![Ok(Outcome::Done); SHARDS as usize]);
+    world.connect(other.clone());
+    tokio::time::sleep(Duration::from_millis(2 * key_leases::LEASE_MS)).await;
+    let move_slot = async {
+        world.until("the lookup", |_| other.was_asked.load(Ordering::Relaxed)).await;
+        world.move_slot(key(7).slot()).await;
+        other.first_answer.notify_one();
+    };
+    let op = Op::Patch { set: Fields::new(), remove: Vec::new(), if_version: None, expiry: Expiry::Never, owner: None };
+    let (outcomes, ()) = tokio::join!(node.write(vec![Command { op, ..set(7, 0) }]), move_slot);
+    assert_eq!((outcomes, other.requests.lock().len()), (vec![Ok(Outcome::Done)], 1), "{consistency:?}");
 }
