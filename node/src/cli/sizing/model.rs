@@ -1,13 +1,16 @@
 //! What a world needs, reckoned from figures that were measured. Nobody is asked.
 //!
-//! The constants are of the machine that docs/performance.md calls C. Whoever measures others changes them here, and
-//! the examples in docs/sizing.md.
+//! The constants come from the machine of docs/performance.md. When they change, update the examples in docs/sizing.md.
 
 use serde::Serialize;
 use sojourn_cluster::pipeline::admit::memory_guard::{SESSION_OVERHEAD_BYTES, SESSIONS_PERCENT};
 use sojourn_core::node_count::BUSY_PERMILLE;
 
 const MEMORY_BYTES: f64 = SESSION_OVERHEAD_BYTES as f64;
+
+/// The memory of a busy node that does not depend on its session count, in bytes. Extrapolated from
+/// `compare --full --only churn` with one million and ten million sessions.
+const BASE_MEMORY_BYTES: f64 = (230_u64 << 20) as f64;
 
 /// The part of a node's memory that this may take. Contents may take as much, see `limits.memory_bytes_max`, and both together
 /// [`SESSIONS_PERCENT`].
@@ -24,13 +27,14 @@ const STORED_TIMES: f64 = 3.0;
 /// What the log may take, in bytes: the default of `limits.log_bytes_max`.
 const LOG_BYTES: f64 = (4_u64 << 30) as f64;
 
-/// Processor time of all nodes of a region for a write and for a read, in µs: `compare --quick`. What other regions
+/// Processor time of all nodes of a region for a write and for a read, in µs: a slow run of `compare --quick`. What other regions
 /// have written goes through the region's own log, and is taken to cost as much as its own writes.
 const WRITE_US: f64 = 150.0;
 const READ_US: f64 = 53.0;
 
-/// How long a node takes to start for each session that it holds, in s: the same run as [`STORED_BYTES`].
-const START_S: f64 = 1.85e-6;
+/// How long a busy node takes to restart, in s: a fixed part, and one per session. From the same runs as [`BASE_MEMORY_BYTES`].
+const BASE_START_S: f64 = 4.5;
+const START_S: f64 = 1.4e-6;
 
 /// What goes to another region for a write besides the contents, in bytes: `chaos-tests world --only bytes`.
 const STREAM_BYTES: f64 = 45.0;
@@ -176,6 +180,8 @@ pub fn with_nodes(demand: &Demand, cores: u64, nodes: u64) -> Sizing {
     let busy_shards = (cores * nodes / replicas).clamp(1, SHARDS_MAX);
     let most_replicas = (busy_shards * replicas).div_ceil(nodes);
     let held = sessions * most_replicas as f64 / busy_shards as f64;
+    let cached_bytes =
+        (MEMORY_BYTES.max(contents) / MEMORY_PART).max((MEMORY_BYTES + contents) * 100.0 / SESSIONS_PERCENT as f64);
     let busy_cores = (writes * WRITE_US + reads_per_s as f64 / regions * READ_US) / 1e6;
     let shards = (GROWTH * busy_shards).next_power_of_two().clamp(SHARDS_MIN, SHARDS_MAX);
     let (with_shards, with_connections) = (shards * REPLICAS, WORLD_NODES_MAX / demand.regions.max(1));
@@ -188,14 +194,11 @@ pub fn with_nodes(demand: &Demand, cores: u64, nodes: u64) -> Sizing {
         limited_by: if with_shards < with_connections { Limit::Shards } else { Limit::Connections },
         node: NodeSizing {
             sessions: held as u64,
-            memory_bytes_min: (held * MEMORY_BYTES / MEMORY_PART) as u64,
-            memory_bytes_full: (held
-                * (MEMORY_BYTES.max(contents) / MEMORY_PART)
-                    .max((MEMORY_BYTES + contents) * 100.0 / SESSIONS_PERCENT as f64))
-                as u64,
+            memory_bytes_min: (BASE_MEMORY_BYTES + held * MEMORY_BYTES / MEMORY_PART) as u64,
+            memory_bytes_full: (BASE_MEMORY_BYTES + held * cached_bytes) as u64,
             disk_bytes: (LOG_BYTES + held * (contents + STORED_BYTES) * STORED_TIMES) as u64,
             busy_percent: 100.0 * busy_cores / (nodes * cores) as f64,
-            start_s: held * START_S,
+            start_s: BASE_START_S + held * START_S,
         },
         to_each_region_bytes_per_s: if area_regions > 1.0 {
             (writes / area_regions * (contents + STREAM_BYTES)) as u64
@@ -235,6 +238,17 @@ mod tests {
         assert_eq!(decided(1_000_000_000, 1_000), (36, Decision::Memory));
         assert_eq!(decided(1_000_000, 1_000_000), (59, Decision::Processors));
         assert_eq!(smallest(&demand(1_000_000_000_000, 1_000), MACHINE), None);
+    }
+
+    /// The peaks in docs/performance.md. A node refuses new sessions at 80% of its memory.
+    #[test]
+    fn the_estimates_cover_the_measured_churn() {
+        for (sessions, memory_mib, disk_mib, start_s) in [(1_000_000, 670, 1579, 5.9), (10_000_000, 4612, 4872, 18.5)] {
+            let node = with_nodes(&Demand { session_bytes: 150, ..demand(sessions, 1_000) }, 2, 3).node;
+            assert!(node.memory_bytes_min / 10 * 8 > memory_mib << 20, "{node:?}");
+            assert!(node.disk_bytes > disk_mib << 20, "{node:?}");
+            assert!((node.start_s / start_s - 1.0).abs() < 0.1, "{node:?}");
+        }
     }
 
     #[test]
