@@ -147,4 +147,8 @@ pub enum Bug {
     CopiesAreNotReported,
     /// A tombstone moves to another region while a third one has a lease on it.
     LeasedTombstonesMove,
+    /// A node renews its region's lease although no shard has a quorum.
+    RenewsWithoutQuorum,
+    /// A command that needs an unavailable region fails all others in its batch.
+    BatchesFailTogether,
 }

@@ -13,6 +13,7 @@ use futures::{
 use sojourn_consensus::shard::WriteError;
 use sojourn_core::{
     Answer, Key, Projection, RegionId,
+    control::Phase,
     key_leases::{Granted, Intent, Ticket},
     policy::Consistency,
 };
@@ -139,12 +140,21 @@ impl SessionRouter {
     }
 
     fn may_leave_out(&self, held: &Shard, key: &Key, round: &Round, region: RegionId) -> bool {
+        let Some(world) = self.world.borrow().clone() else { return false };
+        let has_majority = 2 * (round.answered().len() + 1) > world.members().count();
+        // A region that replicates is alive, and may only be waiting for a third one.
+        let is_silent =
+            || held.updated_staleness().is_some_and(|copies| copies.is_silent(region, key.slot(), SILENT_AFTER));
+        let is_failed_over = world.regions.get(&region).is_some_and(|home| matches!(home.phase, Phase::Open(_)));
         let is_unreachable = match round.answers.get(&region) {
             Some(answer) => matches!(answer, Err(Unavailable::HomeAway { .. })),
+            // The last node of a region without a quorum answers other calls, but no lookup.
+            None if is_failed_over && has_majority && is_silent() => true,
             None => round.began.elapsed() >= SILENT_AFTER || !self.regions.unanswered_for(region).is_zero(),
         };
-        let Some(world) = self.world.borrow().clone().filter(|_| is_unreachable) else { return false };
-        let has_majority = 2 * (round.answered().len() + 1) > world.members().count();
+        if !is_unreachable {
+            return false;
+        }
         if !round.acting.contains(&region) {
             // Until its successor has caught up, a session may be known to it and to few others.
             let is_replaced = has_majority || world.regions.values().all(|home| home.handover().is_none());
@@ -156,10 +166,7 @@ impl SessionRouter {
             return false;
         }
         let has_majority = has_majority && world.is_leased(self.here);
-        // A region that replicates is alive, and may only be waiting for a third one.
-        let is_silent =
-            held.updated_staleness().is_some_and(|copies| copies.is_silent(region, key.slot(), SILENT_AFTER));
-        has_majority && is_silent && !round.has_seen && !is_partial(held, key) && self.may_miss(key, region)
+        has_majority && is_silent() && !round.has_seen && !is_partial(held, key) && self.may_miss(key, region)
     }
 
     /// Ends a round in which no region had the key.

@@ -2,8 +2,9 @@
 //!
 //! Each node asks for leases for itself, and they hold for all shards that it leads: a lease belongs to a region, and
 //! each shard checks in its own log under which epoch it acts. Nodes that lead no shard ask too, so that the next
-//! leader of a shard need not wait for a lease.
+//! leader of a shard need not wait for a lease. A node whose region has no quorum does not ask, so that the region is failed over.
 
+use super::quorum_probe::QuorumProbe;
 use crate::{
     region::RegionNode,
     world::{
@@ -40,6 +41,15 @@ const IDLE: Duration = Duration::from_secs(1);
 
 /// Renews the leases of this node as long as `is_wanted` returns true.
 pub(crate) async fn run_renewals(node: RegionNode, control: Control, is_wanted: impl Fn() -> bool) {
+    let quorum = QuorumProbe::default();
+    tokio::select! {
+        biased;
+        () = keep_renewing(&node, &control, &quorum, is_wanted) => {}
+        () = quorum.run(&node) => {}
+    }
+}
+
+async fn keep_renewing(node: &RegionNode, control: &Control, quorum: &QuorumProbe, is_wanted: impl Fn() -> bool) {
     let (mut world, leases) = (control.watch(), node.leases());
     if node.may_be_fenced() {
         leases.doubt(PATIENCE);
@@ -52,7 +62,8 @@ pub(crate) async fn run_renewals(node: RegionNode, control: Control, is_wanted: 
             leases.doubt(FIRST_LEASE_WITHIN);
         }
         let pause = match known {
-            Some(known) if needs_leases || leases.is_in_doubt() => renew(&control, &node, &known).await,
+            Some(_) if needs_leases && quorum.is_lost() => ASK_AGAIN_AFTER,
+            Some(known) if needs_leases || leases.is_in_doubt() => renew(control, node, &known).await,
             Some(_) | None => IDLE,
         };
         // A new control state wakes this early, since another region may act for a home region then. Its sender lives

@@ -12,6 +12,7 @@
 pub(crate) mod background;
 pub(crate) mod driver;
 pub(crate) mod lease_renewal;
+mod quorum_probe;
 pub(crate) mod reconcile;
 pub(crate) mod start_over;
 
