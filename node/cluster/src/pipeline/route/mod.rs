@@ -4,6 +4,7 @@
 //! What few requests need is boxed. A future has room for all that it may wait for, and each request would allocate and copy that.
 
 pub(crate) mod backpressure;
+mod isolation;
 pub(crate) mod leader_cache;
 mod leaders;
 pub(crate) mod request_age;
@@ -83,7 +84,7 @@ impl ShardRouter {
     pub async fn write(&self, scope: ForwardScope, commands: Vec<Command>) -> Results<Outcome> {
         let Some(region) = self.host.agreed() else { return vec![Err(Unavailable::Loading); commands.len()] };
         let shards = commands.iter().map(|command| region.slots.shard(command.key.slot())).collect();
-        let mut written = scatter(shards, commands, |shard, commands| self.write_shard(shard, scope, commands)).await;
+        let mut written = scatter(shards, commands, |shard, commands| self.write_batch(shard, scope, commands)).await;
         for outcome in &mut written {
             *outcome = match outcome {
                 Ok(Outcome::Refused(Refusal::Abroad { region })) => Err(self.refused_abroad(*region)),
@@ -102,7 +103,7 @@ impl ShardRouter {
         let shard_of = |read: &Read| read.shard.or_else(|| slot_of(&read.query).map(|slot| region.slots.shard(slot)));
         let shards = reads.iter().map(|read| shard_of(read).unwrap_or(ShardId(0))).collect();
         let queries = reads.into_iter().map(|read| read.query).collect();
-        let mut read = scatter(shards, queries, |shard, queries| self.read_served(shard, queries)).await;
+        let mut read = scatter(shards, queries, |shard, queries| self.read_batch(shard, queries)).await;
         for answer in &mut read {
             if let Ok(Answer::Withheld(region)) = answer {
                 *answer = Err(self.refused_abroad(*region));
@@ -111,18 +112,33 @@ impl ShardRouter {
         read
     }
 
-    async fn write_shard(
-        &self,
-        shard: ShardId,
-        scope: ForwardScope,
-        mut commands: Vec<Command>,
-    ) -> Result<Vec<Outcome>, Unavailable> {
+    async fn write_batch(&self, shard: ShardId, scope: ForwardScope, mut commands: Vec<Command>) -> Results<Outcome> {
         // Open until this returns, so that the shard remembers its answers as long as a request may be repeated.
         let _ticket = self.request_ids.name(shard, &mut commands);
         let age = RequestAge::new(&self.host.env);
-        let mut outcomes = self.write_whole(shard, scope, &commands, &age).await?;
+        if scope == ForwardScope::World && self.needs_isolation(commands.len()) {
+            return Box::pin(self.write_isolated(shard, &commands, &age)).await;
+        }
+        one_each(self.write_served((shard, scope), &commands, &age).await, commands.len())
+    }
+
+    async fn read_batch(&self, shard: ShardId, queries: Vec<Query>) -> Results<Answer> {
+        if self.needs_isolation(queries.len()) {
+            return Box::pin(self.read_isolated(shard, &queries)).await;
+        }
+        one_each(self.read_served(shard, &queries).await, queries.len())
+    }
+
+    /// Writes commands under the request ids that they have, at the shards that serve their slots.
+    async fn write_served(
+        &self,
+        (shard, scope): (ShardId, ForwardScope),
+        commands: &[Command],
+        age: &RequestAge,
+    ) -> Result<Vec<Outcome>, Unavailable> {
+        let mut outcomes = self.write_whole(shard, scope, commands, age).await?;
         if outcomes.iter().any(|outcome| matches!(outcome, Outcome::Refused(Refusal::SlotMoved { .. }))) {
-            Box::pin(self.redirect_write((shard, scope), &commands, &age, &mut outcomes)).await?;
+            Box::pin(self.redirect_write((shard, scope), commands, age, &mut outcomes)).await?;
         }
         Ok(outcomes)
     }
@@ -188,10 +204,10 @@ impl ShardRouter {
     }
 
     /// As [`Self::read_shard`]. Queries for slots that this shard does not serve are answered by the shards that do.
-    async fn read_served(&self, shard: ShardId, queries: Vec<Query>) -> Result<Vec<Answer>, Unavailable> {
-        let mut answers = self.read_shard(shard, &queries).await?;
+    async fn read_served(&self, shard: ShardId, queries: &Vec<Query>) -> Result<Vec<Answer>, Unavailable> {
+        let mut answers = self.read_shard(shard, queries).await?;
         if answers.iter().any(|answer| matches!(answer, Answer::SlotMoved { .. })) {
-            Box::pin(self.redirect_read(shard, &queries, &mut answers)).await?;
+            Box::pin(self.redirect_read(shard, queries, &mut answers)).await?;
         }
         Ok(answers)
     }
@@ -250,21 +266,29 @@ impl ShardRouter {
     }
 }
 
+/// The result of a batch of `count` requests, as one result for each.
+fn one_each<T>(result: Result<Vec<T>, Unavailable>, count: usize) -> Results<T> {
+    match result {
+        Ok(values) => values.into_iter().map(Ok).chain(unanswered()).take(count).collect(),
+        Err(error) => std::iter::repeat_n(error, count).map(Err).collect(),
+    }
+}
+
+fn unanswered<T>() -> impl Iterator<Item = Result<T, Unavailable>> {
+    std::iter::repeat_with(|| Err(Unavailable::Loading))
+}
+
 /// Runs the parts of a request that go to different shards in parallel, and puts the results back in order.
-async fn scatter<I, O, F: Future<Output = Result<Vec<O>, Unavailable>>>(
+async fn scatter<I, O, F: Future<Output = Results<O>>>(
     shards: Vec<ShardId>,
     items: Vec<I>,
     run: impl Fn(ShardId, Vec<I>) -> F,
 ) -> Vec<Result<O, Unavailable>> {
     let count = items.len();
-    let unanswered = || std::iter::repeat_with(|| Err(Unavailable::Loading));
     if let Some(&shard) = shards.first()
         && shards.iter().all(|other| *other == shard)
     {
-        return match run(shard, items).await {
-            Ok(values) => values.into_iter().map(Ok).chain(unanswered()).take(count).collect(),
-            Err(error) => std::iter::repeat_n(error, count).map(Err).collect(),
-        };
+        return run(shard, items).await;
     }
     let mut parts: BTreeMap<ShardId, (Vec<usize>, Vec<I>)> = BTreeMap::new();
     for (position, (shard, item)) in shards.into_iter().zip(items).enumerate() {
@@ -276,10 +300,7 @@ async fn scatter<I, O, F: Future<Output = Result<Vec<O>, Unavailable>>>(
         parts.into_iter().map(|(shard, (positions, part))| run(shard, part).map(move |done| (positions, done)));
     let mut results: Vec<_> = unanswered().take(count).collect();
     for (positions, done) in join_all(running).await {
-        match done {
-            Ok(values) => positions.into_iter().zip(values).for_each(|(position, value)| results[position] = Ok(value)),
-            Err(error) => positions.into_iter().for_each(|position| results[position] = Err(error.clone())),
-        }
+        positions.into_iter().zip(done).for_each(|(position, result)| results[position] = result);
     }
     results
 }
