@@ -13,6 +13,7 @@ use super::{
 };
 use futures::future::BoxFuture;
 use sojourn_core::Key;
+use sojourn_storage::env::spawn;
 use std::{
     collections::{BTreeSet, VecDeque},
     sync::Arc,
@@ -71,7 +72,7 @@ impl Pipeline {
     /// Adds a batch, after the replies that are `ready`.
     pub fn push(&mut self, ready: Reply, Sent { running, keys, load }: Sent) {
         let ids = keys.map(|keys| keys.iter().map(|key| key.id().into()).collect());
-        self.0.push_back(InFlight { ready, task: tokio::spawn(running), ids, load, since: Instant::now() });
+        self.0.push_back(InFlight { ready, task: spawn(running), ids, load, since: Instant::now() });
     }
 
     /// When the oldest batch was added, if there is one.

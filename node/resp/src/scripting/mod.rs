@@ -39,6 +39,7 @@ use super::{
 };
 use sojourn_cluster::drafting::{Attempt, Draft};
 use sojourn_core::{Key, NamespaceId};
+use sojourn_storage::env::tasks::is_simulated;
 use std::sync::Arc;
 
 const TOO_BUSY: Error =
@@ -159,5 +160,9 @@ pub async fn on_own_thread<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Error> {
     let _place = server.scripts.place().await;
+    // A second thread would make the schedule depend on real time. Simulated scripts declare all their keys, so they never block.
+    if is_simulated() {
+        return Ok(work());
+    }
     tokio::task::spawn_blocking(work).await.map_err(|_panicked| STOPPED)
 }
