@@ -36,7 +36,7 @@ function storeOf(session, inner, reach) {
   const store = new session.Store();
   store.get = (id, callback) => answer(reach.ask("get", id), callback);
   store.createSession = (request, data) => {
-    const created = session.Store.prototype.createSession.call(store, request, data);
+    const created = (inner.createSession ?? session.Store.prototype.createSession).call(inner, request, data);
     visits.get(request)?.read(created);
     return created;
   };
@@ -67,6 +67,7 @@ function degradable(session, options, going = {}) {
     Cookie: session.Cookie,
     canTouch: typeof inner.touch === "function",
     identity,
+    isUnsaved: (request) => inner.isUnsaved?.(request) ?? false,
     name,
     onRecovery,
     reach,

@@ -131,7 +131,8 @@ class Visit {
 
   /** Ends the session and begins another, as at a login. */
   async regenerate() {
-    await this.#end(this.#request.sessionID);
+    // Deleting an id that was never stored would cost Sojourn a lookup in every region.
+    if (this.outage || !this.#site.isUnsaved(this.#request)) await this.#end(this.#request.sessionID);
     this.#site.store.generate(this.#request);
     this.#known = new Map();
     this.#hasNewId = true;
