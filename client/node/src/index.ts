@@ -1,0 +1,3 @@
+export { SojournError } from "./errors.js";
+export type { Serializer, SojournStoreOptions } from "./options.js";
+export { SojournStore } from "./store.js";
