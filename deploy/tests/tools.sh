@@ -56,8 +56,7 @@ if [ ! -x $tools/seaweedfs/bin/weed ] && command -v micromamba >/dev/null; then
 fi
 express=$tools/express
 mkdir -p $express
-cp -r deploy/examples/express/{*.js*,*.css,sojourn-degraded} $express
-if ! cmp -s $express/package-lock.json $express/installed; then
-    npm ci --silent --no-audit --no-fund --prefix $express
-    cp $express/package-lock.json $express/installed
-fi
+cp -r deploy/examples/express/{.npmrc,*.js*,*.css,sojourn-degraded} $express
+# Each time, because the lock file does not change with the sources of client/node.
+npm ci --silent --no-audit --no-fund --prefer-offline --prefix $express
+touch $express/installed

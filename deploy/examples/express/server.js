@@ -1,9 +1,9 @@
-// Starts the shop. Nothing in it knows that Sojourn answers instead of Redis, but for logging out everywhere.
+// Starts the shop. Only stores.js knows which store holds its sessions.
 //
 //   STORE=redis REDIS_URL=redis://127.0.0.1:6379 PORT=3000 npm start
 
 import session from "express-session";
-import { degradable } from "sojourn-degraded";
+import { degradable } from "sojourn-session/degraded";
 import { shop } from "./shop.js";
 import { storeCalled } from "./stores.js";
 

@@ -2,7 +2,7 @@
 
 import { fileURLToPath } from "node:url";
 import express from "express";
-import { banner, dropKept, isDegraded, kept, mergeKept } from "sojourn-degraded";
+import { banner, dropKept, isDegraded, kept, mergeKept } from "sojourn-session/degraded";
 import * as pages from "./pages.js";
 import { told } from "./stores.js";
 

@@ -1,8 +1,10 @@
 // Where the sessions are, and what can be done with all of them there. `STORE` chooses.
 
+import { once } from "node:events";
 import { RedisStore } from "connect-redis";
 import session from "express-session";
 import { createClient } from "redis";
+import { SojournStore } from "sojourn-session";
 
 /** What a callback is told, as a promise. */
 export const told = (ask) => new Promise((resolve, reject) => ask((error, answer) => (error ? reject(error) : resolve(answer))));
@@ -54,19 +56,23 @@ class Redis extends Memory {
   }
 }
 
-class Sojourn extends Redis {
+class Sojourn extends Memory {
   name = "Sojourn";
   limits = "";
 
-  constructor(url = "redis://127.0.0.1:7401") {
-    super(url);
+  constructor(nodes = "redis://127.0.0.1:7401") {
+    super();
+    this.sessions = new SojournStore({ nodes, userPath: "user" });
+    this.sessions.on("nodeDown", (_address, error) => console.error(`${this.name}: ${error.message}`));
+  }
+
+  /** Unlike `ready()`, this waits for as long as it takes, so the shop may start before its store. */
+  async open() {
+    await once(this.sessions, "nodeUp");
   }
 
   async logOut(user) {
-    const ended = await this.client.sendCommand(["SOJOURN.REVOKE", user]);
-    if (!ended && (await this.list()).some((one) => one.user === user)) {
-      throw new Error("Sojourn does not know whose sessions these are: sojourn namespace set default --fields json --user-path user");
-    }
+    await this.sessions.revoke(user);
   }
 }
 
