@@ -17,6 +17,9 @@ pub const SECOND: &str = "6f0fccf";
 /// The commit of the third release.
 pub const THIRD: &str = "c9dcabc";
 
+/// The commit of the fourth release.
+pub const FOURTH: &str = "6ed93b8";
+
 const VARIABLE: &str = "SOJOURN_RELEASED";
 
 const NOT_CONFIGURED: &str =

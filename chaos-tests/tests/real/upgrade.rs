@@ -17,6 +17,7 @@ fn users_do_not_notice_an_upgrade_from_the_first_release() -> anyhow::Result<()>
 }
 
 #[test]
+#[ignore = "the releases before and after it run in the gate: run by .ci/full"]
 fn users_do_not_notice_an_upgrade_from_the_second_release() -> anyhow::Result<()> {
     upgrade_from(released::SECOND)
 }
@@ -24,4 +25,9 @@ fn users_do_not_notice_an_upgrade_from_the_second_release() -> anyhow::Result<()
 #[test]
 fn users_do_not_notice_an_upgrade_from_the_third_release() -> anyhow::Result<()> {
     upgrade_from(released::THIRD)
+}
+
+#[test]
+fn users_do_not_notice_an_upgrade_from_the_fourth_release() -> anyhow::Result<()> {
+    upgrade_from(released::FOURTH)
 }

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use sojourn_node::config::{NodeConfig, Texts};
 use sojourn_storage::env::{Clock, Env};
 use sojourn_test_kit::{
+    free_ports,
     region::{NODES, Node, unsynced},
     released, said, until_found, until_ok,
 };
@@ -29,6 +30,9 @@ const EARLIER_DAY_MS: u64 = 1_798_351_200_000;
 
 /// 2026-12-28, 6:00 UTC: the same for the data of `c9dcabc`.
 const THIRD_RELEASE_DAY_MS: u64 = 1_798_437_600_000;
+
+/// 2026-12-31, 13:00 UTC: the same for the data of `6ed93b8`.
+const FOURTH_RELEASE_DAY_MS: u64 = 1_798_722_000_000;
 
 /// How long a world may take to answer one question before that is asked again.
 const TRY_MAX: Duration = Duration::from_secs(20);
@@ -60,7 +64,7 @@ fn env<const DAY_MS: u64>() -> Env {
 #[derive(Deserialize)]
 struct Layout {
     world: String,
-    /// Members know each other by the ports from here on, which are below those of `free_ports`.
+    /// Members know each other by the ports from here on. Those of fixtures are below those of `free_ports`.
     base_port: u16,
 }
 
@@ -241,12 +245,23 @@ async fn look(connection: &mut MultiplexedConnection, kind: &str, key: &str) -> 
     })
 }
 
-/// One after the other: all worlds have the same ports.
+/// The clusters of the first release and of formats 4 to 11 share their ports.
+static EARLIER_PORTS: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+/// Format 7 is that of the second release.
 #[tokio::test]
-async fn worlds_of_earlier_builds_open_whole() {
-    opens("bc39559-stopped", env::<EARLIER_DAY_MS>).await;
-    opens("bc39559-killed", env::<EARLIER_DAY_MS>).await;
-    for format in 4..=11 {
+async fn clusters_of_the_first_two_releases_open_whole() {
+    let _ports = EARLIER_PORTS.lock().await;
+    for name in ["bc39559-stopped", "bc39559-killed", "format-7-stopped"] {
+        opens(name, env::<EARLIER_DAY_MS>).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "seven clusters of nine nodes: run by .ci/full"]
+async fn clusters_of_unreleased_builds_open_whole() {
+    let _ports = EARLIER_PORTS.lock().await;
+    for format in [4, 5, 6, 8, 9, 10, 11] {
         opens(&format!("format-{format}-stopped"), env::<EARLIER_DAY_MS>).await;
     }
 }
@@ -257,12 +272,27 @@ async fn clusters_of_the_third_release_open_whole() {
     opens("c9dcabc-killed", env::<THIRD_RELEASE_DAY_MS>).await;
 }
 
-/// There is one backup of `c9dcabc-stopped` for each area, and each is restored through a node of its area.
+#[tokio::test]
+async fn clusters_of_the_fourth_release_open_whole() {
+    opens("6ed93b8-stopped", env::<FOURTH_RELEASE_DAY_MS>).await;
+    opens("6ed93b8-killed", env::<FOURTH_RELEASE_DAY_MS>).await;
+}
+
 #[tokio::test]
 async fn backups_of_the_third_release_restore_whole() {
+    restores(released::THIRD, env::<THIRD_RELEASE_DAY_MS>).await;
+}
+
+#[tokio::test]
+async fn backups_of_the_fourth_release_restore_whole() {
+    restores(released::FOURTH, env::<FOURTH_RELEASE_DAY_MS>).await;
+}
+
+/// There is one backup of `COMMIT-stopped` for each area, and each is restored through a node of its area.
+async fn restores(commit: &str, env: fn() -> Env) {
     let data = tempfile::tempdir().expect("a directory");
-    let layout = Layout { world: "7".to_owned(), base_port: 12_400 };
-    let nodes = start(&layout, data.path(), env::<THIRD_RELEASE_DAY_MS>).await;
+    let layout = Layout { world: "7".to_owned(), base_port: free_ports(300) };
+    let nodes = start(&layout, data.path(), env).await;
     let run = |region: usize, arguments: &[&str]| {
         said(crate::sojourn().args(arguments).args(["--node", &at(layout.port(region, 0, 2))]))
     };
@@ -273,10 +303,10 @@ async fn backups_of_the_third_release_restore_whole() {
         |said| said.code == 0,
     );
     for (region, area) in [(1, "europe"), (0, "pacific")] {
-        let backup = fixture(&format!("c9dcabc-{area}.sojourn"));
+        let backup = fixture(&format!("{commit}-{area}.sojourn"));
         run(region, &["restore", backup.to_str().expect("text"), "--accept-revived"]).done();
     }
-    let mut expected = expected("c9dcabc-stopped");
+    let mut expected = expected(&format!("{commit}-stopped"));
     // A backup has no tombstones.
     expected.retain(|what, _| !what.contains(" refused "));
     assert_has(&layout, &expected).await;
