@@ -12,6 +12,7 @@ mod health;
 mod identity;
 mod key_ring_file;
 mod node_options;
+mod panics;
 pub mod rebuild;
 mod reload;
 pub mod run;

@@ -7,6 +7,7 @@ use crate::{
     identity::{ConnectedNode, identify_and_connect, remember_world},
     key_ring_file::KeyRingFile,
     node_options::node_options,
+    panics::AbortOnPanic,
     rebuild::{self, RebuildRequest},
     reload, self_checks,
     telemetry::{Sender, TraceSender, notify},
@@ -75,6 +76,7 @@ const CORRUPT_STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// # Errors
 /// What keeps it from starting, and what to do about it.
 pub async fn serve(env: Env, config: NodeConfig, given: Given, request: RebuildRequest) -> anyhow::Result<()> {
+    let _abort_on_panic = AbortOnPanic::install(env.corruption.clone());
     // Before the start, which may take long.
     let mut hang_up = signal(SignalKind::hangup())?;
     tokio::spawn(async move {

@@ -31,6 +31,7 @@ use sojourn_gateway::{
     access::{Gatekeeper, OpenConnections},
     audit::Audit,
     client_stream::PortTls,
+    client_tasks,
     connections::{Connections, Peer, Port},
     metrics::{Metrics, text_of_starting_node},
     slow_operations::SlowOperations,
@@ -150,7 +151,8 @@ impl Endpoint {
 
     async fn answer(&self, starting: &Router, request: Request) -> Result<Response, Infallible> {
         // `Router` is always ready, so `poll_ready` need not be called.
-        self.node.get().unwrap_or(starting).clone().call(request).await
+        let response = self.node.get().unwrap_or(starting).clone().call(request);
+        client_tasks::future(std::pin::pin!(response)).await
     }
 
     /// The routes while the node starts: the process is alive, the node is not ready, and what it waits for.

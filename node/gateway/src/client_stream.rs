@@ -80,6 +80,8 @@ impl ClientStream {
 
     /// Completes once it is known whether the client speaks TLS, and the connection is secured if so.
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // Covers the TLS, HTTP and WebSocket parsers, which run in the task that reads the connection.
+        crate::client_tasks::mark_current();
         loop {
             self.state = match &mut self.state {
                 State::Plain(_) | State::Secured(_) => return Poll::Ready(Ok(())),

@@ -4,6 +4,7 @@
 pub mod access;
 pub mod audit;
 pub mod client_stream;
+pub mod client_tasks;
 pub mod connection_limits;
 pub mod connections;
 pub mod health;

@@ -73,7 +73,7 @@ where
         let mut service = std::mem::replace(&mut self.service, copy);
         let door = self.door.clone();
         let followed = door.slow.request(request.headers());
-        Box::pin(followed.run(async move {
+        let call: Self::Future = Box::pin(followed.run(async move {
             let name = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
             let caller = Caller::of(request.headers(), request.extensions(), |address| door.gate.trusts(address));
             if name == PIPELINE {
@@ -88,7 +88,8 @@ where
                 Ok(answered.unwrap_or_else(|_| Ok(Status::from(Failure::Deadline).into_http())))
             });
             answered.await.unwrap_or_else(|status| Ok(status.into_http()))
-        }))
+        }));
+        Box::pin(sojourn_gateway::client_tasks::future(call))
     }
 }
 

@@ -38,7 +38,7 @@ pub fn replies(
     let replies = stream::unfold(calls, async |mut calls| Some((calls.next().await?, calls)));
     let greeting = stream::once(future::ready(Vec::new()));
     let response = |replies| Ok(v1::PipelineResponse { replies, clock_ms: clock_ms() });
-    greeting.chain(replies).map(response).boxed()
+    sojourn_gateway::client_tasks::stream(greeting.chain(replies).map(response).boxed()).boxed()
 }
 
 /// The calls of a stream.

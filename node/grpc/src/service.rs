@@ -83,6 +83,7 @@ impl SessionsService {
         let closing = self.closing.clone();
         let farewell = stream::once(async move { *closing.borrow() })
             .filter_map(|is_closing| future::ready(is_closing.then(|| Err(Failure::Stopping.into()))));
+        let stream = sojourn_gateway::client_tasks::stream(stream.boxed());
         stream.take_until(is_set(self.closing.clone())).chain(farewell).boxed()
     }
 }

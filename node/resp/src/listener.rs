@@ -143,7 +143,7 @@ impl Server {
         let followed = self.options.slow.as_ref().map(|slow| slow.connection()).unwrap_or_default();
         let run = async move {
             let _place = place;
-            connection.run().await;
+            sojourn_gateway::client_tasks::future(std::pin::pin!(connection.run())).await;
         };
         (client, followed.run(run))
     }

@@ -72,7 +72,8 @@ impl Pipeline {
     /// Adds a batch, after the replies that are `ready`.
     pub fn push(&mut self, ready: Reply, Sent { running, keys, load }: Sent) {
         let ids = keys.map(|keys| keys.iter().map(|key| key.id().into()).collect());
-        self.0.push_back(InFlight { ready, task: spawn(running), ids, load, since: Instant::now() });
+        let task = spawn(sojourn_gateway::client_tasks::future(running));
+        self.0.push_back(InFlight { ready, task, ids, load, since: Instant::now() });
     }
 
     /// When the oldest batch was added, if there is one.

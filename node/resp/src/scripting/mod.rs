@@ -164,5 +164,9 @@ pub async fn on_own_thread<T: Send + 'static>(
     if is_simulated() {
         return Ok(work());
     }
+    let work = || {
+        sojourn_gateway::client_tasks::mark_current();
+        work()
+    };
     tokio::task::spawn_blocking(work).await.map_err(|_panicked| STOPPED)
 }

@@ -4,13 +4,30 @@ use crate::env::CorruptionAlarm;
 use fjall::{Error, LsmError};
 use rustix::io::Errno;
 use std::{
+    cell::Cell,
     io::{self, ErrorKind},
     panic::{AssertUnwindSafe, catch_unwind},
+    thread,
 };
+
+/// The name that fjall gives its compaction thread.
+const COMPACTION_THREAD: &str = "fjall:worker";
+
+thread_local! {
+    static IS_CHECKED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// For the panic hook: whether this thread is reading or compacting the engine's files, so that a panic indicates corruption.
+pub fn is_reading_files() -> bool {
+    IS_CHECKED.get() || thread::current().name() == Some(COMPACTION_THREAD)
+}
 
 /// Runs a call that reads fjall's files, and raises the alarm if they are corrupt. fjall panics on some kinds of corruption.
 pub(super) fn checked<T>(alarm: &CorruptionAlarm, read: impl FnOnce() -> fjall::Result<T>) -> io::Result<T> {
-    let what = match catch_unwind(AssertUnwindSafe(read)) {
+    let was_checked = IS_CHECKED.replace(true);
+    let result = catch_unwind(AssertUnwindSafe(read));
+    IS_CHECKED.set(was_checked);
+    let what = match result {
         Ok(Ok(value)) => return Ok(value),
         Ok(Err(error)) if !is_corruption(&error) => return Err(io_error(error)),
         Ok(Err(error)) => error.to_string(),

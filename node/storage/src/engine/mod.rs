@@ -14,6 +14,7 @@ mod readers;
 #[cfg(test)]
 mod tests;
 
+pub use corruption::is_reading_files;
 pub use files::FileEngine;
 pub use fjall::FjallEngine;
 pub use memory_budget::{Memory, MemoryShare};

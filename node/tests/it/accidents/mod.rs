@@ -3,6 +3,7 @@
 mod corruption;
 mod lost_quorum;
 mod memory;
+mod panics;
 mod restore;
 mod stopping;
 mod users;
