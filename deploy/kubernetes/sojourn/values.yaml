@@ -50,7 +50,7 @@ geo:
 # For the regions that have `backup`.
 backup:
   schedule: "0 3 * * *"
-  # How many backups of each area are kept.
+  # How many backups of each area are kept. Those of another cluster, such as an earlier installation, are never deleted.
   keep: 7
   deadlineSeconds: 21600
   # A Secret with the job's environment: an admin's token, and the AWS_* variables of docs/backup.md.

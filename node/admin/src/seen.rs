@@ -1,6 +1,8 @@
 //! What was gathered from a world. The [`Judge`] decides by this alone.
 
-use crate::api::{Group, Member, MigrationStatus, Namespace, Rebalance, Regions, Status, Upgrade, stats::Stats};
+use crate::api::{
+    ClusterIdentity, Group, Member, MigrationStatus, Namespace, Rebalance, Regions, Status, Upgrade, stats::Stats,
+};
 use sojourn_gateway::health::{Figures, Finding};
 use std::collections::BTreeMap;
 
@@ -69,8 +71,10 @@ pub struct SeenNode {
 pub struct Backup {
     /// Where it is.
     pub path: String,
+    /// The S3 prefix under which it was found, if one was named.
+    pub prefix: Option<String>,
     /// The world it is of and when it was begun, or why it cannot be read.
-    pub head: Result<(String, u64), String>,
+    pub head: Result<(ClusterIdentity, u64), String>,
     /// The only area whose pinned sessions it has; `None` if no namespace was pinned.
     pub area: Option<String>,
 }

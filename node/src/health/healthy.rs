@@ -2,7 +2,10 @@
 
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use sojourn_admin::{Backup, Seen, SeenNode, SeenRegion, api::stats::Stats};
+use sojourn_admin::{
+    Backup, Seen, SeenNode, SeenRegion,
+    api::{ClusterIdentity, stats::Stats},
+};
 use sojourn_gateway::health::Figures;
 
 const REGIONS: [&str; 3] = ["na", "eu", "apac"];
@@ -21,8 +24,9 @@ pub fn world() -> Seen {
             figures: figures(&region.status.region),
         })
     });
+    let cluster = ClusterIdentity { world: "7".to_owned(), fingerprints: Vec::new() };
     let backup =
-        Backup { path: "/backup/world".to_owned(), head: Ok(("7".to_owned(), NOW_MS - 3_600_000)), area: None };
+        Backup { path: "/backup/world".to_owned(), prefix: None, head: Ok((cluster, NOW_MS - 3_600_000)), area: None };
     Seen {
         now_ms: NOW_MS,
         nodes: nodes.collect(),

@@ -94,7 +94,8 @@ async fn sessions_that_stay_come_back_in_their_area() {
     assert_eq!(world.done(&["export", "-q", "--to", &lines, "--area", "europe", "--node", &eu]).err, "");
     let exported: Value = serde_json::from_str(&fs::read_to_string(&lines).expect("written")).expect("one line");
     assert_eq!([&exported["id"], &exported["area"]], ["european", "europe"]);
-    world.done(&["backup", &backup, "--area", "europe", "--node", &eu]);
+    let warnings = world.done(&["backup", &backup, "-q", "--area", "europe", "--node", &eu]).err;
+    assert_eq!(warnings, "", "eu recognises the backup that na wrote as this cluster's");
     assert_eq!(version(), 3, "earlier programs would restore it anywhere");
     let verified = world.done(&["backup", "verify", &backup]).out;
     assert!(verified.contains("1 session, 0 revoked users") && verified.contains("area europe"), "{verified}");

@@ -15,7 +15,8 @@ use std::{sync::Arc, time::Duration};
 
 pub async fn status(node: Node, Extension(watcher): Extension<Arc<Watcher>>) -> Json<Status> {
     let status: Status = node.admin.status().await.into();
-    Json(Status { findings: watcher.alerts(), ..status })
+    let fingerprints = crate::api::fingerprints(&node.backend.region(), node.world().as_deref());
+    Json(Status { findings: watcher.alerts(), fingerprints, ..status })
 }
 
 pub async fn add(node: Node, Body(AddMember { node: name, addresses }): Body<AddMember>) -> Answer<Added> {

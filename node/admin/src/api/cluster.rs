@@ -21,6 +21,9 @@ pub struct Status {
     pub region: String,
     /// The world's number in hexadecimal.
     pub world: String,
+    /// See [`super::ClusterIdentity::fingerprints`].
+    #[serde(default)]
+    pub fingerprints: Vec<String>,
     /// The node that answers.
     pub answered_by: String,
     /// The region's nodes, by number.
@@ -229,6 +232,11 @@ pub struct Transfer {
 }
 
 impl Status {
+    /// The cluster that it describes.
+    pub fn cluster(&self) -> super::ClusterIdentity {
+        super::ClusterIdentity { world: self.world.clone(), fingerprints: self.fingerprints.clone() }
+    }
+
     /// The nodes without which a group would have no majority, though others of its replicas are down.
     pub fn indispensable(&self) -> BTreeSet<&str> {
         let is_up = |node: &str| self.members.iter().any(|member| member.node == node && member.state != "down");
@@ -271,6 +279,7 @@ impl From<RegionStatus> for Status {
         Self {
             region: region.name.clone(),
             world: format!("{:x}", region.world),
+            fingerprints: Vec::new(),
             answered_by: name(this_node),
             members: members.into_values().map(Member::from).collect(),
             groups: all.iter().map(|(group, status)| Group::of(*group, status, &region.slots, &name)).collect(),

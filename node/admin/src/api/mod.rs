@@ -10,6 +10,7 @@ mod conflict;
 mod control;
 mod failover;
 mod home_choice;
+mod identity;
 mod keys;
 mod migration;
 mod namespace;
@@ -37,6 +38,8 @@ pub use failover::{
     FailBack, FailBackCondition, FailOver, FailOverPlan, FailOverWhatIf, ForgetRegion, HandedOver, LossPolicy,
 };
 pub use home_choice::{Candidate, Degrees, GeoDatabase, Route, RouteOf};
+pub(crate) use identity::fingerprints;
+pub use identity::{ClusterIdentity, ClusterMatch};
 pub use keys::{SealingKey, SealingKeys};
 pub use migration::{
     AdvanceMigration, AdvanceWait, BeginMigration, CheckStore, CheckedFor, ListUnreadable, MigrationList,

@@ -20,7 +20,7 @@ use crate::health::{
 };
 use clap::Args;
 use report::{Form, State};
-use sojourn_admin::{Backup, Seen};
+use sojourn_admin::{Backup, Seen, api::ClusterIdentity};
 use std::{
     path::{Path, PathBuf},
     time::Duration,
@@ -87,25 +87,34 @@ pub async fn run(args: DoctorArgs) -> anyhow::Result<()> {
 
 async fn look(client: &Client, args: &DoctorArgs) -> (Seen, Judgement) {
     let mut seen = gather::gather(client, Duration::from_millis(args.timeout)).await;
-    (seen.backups, seen.backup_areas) =
-        (args.backup.iter().flat_map(|location| backups(location)).collect(), args.backup_area.clone());
+    let cluster = seen.regions.first().map(|region| region.status.cluster());
+    (seen.backups, seen.backup_areas) = (
+        args.backup.iter().flat_map(|location| backups(location, cluster.as_ref())).collect(),
+        args.backup_area.clone(),
+    );
     let found = health::judge(&seen, &args.thresholds);
     (seen, found)
 }
 
-fn backups(location: &Path) -> Vec<Backup> {
-    match super::transfer::location::newest(location) {
-        Ok(paths) => paths.iter().map(|path| backup(path)).collect(),
+fn backups(location: &Path, cluster: Option<&ClusterIdentity>) -> Vec<Backup> {
+    match super::transfer::location::newest(location, cluster) {
+        Ok(paths) => paths.iter().map(|path| backup(path, location)).collect(),
         Err(error) => {
-            vec![Backup { path: location.display().to_string(), head: Err(format!("{error:#}")), area: None }]
+            vec![Backup {
+                path: location.display().to_string(),
+                prefix: None,
+                head: Err(format!("{error:#}")),
+                area: None,
+            }]
         }
     }
 }
 
 /// What the beginning of a backup says.
-fn backup(path: &Path) -> Backup {
+fn backup(path: &Path, location: &Path) -> Backup {
     let head = Reader::open(path).map(|(head, _)| head).map_err(|error| format!("{error:#}"));
     let pinned = head.as_ref().ok().filter(|head| head.namespaces.iter().any(stays));
     let area = pinned.and_then(|head| Some(head.area.as_ref()?.name.clone()));
-    Backup { path: path.display().to_string(), head: head.map(|head| (head.world, head.at)), area }
+    let prefix = (path.file_name() != location.file_name()).then(|| location.display().to_string());
+    Backup { path: path.display().to_string(), prefix, head: head.map(|head| (head.cluster(), head.at)), area }
 }

@@ -29,6 +29,11 @@ const CONTENTS_BYTES_MAX: u32 = 1 << 30;
 /// The level of compression: higher ones take longer than the nodes do.
 const LEVEL: i32 = 1;
 
+/// A file does not begin like a backup of any version.
+#[derive(Debug, thiserror::Error)]
+#[error("it is not a Sojourn backup")]
+pub struct NotABackup;
+
 /// A part of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -162,10 +167,10 @@ impl<R: Read> Reader<R> {
     pub fn new(mut input: R) -> anyhow::Result<(BackupHead, Self)> {
         let mut magic = [0; MAGIC.len()];
         let read = input.read_exact(&mut magic);
-        if let Some(failure) = read.as_ref().err().filter(|error| error.kind() == std::io::ErrorKind::Other) {
+        if let Some(failure) = read.as_ref().err().filter(|error| error.kind() != std::io::ErrorKind::UnexpectedEof) {
             bail!("{failure}");
         }
-        ensure!(read.is_ok() && magic[..7] == MAGIC[..7], "it is not a Sojourn backup");
+        ensure!(read.is_ok() && magic[..7] == MAGIC[..7], NotABackup);
         ensure!(
             [MAGIC[7], SEALED_VERSION, STAYING_VERSION].contains(&magic[7]),
             "its format version is not supported: use the `sojourn` version that wrote it"
@@ -235,7 +240,14 @@ mod tests {
     use super::*;
 
     fn head() -> BackupHead {
-        BackupHead { world: "7".to_owned(), region: "na".to_owned(), at: 5, namespaces: Vec::new(), area: None }
+        BackupHead {
+            world: "7".to_owned(),
+            fingerprints: Vec::new(),
+            region: "na".to_owned(),
+            at: 5,
+            namespaces: Vec::new(),
+            area: None,
+        }
     }
 
     fn blocks() -> Vec<Block> {

@@ -4,6 +4,7 @@ use super::{
     QuietArgs,
     archive::{Block, Reader, Totals, Writer, is_sealed, stays},
     count, export_all, location,
+    overwrite::OverwriteGuard,
     progress::Progress,
     repeated, tell_of_areas,
 };
@@ -33,9 +34,12 @@ pub struct BackupArgs {
     /// For namespaces with data residency: the area to back up; the contacted node must be in it
     #[arg(long, value_name = "NAME")]
     area: Option<String>,
-    /// With an S3 prefix: afterwards delete all but this many backups of the same area
+    /// With an S3 prefix: afterwards delete all but this many backups of the same cluster and area
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..))]
     keep: Option<u16>,
+    /// Replace the file even if it is a backup of another cluster
+    #[arg(long)]
+    overwrite: bool,
     #[command(flatten)]
     quiet: QuietArgs,
     #[command(subcommand)]
@@ -56,17 +60,19 @@ enum Act {
 /// # Errors
 /// What went wrong, and what to do about it.
 pub async fn run(args: BackupArgs) -> anyhow::Result<()> {
-    let BackupArgs { node, file, area, keep, quiet, act } = args;
+    let BackupArgs { node, file, area, keep, overwrite, quiet, act } = args;
     match (act, file) {
         (Some(Act::Verify { file }), _) => verify(&file),
-        (None, Some(file)) => back_up(&Client::new(&node), (&file, keep.map(usize::from)), area, quiet).await,
+        (None, Some(file)) => {
+            back_up(&Client::new(&node), (&file, keep.map(usize::from), overwrite), area, quiet).await
+        }
         (None, None) => Ok(()),
     }
 }
 
 async fn back_up(
     client: &Client,
-    (path, keep): (&Path, Option<usize>),
+    (path, keep, is_forced): (&Path, Option<usize>, bool),
     area: Option<String>,
     quiet: QuietArgs,
 ) -> anyhow::Result<()> {
@@ -82,7 +88,8 @@ async fn back_up(
     }
     super::tell_of_moves(client, |_| true).await;
     let pinned = head.area.as_ref().filter(|_| head.namespaces.iter().any(stays));
-    let file = location::create(path, pinned.map_or("cluster", |area| &area.name), head.at, keep)?;
+    let guard = OverwriteGuard { cluster: head.cluster(), is_forced };
+    let file = location::create(path, pinned.map_or("cluster", |area| &area.name), head.at, keep, guard)?;
     let mut archive = Writer::new(file, head)?;
     let (mut progress, mut done) = (Progress::new(quiet), 0);
     let (mut staying, mut own) = (Vec::new(), None);

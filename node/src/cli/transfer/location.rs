@@ -1,12 +1,16 @@
 //! Where a backup is: in a file, or at an `s3://` URL.
 
-use super::private_file::PrivateFile;
 #[cfg(feature = "s3")]
 use super::s3::Place;
+use super::{
+    overwrite::{OverwriteGuard, Target},
+    private_file::PrivateFile,
+};
 use anyhow::{Context, ensure};
+use sojourn_admin::api::ClusterIdentity;
 use std::{
-    fs::File,
-    io::{BufReader, Read, Write},
+    fs::{self, File},
+    io::{BufReader, ErrorKind, Read, Write},
     path::{Path, PathBuf},
 };
 
@@ -16,7 +20,26 @@ pub trait Destination: Write {
     fn finish(self: Box<Self>) -> anyhow::Result<(String, u64)>;
 }
 
-struct InFile(PrivateFile, PathBuf);
+impl Target for PrivateFile {
+    fn existing(&self) -> anyhow::Result<Option<Box<dyn Read>>> {
+        match self.replaces().map(File::open) {
+            Some(Ok(file)) => Ok(Some(Box::new(file))),
+            Some(Err(error)) if error.kind() != ErrorKind::NotFound => Err(error.into()),
+            _ => Ok(None),
+        }
+    }
+
+    fn copy(&self, suffix: &str) -> anyhow::Result<String> {
+        let path = self.replaces().context("it is not a regular file")?;
+        let mut copy = path.as_os_str().to_owned();
+        copy.push(suffix);
+        // Some network file systems have no hard links.
+        fs::hard_link(path, &copy).or_else(|_| fs::copy(path, &copy).and_then(|_| File::open(&copy)?.sync_all()))?;
+        Ok(copy.to_string_lossy().into_owned())
+    }
+}
+
+struct InFile(PrivateFile, PathBuf, OverwriteGuard);
 
 impl Write for InFile {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
@@ -30,7 +53,9 @@ impl Write for InFile {
 
 impl Destination for InFile {
     fn finish(self: Box<Self>) -> anyhow::Result<(String, u64)> {
-        Ok((self.1.display().to_string(), self.0.finish()?))
+        let Self(file, path, guard) = *self;
+        guard.before_replacing(&file).with_context(|| format!("cannot write {}", path.display()))?;
+        Ok((path.display().to_string(), file.finish()?))
     }
 }
 
@@ -49,20 +74,29 @@ pub fn open(location: &Path) -> anyhow::Result<Box<dyn Read>> {
     opened.with_context(|| format!("cannot read {}", location.display()))
 }
 
-/// The backups that a location stands for: itself, or for an S3 prefix the newest one of each area.
-pub fn newest(location: &Path) -> anyhow::Result<Vec<PathBuf>> {
+/// The backups that a location stands for: itself, or for an S3 prefix the newest one of each area and cluster, back to
+/// that of `wanted`.
+pub fn newest(location: &Path, wanted: Option<&ClusterIdentity>) -> anyhow::Result<Vec<PathBuf>> {
     let Some(url) = in_s3(location) else { return Ok(vec![location.to_owned()]) };
-    let newest = Place::new(url).and_then(|place| place.newest());
+    let newest = Place::new(url).and_then(|place| place.newest(wanted));
     Ok(newest.with_context(|| format!("cannot read {}", location.display()))?.into_iter().map(PathBuf::from).collect())
 }
 
 /// Begins a backup. `label`, `at_ms` and `keep` concern those under an S3 prefix.
-pub fn create(location: &Path, label: &str, at_ms: u64, keep: Option<usize>) -> anyhow::Result<Box<dyn Destination>> {
+pub(super) fn create(
+    location: &Path,
+    label: &str,
+    at_ms: u64,
+    keep: Option<usize>,
+    guard: OverwriteGuard,
+) -> anyhow::Result<Box<dyn Destination>> {
     let Some(url) = in_s3(location) else {
         ensure!(keep.is_none(), "--keep needs an S3 prefix, such as s3://BUCKET/sojourn/");
-        return Ok(Box::new(InFile(PrivateFile::create(location)?, location.to_owned())));
+        let file = PrivateFile::create(location)?;
+        guard.check(&file).with_context(|| format!("cannot write {}", location.display()))?;
+        return Ok(Box::new(InFile(file, location.to_owned(), guard)));
     };
-    let created = Place::new(url).and_then(|place| place.create(label, at_ms, keep));
+    let created = Place::new(url).and_then(|place| place.create(label, at_ms, keep, guard));
     created.with_context(|| format!("cannot write {}", location.display()))
 }
 
@@ -79,11 +113,11 @@ impl Place {
         match self {}
     }
 
-    fn newest(&self) -> anyhow::Result<Vec<String>> {
+    fn newest(&self, _: Option<&ClusterIdentity>) -> anyhow::Result<Vec<String>> {
         match *self {}
     }
 
-    fn create(self, _: &str, _: u64, _: Option<usize>) -> anyhow::Result<Box<dyn Destination>> {
+    fn create(self, _: &str, _: u64, _: Option<usize>, _: OverwriteGuard) -> anyhow::Result<Box<dyn Destination>> {
         match self {}
     }
 }

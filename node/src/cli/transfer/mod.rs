@@ -9,11 +9,14 @@ pub mod export;
 pub mod import;
 mod lines;
 pub mod location;
+mod overwrite;
 mod private_file;
 mod progress;
 pub mod restore;
 #[cfg(feature = "s3")]
 mod s3;
+#[cfg(feature = "s3")]
+mod series;
 mod tally;
 
 use super::{

@@ -45,6 +45,11 @@ impl PrivateFile {
         Ok(Self { file, partial: Some(partial.into()), path, bytes: 0 })
     }
 
+    /// The path that it will replace; `None` for a pipe or device.
+    pub fn replaces(&self) -> Option<&Path> {
+        self.partial.as_ref().map(|_| self.path.as_path())
+    }
+
     /// Puts the file on disk under its own name. Returns its length.
     ///
     /// # Errors

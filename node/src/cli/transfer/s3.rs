@@ -2,7 +2,11 @@
 //!
 //! Backups are read and written through blocking interfaces, so the requests run on a runtime of their own.
 
-use super::location::Destination;
+use super::{
+    location::Destination,
+    overwrite::{OverwriteGuard, Target},
+    series,
+};
 use anyhow::{Context, anyhow, bail, ensure};
 use bytes::{Buf, Bytes};
 use chrono::{DateTime, NaiveDateTime};
@@ -11,6 +15,7 @@ use object_store::{
     aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey},
     path::Path,
 };
+use sojourn_admin::api::ClusterIdentity;
 use std::{
     collections::BTreeMap,
     io::{self, Read, Write},
@@ -47,6 +52,7 @@ fn wait<T: Send>(request: impl Future<Output = object_store::Result<T>> + Send) 
 }
 
 /// An object, or a prefix under which backups get names by themselves.
+#[derive(Clone)]
 pub struct Place {
     store: AmazonS3,
     bucket: String,
@@ -76,49 +82,72 @@ impl Place {
         Ok(Self { store, bucket: bucket.to_owned(), path, is_prefix: key.is_empty() || key.ends_with('/') })
     }
 
-    fn url(&self, path: &Path) -> String {
-        format!("s3://{}/{path}", self.bucket)
+    fn object(&self, path: Path) -> Self {
+        Self { path, is_prefix: false, ..self.clone() }
+    }
+
+    /// The URL of the object.
+    pub fn url(&self) -> String {
+        format!("s3://{}/{}", self.bucket, self.path)
+    }
+
+    /// The label in the object's name, if [`Self::create`] has named it.
+    pub fn label(&self) -> Option<&str> {
+        self.path.filename().and_then(label_of)
     }
 
     /// The backups directly under the prefix that were named by [`Self::create`], by label, the oldest first.
-    fn backups(&self) -> io::Result<BTreeMap<String, Vec<Path>>> {
-        let mut backups = BTreeMap::<String, Vec<Path>>::new();
+    pub fn backups(&self) -> io::Result<BTreeMap<String, Vec<Self>>> {
+        let mut backups = BTreeMap::<String, Vec<Self>>::new();
         for object in wait(self.store.list_with_delimiter(Some(&self.path)))?.objects {
-            if let Some(label) = object.location.filename().and_then(label_of) {
-                backups.entry(label.to_owned()).or_default().push(object.location.clone());
+            let backup = self.object(object.location);
+            if let Some(label) = backup.label().map(str::to_owned) {
+                backups.entry(label).or_default().push(backup);
             }
         }
-        backups.values_mut().for_each(|paths| paths.sort());
+        backups.values_mut().for_each(|backups| backups.sort_by_cached_key(Self::url));
         Ok(backups)
     }
 
-    /// The URL of the object; for a prefix, those of the newest backup with each label.
-    pub fn newest(&self) -> anyhow::Result<Vec<String>> {
-        if !self.is_prefix {
-            return Ok(vec![self.url(&self.path)]);
-        }
-        let newest = Vec::from_iter(self.backups()?.values().filter_map(|paths| Some(self.url(paths.last()?))));
-        ensure!(!newest.is_empty(), "there is no backup under this prefix");
-        Ok(newest)
+    /// The URL of the object; for a prefix, see [`series::newest`].
+    pub fn newest(&self, wanted: Option<&ClusterIdentity>) -> anyhow::Result<Vec<String>> {
+        if self.is_prefix { series::newest(self, wanted) } else { Ok(vec![self.url()]) }
     }
 
     /// Reads the object.
     pub fn open(self) -> anyhow::Result<Box<dyn Read>> {
         if self.is_prefix {
-            bail!("it is a prefix; name one backup. The newest: {}", self.newest()?.join(", "));
+            let newest = self.newest(None)?.join(", ");
+            bail!("it is a prefix; name one backup. The newest of each cluster and area: {newest}");
         }
-        let left = 0..wait(self.store.head(&self.path))?.size;
-        Ok(Box::new(Download { place: self, left, buffer: Bytes::new() }))
+        Ok(self.download(wait(self.store.head(&self.path))?.size))
     }
 
-    /// Begins a backup. Under a prefix it is named after `label` and the time, and only the newest `keep` with that label stay.
-    pub fn create(self, label: &str, at_ms: u64, keep: Option<usize>) -> anyhow::Result<Box<dyn Destination>> {
+    fn download(&self, size: u64) -> Box<dyn Read> {
+        Box::new(Download { place: self.clone(), left: 0..size, buffer: Bytes::new() })
+    }
+
+    /// Deletes the object.
+    pub fn delete(&self) -> io::Result<()> {
+        wait(self.store.delete(&self.path))
+    }
+
+    /// Begins a backup. Under a prefix it is named after `label` and the time, and only the cluster's newest `keep` with that label stay.
+    pub fn create(
+        self,
+        label: &str,
+        at_ms: u64,
+        keep: Option<usize>,
+        guard: OverwriteGuard,
+    ) -> anyhow::Result<Box<dyn Destination>> {
         ensure!(self.is_prefix || keep.is_none(), "--keep needs a prefix: end the URL with a slash");
         let time = DateTime::from_timestamp_millis(at_ms.cast_signed()).context("the node's clock is wrong")?;
         let name = format!("{label}-{}{EXTENSION}", time.format(TIME_FORMAT));
-        let path = if self.is_prefix { self.path.clone().join(name) } else { self.path.clone() };
-        let parts = Some(wait(self.store.put_multipart(&path))?);
-        Ok(Box::new(Upload { place: self, path, parts, buffer: Vec::new(), bytes: 0, keep }))
+        let object = if self.is_prefix { self.object(self.path.clone().join(name)) } else { self.clone() };
+        let parts = Some(wait(self.store.put_multipart(&object.path))?);
+        let upload = Upload { place: self, object, parts, buffer: Vec::new(), bytes: 0, keep, guard };
+        upload.guard.check(&upload)?;
+        Ok(Box::new(upload))
     }
 }
 
@@ -149,7 +178,8 @@ impl Read for Download {
 /// The object appears only when this is finished.
 struct Upload {
     place: Place,
-    path: Path,
+    object: Place,
+    guard: OverwriteGuard,
     /// `None` once it is complete.
     parts: Option<Box<dyn MultipartUpload>>,
     buffer: Vec<u8>,
@@ -162,13 +192,26 @@ impl Upload {
         let part = std::mem::take(&mut self.buffer);
         self.parts.as_mut().map_or(Ok(()), |parts| wait(async { parts.put_part(part.into()).await }))
     }
+}
 
-    /// Deletes the earlier backups with this one's label, except the newest.
-    fn delete_old(&self, keep: usize) -> io::Result<()> {
-        let label = self.path.filename().and_then(label_of).unwrap_or_default();
-        let earlier =
-            self.place.backups()?.remove(label).unwrap_or_default().into_iter().filter(|path| *path < self.path);
-        earlier.rev().skip(keep.saturating_sub(1)).try_for_each(|path| wait(self.place.store.delete(&path)))
+impl Target for Upload {
+    fn existing(&self) -> anyhow::Result<Option<Box<dyn Read>>> {
+        let (object, is_generated) = (&self.object, self.place.is_prefix);
+        let size = wait(async {
+            match object.store.head(&object.path).await {
+                Err(object_store::Error::NotFound { .. }) => Ok(None),
+                // Write-only credentials are enough for a name that contains the current second.
+                Err(object_store::Error::PermissionDenied { .. }) if is_generated => Ok(None),
+                found => found.map(|found| Some(found.size)),
+            }
+        })?;
+        Ok(size.map(|size| object.download(size)))
+    }
+
+    fn copy(&self, suffix: &str) -> anyhow::Result<String> {
+        let copy = self.object.object(Path::parse(format!("{}{suffix}", self.object.path))?);
+        wait(copy.store.copy(&self.object.path, &copy.path))?;
+        Ok(copy.url())
     }
 }
 
@@ -191,13 +234,14 @@ impl Write for Upload {
 
 impl Destination for Upload {
     fn finish(mut self: Box<Self>) -> anyhow::Result<(String, u64)> {
-        let url = self.place.url(&self.path);
+        let url = self.object.url();
+        self.guard.before_replacing(&*self).with_context(|| format!("cannot write {url}"))?;
         let completed =
             self.send_part().and_then(|()| self.parts.as_mut().map(|parts| wait(parts.complete())).transpose());
         completed.with_context(|| format!("cannot write {url}"))?;
         self.parts = None;
         if let Some(keep) = self.keep {
-            self.delete_old(keep)
+            series::prune(&self.place, &self.object, &self.guard.cluster, keep)
                 .with_context(|| format!("{url} is complete, but older backups could not be deleted"))?;
         }
         Ok((url, self.bytes))

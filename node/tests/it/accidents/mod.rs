@@ -4,6 +4,7 @@ mod corruption;
 mod lost_quorum;
 mod memory;
 mod panics;
+mod replacement;
 mod restore;
 mod stopping;
 mod users;

@@ -20,7 +20,7 @@ fn the_runbook_undoes_a_flushall() {
 }
 
 /// SeaweedFS, where the user `backup` may use the bucket `sessions`.
-fn seaweedfs() -> Option<Server> {
+pub fn seaweedfs() -> Option<Server> {
     let (program, first_port) = (required("weed")?, free_ports(7));
     let server = Server::start(|address, directory| {
         let users = r#"{"identities": [{"name": "backup", "actions": ["Admin"],
@@ -52,14 +52,33 @@ fn seaweedfs() -> Option<Server> {
             ]))
     });
     let server = server.expect("it starts");
-    until("the bucket is created", || s3_request(&server, "PUT", "sessions").code == 0);
+    until("the bucket is created", || s3_request(&server, &["-X", "PUT"], "sessions").code == 0);
     Some(server)
 }
 
-fn s3_request(server: &Server, method: &str, path: &str) -> Said {
-    let signed = ["-sSf", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "backup:secret", "-X", method];
+pub fn s3_request(server: &Server, curl_flags: &[&str], path: &str) -> Said {
+    let signed = ["-sSf", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "backup:secret"];
     let payload = ["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"];
-    said(Command::new("curl").args(signed).args(payload).arg(format!("http://{}/{path}", server.address)))
+    said(
+        Command::new("curl")
+            .args(signed)
+            .args(payload)
+            .args(curl_flags)
+            .arg(format!("http://{}/{path}", server.address)),
+    )
+}
+
+/// Runs a `sojourn` command against `node`, with `server` as its S3 endpoint.
+pub fn in_s3(server: &Server, node: &str, secret: &str, line: &str) -> Said {
+    let mut command = crate::sojourn();
+    command.args(line.split(' ')).env_clear().env("SOJOURN_NODE", node);
+    command.env("AWS_ENDPOINT_URL", format!("http://{}", server.address));
+    said(command.env("AWS_ACCESS_KEY_ID", "backup").env("AWS_SECRET_ACCESS_KEY", secret))
+}
+
+pub fn object_names(server: &Server) -> Vec<String> {
+    let listed = s3_request(server, &[], "sessions").done();
+    Vec::from_iter(listed.split("<Key>").skip(1).filter_map(|rest| Some(rest.split_once('<')?.0.to_owned())))
 }
 
 #[test]
@@ -67,26 +86,16 @@ fn s3_request(server: &Server, method: &str, path: &str) -> Said {
 fn backups_in_s3_are_named_pruned_checked_and_restored() {
     let Some(server) = seaweedfs() else { return };
     let world = one_node();
-    let with_secret = |secret: &str, line: &str| {
-        let mut command = crate::sojourn();
-        command
-            .args(line.split(' '))
-            .env("SOJOURN_NODE", world.at(2))
-            .env("AWS_ENDPOINT_URL", format!("http://{}", server.address));
-        said(command.env("AWS_ACCESS_KEY_ID", "backup").env("AWS_SECRET_ACCESS_KEY", secret))
-    };
+    let with_secret = |secret: &str, line: &str| in_s3(&server, &world.at(2), secret, line);
     let run = |line: &str| with_secret("secret", line);
-    let names = || {
-        let listed = s3_request(&server, "GET", "sessions").done();
-        Vec::from_iter(listed.split("<Key>").skip(1).filter_map(|rest| Some(rest.split_once('<')?.0.to_owned())))
-    };
+    let names = || object_names(&server);
     let problems = || run("doctor --backup s3://sessions/nightly/").out;
     assert!(problems().contains("there is no backup under this prefix"));
     with_secret("wrong", "backup s3://sessions/nightly/")
         .reports(1, &["cannot write s3://sessions/nightly/", "AWS_SECRET_ACCESS_KEY"]);
     run("backup s3://sessions/nightly/one.sojourn --keep 2").reports(1, &["end the URL with a slash"]);
     run("backup s3://sessions/nightly/by-hand.sojourn").done();
-    s3_request(&server, "PUT", "sessions/nightly/europe-20200101T000000Z.sojourn").done();
+    s3_request(&server, &["-X", "PUT"], "sessions/nightly/europe-20200101T000000Z.sojourn").done();
     for _ in 0..2 {
         run("backup s3://sessions/nightly/ --keep 2").done();
         sleep(Duration::from_millis(1_100));

@@ -3,7 +3,7 @@
 use crate::{
     Node,
     admin::{Body, HttpError, error::other_version},
-    api::{BackupHead, Create, ListRevocations, Namespace, Revocations, Revoked},
+    api::{BackupHead, Create, ListRevocations, Namespace, Revocations, Revoked, fingerprints},
 };
 use axum::Json;
 use sojourn_core::{
@@ -35,6 +35,7 @@ pub async fn head(node: Node) -> Json<BackupHead> {
     });
     Json(BackupHead {
         world: format!("{:x}", region.world),
+        fingerprints: fingerprints(&region, node.world().as_deref()),
         region: region.name.clone(),
         at: node.backend.now_ms(),
         namespaces: namespaces.collect(),

@@ -134,6 +134,9 @@ pub struct Rejected {
 pub struct BackupHead {
     /// The world's id, in hexadecimal.
     pub world: String,
+    /// See [`super::ClusterIdentity::fingerprints`].
+    #[serde(default)]
+    pub fingerprints: Vec<String>,
     /// The name of the region that answers.
     pub region: String,
     /// The node's time.
@@ -143,6 +146,13 @@ pub struct BackupHead {
     /// The area of the region, if the world has areas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub area: Option<AreaOfNode>,
+}
+
+impl BackupHead {
+    /// The cluster that it describes.
+    pub fn cluster(&self) -> super::ClusterIdentity {
+        super::ClusterIdentity { world: self.world.clone(), fingerprints: self.fingerprints.clone() }
+    }
 }
 
 /// `POST /v1/revocations/list`: some of the users who were logged out everywhere.
