@@ -2,7 +2,10 @@
 //! of releases whose nodes were killed while they wrote, and backups.
 
 use crate::process::Process;
-use futures::future::{join_all, try_join_all};
+use futures::{
+    StreamExt,
+    future::{join_all, try_join_all},
+};
 use redis::{AsyncCommands, AsyncConnectionConfig, aio::MultiplexedConnection};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -146,7 +149,7 @@ async fn opens(name: &str, env: fn() -> Env) {
 /// Looks for every expected value through each region.
 async fn assert_has(layout: &Layout, expected: &BTreeMap<String, Value>) {
     let regions = REGIONS.iter().enumerate().map(async |(region, region_name)| {
-        let mut databases = BTreeMap::new();
+        let (mut databases, mut reads) = (BTreeMap::new(), Vec::new());
         for (what, wanted) in expected {
             let [database, kind, key] = what.splitn(3, ' ').collect::<Vec<_>>()[..] else { panic!("{what}?") };
             if !databases.contains_key(database) {
@@ -162,9 +165,15 @@ async fn assert_has(layout: &Layout, expected: &BTreeMap<String, Value>) {
                 .await;
                 continue;
             }
-            let found = find(connection, kind, key).await;
-            assert!(found == *wanted, "{what} through {region_name}: {found} instead of {wanted}");
+            let mut connection = connection.clone();
+            let check = async move {
+                let found = find(&mut connection, kind, key).await;
+                assert!(found == *wanted, "{what} through {region_name}: {found} instead of {wanted}");
+            };
+            // Most keys are strings, and a strong read waits for another region, so these are pipelined.
+            if kind == "string" { reads.push(check) } else { check.await }
         }
+        futures::stream::iter(reads).for_each_concurrent(32, std::convert::identity).await;
     });
     join_all(regions).await;
 }
