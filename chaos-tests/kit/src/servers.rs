@@ -16,8 +16,8 @@ const NOBODY: u32 = 65_534;
 
 const POSTGRES: &str = "postgres";
 
-/// The program that speaks MongoDB's protocol: `node/stores/tests/mongo-server.sh` brings it.
-pub const MONGODB: &str = "secantusd-py";
+/// MongoDB's server, which `node/stores/tests/mongo-server.sh` installs.
+pub const MONGODB: &str = "mongod";
 
 /// A server; it ends with this value, and its data goes.
 pub struct Server {
@@ -99,15 +99,15 @@ pub fn redis(address: SocketAddr, directory: &Path, arguments: &[&str]) -> anyho
     Ok(launch.arguments(["--bind", "127.0.0.1", "--port", &address.port().to_string()]))
 }
 
-/// A server that speaks MongoDB's protocol.
+/// A standalone MongoDB. A kill loses its latest writes, unless the client's URL has `journal=true`.
 ///
 /// # Errors
 /// It is not installed.
 pub fn mongodb(address: SocketAddr, directory: &Path) -> anyhow::Result<Launch> {
     Ok(Launch::new("mongodb", installed(MONGODB)?, directory)
-        .arguments(["--host", "127.0.0.1", "--port", &address.port().to_string()])
-        .arguments(["--cache-size", "128M", "--sync-on-commit", "--storage-path"])
-        .arguments([directory.join("data")]))
+        .arguments(["--bind_ip", "127.0.0.1", "--port", &address.port().to_string(), "--nounixsocket"])
+        .arguments(["--wiredTigerCacheSizeGB", "0.25", "--dbpath"])
+        .arguments([directory]))
 }
 
 /// PostgreSQL, in which the user `app` may do everything. If there is a password, it is in the file `password`.
@@ -123,6 +123,26 @@ pub fn postgres(address: SocketAddr, directory: &Path, password: Option<&str>) -
     initdb.arguments(["--locale=C", "--no-sync"]).finish()?;
     let port = address.port().to_string();
     Ok(unprivileged(POSTGRES, directory)?.arguments(["-D", "data", "-p", &port, "-k"]).arguments([directory]))
+}
+
+/// PgBouncer in front of a [`postgres`] without a password. Each transaction gets any of `connections` server connections.
+///
+/// # Errors
+/// It is not installed.
+pub fn pgbouncer(
+    address: SocketAddr,
+    directory: &Path,
+    postgres: SocketAddr,
+    connections: usize,
+) -> anyhow::Result<Launch> {
+    let settings = format!(
+        "[databases]\npostgres = host=127.0.0.1 port={} user=app\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {}\n\
+         unix_socket_dir =\nauth_type = any\npool_mode = transaction\ndefault_pool_size = {connections}\nserver_round_robin = 1\n",
+        postgres.port(),
+        address.port()
+    );
+    fs::write(directory.join("pgbouncer.ini"), settings)?;
+    Ok(unprivileged("pgbouncer", directory)?.arguments(["pgbouncer.ini"]))
 }
 
 /// MariaDB, in which the user `app` may do everything in the database `app`. The password is in the file `password`.

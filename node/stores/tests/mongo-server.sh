@@ -1,8 +1,15 @@
 #!/usr/bin/env bash
-# Brings a server that speaks MongoDB's protocol into target/mongo-server, where the tests of the stores look for it. MongoDB
-# itself is in no Debian: this one stands in for it, as a separate process of the tests. Nothing of it is built in or shipped.
+# Installs MongoDB, which Debian lacks, from conda-forge into target/mongo-server, where the tests look for it.
 set -euo pipefail
-into=${1:-$(dirname "$0")/../../../target/mongo-server}
-[ -x "$into/bin/secantusd-py" ] && exit
-python3 -m venv "$into"
-"$into/bin/pip" install --quiet --disable-pip-version-check secantusdb==0.7.0b3
+cd "$(dirname "$0")/../../.."
+into=$PWD/target/mongo-server
+if [ -x "$into/bin/mongod" ] || command -v mongod >/dev/null; then
+    exit
+fi
+if ! command -v micromamba >/dev/null; then
+    echo "MongoDB was not installed, so its tests cannot run: put micromamba or mongod on PATH" >&2
+    exit
+fi
+# micromamba refuses a directory that it did not create.
+rm -rf "$into"
+micromamba create --quiet --yes --prefix "$into" --override-channels --channel conda-forge mongodb=8.0

@@ -1,4 +1,4 @@
-//! connect-mongo, against a server that speaks MongoDB's protocol: `mongo-server.sh` brings it.
+//! connect-mongo, against MongoDB, which `mongo-server.sh` installs.
 
 use crate::{assert_layout, fields, get, records, scan, store, without_cookie};
 use mongodb::{
