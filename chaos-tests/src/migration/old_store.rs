@@ -13,7 +13,6 @@ use anyhow::Context;
 use clap::ValueEnum;
 use sojourn_stores::{Found, SessionStore, StoreSettings, StoredSession};
 use std::{
-    fs,
     net::SocketAddr,
     process::Command,
     sync::Arc,
@@ -33,7 +32,7 @@ pub enum StoreKind {
     Redis,
     /// PostgreSQL, as connect-pg-simple uses it.
     Postgres,
-    /// A server that speaks MongoDB's protocol, as connect-mongo uses it.
+    /// MongoDB, as connect-mongo uses it.
     Mongodb,
 }
 
@@ -122,16 +121,8 @@ impl OldStore {
     /// # Errors
     /// It is not installed or does not start.
     pub fn pooler(&self) -> anyhow::Result<(Server, String)> {
-        let pooler = Server::start(|address, directory| {
-            let settings = format!(
-                "[databases]\npostgres = host=127.0.0.1 port={} user=app\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {}\n\
-                 unix_socket_dir =\nauth_type = any\npool_mode = transaction\ndefault_pool_size = 2\nserver_round_robin = 1\n",
-                self.server.address.port(),
-                address.port()
-            );
-            fs::write(directory.join("pgbouncer.ini"), settings)?;
-            Ok(servers::unprivileged("pgbouncer", directory)?.arguments(["pgbouncer.ini"]))
-        })?;
+        let pooler =
+            Server::start(|address, directory| servers::pgbouncer(address, directory, self.server.address, 2))?;
         let url = url(self.kind, pooler.address);
         Ok((pooler, url))
     }
@@ -162,6 +153,6 @@ fn url(kind: StoreKind, address: SocketAddr) -> String {
     match kind {
         StoreKind::Redis => format!("redis://{address}"),
         StoreKind::Postgres => format!("postgres://app@{address}/postgres"),
-        StoreKind::Mongodb => format!("mongodb://{address}/app?directConnection=true"),
+        StoreKind::Mongodb => format!("mongodb://{address}/app?directConnection=true&journal=true"),
     }
 }
