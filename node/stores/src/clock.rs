@@ -16,5 +16,10 @@ pub(crate) fn millis(duration: Duration) -> u64 {
 
 /// Waits for a store, but not for ever.
 pub(crate) async fn within<T>(limit: Duration, call: impl Future<Output = T>) -> Result<T, StoreError> {
-    tokio::time::timeout(limit, call).await.map_err(|_| StoreError::Away(format!("timed out after {limit:?}")))
+    tokio::time::timeout(limit, call).await.map_err(|_| timed_out(limit))
+}
+
+/// The error of a call that took longer than `limit`.
+pub(crate) fn timed_out(limit: Duration) -> StoreError {
+    StoreError::Away(format!("timed out after {limit:?}"))
 }

@@ -34,6 +34,11 @@ impl StoreError {
         Self::Setting { setting: setting.to_owned(), reason: reason.into() }
     }
 
+    /// A failure in this node, not in the store.
+    pub(crate) fn internal(error: impl std::fmt::Display) -> Self {
+        Self::Failed(format!("internal error: {error}"))
+    }
+
     /// Sessions are sealed, and the settings do not name the secret.
     pub(crate) fn no_secret() -> Self {
         Self::setting(

@@ -12,6 +12,7 @@ mod clock;
 pub mod codec;
 mod error;
 pub mod files;
+mod limiter;
 #[cfg(feature = "mongodb")]
 pub mod mongo;
 mod open;

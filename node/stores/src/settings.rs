@@ -178,6 +178,11 @@ impl StoreSettings {
         self.duration("timeout", Duration::from_secs(2))
     }
 
+    /// How many statements a node may have in flight.
+    pub(crate) fn connections(&self) -> Result<u32, StoreError> {
+        Ok(self.number("connections", 10)?.max(1))
+    }
+
     /// A whole number.
     ///
     /// # Errors

@@ -1,6 +1,6 @@
 //! The directory with the files of sessions. All of this blocks.
 
-use crate::StoreError;
+use crate::{StoreError, limiter::Deadline};
 use std::{
     fs::{self, File, Metadata},
     io::{self, ErrorKind, Write},
@@ -44,17 +44,20 @@ impl Directory {
     ///
     /// # Errors
     /// The id cannot be that of a file, or the file cannot be written.
-    pub fn write(&self, id: &[u8], contents: &str) -> Result<(), StoreError> {
+    pub fn write(&self, id: &[u8], contents: &str, call: &Deadline) -> Result<(), StoreError> {
         let file = self.file(id).ok_or_else(|| StoreError::Unfit("its id is not a valid file name".to_owned()))?;
         let mut unfinished = file.clone().into_os_string();
         unfinished.push(UNFINISHED);
         let unfinished = PathBuf::from(unfinished);
         let owner = fs::metadata(&file).ok();
+        call.check()?;
         let written = write_synced(&unfinished, contents).and_then(|()| {
             match &owner {
                 Some(old) => adopt(&unfinished, old, Some(old.permissions())),
                 None => adopt(&unfinished, &fs::metadata(&self.path)?, None),
             }
+            // The sync may have outlasted the call.
+            call.check().map_err(|_| ErrorKind::TimedOut)?;
             fs::rename(&unfinished, &file)
         });
         written.map_err(|error| {

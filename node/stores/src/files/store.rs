@@ -4,7 +4,10 @@ use super::{
     contents::{Contents, Form, Rules},
     directory::Directory,
 };
-use crate::{Found, Health, ScanPage, SessionStore, StoreError, StoredSession, blocking, clock::now_ms};
+use crate::{
+    Found, Health, ScanPage, SessionStore, StoreError, StoredSession, blocking::Threads, clock::now_ms,
+    limiter::Deadline,
+};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use sojourn_core::Stamp;
@@ -13,7 +16,7 @@ use std::{sync::Arc, time::Duration};
 /// A directory of sessions.
 pub struct FileStore {
     files: Arc<Files>,
-    timeout: Duration,
+    threads: Threads,
 }
 
 struct Files {
@@ -26,15 +29,15 @@ struct Files {
 impl FileStore {
     /// A store that looks at the directory when it is first used.
     pub fn new(directory: Directory, rules: Rules, timeout: Duration) -> Self {
-        Self { files: Arc::new(Files { directory, rules, listed: Mutex::default() }), timeout }
+        Self { files: Arc::new(Files { directory, rules, listed: Mutex::default() }), threads: Threads::new(timeout) }
     }
 
     async fn run<R: Send + 'static>(
         &self,
-        work: impl FnOnce(&Files) -> Result<R, StoreError> + Send + 'static,
+        work: impl FnOnce(&Files, &Deadline) -> Result<R, StoreError> + Send + 'static,
     ) -> Result<R, StoreError> {
         let files = self.files.clone();
-        blocking::run(self.timeout, move || work(&files)).await?
+        self.threads.run(move |call| work(&files, call)).await?
     }
 }
 
@@ -42,35 +45,38 @@ impl FileStore {
 impl SessionStore for FileStore {
     async fn get(&self, ids: &[Box<[u8]>]) -> Result<Vec<Found>, StoreError> {
         let files = self.files.clone();
-        blocking::each(ids.to_vec(), self.timeout, move |id| files.get(&id)).await?.into_iter().collect()
+        self.threads.each(ids.to_vec(), move |id| files.get(&id)).await?.into_iter().collect()
     }
 
     async fn set(&self, id: &[u8], session: &StoredSession) -> Result<(), StoreError> {
         let (id, session) = (id.to_vec(), session.clone());
-        self.run(move |files| files.set(&id, &session)).await
+        self.run(move |files, call| files.set(&id, &session, call)).await
     }
 
     async fn touch(&self, id: &[u8], deadline: Option<Stamp>) -> Result<bool, StoreError> {
         let id = id.to_vec();
-        self.run(move |files| files.touch(&id, deadline)).await
+        self.run(move |files, call| files.touch(&id, deadline, call)).await
     }
 
     async fn destroy(&self, ids: &[Box<[u8]>]) -> Result<(), StoreError> {
         let ids = ids.to_vec();
-        self.run(move |files| ids.iter().try_for_each(|id| files.directory.remove(id))).await
+        self.run(move |files, call| {
+            ids.iter().try_for_each(|id| call.check().and_then(|()| files.directory.remove(id)))
+        })
+        .await
     }
 
     async fn scan(&self, from: Option<&str>, count: usize) -> Result<ScanPage, StoreError> {
         let from = from.map(str::to_owned);
-        self.run(move |files| files.scan(from.as_deref(), count.max(1))).await
+        self.run(move |files, _| files.scan(from.as_deref(), count.max(1))).await
     }
 
     async fn count(&self) -> Result<u64, StoreError> {
-        self.run(|files| Ok(files.directory.ids()?.len() as u64)).await
+        self.run(|files, _| Ok(files.directory.ids()?.len() as u64)).await
     }
 
     async fn check(&self) -> Result<Health, StoreError> {
-        self.run(|files| {
+        self.run(|files, _| {
             files.directory.check()?;
             Ok(Health { version: "a directory of session-file-store".to_owned(), ..Health::default() })
         })
@@ -106,7 +112,7 @@ impl Files {
         })
     }
 
-    fn set(&self, id: &[u8], session: &StoredSession) -> Result<(), StoreError> {
+    fn set(&self, id: &[u8], session: &StoredSession, call: &Deadline) -> Result<(), StoreError> {
         let json = session
             .as_value()
             .ok_or_else(|| StoreError::Unfit("it has multiple fields instead of a single JSON value".to_owned()))?;
@@ -116,12 +122,12 @@ impl Files {
             // Any other file shows how the application seals.
             self.directory.ids()?.first().map(|id| self.read(id.as_bytes())).transpose()?;
         }
-        self.directory.write(id, &Contents::new(json, form)?.write(session.deadline, &self.rules)?)
+        self.directory.write(id, &Contents::new(json, form)?.write(session.deadline, &self.rules)?, call)
     }
 
-    fn touch(&self, id: &[u8], deadline: Option<Stamp>) -> Result<bool, StoreError> {
+    fn touch(&self, id: &[u8], deadline: Option<Stamp>, call: &Deadline) -> Result<bool, StoreError> {
         let Ok(contents) = self.read(id)? else { return Ok(false) };
-        self.directory.write(id, &contents.write(deadline, &self.rules)?)?;
+        self.directory.write(id, &contents.write(deadline, &self.rules)?, call)?;
         Ok(true)
     }
 

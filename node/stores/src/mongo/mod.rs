@@ -7,6 +7,8 @@ mod store;
 
 use crate::{
     SessionStore, StoreError, StoreSettings,
+    blocking::Threads,
+    limiter::Limiter,
     settings::{OF_SECRETS, OF_SERVERS},
 };
 use form::Forms;
@@ -30,7 +32,8 @@ pub async fn open(settings: &StoreSettings) -> Result<Arc<dyn SessionStore>, Sto
     let database = options.default_database.clone().unwrap_or_else(|| DATABASE.to_owned());
     let client = Client::with_options(options).map_err(|error| StoreError::setting("url", error.to_string()))?;
     let sessions = client.database(&database).collection(settings.get("table").unwrap_or(COLLECTION));
-    Ok(Arc::new(MongoStore { sessions, forms, timeout }))
+    let (limiter, threads) = (Limiter::new(settings.connections()?, timeout), Threads::new(timeout));
+    Ok(Arc::new(MongoStore { sessions, forms, limiter, threads }))
 }
 
 async fn client_options(settings: &StoreSettings, timeout: Duration) -> Result<ClientOptions, StoreError> {
@@ -53,7 +56,7 @@ async fn client_options(settings: &StoreSettings, timeout: Duration) -> Result<C
         tls.ca_file_path = Some(file.into());
         options.tls = Some(Tls::Enabled(tls));
     }
-    options.max_pool_size = Some(settings.number("connections", 10)?);
+    options.max_pool_size = Some(settings.connections()?);
     options.connect_timeout = Some(timeout);
     options.server_selection_timeout = Some(timeout);
     Ok(options)

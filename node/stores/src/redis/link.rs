@@ -58,7 +58,8 @@ impl Link {
                 Err(_) => late(self.timeout),
             };
             let broken = failure::is_of_connection(&error) && self.forget(&connecting);
-            if !(broken && again) {
+            // A retry after the deadline would send a write that nobody waits for, and then discard a healthy connection.
+            if !(broken && again && Instant::now() < until) {
                 return Err(failure::translate(&error));
             }
             again = false;

@@ -12,6 +12,7 @@ use sqlx::{
     error::DatabaseError,
     mysql::{MySql, MySqlConnectOptions, MySqlDatabaseError, MySqlQueryResult, MySqlSslMode},
 };
+use std::time::Duration;
 
 /// Its SQL, with the time zone of the connections that wrote times without one.
 pub struct MySqlDialect {
@@ -147,6 +148,20 @@ pub fn options(from: &StoreSettings) -> Result<MySqlConnectOptions, StoreError> 
 }
 
 impl Driver for MySql {
+    // Each server executes only one of the comments. MySQL's limit is for reads alone, so its writes rely on the lock timeouts.
+    fn set_timeout(limit: Duration) -> String {
+        let (ms, exact) = (limit.as_millis(), limit.as_secs_f64());
+        let seconds = ms.div_ceil(1_000);
+        format!(
+            "SET SESSION lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = {seconds} \
+             /*!50708 , max_execution_time = {ms} */ /*M!100102 , max_statement_time = {exact:.3} */"
+        )
+    }
+
+    fn find_running(tag: &str) -> Option<String> {
+        Some(format!("SELECT 1 FROM information_schema.processlist WHERE info LIKE '{tag}%'"))
+    }
+
     fn met(result: &MySqlQueryResult) -> u64 {
         result.rows_affected()
     }
@@ -162,7 +177,9 @@ impl Driver for MySql {
             1153 | 1264 | 1366 | 1406 | 3140 | 4025 => {
                 StoreError::Unfit(format!("a column rejected the value (server error {number})"))
             }
-            1040 | 1053 | 1129 | 1203 | 1205 | 1213 | 1226 | 3024 => StoreError::Away(error.message().to_owned()),
+            1040 | 1053 | 1129 | 1203 | 1205 | 1213 | 1226 | 1317 | 1969 | 3024 => {
+                StoreError::Away(error.message().to_owned())
+            }
             _ => StoreError::Failed(format!("error {number}; see the server's error reference")),
         }
     }

@@ -12,6 +12,7 @@ use sqlx::{
     error::DatabaseError,
     postgres::{PgConnectOptions, PgQueryResult, PgSslMode, Postgres},
 };
+use std::time::Duration;
 
 /// Its SQL, with the time zone of the connections that wrote times without one.
 pub struct PostgresDialect {
@@ -129,6 +130,19 @@ pub fn options(from: &StoreSettings) -> Result<PgConnectOptions, StoreError> {
 impl Driver for Postgres {
     const MAY_BE_POOLED: bool = true;
 
+    // LOCAL keeps them from the application, which gets the same server connection from a pooler. The second one releases the
+    // row locks of a node that is lost before it commits.
+    fn set_timeout(limit: Duration) -> String {
+        let ms = limit.as_millis();
+        format!("SET LOCAL statement_timeout = {ms}; SET LOCAL idle_in_transaction_session_timeout = {ms}")
+    }
+
+    fn find_running(tag: &str) -> Option<String> {
+        Some(format!(
+            "SELECT 1 FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND state = 'active' AND query LIKE '%{tag}%'"
+        ))
+    }
+
     fn met(result: &PgQueryResult) -> u64 {
         result.rows_affected()
     }
@@ -145,7 +159,7 @@ impl Driver for Postgres {
             "22001" | "22021" | "22P02" | "22P05" | "54000" => {
                 StoreError::Unfit(format!("a column rejected the value (SQLSTATE {code})"))
             }
-            "40001" | "40P01" | "55P03" | "57014" | "57P01" | "57P02" | "57P03" | "53300" => {
+            "25P03" | "40001" | "40P01" | "55P03" | "57014" | "57P01" | "57P02" | "57P03" | "53300" => {
                 StoreError::Away(error.message().to_owned())
             }
             _ if code.starts_with("08") => StoreError::Away(error.message().to_owned()),

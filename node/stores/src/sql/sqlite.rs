@@ -12,6 +12,7 @@ use sqlx::{
     error::DatabaseError,
     sqlite::{Sqlite, SqliteConnectOptions, SqliteQueryResult},
 };
+use std::time::Duration;
 
 /// Its SQL.
 pub struct SqliteDialect;
@@ -89,12 +90,18 @@ impl Dialect for SqliteDialect {
 /// # Errors
 /// The URL is not understood.
 pub fn options(from: &StoreSettings) -> Result<SqliteConnectOptions, StoreError> {
-    let options: SqliteConnectOptions = settings::parse_url(from)?;
-    // Somewhat less than a call may take, so that the reason is known when it is given up.
-    Ok(options.busy_timeout(from.timeout()? * 9 / 10))
+    settings::parse_url(from)
 }
 
 impl Driver for Sqlite {
+    fn set_timeout(limit: Duration) -> String {
+        format!("PRAGMA busy_timeout = {}", limit.as_millis())
+    }
+
+    fn find_running(_tag: &str) -> Option<String> {
+        None
+    }
+
     fn met(result: &SqliteQueryResult) -> u64 {
         result.rows_affected()
     }

@@ -1,5 +1,6 @@
 //! Stores against what the libraries of applications wrote, and against real servers where the machine has them.
 
+mod blocked;
 mod files;
 mod mongo;
 mod redis;

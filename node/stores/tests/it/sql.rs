@@ -75,7 +75,7 @@ async fn refuses(store: &Arc<dyn SessionStore>, id: &str, text: &str) {
     assert!(matches!(refused, Err(StoreError::Unfit(_))), "{refused:?}");
 }
 
-async fn execute<DB>(pool: &sqlx::Pool<DB>, text: impl Into<String>)
+pub async fn execute<DB>(pool: &sqlx::Pool<DB>, text: impl Into<String>)
 where
     DB: sqlx::Database,
     for<'c> &'c mut DB::Connection: sqlx::Executor<'c, Database = DB>,

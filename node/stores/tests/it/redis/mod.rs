@@ -1,6 +1,6 @@
 //! Sessions in Redis, as their libraries wrote them.
 
-mod server;
+pub mod server;
 mod topologies;
 
 use crate::{get, now_ms, scan};
