@@ -20,7 +20,7 @@ use std::{
     collections::BTreeMap,
     io::{self, Read, Write},
     ops::Range,
-    sync::LazyLock,
+    sync::{LazyLock, Once},
     time::Duration,
 };
 use tokio::runtime::{Builder, Runtime};
@@ -200,8 +200,13 @@ impl Target for Upload {
         let size = wait(async {
             match object.store.head(&object.path).await {
                 Err(object_store::Error::NotFound { .. }) => Ok(None),
-                // Write-only credentials are enough for a name that contains the current second.
-                Err(object_store::Error::PermissionDenied { .. }) if is_generated => Ok(None),
+                // Jobs with write-only credentials have to keep working. A name that contains the current second needs no check.
+                Err(object_store::Error::PermissionDenied { .. }) => {
+                    if !is_generated {
+                        warn_unchecked(object);
+                    }
+                    Ok(None)
+                }
                 found => found.map(|found| Some(found.size)),
             }
         })?;
@@ -213,6 +218,17 @@ impl Target for Upload {
         wait(copy.store.copy(&self.object.path, &copy.path))?;
         Ok(copy.url())
     }
+}
+
+fn warn_unchecked(object: &Place) {
+    static WARNED: Once = Once::new();
+    WARNED.call_once(|| {
+        crate::cli::output::say(&format!(
+            "Warning: these credentials cannot read {}, so it is replaced even if it is another cluster's backup. Allow \
+             reading, or back up to a prefix.\n",
+            object.url()
+        ));
+    });
 }
 
 impl Write for Upload {
