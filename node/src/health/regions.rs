@@ -105,7 +105,7 @@ impl View<'_> {
                     format!("The sessions of {name} have no primary until the failover or failback completes.");
                 Some(kinds::REGION_CHANGES.critical(name, problem, self.look()))
             }
-            "open" if self.is_back(region, silence_ms) => settles(),
+            "open" if self.is_back(region, silence_ms) && !self.has_lost_most_voters(name) => settles(),
             "open" => {
                 let mut writers: Vec<&str> = region.acting.iter().map(|acts| acts.region.as_str()).collect();
                 writers.dedup();
@@ -114,13 +114,16 @@ impl View<'_> {
                 } else {
                     " Until it is back, the cluster cannot tolerate another region failure."
                 };
-                let state = match self.seen.region(name) {
-                    Some(_) => "is running, but unreachable from the other regions",
-                    None => "is down or unreachable",
+                let (state, remedy) = match self.seen.region(name) {
+                    _ if self.is_back(region, silence_ms) => {
+                        ("has lost most of its nodes", remedy::start_region(name, self.seen, self.asked))
+                    }
+                    Some(_) => ("is running, but unreachable from the other regions", self.bring_back(name)),
+                    None => ("is down or unreachable", self.bring_back(name)),
                 };
                 let problem =
                     format!("{name} {state}; its sessions have failed over to {}.{risk}", writers.join(" and "));
-                Some(kinds::REGION_AWAY.critical(name, problem, self.bring_back(name)))
+                Some(kinds::REGION_AWAY.critical(name, problem, remedy))
             }
             "returning" if region.diverged || region.way_back == "copying" => settles(),
             "returning" => {
@@ -130,6 +133,13 @@ impl View<'_> {
             }
             _ => None,
         }
+    }
+
+    /// The last node of a region without a quorum is still heard, but the region is not back.
+    fn has_lost_most_voters(&self, name: &str) -> bool {
+        let voters = self.world.control.iter().flat_map(|control| &control.voters).filter(|voter| voter.region == name);
+        let (all, silent) = (voters.clone().count(), voters.filter(|voter| voter.silent).count());
+        all > 1 && 2 * silent > all
     }
 
     /// Whether a region is heard again that others still take for lost.
